@@ -214,8 +214,9 @@ class PastCuts {
     const cut = number > this.#last ? null : this.#cuts.at(number);
     if (cut === null || cut.kind === 'recount' || cut.late.includes(seq) || !inWindow(cut.before, seq)) return null;
     const end = cut.lastSeq + 1;
-    // A rewind brings messages back that had left.
-    const others = [logRanges(this.#after(number), cut.lastSeq), logRanges(this.#view.window, this.#view.lastSeq), rangesOf(cut.late)];
+    // Messages that a later rewind brought back are in the window, or left it by another cut.
+    const windows = [number, ...this.#returns.filter((later) => later > number)].map((at) => this.#after(at));
+    const others = [...windows.map((window) => logRanges(window, cut.lastSeq)), rangesOf(cut.late)];
     const left = others.reduce(minus, within(logRanges(cut.before, cut.lastSeq), seq, end));
     const state = isSummary(cut) ? 'summarised' : 'dropped';
     return { fromSeq: seq, toSeq: (left[1] ?? end) - 1, state, rule: ruleOf(cut, seq), atVersion: cut.version };

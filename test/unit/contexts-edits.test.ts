@@ -6,7 +6,7 @@ import { MemoryRows, append, assistant, call, codeOf, compact, message, policy, 
 import { Log, checkWindow, current, edit, edits, rewind, runRestoring, withId } from './contexts-edits-model.ts';
 import { conversations, converse } from './contexts-conversation.ts';
 import { CachingRows, answered, explainedBothWays } from './contexts-model.ts';
-import { decodeMessageRow, projectView, rowLinks, windowAt, type NewMessage } from '../../src/contexts/index.ts';
+import { decodeMessageRow, projectView, rowLinks, windowAt, windowNow, type NewMessage } from '../../src/contexts/index.ts';
 import { versionOfSeq } from '../../src/contexts/window-history.ts';
 
 const encoder = new TextEncoder();
@@ -114,6 +114,20 @@ describe('edits', () => {
     const { reply } = rows.run(rewind(4, [assistant()]));
     assert.deepEqual(reply, { ok: true, type: 'append', firstSeq: 6, firstVersion: 9, tokens: [10], replayed: false });
     assert.equal(rows.shown(), 'r0,4,6');
+  });
+
+  it('folded explanations name the cut that removed a message last, where a rewind brought back only part of a cut', () => {
+    const rows = started(assistant(call('a')), user(), user());
+    rows.run(compact([], { keepFromSeq: 2 }));
+    rows.run(append([user()]));
+    rows.run(compact([]));
+    // A result does not return without its call.
+    rows.run(edit(2, tool('a')));
+    rows.run(rewind(3));
+    assert.equal(rows.shown(), '3');
+    rows.run(compact([user()]));
+    const { messages } = explainedBothWays(rows, windowNow(rows, 'c') ?? assert.fail(), { budgetTokens: null, full: false });
+    assert.deepEqual(messages.map(({ atVersion }) => atVersion), [4, 6, 9]);
   });
 
   it('a rewind to 0 clears the conversation, and a new opening is pinned', () => {
