@@ -202,6 +202,7 @@ function editedWindow({ rows, context, header }: Target, after: Pick<Rows, 'get'
 
 /** The window as it was before version `since` added the first message that a rewind takes back, with the edits made since then. */
 function rewoundWindow({ rows, context, header }: Target, after: Pick<Rows, 'get'>, { toSeq, since }: { readonly toSeq: number; readonly since: number }): ChangedWindow {
+  // Clients clear a session this way, so no summary may stay.
   if (toSeq === 0) return { window: { ...EMPTY_WINDOW, firstSeq: header.lastSeq + 1, stableSinceVersion: header.version + 1 }, orphans: [] };
   const view = windowAt(rows, context, since - 1);
   const remaining = (): ChangedWindow => ({ window: remainingWindow(after, context, header, { toSeq, since }), orphans: [] });

@@ -58,7 +58,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   const rewindMessages = operation({
     id: 'rewindMessages',
     summary: 'Take back all messages after one, and append others',
-    description: 'One step: regenerate an answer, edit and send again, undo, clear (to_seq 0). The window is again as it was before the first of the messages came.',
+    description: 'One step: regenerate an answer, edit and send again, undo, clear (to_seq 0). The window is again as it was before the first of the messages came; to_seq 0 empties it, summaries included.',
     params: CONTEXT,
     query: ERASE,
     headers: IDEMPOTENCY_KEY,

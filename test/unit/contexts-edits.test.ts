@@ -138,6 +138,16 @@ describe('edits', () => {
     assert.deepEqual([rows.shown(), rows.head.leadingSeq], ['4,5', 4]);
   });
 
+  it('a rewind to 0 also clears a summary that is older than every message; other rewinds keep it', () => {
+    const rows = started();
+    rows.run(compact([user()]));
+    rows.run(append([user(), assistant()]));
+    rows.run(rewind(1));
+    assert.equal(rows.shown(), 'r0,1');
+    rows.run(rewind(0));
+    assert.equal(rows.shown(), '');
+  });
+
   it('a rewind to a message that only the archive has brings back the window of that moment, once its messages are restored', () => {
     const [rows, whole] = [new MemoryRows(), new MemoryRows()];
     for (const each of [rows, whole]) {
