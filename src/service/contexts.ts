@@ -237,7 +237,9 @@ export class ContextService {
     const { firstSeq, firstVersion, tokens, replayed, seqs, versions } = accepted(id, 'append', reply);
     if (!replayed) for (const [i, role] of made.roles.entries()) this.options.metrics.messageAppended(role, made.many ? 'batch' : 'single', tokens[i] ?? 0);
     const version = versions === undefined ? firstVersion + tokens.length - 1 : Math.max(firstVersion - 1, ...versions);
-    const answer = (i: number): string => `{"seq":${seqs?.[i] ?? firstSeq + i},"version":${versions?.[i] ?? firstVersion + i},"token_estimate":${tokens[i] ?? 0}}`;
+    // Apply replaces before it appends, and unchanged messages have older versions. Clients take the last version for the newest.
+    const rising = versions === undefined ? undefined : runningMax(versions);
+    const answer = (i: number): string => `{"seq":${seqs?.[i] ?? firstSeq + i},"version":${rising?.[i] ?? firstVersion + i},"token_estimate":${tokens[i] ?? 0}}`;
     const text = made.many ? `{"messages":[${tokens.map((_, i) => answer(i)).join(',')}],"version":${version}}` : answer(0);
     return { body: `${text}\n`, replayed };
   }
@@ -314,6 +316,11 @@ export class ContextService {
       propose(packCommand(encodeCommand({ type: 'restore_messages', context: id, ...messages }, router.commandFormat)));
     return proposeRestoring(id, () => propose(command), { cold, timeoutMs, restore });
   }
+}
+
+function runningMax(values: readonly number[]): number[] {
+  let max = 0;
+  return values.map((value) => (max = Math.max(max, value)));
 }
 
 /** The fields that the call names, so that concurrent changes of others remain. The ratios in the policy depend on triggerRatio. */

@@ -219,6 +219,19 @@ describe('reads', () => {
     assert.deepEqual([compactedO200k, compactedCl100k], [o200k, cl100k]);
   });
 
+  it('versions in the answer of an upsert never fall, in any order of new, changed and unchanged messages', async () => {
+    const upsert = async (key: string, contents: Record<string, string>): Promise<number[]> => {
+      const messages = Object.entries(contents).map(([name, content]) => ({ id: name, role: 'user', content }));
+      const { body } = await store.append(id, Buffer.from(JSON.stringify({ messages, upsert: true })), key);
+      const answer = JSON.parse(body) as { messages: Message[]; version: number };
+      return [...answer.messages, answer].map(({ version }) => version);
+    };
+    assert.deepEqual(await upsert('1', { a: 'x', b: 'x' }), [1, 2, 2]);
+    assert.deepEqual(await upsert('2', { a: 'y', b: 'x', c: 'x' }), [3, 3, 4, 4]);
+    assert.deepEqual(await upsert('3', { d: 'x', a: 'z', e: 'x', b: 'x' }), [6, 6, 7, 7, 7]);
+    assert.deepEqual(await upsert('2', { a: 'y', b: 'x', c: 'x' }), [3, 3, 4, 4], 'replayed');
+  });
+
   it('concurrent writers of settings undo nothing of each other', async () => {
     await Promise.all(Array.from({ length: 8 }, (_, i) => store.patchMetadata(id, { [`k${i}`]: i })));
     const { metadata, config_revision } = JSON.parse((await store.get(id, 'linearizable')).body.toString()) as { metadata: Record<string, number>; config_revision: number };
