@@ -781,6 +781,8 @@ export interface operations {
                 after_version?: number;
                 /** `all`: removed messages and former contents too, each with `replaced_at_version`. */
                 include?: "current" | "all";
+                /** With include=all: of former contents only those that were replaced before this version. */
+                replaced_before?: number;
                 /** `items`: as OpenAI items: messages, function calls and their outputs, whatever client wrote them. */
                 parts?: "stored" | "items";
                 /** Entries of a page: 100 if absent, 1000 at most; a larger limit counts as 1000. */
@@ -809,6 +811,8 @@ export interface operations {
                         messages: components["schemas"]["Message"][];
                         version: number;
                         next_seq: number | null;
+                        /** Present if the former contents of one message exceed the page: the replaced_before that reads the older ones. */
+                        next_replaced_before?: number;
                     };
                     "application/x-ndjson": components["schemas"]["Message"];
                 };

@@ -130,18 +130,15 @@ export function messageAt(rows: Pick<Rows, 'get'>, context: string, seq: number,
   return former(firstWhere(1, present.edit.count, (number) => (former(number)?.edit?.version ?? 0) > version) - 1);
 }
 
-/** The latest `limit` former contents of an edited message, oldest first, each with the version that replaced it. */
-export function formerMessages(rows: Pick<Rows, 'get'>, context: string, seq: number, limit: number): { row: MessageRow; replacedAt: number }[] {
-  const value = rows.get('message', context, seq);
-  let next = value === undefined ? null : decodeMessageRow(value);
-  const former: { row: MessageRow; replacedAt: number }[] = [];
-  while (next?.edit !== undefined && former.length < limit) {
+/** Former contents of a message that were replaced before version `before`, newest first, each with the version that replaced it. */
+export function* formerMessages(rows: Pick<Rows, 'get'>, context: string, seq: number, before: number): Generator<{ row: MessageRow; replacedAt: number }> {
+  let next = messageAt(rows, context, seq, before - 1);
+  while (next?.edit !== undefined) {
     const replacedAt = next.edit.version;
-    const before = rows.get('former', context, formerKey(seq, next.edit.count - 1));
-    next = before === undefined ? null : decodeMessageRow(before);
-    if (next !== null) former.unshift({ row: next, replacedAt });
+    const value = rows.get('former', context, formerKey(seq, next.edit.count - 1));
+    next = value === undefined ? null : decodeMessageRow(value);
+    if (next !== null) yield { row: next, replacedAt };
   }
-  return former;
 }
 
 /** The current message `seq` with its row; null if there is none. */

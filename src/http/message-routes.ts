@@ -103,23 +103,32 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
       to_seq: { type: 'integer', minimum: 0, description: 'Last seq; absent: to the end.' },
       after_version: { type: 'integer', minimum: 0, description: 'Only messages above this version, for readers that resume.' },
       include: { type: 'string', enum: ['current', 'all'], default: 'current', description: '`all`: removed messages and former contents too, each with `replaced_at_version`.' },
+      replaced_before: { type: 'integer', minimum: 1, description: 'With include=all: of former contents only those that were replaced before this version.' },
       parts: { type: 'string', enum: ['stored', 'items'], default: 'stored', description: '`items`: as OpenAI items: messages, function calls and their outputs, whatever client wrote them.' },
       ...LIMIT,
       ...ATTACHMENTS,
       ...CONSISTENCY,
     },
-    success: { 200: closed({ messages: listOf(ref('Message')), version: count, next_seq: { type: ['integer', 'null'] } }) },
+    success: {
+      200: closed({
+        messages: listOf(ref('Message')),
+        version: count,
+        next_seq: { type: ['integer', 'null'] },
+        next_replaced_before: { ...count, description: 'Present if the former contents of one message exceed the page: the replaced_before that reads the older ones.' },
+      }, ['messages', 'version', 'next_seq']),
+    },
     lines: ref('Message'),
     errors: [...READ_ERRORS, 'overloaded'],
   });
   api.get('/contexts/:id/messages', { schema: getMessages }, async (request, reply) => {
-    const { from_seq: fromSeq, to_seq: toSeq, after_version: afterVersion, include, parts, limit, attachments, consistency } = request.query;
+    const { from_seq: fromSeq, to_seq: toSeq, after_version: afterVersion, include, replaced_before: replacedBefore, parts, limit, attachments, consistency } = request.query;
     const { id } = request.params;
     const range = { fromSeq, toSeq, afterVersion };
+    if (replacedBefore !== null && include !== 'all') throw invalid('replaced_before', 'replaced_before selects former contents. Add include=all.');
     // Caches must not answer one form with the other.
     reply.header('vary', 'accept');
     if (!acceptsLines(request.headers.accept)) {
-      const query = { ...range, all: include === 'all', asItems: parts === 'items', limit: pageSize(limit) };
+      const query = { ...range, all: include === 'all', asItems: parts === 'items', limit: pageSize(limit), ...(replacedBefore === null ? {} : { replacedBefore }) };
       const answer = await answers.hold(request, reply, (client) => store.messages(id, query, consistency, client));
       return sender.sendRead(reply, answer, store.attachments.render(id, answer, attachments));
     }

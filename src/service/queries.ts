@@ -56,6 +56,8 @@ export interface MessagesQuery {
   readonly afterVersion: number | null;
   /** Removed messages too. */
   readonly all?: boolean;
+  /** With `all`: of former contents only those that were replaced before this version. */
+  readonly replacedBefore?: number;
   /** Parts as OpenAI items, whatever client wrote them. */
   readonly asItems?: boolean;
   readonly limit: number;

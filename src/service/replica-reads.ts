@@ -16,8 +16,6 @@ const PAGE_BYTES_MAX = 32 * 1024 * 1024;
 /** Bounds of a slice, which is read in one turn of the event loop. */
 const SLICE_BYTES_MAX = 256 * 1024;
 const SLICE_MESSAGES_MAX = 256;
-/** Former contents of one message in a page, the latest. */
-const FORMER_MAX = 100;
 
 interface ReadSources {
   /** Messages fetched from the archive for this read. */
@@ -89,8 +87,16 @@ interface Log extends ReadSources {
   readonly removals: Removals;
 }
 
+interface Page {
+  readonly page: Uint8Array[];
+  /** Messages, without their former contents. */
+  readonly count: number;
+  /** Set if the page has one message and lacks those of its contents that were replaced before this version. */
+  readonly nextReplacedBefore?: number;
+}
+
 /** JSON of the messages in `ranges`, as many as `bytesMax` allows and at least one. `isAll`: with former contents. Throws ColdMiss. */
-function rendered(log: Log, ranges: SeqRanges, { bytesMax = PAGE_BYTES_MAX, isAll = false } = {}): { page: Uint8Array[]; count: number } {
+function rendered(log: Log, ranges: SeqRanges, { bytesMax = PAGE_BYTES_MAX, isAll = false, replacedBefore = Infinity } = {}): Page {
   const { rows, id, header, fetched } = log;
   const tiered = new TieredRows(rows, fetched);
   const page: Uint8Array[] = [];
@@ -102,21 +108,37 @@ function rendered(log: Log, ranges: SeqRanges, { bytesMax = PAGE_BYTES_MAX, isAl
       const cold = isTrimmed(header, seq) ? tiered.archived(id, seq, { to: Math.min(end - 1, header.trimmedSeq), bytesMax: bytesMax - bytes }) : undefined;
       if (cold === null) return { page, count };
       const message = cold?.body ?? renderMessage(seq, messageRow(storedRow(rows, id, 'message', seq)));
-      const shown = isAll ? pastAndPresent(log, seq, message) : [message];
-      for (const { length } of shown) bytes += length;
+      const shown: Page = isAll ? pastAndPresent({ ...log, rows: tiered }, seq, { message, replacedBefore, bytesMax: bytesMax - bytes }) : { page: [message], count: 1 };
+      if (shown.nextReplacedBefore !== undefined) return count === 0 ? shown : { page, count };
+      for (const { length } of shown.page) bytes += length;
       if (bytes > bytesMax && page.length > 0) return { page, count };
-      page.push(...shown);
+      for (const content of shown.page) page.push(content);
       count++;
     }
   }
   return { page, count };
 }
 
-/** A message after its former contents; those that are not current say since when. */
-function pastAndPresent({ rows, id, removals }: Log, seq: number, message: Uint8Array): Uint8Array[] {
-  const past = formerMessages(rows, id, seq, FORMER_MAX).map(({ row, replacedAt }) => replaced(renderMessage(seq, row), replacedAt));
+interface PastInput {
+  /** JSON of the newest content. */
+  readonly message: Uint8Array;
+  readonly replacedBefore: number;
+  readonly bytesMax: number;
+}
+
+/** A message after its newest former contents, as many as fit and at least one; those that are not current say since when. Throws ColdMiss. */
+function pastAndPresent({ rows, id, removals }: Log, seq: number, { message, replacedBefore, bytesMax }: PastInput): Page {
   const removedAt = removals.versionOf(seq);
-  return [...past, removedAt === 0 ? message : replaced(message, removedAt)];
+  const present = removedAt === 0 ? message : replaced(message, removedAt);
+  const contents = [present];
+  let bytes = present.length;
+  for (const { row, replacedAt } of formerMessages(rows, id, seq, replacedBefore)) {
+    const content = replaced(renderMessage(seq, row), replacedAt);
+    bytes += content.length;
+    if (bytes > bytesMax && contents.length > 1) return { page: contents.reverse(), count: 1, nextReplacedBefore: replacedAt + 1 };
+    contents.push(content);
+  }
+  return { page: contents.reverse(), count: 1 };
 }
 
 function replaced(message: Uint8Array, version: number): Uint8Array {
@@ -153,9 +175,10 @@ function messages(log: Log, query: MessagesQuery): Buffer {
   const first = Math.max(1, query.afterVersion === null ? query.fromSeq : Math.max(query.fromSeq, firstSeqAfter(log, query.afterVersion)));
   const end = Math.min(query.toSeq ?? header.lastSeq, header.lastSeq) + 1;
   const more = isAll ? firstOf(first < end ? [first, end] : [], query.limit + 1) : removals.firstCurrent(first, end, query.limit + 1);
-  const { page, count } = rendered(log, firstOf(more, query.limit), { isAll });
+  const { page, count, nextReplacedBefore } = rendered(log, firstOf(more, query.limit), { isAll, replacedBefore: query.replacedBefore ?? Infinity });
+  const older = nextReplacedBefore === undefined ? '' : `,"next_replaced_before":${nextReplacedBefore}`;
   const next = firstOf(more, count + 1).at(-1) ?? 0;
-  return Buffer.concat([MESSAGES, ...joined(query.asItems === true ? page.map(withItems) : page), Buffer.from(`],"version":${header.version},"next_seq":${count > 0 && count < countOf(more) ? next - 1 : 'null'}}\n`)]);
+  return Buffer.concat([MESSAGES, ...joined(query.asItems === true ? page.map(withItems) : page), Buffer.from(`],"version":${header.version},"next_seq":${count > 0 && count < countOf(more) ? next - 1 : 'null'}${older}}\n`)]);
 }
 
 function withItems(text: Uint8Array): Uint8Array {

@@ -12,7 +12,7 @@ import { LongReads } from '../../src/service/long-reads.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
 import { RenderCache } from '../../src/service/render-cache.ts';
 import { readThrough } from '../../src/service/reads.ts';
-import type { ReadVerb } from '../../src/service/queries.ts';
+import type { MessagesQuery, ReadVerb } from '../../src/service/queries.ts';
 import { read } from '../../src/service/replica-reads.ts';
 import { LogReplay } from '../../src/streams/replay.ts';
 import { MemoryRows, append, compact, message, policy, put, text, user } from './contexts-fixture.ts';
@@ -116,7 +116,7 @@ function talk(pair: Pair, count: number, content = 'hello'): void {
 
 const anyVerb: fc.Arbitrary<ReadVerb> = fc.oneof(
   fc.record({ verb: fc.constant('tail' as const), offset: fc.nat(60), limit: fc.integer({ min: 1, max: 60 }) }),
-  fc.record({ verb: fc.constant('messages' as const), query: fc.record({ fromSeq: fc.integer({ min: 1, max: 70 }), toSeq: fc.option(fc.integer({ min: 1, max: 70 })), afterVersion: fc.option(fc.nat(90)), limit: fc.integer({ min: 1, max: 40 }), asItems: fc.boolean() }) }),
+  fc.record({ verb: fc.constant('messages' as const), query: fc.record({ fromSeq: fc.integer({ min: 1, max: 70 }), toSeq: fc.option(fc.integer({ min: 1, max: 70 })), afterVersion: fc.option(fc.nat(90)), limit: fc.integer({ min: 1, max: 40 }), asItems: fc.boolean(), all: fc.boolean() }) }),
   fc.record({ verb: fc.constant('slice' as const), query: fc.record({ fromSeq: fc.integer({ min: 1, max: 70 }), toSeq: fc.option(fc.integer({ min: 1, max: 70 })), afterVersion: fc.option(fc.nat(90)), lastSeq: fc.constant(null) }) }),
   fc.record({ verb: fc.constant('window' as const), query: fc.record({ budgetTokens: fc.option(fc.integer({ min: 1, max: 400 })), full: fc.boolean(), ifVersion: fc.constant(null), atVersion: fc.option(fc.nat(90)), provider: fc.constant(null), ifNoneMatch: fc.constant(null) }) }),
   fc.record({ verb: fc.constant('copy' as const), query: fc.record({ to: fc.constant('d'), atSeq: fc.option(fc.nat(60)), version: fc.constant(null), fromSeq: fc.constant(1), metadata: fc.constant(null) }) }),
@@ -197,6 +197,52 @@ describe('a read across the seam', () => {
     pair.trim(5);
     const silent: Reader = { readRange: () => new Promise(() => undefined), firstSeqAfter: () => new Promise(() => undefined) };
     await assert.rejects(readThrough(pair.trimmed, 'c', { verb: 'tail', offset: 0, limit: 20 }, { cache: new RenderCache(), cold: new ColdReads(silent), isHere: () => true, deadline: performance.now() + 50 }), (error) => error instanceof ApiError && error.code === 'archive_unavailable');
+  });
+});
+
+describe('former contents', () => {
+  interface Page {
+    readonly messages: readonly { readonly seq: number; readonly replaced_at_version?: number }[];
+    readonly next_seq: number | null;
+    readonly next_replaced_before?: number;
+  }
+  const all = (query: Partial<MessagesQuery>): ReadVerb => ({ verb: 'messages', query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 100, all: true, ...query } });
+  const pageOf = (pair: Pair, query: Partial<MessagesQuery>): Page => JSON.parse(read(pair.whole, 'c', all(query), { fetched: new ColdPages(), cache: pair.wholeCache }).body.toString()) as Page;
+  const replacedAt = ({ messages }: Page): number[] => messages.flatMap(({ replaced_at_version: version }) => version ?? []);
+  const editVersions = (count: number): number[] => Array.from({ length: count }, (_, i) => 11 + i);
+
+  /** Ten messages; the second is edited `count` times. */
+  function edited(count: number, content = ''): Pair {
+    const pair = new Pair();
+    pair.run(put({ policy: policy({ limit: 2 }) }));
+    talk(pair, 10);
+    for (let i = 0; i < count; i++) pair.run(edit(2, message('user', [text(`${i}${content}`)])));
+    return pair;
+  }
+
+  it('stay when their message is trimmed', async (t) => {
+    const reads = new LongReads(0);
+    t.after(() => reads.close());
+    const pair = edited(3);
+    pair.trim(2);
+    assert.equal(pair.trimmed.stored.has('message|c|2'), false);
+    await pair.same(all({}));
+    await pair.same(all({}), reads);
+  });
+
+  it('are all shown, however many', () => {
+    assert.deepEqual(replacedAt(pageOf(edited(250), {})), editVersions(250));
+  });
+
+  it('that exceed a page are read with a cursor of their own, while next_seq still advances', () => {
+    const pair = edited(40, 'x'.repeat(1024 * 1024));
+    const before = pageOf(pair, {});
+    assert.deepEqual([before.messages.length, before.next_seq, before.next_replaced_before], [1, 2, undefined]);
+    const newer = pageOf(pair, { fromSeq: 2 });
+    assert.deepEqual([newer.messages.length, newer.next_seq], [31, 3]);
+    const older = pageOf(pair, { fromSeq: 2, toSeq: 2, replacedBefore: newer.next_replaced_before ?? assert.fail() });
+    assert.deepEqual([...replacedAt(older), ...replacedAt(newer)], editVersions(40));
+    assert.equal(older.next_replaced_before, undefined);
   });
 });
 
