@@ -2,7 +2,7 @@
  * Configuration: environment variables, parsed once, validated against each other and frozen. Unknown FASTPACA_ variables stop
  * the start, so that a misspelt one is noticed. Constants of the stored data are in constants.ts.
  */
-import { KNOWN_MODELS, isKnownModel } from './ingest/index.ts';
+import { KNOWN_MODELS, tokenizerOf } from './ingest/index.ts';
 
 /** An invalid variable. The message is one line: its name, the value, what is allowed. */
 export class ConfigError extends Error {
@@ -170,9 +170,10 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
 }
 
 function tokenModel(from: Reader): string {
-  const allowed = `tiktoken:MODEL with one of these for MODEL: ${KNOWN_MODELS.join(', ')}`;
+  const allowed = `tiktoken:MODEL with one of these, or a model of their families, for MODEL: ${KNOWN_MODELS.join(', ')}`;
   const model = from.matching('FASTPACA_TOKEN_ESTIMATOR', /^tiktoken:./, allowed).slice('tiktoken:'.length);
-  if (!isKnownModel(model)) throw from.bad('FASTPACA_TOKEN_ESTIMATOR', allowed);
+  // A name without a family would change nothing, and no answer would say so.
+  if (tokenizerOf(model).source === 'default') throw from.bad('FASTPACA_TOKEN_ESTIMATOR', allowed);
   return model;
 }
 

@@ -162,6 +162,12 @@ export interface components {
              * RFC 3339, UTC, milliseconds.
              */
             updated_at: string;
+            /** Present if the server does not list the model: the encoding that counts for it, and why. */
+            tokenizer?: {
+                encoding: string;
+                /** @enum {string} */
+                source: "family" | "default";
+            };
             /** Present while erased messages are being removed from all disks. */
             erasing?: boolean;
             /** Of a fork: the source, its last copied message, and its version then. */

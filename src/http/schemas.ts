@@ -141,6 +141,10 @@ export const COMPONENTS: readonly Component[] = [
       created_at: instant,
       updated_at: instant,
     }, {
+      tokenizer: {
+        ...closed({ encoding: text, source: { type: 'string', enum: ['family', 'default'] } }),
+        description: 'Present if the server does not list the model: the encoding that counts for it, and why.',
+      },
       erasing: { ...flag, description: 'Present while erased messages are being removed from all disks.' },
       forked_from: { ...closed({ id: text, seq: count, version: count }), description: 'Of a fork: the source, its last copied message, and its version then.' },
     }),

@@ -1,10 +1,11 @@
 /**
- * Model names and the encoding that counts for each. Settings accept only these names, because an unknown one is usually
- * misspelt. A stored name that is unknown here (from a newer version) counts with FALLBACK_ENCODING.
+ * Model names and the encoding that counts for each. A name that is not listed is a new model: it counts as its family, or else
+ * with FALLBACK_ENCODING.
  */
 
 export type EncodingName = 'o200k_base' | 'cl100k_base' | 'p50k_base' | 'p50k_edit' | 'r50k_base' | 'gpt2';
 
+/** Not a setting: all nodes must count a context alike. */
 const FALLBACK_ENCODING: EncodingName = 'o200k_base';
 
 /** An encoding's own name works as a model too. */
@@ -34,6 +35,12 @@ const PREFIXES: readonly (readonly [string, EncodingName])[] = [
   ['gpt-4-', 'cl100k_base'], ['gpt-3.5-', 'cl100k_base'], ['gpt-35-turbo-', 'cl100k_base'],
 ];
 
+/** The first match counts. */
+const FAMILIES: readonly (readonly [RegExp, EncodingName])[] = [
+  [/^(?:gpt-3\.?5|text-embedding-)/, 'cl100k_base'],
+  [/^(?:gpt-|chatgpt-|codex-|o\d)/, 'o200k_base'],
+];
+
 const BY_MODEL: ReadonlyMap<string, EncodingName> = new Map(
   Object.entries(MODELS).flatMap(([encoding, models]) => models.map((model) => [model, encoding as EncodingName] as const)),
 );
@@ -41,9 +48,7 @@ const BY_MODEL: ReadonlyMap<string, EncodingName> = new Map(
 /** Names, and families of names such as `gpt-4o-…`. */
 export const KNOWN_MODELS: readonly string[] = Object.freeze([...PREFIXES.map(([prefix]) => `${prefix}…`), ...BY_MODEL.keys()]);
 
-/** Used by the code and by the schema of settings. */
-export const KNOWN_MODEL_PATTERN: string = knownPattern();
-const KNOWN_MODEL = new RegExp(KNOWN_MODEL_PATTERN);
+const KNOWN_MODEL = new RegExp(knownPattern());
 
 /** A fine-tuned model (`ft:BASE:…`) is known if its base is. */
 export function isKnownModel(model: string): boolean {
@@ -57,8 +62,22 @@ function knownPattern(): string {
   return `^(?:(?:${base})|ft:(?:${base})(?::[!-~]*)?)$`;
 }
 
+interface Tokenizer {
+  readonly encoding: EncodingName;
+  readonly source: 'listed' | 'family' | 'default';
+}
+
 /** Never fails. */
+export function tokenizerOf(model: string): Tokenizer {
+  // Gateways put a vendor before the name, as in openai/gpt-4.
+  const name = model.toLowerCase().replace(/^[^:]*\//, '');
+  const isListed = isKnownModel(model);
+  const [base = ''] = (isListed ? model : name).replace(/^ft:/, '').split(':');
+  const encoding = BY_MODEL.get(base) ?? PREFIXES.find(([prefix]) => base.startsWith(prefix))?.[1] ?? FAMILIES.find(([family]) => family.test(base))?.[1];
+  if (encoding === undefined) return { encoding: FALLBACK_ENCODING, source: 'default' };
+  return { encoding, source: isListed ? 'listed' : 'family' };
+}
+
 export function encodingOf(model: string): EncodingName {
-  if (model.startsWith('ft:')) return encodingOf(model.split(':')[1] ?? '');
-  return BY_MODEL.get(model) ?? PREFIXES.find(([prefix]) => model.startsWith(prefix))?.[1] ?? FALLBACK_ENCODING;
+  return tokenizerOf(model).encoding;
 }

@@ -1,7 +1,6 @@
 /** Settings of a context: the bodies of PUT and PATCH metadata, and how a change merges with the settings in force. */
 import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, POLICY_LIMIT_MAX, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
 import { ApiError } from '../errors.ts';
-import { isKnownModel, KNOWN_MODEL_PATTERN, KNOWN_MODELS } from './models.ts';
 import { isObject, type JsonObject } from './scanner.ts';
 import { closed, invalid, parseFields, shorten, validate, type Schema, type ValueOf } from './validation.ts';
 
@@ -26,6 +25,7 @@ const TEN_YEARS_SECONDS = 315_360_000;
 /** Longer integers may change on their way through a double. */
 const DIGITS_ALWAYS_EXACT = 15;
 
+const MODEL_NAME = /^[!-~]+$/;
 const METADATA = { type: 'object', additionalProperties: true } as const;
 const RATIO = { type: 'number', exclusiveMinimum: 0, maximum: 1 } as const;
 const TARGET_RATIO = { target_ratio: { ...RATIO, default: DEFAULT_POLICY.targetRatio, description: 'Share of token_budget that a compaction cuts to; at most trigger_ratio.' } } as const;
@@ -46,7 +46,7 @@ export const PUT_BODY = {
     trigger_ratio: { ...RATIO, description: `${DEFAULT_CONFIG.triggerRatio} for a new context.` },
     policy: { type: 'object', examples: [{ strategy: 'last_n', config: { limit: DEFAULT_POLICY.limit, target_ratio: DEFAULT_POLICY.targetRatio, pin: true } }] },
     metadata: METADATA,
-    model: { type: 'string', maxLength: 128, pattern: KNOWN_MODEL_PATTERN, description: "Model whose tokenizer counts; absent: the server's default." },
+    model: { type: 'string', maxLength: 128, pattern: MODEL_NAME.source, description: "Model whose tokenizer counts; absent: the server's default." },
     ttl_seconds: { type: ['integer', 'null'], minimum: 1, maximum: TEN_YEARS_SECONDS, description: 'The context is erased this long after its last write; null: never.' },
   }, []),
   examples: [{ token_budget: 8000, metadata: { user: 'u-17' } }],
@@ -65,8 +65,8 @@ export function parsePut(body: Buffer, limits: { readonly depthMax: number }): P
   if (body.length === 0) return {};
   const { fields, texts } = parseFields(body, PUT_BODY, limits.depthMax);
   const { token_budget: tokenBudget, trigger_ratio: triggerRatio, model, ttl_seconds: ttl } = fields;
-  if (model !== undefined && !isKnownModel(model)) {
-    throw invalid('model', `model ${JSON.stringify(shorten(model))} is not known. Known models: ${KNOWN_MODELS.join(', ')}. For a model of another vendor name an encoding, such as o200k_base, and calibrate with POST …/usage.`);
+  if (model !== undefined && !MODEL_NAME.test(model)) {
+    throw invalid('model', `model ${JSON.stringify(shorten(model))} is not a model name. Use visible ASCII characters without spaces, such as gpt-5.`);
   }
   return {
     ...(tokenBudget === undefined ? {} : { tokenBudget }),

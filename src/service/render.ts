@@ -1,5 +1,6 @@
 /** Stored rows as the JSON of the API. Text of clients is copied as it was sent, never parsed. */
 import { CALIBRATION_ONE, decodeMessageRow, rowParts, usedTokens, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
+import { tokenizerOf } from '../ingest/index.ts';
 
 /** RFC 3339 in UTC with milliseconds. */
 export function timestamp(ms: number): string {
@@ -68,6 +69,12 @@ function usageText(usage: Usage | null): string {
   return `{"version":${version},"input_tokens":${inputTokens},"output_tokens":${outputTokens},"cached_tokens":${cachedTokens},"tool_tokens":${toolTokens}}`;
 }
 
+/** Empty for a listed model, whose tokenizer is certain. */
+function tokenizerField(model: string): string {
+  const tokenizer = tokenizerOf(model);
+  return tokenizer.source === 'listed' ? '' : `,"tokenizer":${JSON.stringify(tokenizer)}`;
+}
+
 /** The context as `GET /v1/contexts/:id` returns it. */
 export function renderContext(id: string, config: ContextConfig, header: ContextHeader, needsCompaction: boolean): Buffer {
   const text = (value: unknown): string => JSON.stringify(value);
@@ -75,7 +82,7 @@ export function renderContext(id: string, config: ContextConfig, header: Context
   return Buffer.concat([
     Buffer.from(
       `{"id":${text(id)},"status":"${header.status}","token_budget":${config.tokenBudget},"trigger_ratio":${config.triggerRatio},` +
-        `"policy":${policyText(config.policy)},"model":${config.model === '' ? 'null' : text(config.model)},"metadata":`,
+        `"policy":${policyText(config.policy)},"model":${config.model === '' ? 'null' : text(config.model) + tokenizerField(config.model)},"metadata":`,
     ),
     config.metadataText,
     Buffer.from(

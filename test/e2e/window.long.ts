@@ -284,11 +284,8 @@ describe('windows on three nodes', () => {
     }
   });
 
-  test('an unknown model is refused with the list of known ones', async () => {
-    const refused = await ask('other', 'PUT', { model: 'gtp-4o' });
-    assert.deepEqual([refused.status, refused.json['error'], refused.json['path']], [400, 'invalid_request', 'model']);
-    assert.match(String(refused.json['message']), /gpt-4o-….*o200k_base/);
-    assert.equal((await ask('other')).status, 404);
+  test('an unknown model is accepted, and the answer names its tokenizer', async () => {
+    assert.deepEqual((await done('other', 'PUT', { model: 'gtp-4o' })).json['tokenizer'], { encoding: 'o200k_base', source: 'default' });
     assert.equal((await done('other', 'PUT', { model: 'ft:gpt-4o-mini:org::id' })).json['model'], 'ft:gpt-4o-mini:org::id');
   });
 });

@@ -23,6 +23,7 @@ test('an empty environment gives the documented defaults, frozen', () => {
   assert.equal(config.port, 4000);
   assert.equal(config.clusterSize, 1);
   assert.equal(config.dataDir, 'data');
+  assert.equal(loadConfig({ FASTPACA_TOKEN_ESTIMATOR: 'tiktoken:gpt-5.2' }).tokenModel, 'gpt-5.2');
   assert.equal(config.tokenModel, 'gpt-4o');
   assert.equal(config.messageBytesMax, 1024 * 1024);
   assert.equal(config.bodyBytesMax, 48 * 1024 * 1024);

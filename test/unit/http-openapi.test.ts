@@ -136,7 +136,7 @@ test('the schema of settings and the code that reads them accept the same bodies
       trigger_ratio: mostly([0.3, 0.5, 1], [0, 1.1, 'x', null]),
       policy: fc.oneof({ weight: 9, arbitrary: policy }, fc.constantFrom<unknown>(null, {}, 'last_n')),
       metadata: mostly([{}, { a: { b: [1] } }], [[], null, 'x']),
-      model: mostly(['gpt-4o', 'gpt-4.1-nano', 'o200k_base', 'ft:gpt-4o-mini:org::id'], ['claude-x', 'gpt-4-', 'gpt-4x1', 'ft:ada2', 'ft:', '', 'a b', 5, 'é', 'x'.repeat(129)]),
+      model: mostly(['gpt-4o', 'gpt-4.1-nano', 'o200k_base', 'ft:gpt-4o-mini:org::id', 'gpt-5.2', 'claude-x', 'ft:'], ['', 'a b', 5, 'é', 'x'.repeat(129)]),
     },
     { x: fc.constant(1) },
   );

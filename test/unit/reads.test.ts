@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { ApiError } from '../../src/errors.ts';
+import { parsePut } from '../../src/ingest/index.ts';
 import type { ContextService } from '../../src/service/contexts.ts';
 import { GROUP, Mesh } from './mesh.ts';
 import type { MessagesQuery, WindowQuery } from '../../src/service/queries.ts';
@@ -217,6 +218,25 @@ describe('reads', () => {
     const [cl100k, compactedCl100k] = await tokens();
     assert.notEqual(o200k, cl100k);
     assert.deepEqual([compactedO200k, compactedCl100k], [o200k, cl100k]);
+  });
+
+  it('a model that is not listed counts as its family, else by default, and the context says which', async () => {
+    const message = Buffer.from(JSON.stringify({ message: { role: 'user', content: 'Donaudampfschifffahrtsgesellschaft '.repeat(20) } }));
+    const use = async (model: string): Promise<{ tokenizer: unknown; tokens: number }> => {
+      const { body } = await store.put(id, parsePut(Buffer.from(JSON.stringify({ model })), { depthMax: 8 }));
+      const { token_estimate: tokens } = JSON.parse((await store.append(id, message, null)).body) as { token_estimate: number };
+      return { tokenizer: (JSON.parse(body.toString()) as { tokenizer?: unknown }).tokenizer, tokens };
+    };
+    for (const [encoding, source, models] of [
+      ['o200k_base', 'family', ['gpt-5.1', 'gpt-5.2', 'gpt-5.4-mini', 'gpt-5.6-sol', 'gpt-6', 'gpt-10', 'gpt-4.5', 'o5-pro', 'ft:gpt-5.1:org::id', 'openai/gpt-oss-20b']],
+      ['cl100k_base', 'family', ['openai/gpt-4', 'azure/GPT-35-Turbo', 'gpt-3.5', 'text-embedding-4']],
+      ['o200k_base', 'default', ['claude-x', 'gtp-4o', 'llama3:8b', 'ft:', 'a"b']],
+    ] as const) {
+      const { tokens } = await use(encoding);
+      for (const model of models) assert.deepEqual(await use(model), { tokenizer: { encoding, source }, tokens }, model);
+    }
+    for (const model of ['gpt-5', 'gpt-4o', 'ft:gpt-4:org::id']) assert.equal((await use(model)).tokenizer, undefined, model);
+    for (const model of ['', 'a b', 'gpt-4\n', 'é', 'x'.repeat(129)]) await assert.rejects(use(model), refusal('invalid_request', { path: 'model' }));
   });
 
   it('versions in the answer of an upsert never fall, in any order of new, changed and unchanged messages', async () => {

@@ -88,6 +88,7 @@ class _Context(TypedDict):
 
 
 class ContextInfo(_Context, total=False):
+    tokenizer: dict[str, str]
     forked_from: dict[str, Any]
     erasing: bool
     last_message: Message | None
