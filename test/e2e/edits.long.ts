@@ -8,6 +8,8 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { PROVIDERS } from '../../src/providers/provider-formats.ts';
+import { seeded } from '../property/texts.ts';
+import { SEED } from '../seed.ts';
 import { PostgresServer } from '../unit/archiver-postgres.ts';
 import { RULES, type Request } from '../unit/providers-rules.ts';
 import { type Answer, ClusterProcesses, until } from './processes.ts';
@@ -51,6 +53,7 @@ const WEIGHTS = { append: 35, replace: 10, remove: 7, erase: 3, rewind: 8, rewin
 type Operation = keyof typeof WEIGHTS;
 const OPERATIONS = (Object.keys(WEIGHTS) as Operation[]).flatMap((operation) => Array.from({ length: WEIGHTS[operation] }, () => operation));
 
+const pick = seeded(SEED);
 const done = new Map<Operation, number>();
 const followers: Follower[] = [];
 
@@ -81,8 +84,8 @@ class Editor {
   /** Makes one change; returns the editor of the copy after a fork. */
   async change(): Promise<Editor> {
     const seqs = [...this.log.keys()];
-    const any = seqs[Math.floor(Math.random() * seqs.length)] ?? 0;
-    const operation = any === 0 ? 'append' : (OPERATIONS[Math.floor(Math.random() * OPERATIONS.length)] ?? 'append');
+    const any = seqs[pick(seqs.length)] ?? 0;
+    const operation = any === 0 ? 'append' : (OPERATIONS[pick(OPERATIONS.length)] ?? 'append');
     done.set(operation, (done.get(operation) ?? 0) + 1);
     const message = this.message();
     switch (operation) {
@@ -101,7 +104,7 @@ class Editor {
         break;
       case 'rewind':
       case 'rewindAndErase': {
-        const to = seqs[Math.max(0, seqs.length - 1 - Math.floor(Math.random() * 4))] ?? 0;
+        const to = seqs[Math.max(0, seqs.length - 1 - pick(4))] ?? 0;
         await this.send(`/rewind?erase=${operation === 'rewindAndErase'}`, 'POST', { to_seq: to, messages: [message] }, 2);
         for (const seq of seqs) if (seq > to) this.log.delete(seq);
         this.add(message);

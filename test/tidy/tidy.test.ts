@@ -197,6 +197,16 @@ describe('habits', () => {
     }
   });
 
+  test('tests that generate cases have a fixed seed', async () => {
+    const files = new Map((await sources('test')).map(({ path, text }) => [path, importsOf(text.replace(/^import type .*/gm, '').replace(/^import '/gm, "import {} from '"))]));
+    const unseeded = [...files.keys()].filter((entry) => /\.(test|long|slow)\.ts$/.test(entry)).filter((entry) => {
+      const loaded = new Set([entry]);
+      for (const path of loaded) for (const one of files.get(path) ?? []) loaded.add(one.startsWith('.') ? join(dirname(path), one) : one);
+      return loaded.has('fast-check') && !loaded.has('test/seed.ts');
+    });
+    assert.ok(unseeded.length === 0, `a new seed at each run fails now and then; import test/seed.ts in ${unseeded.join(' ')}`);
+  });
+
   test('prose uses plain words', async () => {
     const banned = /\b(whoever|anew|lets? go|in vain|dear)\b/i;
     const opening = /(?:\/\*[\s*]*|(?<!\/\/.*\n\s*)\/\/ ?)(?:What|Who|Where)\b.*/;

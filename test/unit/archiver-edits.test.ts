@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import fc from 'fast-check';
+import '../seed.ts';
 import { Backlog, ColdReads, openArchive, type Archive } from '../../archiver/index.ts';
 import { groupOf } from '../../src/constants.ts';
 import type { ContextHeader } from '../../src/contexts/index.ts';

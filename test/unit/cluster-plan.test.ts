@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
+import '../seed.ts';
 import { changedConf, LEAVE_JOINT } from '../../raft/confchange.ts';
 import type { ConfState, GroupId, NodeId, RaftStatus, ReplicaId } from '../../raft/types.ts';
 

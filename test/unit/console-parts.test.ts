@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
+import '../seed.ts';
 import { stuckMessages } from '../../console/cluster/history.ts';
 import { blocksOf, textOfChunk, type Block } from '../../console/conversations/message-parts.ts';
 import { RowHeights } from '../../console/conversations/row-heights.ts';

@@ -1,4 +1,5 @@
 /** Contexts in memory for the tests of src/contexts: every command goes through its bytes, as in the log. */
+import '../seed.ts';
 import assert from 'node:assert/strict';
 import { RoleKind, apply, classifyPart, decodeCommand, decodeConfig, decodeHeader, encodeCommand, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type NewMessage, type Outcome, type Policy, type Projection, type Reply, type RowKey, type Rows, type Table } from '../../src/contexts/index.ts';
 

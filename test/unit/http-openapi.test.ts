@@ -4,6 +4,7 @@ import { before, test } from 'node:test';
 import fastify from 'fastify';
 import type { FastifyInstance } from 'fastify';
 import fc from 'fast-check';
+import '../seed.ts';
 import { ApiError, ERROR_STATUS } from '../../src/errors.ts';
 import { parseAppend } from '../../src/ingest/messages.ts';
 import { COMPONENTS } from '../../src/http/schemas.ts';

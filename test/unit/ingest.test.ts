@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import '../seed.ts';
 import { PartRole, RoleKind } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/errors.ts';
 import { MEDIA_PART_TOKENS, estimate } from '../../src/ingest/estimate.ts';

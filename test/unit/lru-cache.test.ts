@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
+import '../seed.ts';
 import { LruCache } from '../../src/replication/context-cache.ts';
 
 const SIZE_MAX = 20;

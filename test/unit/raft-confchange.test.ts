@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import '../seed.ts';
 import { changedConf, decodeConfChange, encodeConfChange, LEAVE_JOINT } from '../../raft/confchange.ts';
 import { ConfChangeType } from '../../raft/types.ts';
 import type { ConfChange, ConfState } from '../../raft/types.ts';

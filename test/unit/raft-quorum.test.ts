@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import '../seed.ts';
 import { majorityValue, Members, Progress, Vote } from '../../raft/progress.ts';
 import type { ConfState } from '../../raft/types.ts';
 

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
+import '../seed.ts';
 import { HeartbeatReceiver, HeartbeatSender, isPlain } from '../../raft/heartbeats.ts';
 import type { Entry, Message } from '../../raft/types.ts';
 import { EntryType, MessageType } from '../../raft/types.ts';

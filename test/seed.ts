@@ -1,0 +1,10 @@
+/**
+ * Seed of generated tests, so that a checkout passes always or never. Importing this file fixes it for fast-check.
+ * TEST_SEED sets another one; the long runs in test/property pass their own.
+ */
+import fc from 'fast-check';
+
+export const SEED = Number(process.env['TEST_SEED'] ?? 1);
+if (!Number.isSafeInteger(SEED)) throw new Error(`TEST_SEED must be a whole number, not ${process.env['TEST_SEED']}`);
+
+fc.configureGlobal({ seed: SEED });
