@@ -7,7 +7,7 @@ import { FORMATS } from '../../cli/src/export-formats.ts';
 import { readMessage } from '../../cli/src/foreign-messages.ts';
 import type { Message } from '../../sdk/src/index.ts';
 import { CURIOSITIES, LAYOUTS, pairOf } from '../unit/providers-histories.ts';
-import { assertOpenAI, type Request } from '../unit/providers-rules.ts';
+import { assertOpenAI, type Request } from '../providers/rules/index.ts';
 
 const question = { role: 'user', parts: [{ type: 'text', text: 'Where is it?' }] };
 

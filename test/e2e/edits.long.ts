@@ -11,7 +11,7 @@ import { PROVIDERS } from '../../src/providers/provider-formats.ts';
 import { seeded } from '../property/texts.ts';
 import { SEED } from '../seed.ts';
 import { PostgresServer } from '../unit/archiver-postgres.ts';
-import { RULES, type Request } from '../unit/providers-rules.ts';
+import { RULES, type Request } from '../providers/rules/index.ts';
 import { type Answer, ClusterProcesses, until } from './processes.ts';
 import { RetryingClient } from './retrying.ts';
 import { StreamClient, streamUrl, type StreamFrame } from './stream-client.ts';

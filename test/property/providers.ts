@@ -10,7 +10,7 @@ import { parseArgs } from 'node:util';
 import fc from 'fast-check';
 import { MemoryRows } from '../unit/contexts-fixture.ts';
 import { anyHistory } from '../unit/providers-histories.ts';
-import { RULES, requestOf } from '../unit/providers-rules.ts';
+import { RULES, requestOf } from '../providers/rules/index.ts';
 import { PROVIDERS, renderFor } from '../../src/providers/provider-formats.ts';
 
 const BATCH = 200;

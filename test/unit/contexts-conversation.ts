@@ -14,7 +14,7 @@ import { anyDraftCommand, at, DraftsModel, open } from './contexts-drafts-model.
 import { anyEdit, anyErasure, checkWindow, current, erase, fork, Log, readable } from './contexts-edits-model.ts';
 import { codeOf, namesOf, policy, put, textOf, type MemoryRows } from './contexts-fixture.ts';
 import { answered, anyUsage, CachingRows, manyMessages, reference } from './contexts-model.ts';
-import { requestOf, RULES } from './providers-rules.ts';
+import { requestOf, RULES } from '../providers/rules/index.ts';
 
 /** `fork`: the conversation goes on in a copy of its messages up to one of them. `clean`: the leader deletes what was erased. */
 export type Step = Command | { readonly type: 'fork'; readonly to: number } | { readonly type: 'clean' };

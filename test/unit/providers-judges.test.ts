@@ -12,7 +12,7 @@ import { MockLanguageModelV4 } from 'ai/test';
 import fc from 'fast-check';
 import { MemoryRows, append, message, put } from './contexts-fixture.ts';
 import { CURIOSITIES, LAYOUTS, anyHistory, pairOf } from './providers-histories.ts';
-import { requestOf } from './providers-rules.ts';
+import { requestOf } from '../providers/rules/index.ts';
 import { renderFor } from '../../src/providers/provider-formats.ts';
 import type { Provider } from '../../src/providers/provider-formats.ts';
 

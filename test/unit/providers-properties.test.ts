@@ -7,7 +7,7 @@ import { modelMessageSchema } from 'ai';
 import { MemoryRows, append, message, policy, put, textOf } from './contexts-fixture.ts';
 import type { Part } from './contexts-fixture.ts';
 import { anyHistory, properTurn } from './providers-histories.ts';
-import { RULES, membersOf, requestOf } from './providers-rules.ts';
+import { RULES, membersOf, requestOf } from '../providers/rules/index.ts';
 import { rowParts } from '../../src/contexts/index.ts';
 import { itemsOfMessage } from '../../src/providers/index.ts';
 import { PROVIDERS, ProviderWindow, renderFor } from '../../src/providers/provider-formats.ts';

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { MemoryRows, append, compact, message, policy, put } from './contexts-fixture.ts';
 import type { Part } from './contexts-fixture.ts';
 import { LAYOUTS, pairOf } from './providers-histories.ts';
-import { membersOf, requestOf } from './providers-rules.ts';
+import { membersOf, requestOf } from '../providers/rules/index.ts';
 import { renderFor } from '../../src/providers/provider-formats.ts';
 import type { Provider } from '../../src/providers/provider-formats.ts';
 

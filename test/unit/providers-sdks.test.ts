@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { MemoryRows, append, message, policy, put, text, user } from './contexts-fixture.ts';
 import type { Part } from './contexts-fixture.ts';
-import { RULES, requestOf } from './providers-rules.ts';
+import { RULES, requestOf } from '../providers/rules/index.ts';
 import { itemsOfMessage } from '../../src/providers/index.ts';
 import { PROVIDERS, renderFor } from '../../src/providers/provider-formats.ts';
 
