@@ -1782,6 +1782,8 @@ export interface operations {
                     metadata?: {
                         [key: string]: unknown;
                     } | null;
+                    /** Ignored. */
+                    safety_identifier?: string | null;
                 };
             };
         };
@@ -1851,7 +1853,7 @@ export interface operations {
                 "application/json": {
                     metadata: {
                         [key: string]: unknown;
-                    };
+                    } | null;
                 };
             };
         };
@@ -1912,8 +1914,8 @@ export interface operations {
                 order?: "asc" | "desc";
                 /** last_id of the previous page. */
                 after?: string;
-                include?: string;
-                "include[]"?: string;
+                include?: string[];
+                "include[]"?: string[];
             };
             header?: never;
             path: {
@@ -1947,8 +1949,8 @@ export interface operations {
     createItems: {
         parameters: {
             query?: {
-                include?: string;
-                "include[]"?: string;
+                include?: string[];
+                "include[]"?: string[];
             };
             header?: {
                 /** Visible ASCII. The same key with the same body returns the first answer. */
@@ -1993,8 +1995,8 @@ export interface operations {
     getItem: {
         parameters: {
             query?: {
-                include?: string;
-                "include[]"?: string;
+                include?: string[];
+                "include[]"?: string[];
             };
             header?: never;
             path: {

@@ -5,7 +5,7 @@
 import { hash, randomUUID } from 'node:crypto';
 import type { FastifyReply } from 'fastify';
 import { closed, ID_BYTES_MAX, invalid, parseFields, parsePut, type JsonObject, type MessageName } from '../ingest/index.ts';
-import { itemPrefix, itemsOfMessage, messageOfItem, type ItemMessage } from '../providers/index.ts';
+import { itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage } from '../providers/index.ts';
 import { ApiError } from '../errors.ts';
 import { sendError } from './error-answers.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
@@ -15,12 +15,15 @@ import { anyObject, CONTEXT, count, listOf, READ_ERRORS, text, WRITE_ERRORS } fr
 /** As documented by OpenAI. */
 const ITEMS_DEFAULT = 20;
 const ITEMS_MAX = 100;
+/** Id of an item without one of its own: the seq of its message and its index there. */
+const POSITION = /^[a-z]+_seq([1-9]\d{0,14})(?:_(\d+))?$/;
 const ITEM = { item: { type: 'string', minLength: 1, description: 'Item id.' } } as const;
 /** Sent by the packages; items are always complete. */
-const INCLUDE = { include: text, 'include[]': text } as const;
+const INCLUDE = { include: listOf(text), 'include[]': listOf(text) } as const;
 const ITEMS = { type: 'array', items: anyObject, maxItems: 1000 } as const;
-const CREATE_BODY = closed({ items: { ...ITEMS, type: ['array', 'null'] }, metadata: { type: ['object', 'null'], additionalProperties: true } }, []);
-const UPDATE_BODY = closed({ metadata: anyObject }, ['metadata']);
+const METADATA = { type: ['object', 'null'], additionalProperties: true } as const;
+const CREATE_BODY = closed({ items: { ...ITEMS, type: ['array', 'null'] }, metadata: METADATA, safety_identifier: { type: ['string', 'null'], description: 'Ignored.' } }, []);
+const UPDATE_BODY = closed({ metadata: METADATA }, ['metadata']);
 const ITEMS_BODY = closed({ items: ITEMS }, ['items']);
 const CONVERSATION = closed({ id: text, object: { type: 'string', enum: ['conversation'] }, created_at: count, metadata: anyObject });
 const ITEM_LIST = closed({ object: { type: 'string', enum: ['list'] }, data: listOf(anyObject), first_id: { type: ['string', 'null'] }, last_id: { type: ['string', 'null'] }, has_more: { type: 'boolean' } });
@@ -94,9 +97,10 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     const { id } = request.params;
     const body = bodyOf(request);
     // Refuses the other settings that parsePut accepts.
-    parseFields(body, UPDATE_BODY, config.depthMax);
+    const { metadata } = parseFields(body, UPDATE_BODY, config.depthMax).fields;
+    const settings = metadata === null ? toJson({ metadata: {} }) : body;
     await readConversation(deps, id);
-    return sender.send(reply, 200, conversationOf(id, (await store.put(id, parsePut(body, config))).body));
+    return sender.send(reply, 200, conversationOf(id, (await store.put(id, parsePut(settings, config))).body));
   });
 
   const deleteConversation = operation({
@@ -167,7 +171,9 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
     const count = limit + 2;
     const items: Item[] = [];
     let start = 0;
-    let next = after === null ? null : (await readMessage(id, after)).seq;
+    const cursor = after === null ? null : await readMessage(id, after);
+    const afterId = after === null || cursor === null ? undefined : findItem(cursor, after)?.id;
+    let next = cursor?.seq ?? null;
     // Few messages have no item.
     do {
       const seq = next;
@@ -179,7 +185,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
       const { messages, next_seq: following = null } = JSON.parse(body.toString()) as MessagePage;
       const found = messages.flatMap(itemsOf);
       for (const item of order === 'desc' ? found.reverse() : found) items.push(item);
-      start = after === null ? 0 : items.findIndex((item) => item.id === after) + 1;
+      start = after === null ? 0 : items.findIndex((item) => item.id === afterId) + 1;
       next = order === 'asc' ? following : messages.length === count ? (messages[0]?.seq ?? 1) - 1 || null : null;
     } while (next !== null && items.length <= start);
     return send(reply, id, listOfItems(items.slice(start, start + limit), items.length > start + limit || next !== null));
@@ -188,7 +194,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
   const getItem = operation({ id: 'getItem', summary: 'Read an item (OpenAI)', params: { ...CONTEXT, ...ITEM }, query: INCLUDE, success: { 200: anyObject }, errors: [...READ_ERRORS, 'message_not_found'] });
   api.get('/conversations/:id/items/:item', { schema: getItem }, async (request, reply) => {
     const { id, item } = request.params;
-    const found = itemsOf(await readMessage(id, item)).find((each) => each.id === item);
+    const found = findItem(await readMessage(id, item), item);
     if (found === undefined) throw new ApiError('message_not_found', `This conversation has no item ${JSON.stringify(item)}. List its items.`);
     return send(reply, id, found);
   });
@@ -212,7 +218,9 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
 /** Repeated calls with a key must have the same ids. Throws ApiError invalid_request. */
 function messagesOf(items: readonly unknown[], key: string | null): ItemMessage[] {
   return items.map((item, i) => {
-    const message = messageOfItem(item);
+    const given = messageOfItem(item);
+    // A position that was copied from another conversation would name another item here.
+    const message = POSITION.test(given?.id ?? '') ? messageOfItem({ ...(item as JsonObject), id: null }) : given;
     if (message === null) throw invalid(`items[${i}]`, 'An item must be a message with role and content, or an object with another string "type".');
     const id = key === null ? randomUUID().replaceAll('-', '') : hash('sha256', `${i} ${key}`).slice(0, 32);
     return { id: `${itemPrefix(item as JsonObject)}${id}`, ...message };
@@ -226,20 +234,25 @@ function listOfItems(data: readonly Item[], hasMore: boolean): JsonObject {
 }
 
 /**
- * Items of a message; one that another API wrote may be several. The first has the id of the message if OpenAI's packages accept it.
+ * Items of a message; one that another API wrote may be several. The first has the id of the message if it is an item's id.
  * Others are named by the seq, such as msg_seq17, and from the second on by their number too: msg_seq17_1.
  */
 function itemsOf(message: StoredMessage): Item[] {
   return itemsOfMessage(message).map((item, i) => {
     const prefix = itemPrefix(item);
-    const isOwn = i === 0 && message.id?.startsWith(prefix) === true;
+    const isOwn = i === 0 && sharesId(message, item) && !POSITION.test(message.id ?? '');
     return { ...item, id: isOwn ? String(message.id) : `${prefix}seq${message.seq}${i === 0 ? '' : `_${i}`}` };
   });
+}
+
+/** An item of the message that `id` names. Its position finds it even if it has an id of its own. */
+function findItem(message: StoredMessage, id: string): Item | undefined {
+  return itemsOf(message)[Number(POSITION.exec(id)?.[2] ?? 0)];
 }
 
 /** The message that holds an item. */
 function nameOf(item: string): MessageName {
   if (Buffer.byteLength(item) > ID_BYTES_MAX) throw invalid('item', `An item id has at most ${ID_BYTES_MAX} bytes.`);
-  const seq = Number(/^[a-z]+_seq([1-9]\d{0,14})(?:_\d+)?$/.exec(item)?.[1] ?? 0);
+  const seq = Number(POSITION.exec(item)?.[1] ?? 0);
   return seq > 0 ? { seq, id: '' } : { seq: 0, id: item };
 }

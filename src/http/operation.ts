@@ -26,7 +26,7 @@ interface OperationOptions<P, Q> {
   readonly description?: string;
   /** Path parameters. `id` is validated as a context id. */
   readonly params?: P;
-  /** Query parameters; others are refused. A name that ends in `.KEY` stands for all with any key in its place. */
+  /** Query parameters; others are refused. A name that ends in `.KEY` stands for all with any key in its place. Lists may be repeated. */
   readonly query?: Q;
   readonly headers?: Properties;
   readonly body?: object;
@@ -103,8 +103,8 @@ function queryReader(properties: Properties): (query: JsonObject) => { value: un
       const known = family ?? name;
       const schema = Object.hasOwn(properties, known) ? properties[known] : undefined;
       if (schema === undefined) throw unknownParameter(name, names);
-      if (typeof text !== 'string') throw invalid(name, `The query parameter ${shorten(name)} is given twice.`);
-      const value = parse(schema, text);
+      if (typeof text !== 'string' && schema.type !== 'array') throw invalid(name, `The query parameter ${shorten(name)} is given twice.`);
+      const value = schema.type === 'array' ? [text].flat() : parse(schema, String(text));
       if (!matches(schema, value)) throw invalid(name, `The query parameter ${shorten(name)} must be ${expected(schema)}${schema.type === 'integer' ? ', in digits' : ''}.`);
       if (family === undefined) values[name] = value;
       else maps.get(family)?.set(name.slice(family.length - KEY.length), value);

@@ -21,51 +21,72 @@ export interface ItemMessage {
 }
 
 /** Parts of a message item that are shown as they were stored. */
-const MESSAGE_PARTS: ReadonlySet<string> = new Set(['input_text', 'output_text', 'refusal', 'input_image', 'input_file', 'input_audio']);
+const MESSAGE_PART = /^(input_\w+|output_text|refusal)$/;
 /** Fields of such parts in the Agents SDK for JavaScript, which OpenAI refuses. */
 const AGENTS_FIELDS: readonly string[] = ['image', 'file', 'providerData', 'promptCacheBreakpoint'];
-/** Types of items other than messages. */
-const ITEM = /^((function|custom_tool|computer|web_search|file_search|code_interpreter|image_generation|local_shell|shell|apply_patch|tool_search)_(call|output|call_output)|mcp_(call|list_tools|approval_request|approval_response)|program(_output)?|compaction|item_reference)$/;
+/** Types of items other than messages: ResponseInputItem of the package openai 7.79. */
+const ITEM = /^((function|custom_tool|computer|web_search|file_search|code_interpreter|image_generation|local_shell|shell|apply_patch|tool_search|clock|video_metadata|video_read)_(call|output|call_output)|mcp_(call|list_tools|approval_request|approval_response)|program(_output)?|compaction(_trigger)?|item_reference|additional_tools|configuration_update|reasoning_deadline|current_time_reminder)$/;
 
 /** Metadata field of a message in the layout of a framework: by the layout's name, what it has beside role and parts. */
 const LAYOUT = 'fastpaca';
+/** Metadata of a message whose only part is an item, of any type. Sessions of the Python client write the same. */
+const WHOLE_ITEM = { [LAYOUT]: { openai: null } };
 
 /** OpenAI refuses an item whose id begins otherwise. */
 const PREFIXES: Readonly<Record<string, string>> = { message: 'msg', reasoning: 'rs', function_call: 'fc', function_call_output: 'fc', custom_tool_call: 'ctc', custom_tool_call_output: 'ctc', web_search_call: 'ws', file_search_call: 'fs', computer_call: 'cu', code_interpreter_call: 'ci', image_generation_call: 'ig', mcp_call: 'mcp' };
 
 /** Start of the id of an item. */
 export function itemPrefix({ type = 'message' }: JsonObject): string {
-  return `${PREFIXES[String(type)] ?? 'item'}_`;
+  return `${stringOf(PREFIXES, String(type)) || 'item'}_`;
 }
 
-/** The message of an item; null if it is none. */
+/** Whether the id of a message is also that of its first item. OpenAI would refuse the ids of other frameworks. */
+export function sharesId({ id, parts }: ItemMessage, item: JsonObject): boolean {
+  if (id === undefined) return false;
+  if (id === item['id'] || id.startsWith(itemPrefix(item))) return true;
+  // Earlier versions took the id out of the part.
+  return parts.length === 1 && item === parts[0] && item['id'] === undefined && /^(?!msg_)[a-z]+_/.test(id);
+}
+
+/** The message of an item; null if it is none. A given id also stays in the part or the metadata, unlike a generated one. */
 export function messageOfItem(item: unknown): ItemMessage | null {
   if (!isObject(item)) return null;
   const { id, ...rest } = item;
-  const named = typeof id === 'string' ? { id } : {};
+  const named = typeof id === 'string' && id !== '' ? { id } : {};
+  const isReference = 'id' in named && Object.values(rest).every((value) => value === null);
+  if (isReference) return messageOfItem({ type: 'item_reference', id });
   if (rest['type'] !== undefined && rest['type'] !== 'message') {
-    return typeof rest['type'] !== 'string' ? null : { ...named, role: stringOf(rest, 'type').endsWith('_output') ? 'tool' : 'assistant', parts: [rest] };
+    if (typeof rest['type'] !== 'string') return null;
+    const role = rest['type'].endsWith('_output') ? 'tool' : 'assistant';
+    return { ...named, role, parts: ['id' in named ? item : rest], metadata: WHOLE_ITEM };
   }
-  const { type: _type, role, content, status: _status, ...extra } = rest;
+  const { type: _type, role, content, status, ...others } = rest;
   if (typeof role !== 'string') return null;
   const parts = typeof content === 'string' ? [{ type: role === 'assistant' ? 'output_text' : 'input_text', text: content }] : content;
-  return Array.isArray(parts) && parts.every(isObject) ? { ...named, role, parts, ...(Object.keys(extra).length === 0 ? {} : { metadata: { [LAYOUT]: { openai: { type: 'message', status: 'completed', ...extra } } } }) } : null;
+  if (!Array.isArray(parts) || !parts.every(isObject)) return null;
+  const extra = { ...named, ...(typeof status === 'string' && status !== 'completed' ? { status } : {}), ...others };
+  if (Object.keys(extra).length === 0 && parts.length > 0) return { role, parts };
+  return { ...named, role, parts, metadata: { [LAYOUT]: { openai: { type: 'message', status: 'completed', ...extra } } } };
 }
 
 /**
- * Items of a message, without ids; none if it has only reasoning in another layout. `isPlain`: only messages, function calls and
+ * Items of a message, with given ids only; none if it has only reasoning in another layout. `isPlain`: only messages, function calls and
  * their outputs, whatever was stored. Reasoning and calls that OpenAI's servers run are left out.
  */
 export function itemsOfMessage({ role: storedRole, parts, metadata = {} }: ItemMessage, { isPlain = false } = {}): JsonObject[] {
   const speaker = speakerNamed(storedRole);
   const role = speaker === 'system' && !isPlain ? storedRole : speaker === 'tool' ? 'user' : speaker;
-  const extra = isPlain ? {} : objectOf(objectOf(metadata, LAYOUT) ?? {}, 'openai');
+  const layouts = isPlain ? {} : (objectOf(metadata, LAYOUT) ?? {});
+  if (layouts['openai'] === null && parts.length === 1) return [...parts];
+  const extra = objectOf(layouts, 'openai');
+  const head = { ...extra, type: 'message', role, status: extra?.['status'] ?? 'completed' };
+  if (extra !== null && parts.length === 0) return [{ ...head, content: [] }];
   const items: JsonObject[] = [];
   let content: JsonObject[] = [];
   // Calls of one step are parallel: their outputs follow the last of them.
   let outputs: OutputItem[] = [];
   const endContent = (): void => {
-    if (content.length > 0) items.push({ ...extra, type: 'message', role, status: 'completed', content });
+    if (content.length > 0) items.push({ ...head, content });
     content = [];
   };
   const endStep = (): void => {
@@ -110,7 +131,7 @@ function innerItems({ kind, value }: StoredPart, options: { readonly isPlain: bo
 }
 
 function contentParts(part: StoredPart, role: string, { isPlain }: { readonly isPlain: boolean }): JsonObject[] {
-  const isExact = MESSAGE_PARTS.has(part.kind) && !AGENTS_FIELDS.some((field) => part.value[field] !== undefined);
+  const isExact = MESSAGE_PART.test(part.kind) && !AGENTS_FIELDS.some((field) => part.value[field] !== undefined);
   return isExact && !isPlain ? [part.value] : readContent(part).flatMap((each) => (each.type === 'reasoning' ? [] : [messagePart(each, role)]));
 }
 
