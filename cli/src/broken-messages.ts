@@ -1,5 +1,5 @@
 /** Finds messages that providers refuse or models misread, and mends them through the edits of the API. */
-import { classifyPart, PartRole } from '../../src/contexts/index.ts';
+import { classifyPart, PartRole, partType } from '../../src/contexts/index.ts';
 import { LAYOUT, layoutOf } from '../../sdk/src/history.ts';
 import type { Context, Message, NewPart } from '../../sdk/src/index.ts';
 
@@ -70,13 +70,13 @@ function findProblems(messages: readonly Message[]): readonly Problem[] {
   return problems.sort((a, b) => a.message.seq - b.message.seq);
 }
 
-function isBlank(part: NewPart & { readonly text?: unknown }): boolean {
+function isBlank(part: NewPart & { readonly text?: unknown; readonly content?: unknown }): boolean {
   if (part.type === 'step-start') return true;
-  return part.type === 'text' && String(part.text ?? '').trim() === '' && classifyPart({ ...part }).role === PartRole.none;
+  return partType({ ...part }) === 'text' && String(part.text ?? part.content ?? '').trim() === '' && classifyPart({ ...part }).role === PartRole.none;
 }
 
 function isSpoken(part: NewPart): boolean {
-  return !isBlank(part) && !/^(reasoning|thinking)/.test(part.type) && classifyPart({ ...part }).role === PartRole.none;
+  return !isBlank(part) && !/^(reasoning|thinking)/.test(String(partType({ ...part }))) && classifyPart({ ...part }).role === PartRole.none;
 }
 
 function isRepeated(before: Message | undefined, { role, parts, inserted_at: time }: Message): boolean {

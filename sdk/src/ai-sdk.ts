@@ -95,7 +95,7 @@ const FIELDS: Readonly<Record<string, string>> = {
 };
 
 function isOwn({ role, parts, metadata }: Message): boolean {
-  const isPart = (part: Message['parts'][number]): boolean => typeof part[FIELDS[part.type] ?? (part.type.startsWith('data-') ? 'type' : 'state')] === 'string';
+  const isPart = (part: Message['parts'][number]): boolean => part.type !== undefined && typeof part[FIELDS[part.type] ?? (part.type.startsWith('data-') ? 'type' : 'state')] === 'string';
   return ['system', 'user', 'assistant'].includes(role) && metadata[LAYOUT] === undefined && parts.every(isPart);
 }
 

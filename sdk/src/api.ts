@@ -193,7 +193,8 @@ export interface components {
         NewMessage: {
             role: string;
             parts?: ({
-                type: string;
+                /** Required, except in parts of Pydantic AI and in calls and results of Gemini and Bedrock. */
+                type?: string;
             } & {
                 [key: string]: unknown;
             })[];
@@ -239,7 +240,8 @@ export interface components {
             id?: string;
             role: string;
             parts: ({
-                type: string;
+                /** Required, except in parts of Pydantic AI and in calls and results of Gemini and Bedrock. */
+                type?: string;
             } & {
                 [key: string]: unknown;
             })[];

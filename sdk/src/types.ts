@@ -14,7 +14,7 @@ export interface CallOptions {
 }
 
 /** The second form accepts types without an index signature, such as those of other packages. */
-export type NewPart = { readonly type: string; readonly [field: string]: unknown } | { readonly type: string };
+export type NewPart = { readonly type?: string; readonly [field: string]: unknown } | { readonly type: string };
 
 export interface NewMessage extends Optional<Pick<Schemas['NewMessage'], 'token_count' | 'id'>> {
   /** Such as `system`, `user`, `assistant` or `tool`. */

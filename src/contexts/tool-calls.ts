@@ -7,6 +7,7 @@ import { ASCENDING, list, record, row } from './codec.ts';
 import type { Codec, ValueOf } from './codec.ts';
 import { PartRole, readPlace, rowLinks, rowParts, writePlace } from './message.ts';
 import type { Link, MessageRow, PartInfo, Place } from './message.ts';
+import { isPydanticPart, partType } from './part-types.ts';
 import type { Removals } from './past-messages.ts';
 import type { Rows, Write } from './tables.ts';
 
@@ -94,11 +95,13 @@ type Part = Readonly<Record<string, unknown>>;
 
 /** The type by which a part is looked up: the Agents SDK for JavaScript puts that of OpenAI's hosted tools into `name`. */
 export function pairType(part: Part): unknown {
-  return part['type'] === 'hosted_tool_call' ? part['name'] : part['type'];
+  return part['type'] === 'hosted_tool_call' ? part['name'] : partType(part);
 }
 
 /** Role and call id of a parsed part. A call or result without an id cannot be paired and is an ordinary part. Never throws. */
 export function classifyPart(part: Part): { role: PartRole; callId: string } {
+  // Pydantic AI also puts call ids on retries of a whole answer and on records of its own state.
+  if (isPydanticPart(part) && typeof part['tool_name'] !== 'string') return NONE;
   const type = pairType(part);
   if (typeof type !== 'string' || type === 'text') {
     // The most frequent type; only the text of a chat tool message names a call.

@@ -1,4 +1,5 @@
 /** Schemas that several calls share: parameters, pages, error lists, and the named schemas of the OpenAPI document. */
+import { TOOL_MEMBERS } from '../contexts/index.ts';
 import { closed, ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, POLICIES, PUT_BODY, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../ingest/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../constants.ts';
 import { ERROR_STATUS, type ErrorCode } from '../errors.ts';
@@ -66,7 +67,16 @@ export const calibration = {
   fixed_tokens: { ...count, description: 'Tokens that the provider adds to every window: tool definitions, templates.' },
 } as const;
 
-const part = { type: 'object', properties: { type: { type: 'string', maxLength: PART_TYPE_BYTES_MAX } }, required: ['type'], additionalProperties: true } as const;
+const typeName = { type: 'string', maxLength: PART_TYPE_BYTES_MAX } as const;
+const withField = (name: string, schema: object): object => ({ properties: { [name]: schema }, required: [name] });
+const part = {
+  type: 'object',
+  properties: { type: { ...typeName, description: 'Required, except in parts of Pydantic AI and in calls and results of Gemini and Bedrock.' } },
+  additionalProperties: true,
+  // A condition, since generators of client types would make a union of a plain anyOf.
+  if: { anyOf: [withField('part_kind', typeName), ...TOOL_MEMBERS.map((name) => withField(name, { type: 'object' }))] },
+  else: { required: ['type'] },
+} as const;
 
 export const EXAMPLE_MESSAGE = { role: 'user', parts: [{ type: 'text', text: 'Where is my order?' }] };
 const EXAMPLE_STORED = { seq: 1, version: 1, ...EXAMPLE_MESSAGE, token_count: 5, metadata: {}, inserted_at: '2026-01-05T09:30:00.000Z' };

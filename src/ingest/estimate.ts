@@ -11,7 +11,7 @@
  * own JSON is longer than NESTED_MEDIA_CHARS or refers to an attachment. Others, such as a listing of {"type":"file"}, count as JSON.
  */
 import type { TiktokenBPE } from 'js-tiktoken/lite';
-import { Encoding, RankTable, buildRankTable, referenceText, type NewMessage } from '../contexts/index.ts';
+import { Encoding, RankTable, buildRankTable, isPydanticFile, isPydanticPart, pydanticText, referenceText, type NewMessage } from '../contexts/index.ts';
 import type { MessageDraft, PartDraft } from './messages.ts';
 import type { EncodingName } from './models.ts';
 
@@ -39,6 +39,7 @@ export function estimate(drafts: readonly MessageDraft[], count: (text: string) 
 }
 
 function partTokens(part: PartDraft, count: (text: string) => number): number {
+  if (isPydanticPart(part.value)) return pydanticTokens(part, count);
   if (MEDIA_TYPES.has(part.kind)) return MEDIA_PART_TOKENS;
   const text = plainText(part);
   if (text !== null) return count(text);
@@ -48,6 +49,15 @@ function partTokens(part: PartDraft, count: (text: string) => number): number {
   }
   const media = removeMedia(part.value);
   return media * MEDIA_PART_TOKENS + count(JSON.stringify(part.value));
+}
+
+/** Parts of Pydantic AI count by content: their JSON is mostly timestamps and empty fields, which no model reads. */
+function pydanticTokens({ value, callId }: PartDraft, count: (text: string) => number): number {
+  const content = value['content'] ?? value['args'] ?? value['transcript'] ?? value['audio'] ?? value['encrypted_content'] ?? [];
+  const items = [callId === '' ? [] : [value['tool_name'], callId], content].flat();
+  const texts = items.filter((item) => !isPydanticFile(item)).map(pydanticText);
+  const files = items.length - texts.length;
+  return files * MEDIA_PART_TOKENS + count(texts.filter((text) => text !== '').join('\n'));
 }
 
 /**

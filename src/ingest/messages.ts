@@ -2,7 +2,7 @@
  * Validates the body of an append, a rewind, an edit or a compact. One scan finds the byte spans to store, JSON.parse gives the values to
  * check, and the stored text is what the client sent. Replicas can apply everything that passes.
  */
-import { PartRole, RoleKind, classifyPart, type ContextConfig } from '../contexts/index.ts';
+import { PartRole, RoleKind, classifyPart, partType, type ContextConfig } from '../contexts/index.ts';
 import { ApiError } from '../errors.ts';
 import { isObject, JsonScanner, parseJson, type JsonObject } from './scanner.ts';
 import { mergeSettings, parsePut } from './settings.ts';
@@ -333,7 +333,7 @@ function partDrafts({ parts: bounds, fields }: MessageSpans, name: 'parts' | 'co
   const base = fields[2 * (name === 'parts' ? PARTS_FIELD : CONTENT_FIELD)] ?? 0;
   return values.map((value: unknown, i) => {
     if (!isObject(value)) throw invalid(`${path}.${name}[${i}]`, 'A part must be an object with a string "type".');
-    const kind = value['type'];
+    const kind = partType(value);
     if (typeof kind !== 'string' || exceeds(kind, PART_TYPE_BYTES_MAX)) throw invalid(`${path}.${name}[${i}].type`, `A part's type must be a string of at most ${PART_TYPE_BYTES_MAX} bytes.`);
     const start = bounds[2 * i];
     const end = bounds[2 * i + 1];
