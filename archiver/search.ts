@@ -59,6 +59,16 @@ CREATE TABLE fastpaca_unindexed (
 );
 COMMENT ON TABLE fastpaca_unindexed IS 'Messages whose words are not indexed yet'`;
 
+/** Adds the texts that Pydantic AI has as bare strings in a list. */
+export const LISTED_TEXTS = `
+CREATE OR REPLACE FUNCTION fastpaca_texts(parts jsonb) RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
+  SELECT string_agg(value #>> '{}', E'\\n') FROM (
+    SELECT jsonb_path_query(parts, 'strict $.** ? (@.type() == "object").keyvalue()
+      ? (@.key like_regex "^(text|content|output|thinking|reasoning|summary|refusal|transcript)$" && @.value.type() == "string").value')
+    UNION ALL
+    SELECT jsonb_path_query(parts, '$[*] ? (exists(@.part_kind) && @.content.type() == "array").content[*] ? (@.type() == "string")')
+  ) AS texts(value) $$`;
+
 /** Messages in one row of `fastpaca_unindexed`, at most. */
 const RANGE_MESSAGES = 256;
 /** Part of the statement of a flush; `inserted` are its messages. */

@@ -73,6 +73,23 @@ const IS_ERROR = `(
       OR coalesce(part->'error', part#>'{output,error}', 'null') NOT IN ('null', 'false', '""')
       OR coalesce(part->>'output', part->>'content', part->>'text') ~* '^\\s*error\\y')`;
 
+const MAY_BE_TOOL = `p.part->>'type' NOT IN ('text', 'reasoning', 'thinking') OR p.part ? 'tool_call_id' OR p.part ? 'toolCallId'`;
+
+const toolParts = ({ type, filter, isError }: Record<'type' | 'filter' | 'isError', string>): string => `SELECT context_id, seq, inserted_at, role, ordinal, type, kind, call_id, name, is_error, part
+FROM (
+  SELECT context_id, seq, inserted_at, role, ordinal, part, type,
+    CASE WHEN listed_id IS NOT NULL THEN ${LISTED_KIND} ELSE ${OTHER_KIND} END AS kind,
+    coalesce(listed_id, other_id) AS call_id, ${NAME} AS name, ${isError} AS is_error
+  FROM (
+    SELECT context_id, seq, inserted_at, role, ordinal, part, type, ${LISTED_ID} AS listed_id, ${OTHER_ID} AS other_id
+    FROM (
+      SELECT m.context_id, m.seq, m.inserted_at, m.role, p.ordinal, p.part, ${type} AS type
+      FROM current_messages m CROSS JOIN LATERAL jsonb_array_elements(m.parts) WITH ORDINALITY AS p(part, ordinal)
+      WHERE ${filter}) AS typed
+  ) AS identified
+  WHERE listed_id IS NOT NULL OR other_id IS NOT NULL
+) AS classified`;
+
 export const VIEWS = `
 CREATE FUNCTION fastpaca_string(object jsonb, key text) RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
   AS $$ SELECT CASE WHEN jsonb_typeof(object->key) = 'string' THEN nullif(object->>key, '') END $$;
@@ -96,20 +113,7 @@ FROM contexts c JOIN (
 COMMENT ON VIEW conversations IS 'Contexts with totals of their archived messages';
 
 CREATE VIEW tool_parts AS
-SELECT context_id, seq, inserted_at, role, ordinal, type, kind, call_id, name, is_error, part
-FROM (
-  SELECT context_id, seq, inserted_at, role, ordinal, part, type,
-    CASE WHEN listed_id IS NOT NULL THEN ${LISTED_KIND} ELSE ${OTHER_KIND} END AS kind,
-    coalesce(listed_id, other_id) AS call_id, ${NAME} AS name, ${IS_ERROR} AS is_error
-  FROM (
-    SELECT context_id, seq, inserted_at, role, ordinal, part, type, ${LISTED_ID} AS listed_id, ${OTHER_ID} AS other_id
-    FROM (
-      SELECT m.context_id, m.seq, m.inserted_at, m.role, p.ordinal, p.part, ${TYPE} AS type
-      FROM current_messages m CROSS JOIN LATERAL jsonb_array_elements(m.parts) WITH ORDINALITY AS p(part, ordinal)
-      WHERE p.part->>'type' NOT IN ('text', 'reasoning', 'thinking') OR p.part ? 'tool_call_id' OR p.part ? 'toolCallId') AS typed
-  ) AS identified
-  WHERE listed_id IS NOT NULL OR other_id IS NOT NULL
-) AS classified;
+${toolParts({ type: TYPE, filter: MAY_BE_TOOL, isError: IS_ERROR })};
 COMMENT ON VIEW tool_parts IS 'Parts that are tool calls, results, or both in one';
 
 CREATE VIEW tool_calls AS
@@ -149,3 +153,13 @@ SELECT name, count(*) AS calls, count(result_seq) AS answered, count(*) FILTER (
   percentile_cont(0.95) WITHIN GROUP (ORDER BY latency) AS latency_p95
 FROM tool_calls GROUP BY name;
 COMMENT ON VIEW tool_call_stats IS 'Calls, errors and latency by tool name';`;
+
+const IS_PYDANTIC = `(jsonb_typeof(part->'part_kind') = 'string' AND coalesce(part->'type', part->'part_kind') = part->'part_kind')`;
+const MEMBERS = ['functionCall', 'functionResponse', 'toolUse', 'toolResult'].map((name) => `WHEN jsonb_typeof(part->'${name}') = 'object' THEN '${name}'`);
+
+/** Adds the parts without a `type` (src/contexts/part-types.ts). */
+export const TYPELESS_VIEWS = `CREATE OR REPLACE VIEW tool_parts AS ${toolParts({
+  type: `CASE WHEN part ? 'type' THEN ${TYPE} WHEN ${IS_PYDANTIC} THEN part->>'part_kind' ${MEMBERS.join(' ')} END`,
+  filter: `CASE WHEN ${IS_PYDANTIC} THEN jsonb_typeof(part->'tool_name') = 'string' ELSE NOT part ? 'type' OR ${MAY_BE_TOOL} END`,
+  isError: `(${IS_ERROR} OR (${IS_PYDANTIC} AND (type = 'retry-prompt' OR part->>'outcome' <> 'success')) IS TRUE)`,
+})}`;

@@ -15,6 +15,7 @@ import { CallTracker } from '../../src/contexts/tool-calls.ts';
 import { until } from '../e2e/processes.ts';
 import { KeptLog, MemoryBacklog } from './archiver-memory.ts';
 import { openDatabase, type TestDatabase } from './archiver-postgres.ts';
+import PYDANTIC from './pydantic-parts.json' with { type: 'json' };
 
 const root = join(import.meta.dirname, '../..');
 const samples = [join(root, 'samples/conversations.jsonl'), process.env['FASTPACA_CONVERSATIONS'] ?? ''].filter((path) => path !== '');
@@ -182,6 +183,9 @@ describe('tools', () => {
     ['weather', { type: 'tool-weather', toolCallId: '1', state: 'output-available', output: 1 }, null, false],
     ['weather', { type: 'tool-weather', toolCallId: '1', state: 'output-error', errorText: 'x' }, null, true],
     ['any', { type: 'dynamic-tool', toolName: 'any', toolCallId: '1', state: 'output-available', output: 1 }, null, false],
+    ['weather', PYDANTIC.call, PYDANTIC.result, false],
+    ['weather', PYDANTIC.call, PYDANTIC.failed, true],
+    ['weather', PYDANTIC.call, PYDANTIC.retry, true],
     ['find', { type: 'toolUse', toolUse: { toolUseId: '1', name: 'find' } }, { type: 'toolResult', toolResult: { toolUseId: '1', content: [] } }, false],
     ['find', { type: 'function_call', callId: '1', name: 'find' }, { type: 'function_call_result', callId: '1', output: { type: 'text', text: 'x' } }, false],
     ['find', { type: 'tool_call', name: 'find', toolCallId: '', id: '1' }, { type: 'tool_result', toolCallId: 7, id: '1', output: '' }, false],
@@ -200,7 +204,8 @@ describe('tools', () => {
   test('each kind of part is to the view what it is to the server, ids missing and odd ones included', async () => {
     const types = ['text', 'reasoning', 'image', 'function', 'custom', 'function_call', 'function_call_output', 'custom_tool_call', 'custom_tool_call_output', 'computer_call', 'computer_call_output', 'local_shell_call', 'local_shell_call_output', 'shell_call', 'shell_call_output', 'apply_patch_call', 'apply_patch_call_output', 'mcp_approval_request', 'mcp_approval_response', 'tool_use', 'server_tool_use', 'mcp_tool_use', 'tool_call', 'tool_result', 'tool-call', 'tool-result', 'tool-error', 'tool-approval-request', 'tool-approval-response', 'web_fetch_tool_result', 'mcp_tool_result', '_tool_result', 'xtool_result', 'tool-x', 'tool-', 'toolx', 'dynamic-tool', 'tool-x_tool_result', 'clock_call', 'clock_call_output', 'function_call_result', 'program', 'mcp_call', 'web_search_call', 'invalid_tool_call', 'server_tool_call', 'server_tool_result', 'tool-return', 'builtin-tool-call', 'builtin-tool-return', 'function.call', 'function.result', 'google_search_call', 'functionCall', 'functionResponse', 'toolUse', 'toolResult', 'tool-x_call', 'hosted_tool_call'];
     const fields: readonly Part[] = [{}, { id: 'i' }, { call_id: 'c' }, { toolCallId: 't' }, { tool_call_id: 'u' }, { tool_use_id: 'v' }, { approvalId: 'a' }, { approval_request_id: 'r' }, { id: '', call_id: 'c', tool_call_id: 'u' }, { id: 5, toolCallId: null, tool_call_id: 'u' }, { id: 'i', call_id: 'c', toolCallId: 't', tool_call_id: 'u', tool_use_id: 'v' }, { toolCallId: 't', output: null }, { toolCallId: 't', state: 'output-error' }, { toolCallId: 't', state: 5, errorText: '' }, { toolCallId: 't', state: 'input-available' }, { callId: 'd' }, { toolUseId: 'w' }, { name: 'mcp_approval_request', id: 'i' }, { name: 'mcp_approval_response', providerData: { approval_request_id: 'p' } }, { functionCall: { id: 'g', name: 'n' }, functionResponse: { name: 'n' }, toolUse: { toolUseId: 'b' }, toolResult: { toolUseId: 'b' } }, { functionCall: 'no object', toolUse: null }];
-    const parts = types.flatMap((type) => fields.map((more) => ({ type, ...more })));
+    const typeless = [...Object.values(PYDANTIC), { functionCall: { name: 'n' } }, { functionResponse: { name: 'n' } }, { toolUse: { toolUseId: 'b' } }, { toolResult: { toolUseId: 'b' } }];
+    const parts = [...types.flatMap((type) => fields.map((more) => ({ type, ...more }))), ...typeless];
     add('kinds', [{ role: 'assistant', parts }]);
     await archive();
     const names = ['none', 'call', 'result', 'both'];

@@ -11,6 +11,7 @@ import { Search } from '../../src/service/search.ts';
 import { until } from '../e2e/processes.ts';
 import { KeptLog, MemoryBacklog } from './archiver-memory.ts';
 import { openDatabase, type TestDatabase } from './archiver-postgres.ts';
+import PYDANTIC from './pydantic-parts.json' with { type: 'json' };
 
 const log = new KeptLog();
 let database: TestDatabase;
@@ -66,6 +67,12 @@ describe('a search', () => {
     assert.deepEqual(await find({ phrases: ['b3NwcmV5'] }), []);
     const [hit] = await find({ phrases: ['SQUEAL'] });
     assert.deepEqual([hit?.context, hit?.seq, hit?.snippet, hit?.insertedAt], ['parts', 1, 'The brakes squeal after rain', 1_770_000_000_001]);
+  });
+
+  test('finds the texts of Pydantic AI, also in lists', async () => {
+    await archive('pydantic', [[PYDANTIC.system], [PYDANTIC.list]]);
+    assert.deepEqual(placesOf(await find({ phrases: ['brief'] })), ['pydantic 1']);
+    assert.deepEqual(placesOf(await find({ phrases: ['gannet', 'closely'] })), ['pydantic 2']);
   });
 
   test('needs every phrase, whole or as the beginning of words, whatever stands between them', async () => {
