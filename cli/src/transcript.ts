@@ -88,6 +88,7 @@ export function fileNote(part: Item): string {
 }
 
 function reasoningOf(part: Item): string[] {
+  if (part['part_kind'] === 'thinking') return [textOf(part['content'])];
   if (part['type'] !== 'reasoning' && part['type'] !== 'thinking') return [];
   const text = part['text'] ?? part['thinking'] ?? part['summary'];
   return text === undefined ? [] : [textOf(text)];

@@ -44,12 +44,14 @@ const CALL = /^(function|custom|functionCall|toolUse|tool-call|builtin-tool-call
 const RESULT = /^(functionResponse|toolResult|tool-(result|error|return))$|_(result|output)$/;
 const MEDIA = /^(input_|output_)?(image|file|audio|document|media|video)([_-](url|data|id))?$|^computer_screenshot$/;
 const REASONING = /^(redacted[_-])?(reasoning|thinking)$/;
+const PYDANTIC_FILE = /^(binary|uploaded-file|(image|audio|video|document)-url)$/;
 
 export function blocksOf(parts: readonly object[]): readonly Block[] {
   return parts.flatMap((part) => blocksOfPart(part as Fields));
 }
 
 function blocksOfPart(part: Fields): readonly Block[] {
+  if (typeof part['part_kind'] === 'string' && (part['type'] ?? part['part_kind']) === part['part_kind']) return pydanticBlocks(part['part_kind'], part);
   const type = typeof part['type'] === 'string' ? part['type'] : (NESTING.find((name) => isObject(part[name])) ?? '');
   const nested = NESTING.includes(type) ? part[type] : null;
   const fields = isObject(nested) ? { ...part, ...nested } : part;
@@ -63,6 +65,28 @@ function blocksOfPart(part: Fields): readonly Block[] {
   if (type === 'refusal') return [{ type: 'text', text: textIn(fields, 'refusal') }];
   if (type === 'message' || type === 'steering-message') return blocksOfValue(fields['content'] ?? fields['parts']);
   return [(MEDIA.test(type) ? fileOf(type, fields) : null) ?? { type: 'json', value: part }];
+}
+
+function pydanticBlocks(kind: string, part: Fields): readonly Block[] {
+  if (CALL.test(kind)) return [callOf(kind, part)];
+  const content = part['content'] ?? part['transcript'] ?? part['audio'] ?? null;
+  if (kind === 'thinking') return blocksOfPart({ type: kind, text: content });
+  const items = [content].flat();
+  if (typeof part['tool_name'] !== 'string') return content === null ? [{ type: 'json', value: part }] : items.flatMap(pydanticContent);
+  const hasFile = items.some((item) => isObject(item) && PYDANTIC_FILE.test(textIn(item, 'kind')));
+  const isError = kind === 'retry-prompt' || (part['outcome'] ?? 'success') !== 'success';
+  return [{ type: 'result', id: idIn(part), blocks: hasFile ? items.flatMap(pydanticContent) : blocksOfValue(content), isError }];
+}
+
+function pydanticContent(item: unknown): readonly Block[] {
+  if (!isObject(item)) return [{ type: 'text', text: typeof item === 'string' ? item : JSON.stringify(item) }];
+  const kind = textIn(item, 'kind');
+  if (kind === 'cache-point') return [];
+  if (kind.endsWith('-content')) return blocksOfValue(item['content']);
+  // Pydantic writes URL-safe base64, which data URLs do not allow. A link to an attachment stays as it is.
+  const stored = textIn(item, 'data');
+  const data = stored.includes('/') ? stored : stored.replaceAll('-', '+').replaceAll('_', '/');
+  return [(PYDANTIC_FILE.test(kind) ? fileOf(kind, { ...item, data }) : null) ?? { type: 'json', value: item }];
 }
 
 function callOf(type: string, fields: Fields): CallBlock {

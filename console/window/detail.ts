@@ -55,9 +55,12 @@ function sentenceOf({ state, rule, at_version: version, parts_taken: taken, toke
 }
 
 function Part({ part, taken }: { readonly part: Message['parts'][number]; readonly taken?: Explained['parts_taken'][number] | undefined }): Html {
-  const text = part.type === 'text' && typeof part['text'] === 'string' ? part['text'] : JSON.stringify(part, null, 2);
+  const type = part.type ?? part['part_kind'] ?? Object.keys(part)[0];
+  const content = part['text'] ?? part['content'];
+  const isText = type === 'text' || type === 'user-prompt' || type === 'system-prompt';
+  const text = isText && typeof content === 'string' ? content : JSON.stringify(part, null, 2);
   return html`<section class=${taken === undefined ? 'part' : 'part taken'}>
-    <h3>${part.type}${taken === undefined ? null : html` <span class="quiet">not sent, ${numberOf(taken.tokens)} tokens</span>`}</h3>
+    <h3>${type}${taken === undefined ? null : html` <span class="quiet">not sent, ${numberOf(taken.tokens)} tokens</span>`}</h3>
     <pre tabindex="0">${text}</pre>
   </section>`;
 }

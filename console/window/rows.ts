@@ -122,7 +122,7 @@ function plain(value: unknown): string {
   if (Array.isArray(value)) return value.map(plain).join(' ');
   if (typeof value !== 'object' || value === null) return '';
   const part = value as Readonly<Record<string, unknown>>;
-  const name = part['name'] ?? part['toolName'];
+  const name = part['name'] ?? part['toolName'] ?? part['tool_name'];
   const input = part['input'] ?? part['arguments'] ?? part['args'];
   if (typeof name === 'string' && input !== undefined) return `${name}(${typeof input === 'string' ? input : JSON.stringify(input)})`;
   const inner = part['text'] ?? part['output'] ?? part['result'] ?? part['content'] ?? part['function'] ?? part['value'];

@@ -6,6 +6,7 @@ import '../seed.ts';
 import { stuckMessages } from '../../console/cluster/history.ts';
 import { blocksOf, textOfChunk, type Block } from '../../console/conversations/message-parts.ts';
 import { RowHeights } from '../../console/conversations/row-heights.ts';
+import PYDANTIC from './pydantic-parts.json' with { type: 'json' };
 
 /** A block in one line. */
 function line(block: Block): string {
@@ -48,6 +49,13 @@ describe('messages', () => {
     ['LangChain', { type: 'tool_call', id: 'c1', name: 'add', args: { a: 1 } }, 'call c1 add {"a":1}'],
     ['Gemini', { functionCall: { name: 'add', args: { a: 1 } } }, 'call add add {"a":1}'],
     ['Gemini', { functionResponse: { name: 'add', response: { sum: 2 } } }, 'result add json {"sum":2}'],
+    ['Pydantic AI', PYDANTIC.system, 'text Be brief.'],
+    ['Pydantic AI', PYDANTIC.text, 'text It rains.'],
+    ['Pydantic AI', PYDANTIC.anthropicThinking, 'reasoning I look.'],
+    ['Pydantic AI', PYDANTIC.call, 'call c1 weather {"city":"Oslo"}'],
+    ['Pydantic AI', PYDANTIC.resultWithFile, 'result c1 text Map, image data:image/png;base64,iVBORw0KGgoA+//+ image/png'],
+    ['Pydantic AI', PYDANTIC.retry, 'error c1 text No such city'],
+    ['Pydantic AI', PYDANTIC.retryWithoutTool, 'text Too long'],
     ['another', { type: 'score', value: 3 }, 'json {"type":"score","value":3}'],
   ];
   for (const [layout, part, expected] of cases) test(`${layout}: ${JSON.stringify(part).slice(0, 60)}`, () => assert.deepEqual(blocksOf([part]).map(line), [expected]));
