@@ -9,6 +9,7 @@ import { readContent } from './content.ts';
 import type { StoredPart } from './content.ts';
 import { isObject, objectOf, stringOf } from './json.ts';
 import type { JsonObject } from './json.ts';
+import { fromPydantic } from './pydantic.ts';
 import { contentOf, readCall, readOutput } from './tools.ts';
 import { speakerNamed } from './turns.ts';
 
@@ -93,9 +94,9 @@ export function itemsOfMessage({ role: storedRole, parts, metadata = {} }: ItemM
     items.push(...outputs);
     outputs = [];
   };
-  for (const value of parts) {
-    const kind = String(pairType(value));
-    const part = { kind, value, text: JSON.stringify(value) };
+  for (const stored of parts) {
+    const part = fromPydantic({ kind: String(pairType(stored)), value: stored, text: JSON.stringify(stored) });
+    const { kind, value } = part;
     const whole = !isPlain && isItem(value) ? [value] : innerItems(part, { isPlain });
     const tool = whole === null ? toolItems(part) : null;
     if (whole !== null) {
