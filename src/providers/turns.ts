@@ -15,6 +15,7 @@ import type { StoredPart } from './content.ts';
 import { CallIds } from './ids.ts';
 import { isObject, stringOf } from './json.ts';
 import type { JsonObject } from './json.ts';
+import { fromPydantic } from './pydantic.ts';
 import { decisionOf, readCall, readOutput } from './tools.ts';
 
 export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept'>;
@@ -211,7 +212,7 @@ function storedPart(row: MessageRow, start: number, end: number): StoredPart {
   const text = textOf(row.bytes, row.partsStart + start, row.partsStart + end);
   const value: unknown = JSON.parse(text);
   if (!isObject(value)) throw new Error('a stored part is not an object');
-  return { kind: String(pairType(value)), value, text };
+  return fromPydantic({ kind: String(pairType(value)), value, text });
 }
 
 function speakerOf(row: MessageRow): Speaker {
