@@ -308,6 +308,32 @@ export interface components {
         } & {
             [key: string]: unknown;
         };
+        /** Answer with for=openai-responses: as Window, with items of OpenAI's Responses API. */
+        ResponsesWindow: {
+            version: number;
+            config_revision?: number;
+            /** System text that opens the window. */
+            instructions?: string;
+            input: {
+                [key: string]: unknown;
+            }[];
+            used_tokens?: number;
+            needs_compaction?: boolean;
+            token_budget?: number;
+            segments?: {
+                /** @enum {string} */
+                type: "summary" | "live";
+                from_seq: number;
+                to_seq: number;
+            }[];
+            truncated?: boolean;
+            over_budget?: boolean;
+            prefix_hash?: string;
+            stable_since_version?: number;
+            overhead_tokens: number;
+        } & {
+            [key: string]: unknown;
+        };
         Cluster: {
             cluster_id: string | null;
             coordinator: string | null;
@@ -465,6 +491,14 @@ export interface components {
                 /** @enum {string} */
                 rule: "compact" | "last_n" | "skip_parts" | "late_result" | "bounds" | "budget";
                 at_version: number;
+            }[];
+            /** With for=…: parts of the whole window that this format leaves out. `seq` is null in a replacement. */
+            omitted?: {
+                seq: number | null;
+                index: number;
+                type: string;
+                /** @enum {string} */
+                reason: "prefix_changed" | "not_accepted" | "unfinished" | "reasoning_missing";
             }[];
         };
         Compaction: {
@@ -1544,7 +1578,7 @@ export interface operations {
         parameters: {
             query?: {
                 /** Messages in this provider's request shape; absent: as stored. */
-                for?: "openai" | "anthropic" | "ai-sdk";
+                for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses";
                 /** Replaces token_budget for this answer. */
                 budget_tokens?: number;
                 /** The whole stored window, regardless of the budget. */
@@ -1584,7 +1618,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["Window"] | components["schemas"]["ProviderWindow"] | components["schemas"]["Explanation"];
+                    "application/json": components["schemas"]["Window"] | components["schemas"]["ProviderWindow"] | components["schemas"]["ResponsesWindow"] | components["schemas"]["Explanation"];
                 };
             };
         };

@@ -8,6 +8,7 @@ import { fitUnits } from './fit-window.ts';
 import type { FittingUnits, ProjectionQuery } from './fit-window.ts';
 import { rowLinks, rowParts } from './message.ts';
 import type { MessageRow } from './message.ts';
+import { unmarked } from './part-marks.ts';
 import { messageAt, Removals } from './past-messages.ts';
 import { countOf, holds, minus, rangesOf, within } from './seq-ranges.ts';
 import type { Rows } from './tables.ts';
@@ -184,7 +185,7 @@ function explained({ seq, row, item, chosen, past, view }: MessageInput): Explai
 }
 
 function partsWithout(row: MessageRow, kept: readonly number[]): PartTaken[] {
-  return rowParts(row).flatMap(({ kind, tokens }, index) => (kept.includes(index) ? [] : [{ index, kind, tokens }]));
+  return rowParts(row).flatMap(({ kind, tokens }, index) => (kept.includes(index) ? [] : [{ index, kind: unmarked(kind), tokens }]));
 }
 
 /** Effects of past cuts on single messages. */

@@ -3,11 +3,15 @@ import type { CommandOf, ForkPlan } from './commands.ts';
 import type { ContextConfig, ContextHeader } from './context-record.ts';
 import { windowUpTo } from './edit-messages.ts';
 import { MESSAGES_MAX, replacementKey } from './message.ts';
+import type { MessageRow } from './message.ts';
 import type { Reply } from './outcome.ts';
 import { messageAt, Removals } from './past-messages.ts';
-import { countOf, within, withRange } from './seq-ranges.ts';
+import { countOf, gaps, holds, within, withRange } from './seq-ranges.ts';
 import type { SeqRanges } from './seq-ranges.ts';
 import type { Rows } from './tables.ts';
+import type { WindowRead } from './window-changes.ts';
+import { Cuts, windowNow } from './window-history.ts';
+import { EMPTY_WINDOW } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
 
 /** Rows in one command: it ends before the message that would exceed it, but holds at least one. */
@@ -33,8 +37,18 @@ export interface ForkSource {
   readonly config: ContextConfig;
 }
 
-/** The next `copy` command; a refusal if the source does not reach to `atSeq`. */
-export function copyCommand(source: ForkSource, query: ForkQuery): CommandOf<'copy'> | Extract<Reply, { readonly ok: false }> {
+/** A message of the source on its way into the copy. */
+export interface CopiedMessage {
+  readonly seq: number;
+  readonly row: MessageRow;
+  /** The message before it was removed. */
+  readonly followsGap: boolean;
+  /** Windows of the copy, as reads of the source: the one just before the message, and the one that the copy ends with. */
+  readonly windows: () => readonly { readonly read: WindowRead; readonly version: number }[];
+}
+
+/** The next `copy` command; a refusal if the source does not reach to `atSeq`. `mark` gives the row to store (part-marks.ts). */
+export function copyCommand(source: ForkSource, query: ForkQuery, mark = ({ row }: CopiedMessage): Uint8Array => row.bytes): CommandOf<'copy'> | Extract<Reply, { readonly ok: false }> {
   const { rows, id, header } = source;
   const { to, fromSeq } = query;
   const seq = query.atSeq ?? header.lastSeq;
@@ -47,10 +61,12 @@ export function copyCommand(source: ForkSource, query: ForkQuery): CommandOf<'co
   const plan = query.version === null ? planOf(source, { seq, current, metadata: query.metadata }) : null;
   const messages: Uint8Array[] = [];
   let bytes = 0;
+  let windowsOf: ReturnType<typeof windowsOfCopy> | undefined;
   const left = within(current, seqAt(current, fromSeq) || seq + 1, seq + 1);
   for (let i = 0; i < left.length; i += 2) {
     for (let at = left[i] ?? 0; at < (left[i + 1] ?? 0); at++) {
-      const row = storedMessage(rows, id, at, version);
+      const windows: CopiedMessage['windows'] = () => (windowsOf ??= windowsOfCopy(source, { seq, current, version }))(fromSeq + messages.length);
+      const row = mark({ seq: at, row: storedMessage(rows, id, at, version), followsGap: at > 1 && !holds(current, at - 1), windows });
       bytes += row.length;
       if (messages.length === MESSAGES_MAX || (bytes > COPY_BYTES_MAX && messages.length > 0)) return { type: 'copy', context: to, fromSeq, plan, rows: messages, isLast: false };
       messages.push(row);
@@ -59,11 +75,28 @@ export function copyCommand(source: ForkSource, query: ForkQuery): CommandOf<'co
   return { type: 'copy', context: to, fromSeq, plan, rows: messages, isLast: true };
 }
 
-function storedMessage(rows: Rows, id: string, seq: number, version: number): Uint8Array {
+function storedMessage(rows: Rows, id: string, seq: number, version: number): MessageRow {
   // One that was erased since is copied as it is now.
   const row = messageAt(rows, id, seq, version) ?? messageAt(rows, id, seq, Number.MAX_SAFE_INTEGER);
   if (row === null) throw new Error(`message ${seq} of context ${JSON.stringify(id)} is missing`);
-  return row.bytes;
+  return row;
+}
+
+/** CopiedMessage.windows by the seq in the copy, following the history that fork.ts gives it. None if the source was cut meanwhile. */
+function windowsOfCopy({ rows, id, header, config }: ForkSource, { seq, current, version }: Omit<PlanInput, 'metadata'> & { readonly version: number }): (rank: number) => ReturnType<CopiedMessage['windows']> {
+  const now = windowNow(rows, id);
+  if (now === null || (new Cuts(rows, id).at(header.cutCount)?.version ?? 0) > version) return () => [];
+  const readOf = (window: WindowState, full: boolean): WindowRead => {
+    const view = { ...now, window: { ...window, stableSinceVersion: header.version + 1 } };
+    return { rows, context: id, view, query: { budgetTokens: null, full } };
+  };
+  const window = windowUpTo({ rows, context: id, header, config, stampMs: header.updatedAt }, seq);
+  const log = readOf({ ...EMPTY_WINDOW, excluded: gaps(current, 1, header.lastSeq + 1) }, true);
+  const live = readOf({ ...window, stripped: [] }, true);
+  const { firstSeq, stableSinceVersion } = renumbered(window, current, seq);
+  const compactions = stableSinceVersion > 0 ? 1 : 0;
+  const last = { read: readOf(window, false), version: countOf(current) + compactions };
+  return (rank) => [rank < firstSeq ? { read: log, version: rank - 1 } : { read: live, version: rank - 1 + compactions }, last];
 }
 
 interface PlanInput {

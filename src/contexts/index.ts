@@ -26,7 +26,7 @@ export type { ExplainedMessage, Explanation, LeftOut, Sum } from './explain-wind
 export { ANSWER_BYTES_MAX, projectView } from './fit-window.ts';
 export type { Projection, ProjectionElement, Segment } from './fit-window.ts';
 export { copyCommand } from './fork-source.ts';
-export type { ForkQuery, ForkSource } from './fork-source.ts';
+export type { CopiedMessage, ForkQuery, ForkSource } from './fork-source.ts';
 export { cacheKeys } from './idempotency.ts';
 export { decodeMessageHead, decodeMessageRow, encodeMessageRow, messageTextLengths, PartRole, replacementKey, RoleKind, rowLinks, rowParts, formerKey } from './message.ts';
 export type { Link, MessageRow, NewMessage, PartInfo, Place } from './message.ts';
@@ -35,6 +35,9 @@ export { MessageIds, seqOfId } from './message-ids.ts';
 export { currentMessage, formerMessages, isNewest, messageAt, Removals } from './past-messages.ts';
 export { countOf, firstOf, gaps, lastOf, within, withRange } from './seq-ranges.ts';
 export type { SeqRanges } from './seq-ranges.ts';
+export { isReasoning, marked, marksOf } from './part-marks.ts';
+export { isWholeWindow, WindowChanges } from './window-changes.ts';
+export type { Prompt, WindowRead } from './window-changes.ts';
 export { expiresAt, PURGE_STEP_ROWS_MAX } from './purge.ts';
 export { decodeTerm, metadataTerm, TERM_LENGTH_MAX, TERMS_MAX } from './metadata-index.ts';
 export type { TermRow } from './metadata-index.ts';

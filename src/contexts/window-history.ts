@@ -41,7 +41,7 @@ export function revisionWrite(context: string, header: ContextHeader, config: Co
 }
 
 /** The settings in force at `version`; of several that took effect at it, the last. */
-function revisionAt(rows: Rows, context: string, version: number): Revision | null {
+export function revisionAt(rows: Rows, context: string, version: number): Revision | null {
   const at = (revision: number): Revision | null => {
     const value = rows.get('revision', context, revision);
     return value === undefined ? null : decodeRevision(value);

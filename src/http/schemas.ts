@@ -1,6 +1,7 @@
 /** Schemas that several calls share: parameters, pages, error lists, and the named schemas of the OpenAPI document. */
 import { TOOL_MEMBERS } from '../contexts/index.ts';
 import { closed, ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, POLICIES, PUT_BODY, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../ingest/index.ts';
+import { OMISSIONS } from '../providers/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../constants.ts';
 import { ERROR_STATUS, type ErrorCode } from '../errors.ts';
 
@@ -208,6 +209,12 @@ export const COMPONENTS: readonly Component[] = [
     description: "Answer with for=…: as Window, with messages in the provider's request shape.",
   },
   {
+    $id: 'ResponsesWindow',
+    ...closed({ ...windowHead, instructions: { ...text, description: 'System text that opens the window.' }, input: listOf(anyObject), ...windowRest, overhead_tokens: count }, ['version', 'input', 'overhead_tokens']),
+    additionalProperties: true,
+    description: "Answer with for=openai-responses: as Window, with items of OpenAI's Responses API.",
+  },
+  {
     $id: 'Cluster',
     ...closed({
       cluster_id: textOrNull,
@@ -276,6 +283,10 @@ export const COMPONENTS: readonly Component[] = [
       left_out: {
         description: 'With fold=true: runs of messages that left for the same reason. `at_version` is when the last one left.',
         ...listOf(closed({ from_seq: count, to_seq: count, messages: count, state: { type: 'string', enum: ['dropped', 'summarised'] }, rule: { type: 'string', enum: LEFT_BY }, at_version: count })),
+      },
+      omitted: {
+        description: 'With for=…: parts of the whole window that this format leaves out. `seq` is null in a replacement.',
+        ...listOf(closed({ seq: countOrNull, index: count, type: text, reason: { type: 'string', enum: OMISSIONS } })),
       },
     }),
     description: 'Answer with explain=true: state of each message, and the sums.',

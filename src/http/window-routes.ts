@@ -10,7 +10,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   const getWindow = operation({
     id: 'getWindow',
     summary: 'Read the LLM window: the messages to send to the model',
-    description: 'With explain=true the answer explains the window instead. explain excludes for; at_version excludes if_version.',
+    description: 'With explain=true the answer explains the window instead, and with for also what that format leaves out. at_version excludes if_version.',
     params: CONTEXT,
     query: {
       for: { type: 'string', enum: PROVIDERS, description: "Messages in this provider's request shape; absent: as stored." },
@@ -26,7 +26,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
       ...CONSISTENCY,
     },
     headers: { 'If-None-Match': { type: 'string', description: 'ETag of an earlier answer.' } },
-    success: { 200: { oneOf: [ref('Window'), ref('ProviderWindow'), ref('Explanation')] }, 304: null },
+    success: { 200: { oneOf: [ref('Window'), ref('ProviderWindow'), ref('ResponsesWindow'), ref('Explanation')] }, 304: null },
     errors: [...READ_ERRORS, 'conflict', 'payload_too_large'],
   });
   api.get('/contexts/:id/context', { schema: getWindow }, async (request, reply) => {
@@ -36,9 +36,8 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     // An answer that ignored a parameter would be mistaken for the requested one.
     if (atVersion !== null && ifVersion !== null) throw invalid('if_version', 'if_version refers to the newest window, at_version to an older one: send one of them.');
     if (explain) {
-      if (provider !== null) throw invalid('for', 'explain describes messages as stored: leave out for.');
       if (fold && (fromSeq !== null || limit !== null)) throw invalid('fold', 'fold=true explains the whole log: leave out from_seq and limit.');
-      const query = { ...selection, fromSeq: fromSeq ?? 1, limit: pageSize(limit), fold };
+      const query = { ...selection, fromSeq: fromSeq ?? 1, limit: pageSize(limit), fold, ...(provider === null ? {} : { provider }) };
       return sender.sendRead(reply, await answers.hold(request, reply, (client) => store.explain(id, query, consistency, client)));
     }
     if (fold) throw invalid('fold', 'fold requires explain=true.');

@@ -1,21 +1,38 @@
-/** Anthropic's Messages API: `system` and `messages`, whose roles alternate. */
-import { fileText } from './content.ts';
-import { OPENING, isBlank, mediaNote, withoutTrailingSpace } from './conversation.ts';
-import type { AssistantTurn, Call, Content, MediaContent, ProviderFormat, ReasoningContent, Rendering, Turn } from './conversation.ts';
+/** Anthropic's Messages API: `system` and `messages`, whose roles alternate. Pages are at platform.claude.com, types in @anthropic-ai/sdk. */
+import { asStored, citationsOf, contentBlock, noteSources, resultBlock, textBlock } from './anthropic-blocks.ts';
+import { OPENING, isClientCall, isSigned, mediaNote, withoutTrailingSpace } from './conversation.ts';
+import type { AssistantItem, AssistantTurn, Call, Content, ProviderFormat, ReasoningContent, Rendering, Sent, Turn } from './conversation.ts';
 import { toolName } from './ids.ts';
-import { quote } from './json.ts';
-import { contentOf, outcomeOf } from './tools.ts';
+import { isObject, objectOf, quote, stringOf } from './json.ts';
+import type { StoredPart } from './json.ts';
+import { sentItems } from './omissions.ts';
 
-/** System text of the whole window goes to `system`, in order, one block for each text. */
+/** "Create a Message": `name` of tool_use, `id` of server_tool_use. */
+const NAME_UNITS_MAX = 200;
+const SERVER_ID = /^srvtoolu_\w+$/;
+/** Members of BetaContentBlock that no other provider has, each with a field that tells it from an application's own part. */
+const VERBATIM: ReadonlyMap<string, string> = new Map([['container_upload', 'file_id'], ['mcp_tool_listing', 'mcp_server_name'], ['fallback', 'to'], ['connector_text', 'type']]);
+
+/** System text of the whole window goes to `system`, in order, one block for each text: not all models take it in `messages`. */
 export const anthropic: ProviderFormat = {
-  render: (turns) => {
-    const writer = new AnthropicWriter();
+  members: { system: 'system', messages: 'messages' },
+  render: (turns, sent) => {
+    const writer = new AnthropicWriter(sent);
     for (const turn of turns) writer.add(turn);
     return writer.done();
   },
-  opening: `{"role":"user","content":[${textBlock(OPENING)}]}`,
   systemSeparator: ',',
   overheadTokens: () => 0,
+  // The API has no limit, and its own ids are shorter. Another limit would change the prefix of running conversations.
+  idUnitsMax: 40,
+  // ThinkingBlockParam requires the signature.
+  acceptsReasoning: isSigned,
+  thinkingLayout: 'blocks',
+  isVerbatim: ({ kind, value }) => VERBATIM.has(kind) && (VERBATIM.get(kind) ?? '') in value,
+  serves: ({ id, part: { kind, value } }, result) => {
+    const isCall = kind === 'mcp_tool_use' ? typeof value['server_name'] === 'string' : kind === 'server_tool_use' && SERVER_ID.test(id);
+    return isCall && isObject(value['input']) && (result === null || result.kind.endsWith('_tool_result'));
+  },
 };
 
 interface Message {
@@ -25,11 +42,13 @@ interface Message {
 }
 
 class AnthropicWriter {
+  readonly #sent: Sent;
   readonly #system: string[] = [];
   readonly #messages: Message[] = [];
-  /** Held back until a block follows: a message may not end with thinking, and only one that begins with it may hold any. */
-  #thinking: string[] = [];
-  #beganThinking = false;
+
+  constructor(sent: Sent) {
+    this.#sent = sent;
+  }
 
   add(turn: Turn): void {
     switch (turn.role) {
@@ -37,7 +56,7 @@ class AnthropicWriter {
         for (const text of turn.texts) this.#system.push(textBlock(text));
         break;
       case 'user':
-        for (const item of turn.content) this.#push('user', contentBlock(item));
+        for (const item of turn.content) this.#push('user', this.#compaction(item) ?? contentBlock(item, this.#sent));
         break;
       case 'assistant':
         this.#assistant(turn);
@@ -51,83 +70,82 @@ class AnthropicWriter {
     };
   }
 
-  /** Text goes before the calls: nothing may stand between these and their results. */
-  #assistant({ items }: AssistantTurn): void {
-    const calls: Call[] = [];
+  #assistant(turn: AssistantTurn): void {
+    const items = textBeforeCalls(sentItems(turn, anthropic));
     for (const item of items) {
-      switch (item.type) {
-        case 'text':
-          // A final assistant message must not end in white space.
-          this.#push('assistant', textBlock(withoutTrailingSpace(item.text)));
-          break;
-        case 'media':
-          this.#push('assistant', textBlock(mediaNote(item)));
-          break;
-        case 'reasoning':
-          this.#think(item);
-          break;
-        case 'call':
-          calls.push(item);
-      }
+      // Text that the model is to continue must not end in white space.
+      const isPrefill = item === items.at(-1) && turn.next !== 'user';
+      this.#push('assistant', this.#block(item, { isOfClaude: turn.isOfClaude, isPrefill }));
     }
-    for (const { id, name, input } of calls) this.#push('assistant', `{"type":"tool_use","id":"${id}","name":"${toolName(name)}","input":${input}}`);
-    for (const call of calls) this.#push('user', resultBlock(call));
+    for (const item of items) if (isClientCall(item)) this.#push('user', resultBlock(item, this.#sent));
   }
 
-  /** Thinking without Anthropic's signature is left out: the API refuses it. */
-  #think({ text, signature, redacted }: ReasoningContent): void {
-    if (redacted !== '') this.#thinking.push(`{"type":"redacted_thinking","data":${quote(redacted)}}`);
-    else if (signature !== '') this.#thinking.push(`{"type":"thinking","thinking":${quote(text)},"signature":${quote(signature)}}`);
+  #block(item: AssistantItem, { isOfClaude, isPrefill }: { readonly isOfClaude: boolean; readonly isPrefill: boolean }): string {
+    switch (item.type) {
+      case 'text': {
+        const { part } = item;
+        const text = isOfClaude && !isPrefill ? item.text : withoutTrailingSpace(item.text);
+        if (!isOfClaude || part?.kind !== 'text' || part.value['text'] !== item.text) return this.#compaction(item) ?? textBlock(text);
+        return asStored(part, { id: null, text: quote(text), citations: citationsOf(part, this.#sent) });
+      }
+      case 'media':
+        return textBlock(mediaNote(item));
+      case 'reasoning':
+        return thinkingBlock(item);
+      case 'verbatim':
+        noteSources(item.part, this.#sent);
+        return asStored(item.part, this.#caller(item.part));
+      case 'call':
+        return this.#call(item, isOfClaude);
+    }
+  }
+
+  #call({ id, name, input, part, isServed }: Call, isOfClaude: boolean): string {
+    const { kind, value } = part;
+    if (isServed) this.#sent.set(`call ${id}`);
+    const isComplete = kind === 'tool_use' && 'id' in value && value['name'] === name && name.length <= NAME_UNITS_MAX && isObject(value['input']);
+    const isVerbatim = isServed || (isComplete && (isOfClaude || value['caller'] != null || value['toolset_name'] != null));
+    if (isVerbatim) return asStored(part, { id: `"${id}"`, ...this.#caller(part) });
+    return `{"type":"tool_use","id":"${id}","name":"${toolName(name, NAME_UNITS_MAX)}","input":${input}}`;
+  }
+
+  /** The code that made a call must be in the request. @ai-sdk/anthropic removes `caller` otherwise too. */
+  #caller({ value }: StoredPart): { readonly caller?: null } {
+    const id = stringOf(objectOf(value, 'caller') ?? {}, 'tool_id');
+    return id === '' || this.#sent.has(`call ${id}`) ? {} : { caller: null };
+  }
+
+  /** A signed summary must open the request and be the only one (error compaction_block_misplaced). Null: it is sent as text. */
+  #compaction({ part }: Content): string | null {
+    if (part?.kind !== 'compaction' || stringOf(part.value, 'content') === '' || this.#sent.has('signed compaction')) return null;
+    if (part.value['signature'] == null) return asStored(part);
+    return this.#sent.set('message') && this.#sent.set('signed compaction') ? asStored(part) : null;
   }
 
   #push(role: Message['role'], block: string): void {
-    let last = this.#messages.at(-1);
-    if (last === undefined || last.role !== role) {
-      last = { role, blocks: [] };
-      this.#messages.push(last);
-      this.#beganThinking = role === 'assistant' && this.#thinking.length > 0;
-    }
-    if (role === 'assistant' && this.#beganThinking) for (const thought of this.#thinking) last.blocks.push(thought);
-    this.#thinking = [];
-    last.blocks.push(block);
+    const last = this.#messages.at(-1);
+    if (last?.role === role) return void last.blocks.push(block);
+    if (this.#sent.set('message') && role === 'assistant') this.#messages.push({ role: 'user', blocks: [textBlock(OPENING)] });
+    this.#messages.push({ role, blocks: [block] });
   }
 }
 
-function textBlock(text: string): string {
-  return `{"type":"text","text":${quote(text)}}`;
+/** No text may stand between calls and their results. As in @ai-sdk/anthropic, calls move behind text but not behind thinking. */
+function textBeforeCalls(items: readonly AssistantItem[]): readonly AssistantItem[] {
+  const stretches: AssistantItem[][] = [[]];
+  for (const item of items) {
+    if (item.type === 'reasoning') stretches.push([]);
+    stretches.at(-1)?.push(item);
+  }
+  return stretches.flatMap((stretch) => {
+    const call = stretch.findIndex(isClientCall);
+    if (call === -1 || stretch.findLastIndex(({ type }) => type === 'text' || type === 'media') < call) return stretch;
+    return [...stretch.filter((item) => !isClientCall(item)), ...stretch.filter(isClientCall)];
+  });
 }
 
-function resultBlock(call: Call): string {
-  const outcome = outcomeOf(call);
-  const content = contentOf(outcome);
-  const failed = outcome.form === 'denied' || outcome.failed;
-  // An error's content must be text alone.
-  const error = failed && content.every((item) => item.type === 'text') ? ',"is_error":true' : '';
-  const [only] = content;
-  const body = content.length === 1 && only?.type === 'text' ? quote(only.text) : `[${content.map(contentBlock).join(',')}]`;
-  return `{"type":"tool_result","tool_use_id":"${call.id}","content":${body}${error}}`;
-}
-
-function contentBlock(item: Content): string {
-  if (item.type === 'text') return textBlock(item.text);
-  return mediaBlock(item) ?? textBlock(fileText(item) ?? mediaNote(item));
-}
-
-/** The API fetches over https only. */
-function fetchable(url: string): boolean {
-  return url.toLowerCase().startsWith('https:');
-}
-
-const IMAGES: ReadonlySet<string> = new Set(['image/png', 'image/jpeg', 'image/gif', 'image/webp']);
-
-/** The block for a medium; null where the API has none. */
-function mediaBlock({ kind, data, url, fileId, home, mediaType, name }: MediaContent): string | null {
-  if (kind === 'audio') return null;
-  const type = kind === 'image' ? 'image' : 'document';
-  const title = type === 'document' && !isBlank(name) ? `,"title":${quote(name)}` : '';
-  const block = (source: string): string => `{"type":"${type}","source":${source}${title}}`;
-  if (fileId !== '') return home === 'anthropic' ? block(`{"type":"file","file_id":${quote(fileId)}}`) : null;
-  if (url !== '') return fetchable(url) && (kind === 'image' || mediaType === 'application/pdf' || mediaType === '') ? block(`{"type":"url","url":${quote(url)}}`) : null;
-  if (kind === 'image' ? IMAGES.has(mediaType) : mediaType === 'application/pdf') return block(`{"type":"base64","media_type":"${mediaType}","data":${quote(data)}}`);
-  return null;
+function thinkingBlock({ text, signature, redacted, part }: ReasoningContent): string {
+  if (part.kind === 'redacted_thinking' || (part.kind === 'thinking' && part.value['thinking'] === text)) return asStored(part, { id: null, text: null });
+  if (redacted !== '') return `{"type":"redacted_thinking","data":${quote(redacted)}}`;
+  return `{"type":"thinking","thinking":${quote(text)},"signature":${quote(signature)}}`;
 }

@@ -2,29 +2,19 @@
  * Reads text, media and reasoning from stored parts in the layouts of OpenAI, Anthropic, the AI SDK and others. Calls and
  * results are in tools.ts. A part of unknown type, or of unknown shape for its type, is shown as its JSON text.
  */
-import { mediaTypeOf } from '../contexts/index.ts';
-import { isBlank, textContent } from './conversation.ts';
-import type { Content, FileHome, MediaContent, ReasoningContent } from './conversation.ts';
-import { isObject, memberText, objectOf, quote, stringOf } from './json.ts';
-import type { JsonObject } from './json.ts';
-
-/** A stored part and its JSON text. */
-export interface StoredPart {
-  readonly kind: string;
-  readonly value: JsonObject;
-  readonly text: string;
-}
+import { isReasoning, mediaTypeOf } from '../contexts/index.ts';
+import { isBlank } from './conversation.ts';
+import type { Content, MediaContent, ReasoningContent } from './conversation.ts';
+import { isObject, memberText, objectOf, objectsOf, stringOf, withMembers } from './json.ts';
+import type { JsonObject, StoredPart } from './json.ts';
 
 export type Reading = readonly (Content | ReasoningContent)[];
 
 const NOTHING: Reading = [];
 
-/** Parts of the AI SDK and the Responses API that are never sent to a model. */
+/** Parts without content for a model, or with content that only their own provider can read. */
 const SILENT: ReadonlySet<string> = new Set([
   'step-start',
-  'source',
-  'source-url',
-  'source-document',
   'reasoning-file',
   'item_reference',
   'tool-approval-request',
@@ -32,7 +22,26 @@ const SILENT: ReadonlySet<string> = new Set([
   'mcp_approval_request',
   'mcp_approval_response',
   'mcp_list_tools',
+  'mcp_tool_listing',
+  'fallback',
+  'additional_tools',
+  'configuration_update',
+  'compaction_trigger',
 ]);
+
+/** Parts that the AI SDK keeps for the page. They have no effect on any request. */
+export function isUnsent(kind: string): boolean {
+  return kind.startsWith('data-') || kind === 'source' || kind === 'source-url' || kind === 'source-document';
+}
+
+/** Whether a message has blocks that only Claude writes, and that bind what stands around them. */
+export function isAnswerOfClaude(parts: readonly StoredPart[]): boolean {
+  return parts.some((part) => {
+    const { kind, value } = part;
+    if (kind === 'text') return objectsOf(value, 'citations').some((citation) => 'cited_text' in citation);
+    return kind === 'server_tool_use' || kind === 'mcp_tool_use' || (kind.endsWith('_tool_result') && 'tool_use_id' in value) || signatureOf(part) !== '';
+  });
+}
 
 /** Content of a part; empty if it has none for the model. */
 export function readContent(part: StoredPart): Reading {
@@ -42,58 +51,93 @@ export function readContent(part: StoredPart): Reading {
     case 'input_text':
     case 'output_text':
     case 'summary_text':
-      return typeof value['text'] === 'string' ? textOf(value['text'], optionsOf(part)) : asJson(part);
+      return typeof value['text'] === 'string' ? textOf(value['text'], part) : asJson(part);
     case 'refusal':
-      return typeof value['refusal'] === 'string' ? textOf(value['refusal'], '') : asJson(part);
+      return typeof value['refusal'] === 'string' ? textOf(value['refusal'], part) : asJson(part);
+    case 'compaction':
+      return 'content' in value || 'encrypted_content' in value ? textOf(stringOf(value, 'content'), part) : asJson(part);
+    case 'custom':
+      return isCustomPart(part) ? NOTHING : asJson(part);
     case 'reasoning':
     case 'thinking':
     case 'redacted_thinking':
     case 'redacted-reasoning':
       return readReasoning(part);
     default: {
-      if (SILENT.has(kind) || kind.startsWith('data-')) return NOTHING;
+      if (SILENT.has(kind) || isUnsent(kind)) return NOTHING;
       const media = readMedia(kind, value);
-      return media === null ? asJson(part) : [media];
+      return media === null ? asJson(part) : [{ ...media, options: optionsOf(part), part }];
     }
   }
 }
 
-function textOf(text: string, options: string): Reading {
-  return isBlank(text) ? NOTHING : [{ type: 'text', text, options }];
+/** The AI SDK's part for content of one provider, with a `kind` such as `openai.compaction`. */
+export function isCustomPart({ kind, value }: StoredPart): boolean {
+  return kind === 'custom' && stringOf(value, 'kind').includes('.');
+}
+
+function textOf(text: string, part: StoredPart): Reading {
+  return isBlank(text) ? NOTHING : [{ type: 'text', text, options: optionsOf(part), part }];
 }
 
 function asJson(part: StoredPart): Reading {
-  return [textContent(part.text)];
+  return [{ type: 'text', text: part.text, options: '', part }];
 }
 
-/** Their options refer to items stored at OpenAI, which refuses them if the window lacks the reasoning before them. */
-const REFERRING: ReadonlySet<string> = new Set(['openai', 'azure']);
+const OPENAI: ReadonlySet<string> = new Set(['openai', 'azure']);
+/** @ai-sdk/openai replaces a part with an `itemId` by a reference, which OpenAI refuses without the items around it, or once expired. */
+const OF_STORED_ITEM: ReadonlySet<string> = new Set(['itemId', 'annotations', 'logprobs']);
 
 /** `providerOptions` of the AI SDK as JSON text, from a model part or the metadata of a UI part; '' for none. */
-export function optionsOf({ value, text }: StoredPart): string {
-  for (const name of ['providerOptions', 'callProviderMetadata', 'providerMetadata']) {
-    const options = value[name];
-    if (!isObject(options)) continue;
-    const names = Object.keys(options);
-    const kept = names.filter((provider) => !REFERRING.has(provider) && isObject(options[provider]));
-    if (kept.length === 0) return '';
-    const raw = memberText(text, name) ?? '{}';
-    if (kept.length === names.length) return raw;
-    return `{${kept.map((provider) => `${quote(provider)}:${memberText(raw, provider) ?? '{}'}`).join(',')}}`;
-  }
-  return '';
+export function optionsOf({ kind, value, text }: StoredPart, names = ['providerOptions', 'callProviderMetadata', 'providerMetadata']): string {
+  const name = names.find((field) => isObject(value[field]));
+  if (name === undefined) return '';
+  const raw = memberText(text, name) ?? '{}';
+  const given = Object.entries(objectOf(value, name) ?? {});
+  if (given.length > 0 && given.every(([provider, options]) => isObject(options) && (kind === 'custom' || !OPENAI.has(provider)))) return raw;
+  const kept = withMembers(raw, (provider, options) => {
+    if (!options.startsWith('{')) return null;
+    if (!OPENAI.has(provider)) return options;
+    const rest = withMembers(options, (field, setting) => (OF_STORED_ITEM.has(field) || setting === 'null' ? null : setting));
+    return rest === '{}' ? null : rest;
+  });
+  return kept === '{}' ? '' : kept;
+}
+
+function optionsFor({ value }: StoredPart, provider: string): JsonObject {
+  return objectOf(objectOf(value, 'providerOptions') ?? objectOf(value, 'providerMetadata') ?? {}, provider) ?? {};
+}
+
+/** Anthropic refuses signatures of other providers. */
+function sealOf(part: StoredPart): Pick<ReasoningContent, 'signature' | 'redacted'> {
+  const anthropic = optionsFor(part, 'anthropic');
+  return {
+    signature: stringOf(part.kind === 'thinking' ? part.value : anthropic, 'signature'),
+    redacted: part.kind.startsWith('redacted') ? stringOf(part.value, 'data') : stringOf(anthropic, 'redactedData'),
+  };
+}
+
+/** The text that identifies a thinking block of Claude; '' for any other part. */
+export function signatureOf(part: StoredPart): string {
+  if (!isReasoning(part.kind)) return '';
+  const { signature, redacted } = sealOf(part);
+  return redacted || signature;
+}
+
+/** OpenAI's encrypted reasoning in a part; '' for none. */
+export function encryptedOf(part: StoredPart): string {
+  const name = 'reasoningEncryptedContent';
+  return stringOf(part.value, 'encrypted_content') || stringOf(optionsFor(part, 'openai'), name) || stringOf(optionsFor(part, 'azure'), name);
 }
 
 function readReasoning(part: StoredPart): Reading {
   const { value } = part;
-  const anthropic = objectOf(objectOf(value, 'providerOptions') ?? objectOf(value, 'providerMetadata') ?? {}, 'anthropic') ?? {};
   const text = stringOf(value, 'thinking') || stringOf(value, 'text') || summaryOf(value);
-  // Anthropic refuses signatures of other providers.
-  const signature = part.kind === 'thinking' ? stringOf(value, 'signature') : stringOf(anthropic, 'signature');
-  const redacted = part.kind.startsWith('redacted') ? stringOf(value, 'data') : stringOf(anthropic, 'redactedData');
+  const { signature, redacted } = sealOf(part);
+  const encrypted = encryptedOf(part);
   const options = optionsOf(part);
-  if (isBlank(text) && signature === '' && redacted === '' && options === '') return NOTHING;
-  return [{ type: 'reasoning', text, signature, redacted, options }];
+  if (isBlank(text) && signature === '' && redacted === '' && encrypted === '' && options === '') return NOTHING;
+  return [{ type: 'reasoning', text, signature, redacted, encrypted, options, part, isOutdated: false }];
 }
 
 /** Reasoning items of the Responses API have a list of texts. */
@@ -108,12 +152,14 @@ function summaryOf(value: JsonObject): string {
   return pieces.join('\n\n');
 }
 
+type Medium = Omit<MediaContent, 'options' | 'part'>;
+
 /** An image, file or recording in any known shape; null for anything else. */
-function readMedia(kind: string, value: JsonObject): MediaContent | null {
+function readMedia(kind: string, value: JsonObject): Medium | null {
   switch (kind) {
     case 'image':
     case 'document':
-      if (isObject(value['image'])) return sourceMedia('image', value);
+      if (isObject(value['image'])) return sourceMedia('image', value) ?? modelMedia(kind, value);
       return value['source'] === undefined ? modelMedia(kind, value) : anthropicMedia(kind, value);
     case 'image_url': {
       const image = objectOf(value, 'image_url');
@@ -123,12 +169,12 @@ function readMedia(kind: string, value: JsonObject): MediaContent | null {
     case 'input_image':
     case 'computer_screenshot':
       if (value['image'] !== undefined) return sourceMedia('image', value);
-      return media({ kind: 'image', at: stringOf(value, 'image_url'), fileId: stringOf(value, 'file_id'), detail: stringOf(value, 'detail') });
+      return media({ kind: 'image', at: stringOf(value, 'image_url'), fileIds: { openai: value['file_id'] }, detail: stringOf(value, 'detail') });
     case 'file':
       return value['file'] === undefined ? modelMedia('file', value) : sourceMedia('file', value);
     case 'input_file':
       if (value['file'] !== undefined) return sourceMedia('file', value);
-      return media({ kind: 'file', at: stringOf(value, 'file_data') || stringOf(value, 'file_url'), fileId: stringOf(value, 'file_id'), name: stringOf(value, 'filename') });
+      return media({ kind: 'file', at: stringOf(value, 'file_data') || stringOf(value, 'file_url'), fileIds: { openai: value['file_id'] }, name: stringOf(value, 'filename') });
     case 'audio':
     case 'input_audio': {
       const audio = objectOf(value, 'input_audio') ?? value;
@@ -142,16 +188,18 @@ function readMedia(kind: string, value: JsonObject): MediaContent | null {
     case 'image-url':
     case 'file-data':
     case 'file-url':
+    case 'file-reference':
+    case 'image-file-reference':
       return modelMedia(kind.startsWith('image') ? 'image' : 'file', value);
     default:
       return null;
   }
 }
 
-function anthropicMedia(kind: 'image' | 'document', value: JsonObject): MediaContent | null {
+function anthropicMedia(kind: 'image' | 'document', value: JsonObject): Medium | null {
   const source = objectOf(value, 'source');
   if (source === null) return null;
-  const rest = { kind: kind === 'image' ? 'image' : 'file', mediaType: stringOf(source, 'media_type'), name: stringOf(value, 'title'), home: 'anthropic' } as const;
+  const rest = { kind: kind === 'image' ? 'image' : 'file', mediaType: stringOf(source, 'media_type'), name: stringOf(value, 'title') } as const;
   switch (source['type']) {
     case 'base64':
       return media({ ...rest, at: stringOf(source, 'data') });
@@ -160,19 +208,19 @@ function anthropicMedia(kind: 'image' | 'document', value: JsonObject): MediaCon
     case 'url':
       return media({ ...rest, at: stringOf(source, 'url') });
     case 'file':
-      return media({ ...rest, fileId: stringOf(source, 'file_id') });
+      return media({ ...rest, fileIds: { anthropic: source['file_id'] } });
     default:
       return null;
   }
 }
 
 /** OpenAI's chat and the Agents SDK for JavaScript: the content is in a member named like the kind, often an object. */
-function sourceMedia(kind: 'image' | 'file', value: JsonObject): MediaContent | null {
+function sourceMedia(kind: 'image' | 'file', value: JsonObject): Medium | null {
   const source = objectOf(value, kind) ?? {};
   return media({
     kind,
     at: stringOf(value, kind) || stringOf(source, 'file_data') || stringOf(source, 'data') || stringOf(source, 'url'),
-    fileId: stringOf(source, 'file_id') || stringOf(source, 'fileId') || stringOf(source, 'id'),
+    fileIds: { openai: stringOf(source, 'file_id') || stringOf(source, 'fileId') || stringOf(source, 'id') },
     mediaType: stringOf(source, 'mediaType'),
     name: stringOf(value, 'filename') || stringOf(source, 'filename'),
     detail: stringOf(value, 'detail'),
@@ -180,21 +228,24 @@ function sourceMedia(kind: 'image' | 'file', value: JsonObject): MediaContent | 
 }
 
 /** AI SDK: `{image|data|url, mediaType|mimeType, filename}`, or `{data: {type, data|url|text}}`; MCP and LangChain have similar fields. */
-function modelMedia(kind: string, value: JsonObject): MediaContent | null {
+function modelMedia(kind: string, value: JsonObject): Medium | null {
   const tagged = objectOf(value, 'data') ?? {};
   const text = stringOf(tagged, 'text');
   const mediaType = stringOf(value, 'mediaType') || stringOf(value, 'mimeType') || stringOf(value, 'mime_type') || (text === '' ? '' : 'text/plain');
   const at = stringOf(value, 'image') || stringOf(value, 'data') || stringOf(value, 'url') || stringOf(tagged, 'data') || stringOf(tagged, 'url') || Buffer.from(text).toString('base64');
+  // Uploaded files: `providerReference` of UI parts and tool outputs, tagged data, or the bare ids by provider.
+  const bare = objectOf(value, 'image') ?? tagged;
+  const isBare = at === '' && bare['type'] === undefined && (mediaType !== '' || 'openai' in bare || 'anthropic' in bare);
+  const fileIds = objectOf(value, 'providerReference') ?? objectOf(tagged, 'reference') ?? (isBare ? bare : {});
   const image = kind === 'image' || /^image\b/.test(mediaType);
-  return media({ kind: image ? 'image' : mediaType.startsWith('audio/') ? 'audio' : 'file', at, mediaType, name: stringOf(value, 'filename') || stringOf(objectOf(value, 'metadata') ?? {}, 'filename') });
+  return media({ kind: image ? 'image' : mediaType.startsWith('audio/') ? 'audio' : 'file', at, fileIds, mediaType, name: stringOf(value, 'filename') || stringOf(objectOf(value, 'metadata') ?? {}, 'filename') });
 }
 
 interface MediaFields {
   readonly kind: MediaContent['kind'];
   /** Base64, a data URL or a web address. */
   readonly at?: string;
-  readonly fileId?: string;
-  readonly home?: FileHome;
+  readonly fileIds?: JsonObject;
   readonly mediaType?: string;
   readonly name?: string;
   readonly detail?: string;
@@ -208,8 +259,9 @@ const WEB = /^https?:\/\/[^\s]+$/i;
 const SLASHES: Readonly<Record<string, string>> = { '-': '+', _: '/' };
 
 /** Null if there is no valid data, address or file id. */
-function media(fields: MediaFields): MediaContent | null {
-  const { kind, at = '', fileId = '', home = 'openai', name = '', detail = '' } = fields;
+function media(fields: MediaFields): Medium | null {
+  const { kind, at = '', name = '', detail = '' } = fields;
+  const ids = Object.entries(fields.fileIds ?? {}).filter((entry): entry is [string, string] => typeof entry[1] === 'string' && entry[1] !== '');
   let mediaType = (fields.mediaType ?? '').toLowerCase();
   let data = '';
   let url = '';
@@ -231,12 +283,15 @@ function media(fields: MediaFields): MediaContent | null {
     if (data.length % 4 === 1) return null;
     data = data.padEnd(Math.ceil(data.length / 4) * 4, '=');
   }
-  if (data === '' && url === '' && fileId === '') return null;
+  if (data === '' && url === '' && ids.length === 0) return null;
   mediaType = mediaType.replace(/;.*$/s, '').trim();
   if (mediaType === 'image/jpg') mediaType = 'image/jpeg';
   if (!MEDIA_TYPE.test(mediaType)) mediaType = mediaTypeOf(data);
-  return { type: 'media', kind, data, url, fileId, home, mediaType, name, detail: detail === 'low' || detail === 'high' ? detail : '' };
+  return { type: 'media', kind, data, url, fileIds: Object.fromEntries(ids), mediaType, name, detail: ['low', 'high', 'original'].includes(detail) ? detail : '' };
 }
+
+/** Image types of OpenAI ("Images and vision") and of Anthropic (Base64ImageSource in @anthropic-ai/sdk). */
+export const IMAGES: ReadonlySet<string> = new Set(['image/png', 'image/jpeg', 'image/gif', 'image/webp']);
 
 /** Text of a text file, with its name; null for other files and blank ones. */
 export function fileText({ kind, data, mediaType, name }: MediaContent): string | null {

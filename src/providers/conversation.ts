@@ -1,9 +1,12 @@
 /**
  * Conversation without a provider's format: turns of the system, the user and the assistant, in which every call has its
- * results. turns.ts builds it from stored messages, and each provider's file renders it.
+ * results. turns.ts builds it from stored messages, and each provider's file renders it. Each item keeps its stored part, which
+ * a format returns instead of a translation if it has the provider's own layout.
  */
 
-import type { JsonObject } from './json.ts';
+import type { MessageRow } from '../contexts/index.ts';
+import type { JsonObject, StoredPart } from './json.ts';
+import type { MessagePart } from './stored-parts.ts';
 
 /** Never blank. */
 interface TextContent {
@@ -11,12 +14,11 @@ interface TextContent {
   readonly text: string;
   /** `providerOptions` of the AI SDK as JSON text; '' for none. */
   readonly options: string;
+  /** Null for text of the server's own. */
+  readonly part: StoredPart | null;
 }
 
-/** Provider that stores an uploaded file. Others do not know its id. */
-export type FileHome = 'openai' | 'anthropic';
-
-/** An image, a document or a recording. One of `data`, `url` and `fileId` is not empty. */
+/** An image, a document or a recording. One of `data`, `url` and `fileIds` is not empty. */
 export interface MediaContent {
   readonly type: 'media';
   readonly kind: 'image' | 'file' | 'audio';
@@ -24,13 +26,16 @@ export interface MediaContent {
   readonly data: string;
   /** http or https. */
   readonly url: string;
-  readonly fileId: string;
-  readonly home: FileHome;
+  /** Ids of an uploaded file, by the provider that stores it. */
+  readonly fileIds: Readonly<Record<string, string>>;
   /** '' if unknown. */
   readonly mediaType: string;
   readonly name: string;
-  /** OpenAI's `detail` of an image: `low`, `high`, `auto`, or ''. */
+  /** OpenAI's `detail` of an image: `low`, `high`, `original`, or ''. */
   readonly detail: string;
+  /** As in TextContent. */
+  readonly options: string;
+  readonly part: StoredPart;
 }
 
 export interface ReasoningContent {
@@ -40,9 +45,36 @@ export interface ReasoningContent {
   readonly signature: string;
   /** Anthropic's redacted thinking, in place of text; '' for none. */
   readonly redacted: string;
+  /** OpenAI's encrypted reasoning; '' for none. */
+  readonly encrypted: string;
   /** As in TextContent. */
   readonly options: string;
+  readonly part: StoredPart;
+  /** It is signed, and something before it has changed since. */
+  isOutdated: boolean;
 }
+
+/** A part that only its own provider understands. */
+export interface VerbatimContent {
+  readonly type: 'verbatim';
+  readonly part: MessagePart;
+}
+
+/** The stored part that an item of an answer comes from. */
+export interface Origin {
+  /** 0 in a replacement. */
+  readonly seq: number;
+  readonly index: number;
+  readonly kind: string;
+  /** Counts the parts of the window. */
+  readonly number: number;
+  /** Parts of one run follow each other as they were stored. */
+  readonly run: number;
+  /** Reasoning of OpenAI that the part followed may be missing. */
+  readonly isDetached: boolean;
+}
+
+export type Answered<Item> = Item & { readonly origin: Origin };
 
 export type Content = TextContent | MediaContent;
 
@@ -77,17 +109,22 @@ export interface Call {
   /** The input of a free-form (custom) tool as it was written; null for a call with JSON. */
   readonly freeform: string | null;
   readonly options: string;
+  readonly part: StoredPart;
+  /** The provider runs the call itself: its result is an item of an answer, and may be missing while a turn is paused. */
+  isServed: boolean;
   /** Results in the order they were stored. */
-  readonly outputs: Output[];
+  readonly results: StoredPart[];
   /** Null: there is none, or none was asked for. */
   decision: Decision | null;
 }
 
-export type AssistantItem = Content | ReasoningContent | Call;
+export type AssistantItem = Answered<Content | ReasoningContent | VerbatimContent | Call>;
 
 export interface SystemTurn {
   readonly role: 'system';
   readonly texts: string[];
+  /** It was stored with OpenAI's role `developer`. */
+  readonly isDeveloper: boolean;
 }
 
 export interface UserTurn {
@@ -104,22 +141,63 @@ export interface AssistantTurn {
    * calls of the same message are parallel. `closed`: a result was added, or a step has ended.
    */
   state: 'open' | 'answered' | 'closed';
-  /** The window goes on after this turn. */
-  isFollowed: boolean;
+  /** Counts the assistant's turns of the window. */
+  readonly number: number;
+  /** Claude wrote it, with blocks that must return unchanged. */
+  isOfClaude: boolean;
+  /** Role of the turn after it; null at the end of the window. */
+  next: Turn['role'] | null;
 }
 
 export type Turn = SystemTurn | UserTurn | AssistantTurn;
 
+/** Facts about the beginning of a request that later messages refer to, such as ids and cited sources. */
+export class Sent {
+  readonly #facts = new Map<string, string>();
+  readonly #before: Sent | null;
+
+  /** Continues `before` without changing it. */
+  constructor(before: Sent | null = null) {
+    this.#before = before;
+  }
+
+  get(name: string): string | undefined {
+    return this.#facts.get(name) ?? this.#before?.get(name);
+  }
+
+  has(name: string): boolean {
+    return this.get(name) !== undefined;
+  }
+
+  /** Returns false if the name was set before. */
+  set(name: string, value = ''): boolean {
+    const isNew = !this.has(name);
+    this.#facts.set(name, value);
+    return isNew;
+  }
+}
+
 /** One provider's request format. */
 export interface ProviderFormat {
+  /** Names of the system text and of the messages in a request. */
+  readonly members: { readonly system: string; readonly messages: string };
   /** Renders turns. The result for two runs of turns in a row is the result for both, if TurnBuilder.settle parts them. */
-  readonly render: (turns: readonly Turn[]) => Rendering;
-  /** First message of a request whose first turn is the assistant's; null where the provider accepts that. */
-  readonly opening: string | null;
+  readonly render: (turns: readonly Turn[], sent: Sent) => Rendering;
   /** Stands between system texts: in the JSON string or list that holds them. */
   readonly systemSeparator: string;
   /** Tokens that the format adds to those of the texts in so many messages; 0 where none are published. */
   readonly overheadTokens: (messages: number) => number;
+  readonly idUnitsMax: number;
+  readonly acceptsReasoning: (item: ReasoningContent) => boolean;
+  /** Layout in which Claude's thinking is stored after a request of this format; absent if the format has none. */
+  readonly thinkingLayout?: 'blocks' | 'parts';
+  /** For a format with one item for each part of an answer: the parts of a message as such items. */
+  readonly itemsOf?: (parts: readonly MessagePart[], row: MessageRow) => readonly MessagePart[];
+  /** Whether a part of an answer, other than a call or a result, has no translation and returns as it is. */
+  readonly isVerbatim?: (part: MessagePart) => boolean;
+  readonly needsId?: (part: MessagePart) => boolean;
+  /** Whether the provider runs a call itself, and accepts `result` (if there is one yet) as part of its answer. */
+  readonly serves?: (call: Answered<Call>, result: StoredPart | null) => boolean;
 }
 
 /** Members of a request as JSON text. */
@@ -150,7 +228,16 @@ export function withoutTrailingSpace(text: string): string {
 export const OPENING = '[The conversation shown begins with the assistant.]';
 
 export function textContent(text: string): TextContent {
-  return { type: 'text', text, options: '' };
+  return { type: 'text', text, options: '', part: null };
+}
+
+export function isSigned({ signature, redacted }: ReasoningContent): boolean {
+  return signature !== '' || redacted !== '';
+}
+
+/** Whether the item is a call whose result the client sends. */
+export function isClientCall(item: AssistantItem): item is Answered<Call> & { readonly isServed: false } {
+  return item.type === 'call' && !item.isServed;
 }
 
 /** Text in place of content that a provider does not accept. */

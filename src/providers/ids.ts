@@ -1,13 +1,7 @@
 /** Ids and names of calls that every provider accepts. */
 import { hash } from 'node:crypto';
 
-/** Limit of OpenAI, the lowest. */
-const ID_UNITS_MAX = 40;
-/** Limit of OpenAI and Anthropic for the name of a tool. */
-const NAME_UNITS_MAX = 64;
-
-const ID = /^[a-zA-Z0-9_-]{1,40}$/;
-const NAME = /^[a-zA-Z0-9_-]{1,64}$/;
+const VALID = /^[a-zA-Z0-9_-]+$/;
 const HASH_UNITS = 16;
 /** A window has fewer than ten million calls. */
 const SUFFIX_UNITS_MAX = '_9999999'.length;
@@ -20,14 +14,19 @@ export class CallIds {
   readonly #taken = new Set<string>();
   /** Next suffix by the part of the id that suffixes never cut, so that reused ids take constant time. */
   readonly #next = new Map<string, number>();
+  readonly #unitsMax: number;
+
+  constructor(unitsMax: number) {
+    this.#unitsMax = unitsMax;
+  }
 
   issue(id: string): string {
-    const base = ID.test(id) ? id : shorten(id);
+    const base = id.length <= this.#unitsMax && VALID.test(id) ? id : shorten(id, this.#unitsMax);
     let issued = base;
-    const start = base.slice(0, ID_UNITS_MAX - SUFFIX_UNITS_MAX);
+    const start = base.slice(0, this.#unitsMax - SUFFIX_UNITS_MAX);
     for (let n = this.#next.get(start) ?? 2; this.#taken.has(issued); n++) {
       const suffix = `_${n}`;
-      issued = base.slice(0, ID_UNITS_MAX - suffix.length) + suffix;
+      issued = base.slice(0, this.#unitsMax - suffix.length) + suffix;
       this.#next.set(start, n + 1);
     }
     this.#taken.add(issued);
@@ -35,12 +34,12 @@ export class CallIds {
   }
 }
 
-function shorten(id: string): string {
-  const safe = id.slice(0, ID_UNITS_MAX - HASH_UNITS - 1).replace(/[^a-zA-Z0-9_-]/g, '_');
+function shorten(id: string, unitsMax: number): string {
+  const safe = id.slice(0, unitsMax - HASH_UNITS - 1).replace(/[^a-zA-Z0-9_-]/g, '_');
   return `${safe}_${hash('sha256', id, 'hex').slice(0, HASH_UNITS)}`;
 }
 
-/** A valid tool name for OpenAI and Anthropic. */
-export function toolName(name: string): string {
-  return NAME.test(name) ? name : name.slice(0, NAME_UNITS_MAX).replace(/[^a-zA-Z0-9_-]/g, '_');
+/** A name that providers accept for a tool. They differ in its length. */
+export function toolName(name: string, unitsMax: number): string {
+  return name.length <= unitsMax && VALID.test(name) ? name : name.slice(0, unitsMax).replace(/[^a-zA-Z0-9_-]/g, '_');
 }

@@ -6,5 +6,8 @@
  */
 export { itemPrefix, itemsOfMessage, messageOfItem, sharesId } from './items.ts';
 export type { ItemMessage } from './items.ts';
-export { PROVIDERS, ProviderWindow } from './provider-formats.ts';
+export { forkMarker } from './fork-marks.ts';
+export { OMISSIONS } from './omissions.ts';
+export { Prompts } from './prompts.ts';
+export { omittedFor, PROVIDERS, ProviderWindow } from './provider-formats.ts';
 export type { Provider } from './provider-formats.ts';

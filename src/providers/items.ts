@@ -4,14 +4,13 @@
  */
 import { classifyPart, pairType, PartRole } from '../contexts/index.ts';
 import { mediaNote } from './conversation.ts';
-import type { AssistantTurn, Content, Output } from './conversation.ts';
+import type { Content, Output } from './conversation.ts';
 import { readContent } from './content.ts';
-import type { StoredPart } from './content.ts';
 import { isObject, objectOf, stringOf } from './json.ts';
-import type { JsonObject } from './json.ts';
+import type { JsonObject, StoredPart } from './json.ts';
 import { fromPydantic } from './pydantic.ts';
+import { speakerNamed } from './stored-parts.ts';
 import { contentOf, readCall, readOutput } from './tools.ts';
-import { speakerNamed } from './turns.ts';
 
 /** A message as appends take it. */
 export interface ItemMessage {
@@ -29,7 +28,7 @@ const AGENTS_FIELDS: readonly string[] = ['image', 'file', 'providerData', 'prom
 const ITEM = /^((function|custom_tool|computer|web_search|file_search|code_interpreter|image_generation|local_shell|shell|apply_patch|tool_search|clock|video_metadata|video_read)_(call|output|call_output)|mcp_(call|list_tools|approval_request|approval_response)|program(_output)?|compaction(_trigger)?|item_reference|additional_tools|configuration_update|reasoning_deadline|current_time_reminder)$/;
 
 /** Metadata field of a message in the layout of a framework: by the layout's name, what it has beside role and parts. */
-const LAYOUT = 'fastpaca';
+export const LAYOUT = 'fastpaca';
 /** Metadata of a message whose only part is an item, of any type. Sessions of the Python client write the same. */
 const WHOLE_ITEM = { [LAYOUT]: { openai: null } };
 
@@ -118,7 +117,7 @@ export function itemsOfMessage({ role: storedRole, parts, metadata = {} }: ItemM
   return items;
 }
 
-function isItem(value: JsonObject): boolean {
+export function isItem(value: JsonObject): boolean {
   const kind = stringOf(value, 'type');
   // The Agents SDK for JavaScript has calls of the same name in a layout of its own.
   return kind === 'reasoning' ? Array.isArray(value['summary']) : ITEM.test(kind) && value['callId'] === undefined;
@@ -146,8 +145,7 @@ function toolItems(part: StoredPart): { readonly call: JsonObject | null; readon
   const { kind, value } = part;
   const { role, callId } = kind === 'mcp_call' ? { role: PartRole.both, callId: stringOf(value, 'id') } : classifyPart(value);
   if (role === PartRole.none || callId === '' || kind.includes('approval')) return null;
-  const turn: AssistantTurn = { role: 'assistant', items: [], state: 'open', isFollowed: false };
-  const { name, input } = readCall(part, { id: callId, storedId: callId, turn });
+  const { name, input } = readCall(part);
   const call = { type: 'function_call', call_id: callId, name, arguments: input, status: 'completed' };
   return { call: role === PartRole.result ? null : call, output: role === PartRole.call ? null : outputItem(callId, readOutput(part)) };
 }
@@ -171,11 +169,11 @@ function outputParts({ output }: OutputItem): JsonObject[] {
   return typeof output === 'string' ? [{ type: 'input_text', text: output }] : output;
 }
 
-function messagePart(content: Content, role: string): JsonObject {
+export function messagePart(content: Content, role: string): JsonObject {
   if (content.type === 'text') return textPart(content.text, role);
-  const { kind, data, url, fileId, home, mediaType, name, detail } = content;
+  const { kind, data, url, mediaType, name, detail, fileIds: { openai: fileId = '' } } = content;
   // OpenAI takes no files in answers, and none that are stored elsewhere.
-  if (role === 'assistant' || kind === 'audio' || (fileId !== '' && home !== 'openai')) return textPart(mediaNote(content), role);
+  if (role === 'assistant' || kind === 'audio' || (fileId === '' && data === '' && url === '')) return textPart(mediaNote(content), role);
   const address = data === '' ? url : `data:${mediaType};base64,${data}`;
   if (kind === 'image') return { type: 'input_image', detail: detail === '' ? 'auto' : detail, ...(fileId === '' ? { image_url: address } : { file_id: fileId }) };
   const source = fileId !== '' ? { file_id: fileId } : data === '' ? { file_url: url } : { file_data: address };

@@ -5,6 +5,13 @@
 
 export type JsonObject = Readonly<Record<string, unknown>>;
 
+/** A stored part, or a block inside one, and its JSON text. */
+export interface StoredPart {
+  readonly kind: string;
+  readonly value: JsonObject;
+  readonly text: string;
+}
+
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 const COMMA = 0x2c;
@@ -32,6 +39,17 @@ export function objectOf(object: JsonObject, name: string): JsonObject | null {
   return isObject(value) ? value : null;
 }
 
+/** A block inside a part, or a part that was translated. */
+export function partOf(value: JsonObject): StoredPart {
+  return { kind: stringOf(value, 'type'), value, text: JSON.stringify(value) };
+}
+
+/** The objects of a list member; none where it is no list. */
+export function objectsOf(object: JsonObject, name: string): JsonObject[] {
+  const value = object[name];
+  return Array.isArray(value) ? value.filter(isObject) : [];
+}
+
 /** An attachment (src/contexts/attachments.ts) inside JSON that is sent as text, where no model can read its base64. */
 const FILE_IN_TEXT = /[A-Za-z0-9+/]{16}\\u0001[0-9a-f]{64}/g;
 
@@ -44,19 +62,36 @@ export function quote(text: string): string {
 /** Text of a member of the JSON object `text`; of the last one if the name is repeated, like JSON.parse. */
 export function memberText(text: string, name: string): string | null {
   let found: string | null = null;
+  forEachMember(text, (keyStart, keyEnd, start, end) => {
+    if (keyIs(text, keyStart, keyEnd, name)) found = text.slice(start, end);
+  });
+  return found === null ? null : wellFormed(found);
+}
+
+/** The JSON object `text` with other members. `change` gets and returns the JSON text of each value; null leaves it out. */
+export function withMembers(text: string, change: (name: string, value: string) => string | null): string {
+  const members: string[] = [];
+  forEachMember(text, (keyStart, keyEnd, start, end) => {
+    const key = text.slice(keyStart, keyEnd);
+    const value = change(key.includes('\\') ? String(JSON.parse(key)) : key.slice(1, -1), text.slice(start, end));
+    if (value !== null) members.push(`${key}:${value}`);
+  });
+  return wellFormed(`{${members.join(',')}}`);
+}
+
+/** Calls `visit` with the bounds of each key, quotes included, and of its value. */
+function forEachMember(text: string, visit: (keyStart: number, keyEnd: number, start: number, end: number) => void): void {
   let at = afterSpace(text, afterSpace(text, 0) + 1);
   while (at < text.length && text.charCodeAt(at) === QUOTE) {
     const keyEnd = stringEnd(text, at);
-    const matches = keyIs(text, at, keyEnd, name);
     // Past the colon.
     const start = afterSpace(text, afterSpace(text, keyEnd) + 1);
     const end = valueEnd(text, start);
-    if (matches) found = text.slice(start, end);
+    visit(at, keyEnd, start, end);
     at = afterSpace(text, end);
     if (text.charCodeAt(at) !== COMMA) break;
     at = afterSpace(text, at + 1);
   }
-  return found === null ? null : wellFormed(found);
 }
 
 /** `text` if it is a JSON object that is not too deep, such as the `arguments` of a call; otherwise null. */

@@ -1,21 +1,28 @@
 /** OpenAI's Chat Completions: `messages`. */
-import { fileText } from './content.ts';
+import { IMAGES, fileText } from './content.ts';
 import { mediaNote, textContent } from './conversation.ts';
 import type { AssistantTurn, Call, Content, MediaContent, Output, ProviderFormat, Turn } from './conversation.ts';
 import { toolName } from './ids.ts';
-import { quote } from './json.ts';
+import { isObject, memberText, quote } from './json.ts';
+import { sentItems } from './omissions.ts';
 import { contentOf, outcomeOf } from './tools.ts';
 
 /** Published for the chat models (OpenAI Cookbook, "How to count tokens with tiktoken"): per message, and for the reply. */
 const MESSAGE_TOKENS = 3;
 const REPLY_TOKENS = 3;
+/** FunctionDefinition in the package openai. */
+const NAME_UNITS_MAX = 64;
 
 /** System text stays where it was said. */
 export const openai: ProviderFormat = {
+  members: { system: 'system', messages: 'messages' },
   render: (turns) => ({ system: null, messages: turns.flatMap(messagesOf) }),
-  opening: null,
   systemSeparator: '',
   overheadTokens: (messages) => messages * MESSAGE_TOKENS + REPLY_TOKENS,
+  // The API answers "Expected a string with maximum length 40".
+  idUnitsMax: 40,
+  // ChatCompletionAssistantMessageParam has no field for it.
+  acceptsReasoning: () => false,
 };
 
 function messagesOf(turn: Turn): string[] {
@@ -35,11 +42,10 @@ function userMessage(content: readonly Content[]): string {
   return `{"role":"user","content":${oneOrMany(content.map(userPart), text)}}`;
 }
 
-/** Reasoning is left out: the API does not accept it. */
-function assistantMessages({ items }: AssistantTurn): string[] {
+function assistantMessages(turn: AssistantTurn): string[] {
   const texts: string[] = [];
   const calls: Call[] = [];
-  for (const item of items) {
+  for (const item of sentItems(turn, openai)) {
     if (item.type === 'text') texts.push(item.text);
     else if (item.type === 'media') texts.push(mediaNote(item));
     else if (item.type === 'call') calls.push(item);
@@ -53,15 +59,17 @@ function assistantMessages({ items }: AssistantTurn): string[] {
     const outcome = outcomeOf(call);
     messages.push(`{"role":"tool","tool_call_id":"${call.id}","content":${quote(resultText(outcome))}}`);
     const media = contentOf(outcome).filter((item) => item.type === 'media' && userMedia(item) !== null);
-    if (media.length > 0) shown.push(textContent(`[returned by the tool ${toolName(call.name)}]`), ...media);
+    if (media.length > 0) shown.push(textContent(`[returned by the tool ${toolName(call.name, NAME_UNITS_MAX)}]`), ...media);
   }
   // A tool message holds text only, so images follow in a message of the user.
   return shown.length > 0 ? [...messages, userMessage(shown)] : messages;
 }
 
-function toolCall({ id, name, input, freeform }: Call): string {
-  if (freeform !== null) return `{"id":"${id}","type":"custom","custom":{"name":"${toolName(name)}","input":${quote(freeform)}}}`;
-  return `{"id":"${id}","type":"function","function":{"name":"${toolName(name)}","arguments":${quote(input)}}}`;
+function toolCall({ id, name, input, freeform, part }: Call): string {
+  if (freeform !== null) return `{"id":"${id}","type":"custom","custom":{"name":"${toolName(name, NAME_UNITS_MAX)}","input":${quote(freeform)}}}`;
+  // Gemini's OpenAI-compatible endpoint refuses a call without the thought signature that it put here.
+  const extra = isObject(part.value['extra_content']) ? `,"extra_content":${memberText(part.text, 'extra_content')}` : '';
+  return `{"id":"${id}","type":"function","function":{"name":"${toolName(name, NAME_UNITS_MAX)}","arguments":${quote(input)}}${extra}}`;
 }
 
 function resultText(outcome: Output): string {
@@ -89,7 +97,6 @@ function userPart(item: Content): string {
   return userMedia(item) ?? textPart(fileText(item) ?? mediaNote(item));
 }
 
-const IMAGES: ReadonlySet<string> = new Set(['image/png', 'image/jpeg', 'image/gif', 'image/webp']);
 const AUDIO: ReadonlyMap<string, string> = new Map([
   ['audio/mpeg', 'mp3'],
   ['audio/mp3', 'mp3'],
@@ -99,7 +106,7 @@ const AUDIO: ReadonlyMap<string, string> = new Map([
 
 /** The content part for a medium; null where Chat Completions has none. */
 function userMedia(media: MediaContent): string | null {
-  const { kind, data, url, fileId, home, mediaType, name, detail } = media;
+  const { kind, data, url, mediaType, name, detail, fileIds: { openai: fileId } } = media;
   switch (kind) {
     case 'image': {
       const address = data !== '' ? (IMAGES.has(mediaType) ? `data:${mediaType};base64,${data}` : '') : url;
@@ -107,7 +114,7 @@ function userMedia(media: MediaContent): string | null {
       return `{"type":"image_url","image_url":{"url":${quote(address)}${detail === '' ? '' : `,"detail":"${detail}"`}}}`;
     }
     case 'file':
-      if (fileId !== '' && home === 'openai') return `{"type":"file","file":{"file_id":${quote(fileId)}}}`;
+      if (fileId !== undefined) return `{"type":"file","file":{"file_id":${quote(fileId)}}}`;
       if (data === '' || mediaType !== 'application/pdf') return null;
       return `{"type":"file","file":{"filename":${quote(name === '' ? 'document.pdf' : name)},"file_data":${quote(`data:application/pdf;base64,${data}`)}}}`;
     case 'audio': {

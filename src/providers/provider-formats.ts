@@ -2,36 +2,66 @@
 import { aiSdk } from './ai-sdk.ts';
 import { anthropic } from './anthropic.ts';
 import { TurnBuilder, type WindowElement } from './turns.ts';
-import type { ProviderFormat, Rendering, Turn } from './conversation.ts';
+import { Sent } from './conversation.ts';
+import type { Origin, ProviderFormat, Rendering } from './conversation.ts';
+import { omissionsOf, type Omission } from './omissions.ts';
 import { openai } from './openai.ts';
+import { openaiResponses } from './openai-responses.ts';
+import { signaturesOf, type Prompts } from './prompts.ts';
 
-const FORMATS = { openai, anthropic, 'ai-sdk': aiSdk } satisfies Record<string, ProviderFormat>;
+const FORMATS = { openai, anthropic, 'ai-sdk': aiSdk, 'openai-responses': openaiResponses } satisfies Record<string, ProviderFormat>;
 
 export type Provider = keyof typeof FORMATS;
 export const PROVIDERS = Object.keys(FORMATS) as Provider[];
 
+type History = Pick<Prompts, 'unchanged'>;
+
+/** History of a conversation that was only appended to. */
+const APPENDED: History = { unchanged: (_, row) => new Set(signaturesOf(row).values()) };
+const NONE: ReadonlySet<number> = new Set();
+
 /** Renders the elements of a projection for a provider. Deterministic, and total for every row that was stored. */
-export function renderFor(provider: Provider, elements: readonly WindowElement[]): Rendering {
-  const builder = new TurnBuilder();
-  for (const element of elements) builder.add(element);
-  return render(FORMATS[provider], builder.turns, true);
+export function renderFor(provider: Provider, elements: readonly WindowElement[], history = APPENDED): Rendering {
+  return FORMATS[provider].render(arranged(FORMATS[provider], elements, history).turns, new Sent());
+}
+
+/** The parts of the elements that a format leaves out, in their order. */
+export function omittedFor(provider: Provider, elements: readonly WindowElement[], history: History): (Origin & { readonly reason: Omission })[] {
+  const format = FORMATS[provider];
+  const omissions = arranged(format, elements, history).turns.flatMap((turn) => (turn.role === 'assistant' ? [...omissionsOf(turn, format)].reverse() : []));
+  return omissions.map(([{ origin }, reason]) => ({ ...origin, reason }));
+}
+
+function arranged(format: ProviderFormat, elements: readonly WindowElement[], history: History): TurnBuilder {
+  const builder = new TurnBuilder(format);
+  for (const element of elements) builder.add(element, unchangedOf(element, format, history));
+  return builder;
+}
+
+function unchangedOf({ seq, row }: WindowElement, format: ProviderFormat, history: History): ReadonlySet<number> {
+  return format.thinkingLayout === undefined ? NONE : history.unchanged(seq, row);
 }
 
 /** A window in one provider's format. Elements are added as the log grows; messages that cannot change are rendered once. */
 export class ProviderWindow {
   private readonly format: ProviderFormat;
-  private readonly builder = new TurnBuilder();
+  private readonly builder: TurnBuilder;
   /** System text of settled turns. */
   private system: string | null = null;
-  /** No message is settled yet. */
-  private isStart = true;
+  private readonly sent = new Sent();
 
   constructor(provider: Provider) {
     this.format = FORMATS[provider];
+    this.builder = new TurnBuilder(this.format);
   }
 
-  add(element: WindowElement): void {
-    this.builder.add(element);
+  get members(): ProviderFormat['members'] {
+    return this.format.members;
+  }
+
+  /** Throws what reading rows throws, before anything is added. */
+  add(element: WindowElement, history = APPENDED): void {
+    this.builder.add(element, unchangedOf(element, this.format, history));
   }
 
   /**
@@ -41,10 +71,9 @@ export class ProviderWindow {
   take(): { readonly system: string | null; readonly settled: readonly string[]; readonly open: readonly string[] } | null {
     const final = this.builder.settle();
     if (this.builder.isStale) return null;
-    const settled = render(this.format, final, this.isStart);
+    const settled = this.format.render(final, this.sent);
     this.system = this.joined(this.system, settled.system);
-    this.isStart &&= final.length === 0;
-    const open = render(this.format, this.builder.turns, this.isStart);
+    const open = this.format.render(this.builder.turns, new Sent(this.sent));
     return { system: this.joined(this.system, open.system), settled: settled.messages, open: open.messages };
   }
 
@@ -56,10 +85,4 @@ export class ProviderWindow {
   overheadTokens(messages: number): number {
     return this.format.overheadTokens(messages);
   }
-}
-
-function render(format: ProviderFormat, turns: readonly Turn[], isStart: boolean): Rendering {
-  const { system, messages } = format.render(turns);
-  const isOpened = isStart && format.opening !== null && messages[0]?.startsWith('{"role":"assistant"') === true;
-  return { system, messages: isOpened ? [format.opening, ...messages] : messages };
 }

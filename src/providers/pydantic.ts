@@ -2,9 +2,8 @@
  * Translates parts of Pydantic AI into layouts that the other readers know. Source: pydantic_ai/messages.py of pydantic-ai 2.82.
  */
 import { isPydanticFile, isPydanticPart, pydanticText } from '../contexts/index.ts';
-import type { StoredPart } from './content.ts';
-import { isObject, memberText, objectOf, stringOf } from './json.ts';
-import type { JsonObject } from './json.ts';
+import { isObject, memberText, objectOf, partOf, stringOf } from './json.ts';
+import type { JsonObject, StoredPart } from './json.ts';
 
 /** Parts of a type `data-…` are never sent. */
 const UNSENT = { type: 'data-pydantic' };
@@ -43,10 +42,6 @@ export function fromPydantic(part: StoredPart): StoredPart {
       // User prompts, capabilities and future kinds. Records of the framework's own state have no content.
       return message('user', content);
   }
-}
-
-function partOf(value: JsonObject): StoredPart {
-  return { kind: stringOf(value, 'type'), value, text: JSON.stringify(value) };
 }
 
 function message(role: string, content: unknown): StoredPart {

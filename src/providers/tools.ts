@@ -5,9 +5,8 @@
 import { isBlank, textContent } from './conversation.ts';
 import type { Call, Content, Decision, Output } from './conversation.ts';
 import { optionsOf, readContent } from './content.ts';
-import type { StoredPart } from './content.ts';
-import { isObject, memberText, objectOf, objectText, quote, stringOf } from './json.ts';
-import type { JsonObject } from './json.ts';
+import { isObject, memberText, objectOf, objectText, partOf, quote, stringOf } from './json.ts';
+import type { JsonObject, StoredPart } from './json.ts';
 
 const NAMELESS = 'unknown_tool';
 
@@ -27,17 +26,14 @@ function unwrapped(part: StoredPart): StoredPart {
   return value === null ? part : { kind, value, text: memberText(part.text, kind) ?? '{}' };
 }
 
-export function readCall(part: StoredPart, issued: Pick<Call, 'id' | 'storedId' | 'turn'>): Call {
+export function readCall(part: StoredPart): Pick<Call, 'name' | 'input' | 'freeform' | 'options' | 'decision'> {
   const { kind, value: fields, text } = unwrapped(part);
   const freeform = FREEFORM.has(kind) && typeof fields['input'] === 'string' ? fields['input'] : null;
   return {
-    type: 'call',
-    ...issued,
     name: nameOf(kind, fields),
     input: freeform === null ? inputOf(fields, text) : `{"input":${quote(freeform)}}`,
     freeform,
     options: optionsOf(part),
-    outputs: [],
     decision: decisionOf(objectOf(fields, 'approval') ?? {}),
   };
 }
@@ -77,7 +73,7 @@ export function readOutput(stored: StoredPart): Output {
   const part = unwrapped(stored);
   const { kind, value } = part;
   if (value['state'] === 'output-denied') return { form: 'denied', reason: stringOf(objectOf(value, 'approval') ?? {}, 'reason') };
-  const failed = value['is_error'] === true || value['isError'] === true || value['status'] === 'error';
+  const failed = value['is_error'] === true || value['isError'] === true || value['status'] === 'error' || (value['status'] === 'failed' && 'tool_use_id' in value);
   switch (kind) {
     case 'tool-error':
       return fieldOutput(part, 'error', true) ?? failure('');
@@ -109,7 +105,7 @@ function rest(part: StoredPart, failed: boolean): Output {
 
 function fieldOutput(part: StoredPart, field: string, failed: boolean): Output | null {
   const value = part.value[field];
-  if (Array.isArray(value) && value.length > 0 && value.every(isBlock)) return blocksOutput(value, failed);
+  if (isBlockList(value)) return blocksOutput(value, failed);
   // Computer screenshots, and outputs of the Agents SDK for JavaScript.
   const isOne = field === 'output' && isObject(value) && (value['type'] === 'computer_screenshot' || (part.kind === 'function_call_result' && isBlock(value)));
   if (isOne) return blocksOutput([value], failed);
@@ -136,7 +132,7 @@ function modelOutput(part: StoredPart): Output | null {
     case 'error-json':
       return jsonOutput(text, 'value', value, true);
     case 'content':
-      return Array.isArray(value) && value.every(isBlock) ? blocksOutput(value, false) : jsonOutput(text, 'value', value, false);
+      return Array.isArray(value) && value.every(isObject) ? blocksOutput(value, false) : jsonOutput(text, 'value', value, false);
     case 'execution-denied':
       return { form: 'denied', reason: stringOf(output, 'reason') };
     default:
@@ -169,9 +165,23 @@ function isBlock(value: unknown): value is JsonObject & { readonly type: string 
   return type === 'text' || type === 'input_text' || type === 'output_text' ? typeof value['text'] === 'string' : true;
 }
 
+/** Whether a list is content and not data: its blocks are all known, or some must not become JSON text. */
+function isBlockList(value: unknown): value is JsonObject[] {
+  if (!Array.isArray(value) || value.length === 0) return false;
+  if (value.every(isBlock)) return true;
+  if (!value.every((block) => isObject(block) && typeof block['type'] === 'string')) return false;
+  return value.map(partOf).some((block) => isResultBlock(block) || readContent(block).some((item) => item.type === 'media' && (item.url === '' || 'source' in block.value)));
+}
+
+/** Blocks that only Anthropic has in tool results (BetaToolResultBlockParam in @anthropic-ai/sdk). */
+export function isResultBlock({ kind, value }: StoredPart): boolean {
+  if (kind === 'search_result') return typeof value['source'] === 'string' && typeof value['title'] === 'string' && Array.isArray(value['content']);
+  return (kind === 'tool_reference' && typeof value['tool_name'] === 'string') || (kind === 'browser_state' && Array.isArray(value['tabs']));
+}
+
 function blocksOutput(blocks: readonly JsonObject[], failed: boolean): Output {
   return contentOutput(
-    blocks.flatMap((value) => readContent({ kind: stringOf(value, 'type'), value, text: JSON.stringify(value) })),
+    blocks.flatMap((value) => readContent(partOf(value))),
     failed,
   );
 }
@@ -180,7 +190,8 @@ function contentOutput(reading: ReturnType<typeof readContent>, failed: boolean)
   const content = reading.filter((item): item is Content => item.type !== 'reasoning');
   const only = content[0];
   if (only === undefined) return { form: 'text', text: '', failed };
-  if (content.length === 1 && only.type === 'text') return { form: 'text', text: only.text, failed };
+  const isPlain = only.options === '' && (only.part === null || !isResultBlock(only.part));
+  if (content.length === 1 && only.type === 'text' && isPlain) return { form: 'text', text: only.text, failed };
   return { form: 'content', content, failed };
 }
 
@@ -197,11 +208,12 @@ const EMPTY = '(empty result)';
 
 /** The outputs of a call as one. */
 export function outcomeOf(call: Call): Output {
-  const [first, ...more] = call.outputs;
+  const outputs = call.results.map(readOutput);
+  const [first, ...more] = outputs;
   if (first === undefined) return call.decision?.approved === false ? { form: 'denied', reason: call.decision.reason } : UNANSWERED;
   if (more.length === 0) return first.form === 'text' && isBlank(first.text) ? { ...first, text: EMPTY } : first;
-  const content = call.outputs.flatMap(contentOf);
-  const failed = call.outputs.some((output) => output.form !== 'denied' && output.failed);
+  const content = outputs.flatMap(contentOf);
+  const failed = outputs.some((output) => output.form !== 'denied' && output.failed);
   return content.length === 0 ? { form: 'text', text: EMPTY, failed } : { form: 'content', content, failed };
 }
 

@@ -5,75 +5,101 @@
  * 2. A result belongs to the call that the log paired it with. If the window does not hold that call, it becomes text.
  * 3. Calls share a turn while none of them is answered: parallel calls, in one message or in several. Text that follows an
  *    answer in the same message begins a turn, as does an AI SDK `step-start`.
- * 4. Any other message is one turn; an empty one is none.
+ * 4. A call that the provider runs itself keeps its result in the answer. If the conversation goes on without that result, it
+ *    becomes an ordinary call.
+ * 5. Reasoning shares a turn with the message that it led to. Any other message is one turn; an empty one is none.
  */
-import { PartRole, RoleKind, pairType, replacementKey, rowLinks, rowParts, type Link, type MessageRow, type Place, type ProjectionElement } from '../contexts/index.ts';
-import { textContent } from './conversation.ts';
-import type { AssistantTurn, Call, Content, ReasoningContent, SystemTurn, Turn, UserTurn } from './conversation.ts';
-import { readContent } from './content.ts';
-import type { StoredPart } from './content.ts';
+import { PartRole, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement } from '../contexts/index.ts';
+import { isClientCall, isSigned, textContent } from './conversation.ts';
+import type { Answered, AssistantItem, AssistantTurn, Call, Origin, ProviderFormat, SystemTurn, Turn, UserTurn } from './conversation.ts';
+import { isAnswerOfClaude, readContent, signatureOf } from './content.ts';
 import { CallIds } from './ids.ts';
-import { isObject, stringOf } from './json.ts';
-import type { JsonObject } from './json.ts';
-import { fromPydantic } from './pydantic.ts';
-import { decisionOf, readCall, readOutput } from './tools.ts';
+import { isObject, objectOf, partOf, stringOf } from './json.ts';
+import type { JsonObject, StoredPart } from './json.ts';
+import { sentItems } from './omissions.ts';
+import { Origins } from './origins.ts';
+import { SignedThinking } from './signed-thinking.ts';
+import { partAt, roleOf, speakerNamed, speakerOf } from './stored-parts.ts';
+import type { MessagePart, Speaker } from './stored-parts.ts';
+import { decisionOf, readCall } from './tools.ts';
 
 export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept'>;
 
-/** `tool`: text of a tool message that answers no call. It is shown as the user's, with a label. */
-type Speaker = 'system' | 'user' | 'assistant' | 'tool';
-
-/** Other names of the assistant's role. Unknown roles are the user's. */
-const ASSISTANTS: ReadonlySet<string> = new Set(['model', 'ai', 'bot']);
-
-/** A message and the part of it that makes a call. */
-interface CallPlace {
+/** The message that is being added. */
+interface Message {
   readonly place: Place;
-  readonly index: number;
+  readonly speaker: Speaker;
+  readonly isDeveloper: boolean;
+  readonly isOfClaude: boolean;
+  /** It tells where each of the model's answers begins. */
+  readonly hasSteps: boolean;
+  readonly links: ReadonlyMap<number, Link>;
+  /** Indices of the signed parts whose history is unchanged. */
+  readonly unchanged: ReadonlySet<number>;
 }
 
-/** Adds messages to turns. A message changes earlier turns only by answering their calls. */
+/** Adds messages to turns. A message changes earlier turns only by answering their calls, or by outdating their thinking. */
 export class TurnBuilder {
   /** Turns that may still change. */
   readonly turns: Turn[] = [];
-  /** A message refers to a call that may be in a settled turn: begin again with the window's first message. */
+  /** A message may have changed a settled turn: begin again with the window's first message. */
   isStale = false;
-  private isSettled = false;
-  private readonly ids = new CallIds();
+  private readonly format: ProviderFormat;
+  private readonly ids: CallIds;
+  private readonly origins = new Origins();
+  private readonly thinking: SignedThinking;
+  private answers = 0;
+  /** Number of the first assistant's turn that is not settled; 0 while nothing is. */
+  private firstUnsettled = 0;
   /** Calls of `turns` by message and part. */
-  private readonly calls = new Map<Place, Map<number, Call>>();
+  private readonly calls = new Map<Place, Map<number, Answered<Call>>>();
+  /** Calls that the provider has yet to run. */
+  private readonly serving = new Set<Answered<Call>>();
   /** Newest call of each stored id, and the question of each approval. */
   private readonly newest = new Map<string, Call>();
   private readonly approvals = new Map<string, JsonObject>();
   /** The current message began the last turn or added to it. */
   private ownsLast = false;
+  /** Messages of one append have the same stamp. */
+  private stampMs = -1;
 
-  add({ source, seq, position, row, kept }: WindowElement): void {
-    this.ownsLast = false;
-    const place = source === 'message' ? seq : -replacementKey(row.version, position);
-    const speaker = speakerOf(row);
-    const links = new Map(rowLinks(row).map((link) => [link.part, link]));
+  constructor(format: ProviderFormat) {
+    this.format = format;
+    this.ids = new CallIds(format.idUnitsMax);
+    this.thinking = new SignedThinking(format.thinkingLayout);
+  }
+
+  /** `unchanged`: see Prompts.unchanged. */
+  add({ source, seq, position, row, kept }: WindowElement, unchanged: ReadonlySet<number>): void {
+    const infos = rowParts(row);
     const shown = kept === null ? null : new Set(kept);
-    for (const [index, { role, callId, start, end }] of rowParts(row).entries()) {
-      if (shown?.has(index) === false) continue;
-      const part = storedPart(row, start, end);
-      // The id of an mcp_call names an approval, and its result is in the part itself.
-      switch (part.kind === 'mcp_call' ? PartRole.none : role) {
-        case PartRole.none:
-          this.addOther(speaker, part);
-          break;
-        case PartRole.call:
-          if (isApproval(part.kind)) this.approvals.set(callId, part.value);
-          else this.addCall(part, callId, { place, index });
-          break;
-        case PartRole.both:
-          this.addCallWithResult(part, callId, { place, index });
-          break;
-        case PartRole.result:
-          if (isApproval(part.kind)) this.addDecision(part, callId);
-          else this.addResult(part, links.get(index), callId);
+    const speaker = speakerOf(row);
+    const stored = infos.flatMap((info, index) => (shown?.has(index) === false && speaker !== 'assistant' ? [] : [partAt(row, info, index)]));
+    const parts = shown === null ? (this.format.itemsOf?.(stored, row) ?? stored) : stored;
+    const message: Message = {
+      place: source === 'message' ? seq : -replacementKey(row.version, position),
+      speaker,
+      isDeveloper: speaker === 'system' && roleOf(row) === 'developer',
+      isOfClaude: speaker === 'assistant' && isAnswerOfClaude(parts),
+      hasSteps: parts[0]?.kind === 'step-start',
+      links: new Map(rowLinks(row).map((link) => [link.part, link])),
+      unchanged,
+    };
+    const isSameAppend = row.stampMs === this.stampMs;
+    this.stampMs = row.stampMs;
+    if (!isSameAppend) this.thinking.beginAppend();
+    this.ownsLast = this.origins.beginMessage(seq, infos[0]) && this.ownsLast && speaker === 'assistant' && this.continuesAnswer(parts, isSameAppend);
+    const isNewAnswer = speaker === 'assistant' && !this.ownsLast;
+    if (isNewAnswer && this.serving.size > 0) this.abandonUnless(parts.filter(({ index }) => shown?.has(index) !== false));
+    for (const part of parts) {
+      if (shown?.has(part.index) !== false) {
+        this.addPart(message, part, this.origins.next(part, speaker, row));
+        continue;
       }
+      this.origins.skip();
+      if (signatureOf(part) !== '') this.thinking.outdate();
     }
+    if (this.thinking.takeFirstChanged() < this.firstUnsettled) this.isStale = true;
   }
 
   /**
@@ -82,17 +108,59 @@ export class TurnBuilder {
    */
   settle(): readonly Turn[] {
     const { turns, calls, newest } = this;
-    const count = turns.findLastIndex((turn, i) => changesSpeaker(turns[i - 1], turn));
-    if (count === -1) return [];
+    const [served] = this.serving;
+    const lastNumber = served?.turn.number ?? this.answers;
+    const count = turns.findLastIndex((turn, i) => turn.role === 'assistant' && turn.number <= lastNumber && this.changesSpeaker(turns[i - 1], turn));
+    const first = turns[count];
+    if (first?.role !== 'assistant') return [];
     const settled = new Set<Turn>(turns.splice(0, count));
     // All calls of a message or none, since a result may belong to any of them.
     for (const [place, ofMessage] of calls) if ([...ofMessage.values()].some(({ turn }) => settled.has(turn))) calls.delete(place);
     for (const [id, { turn }] of newest) if (settled.has(turn)) newest.delete(id);
-    this.isSettled = true;
+    this.firstUnsettled = first.number;
     return [...settled];
   }
 
-  private addOther(speaker: Speaker, part: StoredPart): void {
+  private changesSpeaker(before: Turn | undefined, turn: AssistantTurn): boolean {
+    const isAnswered = before?.role === 'user' || (before?.role === 'assistant' && sentItems(before, this.format).some(isClientCall));
+    return isAnswered && sentItems(turn, this.format).length > 0;
+  }
+
+  /** Whether a message of the assistant is part of the same answer as the message before it. */
+  private continuesAnswer(parts: readonly MessagePart[], isSameAppend: boolean): boolean {
+    const last = this.turns.at(-1);
+    if (last?.role !== 'assistant' || last.state !== 'open') return false;
+    const end = last.items.at(-1);
+    if (this.format.itemsOf !== undefined) return isSameAppend || end?.type !== 'call';
+    if (this.format.thinkingLayout === undefined) return false;
+    if (isSameAppend && last.isOfClaude) return true;
+    // Thinking that more thinking follows in another append is of an answer that broke off.
+    return end?.type === 'reasoning' && (end.encrypted !== '' || (isSigned(end) && !parts.some(({ kind }) => isReasoning(kind))));
+  }
+
+  private addPart(message: Message, part: MessagePart, origin: Origin): void {
+    const { kind, role, callId } = part;
+    this.thinking.follow(part, message);
+    const isAnswer = message.speaker === 'assistant' || part.isItem === true;
+    // The id of an mcp_call names an approval, and its result is in the part itself.
+    const isUnpaired = role === PartRole.none || isApproval(kind) || kind === 'mcp_call';
+    if (isAnswer && isUnpaired && this.format.isVerbatim?.(part) === true && !(kind === 'mcp_call' && origin.isDetached)) {
+      this.push(message, { type: 'verbatim', part, origin });
+    } else if (kind === 'mcp_call') {
+      this.addCall(message, { ...part, role: PartRole.both, callId: stringOf(part.value, 'id') }, origin);
+    } else if (role === PartRole.none) {
+      this.addOther(message, part, origin);
+    } else if (role === PartRole.result) {
+      if (isApproval(kind)) this.addDecision(part, callId);
+      else this.addResult(message, part, origin);
+    } else if (role === PartRole.call && isApproval(kind)) {
+      this.approvals.set(callId, part.value);
+    } else {
+      this.addCall(message, part, origin);
+    }
+  }
+
+  private addOther(message: Message, part: StoredPart, origin: Origin): void {
     const last = this.turns.at(-1);
     if (part.kind === 'step-start') {
       if (last?.role !== 'assistant') return;
@@ -100,62 +168,78 @@ export class TurnBuilder {
       this.ownsLast = false;
       return;
     }
-    if (part.kind === 'mcp_call') {
-      this.addCallWithResult(part, stringOf(part.value, 'id'), null);
-      return;
-    }
     // A message inside a part: an item of the Responses API, or what the user of the AI SDK said to a running agent.
     const isSteering = part.kind === 'steering-message';
     const inner = part.kind === 'message' ? part.value['content'] : isSteering ? part.value['parts'] : null;
     const content = typeof inner === 'string' ? [{ type: 'text', text: inner }] : inner;
     if (!Array.isArray(content) || !content.every(isObject)) {
-      this.addContent(speaker, readContent(part));
+      this.addContent(message, part, origin);
       return;
     }
     const role = isSteering ? 'user' : stringOf(part.value, 'role');
-    for (const value of content) this.addContent(role === '' ? speaker : speakerNamed(role), readContent({ kind: stringOf(value, 'type'), value, text: JSON.stringify(value) }));
+    const named = role === '' ? message : { ...message, speaker: speakerNamed(role), isDeveloper: role === 'developer' };
+    for (const value of content) this.addContent(named, partOf(value), origin);
   }
 
-  private addContent(speaker: Speaker, reading: readonly (Content | ReasoningContent)[]): void {
-    for (const item of reading) {
-      if (item.type === 'reasoning' || speaker === 'assistant') this.assistantTurn().items.push(item);
+  private addContent(message: Message, part: StoredPart, origin: Origin): void {
+    const { speaker } = message;
+    for (const item of readContent(part)) {
+      if (item.type === 'reasoning' || speaker === 'assistant') this.push(message, Object.assign(item, { origin }));
       else if (speaker === 'tool' && item.type === 'text') this.userTurn().content.push(textContent(`[tool message without its call] ${item.text}`));
       else if (speaker !== 'system' || item.type === 'media') this.userTurn().content.push(item);
-      else this.systemTurn().texts.push(item.text);
+      else this.systemTurn(message).texts.push(item.text);
     }
   }
 
-  private addCall(part: StoredPart, storedId: string, at: CallPlace | null): Call {
-    const call = readCall(part, { id: this.ids.issue(storedId), storedId, turn: this.turnOfCall() });
-    call.turn.items.push(call);
+  private push(message: Message, item: AssistantItem, turn = this.assistantTurn()): void {
+    this.thinking.add(item, turn, message.unchanged.has(item.origin.index));
+    turn.isOfClaude ||= message.isOfClaude;
+    turn.items.push(item);
     this.ownsLast = true;
+  }
+
+  private addCall(message: Message, part: MessagePart, origin: Origin): void {
+    const { callId: storedId, index, role } = part;
+    const turn = this.turnOfCall(message);
+    const results = role === PartRole.both ? [part] : [];
+    const call: Answered<Call> = { type: 'call', id: this.ids.issue(storedId), storedId, turn, part, origin, results, isServed: false, ...readCall(part) };
+    call.isServed = role === PartRole.call && call.id === storedId && this.format.serves?.(call, null) === true;
+    if (call.isServed) this.serving.add(call);
+    this.push(message, call, turn);
     this.newest.set(storedId, call);
-    if (at === null) return call;
-    const calls = this.calls.get(at.place) ?? new Map<number, Call>();
-    this.calls.set(at.place, calls.set(at.index, call));
-    return call;
+    // Claude may think between the calls of one step.
+    const isInStep = message.isOfClaude && message.hasSteps && part.value['providerExecuted'] !== true;
+    if (role === PartRole.both && !isInStep) turn.state = 'answered';
+    if (part.kind !== 'mcp_call') this.calls.set(message.place, (this.calls.get(message.place) ?? new Map<number, Answered<Call>>()).set(index, call));
   }
 
-  private addCallWithResult(part: StoredPart, id: string, at: CallPlace | null): void {
-    const call = this.addCall(part, id, at);
-    call.outputs.push(readOutput(part));
-    call.turn.state = 'answered';
-  }
-
-  private addResult(part: StoredPart, link: Link | undefined, callId: string): void {
-    const calls = link === undefined ? undefined : this.calls.get(link.target);
-    const named = calls?.get(link?.targetPart ?? -1);
-    // An edit may have moved the call within its message.
-    const linked = named?.storedId === callId ? named : [...(calls?.values() ?? [])].find(({ storedId }) => storedId === callId);
-    if (linked === undefined) {
-      this.isStale ||= this.isSettled;
+  private addResult(message: Message, part: MessagePart, origin: Origin): void {
+    const call = this.callOf(message.links.get(part.index), part.callId);
+    if (call === undefined) {
+      this.isStale ||= this.firstUnsettled > 0;
+      this.thinking.alter();
       this.userTurn().content.push(textContent(`[tool result without its call] ${part.text}`));
       return;
     }
-    // Calls of one message that share an id are answered in their order.
-    const call = [...(calls?.values() ?? [])].find(({ storedId, outputs }) => storedId === linked.storedId && outputs.length === 0) ?? linked;
-    call.outputs.push(readOutput(part));
+    call.results.push(part);
+    if (this.serving.has(call) && this.format.serves?.(call, part) === true) {
+      this.serving.delete(call);
+      this.push(message, { type: 'verbatim', part, origin });
+      return;
+    }
+    if (this.serving.has(call)) this.abandon(call);
+    if (message.speaker === 'assistant' || call.results.length > 1) this.thinking.alter();
+    this.thinking.outdate({ turn: call.turn.number + 1 });
     call.turn.state = 'closed';
+  }
+
+  private callOf(link: Link | undefined, callId: string): Answered<Call> | undefined {
+    const calls = link === undefined ? undefined : this.calls.get(link.target);
+    const named = calls?.get(link?.targetPart ?? -1);
+    const ofId = [...(calls?.values() ?? [])].filter(({ storedId }) => storedId === callId);
+    // Calls of one message that share an id are answered in their order. An edit may have moved the call within its message.
+    const call = ofId.find(({ results }) => results.length === 0) ?? (named?.storedId === callId ? named : ofId[0]);
+    return call?.isServed === true && call.results.length > 0 ? undefined : call;
   }
 
   private addDecision({ value }: StoredPart, approvalId: string): void {
@@ -163,80 +247,69 @@ export class TurnBuilder {
     const decision = decisionOf(value, request);
     if (decision === null) return;
     const call = this.newest.get(stringOf(request, 'toolCallId'));
-    if (call !== undefined) call.decision ??= decision;
-    else if (!decision.approved) this.isStale ||= this.isSettled;
+    if (call === undefined) this.isStale ||= !decision.approved && this.firstUnsettled > 0;
+    else if (call.decision === null) {
+      call.decision = decision;
+      if (!decision.approved && call.results.length === 0) this.thinking.outdate({ turn: call.turn.number + 1 });
+    }
   }
 
-  private turnOfCall(): AssistantTurn {
+  /** Claude's next answer has the result of a server tool, or calls that its code makes (platform.claude.com, "Server tools"). */
+  private abandonUnless(parts: readonly MessagePart[]): void {
+    const resumed = new Set(parts.flatMap(({ role, callId, value }) => (role === PartRole.result ? [callId] : [stringOf(objectOf(value, 'caller') ?? {}, 'tool_id')])));
+    for (const call of this.serving) {
+      if (call.part.kind === 'program' || resumed.has(call.id)) continue;
+      this.abandon(call);
+      this.thinking.alter();
+    }
+  }
+
+  private abandon(call: Answered<Call>): void {
+    this.serving.delete(call);
+    call.isServed = false;
+    this.thinking.outdate({ item: call.origin.number });
+  }
+
+  private turnOfCall({ isOfClaude }: Message): AssistantTurn {
     const last = this.turns.at(-1);
-    if (last?.role !== 'assistant' || last.state === 'closed') return this.begin({ role: 'assistant', items: [], state: 'open', isFollowed: false });
-    const isParallel = last.state === 'open' && last.items.some(({ type }) => type === 'call');
-    return this.ownsLast || isParallel ? last : this.begin({ role: 'assistant', items: [], state: 'open', isFollowed: false });
+    if (last?.role !== 'assistant' || last.state === 'closed') return this.beginAnswer();
+    const isParallel = !isOfClaude && last.state === 'open' && last.items.some(isClientCall);
+    return this.ownsLast || isParallel ? last : this.beginAnswer();
   }
 
   private assistantTurn(): AssistantTurn {
     const last = this.turns.at(-1);
-    return this.ownsLast && last?.role === 'assistant' && last.state === 'open' ? last : this.begin({ role: 'assistant', items: [], state: 'open', isFollowed: false });
+    return this.ownsLast && last?.role === 'assistant' && last.state === 'open' ? last : this.beginAnswer();
+  }
+
+  private beginAnswer(): AssistantTurn {
+    this.thinking.beginAnswer(this.turns.at(-1));
+    this.answers += 1;
+    return this.begin({ role: 'assistant', items: [], state: 'open', number: this.answers, isOfClaude: false, next: null });
   }
 
   private userTurn(): UserTurn {
+    for (const call of this.serving) this.abandon(call);
     const last = this.turns.at(-1);
     return this.ownsLast && last?.role === 'user' ? last : this.begin({ role: 'user', content: [] });
   }
 
-  private systemTurn(): SystemTurn {
+  private systemTurn({ isDeveloper }: Message): SystemTurn {
+    this.thinking.addSystemText();
     const last = this.turns.at(-1);
-    return this.ownsLast && last?.role === 'system' ? last : this.begin({ role: 'system', texts: [] });
+    return this.ownsLast && last?.role === 'system' ? last : this.begin({ role: 'system', texts: [], isDeveloper });
   }
 
   private begin<T extends Turn>(turn: T): T {
     const last = this.turns.at(-1);
-    if (last?.role === 'assistant') last.isFollowed = true;
+    if (last?.role === 'assistant') last.next = turn.role;
     this.turns.push(turn);
     this.ownsLast = true;
     return turn;
   }
 }
 
-function changesSpeaker(before: Turn | undefined, turn: Turn): boolean {
-  const isAnswered = before?.role === 'user' || (before?.role === 'assistant' && before.items.some(({ type }) => type === 'call'));
-  return isAnswered && turn.role === 'assistant' && turn.items.some(({ type }) => type !== 'reasoning');
-}
-
 /** Approvals say whether a call may run. They are not part of a request. */
 function isApproval(kind: string): boolean {
   return kind === 'tool-approval-request' || kind === 'tool-approval-response' || kind === 'mcp_approval_request' || kind === 'mcp_approval_response';
-}
-
-function storedPart(row: MessageRow, start: number, end: number): StoredPart {
-  const text = textOf(row.bytes, row.partsStart + start, row.partsStart + end);
-  const value: unknown = JSON.parse(text);
-  if (!isObject(value)) throw new Error('a stored part is not an object');
-  return fromPydantic({ kind: String(pairType(value)), value, text });
-}
-
-function speakerOf(row: MessageRow): Speaker {
-  switch (row.roleKind) {
-    case RoleKind.system:
-      return 'system';
-    case RoleKind.assistant:
-      return 'assistant';
-    case RoleKind.user:
-      return 'user';
-    case RoleKind.tool:
-      return 'tool';
-    case RoleKind.other:
-      return speakerNamed(String(JSON.parse(textOf(row.bytes, row.roleStart, row.roleEnd))));
-  }
-}
-
-export function speakerNamed(role: string): Speaker {
-  if (role === 'system' || role === 'developer') return 'system';
-  // OpenAI's old name for tool messages.
-  if (role === 'tool' || role === 'function') return 'tool';
-  return role === 'assistant' || ASSISTANTS.has(role) ? 'assistant' : 'user';
-}
-
-function textOf(bytes: Uint8Array, start: number, end: number): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString('utf8');
 }

@@ -43,7 +43,7 @@ export class LongReads {
 
   /** `rows` for a read on the main thread: `get` throws TooLong once the read has cost too much. */
   metered(rows: Rows, verb: ReadVerb): Rows {
-    const isParsed = (verb.verb === 'window' && verb.query.provider !== null) || (verb.verb === 'messages' && verb.query.asItems === true);
+    const isParsed = ((verb.verb === 'window' || verb.verb === 'explain') && (verb.query.provider ?? null) !== null) || (verb.verb === 'messages' && verb.query.asItems === true);
     return new MeteredRows(rows, isParsed ? this.costMax * PROVIDER_SHARE : this.costMax);
   }
 

@@ -27,6 +27,8 @@ export interface WindowQuery extends WindowSelection {
 }
 
 export interface ExplainQuery extends WindowSelection {
+  /** Also lists the parts that this format leaves out. */
+  readonly provider?: Provider | null;
   readonly fromSeq: number;
   readonly limit: number;
   /** Messages that are not shown as runs; then fromSeq is 1, and limit has no effect. */

@@ -4,7 +4,7 @@
  */
 import { createHash, type Hash } from 'node:crypto';
 import { decodeCompaction, inWindow, replacementKey, replacementPlaces, sameSelection, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
-import { ProviderWindow, type Provider } from '../providers/index.ts';
+import { Prompts, ProviderWindow, type Provider } from '../providers/index.ts';
 import { messageRow, renderMessage, storedRow } from './render.ts';
 
 /** Limit of one text: a few larger ones would evict all others. */
@@ -60,9 +60,10 @@ class JsonList {
 
 /** Messages as stored, in the interface of ProviderWindow: all but the newest are settled, since prefix_hash leaves it out. */
 class StoredWindow {
+  readonly members = { system: 'system', messages: 'messages' };
   private messages: Buffer[] = [];
 
-  add({ source, seq, row, kept, tokens }: ProjectionElement): void {
+  add({ source, seq, row, kept, tokens }: ProjectionElement, _prompts: Prompts): void {
     this.messages.push(renderMessage(source === 'message' ? seq : null, row, kept, tokens));
   }
 
@@ -103,8 +104,8 @@ export class RenderedWindow {
     return TEXT_OVERHEAD_BYTES + this.settled.size + 2 * this.openBytes;
   }
 
-  add(element: ProjectionElement): void {
-    this.format.add(element);
+  add(element: ProjectionElement, prompts: Prompts): void {
+    this.format.add(element, prompts);
     this.openBytes += element.row.bytes.length;
   }
 
@@ -128,7 +129,8 @@ export class RenderedWindow {
     if (settled.length > 0) this.openBytes = 0;
     const prefix = this.prefix.copy();
     for (const message of open.slice(0, -1)) prefix.update(message);
-    const members: Uint8Array[] = [Buffer.from(`${system === null ? '' : `"system":${system},`}"messages":[`)];
+    const names = this.format.members;
+    const members: Uint8Array[] = [Buffer.from(`${system === null ? '' : `"${names.system}":${system},`}"${names.messages}":[`)];
     const count = this.settled.count;
     if (count > 0) members.push(this.settled.slice(0, count - 1));
     for (const message of open) {
@@ -163,24 +165,25 @@ class WholeWindow extends RenderedWindow {
     return this.window.replacementVersion === window.replacementVersion && sameSelection(this.window, window);
   }
 
-  /** Adds the messages up to `lastSeq`; false if that is too much to cache. Throws what reading rows throws: call again to go on. */
-  extend(rows: Rows, id: string, lastSeq: number): boolean {
+  /** Adds the messages of `view`; false if that is too much to cache. Throws what reading rows throws: call again to go on. */
+  extend(rows: Rows, id: string, view: WindowView): boolean {
+    const prompts = new Prompts({ rows, context: id, view, query: { budgetTokens: null, full: true } });
     for (let place = this.leading[0]; place !== undefined; place = this.leading[0]) {
-      this.addPlace(rows, id, place);
+      this.addPlace({ rows, id, prompts }, place);
       this.leading.shift();
     }
-    for (; this.next <= lastSeq; this.next++) {
-      if (inWindow(this.window, this.next)) this.addPlace(rows, id, this.next);
+    for (; this.next <= view.lastSeq; this.next++) {
+      if (inWindow(this.window, this.next)) this.addPlace({ rows, id, prompts }, this.next);
       if (this.size > TEXT_BYTES_MAX || !this.settle()) return false;
     }
     return true;
   }
 
-  private addPlace(rows: Rows, id: string, place: number): void {
+  private addPlace({ rows, id, prompts }: { readonly rows: Rows; readonly id: string; readonly prompts: Prompts }, place: number): void {
     const last = this.segments.at(-1);
     if (place > 0) {
       const row = messageRow(storedRow(rows, id, 'message', place));
-      this.add({ source: 'message', seq: place, position: 0, row, kept: null, tokens: row.tokens });
+      this.add({ source: 'message', seq: place, position: 0, row, kept: null, tokens: row.tokens }, prompts);
       if (last?.type === 'live' && last.toSeq === place - 1) last.toSeq = place;
       else this.segments.push({ type: 'live', fromSeq: place, toSeq: place });
     } else {
@@ -191,7 +194,7 @@ class WholeWindow extends RenderedWindow {
         const { fromSeq, toSeq } = (stored === undefined ? null : decodeCompaction(stored)) ?? { fromSeq: 0, toSeq: 0 };
         this.segments.push({ type: 'summary', fromSeq, toSeq });
       }
-      this.add({ source: 'replacement', seq: 0, position: -place - replacementKey(replacementVersion, 0), row, kept: null, tokens: row.tokens });
+      this.add({ source: 'replacement', seq: 0, position: -place - replacementKey(replacementVersion, 0), row, kept: null, tokens: row.tokens }, prompts);
     }
   }
 }
@@ -245,16 +248,16 @@ export class RenderCache {
   }
 
   /** The window of `view`, which leaves nothing out; null if it is too large to cache. Throws what reading rows throws. */
-  window(rows: Rows, id: string, { window, lastSeq }: WindowView, provider: Provider | null): (WindowText & { readonly segments: readonly Segment[] }) | null {
+  window(rows: Rows, id: string, view: WindowView, provider: Provider | null): (WindowText & { readonly segments: readonly Segment[] }) | null {
     const context = this.contextOf(id);
     try {
       for (;;) {
         let whole = context.windows.get(provider);
-        if (whole === undefined || !whole.isBeginningOf(window)) {
-          whole = new WholeWindow(provider, window);
+        if (whole === undefined || !whole.isBeginningOf(view.window)) {
+          whole = new WholeWindow(provider, view.window);
           context.windows.set(provider, whole);
         }
-        const isSmall = whole.extend(rows, id, lastSeq);
+        const isSmall = whole.extend(rows, id, view);
         const text = isSmall ? whole.text() : null;
         if (text !== null) return { ...text, segments: whole.segments };
         context.windows.delete(provider);

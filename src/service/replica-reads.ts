@@ -3,7 +3,7 @@ import { TieredRows, type ColdSource } from '../../archiver/index.ts';
 import { countOf, currentMessage, decodeConfig, encodeConfig, firstOf, firstWhere, formerMessages, isTrimmed, lastOf, needsCompaction, Removals, seqOfId, within, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isWhole, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type SeqRanges, type ForkSource } from '../contexts/index.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../errors.ts';
-import { itemsOfMessage, type ItemMessage } from '../providers/index.ts';
+import { forkMarker, itemsOfMessage, type ItemMessage } from '../providers/index.ts';
 import { renderDrafts } from './drafts.ts';
 import { messageRow, renderContext, renderMessage, storedRow } from './render.ts';
 import type { RenderCache } from './render-cache.ts';
@@ -202,7 +202,7 @@ function attachmentPiece(rows: Rows, id: string, { sha, piece }: Extract<ReadVer
 
 /** The next command of a fork. Throws ColdMiss, and ApiError message_not_found. */
 function copyAnswer(source: ForkSource, { metadata, ...query }: CopyQuery): Buffer {
-  const command = copyCommand(source, { ...query, metadata: metadata === null ? null : Buffer.from(metadata) });
+  const command = copyCommand(source, { ...query, metadata: metadata === null ? null : Buffer.from(metadata) }, forkMarker());
   if ('ok' in command) throw replyError(source.id, command);
   return Buffer.from(encodeCommand(command));
 }

@@ -1,6 +1,7 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
-import { ANSWER_BYTES_MAX, countedBudget, explain, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
+import { ANSWER_BYTES_MAX, explain, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../errors.ts';
+import { omittedFor, Prompts } from '../providers/index.ts';
 import { calibrationRatio, timestamp } from './render.ts';
 import { RenderedWindow, type RenderCache, type WindowText } from './render-cache.ts';
 import type { CompactionsQuery, ExplainQuery, ReadResult, WindowQuery, WindowSelection } from './queries.ts';
@@ -15,15 +16,16 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const isPresent = query.atVersion === null;
   const cached = isPresent ? cache.answer(id, etag) : null;
   if (cached !== null) return { body: cached, etag, notModified: false };
-  const { window, settings } = view;
-  const isWhole = window.stripped.length === 0 && (query.full || window.tokens <= countedBudget(query.budgetTokens ?? settings.tokenBudget, settings));
+  const { window } = view;
+  const isWhole = window.stripped.length === 0 && isWholeWindow(view, query);
   const whole = isPresent && isWhole ? cache.window(rows, id, view, query.provider) : null;
   if (whole !== null) return { body: bodyOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false }), etag, notModified: false };
   const projection = projectView(rows, id, view, query);
   if (projection.tooLarge) throw windowTooLarge();
   if (projection.missing > 0) throw notWhole(id, query, projection.missing);
   const rendered = new RenderedWindow(query.provider);
-  for (const element of projection.elements) rendered.add(element);
+  const prompts = new Prompts({ rows, context: id, view, query });
+  for (const element of projection.elements) rendered.add(element, prompts);
   const text = rendered.text();
   if (text === null) throw new Error('a window rendered in one go is stale');
   const body = bodyOf(view, query, { ...text, ...projection });
@@ -47,9 +49,13 @@ function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, s
 
 /** Throws as windowAnswer does. */
 export function explainAnswer(rows: Rows, id: string, header: ContextHeader, query: ExplainQuery): Buffer {
-  const explanation = explain(rows, id, selected(rows, id, header, query), query);
+  const view = selected(rows, id, header, query);
+  const explanation = explain(rows, id, view, query);
   if (explanation.tooLarge) throw windowTooLarge();
-  return Buffer.from(`${JSON.stringify(explanationJson(explanation))}\n`);
+  const { provider = null } = query;
+  const omissions = provider === null ? undefined : omittedFor(provider, projectView(rows, id, view, query).elements, new Prompts({ rows, context: id, view, query }));
+  const omitted = omissions?.map(({ seq, index, kind, reason }) => ({ seq: seq === 0 ? null : seq, index, type: kind, reason }));
+  return Buffer.from(`${JSON.stringify({ ...explanationJson(explanation), omitted })}\n`);
 }
 
 function windowTooLarge(): ApiError {

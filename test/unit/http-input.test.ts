@@ -56,7 +56,6 @@ const BAD: readonly [string, Request, number, string, string?][] = [
   ['an unknown provider', get('c/context?for=gemini'), 400, 'invalid_request', 'for'],
   ['no provider', get('c/context?for='), 400, 'invalid_request', 'for'],
   ['explain neither true nor false', get('c/context?explain=yes'), 400, 'invalid_request', 'explain'],
-  ['explain in a provider shape', get('c/context?explain=true&for=openai'), 400, 'invalid_request', 'for'],
   ['at_version with if_version', get('c/context?at_version=1&if_version=1'), 400, 'invalid_request', 'if_version'],
   ['at_version below 0', get('c/context?at_version=-1'), 400, 'invalid_request', 'at_version'],
   ['a page of a window', get('c/context?limit=5'), 400, 'invalid_request', 'limit'],

@@ -155,7 +155,7 @@ describe('windows that grow', () => {
   });
 
   it('tell what the format adds where the provider publishes it', () => {
-    assert.deepEqual(PROVIDERS.map((provider) => new ProviderWindow(provider).overheadTokens(2)), [9, 0, 0]);
+    assert.deepEqual(PROVIDERS.map((provider) => new ProviderWindow(provider).overheadTokens(2)), [9, 0, 0, 0]);
   });
 });
 

@@ -22,14 +22,14 @@ const SDKS: Readonly<Record<string, readonly Pair[]>> = {
   'OpenAI Responses': [
     [{ type: 'function_call', id: 'fc_1', call_id: 'a', name: 'f', arguments: '{}' }, { type: 'function_call_output', id: 'fco_1', call_id: 'a', output: 'fine' }],
     [{ type: 'custom_tool_call', id: 'ctc_1', call_id: 'a', name: 'f', input: 'x' }, { type: 'custom_tool_call_output', call_id: 'a', output: 'fine' }],
-    [{ type: 'computer_call', id: 'cu_1', call_id: 'a', actions: [] }, { type: 'computer_call_output', call_id: 'a', output: { type: 'computer_screenshot', image_url: 'https://example.com/fine.png' } }],
+    [{ type: 'computer_call', id: 'cu_1', call_id: 'a', actions: [], status: 'completed' }, { type: 'computer_call_output', call_id: 'a', output: { type: 'computer_screenshot', image_url: 'https://example.com/fine.png' } }],
     [{ type: 'local_shell_call', id: 'lsh_1', call_id: 'a', action: { type: 'exec', command: ['ls'] } }, { type: 'local_shell_call_output', id: 'a', output: 'fine' }],
     [{ type: 'shell_call', id: 'sh_1', call_id: 'a', action: { commands: ['ls'] } }, { type: 'shell_call_output', call_id: 'a', output: [{ stdout: 'fine', stderr: '', outcome: { type: 'exit', exit_code: 0 } }] }],
-    [{ type: 'apply_patch_call', id: 'ap_1', call_id: 'a', operation: { type: 'delete_file', path: 'x' } }, { type: 'apply_patch_call_output', call_id: 'a', status: 'completed', output: 'fine' }],
-    [{ type: 'tool_search_call', id: 'ts_1', call_id: 'a', execution: 'client', arguments: {} }, { type: 'tool_search_output', call_id: 'a', tools: [{ name: 'fine' }] }],
+    [{ type: 'apply_patch_call', id: 'ap_1', call_id: 'a', status: 'completed', operation: { type: 'delete_file', path: 'x' } }, { type: 'apply_patch_call_output', call_id: 'a', status: 'completed', output: 'fine' }],
+    [{ type: 'tool_search_call', id: 'tsc_1', call_id: 'a', execution: 'client', arguments: {} }, { type: 'tool_search_output', call_id: 'a', tools: [{ name: 'fine' }] }],
     [{ type: 'program', id: 'p_1', call_id: 'a', code: 'f()', fingerprint: 'x' }, { type: 'program_output', id: 'po_1', call_id: 'a', result: 'fine', status: 'completed' }],
     [{ type: 'clock_call', id: 'c_1', call_id: 'a' }, { type: 'clock_call_output', id: 'co_1', call_id: 'a', output: 'fine' }],
-    [{ type: 'video_read_call', id: 'v_1', call_id: 'a', file_id: 'x' }, { type: 'video_read_call_output', call_id: 'a', output: 'fine' }],
+    [{ type: 'video_read_call', id: 'v_1', call_id: 'a', file_id: 'x', execution: 'client', start_seconds: 0, end_seconds: 1, modalities: [], status: 'completed' }, { type: 'video_read_call_output', call_id: 'a', execution: 'client', status: 'completed', output: 'fine' }],
     [
       { type: 'mcp_approval_request', id: 'a', name: 'f', arguments: '{}', server_label: 's' },
       { type: 'mcp_approval_response', approval_request_id: 'a', approve: true },

@@ -185,8 +185,9 @@ function assertReasoning(item: Fields, next: Fields | undefined): void {
   const type = next?.['type'];
   const isOutput = typeof type === 'string' && Object.hasOwn(MODEL_ITEMS, type);
   check(isOutput || next?.['role'] === 'assistant', 'model output follows reasoning', next);
-  // @ai-sdk/openai omits that id. Precaution: it is required here.
-  check(!isSet(item['id']) || isSet(next?.['id']), 'the item after reasoning keeps its id', next);
+  // @ai-sdk/openai sends the calls after reasoning without their ids.
+  const mayLackId = !isSet(item['id']) || isSet(next?.['call_id']);
+  check(mayLackId || isSet(next?.['id']), 'the item after reasoning keeps its id', next);
 }
 
 /** Reported: "No tool call found for function call output", and the converse. */

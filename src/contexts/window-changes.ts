@@ -1,0 +1,246 @@
+/**
+ * Compares a window with earlier ones: is everything before a message as the model saw it when it wrote that message?
+ *
+ * The answer must be the same on every replica and at any later time. So it reads only records of cuts and settings, and messages
+ * that the window still holds. Others may have been archived or erased: that one has left is a change, whatever it contained.
+ */
+import { countedBudget } from './budget.ts';
+import { fitUnits } from './fit-window.ts';
+import type { ProjectionQuery } from './fit-window.ts';
+import { rowParts } from './message.ts';
+import type { MessageRow, Place } from './message.ts';
+import { isReasoning } from './part-marks.ts';
+import { messageAt } from './past-messages.ts';
+import { forEachSeq, minus, within } from './seq-ranges.ts';
+import { strip } from './skip-parts.ts';
+import type { Rows } from './tables.ts';
+import { Cuts, revisionAt, windowAt } from './window-history.ts';
+import type { Revision, WindowView } from './window-history.ts';
+import { readWindow, RowSource } from './window-items.ts';
+import type { WindowItem } from './window-items.ts';
+import { inWindow, logRanges, replacementPlaces } from './window-state.ts';
+import type { WindowState } from './window-state.ts';
+
+/** A request to a model: a window, and the messages that were stored together with the answer, before it. */
+export interface Prompt extends ProjectionQuery {
+  /** Version of the window that was read. */
+  readonly readAt: number;
+  /** The last version before the answer was stored. */
+  readonly storedAfter: number;
+  /** Upper bound of the counted tokens of that window; may be infinite. */
+  readonly tokensMax: number;
+}
+
+/** A read of a window. */
+export interface WindowRead {
+  readonly rows: Rows;
+  readonly context: string;
+  readonly view: WindowView;
+  readonly query: ProjectionQuery;
+}
+
+/** Whether two contents of a message are the same to a model. */
+type Likeness = (before: MessageRow, now: MessageRow) => boolean;
+
+/** A message of a window, and the indices of the parts that skip_parts took out. */
+interface Shown {
+  readonly place: Place;
+  readonly parts: string;
+}
+
+const NOWHERE = Number.POSITIVE_INFINITY;
+/** Truncated prompts that are more versions old count as changed: each must be fitted to its budget again. */
+const TRUNCATED_AGE_MAX = 64;
+
+export class WindowChanges {
+  readonly #read: WindowRead;
+  readonly #cuts: Cuts;
+  readonly #isAlike: Likeness;
+  /** First changed places, by the number of the cut that ended a window, and by its runs of skip_parts. */
+  readonly #selections = new Map<number, Place>();
+  readonly #strippings = new Map<string, Place>();
+  readonly #answers = new Map<string, readonly Shown[] | null>();
+  readonly #revisions = new Map<number, Revision>();
+  /** First edited seq before the view's last cut, before the one before it, and so on; `edited` has all seqs of the last entry. */
+  readonly #firstEdits: number[] = [];
+  readonly #edited = new Set<number>();
+
+  constructor(read: WindowRead, isAlike: Likeness) {
+    this.#read = { ...read, rows: heldRows(read) };
+    this.#cuts = new Cuts(read.rows, read.context);
+    this.#isAlike = isAlike;
+  }
+
+  /** A message of the stored window as the view has it; null for any other. */
+  message(seq: number): MessageRow | null {
+    const { rows, context, view } = this.#read;
+    return messageAt(rows, context, seq, view.version);
+  }
+
+  /** The version that added the last message of the stored window before `seq`; 0 if there is none. */
+  newestVersionBefore(seq: number): number {
+    const end = logRanges(this.#read.view.window, seq - 1).at(-1);
+    return end === undefined ? 0 : (this.message(end - 1)?.version ?? 0);
+  }
+
+  isUnchangedBefore(seq: number, prompt: Prompt): boolean {
+    const { view, query } = this.#read;
+    // Settings that changed at the version of the read did so before or after it.
+    const settings = [this.#revisionAt(prompt.readAt - 1), this.#revisionAt(prompt.readAt)];
+    const isSelected = settings.every((revision) => this.#showsSame(seq, prompt, revision));
+    if (!isSelected || this.#firstEdit(prompt.readAt) < seq) return false;
+    // A client that asks for a larger budget now may have done so then.
+    const isLarger = !isWholeWindow(view, query) && (query.budgetTokens ?? 0) > view.settings.tokenBudget && prompt.budgetTokens === null;
+    return !isLarger || this.isUnchangedBefore(seq, { ...prompt, budgetTokens: query.budgetTokens });
+  }
+
+  #showsSame(seq: number, prompt: Prompt, settings: Revision): boolean {
+    const { rows, context, view, query } = this.#read;
+    if (!isWholeWindow({ window: { tokens: prompt.tokensMax }, settings }, prompt)) {
+      const then = windowAt(rows, context, prompt.readAt);
+      if (then === null || 'code' in then) return false;
+      if (!isWholeWindow({ ...then, settings }, prompt)) return this.#showsTruncated(seq, prompt, { ...then, settings });
+    }
+    if (Math.min(this.#firstChange(prompt.readAt), this.#firstChange(prompt.storedAfter)) < seq) return false;
+    return isWholeWindow(view, query) || this.#firstDropped() >= seq;
+  }
+
+  #showsTruncated(seq: number, prompt: Prompt, then: WindowView): boolean {
+    const { view, query } = this.#read;
+    const read = view.version - then.version > TRUNCATED_AGE_MAX ? null : this.#answer(then, prompt);
+    if (read === null) return false;
+    const sent = [...read];
+    const { window } = this.#grownAfter(prompt.storedAfter);
+    forEachSeq(within(logRanges(window, seq), then.lastSeq + 1, seq), (place) => void sent.push({ place, parts: '' }));
+    return firstDifference(sent, this.#answer(view, query) ?? []) >= seq;
+  }
+
+  /** The messages that fit; null if the window no longer has them all. */
+  #answer(view: WindowView, query: ProjectionQuery): readonly Shown[] | null {
+    const key = view === this.#read.view ? '' : [view.version, view.settings.revision, query.budgetTokens].join();
+    return cached(this.#answers, key, () => {
+      const { units, source } = fitUnits(this.#read.rows, this.#read.context, view, query);
+      return source.missing > 0 ? null : shownOf(units.items.filter((item) => !units.isDropped(item.unit)));
+    });
+  }
+
+  /** The first message of the stored window that does not fit the answer. */
+  #firstDropped(): Place {
+    return cached(this.#selections, 0, () => {
+      const { rows, context, view, query } = this.#read;
+      const { units } = fitUnits(rows, context, view, query);
+      const kept = new Set(units.items.flatMap(({ place, unit }) => (units.isDropped(unit) ? [] : [place])));
+      if (!replacementPlaces(view.window).every((place) => kept.has(place))) return 0;
+      const ranges = logRanges(view.window, view.lastSeq);
+      for (let i = 0; i < ranges.length; i += 2) {
+        for (let seq = ranges[i] ?? 0; seq < (ranges[i + 1] ?? 0); seq++) if (!kept.has(seq)) return seq;
+      }
+      return NOWHERE;
+    });
+  }
+
+  /** The stored window of `version`, as far as it grew, and the number of the cut that ended it. */
+  #grownAfter(version: number): { readonly number: number; readonly window: WindowState; readonly lastSeq: number } {
+    const { rows, context, view } = this.#read;
+    const number = this.#cuts.first((cut) => cut.version > version);
+    const cut = this.#cuts.at(number);
+    return { number, window: cut?.before ?? (rows.header(context) ?? view).window, lastSeq: cut?.lastSeq ?? view.lastSeq };
+  }
+
+  /** The first place where the stored window of `version` had another message, or other parts of it. */
+  #firstChange(version: number): Place {
+    const now = this.#read.view.window;
+    if (version >= now.stableSinceVersion) return NOWHERE;
+    const { number, window, lastSeq } = this.#grownAfter(version);
+    return cached(this.#selections, number, () => {
+      if (replacementPlaces(window).join() !== replacementPlaces(now).join()) return 0;
+      const [before, after] = [logRanges(window, lastSeq), logRanges(now, lastSeq)];
+      return Math.min(minus(before, after)[0] ?? NOWHERE, minus(after, before)[0] ?? NOWHERE, this.#firstStripped(window));
+    });
+  }
+
+  #firstStripped({ stripped }: WindowState): Place {
+    const { rows, context, view } = this.#read;
+    const key = JSON.stringify(stripped);
+    if (key === JSON.stringify(view.window.stripped)) return NOWHERE;
+    return cached(this.#strippings, key, () => {
+      const items = readWindow(new RowSource(rows, context, { version: view.version }), view.window, view.lastSeq);
+      strip(items, stripped, view.leadingSeq);
+      const before = shownOf(items);
+      strip(items, view.window.stripped, view.leadingSeq);
+      return firstDifference(before, shownOf(items));
+    });
+  }
+
+  /** The first shown message that had another content at `version`. Visits each edit once, from the newest back. */
+  #firstEdit(version: number): number {
+    const { rows, context, view } = this.#read;
+    if (version >= view.window.stableSinceVersion) return NOWHERE;
+    const end = this.#grownAfter(view.version).number;
+    const count = end - this.#grownAfter(version).number;
+    while (this.#firstEdits.length < count) {
+      let first = this.#firstEdits.at(-1) ?? NOWHERE;
+      const cut = this.#cuts.at(end - 1 - this.#firstEdits.length);
+      const now = cut?.kind === 'replaced' && this.#isShown(cut.fromSeq) ? this.message(cut.fromSeq) : null;
+      if (cut !== null && now !== null) {
+        const before = messageAt(rows, context, cut.fromSeq, cut.version - 1);
+        if (before === null || !this.#isAlike(before, now)) {
+          this.#edited.add(cut.fromSeq);
+          first = Math.min(first, cut.fromSeq);
+        } else if (this.#edited.delete(cut.fromSeq) && first === cut.fromSeq) {
+          first = [...this.#edited].reduce((a, b) => Math.min(a, b), NOWHERE);
+        }
+      }
+      this.#firstEdits.push(first);
+    }
+    return this.#firstEdits[count - 1] ?? NOWHERE;
+  }
+
+  #isShown(seq: number): boolean {
+    const { view, query } = this.#read;
+    return isWholeWindow(view, query) || (this.#answer(view, query) ?? []).some(({ place }) => place === seq);
+  }
+
+  #revisionAt(version: number): Revision {
+    const { rows, context, view } = this.#read;
+    return cached(this.#revisions, version, () => revisionAt(rows, context, Math.max(0, version)) ?? view.settings);
+  }
+}
+
+/** Whether a read leaves out no message of the stored window. */
+export function isWholeWindow({ window, settings }: { readonly window: Pick<WindowState, 'tokens'>; readonly settings: Revision }, query: ProjectionQuery): boolean {
+  return query.full || window.tokens <= countedBudget(query.budgetTokens ?? settings.tokenBudget, settings);
+}
+
+/** The rows without the messages that have left the view's window. Each is read once. */
+function heldRows({ rows, view: { window } }: WindowRead): Rows {
+  const known = new Map<string, Uint8Array | undefined>();
+  return {
+    config: (context) => rows.config(context),
+    header: (context) => rows.header(context),
+    get(table, context, key) {
+      const hasLeft = (table === 'message' && !inWindow(window, Number(key))) || (table === 'replacement' && !inWindow(window, -Number(key)));
+      return hasLeft ? undefined : cached(known, `${table} ${key}`, () => rows.get(table, context, key));
+    },
+  };
+}
+
+/** Reasoning is not compared: providers let the oldest be left out. */
+function shownOf(items: readonly WindowItem[]): Shown[] {
+  return items.map(({ place, row, kept }) => {
+    const shown = new Set(kept);
+    const taken = kept === null ? [] : rowParts(row).flatMap(({ kind }, index) => (shown.has(index) || isReasoning(kind) ? [] : [index]));
+    return { place, parts: taken.join() };
+  });
+}
+
+function firstDifference(a: readonly Shown[], b: readonly Shown[]): Place {
+  const found = a.findIndex(({ place, parts }, i) => b[i]?.place !== place || b[i].parts !== parts);
+  const index = found === -1 ? a.length : found;
+  return Math.min(a[index]?.place ?? NOWHERE, b[index]?.place ?? NOWHERE);
+}
+
+function cached<Key, Value>(cache: Map<Key, Value>, key: Key, compute: () => Value): Value {
+  if (!cache.has(key)) cache.set(key, compute());
+  return cache.get(key) as Value;
+}

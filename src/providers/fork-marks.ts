@@ -1,0 +1,20 @@
+/** Marks the parts that a fork copies with what only the history of the source tells (src/contexts/part-marks.ts). */
+import { inWindow, marked, type CopiedMessage, type WindowRead } from '../contexts/index.ts';
+import { Prompts, signaturesOf } from './prompts.ts';
+import { speakerOf } from './stored-parts.ts';
+
+/** Returns the row to store for each message of one `copy` command. */
+export function forkMarker(): (message: CopiedMessage) => Uint8Array {
+  const prompts = new Map<WindowRead, Prompts>();
+  return ({ seq, row, followsGap, windows }) => {
+    const versions = new Map([...signaturesOf(row).values()].map((index) => [index, -1]));
+    for (const { read, version } of versions.size === 0 ? [] : windows()) {
+      const ofRead = prompts.get(read) ?? new Prompts(read);
+      prompts.set(read, ofRead);
+      if (inWindow(read.view.window, seq)) for (const index of ofRead.unchanged(seq, row)) versions.set(index, version);
+    }
+    const hasGap = followsGap && speakerOf(row) === 'assistant';
+    if (versions.size === 0 && !hasGap) return row.bytes;
+    return marked(row, (index, before) => ({ prompt: versions.get(index) ?? null, followsGap: before.followsGap || (hasGap && index === 0) }));
+  };
+}

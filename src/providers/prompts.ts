@@ -1,0 +1,134 @@
+/**
+ * Finds the request under which Claude signed a thinking block, and tells whether the stored messages before the block are still
+ * those of that request. Changes that only the rendering makes are in signed-thinking.ts.
+ */
+import { PartRole, WindowChanges, decodeMessageRow, formerKey, isReasoning, marksOf, rowParts, type MessageRow, type Prompt, type WindowRead } from '../contexts/index.ts';
+import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
+import { objectOf } from './json.ts';
+import { metadataOf, partAt, partsOf, speakerOf } from './stored-parts.ts';
+import type { MessagePart } from './stored-parts.ts';
+import { readCall, readOutput } from './tools.ts';
+
+/** Metadata field by which a client names the window that it sent: `{version, budget_tokens}`. */
+const WINDOW_FIELD = 'fastpaca_window';
+const NONE: ReadonlySet<number> = new Set();
+
+/** The first of the messages that one append stored. */
+interface AppendStart {
+  readonly seq: number;
+  readonly version: number;
+}
+
+export class Prompts {
+  readonly #read: WindowRead;
+  #changes: WindowChanges | null = null;
+  readonly #starts = new Map<number, AppendStart>();
+
+  constructor(read: WindowRead) {
+    this.#read = read;
+  }
+
+  /** Indices of the signed parts of a message before which nothing has changed. Throws what reading rows throws. */
+  unchanged(seq: number, row: MessageRow): ReadonlySet<number> {
+    // The messages of a replacement have no seq, and were written elsewhere.
+    const unfound = seq === 0 ? null : signaturesOf(row);
+    if (unfound === null || unfound.size === 0) return NONE;
+    const unchanged = new Set<number>();
+    // An edit may keep a block or add one: each belongs to the first content that had it.
+    for (let number = 0; unfound.size > 0; number++) {
+      const content = number === (row.edit?.count ?? 0) ? row : this.#former(seq, number);
+      if (content === null) break;
+      const kinds = rowParts(content);
+      let changedAt: number | null = content === row ? Number.POSITIVE_INFINITY : null;
+      for (const [signature, then] of content === row ? unfound : signaturesOf(content)) {
+        const now = unfound.get(signature);
+        if (now === undefined) continue;
+        unfound.delete(signature);
+        changedAt ??= firstChangedPart(content, row);
+        const prompt = now < changedAt ? this.#promptOf(seq, content, kinds[then]?.kind ?? '') : null;
+        if (prompt !== null && this.#windows.isUnchangedBefore(seq, prompt)) unchanged.add(now);
+      }
+    }
+    return unchanged;
+  }
+
+  get #windows(): WindowChanges {
+    return (this.#changes ??= new WindowChanges(this.#read, isAlike));
+  }
+
+  #former(seq: number, number: number): MessageRow | null {
+    const value = this.#read.rows.get('former', this.#read.context, formerKey(seq, number));
+    return value === undefined ? null : decodeMessageRow(value);
+  }
+
+  /** Null if no window of this context was the request. */
+  #promptOf(seq: number, row: MessageRow, kind: string): Prompt | null {
+    const unbounded = { budgetTokens: null, full: false, tokensMax: Number.POSITIVE_INFINITY };
+    const { prompt } = marksOf(kind);
+    if (prompt !== null) return prompt < 0 ? null : { ...unbounded, readAt: prompt, storedAfter: prompt, full: prompt < row.version };
+    const editedAt = row.edit !== undefined && row.edit.count > 0 ? row.edit.version : null;
+    const header = this.#read.rows.header(this.#read.context);
+    // Forks that an earlier release made have no marks.
+    if (editedAt === null && header?.forkedFrom != null && row.stampMs < header.createdAt) return null;
+    const start = editedAt === null ? this.#startOfAppend(seq, row) : { seq, version: editedAt };
+    const storedAfter = (editedAt ?? row.version) - 1;
+    const { version, budget_tokens: budget } = objectOf(metadataOf(row), WINDOW_FIELD) ?? {};
+    const budgetTokens = typeof budget === 'number' ? budget : null;
+    const readAt = typeof version === 'number' ? version : start.version - 1;
+    const isLatest = readAt === start.version - 1;
+    if (!isLatest && (readAt >= start.version || this.#windows.newestVersionBefore(start.seq) > readAt)) return null;
+    return { ...unbounded, readAt, storedAfter, budgetTokens, ...(isLatest && editedAt === null ? { tokensMax: row.windowTokens } : {}) };
+  }
+
+  #startOfAppend(seq: number, { version, stampMs }: MessageRow): AppendStart {
+    let start = { seq, version };
+    while (!this.#starts.has(start.seq)) {
+      const before = this.#windows.message(start.seq - 1);
+      if (before?.stampMs !== stampMs || before.version !== start.version - 1) break;
+      start = { seq: start.seq - 1, version: before.version };
+    }
+    start = this.#starts.get(start.seq) ?? start;
+    this.#starts.set(seq, start);
+    return start;
+  }
+}
+
+/** Indices of a message's signed parts, by signature. */
+export function signaturesOf(row: MessageRow): Map<string, number> {
+  const signatures = new Map<string, number>();
+  for (const [index, info] of rowParts(row).entries()) {
+    const signature = isReasoning(info.kind) ? signatureOf(partAt(row, info, index)) : '';
+    if (signature !== '' && !signatures.has(signature)) signatures.set(signature, index);
+  }
+  return signatures;
+}
+
+function isAlike(before: MessageRow, now: MessageRow): boolean {
+  return firstChangedPart(before, now) === Number.POSITIVE_INFINITY;
+}
+
+/** Index of the first part of `now` that a model reads differently. Metadata, key order and parts that are never sent do not count. */
+function firstChangedPart(before: MessageRow, now: MessageRow): number {
+  if (speakerOf(before) !== speakerOf(now)) return 0;
+  const [former, present] = [sentParts(before), sentParts(now)];
+  const isVerbatim = isAnswerOfClaude(present);
+  const changed = present.find((part, i) => {
+    const other = former[i];
+    return other === undefined || (other.text !== part.text && readingOf(other, isVerbatim) !== readingOf(part, isVerbatim));
+  });
+  return changed?.index ?? (former.length > present.length ? rowParts(now).length : Number.POSITIVE_INFINITY);
+}
+
+function sentParts(row: MessageRow): MessagePart[] {
+  return partsOf(row).filter(({ kind }) => !isUnsent(kind));
+}
+
+/** The part's fields in a fixed order, and the texts that are rendered from its JSON as it was written. */
+function readingOf(part: MessagePart, isVerbatim: boolean): string {
+  // A result without its call is rendered as its JSON text.
+  if (part.role === PartRole.result) return part.text;
+  const read = part.role === PartRole.none ? readContent(part) : [readCall(part), readOutput(part)];
+  const isPlainText = part.kind === 'text' && !isVerbatim && part.value['citations'] === undefined;
+  const fields = isPlainText ? [] : Object.entries(part.value).toSorted(([a], [b]) => (a < b ? -1 : 1));
+  return JSON.stringify(read, (name, value: unknown) => (name === 'part' ? undefined : value)) + JSON.stringify(fields);
+}

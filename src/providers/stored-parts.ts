@@ -1,0 +1,67 @@
+/** Parses the parts, the speaker and the metadata of a stored message. */
+import { RoleKind, pairType, rowParts, type MessageRow, type PartInfo, type PartRole } from '../contexts/index.ts';
+import { isObject } from './json.ts';
+import type { JsonObject, StoredPart } from './json.ts';
+import { fromPydantic } from './pydantic.ts';
+
+export interface MessagePart extends StoredPart {
+  /** Position in its message. */
+  readonly index: number;
+  readonly role: PartRole;
+  readonly callId: string;
+  /** It was stored as an item of OpenAI's Responses API, whatever its type. */
+  readonly isItem?: boolean;
+}
+
+/** `tool`: text of a tool message that answers no call. It is shown as the user's, with a label. */
+export type Speaker = 'system' | 'user' | 'assistant' | 'tool';
+
+/** Other names of the assistant's role. Unknown roles are the user's. */
+const ASSISTANTS: ReadonlySet<string> = new Set(['model', 'ai', 'bot']);
+
+export function partsOf(row: MessageRow): MessagePart[] {
+  return rowParts(row).map((info, index) => partAt(row, info, index));
+}
+
+export function partAt(row: MessageRow, { start, end, role, callId }: PartInfo, index: number): MessagePart {
+  const stored = textOf(row.bytes, row.partsStart + start, row.partsStart + end);
+  const parsed: unknown = JSON.parse(stored);
+  if (!isObject(parsed)) throw new Error('a stored part is not an object');
+  const { kind, value, text } = fromPydantic({ kind: String(pairType(parsed)), value: parsed, text: stored });
+  return { kind, value, text, index, role, callId };
+}
+
+export function metadataOf(row: MessageRow): JsonObject {
+  const metadata: unknown = JSON.parse(textOf(row.bytes, row.metadataStart, row.metadataEnd));
+  return isObject(metadata) ? metadata : {};
+}
+
+export function roleOf(row: MessageRow): string {
+  return String(JSON.parse(textOf(row.bytes, row.roleStart, row.roleEnd)));
+}
+
+export function speakerOf(row: MessageRow): Speaker {
+  switch (row.roleKind) {
+    case RoleKind.system:
+      return 'system';
+    case RoleKind.assistant:
+      return 'assistant';
+    case RoleKind.user:
+      return 'user';
+    case RoleKind.tool:
+      return 'tool';
+    case RoleKind.other:
+      return speakerNamed(roleOf(row));
+  }
+}
+
+export function speakerNamed(role: string): Speaker {
+  if (role === 'system' || role === 'developer') return 'system';
+  // OpenAI's old name for tool messages.
+  if (role === 'tool' || role === 'function') return 'tool';
+  return role === 'assistant' || ASSISTANTS.has(role) ? 'assistant' : 'user';
+}
+
+function textOf(bytes: Uint8Array, start: number, end: number): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString('utf8');
+}
