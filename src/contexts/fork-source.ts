@@ -43,7 +43,7 @@ export interface CopiedMessage {
   readonly row: MessageRow;
   /** The message before it was removed. */
   readonly followsGap: boolean;
-  /** Windows of the copy, as reads of the source: the one just before the message, and the one that the copy ends with. */
+  /** Windows of the copy, as reads of the source: the one that the copy ends with, and the one just before the message. */
   readonly windows: () => readonly { readonly read: WindowRead; readonly version: number }[];
 }
 
@@ -96,7 +96,7 @@ function windowsOfCopy({ rows, id, header, config }: ForkSource, { seq, current,
   const { firstSeq, stableSinceVersion } = renumbered(window, current, seq);
   const compactions = stableSinceVersion > 0 ? 1 : 0;
   const last = { read: readOf(window, false), version: countOf(current) + compactions };
-  return (rank) => [rank < firstSeq ? { read: log, version: rank - 1 } : { read: live, version: rank - 1 + compactions }, last];
+  return (rank) => [last, rank < firstSeq ? { read: log, version: rank - 1 } : { read: live, version: rank - 1 + compactions }];
 }
 
 interface PlanInput {

@@ -2,7 +2,7 @@
 import { fileText, isCustomPart, optionsOf } from './content.ts';
 import { OPENING, mediaNote } from './conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, Content, Decision, MediaContent, Output, ProviderFormat, ReasoningContent, Sent, Turn } from './conversation.ts';
-import { quote, stringOf } from './json.ts';
+import { quote, stringOf, withMembers } from './json.ts';
 import type { StoredPart } from './json.ts';
 import { sentItems } from './omissions.ts';
 import { outcomeOf } from './tools.ts';
@@ -47,7 +47,7 @@ function assistantMessages(turn: AssistantTurn, sent: Sent): string[] {
   for (const item of sentItems(turn, aiSdk)) {
     switch (item.type) {
       case 'text':
-        parts.push(textPart(item.text, item.options));
+        parts.push(textPart(item.text, withoutCitations(item.options)));
         break;
       case 'media':
         parts.push(filePart(item) ?? textPart(mediaNote(item)));
@@ -96,6 +96,12 @@ function options(text: string): string {
 
 function textPart(text: string, providerOptions = ''): string {
   return `{"type":"text","text":${quote(text)}${options(providerOptions)}}`;
+}
+
+/** Anthropic refuses citations of a search that has become an ordinary call. */
+function withoutCitations(given: string): string {
+  if (!given.includes('"citations"')) return given;
+  return withMembers(given, (provider, fields) => (provider === 'anthropic' ? withMembers(fields, (name, value) => (name === 'citations' ? null : value)) : fields));
 }
 
 function reasoningPart({ text, signature, redacted, encrypted, options: given }: ReasoningContent, sent: Sent): string {

@@ -112,11 +112,20 @@ function firstChangedPart(before: MessageRow, now: MessageRow): number {
   if (speakerOf(before) !== speakerOf(now)) return 0;
   const [former, present] = [sentParts(before), sentParts(now)];
   const isVerbatim = isAnswerOfClaude(present);
-  const changed = present.find((part, i) => {
+  let hasNewResult = false;
+  for (const [i, part] of present.entries()) {
     const other = former[i];
-    return other === undefined || (other.text !== part.text && readingOf(other, isVerbatim) !== readingOf(part, isVerbatim));
-  });
-  return changed?.index ?? (former.length > present.length ? rowParts(now).length : Number.POSITIVE_INFINITY);
+    if (other === undefined || (hasNewResult && part.kind === 'step-start')) return part.index;
+    if (other.text === part.text || readingOf(other, isVerbatim) === readingOf(part, isVerbatim)) continue;
+    // The results in a UI message of the AI SDK are sent behind their step.
+    if (present[0]?.kind !== 'step-start' || callOf(part) === null || callOf(part) !== callOf(other)) return part.index;
+    hasNewResult = true;
+  }
+  return hasNewResult || former.length > present.length ? rowParts(now).length : Number.POSITIVE_INFINITY;
+}
+
+function callOf(part: MessagePart): string | null {
+  return part.role === PartRole.call || part.role === PartRole.both ? JSON.stringify({ ...readCall(part), id: part.callId, decision: null }) : null;
 }
 
 function sentParts(row: MessageRow): MessagePart[] {

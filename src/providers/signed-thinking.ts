@@ -7,7 +7,7 @@
  * it was written.
  */
 import { PartRole, isReasoning } from '../contexts/index.ts';
-import { fileText, isUnsent, readContent } from './content.ts';
+import { fileText, isUnsent, optionsOf, readContent } from './content.ts';
 import { isBlank, isClientCall, isSigned } from './conversation.ts';
 import type { Answered, AssistantItem, AssistantTurn, ProviderFormat, ReasoningContent, Turn } from './conversation.ts';
 import { toolName } from './ids.ts';
@@ -110,6 +110,7 @@ export class SignedThinking {
     }
     if (part.kind === 'text') {
       const text = stringOf(part.value, 'text');
+      if (optionsOf(part).includes('"citations"')) return false;
       // The AI SDK leaves out empty text too.
       if (isBlank(text)) return text === '' && this.#layout === 'parts';
       return isOfClaude || speaker !== 'assistant' || this.#layout === 'parts' || !isBlank(text.slice(-1));

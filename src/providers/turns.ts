@@ -274,6 +274,8 @@ export class TurnBuilder {
     const last = this.turns.at(-1);
     if (last?.role !== 'assistant' || last.state === 'closed') return this.beginAnswer();
     const isParallel = !isOfClaude && last.state === 'open' && last.items.some(isClientCall);
+    // A request between the two messages had a result for the earlier calls.
+    if (isParallel && !this.ownsLast) this.thinking.alter();
     return this.ownsLast || isParallel ? last : this.beginAnswer();
   }
 

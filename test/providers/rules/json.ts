@@ -55,6 +55,7 @@ export function string(value: Value, what: string): string {
 /** Not empty to JavaScript's trim nor to Python's strip. */
 export function nonBlank(value: Value, what: string): string {
   const text = string(value, what);
+  // oxlint-disable-next-line no-control-regex -- white space in Python
   return /[^\s\x1c-\x1f\x85]/.test(text) ? text : refuse(`${what} is not blank`, text);
 }
 

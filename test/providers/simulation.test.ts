@@ -1,0 +1,35 @@
+/** Random conversations with stand-ins for the providers. `npm run property:conversations` runs many more. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { PROVIDERS } from '../../src/providers/index.ts';
+import { SEED } from '../seed.ts';
+import type { Fields } from './rules/json.ts';
+import { Claude } from './simulation/claude.ts';
+import { simulate, type Tally } from './simulation/conversation.ts';
+import { Dice } from './simulation/dice.ts';
+
+it('no request is refused, and valid reasoning stays', async () => {
+  const tally: Tally = {};
+  for (let seed = SEED; seed < SEED + 600; seed++) await simulate(seed, tally);
+  const events = ['cuts', 'edits', 'rewinds', 'forks', 'compactions', 'late results', 'paused turns', 'reasoning kept'];
+  for (const event of [...events, ...PROVIDERS.map((provider) => `requests for=${provider}`)]) assert.ok((tally[event] ?? 0) > 100, event);
+});
+
+it('the stand-in for Claude notices a changed prefix, a gap, and thinking that could have stayed', () => {
+  const claude = new Claude(new Dice(1));
+  const messages: Fields[] = [];
+  const answers: Fields[][] = [];
+  while (answers.length < 3) {
+    const question = { role: 'user', content: `Question ${answers.length}` };
+    const content = claude.answer({ system: undefined, messages: [...messages, question] });
+    if (content.map(({ type }) => type).join() !== 'thinking,text') continue;
+    answers.push(content);
+    messages.push(question, { role: 'assistant', content });
+  }
+  messages.push({ role: 'user', content: 'And?' });
+  const without = (answer: number): Fields[] => messages.with(2 * answer + 1, { role: 'assistant', content: answers[answer]?.slice(1) ?? [] });
+  assert.equal(claude.accept({ system: undefined, messages }).kept.length, 3);
+  assert.throws(() => claude.accept({ system: 'Be brief.', messages }), /bound to its conversation/);
+  assert.throws(() => claude.accept({ system: undefined, messages: without(1) }), /unbroken run/);
+  assert.deepEqual(claude.accept({ system: undefined, messages: without(0) }).missing, [answers[0]?.[0]?.['signature']]);
+});

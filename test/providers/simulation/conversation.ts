@@ -1,0 +1,215 @@
+/**
+ * A random conversation of an application with the stand-ins: every request is a window of the store, and every answer is stored.
+ * In between come cuts, edits, removals, rewinds, forks, compactions, late results and changes of provider.
+ */
+import assert from 'node:assert/strict';
+import { PROVIDERS } from '../../../src/providers/index.ts';
+import { compact, policy, put } from '../../unit/contexts-fixture.ts';
+import { RULES } from '../rules/index.ts';
+import type { Request } from '../rules/json.ts';
+import { Dice } from './dice.ts';
+import { routesOf, type Route, type Step, type Verdict } from './routes.ts';
+import { newMessage, Store, type Message } from './store.ts';
+
+/** Counts of events, over many conversations. */
+export type Tally = Record<string, number>;
+
+/** The state of the store when an answer is stored, or a window read. */
+interface Circumstances {
+  readonly format: string;
+  /** Null if the whole window fits. */
+  readonly budget: number | null;
+  /** Names in each message of the stored window. */
+  readonly messages: string;
+}
+
+/** Throws if a provider refuses a request, or if valid reasoning is left out. `trace` gets a line for each event. */
+export async function simulate(seed: number, tally: Tally, trace?: (line: string) => void): Promise<void> {
+  try {
+    await new Conversation(new Dice(seed), tally, trace).run();
+  } catch (error) {
+    throw new Error(`seed ${seed}: ${error instanceof Error ? error.message : String(error)}`, { cause: error });
+  }
+}
+
+class Conversation {
+  readonly #dice: Dice;
+  readonly #tally: Tally;
+  readonly #trace: ((line: string) => void) | undefined;
+  readonly #store = new Store();
+  readonly #routes: readonly Route[];
+  #route: Route;
+  readonly #written = new Map<string, Circumstances>();
+  readonly #late: Message[] = [];
+  /** Contents before the edits so far. */
+  #undo: (readonly [seq: number, Message])[] = [];
+
+  constructor(dice: Dice, tally: Tally, trace?: (line: string) => void) {
+    this.#dice = dice;
+    this.#tally = tally;
+    this.#trace = trace;
+    const { claude, responses, chat, sdkClaude, sdkGpt } = routesOf(dice);
+    const direct = [claude, claude, responses, chat];
+    this.#routes = dice.pick([[claude], [claude], [claude], [responses], direct, direct, direct, [sdkClaude, sdkClaude, sdkGpt], [...direct, sdkClaude, sdkGpt]]);
+    this.#route = dice.pick(this.#routes);
+  }
+
+  async run(): Promise<void> {
+    const dice = this.#dice;
+    this.#configure();
+    if (dice.chance(0.7)) this.#append(this.#said('system'));
+    for (let turns = dice.between(3, 8); turns > 0; turns--) {
+      this.#append(this.#said('user'));
+      await this.#answer();
+      while (dice.chance(0.45)) this.#disturb();
+      if (dice.chance(0.3)) this.#route = dice.pick(this.#routes);
+    }
+    for (const provider of PROVIDERS) {
+      RULES[provider](this.#store.request(provider));
+      assert.equal(this.#store.text({ provider }), this.#store.text({ provider, atVersion: this.#store.version }), 'the cache has what the rows render to');
+    }
+  }
+
+  /** Calls the model until it has no more calls. */
+  async #answer(): Promise<void> {
+    const dice = this.#dice;
+    for (let steps = 0; steps < 3; steps++) {
+      const budgetTokens = dice.chance(0.03) ? dice.between(40, 400) : null;
+      const request = this.#store.request(this.#route.format, { budgetTokens });
+      const window = { version: this.#store.version, budget_tokens: budgetTokens };
+      if (request.messages.length === 0) return;
+      let step = await this.#call(request);
+      this.#judge(step.verdict, budgetTokens);
+      const written = [...step.answer];
+      // An agent loop that stores its steps at the end.
+      if (step.results.length > 0 && step.sent.length > 0 && request.messages.at(-1)?.['role'] !== 'assistant' && dice.chance(0.25)) {
+        written.push(...step.results);
+        step = await this.#call({ ...request, messages: [...request.messages, ...step.sent] });
+        written.push(...step.answer);
+      }
+      const isRaced = dice.chance(0.03);
+      if (isRaced) dice.pick([() => this.#compact(), () => this.#append(this.#said('user')), () => this.#edit()])();
+      const signatures = JSON.stringify(written).match(/(sig|enc)_\d+/g) ?? [];
+      const circumstances = this.#circumstances(budgetTokens);
+      for (const signature of signatures) this.#written.set(signature, circumstances);
+      const named = isRaced || budgetTokens !== null ? { fastpaca_window: window } : {};
+      this.#append(...written.map((one) => ({ ...one, metadata: { ...one.metadata, ...named } })));
+      for (const result of step.results) {
+        if (dice.chance(0.1)) this.#late.push(result);
+        else this.#append(result);
+      }
+      if (step.isPaused) this.#note('paused turns');
+      if ((step.results.length === 0 && !step.isPaused) || dice.chance(0.15)) return;
+    }
+  }
+
+  #call(request: Request): Step | Promise<Step> {
+    this.#note(`requests for=${this.#route.format}`, this.#route.name, request);
+    return this.#route.call(request);
+  }
+
+  /** Reasoning that the provider would have accepted must not be missing, unless the window as stored lacks it too. */
+  #judge({ kept, missing }: Verdict, budgetTokens: number | null): void {
+    this.#tally['reasoning kept'] = (this.#tally['reasoning kept'] ?? 0) + kept.length;
+    const stored = missing.length === 0 ? '' : this.#store.text({ budgetTokens });
+    for (const signature of missing.filter((one) => stored.includes(`"${one}"`))) {
+      const then = this.#written.get(signature) ?? assert.fail(`${signature} was never stored`);
+      const now = this.#circumstances(budgetTokens);
+      // The limits in docs/providers.md: the two requests are equal, but the store cannot know.
+      if (signature.startsWith('enc')) assert.fail(`valid reasoning was left out: ${signature}`);
+      else if (then.format !== now.format) this.#note('valid, left out: other format');
+      else if (then.budget !== now.budget) this.#note('valid, left out: other budget');
+      else if (!now.messages.startsWith(then.messages)) this.#note('valid, left out: an unsent message changed');
+      else assert.fail(`valid thinking was left out: ${signature}`);
+    }
+  }
+
+  #circumstances(budgetTokens: number | null): Circumstances {
+    const store = this.#store;
+    const names = store.window({ full: true }).map(({ parts }) => JSON.stringify(parts).match(/\b(?!sig|enc|rs)[a-zA-Z]+_\d+/g));
+    const budget = budgetTokens ?? store.rows.config('c')?.tokenBudget ?? 0;
+    return { format: this.#route.format, budget: store.rows.head.window.tokens > budget ? budget : null, messages: `${names.join(';')};` };
+  }
+
+  #disturb(): void {
+    const dice = this.#dice;
+    const store = this.#store;
+    const seq = this.#anyMessage()?.seq;
+    if (seq === undefined) return;
+    const changes: Record<string, () => void> = {
+      edits: () => this.#edit(),
+      'edits undone': () => {
+        const [at = 0, content = null] = this.#undo.pop() ?? [];
+        if (store.log().some((one) => one.seq === at)) store.edit(at, content);
+      },
+      removals: () => store.edit(seq, null),
+      rewinds: () => store.rewind(seq),
+      forks: () => {
+        store.fork(dice.chance(0.5) ? null : seq);
+        this.#undo = [];
+      },
+      compactions: () => this.#compact(),
+      'late results': () => this.#late.splice(0).forEach((result) => this.#append(result)),
+      'system messages': () => this.#append(this.#said('system')),
+      'new settings': () => this.#configure(),
+    };
+    const [name, change] = dice.pick(Object.entries(changes).slice(0, dice.chance(0.1) ? 1 : undefined));
+    this.#note(name, seq);
+    change();
+  }
+
+  /** Changes the text of a message, adds text, or changes only what no model sees. */
+  #edit(): void {
+    const before = this.#anyMessage();
+    if (before === undefined) return;
+    const { seq, role, parts, metadata } = before;
+    const text = { type: 'text', text: this.#dice.name('Edited') };
+    const content = this.#dice.pick<Message>([
+      { role, parts: [text] },
+      { role, parts: parts.map((part) => (part['type'] === 'text' ? { ...part, ...text } : part)), metadata },
+      { role, parts: [...parts, text], metadata },
+      { role, parts, metadata: { ...metadata, liked: true } },
+      { role, parts: [...parts, { type: 'data-note', data: 1 }], metadata },
+    ]);
+    this.#trace?.(`edit ${seq} ${JSON.stringify(content)}`);
+    this.#undo.push([seq, before]);
+    this.#store.edit(seq, content);
+  }
+
+  #compact(): void {
+    const replacement = [...(this.#dice.chance(0.5) ? [this.#said('system')] : []), this.#said('user')];
+    const keepFromSeq = this.#dice.chance(0.8) ? (this.#anyMessage()?.seq ?? 0) : 0;
+    this.#trace?.(`compact, keeping from ${keepFromSeq}`);
+    this.#store.run(compact(replacement.map(newMessage), { keepFromSeq }));
+  }
+
+  #configure(): void {
+    const dice = this.#dice;
+    const strategy = dice.pick(['last_n', 'last_n', 'skip_parts', 'manual'] as const);
+    const skipKinds = dice.pick([['tool', 'reasoning'], ['tool', 'function'], ['thinking', 'redacted', 'reasoning'], ['thinking']]);
+    const settings = { tokenBudget: dice.pick([150, 250, 400, 10_000]), policy: policy({ strategy, skipKinds, pin: dice.chance(0.8) }) };
+    this.#trace?.(`settings ${JSON.stringify(settings)}`);
+    this.#store.run(put(settings));
+  }
+
+  #anyMessage(): ReturnType<Store['log']>[number] | undefined {
+    const log = this.#store.log();
+    return log.length === 0 ? undefined : this.#dice.pick(this.#dice.chance(0.6) ? log.slice(-6) : log);
+  }
+
+  #said(role: string): Message {
+    return { role, parts: [{ type: 'text', text: this.#dice.name(role) }] };
+  }
+
+  #append(...messages: readonly Message[]): void {
+    const { cutCount, lastSeq } = this.#store.rows.head;
+    this.#trace?.(`append ${lastSeq + 1} ${JSON.stringify(messages)}`);
+    this.#store.append(...messages);
+    if (this.#store.rows.head.cutCount > cutCount) this.#note('cuts', this.#store.rows.head.window);
+  }
+
+  #note(event: string, ...details: readonly unknown[]): void {
+    this.#tally[event] = (this.#tally[event] ?? 0) + 1;
+    this.#trace?.(`${event} ${JSON.stringify(details)}`);
+  }
+}

@@ -1,0 +1,93 @@
+/** One context on the state machine and the read path of a node, with its render cache, without a network or a disk. */
+import assert from 'node:assert/strict';
+import { ColdPages } from '../../../archiver/index.ts';
+import { decodeCommand, type Command, type NewMessage } from '../../../src/contexts/index.ts';
+import type { Provider } from '../../../src/providers/index.ts';
+import type { ReadVerb, WindowQuery } from '../../../src/service/queries.ts';
+import { RenderCache } from '../../../src/service/render-cache.ts';
+import { read } from '../../../src/service/replica-reads.ts';
+import { append, MemoryRows, message, type Part } from '../../unit/contexts-fixture.ts';
+import type { Fields, Request } from '../rules/json.ts';
+
+export interface Message {
+  readonly role: string;
+  readonly parts: readonly Fields[];
+  readonly metadata?: Fields;
+}
+
+export interface StoredMessage extends Message {
+  /** Absent in a replacement. */
+  readonly seq?: number;
+}
+
+const WINDOW: WindowQuery = { budgetTokens: null, full: false, ifVersion: null, atVersion: null, provider: null, ifNoneMatch: null };
+
+/** Each part counts ten tokens. */
+export function newMessage({ role, parts, metadata = {} }: Message): NewMessage {
+  return { ...message(role, parts as Part[]), metadataText: Buffer.from(JSON.stringify(metadata)) };
+}
+
+export class Store {
+  rows = new MemoryRows();
+  #stampMs = 1_700_000_000_000;
+  readonly #entry: { rendered: { readonly size: number } | null } = { rendered: null };
+  readonly #cache = new RenderCache({ entry: () => this.#entry, keep: () => undefined });
+
+  get version(): number {
+    return this.rows.head.version;
+  }
+
+  run(command: Command): void {
+    const edited = this.rows.header('c')?.editedVersion;
+    const { reply } = this.rows.run(command, (this.#stampMs += 1000));
+    if (!reply.ok) assert.fail(`${command.type}: ${reply.code}`);
+    if (this.rows.head.editedVersion !== edited) this.#entry.rendered = null;
+  }
+
+  append(...messages: readonly Message[]): void {
+    this.run(append(messages.map(newMessage)));
+  }
+
+  /** Null removes the message. */
+  edit(seq: number, content: Message | null): void {
+    const replacement = content === null ? null : newMessage(content);
+    this.run({ type: 'edit', context: 'c', seq, idText: new Uint8Array(), message: replacement, ifVersion: -1, model: '', erase: false });
+  }
+
+  rewind(toSeq: number): void {
+    this.run(append([], { rewindTo: toSeq }));
+  }
+
+  /** Goes on with the copy. */
+  fork(atSeq: number | null = null): void {
+    const body = this.#read({ verb: 'copy', query: { to: 'c', atSeq, version: null, fromSeq: 1, metadata: null } });
+    this.rows = new MemoryRows();
+    this.run(decodeCommand(body) ?? assert.fail('no command'));
+  }
+
+  /** The body of the answer. */
+  text(query: Partial<WindowQuery>): string {
+    return this.#read({ verb: 'window', query: { ...WINDOW, ...query } }).toString();
+  }
+
+  request(provider: Provider, query: Partial<WindowQuery> = {}): Request {
+    const { system, instructions, messages, input } = JSON.parse(this.text({ ...query, provider }));
+    return { system: system ?? instructions, messages: messages ?? input };
+  }
+
+  window(query: Partial<WindowQuery> = {}): readonly StoredMessage[] {
+    return JSON.parse(this.text(query)).messages;
+  }
+
+  log(): readonly Required<StoredMessage>[] {
+    return JSON.parse(this.#read({ verb: 'messages', query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1000 } }).toString()).messages;
+  }
+
+  omitted(provider: Provider): readonly Fields[] {
+    return JSON.parse(this.#read({ verb: 'explain', query: { ...WINDOW, provider, fromSeq: 1, limit: 1 } }).toString()).omitted;
+  }
+
+  #read(verb: ReadVerb): Buffer {
+    return read(this.rows, 'c', verb, { fetched: new ColdPages(), cache: this.#cache }).body;
+  }
+}
