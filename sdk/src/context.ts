@@ -6,10 +6,16 @@ import { Subscription } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
 import type {
   Appended, AppendedList, AppendOptions, Calibration, CallOptions, CompactOptions, ContextInfo, DraftOptions, ForkOptions, Frame, Message, MessagesOptions,
-  NewMessage, Provider, ProviderWindow, RewindOptions, Settings, StreamOptions, TailOptions, Usage, Window, WindowOptions,
+  MessageInput, Provider, ProviderWindow, ResponsesWindow, RewindOptions, Settings, StreamOptions, TailOptions, Usage, Window, WindowOptions,
 } from './types.ts';
 
 const CLAIM_SECONDS = 120;
+
+interface MessagesPage {
+  readonly messages: readonly Message[];
+  readonly next_seq: number | null;
+  readonly next_replaced_before?: number;
+}
 
 /** A conversation, from `client.context(id)`. */
 export class Context {
@@ -26,23 +32,25 @@ export class Context {
   }
 
   /** Appends one message, or several at once. The first append creates the context, with the settings of this object. */
-  append(message: NewMessage, options?: AppendOptions): Promise<Appended>;
-  append(messages: readonly NewMessage[], options?: AppendOptions): Promise<AppendedList>;
-  append(messages: NewMessage | readonly NewMessage[], options: AppendOptions = {}): Promise<Appended | AppendedList> {
+  append(message: MessageInput, options?: AppendOptions): Promise<Appended>;
+  append(messages: readonly MessageInput[], options?: AppendOptions): Promise<AppendedList>;
+  append(messages: MessageInput | readonly MessageInput[], options: AppendOptions = {}): Promise<Appended | AppendedList> {
     return this.#append(`${this.#path}/messages`, messages, options, { create: this.#settings === null || settingsBody(this.#settings) });
   }
 
   /** The messages to send to the model, within the token budget. `for`: in the request format of a provider. */
   window(options: WindowOptions & { readonly for: Provider }): Promise<ProviderWindow>;
+  window(options: WindowOptions & { readonly for: 'openai-responses' }): Promise<ResponsesWindow>;
   window(options?: WindowOptions): Promise<Window>;
-  window({ signal, ...query }: WindowOptions & { readonly for?: Provider } = {}): Promise<Window | ProviderWindow> {
+  window({ signal, ...query }: WindowOptions & { readonly for?: Provider | 'openai-responses' } = {}): Promise<Window | ProviderWindow | ResponsesWindow> {
     return this.#send({ path: '/context', query, signal });
   }
 
   /** The same as `window`. */
   context(options: WindowOptions & { readonly for: Provider }): Promise<ProviderWindow>;
+  context(options: WindowOptions & { readonly for: 'openai-responses' }): Promise<ResponsesWindow>;
   context(options?: WindowOptions): Promise<Window>;
-  context(options?: WindowOptions): Promise<Window | ProviderWindow> {
+  context(options?: WindowOptions): Promise<Window | ProviderWindow | ResponsesWindow> {
     return this.window(options);
   }
 
@@ -50,8 +58,16 @@ export class Context {
   async *messages({ signal, from_seq = 1, limit = Infinity, ...range }: MessagesOptions = {}): AsyncGenerator<Message, void> {
     for (let next: number | null = from_seq, left = limit; next !== null && left > 0; ) {
       const query = { ...range, from_seq: next, ...(left < Infinity ? { limit: left } : {}) };
-      const page: { messages: Message[]; next_seq: number | null } = await this.#send({ path: '/messages', query, signal });
-      yield* page.messages;
+      const page: MessagesPage = await this.#send({ path: '/messages', query, signal });
+      let { messages, next_replaced_before: before } = page;
+      while (before !== undefined) {
+        const seq = messages[0]?.seq;
+        const older: MessagesPage = await this.#send({ path: '/messages', query: { ...range, from_seq: seq, to_seq: seq, replaced_before: before }, signal });
+        // Each page of former contents ends with the message itself.
+        messages = [...older.messages.slice(0, -1), ...messages];
+        before = older.next_replaced_before;
+      }
+      yield* messages;
       left -= page.messages.length;
       next = page.next_seq;
     }
@@ -68,7 +84,7 @@ export class Context {
   }
 
   /** Replaces one message at its place. */
-  replace(message: number | string, by: NewMessage, { signal, if_version }: CallOptions & { readonly if_version?: number | undefined } = {}): Promise<Appended> {
+  replace(message: number | string, by: MessageInput, { signal, if_version }: CallOptions & { readonly if_version?: number | undefined } = {}): Promise<Appended> {
     const repeat = if_version === undefined ? 'always' : 'guarded';
     return this.#send({ method: 'PUT', path: messagePath(message), body: { message: by, if_version }, signal, repeat });
   }
@@ -85,7 +101,7 @@ export class Context {
   }
 
   /** Takes back all messages after `to_seq` and appends others, in one step. */
-  rewind(to_seq: number, messages: readonly NewMessage[] = [], { signal, idempotency_key, erase, if_version }: RewindOptions = {}): Promise<AppendedList> {
+  rewind(to_seq: number, messages: readonly MessageInput[] = [], { signal, idempotency_key, erase, if_version }: RewindOptions = {}): Promise<AppendedList> {
     return this.#send({ method: 'POST', path: '/rewind', query: { erase }, headers: keyed(idempotency_key), body: { to_seq, messages, if_version }, signal });
   }
 
@@ -96,7 +112,7 @@ export class Context {
   }
 
   /** Replaces the window, not the log. With `if_version` or a claim, the call can be repeated safely. */
-  compact(replacement: readonly NewMessage[], { signal, ...options }: CompactOptions = {}): Promise<{ readonly version: number }> {
+  compact(replacement: readonly MessageInput[], { signal, ...options }: CompactOptions = {}): Promise<{ readonly version: number }> {
     const repeat = options.if_version === undefined && options.claim === undefined ? 'never' : 'guarded';
     return this.#send({ method: 'POST', path: '/compact', body: { replacement, ...options }, signal, repeat });
   }
@@ -163,6 +179,6 @@ function randomId(): string {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, '0')).join('');
 }
 
-function isList(messages: NewMessage | readonly NewMessage[]): messages is readonly NewMessage[] {
+function isList(messages: MessageInput | readonly MessageInput[]): messages is readonly MessageInput[] {
   return Array.isArray(messages);
 }

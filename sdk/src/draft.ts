@@ -2,7 +2,7 @@
 import { FastpacaError } from './errors.ts';
 import { Subscription, type Feed, type ServerEvent } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
-import type { AppendOptions, Appended, AppendedList, CallOptions, DraftOptions, NewMessage } from './types.ts';
+import type { AppendOptions, Appended, AppendedList, CallOptions, DraftOptions, MessageInput } from './types.ts';
 
 /** Chunks of one call. */
 const CHUNKS_MAX = 1000;
@@ -10,7 +10,7 @@ const CHUNKS_MAX = 1000;
 const LATEST = 'latest';
 
 /** Appends messages at a path, as the context does. */
-export type Append = (path: string, messages: NewMessage | readonly NewMessage[], options: AppendOptions, more?: object) => Promise<Appended | AppendedList>;
+export type Append = (path: string, messages: MessageInput | readonly MessageInput[], options: AppendOptions, more?: object) => Promise<Appended | AppendedList>;
 
 /** An answer that is stored while it is written, from `context.draft()`. */
 export class Draft {
@@ -60,9 +60,9 @@ export class Draft {
   }
 
   /** Appends the final messages and ends the draft, both or neither. */
-  finish(message: NewMessage, options?: Omit<AppendOptions, 'upsert'>): Promise<Appended>;
-  finish(messages: readonly NewMessage[], options?: Omit<AppendOptions, 'upsert'>): Promise<AppendedList>;
-  async finish(messages: NewMessage | readonly NewMessage[], options: AppendOptions = {}): Promise<Appended | AppendedList> {
+  finish(message: MessageInput, options?: Omit<AppendOptions, 'upsert'>): Promise<Appended>;
+  finish(messages: readonly MessageInput[], options?: Omit<AppendOptions, 'upsert'>): Promise<AppendedList>;
+  async finish(messages: MessageInput | readonly MessageInput[], options: AppendOptions = {}): Promise<Appended | AppendedList> {
     await this.#flush();
     const appended = await this.#append(`${this.#path}/finish`, messages, options);
     this.#isEnded = true;

@@ -14,7 +14,7 @@ export interface CallOptions {
 }
 
 /** The second form accepts types without an index signature, such as those of other packages. */
-export type NewPart = { readonly type?: string; readonly [field: string]: unknown } | { readonly type: string };
+export type NewPart = { readonly type: string; readonly [field: string]: unknown } | { readonly type: string };
 
 export interface NewMessage extends Optional<Pick<Schemas['NewMessage'], 'token_count' | 'id'>> {
   /** Such as `system`, `user`, `assistant` or `tool`. */
@@ -25,7 +25,16 @@ export interface NewMessage extends Optional<Pick<Schemas['NewMessage'], 'token_
   readonly metadata?: object | undefined;
 }
 
+/** A message to write. Parts of Pydantic AI, and tool parts of Gemini and Bedrock, need no `type`. */
+export interface MessageInput extends Omit<NewMessage, 'parts'> {
+  readonly parts?: readonly (NewPart | { readonly [field: string]: unknown })[] | undefined;
+}
+
+/** A part that was written without a `type` is also read without one. */
+export type Part = { type: string; [field: string]: unknown };
+
 export interface Message extends Schema<'Message'> {
+  parts: Part[];
   readonly seq: number;
   readonly version: number;
 }
@@ -37,7 +46,9 @@ export interface AppendedList {
 export interface ContextInfo extends Schema<'Context'> {}
 export type ContextEntry = ContextInfo & { /** With `include: 'last_message'`. */ readonly last_message?: Message | null };
 /** Messages of a compaction's replacement have no `seq`. */
-export interface WindowMessage extends Schema<'Message'> {}
+export interface WindowMessage extends Schema<'Message'> {
+  parts: Part[];
+}
 export interface Window extends Schema<'Window'> {
   messages: WindowMessage[];
 }
@@ -45,6 +56,14 @@ export interface Window extends Schema<'Window'> {
 export interface ProviderWindow extends Omit<Window, 'messages'> {
   readonly messages: any[];
   readonly system?: any;
+  readonly overhead_tokens: number;
+}
+/** `Omit` would lose all named fields, as `Window` has an index signature. */
+type WindowFacts = { [K in keyof Window as string extends K ? never : Exclude<K, 'messages'>]: Window[K] };
+/** `input` and `instructions` are for `openai.responses.create()`. */
+export interface ResponsesWindow extends WindowFacts {
+  readonly input: any[];
+  readonly instructions?: string;
   readonly overhead_tokens: number;
 }
 type Found = AnswerOf<'searchMessages', 200>['results'][number];
@@ -75,7 +94,7 @@ export interface MessagesOptions extends CallOptions, QueryOf<'getMessages'> {}
 export interface TailOptions extends CallOptions, QueryOf<'getTail'> {}
 export interface WindowOptions extends CallOptions, Omit<QueryOf<'getWindow'>, 'for' | 'explain' | 'from_seq' | 'fold' | 'limit'> {}
 /** @inline */
-export type Provider = NonNullable<QueryOf<'getWindow'>['for']>;
+export type Provider = Exclude<QueryOf<'getWindow'>['for'], 'openai-responses' | undefined>;
 export interface CompactOptions extends CallOptions, Omit<Optional<BodyOf<'compact'>>, 'replacement'> {}
 export interface ForkOptions extends CallOptions, Optional<Omit<BodyOf<'forkContext'>, 'id'>> {}
 export interface DraftOptions extends CallOptions, Optional<Omit<BodyOf<'openDraft'>, 'id'>> {}

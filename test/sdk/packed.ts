@@ -59,6 +59,31 @@ describe('the packed client', () => {
     assert.match(reference, /^## createClient/m);
   });
 
+  test('compiles callers of the first types beside those of newer ones', async () => {
+    await compile(app, 'callers', `
+      import type { Context, NewMessage, NewPart, Provider } from '@fastpaca/client';
+      export const names: Record<Provider, number> = { openai: 1, anthropic: 2, 'ai-sdk': 3 };
+      export async function first(chat: Context, provider: Provider, part: NewPart, message: NewMessage): Promise<{ type: string }[]> {
+        (await chat.window({ for: provider })).messages.at(0);
+        return [part, ...(message.parts ?? []), ...(await chat.get(1)).parts, ...(await chat.window()).messages.flatMap(({ parts }) => parts)];
+      }
+      export async function newer(chat: Context): Promise<{ input: { type: 'message' }[]; instructions?: string; used_tokens: number }> {
+        await chat.append({ role: 'user', parts: [{ part_kind: 'user-prompt', content: 'Hi' }] });
+        return chat.window({ for: 'openai-responses' });
+      }`);
+  });
+
+  test('reads former contents that exceed a page, oldest first', async () => {
+    const chat = sdk.createClient({ baseUrl: url }).context('often-edited');
+    const message = { role: 'user', content: 'word '.repeat(180_000), token_count: 1 };
+    await chat.append(message);
+    for (let edit = 0; edit < 40; edit++) await chat.replace(1, { ...message, metadata: { edit } });
+    await chat.append({ role: 'user', content: 'Next', metadata: { edit: 40 } });
+    const edits = [];
+    for await (const { metadata } of chat.messages({ include: 'all' })) edits.push(metadata['edit']);
+    assert.deepEqual(edits, [undefined, ...Array(41).keys()]);
+  });
+
   test('runs the code of docs/sdk.md, which has no type error', async () => {
     await compile(app, 'docs', MODEL + documentedCode().client.replace('http://localhost:4000', url));
     for (const node of [process.execPath, ...(await systemNode())]) {

@@ -27,6 +27,14 @@ class CallsTest(unittest.TestCase):
         self.addCleanup(self.client.close)
         self.chat = self.client.context(new_id(), budget=5000, metadata={"user": "u-1"})
 
+    def test_former_contents_that_exceed_a_page_are_read_oldest_first(self) -> None:
+        message = {"role": "user", "content": "word " * 180_000, "token_count": 1}
+        self.chat.append(message)
+        for edit in range(40):
+            self.chat.replace(1, {**message, "metadata": {"edit": edit}})
+        self.chat.append({"role": "user", "content": "Next", "metadata": {"edit": 40}})
+        self.assertEqual([m["metadata"].get("edit") for m in self.chat.messages(include="all")], [None, *range(41)])
+
     def test_messages_are_appended_read_changed_and_taken_back(self) -> None:
         chat = self.chat
         self.assertEqual(chat.append({"role": "user", "content": "héllo \ud83d", "id": "m/1"})["seq"], 1)

@@ -130,7 +130,14 @@ class AsyncContext:
                 "consistency": consistency,
             }
             page = await self._get("/messages", query)
-            for message in page["messages"]:
+            messages, oldest = page["messages"], page
+            while before := oldest.get("next_replaced_before"):
+                seq = messages[0]["seq"]
+                older = {"from_seq": seq, "to_seq": seq, "replaced_before": before}
+                oldest = await self._get("/messages", {**query, **older})
+                # Each page of former contents ends with the message itself.
+                messages = oldest["messages"][:-1] + messages
+            for message in messages:
                 yield message
             limit = None if limit is None else limit - len(page["messages"])
             following = page["next_seq"]

@@ -8,7 +8,7 @@ from typing import Any, Literal, TypedDict
 NewMessage = Mapping[str, Any]
 """``{"role": …, "content": …}``, or ``parts`` instead of ``content``; also ``id``, ``metadata`` and ``token_count``."""
 NewMessages = Sequence[NewMessage]
-Provider = Literal["openai", "anthropic", "ai-sdk"]
+Provider = Literal["openai", "anthropic", "ai-sdk", "openai-responses"]
 Attachments = Literal["links"]
 
 
@@ -60,6 +60,10 @@ class _Window(TypedDict):
 class Window(_Window, total=False):
     system: Any
     """System text, with ``for_="anthropic"`` and ``for_="ai-sdk"``."""
+    input: list[Any]
+    """Instead of ``messages``, with ``for_="openai-responses"``."""
+    instructions: str
+    """System text that opens the window, with ``for_="openai-responses"``."""
     overhead_tokens: int
 
 
