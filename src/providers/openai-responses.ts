@@ -5,6 +5,7 @@
  * an error (developers.openai.com, "Keep the prefix unchanged"). Leaving it out here would also cost the items after it their ids.
  */
 import type { MessageRow } from '../contexts/index.ts';
+import { agentsFields, fromAgentsItem } from './agents-items.ts';
 import { IMAGES, fileText } from './content.ts';
 import { isBlank, isClientCall, mediaNote } from './conversation.ts';
 import type { Answered, AssistantItem, AssistantTurn, Call, Content, ProviderFormat, ReasoningContent, Sent, Turn } from './conversation.ts';
@@ -54,9 +55,14 @@ export const openaiResponses: ProviderFormat = {
 
 /** Sessions and the Conversations API store the content of a message item as parts, and its other fields in the metadata. */
 function itemsOf(parts: readonly MessagePart[], row: MessageRow): readonly MessagePart[] {
-  const head = objectOf(metadataOf(row), LAYOUT)?.['openai'];
+  const { openai, openai_agents: agents } = objectOf(metadataOf(row), LAYOUT) ?? {};
+  if (agents === null) return parts.map(fromAgentsItem);
+  const head = isObject(agents) ? agentsFields(agents) : openai;
   const [first] = parts;
-  const content = parts.map(({ kind, value }) => (kind === 'text' && isObject(head) ? { ...value, type: 'output_text', annotations: [] } : value));
+  const content = parts.map(({ kind, value }) => {
+    if (kind === 'text' && isObject(head)) return { ...value, type: 'output_text', annotations: [] };
+    return isObject(agents) ? agentsFields(value) : value;
+  });
   if (first !== undefined && speakerOf(row) === 'assistant' && isOutput(content) && parts.every(({ callId }) => callId === '')) {
     return [{ ...first, ...partOf({ type: 'message', ...(isObject(head) ? head : {}), role: 'assistant', content }) }];
   }
