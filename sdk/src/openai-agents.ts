@@ -7,15 +7,19 @@ import { createClient, type Client } from './client.ts';
 import type { Context } from './context.ts';
 import { FastpacaError, type ErrorCode } from './errors.ts';
 import { ifExists, LAYOUT, layoutOf, readHistory, textOf, type HistoryMessage, type Item, type ItemPart } from './history.ts';
-import type { Message, NewMessage, NewPart } from './types.ts';
+import type { Message, NewMessage, NewPart, Part } from './types.ts';
 
 const TAIL_MAX = 1000;
 /** A version that no context reaches. */
 const NEVER = 2 ** 52;
+/** Output that the window gives a call without a result. */
+const UNANSWERED = 'No result was recorded for this call.';
 
 export interface SessionOptions {
   readonly client?: Client;
   readonly sessionId: string;
+  /** History that a run sends to the model: `all` items (default), or the `window` that fits the token budget. */
+  readonly history?: 'all' | 'window';
   /** Compacts long histories with OpenAI's `responses.compact`, by the options of OpenAIResponsesCompactionSession. */
   readonly compaction?: Omit<OpenAIResponsesCompactionSessionOptions, 'underlyingSession' | 'compactionMode'>;
 }
@@ -23,8 +27,11 @@ export interface SessionOptions {
 export class FastpacaSession implements SessionHistoryTransactionAwareSession, OpenAIResponsesCompactionAwareSession {
   readonly #context: Context;
   readonly #compaction: SessionOptions['compaction'];
+  readonly #history: SessionOptions['history'];
 
-  constructor({ client = createClient(), sessionId, compaction }: SessionOptions) {
+  constructor({ client = createClient(), sessionId, history = 'all', compaction }: SessionOptions) {
+    if (history !== 'all' && history !== 'window') throw new TypeError(`history is ${JSON.stringify(history)}. Pass 'all' or 'window'.`);
+    this.#history = history;
     this.#context = client.context(sessionId);
     this.#compaction = compaction;
   }
@@ -41,6 +48,18 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
 
   async addItems(items: AgentInputItem[]): Promise<void> {
     if (items.length > 0) await this.#context.append(items.map(fromItem));
+  }
+
+  /** The runner reads the model's history here. It checks its own writes with `getItems`, which must therefore return the log. */
+  async getItemsWithCompactionOwnership(): Promise<{ items: AgentInputItem[]; ownership: object }> {
+    const items = await (this.#history === 'window' ? ifExists(() => readWindow(this.#context), []) : this.getItems());
+    // runCompaction guards its write with the version instead.
+    return { items, ownership: {} };
+  }
+
+  /** The runner calls the method above only if this one exists too. */
+  async addItemsWithCompactionOwnership(items: AgentInputItem[]): Promise<void> {
+    await this.addItems(items);
   }
 
   async popItem(): Promise<AgentInputItem | undefined> {
@@ -130,7 +149,10 @@ function isOwn(message: Message): boolean {
 }
 
 function toItems(messages: readonly HistoryMessage[]): AgentInputItem[] {
-  const items = messages.flatMap((message) => message.items?.map(fromOpenAi) ?? [toItem(message)]);
+  return withToolNames(messages.flatMap((message) => message.items?.map(fromOpenAi) ?? [toItem(message)]));
+}
+
+function withToolNames(items: readonly AgentInputItem[]): AgentInputItem[] {
   const names = new Map(items.flatMap((item) => (item.type === 'function_call' ? [[item.callId, item.name]] : [])));
   return items.map((item) => (item.type === 'function_call_result' && item.name === '' ? { ...item, name: names.get(item.callId) ?? '' } : item));
 }
@@ -168,4 +190,65 @@ function toContent(part: ItemPart): { type: 'input_text'; text: string } | { typ
     default:
       return { type: 'input_text', text: part.text };
   }
+}
+
+async function readWindow(context: Context): Promise<AgentInputItem[]> {
+  const { instructions, input } = await context.window({ for: 'openai-responses' });
+  const system = instructions === undefined ? [] : [{ role: 'system', content: instructions }];
+  return withToolNames([...system, ...reopenCalls(input).map(fromWindow)] as AgentInputItem[]);
+}
+
+/**
+ * The next input may answer the calls of an interrupted run, so the outputs that the window made for them are removed. Otherwise the
+ * runner drops these calls with their reasoning, without which OpenAI refuses the ids of parallel calls.
+ */
+function reopenCalls(items: readonly Part[]): readonly Part[] {
+  const outputs = items.slice(items.findLastIndex(({ type }) => !type.endsWith('_output')) + 1);
+  const open = outputs.filter(({ output }) => output === UNANSWERED);
+  if (open.length === 0) return items;
+  const answered = new Set(outputs.filter((item) => !open.includes(item)).map((item) => item['call_id']));
+  return items.filter((item) => !open.includes(item)).map((item) => (item.type === 'function_call' && answered.has(item['call_id']) ? { ...item, id: undefined } : item));
+}
+
+/** A Responses item in the layout of the SDK, whose model sends `providerData` as further fields. */
+function fromWindow(item: Part): object {
+  const { type, id, status, call_id: callId, caller, ...fields } = item;
+  const head = { type, id, status, callId, caller: camelCased(caller) };
+  const { output, ...providerData } = fields;
+  switch (type) {
+    case 'message':
+      return { type, id, status, ...messageFields(fields) };
+    case 'reasoning': {
+      const { summary, ...rest } = item;
+      return { type, id, content: (summary as ItemPart[]).map(toContent), providerData: rest };
+    }
+    case 'function_call': {
+      const { name, namespace, arguments: input, ...rest } = fields;
+      return { ...head, name, namespace, arguments: input, providerData: rest };
+    }
+    case 'function_call_output':
+      return { ...head, type: 'function_call_result', name: '', output: Array.isArray(output) ? output.map(toContent) : output, providerData };
+    case 'computer_call_output':
+      return { ...head, type: 'computer_call_result', output: { type: 'computer_screenshot', data: (output as Part)['image_url'] }, providerData };
+    case 'program_output':
+      return { ...head, output: fields['result'] };
+    default:
+      if (/^(shell|apply_patch)_call/.test(type)) return { ...(camelCased(item) as object), providerData };
+      if (/^(compaction|computer_call|program|tool_search_\w+)$/.test(type)) return { ...head, ...fields, providerData: item };
+      if (/^(mcp|web_search|file_search|code_interpreter|image_generation)_/.test(type)) return { ...head, type: 'hosted_tool_call', name: type, providerData: item };
+      return { type: 'unknown', id, providerData: item };
+  }
+}
+
+function messageFields({ role, content, ...providerData }: Record<string, unknown>): object {
+  // The SDK has no role `developer`.
+  if (role !== 'assistant') return { role: role === 'user' ? role : 'system', content: Array.isArray(content) ? content.map(toContent) : content };
+  const parts = Array.isArray(content) ? (content as Part[]) : [{ type: 'output_text', text: content }];
+  return { role, providerData, content: parts.map(({ type, text, refusal, ...rest }: Part) => ({ type, ...(type === 'refusal' ? { refusal } : { text }), providerData: rest })) };
+}
+
+function camelCased(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(camelCased);
+  if (typeof value !== 'object' || value === null) return value;
+  return Object.fromEntries(Object.entries(value).map(([name, inner]) => [name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()), camelCased(inner)]));
 }

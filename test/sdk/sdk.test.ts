@@ -7,6 +7,7 @@ import { cluster, placeOf, sdk } from './setup.ts';
 import './packed.ts';
 import './adapters.ts';
 import './agents.ts';
+import './agents-window.ts';
 import './frameworks.ts';
 import './langgraph.ts';
 

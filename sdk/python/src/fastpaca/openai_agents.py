@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Literal, cast
 
 from ._blocking import Client, client_over
 from ._client import AsyncClient
@@ -17,17 +17,29 @@ if TYPE_CHECKING:
 LAYOUT = "fastpaca"
 """Metadata field of a message in the layout of a framework: by the layout's name, what it has beside role and parts."""
 TAIL_MAX = 1000
+UNANSWERED = "No result was recorded for this call."
+"""Output that the window gives a call without a result."""
 
 
 class FastpacaSession:
-    """Each item is one message of the context ``session_id``. Without ``client``: that of ``FASTPACA_URL``."""
+    """Each item is one message of the context ``session_id``. Without ``client``: that of ``FASTPACA_URL``.
+
+    ``history``: a run sends the model ``"all"`` items, or the ``"window"`` that fits the token budget.
+    """
 
     def __init__(
         self,
         session_id: str,
         client: Client | AsyncClient | None = None,
         session_settings: SessionSettings | None = None,
+        *,
+        history: Literal["all", "window"] = "all",
     ) -> None:
+        if history not in ("all", "window"):
+            raise ValueError(f"history is {history!r}. Pass 'all' or 'window'.")
+        if history == "window" and session_settings is not None and session_settings.limit is not None:
+            raise ValueError(f"limit={session_settings.limit} would replace the window. Set a token budget instead.")
+        self._history = history
         self.session_id = session_id
         self.session_settings = session_settings
         self._context = client_over(AsyncioNet(), client).context(session_id)
@@ -38,6 +50,9 @@ class FastpacaSession:
         if limit is not None and limit <= 0:
             return []
         try:
+            # The runner checks its own writes with a limit, and must then get the log.
+            if limit is None and self._history == "window":
+                return await self._window()
             if limit is not None and limit <= TAIL_MAX:
                 messages = await self._context.get_tail(limit=limit)
             else:
@@ -70,6 +85,11 @@ class FastpacaSession:
         if await self._newest():
             await self._context.rewind(0)
 
+    async def _window(self) -> list[TResponseInputItem]:
+        window = await self._context.window(for_="openai-responses")
+        system = [{"role": "system", "content": window["instructions"]}] if "instructions" in window else []
+        return cast("list[TResponseInputItem]", [*system, *_reopen_calls(window["input"])])
+
     async def _items_of(self, messages: list[Message]) -> list[TResponseInputItem]:
         """The server converts messages of other frameworks."""
         others = [message["seq"] for message in messages if not _is_own(message)]
@@ -91,6 +111,22 @@ class FastpacaSession:
             if error.code != "context_not_found":
                 raise
             return []
+
+
+def _reopen_calls(items: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """The next input may answer the calls of an interrupted run, so the outputs that the window made for them are
+    removed. Otherwise the runner drops these calls with their reasoning, without which OpenAI refuses the ids of
+    parallel calls."""
+    end = len(items)
+    while end > 0 and items[end - 1]["type"].endswith("_output"):
+        end -= 1
+    outputs = [item for item in items[end:] if item.get("output") != UNANSWERED]
+    if end + len(outputs) < len(items):
+        answered = {item.get("call_id") for item in outputs}
+        for item in items:
+            if item["type"] == "function_call" and item["call_id"] in answered:
+                item.pop("id", None)
+    return items[:end] + outputs
 
 
 def _from_item(item: dict[str, Any]) -> NewMessage:

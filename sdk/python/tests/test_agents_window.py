@@ -1,0 +1,88 @@
+"""Sessions that send the window: the real runner and model class, against a mock that checks each request."""
+
+import subprocess
+import unittest
+import uuid
+
+from agents import Agent, OpenAIResponsesModel, RunConfig, Runner, RunState, function_tool
+from agents.memory import OpenAIResponsesCompactionSession, SessionSettings
+from openai import AsyncOpenAI
+
+import run
+from fastpaca import AsyncClient
+from fastpaca.openai_agents import FastpacaSession
+
+
+@function_tool
+def weather() -> str:
+    return "weather done"
+
+
+@function_tool(needs_approval=True)
+def pay() -> str:
+    return "pay done"
+
+
+def values(items, name):
+    return [item[name] for item in items if name in item]
+
+
+class WindowTest(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        command = [run.ROOT / "node_modules/.bin/node", run.ROOT / "test/sdk/reasoning-model.ts"]
+        mock = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+        self.addCleanup(mock.communicate)
+        self.addCleanup(mock.kill)
+        self.openai = await self.enterAsyncContext(AsyncOpenAI(api_key="k", base_url=mock.stdout.readline().strip()))
+        self.agent = Agent(name="shop", model=OpenAIResponsesModel("gpt-5", self.openai), tools=[weather, pay])
+        client = await self.enterAsyncContext(AsyncClient())
+        self.chat = client.context(str(uuid.uuid4()))
+        self.session = FastpacaSession(self.chat.id, client, history="window")
+
+    async def ask(self, question):
+        """Returns the last input of the model."""
+        config = RunConfig(tracing_disabled=True)
+        self.result = await Runner.run(self.agent, question, session=self.session, run_config=config)
+        return (await self.openai.get("/inputs", cast_to=object))[-1]
+
+    async def test_it_keeps_the_budget_reasoning_and_ids(self) -> None:
+        await self.chat.update(budget=700)
+        await self.session.add_items([{"role": "system", "content": "Be brief."}])
+        for _ in range(12):
+            await self.ask("Call weather")
+        window = await self.chat.window(for_="openai-responses")
+        sent = await self.ask("Thanks")
+        self.assertEqual(sent[:-1], [{"role": "system", "content": "Be brief."}, *window["input"]])
+        self.assertEqual(values(sent, "id")[-4:], ["rs_23", "fc_23weather", "rs_24", "msg_24"])
+        self.assertLess(len(sent), 60)
+        self.assertEqual(len(await self.session.get_items(100)), 76)
+
+    async def test_an_approved_call_has_one_output(self) -> None:
+        await self.ask("Hi")
+        await self.ask("Call pay weather")
+        state = await RunState.from_string(self.agent, self.result.to_state().to_string())
+        state.approve(state.get_interruptions()[0])
+        await self.ask(state)
+        self.assertEqual(values(await self.ask("Thanks"), "output"), ["pay done", "weather done"])
+
+    async def test_an_interrupted_call_that_the_next_input_answers_has_one_output(self) -> None:
+        await self.ask("Call pay")
+        sent = await self.ask([{"type": "function_call_output", "call_id": "pay1", "output": "cash"}])
+        self.assertEqual(values(sent, "output"), ["cash"])
+
+    async def test_it_goes_on_after_an_approval_that_is_never_given(self) -> None:
+        await self.ask("Call pay weather")
+        self.assertEqual(values(await self.ask("Never mind"), "output"), ["weather done"])
+        self.assertEqual(len(values(await self.ask("Thanks"), "output")), 2)
+
+    async def test_it_sends_a_compaction(self) -> None:
+        await self.ask("Hi")
+        wrapper = OpenAIResponsesCompactionSession("c", self.session, client=self.openai, compaction_mode="input")
+        await wrapper.run_compaction({"force": True})
+        self.assertEqual(values(await self.ask("Thanks"), "encrypted_content"), ["short"])
+
+    async def test_options_that_would_ignore_the_budget_are_refused(self) -> None:
+        with self.assertRaisesRegex(ValueError, "limit"):
+            FastpacaSession("a", session_settings=SessionSettings(limit=3), history="window")
+        with self.assertRaisesRegex(ValueError, "windows"):
+            FastpacaSession("a", history="windows")
