@@ -161,5 +161,15 @@ test('bash completes commands, options and ids', async () => {
       COMP_POINT=\${#COMP_LINE}; _fastpaca; echo "\${COMPREPLY[*]}"
     done`;
   const { stdout } = await promisify(execFile)('bash', ['--norc', '-c', script], { env: { ...env, PATH: `${directory}${delimiter}${process.env['PATH']}` } });
-  assert.deepEqual(stdout.trim().split('\n'), ['show', 'blue', 'openai anthropic ai-sdk', '--all']);
+  assert.deepEqual(stdout.trim().split('\n'), ['show', 'blue', 'openai anthropic ai-sdk openai-responses', '--all']);
+});
+
+test('window prints a request of the Responses API, and explains what a format leaves out', async () => {
+  const parts = [{ type: 'thinking', thinking: 'Hm', signature: 'signed' }, { type: 'text', text: 'Hello' }];
+  await api('omitted/messages', { create: true, messages: [{ role: 'system', content: 'Be brief.' }, { role: 'user', content: 'Hi' }, { role: 'assistant', parts }] });
+  const args = ['window', 'omitted', '--for', 'openai-responses'];
+  assert.deepEqual(JSON.parse(await output(...args)), { instructions: 'Be brief.', input: [{ type: 'message', role: 'user', content: 'Hi' }, { type: 'message', role: 'assistant', content: 'Hello' }] });
+  assert.match(await output(...args, '--explain'), /leaves out 1 part:\n\nReasoning that this API cannot read.*\n {2}#3 part 1 \(thinking\)\n/);
+  assert.deepEqual(JSON.parse((await output(...args, '--explain', '--json')).trim().split('\n').at(-1) ?? ''), { omitted: [{ seq: 3, index: 0, type: 'thinking', reason: 'not_accepted' }] });
+  assert.match(await output('window', 'omitted', '--for', 'anthropic', '--explain'), /leaves out no part\./);
 });

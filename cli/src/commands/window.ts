@@ -2,6 +2,7 @@
 import { Option, type Command } from 'commander';
 import type { components } from '../../../sdk/src/api.ts';
 import type { Client, Provider } from '../../../sdk/src/index.ts';
+import { byReason, type Omitted } from '../../../sdk/src/omissions.ts';
 import { connect, isJson } from '../connection.ts';
 import { counted, print, printJson, style, table } from '../terminal.ts';
 import { wholeNumber } from './ls.ts';
@@ -12,7 +13,7 @@ const EXPLAINED_MAX = 1000;
 
 interface Options {
   readonly explain?: true;
-  readonly for?: Provider;
+  readonly for?: Provider | 'openai-responses';
   readonly atVersion?: number;
   readonly budget?: number;
   readonly full?: true;
@@ -25,7 +26,7 @@ export function window(program: Command): void {
     .description('Show the window of a conversation: the messages that the model sees.')
     .argument('<id>', 'conversation')
     .option('--explain', 'for each message whether the model sees it, and why not')
-    .addOption(new Option('--for <provider>', 'print the JSON that this provider takes').choices(['openai', 'anthropic', 'ai-sdk']).conflicts('explain'))
+    .addOption(new Option('--for <provider>', 'print the JSON that this provider takes; with --explain, the parts that it leaves out').choices(['openai', 'anthropic', 'ai-sdk', 'openai-responses']))
     .option('--at-version <version>', 'as it was at this version', wholeNumber)
     .option('--budget <tokens>', 'with another budget', wholeNumber)
     .option('--full', 'also the whole input and result of each tool call')
@@ -34,6 +35,11 @@ export function window(program: Command): void {
       if (options.explain === true) return explain(client, id, options, isJson(command));
       const query = { at_version: options.atVersion, budget_tokens: options.budget };
       const context = client.context(id);
+      if (options.for === 'openai-responses') {
+        const answer = await context.window({ ...query, for: options.for });
+        const { instructions, input } = answer;
+        return isJson(command) ? printJson(answer) : print(JSON.stringify({ instructions, input }, null, 2));
+      }
       if (options.for !== undefined) {
         const answer = await context.window({ ...query, for: options.for });
         const { messages, system } = answer;
@@ -71,7 +77,7 @@ const REASONS = {
   budget: 'over budget',
 } as const;
 
-async function explain(client: Client, id: string, { atVersion, budget }: Options, asJson: boolean): Promise<void> {
+async function explain(client: Client, id: string, { atVersion, budget, for: provider }: Options, asJson: boolean): Promise<void> {
   const path = `/contexts/${encodeURIComponent(id)}/context`;
   const explained: Explanation['messages'] = [];
   const texts = new Map<number, string>();
@@ -81,12 +87,14 @@ async function explain(client: Client, id: string, { atVersion, budget }: Option
   for (let next: number | null = 1; next !== null; ) {
     // All pages show one version.
     const query: Record<string, number | boolean | undefined> = { explain: true, from_seq: next, limit: EXPLAINED_MAX, budget_tokens: budget, at_version: first?.version ?? atVersion };
-    const page: Explanation = await client.request<Explanation>({ path, query });
+    // Each page would list the omitted parts of the whole window.
+    const page: Explanation = await client.request<Explanation>({ path, query: first === null ? { ...query, for: provider } : query });
     if (asJson) page.messages.forEach(printJson);
     first ??= page;
     explained.push(...page.messages);
     next = page.next_seq;
   }
+  if (asJson && first?.omitted !== undefined) printJson({ omitted: first.omitted });
   if (asJson || first === null) return;
   for await (const message of client.context(id).messages({ attachments: 'links' })) texts.set(message.seq, lineOf(transcript.add(message)));
   print(
@@ -103,4 +111,10 @@ async function explain(client: Client, id: string, { atVersion, budget }: Option
   );
   const { budget: tokens, used_tokens: used, sum } = first.arithmetic;
   print(`\n${style('dim', `The model sees ${counted(sum.messages, 'message')}: ${used.toLocaleString('en')} of ${counted(tokens, 'token')}, version ${first.version}.`)}`);
+  if (first.omitted !== undefined) printOmitted(first.omitted);
+}
+
+function printOmitted(omitted: readonly Omitted[]): void {
+  print(`\nOf these messages, the format leaves out ${omitted.length === 0 ? 'no part.' : `${counted(omitted.length, 'part')}:`}`);
+  for (const { reason, places } of byReason(omitted)) print(`\n${style('yellow', reason)}\n  ${places.join('\n  ')}`);
 }
