@@ -1,10 +1,12 @@
 /** Calls of the window page: the window at a version, the window before, and the reasons. */
 import { FastpacaError } from 'client/errors.ts';
-import type { Message, Provider, ProviderWindow, Window } from 'client/types.ts';
+import type { Message, Provider, ProviderWindow, ResponsesWindow, Window } from 'client/types.ts';
 import { call, contextPath } from '../api.ts';
 import type { Explanation, Range, Unsent } from './rows.ts';
 
 const PAGE = 1000;
+
+export type Format = Provider | 'openai-responses';
 
 export interface View {
   readonly version: number;
@@ -20,7 +22,7 @@ export interface View {
 
 export interface ViewQuery {
   readonly version: number;
-  readonly provider: Provider | undefined;
+  readonly provider: Format | undefined;
   /** Version of the earlier window; null for that of the last prompt. */
   readonly since: number | null;
 }
@@ -29,17 +31,22 @@ export interface ViewQuery {
 const MODEL = /^(assistant|model|ai|bot)$/;
 
 export async function loadView(id: string, { version, provider, since: chosen }: ViewQuery, signal: AbortSignal): Promise<View> {
-  const windowOf = (at: number, format?: Provider): Promise<Window> => call(`${contextPath(id)}/context`, { query: { at_version: at, for: format, attachments: 'links' }, signal });
+  const windowOf = async (at: number, format?: Format): Promise<Window> => withMessages(await call(`${contextPath(id)}/context`, { query: { at_version: at, for: format, attachments: 'links' }, signal }));
   const [window, request, explanation] = await Promise.all([
     windowOf(version),
     provider === undefined ? null : windowOf(version, provider),
-    call<Explanation>(`${contextPath(id)}/context`, { query: { at_version: version, explain: true, fold: true }, signal }),
+    call<Explanation>(`${contextPath(id)}/context`, { query: { at_version: version, explain: true, fold: true, for: provider }, signal }),
   ]);
   // The model was last asked just before its newest message.
   const answer = window.messages.findLast(({ seq, role }) => seq !== undefined && MODEL.test(role));
   const since = chosen ?? (answer?.version === undefined ? null : answer.version - 1);
   const before = since === null ? null : await windowOf(since, provider).catch(orNone);
   return { version, window, sent: request ?? window, since, before, explanation };
+}
+
+/** Gives a request of the Responses API the member names of the other formats. */
+function withMessages(window: Window | ResponsesWindow): Window {
+  return 'messages' in window ? window : { ...window, system: window.instructions, messages: window.input };
 }
 
 /** Versions beyond the newest, and those with erased messages, are not available. */

@@ -1,5 +1,5 @@
 /** The window that a model was sent, beside the log: what was sent, why the rest was not, and what a prompt cache can reuse. */
-import type { ContextInfo, Provider, ProviderWindow } from 'client/types.ts';
+import type { ContextInfo, ProviderWindow } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { call, contextPath, explain, loadCompactions } from '../api.ts';
@@ -7,12 +7,13 @@ import { Copy, curlOf } from '../copy.ts';
 import { go, linkTo } from '../route.ts';
 import { Timeline, type Span } from './timeline.ts';
 import { numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
-import { loadUnsent, loadView, type View } from './data.ts';
+import { loadUnsent, loadView, type Format, type View } from './data.ts';
 import { WindowDetail } from './detail.ts';
 import { keyOf, WindowList } from './list.ts';
+import { OmittedParts } from './omitted.ts';
 import { requestRows, rowsOf, sameBeginning, type Fold, type Unsent } from './rows.ts';
 
-const FORMATS: readonly (readonly [Provider | undefined, string])[] = [[undefined, 'As stored'], ['openai', 'OpenAI'], ['anthropic', 'Anthropic'], ['ai-sdk', 'AI SDK']];
+const FORMATS: readonly (readonly [Format | undefined, string])[] = [[undefined, 'As stored'], ['openai', 'OpenAI'], ['openai-responses', 'Responses'], ['anthropic', 'Anthropic'], ['ai-sdk', 'AI SDK']];
 /** Messages of a fold that one click opens. */
 const OPENED = 100;
 const OPEN_MS = 30_000;
@@ -100,6 +101,7 @@ function WindowOf({ id, view, onSince }: WindowOfProps): Html {
   const row = rows.find((one) => keyOf(one) === selected);
   return html`
     <${Figures} view=${view} reusedTokens=${reusedTokens} onSince=${onSince} />
+    ${explanation.omitted?.length ? html`<${OmittedParts} omitted=${explanation.omitted} />` : null}
     ${rows.length === 0 ? html`<p class="quiet">The log has no message at this version.</p>` : null}
     ${opened.error === null ? null : html`<p class="notice bad" role="alert">${opened.error}</p>`}
     <div class="panes">
@@ -150,7 +152,7 @@ function numberIn(query: URLSearchParams, name: string): number | null {
   return text !== null && /^\d+$/.test(text) ? Number(text) : null;
 }
 
-function CopyWindow({ path, version, provider }: { readonly path: string; readonly version: number; readonly provider: Provider | undefined }): Html {
+function CopyWindow({ path, version, provider }: { readonly path: string; readonly version: number; readonly provider: Format | undefined }): Html {
   const query = { at_version: version, for: provider };
   const link = (): string => `${new URL(`../v1${path}/context`, document.baseURI)}?at_version=${version}${provider === undefined ? '' : `&for=${provider}`}`;
   return html`<${Copy} text=${async () => JSON.stringify(await call(`${path}/context`, { query }), null, 2)}>Copy JSON</${Copy}>

@@ -92,9 +92,15 @@ export function requestRows({ system, messages }: ProviderWindow, used: number, 
   const lengths = values.map((value) => JSON.stringify(value).length);
   const length = lengths.reduce((sum, one) => sum + one, 0);
   return values.flatMap((value, index): Row[] => {
-    const sent: Sent = { type: 'sent', position: index + 1, seq: null, compaction: null, role: value.role, text: textOf(value), tokens: Math.round((used * (lengths[index] ?? 0)) / length), isReused: index < reused, explained: null, value };
+    const sent: Sent = { type: 'sent', position: index + 1, seq: null, compaction: null, role: value.role ?? roleOfItem(String(value.type)), text: textOf(value), tokens: Math.round((used * (lengths[index] ?? 0)) / length), isReused: index < reused, explained: null, value };
     return index === reused && index > 0 ? [{ type: 'edge' }, sent] : [sent];
   });
+}
+
+/** Of the items of the Responses API, only messages have a role. */
+function roleOfItem(type: string): string {
+  if (type === 'reasoning') return type;
+  return type.endsWith('_output') ? 'tool' : 'assistant';
 }
 
 /** Number of messages at the beginning that are byte for byte the same: a prompt cache has at most these. */
@@ -122,6 +128,7 @@ function plain(value: unknown): string {
   if (Array.isArray(value)) return value.map(plain).join(' ');
   if (typeof value !== 'object' || value === null) return '';
   const part = value as Readonly<Record<string, unknown>>;
+  if (typeof part['encrypted_content'] === 'string') return plain(part['summary']) || `Encrypted ${String(part['type'])}`;
   const name = part['name'] ?? part['toolName'] ?? part['tool_name'];
   const input = part['input'] ?? part['arguments'] ?? part['args'];
   if (typeof name === 'string' && input !== undefined) return `${name}(${typeof input === 'string' ? input : JSON.stringify(input)})`;

@@ -79,6 +79,25 @@ describe('the pages of windows and calls', { skip }, () => {
     });
   });
 
+  test('shows a request of the Responses API, and the parts that each format leaves out', async () => {
+    const chat = browser.client.context('reasoning', { budget: 100_000, policy: { strategy: 'last_n', config: { limit: 1000 } } });
+    const thinking = { type: 'thinking', thinking: 'Check the calendar first.', signature: 'signed' };
+    const reasoning = (id: string): NewMessage => ({ role: 'assistant', parts: [{ type: 'reasoning', id, summary: [{ type: 'summary_text', text: 'Look for a slot.' }], encrypted_content: id }] });
+    const turns = Array.from({ length: 20 }, () => TURNS.slice(1, 11)).flat().flatMap(([question, , , text]) => [{ role: 'user', content: question }, { role: 'assistant', parts: [thinking, { type: 'text', text }] }]);
+    await chat.append([{ role: 'system', content: SYSTEM }, ...turn(TURNS[0], 0).toSpliced(1, 0, reasoning('rs_1')), ...turns, reasoning('rs_2')]);
+    const link = '#/conversations/reasoning/window?for=openai';
+    await browser.inAllViews('window-responses', link, async (page) => {
+      await page.getByRole('link', { name: 'Responses' }).click({ timeout: 15_000 });
+      for (const name of [/system You are/, /reasoning Look for a slot/, /assistant find_slots/, /tool .*workshop/]) await page.getByRole('button', { name }).waitFor();
+      const omitted = page.getByRole('region', { name: 'Left out of this request' });
+      await omitted.getByText('200 parts').click();
+      await omitted.getByText('did not finish').waitFor();
+      assert.equal(await omitted.getByRole('listitem').count(), 200);
+      assert.ok(((await omitted.boundingBox())?.height ?? Infinity) < 350);
+    });
+    await browser.inAllViews('window-omitted', link, (page) => page.getByText('202 parts').waitFor());
+  });
+
   test('keeps a long log out of the document, and opens a part of it', async () => {
     await browser.inAllViews('window-long', '#/conversations/long/window', async (page) => {
       const fold = page.getByRole('button', { name: 'left out' });
