@@ -40,7 +40,7 @@ export interface WindowRead {
 }
 
 /** Whether two contents of a message are the same to a model. */
-type Likeness = (before: MessageRow, now: MessageRow) => boolean;
+type Likeness = (before: MessageRow, now: MessageRow, seq: number) => boolean;
 
 /** A message of a window, and the indices of the parts that skip_parts took out. */
 interface Shown {
@@ -184,7 +184,7 @@ export class WindowChanges {
       const now = cut?.kind === 'replaced' && this.#isShown(cut.fromSeq) ? this.message(cut.fromSeq) : null;
       if (cut !== null && now !== null) {
         const before = messageAt(rows, context, cut.fromSeq, cut.version - 1);
-        if (before === null || !this.#isAlike(before, now)) {
+        if (before === null || !this.#isAlike(before, now, cut.fromSeq)) {
           this.#edited.add(cut.fromSeq);
           first = Math.min(first, cut.fromSeq);
         } else if (this.#edited.delete(cut.fromSeq) && first === cut.fromSeq) {
@@ -225,11 +225,11 @@ function heldRows({ rows, view: { window } }: WindowRead): Rows {
   };
 }
 
-/** Reasoning is not compared: providers let the oldest be left out. */
+/** Reasoning beside other parts is not compared: providers let the oldest be left out. */
 function shownOf(items: readonly WindowItem[]): Shown[] {
-  return items.map(({ place, row, kept }) => {
+  return items.map(({ place, row, kept, hidden }) => {
     const shown = new Set(kept);
-    const taken = kept === null ? [] : rowParts(row).flatMap(({ kind }, index) => (shown.has(index) || isReasoning(kind) ? [] : [index]));
+    const taken = kept === null ? [] : rowParts(row).flatMap(({ kind }, index) => (shown.has(index) || (isReasoning(kind) && !hidden) ? [] : [index]));
     return { place, parts: taken.join() };
   });
 }

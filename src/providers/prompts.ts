@@ -2,7 +2,7 @@
  * Finds the request under which Claude signed a thinking block, and tells whether the stored messages before the block are still
  * those of that request. Changes that only the rendering makes are in signed-thinking.ts.
  */
-import { PartRole, WindowChanges, decodeMessageRow, formerKey, isReasoning, marksOf, rowParts, type MessageRow, type Prompt, type WindowRead } from '../contexts/index.ts';
+import { PartRole, WindowChanges, decodeMessageRow, formerKey, isReasoning, marksOf, rowLinks, rowParts, type MessageRow, type Prompt, type WindowRead } from '../contexts/index.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import { objectOf } from './json.ts';
 import { metadataOf, partAt, partsOf, speakerOf } from './stored-parts.ts';
@@ -103,8 +103,9 @@ export function signaturesOf(row: MessageRow): Map<string, number> {
   return signatures;
 }
 
-function isAlike(before: MessageRow, now: MessageRow): boolean {
-  return firstChangedPart(before, now) === Number.POSITIVE_INFINITY;
+function isAlike(before: MessageRow, now: MessageRow, seq: number): boolean {
+  const calls = (row: MessageRow): string => rowLinks(row).flatMap(({ target }) => (target === seq ? [] : [target])).join();
+  return calls(before) === calls(now) && firstChangedPart(before, now) === Number.POSITIVE_INFINITY;
 }
 
 /** Index of the first part of `now` that a model reads differently. Metadata, key order and parts that are never sent do not count. */

@@ -47,7 +47,7 @@ export class SignedThinking {
 
   /** Claude does not think after a prefill ("Thinking"), so an answer directly after plain text of the assistant had another request. */
   beginAnswer(before: Turn | undefined): void {
-    if (before?.role === 'assistant' && !before.isOfClaude && before.items.every(({ type }) => type === 'text')) this.alter();
+    if (before?.role === 'assistant' && !before.isOfClaude && before.items.length > 0 && before.items.every(({ type }) => type === 'text')) this.alter();
   }
 
   /** Takes each part that is shown. */

@@ -92,12 +92,8 @@ export class TurnBuilder {
     const isNewAnswer = speaker === 'assistant' && !this.ownsLast;
     if (isNewAnswer && this.serving.size > 0) this.abandonUnless(parts.filter(({ index }) => shown?.has(index) !== false));
     for (const part of parts) {
-      if (shown?.has(part.index) !== false) {
-        this.addPart(message, part, this.origins.next(part, speaker, row));
-        continue;
-      }
-      this.origins.skip();
-      if (signatureOf(part) !== '') this.thinking.outdate();
+      if (shown?.has(part.index) === false) this.skipPart(part);
+      else this.addPart(message, part, this.origins.next(part, speaker, row));
     }
     if (this.thinking.takeFirstChanged() < this.firstUnsettled) this.isStale = true;
   }
@@ -136,6 +132,15 @@ export class TurnBuilder {
     if (isSameAppend && last.isOfClaude) return true;
     // Thinking that more thinking follows in another append is of an answer that broke off.
     return end?.type === 'reasoning' && (end.encrypted !== '' || (isSigned(end) && !parts.some(({ kind }) => isReasoning(kind))));
+  }
+
+  /** A part of an answer that skip_parts took out. */
+  private skipPart(part: MessagePart): void {
+    this.origins.skip();
+    if (!isReasoning(part.kind)) return this.thinking.alter();
+    // Later thinking stays valid only if the turns stay as they were, and no block is missing between others.
+    if (readContent(part).length > 0) this.assistantTurn();
+    if (signatureOf(part) !== '') this.thinking.outdate();
   }
 
   private addPart(message: Message, part: MessagePart, origin: Origin): void {
@@ -214,7 +219,7 @@ export class TurnBuilder {
   }
 
   private addResult(message: Message, part: MessagePart, origin: Origin): void {
-    const call = this.callOf(message.links.get(part.index), part.callId);
+    const call = this.callOf(message, part);
     if (call === undefined) {
       this.isStale ||= this.firstUnsettled > 0;
       this.thinking.alter();
@@ -233,8 +238,10 @@ export class TurnBuilder {
     call.turn.state = 'closed';
   }
 
-  private callOf(link: Link | undefined, callId: string): Answered<Call> | undefined {
-    const calls = link === undefined ? undefined : this.calls.get(link.target);
+  private callOf({ links, place }: Message, { index, callId }: MessagePart): Answered<Call> | undefined {
+    const link = links.get(index);
+    // An edit does not pair a result with a call of the same message.
+    const calls = this.calls.get(link?.target ?? place);
     const named = calls?.get(link?.targetPart ?? -1);
     const ofId = [...(calls?.values() ?? [])].filter(({ storedId }) => storedId === callId);
     // Calls of one message that share an id are answered in their order. An edit may have moved the call within its message.

@@ -3,6 +3,7 @@
  * In between come cuts, edits, removals, rewinds, forks, compactions, late results and changes of provider.
  */
 import assert from 'node:assert/strict';
+import { inWindow } from '../../../src/contexts/index.ts';
 import { PROVIDERS } from '../../../src/providers/index.ts';
 import { compact, policy, put } from '../../unit/contexts-fixture.ts';
 import { RULES } from '../rules/index.ts';
@@ -19,8 +20,8 @@ interface Circumstances {
   readonly format: string;
   /** Null if the whole window fits. */
   readonly budget: number | null;
-  /** Names in each message of the stored window. */
-  readonly messages: string;
+  /** Names in each message of the stored window: before skip_parts, after it, and within the budget. */
+  readonly messages: readonly string[];
 }
 
 /** Throws if a provider refuses a request, or if valid reasoning is left out. `trace` gets a line for each event. */
@@ -40,6 +41,7 @@ class Conversation {
   readonly #routes: readonly Route[];
   #route: Route;
   readonly #written = new Map<string, Circumstances>();
+  readonly #invalidAtFork = new Set<string>();
   readonly #late: Message[] = [];
   /** Contents before the edits so far. */
   #undo: (readonly [seq: number, Message])[] = [];
@@ -115,20 +117,23 @@ class Conversation {
     for (const signature of missing.filter((one) => stored.includes(`"${one}"`))) {
       const then = this.#written.get(signature) ?? assert.fail(`${signature} was never stored`);
       const now = this.#circumstances(budgetTokens);
-      // The limits in docs/providers.md: the two requests are equal, but the store cannot know.
+      // The limits in docs/windows.md: the two requests are equal, but the store cannot know.
       if (signature.startsWith('enc')) assert.fail(`valid reasoning was left out: ${signature}`);
       else if (then.format !== now.format) this.#note('valid, left out: other format');
       else if (then.budget !== now.budget) this.#note('valid, left out: other budget');
-      else if (!now.messages.startsWith(then.messages)) this.#note('valid, left out: an unsent message changed');
+      else if (then.messages.some((names, i) => now.messages[i]?.startsWith(names) !== true)) this.#note('valid, left out: an unsent message changed');
+      else if (this.#invalidAtFork.has(signature)) this.#note('valid, left out: invalid when it was forked');
       else assert.fail(`valid thinking was left out: ${signature}`);
     }
   }
 
   #circumstances(budgetTokens: number | null): Circumstances {
     const store = this.#store;
-    const names = store.window({ full: true }).map(({ parts }) => JSON.stringify(parts).match(/\b(?!sig|enc|rs)[a-zA-Z]+_\d+/g));
+    const namesOf = (messages: readonly Message[]): string => messages.map(({ parts }) => `${JSON.stringify(parts).match(/\b(?!sig|enc|rs)[a-zA-Z]+_\d+/g)};`).join('');
+    const held = store.log().filter(({ seq }) => inWindow(store.rows.head.window, seq));
+    const messages = [held, store.window({ full: true }), store.window({ budgetTokens })].map(namesOf);
     const budget = budgetTokens ?? store.rows.config('c')?.tokenBudget ?? 0;
-    return { format: this.#route.format, budget: store.rows.head.window.tokens > budget ? budget : null, messages: `${names.join(';')};` };
+    return { format: this.#route.format, budget: store.rows.head.window.tokens > budget ? budget : null, messages };
   }
 
   #disturb(): void {
@@ -145,6 +150,8 @@ class Conversation {
       removals: () => store.edit(seq, null),
       rewinds: () => store.rewind(seq),
       forks: () => {
+        const sent = store.text({ provider: 'anthropic' }) + store.text({ provider: 'ai-sdk' });
+        for (const signature of this.#written.keys()) if (!sent.includes(`"${signature}"`)) this.#invalidAtFork.add(signature);
         store.fork(dice.chance(0.5) ? null : seq);
         this.#undo = [];
       },
