@@ -8,12 +8,14 @@ import type { MessageRow } from './message.ts';
 export interface PartMarks {
   /** Version of the copy whose window this signed part was written under; -1 for none; null without this mark. */
   readonly prompt: number | null;
+  /** Names the copy that `prompt` is about: an earlier release hands marks on to further copies. */
+  readonly copy: string;
   /** The message before this part was removed from the source. */
   readonly followsGap: boolean;
 }
 
 const SEPARATOR = '\0';
-const NO_MARKS: PartMarks = { prompt: null, followsGap: false };
+const NO_MARKS: PartMarks = { prompt: null, copy: '', followsGap: false };
 
 export function unmarked(kind: string): string {
   const end = kind.indexOf(SEPARATOR);
@@ -22,17 +24,17 @@ export function unmarked(kind: string): string {
 
 export function marksOf(kind: string): PartMarks {
   if (!kind.includes(SEPARATOR)) return NO_MARKS;
-  const [, prompt = '', gap] = kind.split(SEPARATOR);
-  return { prompt: prompt === '' ? null : Number(prompt), followsGap: gap === '1' };
+  const [, prompt = '', copy = '', gap] = kind.split(SEPARATOR);
+  return { prompt: prompt === '' ? null : Number(prompt), copy, followsGap: gap === '1' };
 }
 
 /** The row with other marks; the same bytes if none changes. */
 export function marked(row: MessageRow, marksAt: (index: number, before: PartMarks) => PartMarks): Uint8Array {
   const message = messageOf(row);
   const parts = message.parts.map((part, index) => {
-    const { prompt, followsGap } = marksAt(index, marksOf(part.kind));
+    const { prompt, copy, followsGap } = marksAt(index, marksOf(part.kind));
     if (prompt === null && !followsGap) return part;
-    const kind = [unmarked(part.kind), prompt ?? '', Number(followsGap)].join(SEPARATOR);
+    const kind = [unmarked(part.kind), prompt ?? '', copy, Number(followsGap)].join(SEPARATOR);
     return kind.length > KIND_UNITS_MAX ? part : { ...part, kind };
   });
   if (parts.every((part, index) => part === message.parts[index])) return row.bytes;

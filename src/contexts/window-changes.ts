@@ -14,10 +14,10 @@ import { messageAt } from './past-messages.ts';
 import { forEachSeq, minus, within } from './seq-ranges.ts';
 import { strip } from './skip-parts.ts';
 import type { Rows } from './tables.ts';
-import { Cuts, revisionAt, windowAt } from './window-history.ts';
+import { Cuts, revisionAt, versionOfSeq, windowAt } from './window-history.ts';
 import type { Revision, WindowView } from './window-history.ts';
 import { readWindow, RowSource } from './window-items.ts';
-import type { WindowItem } from './window-items.ts';
+import type { UnitSet, WindowItem } from './window-items.ts';
 import { inWindow, logRanges, replacementPlaces } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
 
@@ -64,6 +64,8 @@ export class WindowChanges {
   /** First edited seq before the view's last cut, before the one before it, and so on; `edited` has all seqs of the last entry. */
   readonly #firstEdits: number[] = [];
   readonly #edited = new Set<number>();
+  #fitted: UnitSet | undefined;
+  #kept: ReadonlySet<Place> | undefined;
 
   constructor(read: WindowRead, isAlike: Likeness) {
     this.#read = { ...read, rows: heldRows(read) };
@@ -101,39 +103,55 @@ export class WindowChanges {
       if (then === null || 'code' in then) return false;
       if (!isWholeWindow({ ...then, settings }, prompt)) return this.#showsTruncated(seq, prompt, { ...then, settings });
     }
-    if (Math.min(this.#firstChange(prompt.readAt), this.#firstChange(prompt.storedAfter)) < seq) return false;
+    if (this.#firstChange(prompt.storedAfter) < seq) return false;
+    // A message that came after the read and has left again was never seen.
+    const changed = this.#firstChange(prompt.readAt);
+    if (changed < seq && (changed <= 0 || versionOfSeq(rows, context, changed) <= prompt.readAt)) return false;
     return isWholeWindow(view, query) || this.#firstDropped() >= seq;
   }
 
   #showsTruncated(seq: number, prompt: Prompt, then: WindowView): boolean {
-    const { view, query } = this.#read;
-    const read = view.version - then.version > TRUNCATED_AGE_MAX ? null : this.#answer(then, prompt);
+    const isOld = this.#read.view.version - then.version > TRUNCATED_AGE_MAX;
+    const read = isOld || (seq > then.lastSeq && this.#hadRoom(prompt, then)) ? null : this.#answer(then, prompt);
     if (read === null) return false;
     const sent = [...read];
     const { window } = this.#grownAfter(prompt.storedAfter);
     forEachSeq(within(logRanges(window, seq), then.lastSeq + 1, seq), (place) => void sent.push({ place, parts: '' }));
-    return firstDifference(sent, this.#answer(view, query) ?? []) >= seq;
+    return firstDifference(sent, keptOf(this.#units)) >= seq;
+  }
+
+  /** Whether the sums tell that a prompt had room for messages that no longer fit. Saves fitting most prompts again. */
+  #hadRoom(prompt: Prompt, then: WindowView): boolean {
+    const { view, query } = this.#read;
+    const hasOnlyGrown = then.version >= view.window.stableSinceVersion && then.settings.revision === view.settings.revision;
+    if (!hasOnlyGrown || query.full || prompt.budgetTokens !== query.budgetTokens) return false;
+    const tokens = this.#units.items.reduce((sum, item) => sum + item.tokens, 0);
+    return tokens > this.#units.tokens && isWholeWindow({ window: { tokens: tokens - (view.window.tokens - then.window.tokens) }, settings: then.settings }, prompt);
+  }
+
+  /** The units of the present answer, and the nearest that do not fit. */
+  get #units(): UnitSet {
+    const { rows, context, view, query } = this.#read;
+    return (this.#fitted ??= fitUnits(rows, context, view, query).units);
   }
 
   /** The messages that fit; null if the window no longer has them all. */
   #answer(view: WindowView, query: ProjectionQuery): readonly Shown[] | null {
-    const key = view === this.#read.view ? '' : [view.version, view.settings.revision, query.budgetTokens].join();
+    const key = [view.version, view.settings.revision, query.budgetTokens].join();
     return cached(this.#answers, key, () => {
       const { units, source } = fitUnits(this.#read.rows, this.#read.context, view, query);
-      return source.missing > 0 ? null : shownOf(units.items.filter((item) => !units.isDropped(item.unit)));
+      return source.missing > 0 ? null : keptOf(units);
     });
   }
 
   /** The first message of the stored window that does not fit the answer. */
   #firstDropped(): Place {
     return cached(this.#selections, 0, () => {
-      const { rows, context, view, query } = this.#read;
-      const { units } = fitUnits(rows, context, view, query);
-      const kept = new Set(units.items.flatMap(({ place, unit }) => (units.isDropped(unit) ? [] : [place])));
-      if (!replacementPlaces(view.window).every((place) => kept.has(place))) return 0;
+      const { view } = this.#read;
+      if (!replacementPlaces(view.window).every((place) => this.#isShown(place))) return 0;
       const ranges = logRanges(view.window, view.lastSeq);
       for (let i = 0; i < ranges.length; i += 2) {
-        for (let seq = ranges[i] ?? 0; seq < (ranges[i + 1] ?? 0); seq++) if (!kept.has(seq)) return seq;
+        for (let seq = ranges[i] ?? 0; seq < (ranges[i + 1] ?? 0); seq++) if (!this.#isShown(seq)) return seq;
       }
       return NOWHERE;
     });
@@ -196,9 +214,9 @@ export class WindowChanges {
     return this.#firstEdits[count - 1] ?? NOWHERE;
   }
 
-  #isShown(seq: number): boolean {
+  #isShown(at: Place): boolean {
     const { view, query } = this.#read;
-    return isWholeWindow(view, query) || (this.#answer(view, query) ?? []).some(({ place }) => place === seq);
+    return isWholeWindow(view, query) || (this.#kept ??= new Set(keptOf(this.#units).map(({ place }) => place))).has(at);
   }
 
   #revisionAt(version: number): Revision {
@@ -232,6 +250,10 @@ function shownOf(items: readonly WindowItem[]): Shown[] {
     const taken = kept === null ? [] : rowParts(row).flatMap(({ kind }, index) => (shown.has(index) || (isReasoning(kind) && !hidden) ? [] : [index]));
     return { place, parts: taken.join() };
   });
+}
+
+function keptOf(units: UnitSet): Shown[] {
+  return shownOf(units.items.filter((item) => !units.isDropped(item.unit)));
 }
 
 function firstDifference(a: readonly Shown[], b: readonly Shown[]): Place {

@@ -18,6 +18,9 @@ import type { EncodingName } from './models.ts';
 /** About a 1024x1024 image with today's models. */
 export const MEDIA_PART_TOKENS = 1000;
 export const NESTED_MEDIA_CHARS = 4000;
+/** The model reads the plain text: about 4 bytes a token, and base64 takes a third more. As text it would count three times as much. */
+const ENCRYPTED_CHARS_PER_TOKEN = 5;
+const ENCRYPTED = /(?<="encrypted(?:_c|C)ontent":")[^"]*/g;
 const REFERENCE_START = referenceText('');
 
 export const MEDIA_TYPES: ReadonlySet<unknown> = new Set(['image', 'image_url', 'input_image', 'file', 'input_file', 'document', 'audio', 'input_audio', 'video', 'input_video', 'media', 'image-data', 'file-data', 'computer_screenshot']);
@@ -43,6 +46,11 @@ function partTokens(part: PartDraft, count: (text: string) => number): number {
   if (MEDIA_TYPES.has(part.kind)) return MEDIA_PART_TOKENS;
   const text = plainText(part);
   if (text !== null) return count(text);
+  if (part.kind === 'reasoning' || part.kind === 'compaction') {
+    const json = JSON.stringify(part.value);
+    const readable = json.replace(ENCRYPTED, '');
+    return count(readable) + Math.ceil((json.length - readable.length) / ENCRYPTED_CHARS_PER_TOKEN);
+  }
   if (part.end - part.start <= NESTED_MEDIA_CHARS) {
     const json = JSON.stringify(part.value);
     if (!json.includes(REFERENCE_START)) return count(json);

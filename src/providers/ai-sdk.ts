@@ -1,5 +1,5 @@
 /** The AI SDK's generateText and streamText: `system` and `messages` (modelMessageSchema in the package ai). */
-import { fileText, isCustomPart, optionsOf } from './content.ts';
+import { fileText, isOpaque, optionsOf } from './content.ts';
 import { OPENING, mediaNote } from './conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, Content, Decision, MediaContent, Output, ProviderFormat, ReasoningContent, Sent, Turn } from './conversation.ts';
 import { quote, stringOf, withMembers } from './json.ts';
@@ -24,7 +24,7 @@ export const aiSdk: ProviderFormat = {
   // The SDK's providers skip the reasoning of others.
   acceptsReasoning: () => true,
   thinkingLayout: 'parts',
-  isVerbatim: (part) => isCustomPart(part) || (part.kind === 'reasoning-file' && dataOf(part) !== '' && stringOf(part.value, 'mediaType') !== ''),
+  isVerbatim: (part) => (part.kind === 'custom' && isOpaque(part)) || (part.kind === 'reasoning-file' && dataOf(part) !== '' && stringOf(part.value, 'mediaType') !== ''),
   // Only while Claude's turn is paused. @ai-sdk/openai would turn a result into a reference to an item that OpenAI does not have.
   serves: ({ id, part }, result) => result === null && part.value['providerExecuted'] === true && id.startsWith('srvtoolu_'),
 };
@@ -127,9 +127,9 @@ function dataOf({ value }: StoredPart): string {
 
 function userPart(item: Content): string {
   if (item.type === 'text') return textPart(item.text, item.options);
-  // Options may ask for citations, which only a file can have.
-  const text = item.options === '' ? fileText(item) : null;
-  if (text !== null) return textPart(text);
+  // Only a file can be cited. Providers refuse most other text files.
+  const text = item.mediaType === 'text/plain' && item.options.includes('"citations"') ? null : fileText(item);
+  if (text !== null) return textPart(text, item.options);
   // The SDK finds out the type of an image by itself.
   const at = item.data === '' ? item.url : item.data;
   return filePart(item) ?? (item.kind === 'image' && at !== '' ? `{"type":"image","image":${quote(at)}${options(item.options)}}` : textPart(mediaNote(item)));
@@ -137,9 +137,9 @@ function userPart(item: Content): string {
 
 /** A file needs its type; without it nobody could read it. */
 function filePart({ kind, data, url, fileIds, mediaType, name, options: given, part }: MediaContent): string | null {
-  // The SDK throws for a reference that lacks the provider in use, so uploads in other layouts do not become references.
-  const isReference = Object.keys(fileIds).length > 0 && ['providerReference', 'mediaType'].some((field) => field in part.value);
   const at = data === '' ? url : data;
+  // The SDK throws for a reference that lacks the provider in use: content is preferred, and uploads in other layouts become notes.
+  const isReference = at === '' && Object.keys(fileIds).length > 0 && ['providerReference', 'mediaType'].some((field) => field in part.value);
   const type = mediaType === '' && isReference && kind === 'image' ? 'image' : mediaType;
   if ((at === '' && !isReference) || type === '') return null;
   const source = isReference ? JSON.stringify({ type: 'reference', reference: fileIds }) : quote(at);

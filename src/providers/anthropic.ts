@@ -1,5 +1,6 @@
 /** Anthropic's Messages API: `system` and `messages`, whose roles alternate. Pages are at platform.claude.com, types in @anthropic-ai/sdk. */
 import { asStored, citationsOf, contentBlock, noteSources, resultBlock, textBlock } from './anthropic-blocks.ts';
+import { isOpaque } from './content.ts';
 import { OPENING, isClientCall, isSigned, mediaNote, withoutTrailingSpace } from './conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, Content, ProviderFormat, ReasoningContent, Rendering, Sent, Turn } from './conversation.ts';
 import { toolName } from './ids.ts';
@@ -10,8 +11,6 @@ import { sentItems } from './omissions.ts';
 /** "Create a Message": `name` of tool_use, `id` of server_tool_use. */
 const NAME_UNITS_MAX = 200;
 const SERVER_ID = /^srvtoolu_\w+$/;
-/** Members of BetaContentBlock that no other provider has, each with a field that tells it from an application's own part. */
-const VERBATIM: ReadonlyMap<string, string> = new Map([['container_upload', 'file_id'], ['mcp_tool_listing', 'mcp_server_name'], ['fallback', 'to'], ['connector_text', 'type']]);
 
 /** System text of the whole window goes to `system`, in order, one block for each text: not all models take it in `messages`. */
 export const anthropic: ProviderFormat = {
@@ -28,7 +27,8 @@ export const anthropic: ProviderFormat = {
   // ThinkingBlockParam requires the signature.
   acceptsReasoning: isSigned,
   thinkingLayout: 'blocks',
-  isVerbatim: ({ kind, value }) => VERBATIM.has(kind) && (VERBATIM.get(kind) ?? '') in value,
+  // Members of BetaContentBlock that no other provider has.
+  isVerbatim: (part) => (['fallback', 'mcp_tool_listing'].includes(part.kind) ? isOpaque(part) : part.kind === 'connector_text' || (part.kind === 'container_upload' && 'file_id' in part.value)),
   serves: ({ id, part: { kind, value } }, result) => {
     const isCall = kind === 'mcp_tool_use' ? typeof value['server_name'] === 'string' : kind === 'server_tool_use' && SERVER_ID.test(id);
     return isCall && isObject(value['input']) && (result === null || result.kind.endsWith('_tool_result'));
@@ -103,7 +103,7 @@ class AnthropicWriter {
   #call({ id, name, input, part, isServed }: Call, isOfClaude: boolean): string {
     const { kind, value } = part;
     if (isServed) this.#sent.set(`call ${id}`);
-    const isComplete = kind === 'tool_use' && 'id' in value && value['name'] === name && name.length <= NAME_UNITS_MAX && isObject(value['input']);
+    const isComplete = kind === 'tool_use' && 'id' in value && value['name'] === toolName(name, NAME_UNITS_MAX) && isObject(value['input']);
     const isVerbatim = isServed || (isComplete && (isOfClaude || value['caller'] != null || value['toolset_name'] != null));
     if (isVerbatim) return asStored(part, { id: `"${id}"`, ...this.#caller(part) });
     return `{"type":"tool_use","id":"${id}","name":"${toolName(name, NAME_UNITS_MAX)}","input":${input}}`;

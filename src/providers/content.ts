@@ -12,7 +12,7 @@ export type Reading = readonly (Content | ReasoningContent)[];
 
 const NOTHING: Reading = [];
 
-/** Parts without content for a model, or with content that only their own provider can read. */
+/** Parts of the AI SDK and the Responses API that have no translation. */
 const SILENT: ReadonlySet<string> = new Set([
   'step-start',
   'reasoning-file',
@@ -22,11 +22,6 @@ const SILENT: ReadonlySet<string> = new Set([
   'mcp_approval_request',
   'mcp_approval_response',
   'mcp_list_tools',
-  'mcp_tool_listing',
-  'fallback',
-  'additional_tools',
-  'configuration_update',
-  'compaction_trigger',
 ]);
 
 /** Parts that the AI SDK keeps for the page. They have no effect on any request. */
@@ -55,25 +50,39 @@ export function readContent(part: StoredPart): Reading {
     case 'refusal':
       return typeof value['refusal'] === 'string' ? textOf(value['refusal'], part) : asJson(part);
     case 'compaction':
-      return 'content' in value || 'encrypted_content' in value ? textOf(stringOf(value, 'content'), part) : asJson(part);
-    case 'custom':
-      return isCustomPart(part) ? NOTHING : asJson(part);
+      return typeof value['content'] === 'string' || isOpaque(part) ? textOf(stringOf(value, 'content'), part) : asJson(part);
     case 'reasoning':
     case 'thinking':
     case 'redacted_thinking':
     case 'redacted-reasoning':
       return readReasoning(part);
     default: {
-      if (SILENT.has(kind) || isUnsent(kind)) return NOTHING;
+      if (SILENT.has(kind) || isUnsent(kind) || isOpaque(part)) return NOTHING;
       const media = readMedia(kind, value);
       return media === null ? asJson(part) : [{ ...media, options: optionsOf(part), part }];
     }
   }
 }
 
-/** The AI SDK's part for content of one provider, with a `kind` such as `openai.compaction`. */
-export function isCustomPart({ kind, value }: StoredPart): boolean {
-  return kind === 'custom' && stringOf(value, 'kind').includes('.');
+/** Whether only its own provider can read a part. Applications use some of these type names too, so the shape decides. */
+export function isOpaque({ kind, value }: StoredPart): boolean {
+  const hasOnly = (...names: string[]): boolean => Object.keys(value).every((name) => name === 'type' || names.includes(name));
+  switch (kind) {
+    case 'fallback':
+      return isObject(value['from']) && isObject(value['to']);
+    case 'mcp_tool_listing':
+    case 'additional_tools':
+      return Array.isArray(value['tools']);
+    case 'compaction':
+      return value['content'] === null || (value['content'] === undefined && typeof value['encrypted_content'] === 'string');
+    case 'compaction_trigger':
+    case 'configuration_update':
+      return hasOnly('id', 'reasoning', 'text') && typeof value['text'] !== 'string';
+    case 'custom':
+      return stringOf(value, 'kind').includes('.') && hasOnly('kind', 'providerOptions', 'providerMetadata');
+    default:
+      return false;
+  }
 }
 
 function textOf(text: string, part: StoredPart): Reading {

@@ -1,10 +1,11 @@
 /** Marks the parts that a fork copies with what only the history of the source tells (src/contexts/part-marks.ts). */
 import { inWindow, marked, type CopiedMessage, type WindowRead } from '../contexts/index.ts';
-import { Prompts, signaturesOf } from './prompts.ts';
+import { copyName, Prompts, signaturesOf } from './prompts.ts';
 import { speakerOf } from './stored-parts.ts';
 
-/** Returns the row to store for each message of one `copy` command. */
-export function forkMarker(): (message: CopiedMessage) => Uint8Array {
+/** Returns the row to store for each message of one `copy` command to the context `to`. */
+export function forkMarker(to: string): (message: CopiedMessage) => Uint8Array {
+  const copy = copyName(to);
   const prompts = new Map<WindowRead, Prompts>();
   return ({ seq, row, followsGap, windows }) => {
     const versions = new Map([...signaturesOf(row).values()].map((index) => [index, -1]));
@@ -15,6 +16,6 @@ export function forkMarker(): (message: CopiedMessage) => Uint8Array {
     }
     const hasGap = followsGap && speakerOf(row) === 'assistant';
     if (versions.size === 0 && !hasGap) return row.bytes;
-    return marked(row, (index, before) => ({ prompt: versions.get(index) ?? null, followsGap: before.followsGap || (hasGap && index === 0) }));
+    return marked(row, (index, before) => ({ prompt: versions.get(index) ?? null, copy, followsGap: before.followsGap || (hasGap && index === 0) }));
   };
 }

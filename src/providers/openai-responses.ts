@@ -6,7 +6,7 @@
  */
 import type { MessageRow } from '../contexts/index.ts';
 import { agentsFields, fromAgentsItem } from './agents-items.ts';
-import { IMAGES, fileText } from './content.ts';
+import { IMAGES, fileText, isOpaque } from './content.ts';
 import { isBlank, isClientCall, mediaNote } from './conversation.ts';
 import type { Answered, AssistantItem, AssistantTurn, Call, Content, ProviderFormat, ReasoningContent, Sent, Turn } from './conversation.ts';
 import { toolName } from './ids.ts';
@@ -44,11 +44,7 @@ export const openaiResponses: ProviderFormat = {
   // Without its encrypted content, reasoning is valid only while OpenAI stores the response.
   acceptsReasoning: ({ encrypted }) => encrypted !== '',
   itemsOf,
-  isVerbatim: ({ kind, value, isItem: isStoredItem }) => {
-    if (kind === 'message') return value['role'] === 'assistant' && isOutput(value['content']);
-    const isOfOthers = (kind === 'compaction' && 'content' in value) || kind === 'function_call' || kind.endsWith('_call_output');
-    return isStoredItem === true && kind !== 'reasoning' && !isOfOthers && !TRANSIENT.has(kind) && (!kind.startsWith('mcp_') || 'server_label' in value || 'approve' in value);
-  },
+  isVerbatim,
   needsId: ({ kind }) => NEEDS_ID.test(kind),
   serves: ({ part, origin }, result) => part.kind === 'program' && isItem(part.value) && !origin.isDetached && (result === null || result.kind === 'program_output'),
 };
@@ -67,6 +63,15 @@ function itemsOf(parts: readonly MessagePart[], row: MessageRow): readonly Messa
     return [{ ...first, ...partOf({ type: 'message', ...(isObject(head) ? head : {}), role: 'assistant', content }) }];
   }
   return parts.map((part) => ((head === null && parts.length === 1) || isItem(part.value) ? { ...part, isItem: true } : part));
+}
+
+function isVerbatim(part: MessagePart): boolean {
+  const { kind, value } = part;
+  if (kind === 'message') return value['role'] === 'assistant' && isOutput(value['content']);
+  // Calls and outputs come here only without their call id.
+  if (part.isItem !== true || TRANSIENT.has(kind) || kind === 'reasoning' || kind === 'function_call' || kind.endsWith('_call_output')) return false;
+  if (kind.startsWith('mcp_')) return 'server_label' in value || 'approve' in value;
+  return ['compaction', 'configuration_update', 'additional_tools'].includes(kind) ? isOpaque(part) && !('content' in value) : true;
 }
 
 function isOutput(content: unknown): boolean {
@@ -131,6 +136,10 @@ class AnswerWriter {
     const request = stringOf(part.value, 'approval_request_id');
     const isAsked = this.#sent.has(`id ${request}`);
     if (part.kind === 'program_output') return this.#sent.has(`program ${part.callId}`) ? this.#asStored(part, true) : null;
+    // The log does not pair tool searches of the Agents SDK for JavaScript, so a cut can take the call alone.
+    const search = stringOf(part.value, 'call_id');
+    if (part.kind === 'tool_search_call') this.#sent.set(`search ${search}`);
+    if (part.kind === 'tool_search_output' && !this.#sent.has(`search ${search}`)) return null;
     if (part.kind === 'mcp_approval_response' && !(isAsked && this.#sent.set(`approval ${request}`))) return null;
     return !hasId && NEEDS_ID.test(part.kind) ? null : this.#asStored(part, hasId, isAsked ? {} : { approval_request_id: null });
   }
@@ -144,12 +153,12 @@ class AnswerWriter {
     const hasOutput = results.length === 1 && result !== undefined && isItem(result.value) && result.kind.replace(/(_call)?_output$/, '') === kind.replace(/_call$/, '');
     // Only functions and custom tools can take an output that is made here.
     const isComplete = kind === type ? value['name'] === name && typeof (freeform ?? value['arguments']) === 'string' : call.isServed || (hasOutput && id === call.storedId && kind !== 'custom_tool_call');
-    const isVerbatim = isComplete && isItem(value) && 'call_id' in value && (hasId || !NEEDS_ID.test(kind));
+    const isAsStored = isComplete && isItem(value) && 'call_id' in value && (hasId || !NEEDS_ID.test(kind));
     const ids = { call_id: `"${id}"` };
-    const text = isVerbatim ? this.#asStored(part, hasId, ids) : `{"type":"${type}","call_id":"${id}","name":"${name}","${freeform === null ? 'arguments' : 'input'}":${quote(freeform ?? input)}}`;
-    if (isVerbatim && !isClientCall(call)) this.#sent.set(`program ${id}`);
-    else if (isVerbatim && hasOutput && (kind !== type || typeof result.value['output'] === 'string')) this.#outputs.push(this.#asStored(result, this.#isFree(result), ids));
-    else if (!isVerbatim || value['async'] !== true || result !== undefined) this.#outputs.push(`{"type":"${type}_output","call_id":"${id}","output":${inputContent(contentOf(outcomeOf(call)))}}`);
+    const text = isAsStored ? this.#asStored(part, hasId, ids) : `{"type":"${type}","call_id":"${id}","name":"${name}","${freeform === null ? 'arguments' : 'input'}":${quote(freeform ?? input)}}`;
+    if (isAsStored && !isClientCall(call)) this.#sent.set(`program ${id}`);
+    else if (isAsStored && hasOutput && (kind !== type || typeof result.value['output'] === 'string')) this.#outputs.push(this.#asStored(result, this.#isFree(result), ids));
+    else if (!isAsStored || value['async'] !== true || result !== undefined) this.#outputs.push(`{"type":"${type}_output","call_id":"${id}","output":${inputContent(contentOf(outcomeOf(call)))}}`);
     return text;
   }
 
@@ -194,8 +203,8 @@ function inputContent(content: readonly Content[]): string {
 function inputPart(item: Content): string {
   const textPart = (text: string): string => `{"type":"input_text","text":${quote(text)}}`;
   if (item.type === 'text') return textPart(item.text);
-  const { kind, data, mediaType, name, part } = item;
+  const { kind, data, url, mediaType, name, part } = item;
   const isReadable = kind === 'image' ? IMAGES.has(mediaType) : mediaType === 'application/pdf' || (part.kind === 'input_file' && name !== '');
-  if (data !== '' && !isReadable) return textPart(fileText(item) ?? mediaNote(item));
+  if (!isReadable && (data !== '' || (url !== '' && mediaType !== ''))) return textPart(fileText(item) ?? mediaNote(item));
   return JSON.stringify(messagePart({ ...item, name: data === '' ? '' : name.toWellFormed() || 'document.pdf' }, 'user'));
 }

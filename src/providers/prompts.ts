@@ -2,7 +2,8 @@
  * Finds the request under which Claude signed a thinking block, and tells whether the stored messages before the block are still
  * those of that request. Changes that only the rendering makes are in signed-thinking.ts.
  */
-import { PartRole, WindowChanges, decodeMessageRow, formerKey, isReasoning, marksOf, rowLinks, rowParts, type MessageRow, type Prompt, type WindowRead } from '../contexts/index.ts';
+import { hash } from 'node:crypto';
+import { PartRole, WindowChanges, decodeMessageRow, firstWhere, formerKey, isReasoning, marksOf, rowLinks, rowParts, type MessageRow, type Prompt, type WindowRead } from '../contexts/index.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import { objectOf } from './json.ts';
 import { metadataOf, partAt, partsOf, speakerOf } from './stored-parts.ts';
@@ -35,19 +36,23 @@ export class Prompts {
     if (unfound === null || unfound.size === 0) return NONE;
     const unchanged = new Set<number>();
     // An edit may keep a block or add one: each belongs to the first content that had it.
+    let previous: MessageRow | null = null;
     for (let number = 0; unfound.size > 0; number++) {
       const content = number === (row.edit?.count ?? 0) ? row : this.#former(seq, number);
       if (content === null) break;
       const kinds = rowParts(content);
-      let changedAt: number | null = content === row ? Number.POSITIVE_INFINITY : null;
-      for (const [signature, then] of content === row ? unfound : signaturesOf(content)) {
+      // A message that grows by edits has many long contents, which need no parsing as far as they are the same.
+      const same = content === row ? Number.POSITIVE_INFINITY : sameBytes(content, row);
+      let changedAt: number | undefined;
+      for (const [signature, then] of content === row ? unfound : signaturesOf(content, previous === null ? 0 : sameBytes(previous, content))) {
         const now = unfound.get(signature);
         if (now === undefined) continue;
         unfound.delete(signature);
-        changedAt ??= firstChangedPart(content, row);
-        const prompt = now < changedAt ? this.#promptOf(seq, content, kinds[then]?.kind ?? '') : null;
+        const isIntact = (kinds[then]?.end ?? 0) <= same || now < (changedAt ??= firstChangedPart(content, row));
+        const prompt = isIntact ? this.#promptOf(seq, content, kinds[then]?.kind ?? '') : null;
         if (prompt !== null && this.#windows.isUnchangedBefore(seq, prompt)) unchanged.add(now);
       }
+      previous = content;
     }
     return unchanged;
   }
@@ -64,8 +69,8 @@ export class Prompts {
   /** Null if no window of this context was the request. */
   #promptOf(seq: number, row: MessageRow, kind: string): Prompt | null {
     const unbounded = { budgetTokens: null, full: false, tokensMax: Number.POSITIVE_INFINITY };
-    const { prompt } = marksOf(kind);
-    if (prompt !== null) return prompt < 0 ? null : { ...unbounded, readAt: prompt, storedAfter: prompt, full: prompt < row.version };
+    const { prompt, copy } = marksOf(kind);
+    if (prompt !== null) return prompt < 0 || copy !== copyName(this.#read.context) ? null : { ...unbounded, readAt: prompt, storedAfter: prompt, full: prompt < row.version };
     const editedAt = row.edit !== undefined && row.edit.count > 0 ? row.edit.version : null;
     const header = this.#read.rows.header(this.#read.context);
     // Forks that an earlier release made have no marks.
@@ -93,19 +98,32 @@ export class Prompts {
   }
 }
 
-/** Indices of a message's signed parts, by signature. */
-export function signaturesOf(row: MessageRow): Map<string, number> {
+/** See PartMarks.copy. */
+export function copyName(context: string): string {
+  return hash('sha1', context, 'base64').slice(0, 6);
+}
+
+/** Indices of a message's signed parts that end behind the byte `from` of its parts, by signature. */
+export function signaturesOf(row: MessageRow, from = 0): Map<string, number> {
   const signatures = new Map<string, number>();
   for (const [index, info] of rowParts(row).entries()) {
-    const signature = isReasoning(info.kind) ? signatureOf(partAt(row, info, index)) : '';
+    const signature = info.end > from && isReasoning(info.kind) ? signatureOf(partAt(row, info, index)) : '';
     if (signature !== '' && !signatures.has(signature)) signatures.set(signature, index);
   }
   return signatures;
 }
 
+/** Number of bytes that the parts of two contents begin with alike. */
+function sameBytes(a: MessageRow, b: MessageRow): number {
+  const start = ({ bytes, partsStart }: MessageRow, length: number): Uint8Array => bytes.subarray(partsStart, partsStart + length);
+  const length = a.roleKind === b.roleKind ? Math.min(a.partsEnd - a.partsStart, b.partsEnd - b.partsStart) : 0;
+  return firstWhere(1, length + 1, (count) => Buffer.compare(start(a, count), start(b, count)) !== 0) - 1;
+}
+
 function isAlike(before: MessageRow, now: MessageRow, seq: number): boolean {
   const calls = (row: MessageRow): string => rowLinks(row).flatMap(({ target }) => (target === seq ? [] : [target])).join();
-  return calls(before) === calls(now) && firstChangedPart(before, now) === Number.POSITIVE_INFINITY;
+  const count = (row: MessageRow): number => rowParts(row).filter(({ kind }) => !isUnsent(kind)).length;
+  return count(before) === count(now) && calls(before) === calls(now) && firstChangedPart(before, now) === Number.POSITIVE_INFINITY;
 }
 
 /** Index of the first part of `now` that a model reads differently. Metadata, key order and parts that are never sent do not count. */

@@ -105,6 +105,8 @@ export class SignedThinking {
   #isSentAsStored(part: MessagePart, { speaker, isOfClaude }: Author): boolean {
     if (part.role === PartRole.call) return true;
     if (part.role !== PartRole.none) {
+      // The page is shown another text than the model if the application masks errors.
+      if (part.value['state'] === 'output-error') return false;
       const content = contentOf(readOutput(part));
       return content.length > 0 && content.every((item) => item.type === 'text' || fileText(item) === null) && !('status' in part.value);
     }
@@ -116,7 +118,7 @@ export class SignedThinking {
       return isOfClaude || speaker !== 'assistant' || this.#layout === 'parts' || !isBlank(text.slice(-1));
     }
     const [item] = readContent(part);
-    if (item?.type === 'media') return speaker === 'user' && (fileText(item) === null || item.options !== '' || 'citations' in part.value);
+    if (item?.type === 'media') return speaker === 'user' && (fileText(item) === null || item.options.includes('"citations"') || 'citations' in part.value);
     // Unknown blocks become text.
     return item?.type !== 'text' || speaker !== 'assistant' || ['compaction', 'container_upload', 'connector_text', 'message'].includes(part.kind);
   }

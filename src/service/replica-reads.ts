@@ -202,7 +202,7 @@ function attachmentPiece(rows: Rows, id: string, { sha, piece }: Extract<ReadVer
 
 /** The next command of a fork. Throws ColdMiss, and ApiError message_not_found. */
 function copyAnswer(source: ForkSource, { metadata, ...query }: CopyQuery): Buffer {
-  const command = copyCommand(source, { ...query, metadata: metadata === null ? null : Buffer.from(metadata) }, forkMarker());
+  const command = copyCommand(source, { ...query, metadata: metadata === null ? null : Buffer.from(metadata) }, forkMarker(query.to));
   if ('ok' in command) throw replyError(source.id, command);
   return Buffer.from(encodeCommand(command));
 }

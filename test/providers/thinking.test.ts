@@ -99,6 +99,22 @@ describe('thinking', () => {
     assert.deepEqual(kept(talk(store, 5)), [5]);
   });
 
+  it('stays in an answer that names the window before the answer that it replaces', () => {
+    const store = chat();
+    store.run(append([newMessage({ ...answer(4), metadata: { fastpaca_window: { version: 5 } } })], { rewindTo: 5 }));
+    assert.deepEqual(kept(store), [1, 2, 4]);
+  });
+
+  it('leaves behind a part of its own message that skip_parts took out', () => {
+    const store = new Store();
+    store.run(put({ tokenBudget: 60, triggerRatio: 1, policy: policy({ strategy: 'skip_parts', targetRatio: 1, skipKinds: ['server', 'web'] }) }));
+    const search = [{ type: 'server_tool_use', id: 'srvtoolu_1', name: 'web_search', input: {} }, { type: 'web_search_tool_result', tool_use_id: 'srvtoolu_1', content: [] }];
+    store.append(user('Search'), answer(1, ...search, thinking(2), text('Found')));
+    assert.deepEqual(kept(store), [1, 2]);
+    store.append(user('And?'));
+    assert.deepEqual(kept(store), [1]);
+  });
+
   it('stays while a UI message of the AI SDK grows by its steps', () => {
     const store = chat();
     const reasoning = (n: number): Fields => ({ type: 'reasoning', text: 'Hm', providerMetadata: { anthropic: { signature: `sig-${n}` } } });
@@ -107,6 +123,8 @@ describe('thinking', () => {
     store.edit(8, { role: 'assistant', parts: [...step({ state: 'output-available', output: 'found' }), { type: 'step-start' }, reasoning(6), text('Done')] });
     assert.deepEqual(kept(store, { provider: 'ai-sdk' }), [1, 2, 3, 4, 5, 6]);
     assert.deepEqual(store.request('ai-sdk').messages.slice(7).map(({ role }) => role), ['assistant', 'tool', 'assistant']);
+    store.edit(8, { role: 'assistant', parts: [...step({ state: 'output-error', errorText: 'Masked' }), { type: 'step-start' }, reasoning(7), text('Sorry')] });
+    assert.equal(kept(store, { provider: 'ai-sdk' }).includes(7), false);
   });
 
   it('is left out of a fork without marks, which an earlier release made', () => {

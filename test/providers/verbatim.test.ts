@@ -26,6 +26,13 @@ function sent(provider: Provider, store: Store): readonly Fields[] {
 
 const contents = (provider: Provider, ...messages: Message[]): unknown[] => sent(provider, stored(...messages)).map(({ content }) => content);
 
+it("an application's own part with the type name of a provider's is text", () => {
+  const parts: Fields[] = [{ type: 'compaction', content: [text('mine')] }, { type: 'fallback', to: 'mine' }, { type: 'custom', kind: 'a.b', order: 'mine' }, { type: 'configuration_update', theme: 'mine' }];
+  for (const part of parts) {
+    for (const provider of PROVIDERS) assert.equal(JSON.stringify(contents(provider, user(part), assistant(part))).match(/mine/g)?.length, 2);
+  }
+});
+
 describe('Anthropic', () => {
   const thinking = (signature: string): Fields => ({ type: 'thinking', thinking: 'Hm', signature });
   const use = (id: string): Fields => ({ type: 'tool_use', id, name: 'find', input: {} });
@@ -154,6 +161,13 @@ describe('the AI SDK', () => {
       assert.deepEqual(contents('openai-responses', user(part)), [[{ type: 'input_file', file_id: 'file-1' }]]);
       assert.deepEqual(contents('anthropic', user(part)), [[{ type: 'document', source: { type: 'file', file_id: 'file_2' } }]]);
     }
+  });
+
+  it('gets the content of a file where a provider would refuse its type or lack its upload', () => {
+    const providerOptions = { anthropic: { cacheControl: { type: 'ephemeral' } } };
+    const image = { type: 'file', data: 'iVBORw0KGgoAAAAN', mediaType: 'image/png' };
+    const message = user({ type: 'file', data: 'YSxi', mediaType: 'text/csv', providerOptions }, { ...image, providerReference: { openai: 'file-1' } });
+    assert.deepEqual(contents('ai-sdk', message), [[{ ...text('a,b'), providerOptions }, image]]);
   });
 
   it('gets the options of every kind of part', () => {

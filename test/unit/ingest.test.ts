@@ -189,6 +189,7 @@ test('a text part counts its text, media a figure, anything else its compact JSO
   assert.deepEqual(tokensOf(`[{"type":"image","data":"${'A'.repeat(9000)}"},{"type":"input_file"}]`), [MEDIA_PART_TOKENS, MEDIA_PART_TOKENS]);
   assert.deepEqual(tokensOf('[{"type":"tool_call" ,  "input":{ "a" : [1, 2] }}]'), ['{"type":"tool_call","input":{"a":[1,2]}}'.length]);
   assert.deepEqual(tokensOf('[{"type":"text","text":5}]'), ['{"type":"text","text":5}'.length]);
+  assert.deepEqual(tokensOf(`[{"type":"reasoning","encrypted_content":"${'A'.repeat(5000)}"}]`), ['{"type":"reasoning","encrypted_content":""}'.length + 1000]);
 });
 
 test('media inside a tool result count the figure, short file entries their JSON', () => {
