@@ -246,7 +246,8 @@ export class TurnBuilder {
     const ofId = [...(calls?.values() ?? [])].filter(({ storedId }) => storedId === callId);
     // Calls of one message that share an id are answered in their order. An edit may have moved the call within its message.
     const call = ofId.find(({ results }) => results.length === 0) ?? (named?.storedId === callId ? named : ofId[0]);
-    return call?.isServed === true && call.results.length > 0 ? undefined : call;
+    const takesMore = link !== undefined && call?.isServed === false;
+    return takesMore || call?.results.length === 0 ? call : undefined;
   }
 
   private addDecision({ value }: StoredPart, approvalId: string): void {
