@@ -27,6 +27,7 @@ export function omissionsOf({ items }: AssistantTurn, format: ProviderFormat): R
     const omission = omissionOf(item, format, { ...following, isAfterCall: item.origin.number > firstCall });
     if (omission !== null) {
       omissions.set(item, omission);
+      if (omission === 'reasoning_missing') following.next = null;
       continue;
     }
     following.next = item;

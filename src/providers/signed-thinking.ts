@@ -7,7 +7,7 @@
  * it was written.
  */
 import { PartRole, isReasoning } from '../contexts/index.ts';
-import { fileText, isUnsent, optionsOf, readContent } from './content.ts';
+import { fileText, optionsOf, readContent } from './content.ts';
 import { isBlank, isClientCall, isSigned } from './conversation.ts';
 import type { Answered, AssistantItem, AssistantTurn, ProviderFormat, ReasoningContent, Turn } from './conversation.ts';
 import { toolName } from './ids.ts';
@@ -127,7 +127,7 @@ export class SignedThinking {
 /** Plain text, calls, and results of one text. */
 function isPortable(part: MessagePart): boolean {
   const { kind, role, value } = part;
-  if (isReasoning(kind) || isUnsent(kind) || kind === 'step-start') return true;
+  if (isReasoning(kind) || kind === 'step-start') return true;
   const options = objectOf(value, 'providerOptions') ?? objectOf(value, 'providerMetadata') ?? objectOf(value, 'callProviderMetadata') ?? {};
   if ('anthropic' in options || value['citations'] != null || value['caller'] != null || value['toolset_name'] != null) return false;
   if (role === PartRole.none) return kind.endsWith('text') && !isBlank(stringOf(value, 'text').slice(-1));

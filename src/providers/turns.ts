@@ -12,7 +12,7 @@
 import { PartRole, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement } from '../contexts/index.ts';
 import { isClientCall, isSigned, textContent } from './conversation.ts';
 import type { Answered, AssistantItem, AssistantTurn, Call, Origin, ProviderFormat, SystemTurn, Turn, UserTurn } from './conversation.ts';
-import { isAnswerOfClaude, readContent, signatureOf } from './content.ts';
+import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import { CallIds } from './ids.ts';
 import { isObject, objectOf, partOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
@@ -93,7 +93,7 @@ export class TurnBuilder {
     if (isNewAnswer && this.serving.size > 0) this.abandonUnless(parts.filter(({ index }) => shown?.has(index) !== false));
     for (const part of parts) {
       if (shown?.has(part.index) === false) this.skipPart(part);
-      else this.addPart(message, part, this.origins.next(part, speaker, row));
+      else if (part.role !== PartRole.none || !isUnsent(part.kind)) this.addPart(message, part, this.origins.next(part, speaker, row));
     }
     if (this.thinking.takeFirstChanged() < this.firstUnsettled) this.isStale = true;
   }

@@ -125,6 +125,15 @@ describe('OpenAI Responses', () => {
     assert.deepEqual(store.omitted('openai-responses'), [{ seq: 2, index: 0, type: 'reasoning', reason: 'unfinished' }]);
   });
 
+  it('leaves out reasoning whose item is left out', () => {
+    const store = session([reasoning(1), search, reasoning(2), said]);
+    store.edit(2, assistant(reasoning(1), text(' ')));
+    store.edit(3, { ...assistant(search), metadata: { liked: true } });
+    assert.deepEqual(input(store), [reasoning(2), said]);
+    store.edit(2, assistant(reasoning(1), { type: 'data-note' }));
+    assert.deepEqual(input(store), [reasoning(1), search, reasoning(2), said]);
+  });
+
   it('takes the ids from items whose reasoning has left, also in a fork', () => {
     const { id: _, ...anonymous } = said;
     const store = session([reasoning(1), search, said]);
