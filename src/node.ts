@@ -241,7 +241,7 @@ function buildServices({ config, logger, metrics, storage, identity }: Base, clu
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */
-async function serve({ config, logger, metrics, tls, traces }: Base, cluster: ClusterNode, services: Services): Promise<FastifyInstance> {
+async function serve({ config, logger, metrics, tls, traces, identity }: Base, cluster: ClusterNode, services: Services): Promise<FastifyInstance> {
   const { store, listing, search, streams, backups, connections } = services;
   const app = await buildApp({
     store,
@@ -251,6 +251,7 @@ async function serve({ config, logger, metrics, tls, traces }: Base, cluster: Cl
     backups,
     health: cluster.health,
     cluster: cluster.api,
+    leaders: { self: identity.name, leaderOf: (group) => cluster.router.likelyLeader(group) },
     metrics,
     traces,
     tls,

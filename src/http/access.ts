@@ -135,7 +135,7 @@ export async function allowOrigins(app: FastifyInstance, origins: readonly strin
     origin: origins.includes('*') ? '*' : [...origins],
     methods: ['GET', 'HEAD', 'OPTIONS'],
     allowedHeaders: ['Authorization', 'If-None-Match', 'Last-Event-ID'],
-    exposedHeaders: ['ETag', 'X-Applied-Index', 'Retry-After', 'X-Request-Id'],
+    exposedHeaders: ['ETag', 'X-Applied-Index', 'Retry-After', 'X-Request-Id', 'Fastpaca-Node', 'Fastpaca-Leader'],
     maxAge: PREFLIGHT_SECONDS,
     // Answers every OPTIONS request as a preflight.
     strictPreflight: false,

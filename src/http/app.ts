@@ -16,6 +16,7 @@ import { mountDraftRoutes } from './draft-routes.ts';
 import { answerClientError, JSON_TYPE, sendError } from './error-answers.ts';
 import { acceptOnlyJson, LargeAnswers, limitBodies } from './memory-limits.ts';
 import { mountForkRoutes } from './fork-routes.ts';
+import { nameLeaders, type Leaders } from './leader-headers.ts';
 import { mountMessageRoutes } from './message-routes.ts';
 import { compileValidator, Sender, toJson, type ApiRouteDeps, type RouteDeps, type SchemaTypes } from './operation.ts';
 import { mountClusterRoutes, mountNodeRoutes } from './operator-routes.ts';
@@ -25,6 +26,7 @@ import { mountWindowRoutes } from './window-routes.ts';
 export interface AppDeps extends RouteDeps {
   /** Mounts more routes under /v1 (streams). */
   readonly mountApi?: (api: FastifyInstance) => void;
+  readonly leaders?: Leaders;
   readonly traces?: RequestTraces | null;
   /** null: plain TCP. */
   readonly tls?: ServerTls | null;
@@ -90,6 +92,8 @@ async function mountApi(api: FastifyInstance, deps: AppDeps, access: Access): Pr
   // Before keys are checked, so that guesses count.
   if (config.rateLimit !== null) await limitRate(api, config.rateLimit, clientOf);
   access.protect(api);
+  // After keys are checked: names of nodes are not public.
+  if (deps.leaders !== undefined) nameLeaders(api, deps.leaders);
   const limits = { bodyBytesMax: config.bodyBytesMax, waitMs: config.requestTimeoutMs, clientOf };
   limitBodies(api, limits);
   const routeDeps: ApiRouteDeps = { ...deps, clientOf, sender: new Sender(deps.metrics), answers: new LargeAnswers(limits) };

@@ -88,6 +88,13 @@ export class Router {
     return this.otherHosts(group).sort((a, b) => order(a) - order(b));
   }
 
+  /** The leader's node, as a hint for clients. Without a replica here, it is learned from proposals. */
+  likelyLeader(group: GroupId): NodeId | null {
+    if (this.hosts(group)) return this.leaderNode(group);
+    const hint = this.hints.get(group);
+    return hint !== undefined && this.network.isUp(hint) ? hint : null;
+  }
+
   /** Retries the requests that wait for a leader of the group. */
   onLeader(group: GroupId): void {
     this.wake(group);
@@ -129,7 +136,10 @@ export class Router {
       const onOutcome = (outcome: Outcome): void => {
         isOpen = false;
         if (settled) return;
-        if (outcome.status === 'applied') return finish(null, outcome.reply);
+        if (outcome.status === 'applied') {
+          if (tried !== null) this.hints.set(group, tried);
+          return finish(null, outcome.reply);
+        }
         if (outcome.status === 'unknown') return finish(unknownOutcome(outcome.reason), null);
         if (outcome.reason === 'overloaded') return finish(overloaded(), null);
         if (outcome.reason === 'read_only') return finish(readOnly(), null);

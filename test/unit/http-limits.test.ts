@@ -82,7 +82,7 @@ test('pages of a configured origin may read, and only read; preflights need no k
   assert.equal((await preflight('https://evil.example', 'GET')).headers['access-control-allow-origin'], undefined);
   const read = await app.inject({ url: '/v1/contexts/c', headers: { origin: 'https://a.example', ...bearer(ONE) } });
   assert.deepEqual([read.statusCode, read.headers['access-control-allow-origin']], [200, 'https://a.example']);
-  assert.match(String(read.headers['access-control-expose-headers']), /ETag/);
+  assert.match(String(read.headers['access-control-expose-headers']), /ETag.*Fastpaca-Node, Fastpaca-Leader/);
   const foreign = await app.inject({ url: '/v1/contexts/c', headers: { origin: 'https://evil.example', ...bearer(ONE) } });
   assert.equal(foreign.headers['access-control-allow-origin'], undefined);
   // An error is readable too, or a page could not tell why it failed.
