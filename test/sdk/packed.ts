@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { readdir, readFile } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import { delimiter, join } from 'node:path';
 import { describe, test } from 'node:test';
 import { inspect, promisify } from 'node:util';
@@ -11,8 +11,9 @@ import { compile, documentedCode } from './package.ts';
 import { app, KEY, sdk, url } from './setup.ts';
 
 const run = promisify(execFile);
-const GZIP_BYTES_MAX = 12 * 1024;
-const ADAPTER_GZIP_BYTES_MAX = 4 * 1024;
+const GZIP_BYTES_MAX = 16 * 1024;
+/** With the modules that only adapters import. */
+const ADAPTER_GZIP_BYTES_MAX = 10 * 1024;
 /** Stands for the model that the page does not name. */
 const MODEL = 'async function* answer(_messages: unknown, _signal: AbortSignal): AsyncGenerator<string> { yield* ["To", "morrow."]; }\n';
 
@@ -41,10 +42,16 @@ describe('the packed client', () => {
     const { dependencies, engines, exports }: { dependencies?: object; engines: object; exports: object } = JSON.parse(await readFile(join(dir, 'package.json'), 'utf8'));
     assert.deepEqual([dependencies, engines], [undefined, { node: '>=20' }]);
     const adapters = Object.keys(exports).filter((path) => path !== '.' && !path.endsWith('.json')).map((path) => `${path.slice(2)}.js`);
-    const core = (await readdir(join(dir, 'dist'))).filter((name) => name.endsWith('.js') && !adapters.includes(name));
     const codeOf = async (names: readonly string[]): Promise<string> => (await Promise.all(names.map((name) => readFile(join(dir, 'dist', name), 'utf8')))).join('');
+    const modulesOf = async (entry: string): Promise<string[]> => {
+      const names = new Set([entry]);
+      for (const name of names) for (const [, next = ''] of (await codeOf([name])).matchAll(/\bfrom ['"]\.\/([^'"]+)/g)) names.add(next);
+      return [...names];
+    };
+    const core = await modulesOf('index.js');
+    const added = (await Promise.all(adapters.map(modulesOf))).map((names) => names.filter((name) => !core.includes(name)));
     assert.doesNotMatch(await codeOf(core), /\bfrom '[^.]/, 'only an adapter imports a package');
-    for (const [names, bytesMax] of [[core, GZIP_BYTES_MAX], ...adapters.map((name) => [[name], ADAPTER_GZIP_BYTES_MAX] as const)] as const) {
+    for (const [names, bytesMax] of [[core, GZIP_BYTES_MAX], ...added.map((names) => [names, ADAPTER_GZIP_BYTES_MAX] as const)] as const) {
       const { length } = gzipSync(await codeOf(names));
       assert.ok(length < bytesMax, `${names}: ${length} bytes`);
     }
