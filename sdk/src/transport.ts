@@ -1,8 +1,9 @@
 /** Sends requests to the nodes, and repeats those that may be repeated. The rest of the package knows calls, not attempts. */
 import { FastpacaError, refusal } from './errors.ts';
+import { groupIn, Routes } from './routes.ts';
 
 export interface ClientOptions {
-  /** Address of a node, or of several nodes of a cluster. Default: `FASTPACA_URL`, with commas between several. */
+  /** Address of a node, or of several nodes of a cluster: calls then go to the leader of their context. Default: `FASTPACA_URL`, with commas between several. */
   readonly baseUrl?: string | readonly string[] | undefined;
   /** A key, or a function that returns the current one. Default: `FASTPACA_API_KEY`. */
   readonly apiKey?: string | (() => string | Promise<string>) | undefined;
@@ -36,7 +37,8 @@ const BACKOFF_MS_MAX = 2000;
 const RETRY_AFTER_MS_MAX = 60_000;
 /** Other types come from something that is not a node. */
 const ANSWERS = /^(application\/json|text\/event-stream)\b/;
-const TRANSIENT = [0, 429, 502, 503, 504];
+const NODE_FAILED = [0, 502, 503, 504];
+const TRANSIENT = [...NODE_FAILED, 429];
 /** Codes of Node.js and Bun for a connection that was never made. */
 const NOT_CONNECTED = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'UND_ERR_CONNECT_TIMEOUT', 'ConnectionRefused'];
 
@@ -46,8 +48,7 @@ export class Transport {
   readonly #fetch: typeof globalThis.fetch;
   readonly #timeoutMs: number;
   readonly #retries: number;
-  /** Index of the node that new calls begin with: any at first, so that clients spread over the nodes. */
-  #first: number;
+  readonly #routes: Routes;
 
   constructor({ baseUrl = environment('FASTPACA_URL')?.split(','), apiKey = environment('FASTPACA_API_KEY')?.split(',')[0] ?? '', fetch = globalThis.fetch, timeoutMs = 30_000, retries = 20 }: ClientOptions) {
     this.urls = [baseUrl ?? []].flat().map((url) => url.trim().replace(/\/+(v1\/*)?$/, ''));
@@ -58,12 +59,12 @@ export class Transport {
     this.#fetch = (url, init) => fetch(url, init);
     this.#timeoutMs = timeoutMs;
     this.#retries = retries;
-    this.#first = Math.floor(Math.random() * this.urls.length);
+    this.#routes = new Routes(this.urls.length);
   }
 
   /** The parsed answer; null without a body. Throws FastpacaError, or the reason of the signal. */
   async send<T>(call: Call): Promise<T> {
-    const text = await this.#repeat(call, async (response, deadline) => {
+    const text = await this.#repeat(call, this.urls.length > 1 ? groupIn(call.path) : null, async (response, deadline) => {
       const body = await response.text();
       deadline.end();
       return body;
@@ -73,25 +74,30 @@ export class Transport {
 
   /** The answer with its unread body. `deadline` goes on: the reader renews it, and ends it. */
   async open(call: Call): Promise<{ readonly response: Response; readonly deadline: Deadline }> {
-    return this.#repeat({ ...call, headers: { accept: 'text/event-stream' } }, async (response, deadline) => ({ response, deadline }));
+    return this.#repeat({ ...call, headers: { accept: 'text/event-stream' } }, null, async (response, deadline) => ({ response, deadline }));
   }
 
-  async #repeat<T>(call: Call, read: (response: Response, deadline: Deadline) => Promise<T>): Promise<T> {
+  /** `group`: begins with its leader. Streams have none, as any replica serves them. */
+  async #repeat<T>(call: Call, group: number | null, read: (response: Response, deadline: Deadline) => Promise<T>): Promise<T> {
     const { signal, repeat = 'always', retries = this.#retries } = call;
     const { urls } = this;
+    // fetch resolves such segments, so the call would reach another context.
+    if (/\/\.\.?(\/|$)/.test(call.path)) throw new FastpacaError(`An id in ${call.path} is "." or "..", which a URL cannot hold. Use another id.`, { code: 'invalid_request', status: 400 });
     // The caller may change its objects meanwhile, and a repeated call must be the same.
     const body = call.body === undefined ? null : JSON.stringify(call.body);
     /** When each node may be asked again. */
     const readyAt = new Map<string, number>();
     let isUnknown = false;
-    for (let attempt = 0, first = this.#first; ; attempt++) {
-      const url = urls[(first + attempt) % urls.length] ?? '';
+    for (let attempt = 0, first = this.#routes.first(group, repeat === 'always'); ; attempt++) {
+      const index = (first + attempt) % urls.length;
+      const url = urls[index] ?? '';
       await pause((readyAt.get(url) ?? 0) - performance.now(), signal);
       const headers = { ...call.headers, ...(await this.#authorization()), ...(body === null ? {} : { 'content-type': 'application/json' }) };
       const deadline = new Deadline(this.#timeoutMs, signal);
       let waitMs = 0;
       try {
         const response = await this.#fetch(urlOf(url, call), { method: call.method ?? 'GET', headers, body, signal: deadline.signal });
+        if (!TRANSIENT.includes(response.status)) this.#routes.answered(index, group, response.headers);
         if (response.ok && (response.status === 204 || ANSWERS.test(response.headers.get('content-type') ?? ''))) return await read(response, deadline);
         waitMs = 1000 * (Number(response.headers.get('retry-after')) || 0);
         throw refusal(response, await response.text());
@@ -100,7 +106,7 @@ export class Transport {
         signal?.throwIfAborted();
         const failure = error instanceof FastpacaError ? error : unreachable(url, error, call.method !== undefined);
         // New calls begin with another node.
-        if (failure.status === 0 && urls[this.#first] === url) this.#first = (this.#first + 1) % urls.length;
+        if (NODE_FAILED.includes(failure.status)) this.#routes.failed(index);
         isUnknown ||= failure.outcome === 'unknown';
         const isTransient = TRANSIENT.includes(failure.status);
         const isFinal = !isTransient || attempt + 1 >= urls.length * (retries + 1) || waitMs > RETRY_AFTER_MS_MAX || (repeat === 'never' && isUnknown);
