@@ -1,12 +1,13 @@
 /** One conversation: each method is one call of the API, with its names, see docs/api.md. */
+import { compactWith } from './compaction.ts';
 import { ContextFeed } from './context-feed.ts';
 import { Draft, type Append } from './draft.ts';
 import { FastpacaError } from './errors.ts';
 import { Subscription } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
 import type {
-  Appended, AppendedList, AppendOptions, Calibration, CallOptions, CompactOptions, ContextInfo, DraftOptions, ForkOptions, Frame, Message, MessagesOptions,
-  MessageInput, Provider, ProviderWindow, ResponsesWindow, RewindOptions, Settings, StreamOptions, TailOptions, Usage, Window, WindowOptions,
+  Appended, AppendedList, AppendOptions, Calibration, CallOptions, CompactOptions, CompactWithOptions, ContextInfo, DraftOptions, ForkOptions, Frame, Message, MessagesOptions,
+  MessageInput, Provider, ProviderWindow, ResponsesWindow, RewindOptions, Settings, StreamOptions, Summarise, TailOptions, Usage, Window, WindowOptions,
 } from './types.ts';
 
 const CLAIM_SECONDS = 120;
@@ -29,6 +30,11 @@ export class Context {
     this.#transport = transport;
     this.#settings = settings;
     this.#path = contextPath(id);
+  }
+
+  /** The settings that were passed to `client.context`. `info` returns the stored ones. */
+  get settings(): Settings | null {
+    return this.#settings;
   }
 
   /** Appends one message, or several at once. The first append creates the context, with the settings of this object. */
@@ -117,6 +123,14 @@ export class Context {
     return this.#send({ method: 'POST', path: '/compact', body: { replacement, ...options }, signal, repeat });
   }
 
+  /**
+   * Replaces the older turns of the window by a summary, if the context `needs_compaction`. Returns false if there is no need or no
+   * older turn, if another worker is compacting, or if a message was edited meanwhile.
+   */
+  compactWith(summarise: Summarise, options: CompactWithOptions = {}): Promise<boolean> {
+    return compactWith(this, summarise, options);
+  }
+
   /** Claims the right to compact, so that one worker at a time summarises. Pass `claim` to extend one, and `ttl_seconds: 0` to return it. */
   claim({ signal, ttl_seconds = CLAIM_SECONDS, claim = randomId() }: CallOptions & { readonly ttl_seconds?: number; readonly claim?: string } = {}): Promise<{ readonly claim: string; readonly expires_at: string | null }> {
     return this.#send({ method: 'POST', path: '/compact/claim', body: { ttl_seconds, claim }, signal });
@@ -158,6 +172,8 @@ export class Context {
 }
 
 export function contextPath(id: string): string {
+  // As text, such ids would be one conversation that all users share.
+  if (typeof id !== 'string' && /^(undefined|null|NaN|\[object .*)$/.test(String(id))) throw new TypeError(`The id of the context is ${String(id)}. Pass a string.`);
   return `/contexts/${encodeURIComponent(id)}`;
 }
 

@@ -42,6 +42,10 @@ export class FastpacaError extends Error {
   }
 }
 
+export function hasCode(error: unknown, code: ErrorCode): boolean {
+  return error instanceof FastpacaError && error.code === code;
+}
+
 /** The error of an answer other than 2xx. Proxies answer without the API's JSON. */
 export function refusal(response: Response, text: string): FastpacaError {
   const { status, headers } = response;

@@ -96,6 +96,14 @@ export interface WindowOptions extends CallOptions, Omit<QueryOf<'getWindow'>, '
 /** @inline */
 export type Provider = Exclude<QueryOf<'getWindow'>['for'], 'openai-responses' | undefined>;
 export interface CompactOptions extends CallOptions, Omit<Optional<BodyOf<'compact'>>, 'replacement'> {}
+/** Returns the summary of the messages, which begin with the last summary if there is one. It must stop on the signal. */
+export type Summarise = (messages: readonly WindowMessage[], signal: AbortSignal) => string | PromiseLike<string>;
+export interface CompactWithOptions extends CallOptions {
+  /** Share of the budget for the newest turns, which stay unchanged. The last turn always stays. Default: 0.3. */
+  readonly keep_ratio?: number | undefined;
+  /** Time of the claim, of which the summary may take three quarters. Default: 120. */
+  readonly ttl_seconds?: number | undefined;
+}
 export interface ForkOptions extends CallOptions, Optional<Omit<BodyOf<'forkContext'>, 'id'>> {}
 export interface DraftOptions extends CallOptions, Optional<Omit<BodyOf<'openDraft'>, 'id'>> {}
 

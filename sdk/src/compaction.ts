@@ -1,0 +1,96 @@
+/** Compaction by a summary: claim, read the window, summarise its older turns, replace them. */
+import type { Context } from './context.ts';
+import { hasCode, type FastpacaError } from './errors.ts';
+import type { CompactWithOptions, Summarise, Window } from './types.ts';
+
+const SYSTEM_ROLES = new Set(['system', 'developer']);
+const USER_ROLES = new Set(['user', 'human']);
+/** Share of the claim's time that the summary may take. */
+const SUMMARY_SHARE = 0.75;
+const RELEASE_MS = 5000;
+
+export async function compactWith(
+  context: Context,
+  summarise: Summarise,
+  { signal, keep_ratio = 0.3, ttl_seconds = 120 }: CompactWithOptions,
+): Promise<boolean> {
+  if (typeof summarise !== 'function') {
+    throw new TypeError('compactWith needs a function that returns the summary of its messages.');
+  }
+  if (!(keep_ratio >= 0 && keep_ratio < 1)) {
+    throw new RangeError(`keep_ratio is ${keep_ratio}. Pass a number from 0 to below 1.`);
+  }
+  if (!(ttl_seconds >= 1)) throw new RangeError(`ttl_seconds is ${ttl_seconds}. Pass 1 to 3600.`);
+  // A read first: most calls find no need, and a claim costs two writes.
+  if (!(await context.info({ signal })).needs_compaction) return false;
+  const claim = await context.claim({ signal, ttl_seconds }).then(
+    (answer) => answer.claim,
+    (error: unknown) => (hasCode(error, 'claim_held') ? null : Promise.reject(error)),
+  );
+  if (claim === null) return false;
+  let isCompacted = false;
+  try {
+    const timeout = AbortSignal.timeout(ttl_seconds * 1000 * SUMMARY_SHARE);
+    const window = await context.window({ full: true, signal });
+    const { system, older, keep_from_seq } = split(window, keep_ratio);
+    // Summarising only the last summary again would gain nothing.
+    if (!window.needs_compaction || older.every(({ seq }) => seq === undefined)) return false;
+    const stop = signal === undefined ? timeout : AbortSignal.any([signal, timeout]);
+    const summary = await summarise(older, stop);
+    // A model call that was aborted may return half a text.
+    timeout.throwIfAborted();
+    const content = `Summary of the conversation so far: ${checkSummary(summary)}`;
+    const replacement = [...system, { role: 'user', content }];
+    isCompacted = await context.compact(replacement, { keep_from_seq, claim, signal }).then(
+      () => true,
+      (error: unknown) => wasApplied(context, error, { content, signal }),
+    );
+    return isCompacted;
+  } finally {
+    if (!isCompacted) await release(context, claim);
+  }
+}
+
+/** Keeps the system prompt for the prompt cache, and whole turns from the end: at least one. */
+function split({ messages, segments, token_budget }: Window, keepRatio: number) {
+  const first = messages.findIndex(({ role }) => !SYSTEM_ROLES.has(role));
+  const start = first === -1 ? messages.length : first;
+  let end = messages.length;
+  let tokens = 0;
+  for (let i = end - 1; i >= start; i--) {
+    const message = messages[i];
+    if (message?.seq === undefined) break;
+    tokens += message.token_count;
+    if (tokens > token_budget * keepRatio && end < messages.length) break;
+    if (USER_ROLES.has(message.role)) end = i;
+  }
+  return {
+    system: messages.slice(0, start).map(({ role, parts, metadata }) => ({ role, parts, metadata })),
+    older: messages.slice(start, end),
+    keep_from_seq: messages[end]?.seq ?? (segments.at(-1)?.to_seq ?? 0) + 1,
+  };
+}
+
+function checkSummary(summary: unknown): string {
+  if (typeof summary === 'string' && summary.trim() !== '') return summary;
+  const found = typeof summary === 'string' ? 'an empty text' : typeof summary;
+  throw new TypeError(`summarise returned ${found}. Return the text of the summary.`);
+}
+
+/** A claim ends with an edit, another compaction, or an attempt whose answer was lost. */
+async function wasApplied(
+  context: Context,
+  error: unknown,
+  { content, signal }: { readonly content: string; readonly signal: AbortSignal | undefined },
+): Promise<boolean> {
+  if (!hasCode(error, 'conflict') && !hasCode(error, 'claim_held')) throw error;
+  if ((error as FastpacaError).outcome !== 'unknown') return false;
+  const { messages } = await context.window({ full: true, attachments: 'links', signal });
+  return messages.some(({ seq, parts }) => seq === undefined && parts[0]?.['text'] === content);
+}
+
+/** A claim that cannot be returned expires. */
+async function release(context: Context, claim: string): Promise<void> {
+  const signal = AbortSignal.timeout(RELEASE_MS);
+  await context.claim({ claim, ttl_seconds: 0, signal }).catch(() => undefined);
+}

@@ -1,0 +1,90 @@
+/** `compactWith`, while others write, compact and fail. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
+import { createOpenAI } from '@ai-sdk/openai';
+import type { Context } from '../../sdk/src/index.ts';
+import { textOf, user } from './cases.ts';
+import { startModel } from './model.ts';
+import { compile } from './package.ts';
+import { app, client, sdk, url } from './setup.ts';
+
+const SUMMARY = 'Summary of the conversation so far: ';
+const never = (): string => assert.fail('summarised');
+const shown = async (chat: Context) => (await chat.window({ full: true })).messages.map(textOf);
+
+async function longChat(id: string, texts = ['q1', 'a1', 'q2', 'a2', 'q3', 'a3']): Promise<Context> {
+  const chat = client.context(`summary ${id}`, { budget: 1000, policy: { strategy: 'manual' } });
+  await chat.append([
+    { role: 'system', content: 'rules' },
+    ...texts.map((content, i) => ({ role: i % 2 ? 'assistant' : 'user', content, token_count: 400 })),
+  ]);
+  return chat;
+}
+
+describe('compactWith', () => {
+  test('keeps the prompt, the last turn and new messages, with one worker at a time', async () => {
+    const chat = await longChat('plain');
+    assert.equal(await chat.compactWith(async (messages) => {
+      assert.equal(await chat.compactWith(never), false);
+      await chat.append(user('q4'));
+      return messages.map(textOf).join();
+    }), true);
+    assert.deepEqual(await shown(chat), ['rules', `${SUMMARY}q1,a1,q2,a2`, 'q3', 'a3', 'q4']);
+    await chat.compactWith((messages) => `${messages.length} messages`);
+    assert.deepEqual(await shown(chat), ['rules', `${SUMMARY}3 messages`, 'q4']);
+    assert.equal(await chat.compactWith(never), false);
+    assert.equal(await (await longChat('one turn', ['q', 'a'])).compactWith(never), false);
+  });
+
+  test('changes nothing and returns its claim after a failure', async () => {
+    const chat = await longChat('failing');
+    const before = await shown(chat);
+    await assert.rejects(chat.compactWith(never), /summarised/);
+    await assert.rejects(chat.compactWith(() => ' '), /an empty text/);
+    await assert.rejects(chat.compactWith(never, { keep_ratio: 30 }), /keep_ratio is 30/);
+    const caller = new AbortController();
+    const aborting = chat.compactWith(async () => {
+      caller.abort();
+      return 'half';
+    }, { signal: caller.signal });
+    await assert.rejects(aborting, { name: 'AbortError' });
+    const slow = chat.compactWith(async (_, signal) => {
+      if (!signal.aborted) await once(signal, 'abort');
+      return 'half';
+    }, { ttl_seconds: 1 });
+    await assert.rejects(slow, { name: 'TimeoutError' });
+    assert.deepEqual(await shown(chat), before);
+    assert.equal(await chat.compactWith(() => 'whole'), true);
+  });
+
+  test('discards the summary of a message that was removed meanwhile', async () => {
+    const chat = await longChat('edited');
+    assert.equal(await chat.compactWith(() => chat.remove(2).then(() => 'q1')), false);
+    assert.doesNotMatch((await shown(chat)).join(), /q1/);
+  });
+
+  test('reports a compaction whose answer was lost', async () => {
+    const { id } = await longChat('lost');
+    const lossy: typeof fetch = async (to, init) => {
+      const answer = await fetch(to, init);
+      if (answer.ok && String(to).endsWith('/compact')) throw new TypeError('fetch failed');
+      return answer;
+    };
+    const chat = sdk.createClient({ baseUrl: url, fetch: lossy }).context(id);
+    assert.equal(await chat.compactWith(() => 'short'), true);
+  });
+
+  test('runs the code of docs/windows.md', async (t) => {
+    const page = readFileSync(join(import.meta.dirname, '../../docs/windows.md'), 'utf8');
+    await compile(app, 'windows', /^```ts\n([\s\S]*?)^```/m.exec(page)?.[1] ?? '', ['--skipLibCheck']);
+    const { compact } = await import(join(app, 'windows.mjs'));
+    const { server, baseUrl } = await startModel();
+    t.after(() => void server.close());
+    const chat = await longChat('documented', ['My name is Ada', 'a1', 'q2', 'a2']);
+    await compact(chat, createOpenAI({ baseURL: baseUrl, apiKey: 'none' }).chat('fake'));
+    assert.deepEqual(await shown(chat), ['rules', `${SUMMARY}Hello Ada!`, 'q2', 'a2']);
+  });
+});
