@@ -33,11 +33,21 @@ export function fromStored({ type, data }: StoredMessage): NewMessage {
 export function toStored(message: Pick<Message, 'role' | 'parts' | 'metadata'>): StoredMessage {
   const { role: type, parts } = message;
   const { calls, text, ...rest } = layoutOf(message)['langchain'] as { readonly calls: number; readonly text: boolean; readonly tool_call_id?: string };
-  const content = parts.slice(0, parts.length - calls).map((part) => {
+  // In a window, `skip_parts` may have taken calls.
+  const shown = Math.min(calls, parts.length - 1 - parts.findLastIndex((part) => part.type !== 'tool_call'));
+  const content = parts.slice(0, parts.length - shown).map((part) => {
     const { tool_call_id: _id, status: _status, ...own } = part;
     return rest.tool_call_id === undefined ? part : own;
   });
-  return { type, data: { ...(type === 'ai' ? { tool_calls: parts.slice(content.length) } : {}), ...rest, content: text ? content[0]?.['text'] : content } };
+  return { type, data: { ...(type === 'ai' ? { tool_calls: parts.slice(content.length) } : {}), ...rest, ...shownCalls(rest, parts, shown < calls), content: text ? content[0]?.['text'] : content } };
+}
+
+/** Models also send the copies of calls in these fields, so the copies leave with the parts. */
+function shownCalls(fields: object, parts: Message['parts'], isStripped: boolean): object {
+  const { tool_calls, additional_kwargs } = fields as Pick<Data, 'tool_calls'> & { readonly additional_kwargs?: object };
+  const isShown = ({ id }: { readonly id?: string }): boolean => parts.some((part) => part['id'] === id);
+  if (tool_calls === undefined ? !isStripped : tool_calls.some(isShown)) return {};
+  return { ...(tool_calls === undefined ? {} : { tool_calls: [] }), additional_kwargs: { ...additional_kwargs, tool_calls: undefined } };
 }
 
 export function isFromLangChain(message: Pick<Message, 'metadata'>): boolean {

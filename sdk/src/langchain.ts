@@ -1,22 +1,27 @@
 /** A message history of LangChain. */
 import { BaseListChatMessageHistory } from '@langchain/core/chat_history';
 import { AIMessage, HumanMessage, mapStoredMessageToChatMessage, SystemMessage, ToolMessage, type BaseMessage, type StoredMessage } from '@langchain/core/messages';
-import { createClient, type Client } from './client.ts';
 import type { Context } from './context.ts';
-import { ifExists, readHistory, textOf, type HistoryMessage, type ItemPart } from './history.ts';
+import { contextOf, usesWindow, type ConversationByContext, type ConversationById, type HistoryOptions } from './conversation.ts';
+import { ifExists, readHistory, textOf, type ItemPart } from './history.ts';
 import { fromStored, isFromLangChain, toStored } from './langchain-messages.ts';
+import { readWindowHistory, type WindowEntry } from './window-history.ts';
 
 export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   lc_namespace = ['fastpaca', 'client'];
   readonly #context: Context;
+  readonly #history: HistoryOptions['history'];
 
-  constructor({ client = createClient(), sessionId }: { readonly client?: Client; readonly sessionId: string }) {
+  constructor(options: ConversationById | ConversationByContext) {
     super();
-    this.#context = client.context(sessionId);
+    this.#context = contextOf(options);
+    this.#history = options.history;
   }
 
+  /** The history for the model: see the option `history`. */
   async getMessages(): Promise<BaseMessage[]> {
-    return toMessages(await readHistory(this.#context, isFromLangChain));
+    const read = (await usesWindow(this.#context, this.#history)) ? readWindowHistory : readHistory;
+    return toMessages(await read(this.#context, isFromLangChain));
   }
 
   async addMessage(message: BaseMessage): Promise<void> {
@@ -32,7 +37,7 @@ export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   }
 }
 
-function toMessages(stored: readonly HistoryMessage[]): BaseMessage[] {
+function toMessages(stored: readonly WindowEntry[]): BaseMessage[] {
   const messages: BaseMessage[] = [];
   /** Takes the calls that follow: models want parallel calls in one message. */
   let answer: AIMessage | null = null;

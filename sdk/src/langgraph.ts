@@ -8,9 +8,9 @@ import {
 } from '@langchain/langgraph-checkpoint';
 import { createClient, type Client } from './client.ts';
 import type { Context } from './context.ts';
-import { FastpacaError } from './errors.ts';
+import { FastpacaError, hasCode } from './errors.ts';
 import { ifExists } from './history.ts';
-import type { Message, NewMessage, NewPart } from './types.ts';
+import type { Message, NewMessage, NewPart, Settings } from './types.ts';
 
 type Config = CheckpointTuple['config'];
 
@@ -43,6 +43,8 @@ const SETTINGS = { policy: { strategy: 'manual' } } as const;
 const ID_NAMESPACE = '7d3ab3a4-8a5e-4c8e-9d0b-6a1f0c2e5b97';
 /** Id of the copy of a namespace's newest checkpoint. */
 const NEWEST = '';
+/** Attempts of a guarded write. Each lost one means that a task of the run has stored its writes. */
+const ATTEMPTS_MAX = 1000;
 const PAGE = 32;
 const SHORT_BYTES = 1024;
 const CHUNK = 0x8000;
@@ -52,16 +54,27 @@ export interface FastpacaSaverOptions {
   /** Context ids are this and the id of the thread. Default: `langgraph:`. */
   readonly prefix?: string;
   readonly serde?: SerializerProtocol;
+  /** Settings of a new thread's context, such as `metadata` and `ttl_seconds`. Its policy is always `manual`. */
+  readonly settings?: Settings | ((threadId: string, config: Config) => Settings) | undefined;
+  /**
+   * Two runs of a thread at once become two branches, and the thread continues from one (default). `false`: a run that does not continue
+   * the newest checkpoint fails with `conflict`. This also refuses time travel.
+   */
+  readonly branching?: boolean | undefined;
 }
 
 export class FastpacaSaver extends BaseCheckpointSaver {
   readonly #client: Client;
   readonly #prefix: string;
+  readonly #settings: FastpacaSaverOptions['settings'];
+  readonly #branching: boolean;
 
-  constructor({ client = createClient(), prefix = 'langgraph:', serde }: FastpacaSaverOptions = {}) {
+  constructor({ client = createClient(), prefix = 'langgraph:', serde, settings, branching = true }: FastpacaSaverOptions = {}) {
     super(serde);
     this.#client = client;
     this.#prefix = prefix;
+    this.#settings = settings;
+    this.#branching = branching;
   }
 
   async getTuple(config: Config): Promise<CheckpointTuple | undefined> {
@@ -91,7 +104,7 @@ export class FastpacaSaver extends BaseCheckpointSaver {
   /** One call, with the values that are new. */
   async put(config: Config, checkpoint: Checkpoint, metadata: CheckpointMetadata, newVersions: ChannelVersions): Promise<Config> {
     const { thread_id, checkpoint_ns: ns = '', checkpoint_id: parent } = config.configurable ?? {};
-    const context = this.#context(thread_id);
+    const context = this.#context(thread_id, config);
     const { channel_values: values, ...rest } = checkpoint;
     const changed = Object.entries(newVersions).filter(([channel]) => channel in values).map(async ([channel, version]) => ({
       id: idOf('value', ns, channel, version),
@@ -102,18 +115,20 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     }));
     const stored: Stored = { checkpoint: rest, channels: Object.keys(values), metadata, parent };
     const record = { parts: [await this.#dump(stored)], metadata: { ns, checkpoint: checkpoint.id }, token_count: 0 };
-    await context.append([
+    const messages = [
       ...(await Promise.all(changed)),
       { id: idOf('checkpoint', ns, checkpoint.id), role: 'checkpoint', ...record },
       { id: idOf('checkpoint', ns, NEWEST), role: 'newest', ...record },
-    ], { upsert: true });
+    ];
+    if (this.#branching || ns !== '') await context.append(messages, { upsert: true });
+    else await appendAfter(context, [parent, checkpoint.id], messages);
     return { configurable: { thread_id, checkpoint_ns: ns, checkpoint_id: checkpoint.id } };
   }
 
   /** The first output of a task stays. Its errors, interrupts and answers to them replace earlier ones. */
   async putWrites(config: Config, writes: PendingWrite[], task: string, path = ''): Promise<void> {
     const { thread_id, checkpoint_ns: ns = '', checkpoint_id } = config.configurable ?? {};
-    const context = this.#context(thread_id);
+    const context = this.#context(thread_id, config);
     if (checkpoint_id === undefined) throw new Error('putWrites needs the checkpoint_id of the checkpoint that the task ran on, in config.configurable.');
     const parts = await Promise.all(writes.map(async ([channel, value]) => ({ ...(await this.#dump(value)), channel })));
     const isSpecial = writes.every(([channel]) => channel in WRITES_IDX_MAP);
@@ -133,9 +148,11 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     return Math.floor(super.getNextVersion(current)) + Math.random();
   }
 
-  #context(thread: unknown): Context {
+  /** `write`: config of a call that may create the context. */
+  #context(thread: unknown, write?: Config): Context {
     if (thread === undefined) throw new Error('A checkpointer needs a thread_id: pass { configurable: { thread_id: "…" } } to the graph.');
-    return this.#client.context(`${this.#prefix}${thread}`, SETTINGS);
+    const settings = typeof this.#settings === 'function' ? write && this.#settings(String(thread), write) : this.#settings;
+    return this.#client.context(`${this.#prefix}${thread}`, { ...settings, ...SETTINGS });
   }
 
   async *#threads(): AsyncGenerator<string, void> {
@@ -203,6 +220,23 @@ function idOf(...names: readonly unknown[]): string {
 
 function find(context: Context, id: string): Promise<Message | undefined> {
   return ifExists(() => context.get(id), undefined);
+}
+
+/** Appends unless the thread has a newest checkpoint other than the `expected` ones. */
+async function appendAfter(context: Context, expected: readonly unknown[], messages: readonly NewMessage[]): Promise<void> {
+  for (let attempt = 1; ; attempt++) {
+    const info = await ifExists(() => context.info(), null);
+    const found = (await find(context, idOf('checkpoint', '', NEWEST)))?.metadata['checkpoint'];
+    if (found !== undefined && !expected.includes(found)) {
+      throw new FastpacaError(`Another run has continued ${context.id} to checkpoint ${found}. Start this run again.`, { code: 'conflict', status: 409, details: { expected: expected[0], found } });
+    }
+    try {
+      await context.append(messages, { upsert: true, if_version: info?.version ?? 0 });
+      return;
+    } catch (error) {
+      if (!hasCode(error, 'conflict') || attempt === ATTEMPTS_MAX) throw error;
+    }
+  }
 }
 
 /** Ids of the checkpoints of a thread, newest first. */

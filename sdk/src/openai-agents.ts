@@ -3,44 +3,49 @@ import type {
   AgentInputItem, OpenAIResponsesCompactionArgs, OpenAIResponsesCompactionAwareSession, OpenAIResponsesCompactionResult, OpenAIResponsesCompactionSessionOptions,
   SessionHistoryTransactionArgs, SessionHistoryTransactionAwareSession,
 } from '@openai/agents';
-import { createClient, type Client } from './client.ts';
 import type { Context } from './context.ts';
-import { FastpacaError, type ErrorCode } from './errors.ts';
+import { contextOf, usesWindow, type ConversationByContext, type ConversationById } from './conversation.ts';
+import { hasCode } from './errors.ts';
 import { ifExists, LAYOUT, layoutOf, readHistory, textOf, type HistoryMessage, type Item, type ItemPart } from './history.ts';
 import type { Message, NewMessage, NewPart, Part } from './types.ts';
 
 const TAIL_MAX = 1000;
+/** Metadata field of a message that replaced a whole history: the seq at which that history began. */
+const START = 'fastpaca_start';
 /** A version that no context reaches. */
 const NEVER = 2 ** 52;
 /** Output that the window gives a call without a result. */
 const UNANSWERED = 'No result was recorded for this call.';
 
-export interface SessionOptions {
-  readonly client?: Client;
-  readonly sessionId: string;
-  /** History that a run sends to the model: `all` items (default), or the `window` that fits the token budget. */
-  readonly history?: 'all' | 'window';
+export interface SessionOptions extends ConversationById {
   /** Compacts long histories with OpenAI's `responses.compact`, by the options of OpenAIResponsesCompactionSession. */
   readonly compaction?: Omit<OpenAIResponsesCompactionSessionOptions, 'underlyingSession' | 'compactionMode'>;
 }
 
 export class FastpacaSession implements SessionHistoryTransactionAwareSession, OpenAIResponsesCompactionAwareSession {
+  /** Makes the runner pass its run context to `getItems`. */
+  readonly acceptsRunContext = true;
   readonly #context: Context;
   readonly #compaction: SessionOptions['compaction'];
   readonly #history: SessionOptions['history'];
 
-  constructor({ client = createClient(), sessionId, history = 'all', compaction }: SessionOptions) {
-    if (history !== 'all' && history !== 'window') throw new TypeError(`history is ${JSON.stringify(history)}. Pass 'all' or 'window'.`);
-    this.#history = history;
-    this.#context = client.context(sessionId);
-    this.#compaction = compaction;
+  constructor(options: SessionOptions | (ConversationByContext & Pick<SessionOptions, 'compaction'>)) {
+    this.#context = contextOf(options);
+    this.#history = options.history;
+    this.#compaction = options.compaction;
   }
 
   async getSessionId(): Promise<string> {
     return this.#context.id;
   }
 
-  async getItems(limit?: number): Promise<AgentInputItem[]> {
+  /**
+   * The history for the model: see the option `history`. With a `limit`, which may be `Infinity`, the newest stored items.
+   * The runner passes `runContext` when it checks its own writes, and gets the stored items too.
+   */
+  async getItems(limit?: number, runContext?: unknown): Promise<AgentInputItem[]> {
+    const isForModel = limit === undefined && runContext === undefined;
+    if (isForModel && (await usesWindow(this.#context, this.#history))) return ifExists(() => readWindow(this.#context), []);
     if (limit !== undefined && limit <= 0) return [];
     const messages = await readHistory(this.#context, isOwn, limit !== undefined && limit <= TAIL_MAX ? limit : undefined);
     return toItems(messages).slice(-(limit ?? Infinity));
@@ -50,9 +55,9 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     if (items.length > 0) await this.#context.append(items.map(fromItem));
   }
 
-  /** The runner reads the model's history here. It checks its own writes with `getItems`, which must therefore return the log. */
+  /** The runner reads the model's history here. */
   async getItemsWithCompactionOwnership(): Promise<{ items: AgentInputItem[]; ownership: object }> {
-    const items = await (this.#history === 'window' ? ifExists(() => readWindow(this.#context), []) : this.getItems());
+    const items = await this.getItems();
     // runCompaction guards its write with the version instead.
     return { items, ownership: {} };
   }
@@ -64,13 +69,20 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
 
   async popItem(): Promise<AgentInputItem | undefined> {
     for (;;) {
+      const info = await ifExists(() => this.#context.info(), null);
       const messages = await readHistory(this.#context, isOwn, 1);
       const seq = messages[0]?.seq;
-      if (seq === undefined) return undefined;
-      // Null if another run has removed it.
-      const removed = await ifExists(() => this.#context.remove(seq), null);
-      const item = toItems(messages).at(-1);
-      if (removed !== null && item !== undefined) return item;
+      if (info === null || seq === undefined) return undefined;
+      const items = toItems(messages);
+      const item = items.pop();
+      try {
+        // A message of another framework may hold several items, and the others stay.
+        await (items.length === 0 ? this.#context.remove(seq) : this.#context.rewind(seq - 1, items.map(fromItem), { if_version: info.version }));
+        if (item !== undefined) return item;
+      } catch (error) {
+        // Another run was faster.
+        if (!hasCode(error, 'message_not_found') && !hasCode(error, 'conflict')) throw error;
+      }
     }
   }
 
@@ -88,7 +100,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     if (this.#compaction === undefined) return null;
     const { MemorySession, OpenAIResponsesCompactionSession } = await import('@openai/agents');
     const info = await ifExists(() => this.#context.info(), null);
-    const items = await this.getItems();
+    const items = await this.getItems(Infinity);
     // OpenAI's session clears its history before it stores the new one, so it works on a copy.
     const copy = new MemorySession({ initialItems: items.slice(Math.max(0, items.findLastIndex(isCompaction))) });
     const result = await new OpenAIResponsesCompactionSession({ ...this.#compaction, underlyingSession: copy }).runCompaction({ ...args, compactionMode: 'input' });
@@ -101,31 +113,36 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     return result;
   }
 
-  /** Called by the runner when a guardrail blocks an output. Can be repeated with the same `operationId`. */
+  /** Called by the runner when a guardrail blocks an output. Can be repeated with the same `operationId`, until the session is emptied. */
   async applyHistoryTransaction({ operationId, transaction }: SessionHistoryTransactionArgs): Promise<void> {
-    const options = { idempotency_key: operationId };
+    const { version, last_seq } = await ifExists<{ version: number; last_seq: number }>(() => this.#context.info(), { version: 0, last_seq: 0 });
+    // Keys outlive `clearSession`, so they name the history that they belong to.
+    const start = last_seq === 0 ? 1 : ((await historyStart(this.#context)) ?? last_seq + 1);
+    const options = { idempotency_key: start === 1 ? operationId : `${operationId}@${start}` };
     if (transaction.type === 'append_items') {
-      await this.#context.append(transaction.items.map(fromItem), options);
+      if (transaction.items.length > 0) await this.#context.append(transaction.items.map(fromItem), options);
       return;
     }
     const { expectedSuffix, replacement } = transaction;
-    const { version } = await this.#context.info();
-    const messages = await readHistory(this.#context, isOwn, expectedSuffix.length + 1);
+    const messages = await readHistory(this.#context, isOwn, expectedSuffix.length < TAIL_MAX ? expectedSuffix.length + 1 : undefined);
     const kept = messages.length - expectedSuffix.length;
-    const isExpected = canonical(toItems(messages.slice(kept))) === canonical(expectedSuffix);
+    const isExpected = kept >= 0 && canonical(toItems(messages.slice(kept))) === canonical(expectedSuffix);
+    const added = replacement.map(fromItem).map((message, i) => (kept + i === 0 ? { ...message, metadata: { ...message.metadata, [START]: start } } : message));
     try {
       // The store looks for the key before it compares the version.
-      await this.#context.rewind(messages[kept - 1]?.seq ?? 0, replacement.map(fromItem), { ...options, if_version: isExpected ? version : NEVER });
+      await this.#context.rewind(messages[kept - 1]?.seq ?? 0, added, { ...options, if_version: isExpected ? version : NEVER });
     } catch (error) {
       if (hasCode(error, 'conflict')) throw new Error(`The last items of session ${this.#context.id} are no longer those that the run has stored. Start a new run from the session.`, { cause: error });
-      const isRepeated = hasCode(error, 'idempotency_conflict') && canonical(await this.getItems()).includes(canonical(replacement).slice(1, -1));
+      const isRepeated = hasCode(error, 'idempotency_conflict') && canonical(await this.getItems(Infinity)).includes(canonical(replacement).slice(1, -1));
       if (!isRepeated) throw error;
     }
   }
 }
 
-function hasCode(error: unknown, code: ErrorCode): boolean {
-  return error instanceof FastpacaError && error.code === code;
+/** The first seq since the session was last empty; undefined while it is. */
+async function historyStart(context: Context): Promise<number | undefined> {
+  const { value: first } = await context.messages({ limit: 1, attachments: 'links' }).next();
+  return first === undefined ? undefined : Number(first.metadata[START] ?? first.seq);
 }
 
 const isCompaction = ({ type }: AgentInputItem): boolean => type === 'compaction';

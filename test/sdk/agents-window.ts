@@ -10,7 +10,7 @@ import { z } from 'zod';
 import type { Fields } from '../providers/rules/json.ts';
 import { importAdapters } from './package.ts';
 import { outputOf, ReasoningModel } from './reasoning-model.ts';
-import { app, client } from './setup.ts';
+import { app, client, sdk, url as baseUrl } from './setup.ts';
 
 const { FastpacaSession } = (await importAdapters(app)).openaiAgents;
 setTracingDisabled(true);
@@ -78,7 +78,7 @@ describe('a session that sends the window', () => {
         // The runner removes the item id of a function call before it stores the call.
         assert.deepEqual(mock.inputs[2]?.flatMap(({ id }) => id ?? []), ['rs_1', 'rs_2', 'msg_2']);
         if (strategy === 'last_n') assert.deepEqual(sent.slice(-3, -1), outputOf([], 24));
-        assert.equal((await session.getItems()).length, 76);
+        assert.equal((await session.getItems(Infinity)).length, 76);
       }
     });
   }
@@ -111,6 +111,22 @@ describe('a session that sends the window', () => {
     for (const interruption of state.getInterruptions()) state.approve(interruption);
     await runner.run(agent, state, { session });
     assert.deepEqual(outputsOf(await ask('Thanks')), ['pay done', 'weather done']);
+  });
+
+  test('finds its own write after a lost answer, although the window differs', async (t) => {
+    const { agent, session, chat } = await start(t);
+    const { state } = await runner.run(agent, 'Call pay', { session });
+    for (const interruption of state.getInterruptions()) state.approve(interruption);
+    const lossy: typeof fetch = async (to, init) => {
+      const answer = await fetch(to, init);
+      if (init?.method === 'POST') throw new TypeError('the connection broke');
+      return answer;
+    };
+    const context = sdk.createClient({ baseUrl, fetch: lossy, retries: 0 }).context(chat.id);
+    const losing = new FastpacaSession({ context, history: 'window' });
+    await assert.rejects(runner.run(agent, state, { session: losing }), /connection broke/);
+    await runner.run(agent, state, { session });
+    assert.deepEqual(outputsOf((await chat.window({ for: 'openai-responses' })).input), ['pay done']);
   });
 
   test('sends one output for an interrupted call that the next input answers', async (t) => {
