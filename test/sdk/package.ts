@@ -11,10 +11,10 @@ const run = promisify(execFile);
 const ROOT = join(import.meta.dirname, '../..');
 
 /** Packs in a copy, because several test processes do it at once. The folder is removed when this process ends. */
-export async function packClient(): Promise<string> {
+export async function packClient(checkout = ROOT): Promise<string> {
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-sdk-'));
   process.once('exit', () => rmSync(dir, { recursive: true, force: true }));
-  cpSync(join(ROOT, 'sdk'), join(dir, 'sdk'), { recursive: true, filter: (path) => !/\/(node_modules|dist|python)$/.test(path) });
+  cpSync(join(checkout, 'sdk'), join(dir, 'sdk'), { recursive: true, filter: (path) => !/\/(node_modules|dist|python)$/.test(path) });
   for (const name of ['docs', 'node_modules']) symlinkSync(join(ROOT, name), join(dir, name));
   const { stdout } = await run('npm', ['pack', '--silent', '--pack-destination', dir], { cwd: join(dir, 'sdk') });
   const target = join(dir, 'app/node_modules/@fastpaca');

@@ -10,6 +10,11 @@ import './agents.ts';
 import './agents-window.ts';
 import './frameworks.ts';
 import './langgraph.ts';
+import './budgets.ts';
+import './compaction.ts';
+import './isolation.ts';
+import './released.ts';
+import './writers.ts';
 
 after(() => cluster.stop());
 
