@@ -32,7 +32,10 @@ export class Context {
     this.#path = contextPath(id);
   }
 
-  /** The settings that were passed to `client.context`. `info` returns the stored ones. */
+  /**
+   * For adapters: the settings that were passed to `client.context`.
+   * @hidden
+   */
   get settings(): Settings | null {
     return this.#settings;
   }
