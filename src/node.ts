@@ -207,6 +207,7 @@ function buildServices({ config, logger, metrics, storage, identity }: Base, clu
   const webhook = config.webhook === null ? null : new CompactionWebhook({ ...config.webhook, rows: storage, leads, counters: metrics.notices, logger, now, random: Math.random });
   const erasure = new Erasure({ self: identity.name, host, storage, router, network, nodeOf: (group, replica) => view.node(group, replica), archive: archive?.reader ?? null, logger });
   const expiry = new Expiry({ host, storage, router, logger, now });
+  machine.subscribe({ draftRenewed: (context, draft) => expiry.renewDraft(context, draft) });
   machine.subscribe({
     changed: (group, event) => {
       streams.hub.changed(event);

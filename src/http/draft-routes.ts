@@ -15,7 +15,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   const openDraft = operation({
     id: 'openDraft',
     summary: 'Open a draft: a message that is stored while it is written',
-    description: 'A repeated call with the same id and settings returns the current offset.',
+    description: 'A repeated call with the same id and settings returns the current offset, and renews the ttl.',
     params: CONTEXT,
     body: DRAFT_BODY,
     success: { 201: closed({ draft: text, offset: count }) },

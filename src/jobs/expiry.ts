@@ -5,13 +5,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../constants.ts';
-import { decodeConfig, decodeHeader, draftDueAt, encodeCommand, expiresAt, listDrafts, readDraft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
+import { decodeConfig, decodeHeader, draftDueAt, encodeCommand, expiresAt, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
 import type { Logger } from '../log.ts';
 
 const SCAN_INTERVAL_MS = 5000;
 /** Contexts read at once, and the pause after them: some 10,000 a second. */
 const PAGE = 100;
 const PAGE_PAUSE_MS = 10;
+/** Renewals that are remembered. A draft whose renewal was evicted expires by its last chunk. */
+const RENEWALS_MAX = 50_000;
 
 export interface ExpiryOptions {
   readonly host: {
@@ -40,6 +42,8 @@ interface Scan {
 export class Expiry {
   private readonly options: ExpiryOptions;
   private readonly scans = new Map<GroupId, Scan>();
+  /** Time of the last renewal by `draft/context`, oldest first. Every replica notes it, so a new leader knows it. */
+  private readonly renewals = new Map<string, number>();
   private readonly closing = new AbortController();
   private running: Promise<void> | null = null;
 
@@ -54,6 +58,20 @@ export class Expiry {
   async close(): Promise<void> {
     this.closing.abort();
     await this.running;
+  }
+
+  /** Counts the draft's ttl from now. This only delays a proposal, so replicas need not agree on it. */
+  renewDraft(context: string, id: string): void {
+    const key = `${id}/${context}`;
+    this.renewals.delete(key);
+    this.renewals.set(key, this.options.now());
+    if (this.renewals.size > RENEWALS_MAX) this.renewals.delete(this.renewals.keys().next().value ?? '');
+  }
+
+  /** 0 unless the draft is open and was renewed. */
+  private renewedUntil(context: string, id: string, draft: Draft | null): number {
+    const at = this.renewals.get(`${id}/${context}`);
+    return at === undefined || draft?.state !== 'open' ? 0 : at + draft.ttlSeconds * 1000;
   }
 
   private get isClosed(): boolean {
@@ -105,7 +123,10 @@ export class Expiry {
 
   private async expireContext(group: GroupId, context: string): Promise<number> {
     const endsAt = this.endsAt(group, context);
-    if (this.options.now() >= endsAt) await this.options.router.propose(group, encodeCommand({ type: 'expire', context }), 'essential');
+    if (this.options.now() < endsAt) return endsAt;
+    const rows = { get: (table: Table, id: string, key: RowKey) => this.options.storage.get(group, table, id, key) };
+    const isRenewed = (id: string): boolean => this.renewedUntil(context, id, readDraft(rows, context, id)) > this.options.now();
+    if (!listDrafts(rows, context).open.some(isRenewed)) await this.options.router.propose(group, encodeCommand({ type: 'expire', context }), 'essential');
     return endsAt;
   }
 
@@ -117,7 +138,7 @@ export class Expiry {
     let dueAt = Number.POSITIVE_INFINITY;
     for (const id of [...ended, ...open]) {
       const draft = readDraft(rows, context, id);
-      const endsAt = draft === null ? dueAt : draftDueAt(draft);
+      const endsAt = draft === null ? dueAt : Math.max(draftDueAt(draft), this.renewedUntil(context, id, draft));
       dueAt = Math.min(dueAt, endsAt);
       for (let isLeft = now() >= endsAt; isLeft && !this.isClosed; ) {
         const reply = (await router.propose(group, encodeCommand({ type: 'draft_end', context, draft: id, reason: 'expired' }), 'essential')) as Reply;

@@ -18,6 +18,8 @@ const CONTENT_TABLES: ReadonlySet<Table> = new Set(['message', 'draftChunk', 'at
 export interface MachineListener {
   /** A context changed. Called in log order on every replica, after the rows are readable. */
   readonly changed?: (group: GroupId, event: ContextEvent) => void;
+  /** An open draft was opened again, which changes no row. */
+  draftRenewed?(context: string, draft: string): void;
   /** A command changed the header of its context: every change of the conversation or its settings. */
   readonly applied?: (group: GroupId, context: string, header: ContextHeader) => void;
   /** A snapshot replaced the state of the group; its changes have no events. */
@@ -186,6 +188,9 @@ export class Machine implements StateMachine {
     this.cache.applied(command.context, outcome);
     if (outcome.header !== null) for (const listener of this.listeners) listener.applied?.(group, command.context, outcome.header);
     for (const event of outcome.events) for (const listener of this.listeners) listener.changed?.(group, event);
+    if (command.type === 'draft_open' && outcome.reply.ok && outcome.writes.length === 0) {
+      for (const listener of this.listeners) listener.draftRenewed?.(command.context, command.draft);
+    }
     return outcome.reply;
   }
 }
