@@ -8,6 +8,11 @@ import type { AppendOptions, Appended, AppendedList, CallOptions, DraftOptions, 
 const CHUNKS_MAX = 1000;
 /** Names the newest open draft of a context. */
 const LATEST = 'latest';
+/** A silent writer asks so often whether it was stopped. */
+const WATCH_MS = 1000;
+/** After so long without a chunk the writer counts as gone, so that a forgotten draft expires. */
+const SILENCE_MS_MAX = 15 * 60_000;
+const TTL_SECONDS_DEFAULT = 60;
 
 /** Appends messages at a path, as the context does. */
 export type Append = (path: string, messages: MessageInput | readonly MessageInput[], options: AppendOptions, more?: object) => Promise<Appended | AppendedList>;
@@ -27,6 +32,7 @@ export class Draft {
   #writing: Promise<void> | null = null;
   #failure: unknown = null;
   #isEnded = false;
+  #isWatched = false;
 
   constructor(transport: Transport, append: Append, drafts: string, id: string, options: DraftOptions) {
     this.id = id;
@@ -114,6 +120,7 @@ export class Draft {
     await null;
     try {
       this.#offset ??= (await this.#transport.send<{ offset: number }>({ method: 'POST', path: this.#drafts, body: { id: this.id, ...settings }, signal })).offset;
+      if (!this.#isWatched) void this.#watch();
       while (this.#waiting.length > 0) {
         const chunks = this.#waiting.splice(0, CHUNKS_MAX);
         const answer: { readonly offset: number; readonly stop: boolean } = await this.#transport.send({ method: 'POST', path: this.#path, body: { offset: this.#offset, chunks }, signal });
@@ -125,6 +132,37 @@ export class Draft {
     } finally {
       this.#writing = null;
     }
+  }
+
+  /** While no chunks are written, asks for a stop and renews the draft. Never throws. */
+  async #watch(): Promise<void> {
+    const { signal, ...settings } = this.#options;
+    const renewMs = ((settings.ttl_seconds ?? TTL_SECONDS_DEFAULT) * 1000) / 3;
+    let [offset, writtenAt, renewedAt] = [this.#offset, performance.now(), performance.now()];
+    this.#isWatched = true;
+    while (performance.now() - writtenAt < SILENCE_MS_MAX) {
+      // The timer must not keep a process alive. Browsers return a number.
+      await new Promise((resolve) => Object(setTimeout(resolve, Math.min(WATCH_MS, renewMs))).unref?.());
+      if (this.#isEnded || this.#failure !== null || this.signal.aborted) break;
+      const now = performance.now();
+      if (offset !== this.#offset) {
+        [offset, writtenAt, renewedAt] = [this.#offset, now, now];
+        continue;
+      }
+      try {
+        const call = { path: this.#drafts, signal, retries: 0 };
+        const { drafts } = await this.#transport.send<{ drafts: { draft: string; stop: boolean }[] }>(call);
+        const own = drafts.find(({ draft }) => draft === this.id);
+        if (own === undefined) break;
+        if (own.stop) this.#stop.abort();
+        if (now - renewedAt < renewMs / 2) continue;
+        await this.#transport.send({ ...call, method: 'POST', body: { id: this.id, ...settings } });
+        renewedAt = now;
+      } catch (error) {
+        if (!(error instanceof FastpacaError) || (error.status >= 400 && error.status < 429)) break;
+      }
+    }
+    this.#isWatched = false;
   }
 
   /** The newest open draft for `latest`; null if there is none. */
