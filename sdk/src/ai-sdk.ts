@@ -1,11 +1,17 @@
-/** Chats of the AI SDK: saved by message ids, and resumed after a reload. Imports only types of `ai`. */
-import type { DynamicToolUIPart, UIMessage } from 'ai';
+/** Chats of the AI SDK: answered, saved by message ids, and resumed after a reload. Loads `ai` only to build an answer. */
+import type { ToolSet, UIMessage } from 'ai';
+import { answer, type AnswerOptions } from './chat/answer.ts';
+import { AnswerDrafts } from './chat/drafts.ts';
+import { isOwn, toChat, withFailedCalls } from './chat/messages.ts';
+import { respond } from './chat/response.ts';
+import { saveList } from './chat/save-list.ts';
 import { createClient, type Client } from './client.ts';
-import { ifExists, LAYOUT, readHistory, textOf, type HistoryMessage, type Item, type ItemPart } from './history.ts';
-import type { DraftOptions, Message, NewMessage } from './types.ts';
+import type { Context } from './context.ts';
+import { ifExists, readHistory } from './history.ts';
+import type { DraftOptions, Settings } from './types.ts';
 
-/** As the AI SDK's own streams. */
-const HEADERS = { 'content-type': 'text/event-stream', 'cache-control': 'no-cache', 'x-accel-buffering': 'no', 'x-vercel-ai-ui-message-stream': 'v1' };
+export type { AnswerOptions, AnswerSettings } from './chat/answer.ts';
+export type { ChatRequest } from './chat/question.ts';
 
 export interface ChatStream {
   /** Aborted by `stop`. Pass it to `streamText` as `abortSignal`. */
@@ -14,39 +20,59 @@ export interface ChatStream {
   readonly consumeSseStream: (options: { readonly stream: ReadableStream<string> }) => Promise<void>;
 }
 
+export interface ChatStoreOptions {
+  /** Budget, policy and metadata of the chats that this store creates. */
+  readonly settings?: Settings | ((id: string) => Settings | Promise<Settings>) | undefined;
+  /** An answer has broken off when its server gives no sign of life for so long. At least 2,000; default 10,000. */
+  readonly writerTimeoutMs?: number | undefined;
+}
+
 export interface ChatStore<M extends UIMessage = UIMessage> {
-  /** The messages of a chat; none if it is new. */
-  loadChat(id: string): Promise<M[]>;
-  /** Makes `messages` those of the chat. Writes only what changed: new, edited and regenerated messages. */
-  saveChat(chat: { readonly chatId: string; readonly messages: readonly M[] }): Promise<void>;
+  /** The messages of a chat; none if it is new. Calls without a result are shown as failed; `pendingCalls` keeps those of the last message open. */
+  loadChat(id: string, options?: { readonly pendingCalls?: boolean | undefined }): Promise<M[]>;
+  /** Saves new, edited and regenerated messages, and keeps turns of other writers. `seen`: ids of the messages that the list was made from; only these can be removed. */
+  saveChat(chat: { readonly chatId: string; readonly messages: readonly M[]; readonly seen?: readonly string[] | undefined }): Promise<void>;
   /** Stores the answer that is being written, so that `resume` finds it. */
   streamFor(id: string, options?: DraftOptions): ChatStream;
   /** The answer of the endpoint from which `useChat({ resume: true })` resumes. */
   resume(id: string): Promise<Response>;
-  /** Ends the answer that is being written, on whatever server that is. */
+  /** Ends the answers that are being written, on whatever server that is. */
   stop(id: string): Promise<void>;
 }
 
-export function createChatStore<M extends UIMessage = UIMessage>(client: Client = createClient()): ChatStore<M> {
+export interface AnsweringChatStore<M extends UIMessage = UIMessage> extends ChatStore<M> {
+  /** Saves the question, sends the window to the model, streams the answer to `useChat` and saves it. Also takes the options of `streamText`. */
+  answer<T extends ToolSet = ToolSet>(options: AnswerOptions<M, T>): Promise<Response>;
+}
+
+export function createChatStore<M extends UIMessage = UIMessage>(client: Client = createClient(), { settings, writerTimeoutMs = 10_000 }: ChatStoreOptions = {}): AnsweringChatStore<M> {
+  if (!(writerTimeoutMs >= 2000)) throw new RangeError(`writerTimeoutMs is ${writerTimeoutMs}. Pass at least 2000.`);
+  const settingsOf = async (id: string): Promise<Settings | undefined> => (typeof settings === 'function' ? settings(id) : settings);
+  const contextOf = async (id: string): Promise<Context> => client.context(id, await settingsOf(id));
+  const draftsOf = (id: string): AnswerDrafts => new AnswerDrafts(client, id, writerTimeoutMs);
+  /** For each message that `loadChat` returned, its chat and the ids that came with it. */
+  const loads = new WeakMap<UIMessage, { readonly id: string; readonly seen: string[] }>();
+
   return {
-    async loadChat(id) {
-      return toChat(await readHistory(client.context(id), isOwn)).map(({ message }) => message as M);
+    async answer(options) {
+      const chat = options.settings === undefined ? await contextOf(options.id) : client.context(options.id, options.settings);
+      return answer(chat, draftsOf(options.id), options as unknown as AnswerOptions);
     },
 
-    async saveChat({ chatId, messages }) {
-      const chat = client.context(chatId);
-      const stored = toChat(await readHistory(chat, isOwn));
-      // A message that stands for several is replaced with all that follow.
-      const differs = stored.findIndex(({ message, isJoined }, i) => message.id !== messages[i]?.id || (isJoined && jsonOf(message) !== jsonOf(messages[i])));
-      const kept = differs === -1 ? stored.length : differs;
-      for (const [i, { seq, message: old }] of stored.slice(0, kept).entries()) {
-        const message = messages[i];
-        if (message !== undefined && jsonOf(old) !== jsonOf(message)) await chat.replace(seq, fromUi(message));
-      }
-      const rest = messages.slice(kept).map(fromUi);
-      if (stored[kept] !== undefined) await chat.rewind(kept === 0 ? 0 : stored[kept].seq - 1, rest);
-      // Another save of the same chat may have been faster.
-      else if (rest.length > 0) await chat.append(rest, { upsert: true });
+    async loadChat(id, { pendingCalls = false } = {}) {
+      await draftsOf(id).recoverAbandoned();
+      const entries = toChat(await readHistory(client.context(id), isOwn));
+      const messages = entries.map(({ message }, i) => (pendingCalls && i === entries.length - 1 ? message : withFailedCalls(message)));
+      const load = { id, seen: messages.map((message) => message.id) };
+      for (const message of messages) loads.set(message, load);
+      return messages as M[];
+    },
+
+    async saveChat({ chatId, messages, seen }) {
+      const load = messages.map((message) => loads.get(message)).findLast((each) => each?.id === chatId);
+      await saveList(await contextOf(chatId), messages, seen ?? load?.seen);
+      // The caller may change the same list again.
+      load?.seen.push(...messages.map(({ id }) => id).filter((id) => !load.seen.includes(id)));
     },
 
     streamFor(id, options) {
@@ -54,7 +80,7 @@ export function createChatStore<M extends UIMessage = UIMessage>(client: Client 
       const draft = chat.draft(undefined, options);
       const write = async (stream: ReadableStream<string>): Promise<void> => {
         // A draft needs its context, and this may be the first message.
-        await chat.update({});
+        if ((await ifExists(() => chat.info(), null)) === null) await chat.update((await settingsOf(id)) ?? {});
         await draft.open();
         for await (const chunk of chunksOf(stream)) await draft.add(chunk);
         // The AI SDK ends the stream after `onEnd`, which has saved the message.
@@ -63,121 +89,18 @@ export function createChatStore<M extends UIMessage = UIMessage>(client: Client 
       return {
         signal: draft.signal,
         // The AI SDK does not wait for it. Without a draft the answer goes on; it only cannot be resumed.
-        consumeSseStream: ({ stream }) => write(stream).catch(() => stream.cancel().catch(() => undefined)),
+        consumeSseStream: ({ stream }) => write(stream).catch(async () => void (await Promise.allSettled([stream.cancel(), draft.delete()]))),
       };
     },
 
     async resume(id) {
-      const chunks = client.context(id).draft('latest').stream();
-      const first = await ifExists(() => chunks.next(), { done: true, value: undefined });
-      if (first.done === true) return new Response(null, { status: 204 });
-      const encoder = new TextEncoder();
-      const event = (data: string): Uint8Array => encoder.encode(`data: ${data}\n\n`);
-      const body = new ReadableStream<Uint8Array>({
-        start: (controller) => controller.enqueue(event(JSON.stringify(first.value))),
-        async pull(controller) {
-          const { done, value } = await chunks.next();
-          controller.enqueue(event(done === true ? '[DONE]' : JSON.stringify(value)));
-          if (done === true) controller.close();
-        },
-        cancel: async () => void (await chunks.return()),
-      });
-      return new Response(body, { headers: HEADERS });
+      const drafts = draftsOf(id);
+      const latest = (await drafts.list()).at(-1);
+      return latest === undefined ? new Response(null, { status: 204 }) : respond((send, signal) => drafts.follow(latest, send, signal));
     },
 
-    stop: (id) => ifExists(() => client.context(id).draft('latest').stop(), undefined),
+    stop: (id) => draftsOf(id).stop(),
   };
-}
-
-/** String field that parts of the AI SDK have, by type. Other frameworks have parts of the same types. */
-const FIELDS: Readonly<Record<string, string>> = {
-  text: 'text', reasoning: 'text', file: 'url', 'reasoning-file': 'url', custom: 'kind', 'source-url': 'url', 'source-document': 'title', 'step-start': 'type', 'steering-message': 'id',
-};
-
-function isOwn({ role, parts, metadata }: Message): boolean {
-  const isPart = (part: Message['parts'][number]): boolean => part.type !== undefined && typeof part[FIELDS[part.type] ?? (part.type.startsWith('data-') ? 'type' : 'state')] === 'string';
-  return ['system', 'user', 'assistant'].includes(role) && metadata[LAYOUT] === undefined && parts.every(isPart);
-}
-
-interface ChatEntry {
-  readonly message: UIMessage;
-  /** The first stored message that it stands for. */
-  readonly seq: number;
-  /** It stands for several. */
-  isJoined: boolean;
-}
-
-function toChat(stored: readonly HistoryMessage[]): readonly ChatEntry[] {
-  const chat = new Chat();
-  for (const message of stored) chat.add(message);
-  return chat.entries;
-}
-
-/** Stored messages as those of a chat. Answers, calls and results in other layouts are one message, as the AI SDK has them. */
-class Chat {
-  readonly entries: ChatEntry[] = [];
-  readonly #calls = new Map<string, { readonly entry: ChatEntry; readonly part: DynamicToolUIPart }>();
-  /** The last entry, if more can join it. */
-  #answer: ChatEntry | null = null;
-  #isAnswered = false;
-
-  add(message: HistoryMessage): void {
-    const { role, parts, metadata, items } = message;
-    if (items === undefined) this.#begin(message, { role, parts, ...(Object.keys(metadata).length === 0 ? {} : { metadata }) } as UIMessage);
-    for (const item of items ?? []) this.#addItem(message, item);
-  }
-
-  #begin({ id, seq }: Message, { role, parts, ...rest }: Omit<UIMessage, 'id'>): ChatEntry {
-    const entry = { message: { id: id ?? `seq-${seq}`, role, parts, ...rest }, seq, isJoined: false };
-    this.entries.push(entry);
-    for (const part of parts) if ('toolCallId' in part) this.#calls.set(part.toolCallId, { entry, part: part as DynamicToolUIPart });
-    this.#answer = null;
-    this.#isAnswered = false;
-    return entry;
-  }
-
-  #addItem(message: Message, item: Item): void {
-    if (item.type === 'function_call_output') this.#addOutput(message, item);
-    else if (item.type === 'function_call') {
-      const part: DynamicToolUIPart = { type: 'dynamic-tool', toolName: item.name, toolCallId: item.call_id, state: 'input-available', input: JSON.parse(item.arguments) };
-      this.#calls.set(item.call_id, { entry: this.#addAnswer(message, [part]), part });
-    } else if (item.role === 'assistant') this.#addAnswer(message, item.content.map(toPart));
-    else this.#begin(message, { role: item.role, parts: item.content.map(toPart) });
-  }
-
-  #addAnswer(message: Message, parts: UIMessage['parts']): ChatEntry {
-    const entry = this.#answer ?? this.#begin(message, { role: 'assistant', parts: [] });
-    this.#answer = entry;
-    // A result ends its step.
-    entry.message.parts.push(...(this.#isAnswered ? [{ type: 'step-start' } as const] : []), ...parts);
-    entry.isJoined ||= entry.seq !== message.seq;
-    this.#isAnswered = false;
-    return entry;
-  }
-
-  #addOutput({ seq }: Message, { call_id, output, status }: Extract<Item, { type: 'function_call_output' }>): void {
-    const { part, entry } = this.#calls.get(call_id) ?? {};
-    if (entry === undefined || part?.state !== 'input-available') return;
-    Object.assign(part, status === 'completed' ? { state: 'output-available', output: textOf(output) } : { state: 'output-error', errorText: textOf(output) });
-    entry.isJoined ||= entry.seq !== seq;
-    this.#isAnswered = entry === this.#answer;
-  }
-}
-
-function toPart(part: ItemPart): UIMessage['parts'][number] {
-  if ('text' in part) return { type: 'text', text: part.text };
-  const { image_url, file_data, file_url, filename, file_id }: { image_url?: string; file_data?: string; file_url?: string; filename?: string; file_id?: string } = part;
-  const url = image_url ?? file_data ?? file_url ?? '';
-  const mediaType = /^data:([^;,]+)/.exec(url)?.[1] ?? (part.type === 'input_image' ? 'image/*' : 'application/pdf');
-  return { type: 'file', mediaType, url, ...(filename === undefined ? {} : { filename }), ...(file_id === undefined ? {} : { providerReference: { openai: file_id } }) };
-}
-
-function fromUi({ id, role, parts, metadata }: UIMessage): NewMessage {
-  return { id, role, parts, metadata: metadata ?? {} };
-}
-
-function jsonOf({ role, parts, metadata }: UIMessage): string {
-  return JSON.stringify([role, parts, metadata ?? {}]);
 }
 
 /** The JSON of server-sent events, which come one by one or in pieces. */

@@ -1,0 +1,281 @@
+/** The chat store against a node, with the class behind `useChat` as the page. */
+import assert from 'node:assert/strict';
+import { after, describe, test } from 'node:test';
+import { Chat } from '@ai-sdk/react';
+import { convertToModelMessages, DefaultChatTransport, streamText, tool, type UIMessage } from 'ai';
+import { z } from 'zod';
+import { createChatStore, type AnswerOptions } from '../../sdk/src/ai-sdk.ts';
+import { createClient } from '../../sdk/src/index.ts';
+import { ClusterProcesses, until } from '../e2e/processes.ts';
+import { calls, NEVER, says, scripted, thinks } from './scripted-model.ts';
+
+const cluster = await ClusterProcesses.start(1);
+after(() => cluster.stop());
+const baseUrl = cluster.node(0).url;
+const client = createClient({ baseUrl });
+const store = createChatStore(client);
+const inputSchema = z.object({ n: z.number() });
+
+/** Ids that begin with q are questions. */
+const ui = (id: string, text = id): UIMessage => ({
+  id, role: id.startsWith('q') ? 'user' : 'assistant', parts: [{ type: 'text', text }],
+});
+const textOf = ({ parts }: UIMessage) => parts.map((part) => (part.type === 'text' ? part.text : '')).join('');
+const texts = async (id: string) => (await store.loadChat(id)).map(textOf).join(' ');
+const plain = (value: unknown): unknown => JSON.parse(JSON.stringify(value));
+const shows = (page: Chat<UIMessage>, text: string) => until(text, () => page.messages.some((each) => textOf(each) === text));
+const draftsOf = async (id: string) => {
+  const path = `/contexts/${id}/drafts`;
+  return (await client.request<{ drafts: { draft: string; offset: number }[] }>({ path })).drafts;
+};
+
+async function open(id: string, options: Partial<AnswerOptions> = {}, server = store): Promise<Chat<UIMessage>> {
+  const transport = new DefaultChatTransport({
+    fetch: (_, init) => (init?.body ? server.answer({ ...JSON.parse(String(init.body)), ...options }) : server.resume(id)),
+  });
+  return new Chat({ id, transport, messages: await store.loadChat(id, { pendingCalls: true }) });
+}
+
+/** A server that can lose the store for good, which is how others see its death. */
+function mortal() {
+  const death = new AbortController();
+  const send: typeof fetch = (url, init) => fetch(url, { ...init, signal: death.signal });
+  return { death, server: createChatStore(createClient({ baseUrl, retries: 0, fetch: send })) };
+}
+
+async function crashInAnswer(id: string): Promise<void> {
+  const { death, server } = mortal();
+  const model = scripted([...says('half'), NEVER]);
+  const response = await server.answer({ id, message: ui('q1'), model, abortSignal: death.signal, onError() {} });
+  for await (const chunk of client.context(id).draft('latest').stream()) if (JSON.stringify(chunk).includes('half')) break;
+  death.abort();
+  assert.match(await response.text(), /could not be saved/);
+}
+
+describe('answer', { concurrency: true }, () => {
+  test('saves the question first, and goes on after a reload', async () => {
+    const gate = Promise.withResolvers<void>();
+    const model = scripted([...says('a'), gate.promise, ...says('1')]);
+    await (await store.answer({ id: 'reload', message: ui('q1'), model })).body?.cancel();
+    const page = await open('reload');
+    assert.deepEqual(page.messages, [ui('q1')]);
+    const resumed = page.resumeStream();
+    await shows(page, 'a');
+    gate.resolve();
+    await resumed;
+    assert.deepEqual([page.error, await texts('reload')], [undefined, 'q1 a1']);
+    assert.deepEqual(plain(page.messages), await store.loadChat('reload'));
+  });
+
+  test('stops while a tool runs, and the chat goes on without its result', async () => {
+    const model = scripted([...says('a1'), ...calls('slow')], says('a2'));
+    const started = Promise.withResolvers<void>();
+    const execute = (): Promise<void> => (started.resolve(), NEVER);
+    const page = await open('stop', { model, tools: { slow: tool({ inputSchema, execute }) } });
+    const sent = page.sendMessage(ui('q1'));
+    await started.promise;
+    await store.stop('stop');
+    await sent;
+    assert.deepEqual((await store.loadChat('stop'))[1]?.metadata, { unfinished: 'stopped' });
+    await page.sendMessage(ui('q2'));
+    assert.equal(await texts('stop'), 'q1 a1 q2 a2');
+    assert.match(JSON.stringify(model.doStreamCalls[1]?.prompt), /No result was recorded/);
+  });
+
+  test('keeps the text of a dead server once, and tells the pages that resume', async () => {
+    await crashInAnswer('crash');
+    const other = createChatStore(client, { writerTimeoutMs: 2000 });
+    const pages = [await open('crash', {}, other), await open('crash', {}, other)];
+    await Promise.all(pages.map((page) => page.resumeStream()));
+    assert.equal(await texts('crash'), 'q1 half');
+    for (const page of pages) {
+      assert.equal(page.error?.message, 'The answer broke off.');
+      assert.deepEqual(plain(page.messages), await store.loadChat('crash'));
+    }
+  });
+
+  test('keeps the text of a dead server for a user who returns much later', async () => {
+    await crashInAnswer('later');
+    const aged: typeof fetch = async (url, init) => {
+      const response = await fetch(url, init);
+      if (!String(url).endsWith('/drafts')) return response;
+      return new Response((await response.text()).replace(/("updated_at":")\d{4}/, '$12000'), response);
+    };
+    const [, kept] = await createChatStore(createClient({ baseUrl, fetch: aged })).loadChat('later');
+    assert.partialDeepStrictEqual(kept, { parts: [{ text: 'half' }], metadata: { unfinished: 'interrupted' } });
+  });
+
+  test('keeps the text of a model that fails', async () => {
+    const model = scripted([...says('half'), { type: 'error', error: new Error('overloaded') }]);
+    const page = await open('failed', { model, onError() {} });
+    await page.sendMessage(ui('q1'));
+    assert.deepEqual([page.status, (await store.loadChat('failed'))[1]?.metadata], ['error', { unfinished: 'failed' }]);
+  });
+
+  test('puts the answers of two tabs behind their questions, and removes no unseen one', async () => {
+    const gate = Promise.withResolvers<void>();
+    const model = scripted([...says('a1'), gate.promise], says('a2'), says('again'), says('a3'));
+    const [one, two] = [await open('tabs', { model }), await open('tabs', { model })];
+    const sent = one.sendMessage(ui('q1'));
+    await shows(one, 'a1');
+    await two.sendMessage(ui('q2'));
+    gate.resolve();
+    await sent;
+    await one.regenerate();
+    assert.partialDeepStrictEqual({ ...one.error }, { code: 'conflict', details: { unseen: ['q2'] } });
+    assert.equal(await texts('tabs'), 'q1 a1 q2 a2');
+    await two.regenerate();
+    assert.equal(await texts('tabs'), 'q1 a1 q2 again');
+    await one.sendMessage({ text: 'edited', messageId: 'q1' }, { body: { seen: ['q1', 'q2'] } });
+    assert.equal(await texts('tabs'), 'edited a3');
+  });
+
+  test('ends the answer to a question that is edited meanwhile', async () => {
+    const old = await store.answer({ id: 'edit', message: ui('q1'), model: scripted([...says('old'), NEVER]) });
+    await (await store.answer({ id: 'edit', message: ui('q1', 'new'), model: scripted(says('a1')) })).text();
+    assert.match(await old.text(), /broke off/);
+    assert.equal(await texts('edit'), 'new a1');
+  });
+
+  test('calls the model once for a repeated request, and saves a question whose request was lost', async () => {
+    const model = scripted(says('a1'));
+    const request = { id: 'twice', messages: [ui('q0'), ui('q1')], trigger: 'submit-message', model } as const;
+    for (let i = 0; i < 2; i++) assert.match(await (await store.answer(request)).text(), /"a1"/);
+    assert.deepEqual([await texts('twice'), model.doStreamCalls.length], ['q0 q1 a1', 1]);
+  });
+
+  test('grows one message by a client tool and an approval, which runs once', async () => {
+    const gate = Promise.withResolvers<void>();
+    let paid = 0;
+    const tools = { ask: tool({ inputSchema }), pay: tool({ inputSchema, needsApproval: true, execute: () => ++paid }) };
+    const model = scripted([...thinks('sig-1'), ...calls('ask')], [...thinks('sig-2'), ...calls('pay')], [...thinks('sig-3'), ...says('a1'), gate.promise]);
+    const reload = () => open('tools', { model, tools } as Partial<AnswerOptions>);
+    await (await reload()).sendMessage(ui('q1'));
+    const page = await reload();
+    await page.addToolOutput({ tool: 'ask', toolCallId: 'call-ask', output: 'Paris' });
+    await page.sendMessage();
+    const other = await reload();
+    const { approval } = (page.lastMessage ?? assert.fail()).parts.at(-1) as { approval: { id: string } };
+    for (const tab of [page, other]) await tab.addToolApprovalResponse({ id: approval.id, approved: true });
+    const sent = page.sendMessage();
+    await shows(page, 'a1');
+    await other.sendMessage();
+    const reloaded = await reload();
+    const resumed = reloaded.resumeStream();
+    await shows(reloaded, 'a1').finally(gate.resolve);
+    await Promise.all([sent, resumed]);
+    assert.match(String(other.error), /continued already/);
+    const stored = await store.loadChat('tools');
+    assert.deepEqual([paid, stored.length, stored[1]?.metadata], [1, 2, undefined]);
+    for (const tab of [page, reloaded]) assert.deepEqual(plain(tab.messages), stored);
+    assert.match(JSON.stringify(await client.context('tools').window({ for: 'ai-sdk' })), /sig-1.*Paris.*sig-2.*sig-3/);
+  });
+
+  for (const raced of [0, 1]) {
+    test(`names the window of each request, so a change during request ${raced + 1} outdates thinking`, async () => {
+      const chat = client.context(`window-${raced}`);
+      await chat.append([ui('q0'), ui('a0')]);
+      const gates = [Promise.withResolvers<void>(), Promise.withResolvers<void>()] as const;
+      const model = scripted([gates[0].promise, ...thinks('sig-1'), ...calls('ask')], [gates[1].promise, ...thinks('sig-2'), ...says('a1')]);
+      const page = await open(chat.id, { model, tools: { ask: tool({ inputSchema }) } } as Partial<AnswerOptions>);
+      for (const [i, gate] of gates.entries()) {
+        const sent = page.sendMessage(i === 0 ? ui('q1') : undefined);
+        await until('the model call', () => model.doStreamCalls.length > i);
+        if (i === raced) await chat.replace('q0', ui('q0', 'changed'));
+        gate.resolve();
+        await sent;
+        await page.addToolOutput({ tool: 'ask', toolCallId: 'call-ask', output: 'Paris' });
+      }
+      const signatures = JSON.stringify(await chat.window({ for: 'ai-sdk' })).match(/sig-\d/g);
+      assert.deepEqual(signatures, raced === 0 ? ['sig-2'] : null);
+    });
+  }
+
+  test('creates chats with their settings, and sends only the window', async () => {
+    const own = createChatStore(client, { settings: (id) => ({ budget: 100, metadata: { user_id: 'ada', id } }) });
+    const model = scripted(says('a1'), says('a2'));
+    await own.saveChat({ chatId: 'ada-1', messages: [ui('q0', 'long '.repeat(200)), ui('a0')] });
+    const saved = Promise.withResolvers<UIMessage>();
+    for (const id of ['ada-1', 'ada-2']) {
+      await (await own.answer({ id, message: ui('q1'), model, instructions: 'Help.', onSaved: saved.resolve })).text();
+    }
+    await own.streamFor('ada-3').consumeSseStream({ stream: ReadableStream.from<string>([]) });
+    assert.equal(textOf(await saved.promise), 'a1');
+    assert.match(JSON.stringify(model.doStreamCalls[0]?.prompt), /^(?!.*long).*Help\./);
+    assert.equal((await Array.fromAsync(client.contexts({ metadata: { user_id: 'ada' } }))).length, 3);
+  });
+
+  test('refuses a bad request and stores nothing', async () => {
+    const messages = [undefined, 'Hi', { ...ui('q'), role: 'system' }, { ...ui('q'), parts: [{ type: 'text' }] }];
+    for (const bad of [...messages.map((message) => ({ message })), { messages: 7 }, { seen: 'q' }, { trigger: 'x' }]) {
+      const request = { id: 'bad', model: scripted(), message: ui('q'), ...bad } as AnswerOptions;
+      await assert.rejects(store.answer(request), { code: 'invalid_request' });
+    }
+    await assert.rejects(client.context('bad').info(), { code: 'context_not_found' });
+  });
+
+  test('of streamFor outlives its ttl in silence and hears a stop, unless its server is dead', async () => {
+    const { death, server } = mortal();
+    const data = [{ type: 'start', messageId: 'a1' }, ...says('half')].map((each) => `data: ${JSON.stringify(each)}\n\n`);
+    await store.saveChat({ chatId: 'silent', messages: [ui('q1')] });
+    const writers = [store, server].map((each) => each.streamFor('silent', { ttl_seconds: 3 }));
+    for (const [i, writer] of writers.entries()) {
+      void writer.consumeSseStream({ stream: new ReadableStream({ start: (to) => to.enqueue(data.join('')) }) });
+      await until('the chunks', async () => (await draftsOf('silent'))[i]?.offset === data.length);
+    }
+    const resumed = await store.resume('silent');
+    death.abort();
+    assert.match(await resumed.text(), /half[^]*broke off/);
+    assert.deepEqual([await texts('silent'), (await draftsOf('silent')).length], ['q1 half', 1]);
+    await store.stop('silent');
+    await until('the stop', () => writers[0]?.signal.aborted === true);
+  });
+});
+
+describe('saveChat', () => {
+  /** A star marks changed content. */
+  const list = (words: string): UIMessage[] => words.split(' ').map((word) => ui(word.replace('*', ''), word));
+  const cases = [
+    ['keeps the turn of another tab', 'q1 a1 qA aA', 'q1 a1 qB', 'q1 a1 qA aA qB'],
+    ['keeps the first turn of another tab', 'qA aA', 'qB aB', 'qA aA qB aB'],
+    ['adds the answer of the later tab', 'qA aA qB', 'qB aB', 'qA aA qB aB'],
+    ['adds the answer of the earlier tab', 'qA qB aB', 'qA aA', 'qA aA qB aB'],
+    ['continues an answer before another turn', 'q1 a1 q2', 'q1 a1*', 'q1 a1* q2'],
+    ['edits', 'q1 a1 q2 a2', 'q1* a3', 'q1* a3'],
+    ['regenerates', 'q1 a1 q2 a2', 'q1 a3', 'q1 a3'],
+    ['shortens a list whose page reshaped an answer', 'q1 a1 q2 a2', 'q1 a1* q2', 'q1 a1* q2'],
+    ['shortens', 'q1 a1 q2 a2', 'q1', 'q1'],
+    ['refuses to undo an edit', 'q1* a2', 'q1 a1 q2', null],
+    ['refuses to drop a turn in the middle', 'qA aA qB aB', 'qB aB', null],
+  ] as const;
+  for (const [chatId, stored, given, expected] of cases) {
+    test(chatId, async () => {
+      await store.saveChat({ chatId, messages: list(stored) });
+      const saving = store.saveChat({ chatId, messages: list(given) });
+      await (expected === null ? assert.rejects(saving, { code: 'conflict' }) : saving);
+      assert.equal(await texts(chatId), expected ?? stored);
+    });
+  }
+
+  test('removes from a loaded list only what was loaded', async () => {
+    await store.saveChat({ chatId: 'loaded', messages: list('q1 a1 q2 a2') });
+    const loaded = await store.loadChat('loaded');
+    await client.context('loaded').append(ui('q3'));
+    await store.saveChat({ chatId: 'loaded', messages: [...loaded.slice(0, 2), ui('q4')] });
+    assert.equal(await texts('loaded'), 'q1 a1 q3 q4');
+  });
+
+  test('keeps all of eight saves at once', async () => {
+    await Promise.all([...'12345678'].map((n) => store.saveChat({ chatId: 'many', messages: list(`q a q${n} a${n}`) })));
+    assert.match(await texts('many'), /^q a( q(\d) a\2){8}$/);
+  });
+
+  test('leaves a chat that a model accepts after a call without a result', async () => {
+    const call: UIMessage = { ...ui('a1'), parts: [{ type: 'tool-ask', toolCallId: 'c', state: 'input-available', input: {} }] };
+    await store.saveChat({ chatId: 'call', messages: [ui('q1'), call] });
+    const messages = [...(await store.loadChat('call')), ui('q2')];
+    assert.equal(await streamText({ model: scripted(says('a2')), messages: await convertToModelMessages(messages) }).text, 'a2');
+    await store.saveChat({ chatId: 'call', messages });
+    assert.deepEqual((await client.context('call').get('a1')).parts, call.parts);
+  });
+});
