@@ -5,7 +5,7 @@ export const mockModel = new MockLanguageModelV4({
   doStream: async ({ prompt }) => {
     const last = prompt.at(-1);
     const question = typeof last?.content === 'string' ? last.content : (last?.content ?? []).map((part) => (part.type === 'text' ? part.text : `[${part.type}]`)).join(' ');
-    const words = `You said: “${question}”. I was sent ${prompt.length} messages. This is a mock: it writes slowly, so that you can reload the page, stop me, or open another tab while I write. Set MODEL to talk to a real one.`.split(/(?<= )/);
+    const words = `You said: “${question.slice(0, 200)}”. I was sent ${prompt.length} messages. This is a mock: it writes slowly, so that you can reload the page, stop me, or open another tab while I write. Set MODEL to talk to a real one.`.split(/(?<= )/);
     const usage = { inputTokens: { total: prompt.length, noCache: undefined, cacheRead: undefined, cacheWrite: undefined }, outputTokens: { total: words.length, text: undefined, reasoning: undefined } };
     return {
       stream: simulateReadableStream({
@@ -16,7 +16,7 @@ export const mockModel = new MockLanguageModelV4({
           { type: 'text-end', id: '1' },
           { type: 'finish', finishReason: { unified: 'stop', raw: undefined }, usage },
         ],
-        chunkDelayInMs: 100,
+        chunkDelayInMs: Number(process.env['MOCK_WORD_MS'] ?? 100),
       }),
     };
   },

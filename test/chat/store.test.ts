@@ -1,4 +1,5 @@
 /** The chat store against a node, with the class behind `useChat` as the page. */
+/// <reference lib="esnext.array" />
 import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
 import { Chat } from '@ai-sdk/react';
@@ -17,7 +18,7 @@ const store = createChatStore(client);
 const inputSchema = z.object({ n: z.number() });
 
 /** Ids that begin with q are questions. */
-const ui = (id: string, text = id): UIMessage => ({
+const ui = (id: string, text = id): UIMessage<object> => ({
   id, role: id.startsWith('q') ? 'user' : 'assistant', parts: [{ type: 'text', text }],
 });
 const textOf = ({ parts }: UIMessage) => parts.map((part) => (part.type === 'text' ? part.text : '')).join('');
@@ -29,7 +30,7 @@ const draftsOf = async (id: string) => {
   return (await client.request<{ drafts: { draft: string; offset: number }[] }>({ path })).drafts;
 };
 
-async function open(id: string, options: Partial<AnswerOptions> = {}, server = store): Promise<Chat<UIMessage>> {
+async function open(id: string, options = {}, server = store): Promise<Chat<UIMessage>> {
   const transport = new DefaultChatTransport({
     fetch: (_, init) => (init?.body ? server.answer({ ...JSON.parse(String(init.body)), ...options }) : server.resume(id)),
   });
@@ -149,7 +150,7 @@ describe('answer', { concurrency: true }, () => {
     let paid = 0;
     const tools = { ask: tool({ inputSchema }), pay: tool({ inputSchema, needsApproval: true, execute: () => ++paid }) };
     const model = scripted([...thinks('sig-1'), ...calls('ask')], [...thinks('sig-2'), ...calls('pay')], [...thinks('sig-3'), ...says('a1'), gate.promise]);
-    const reload = () => open('tools', { model, tools } as Partial<AnswerOptions>);
+    const reload = () => open('tools', { model, tools });
     await (await reload()).sendMessage(ui('q1'));
     const page = await reload();
     await page.addToolOutput({ tool: 'ask', toolCallId: 'call-ask', output: 'Paris' });
@@ -177,7 +178,7 @@ describe('answer', { concurrency: true }, () => {
       await chat.append([ui('q0'), ui('a0')]);
       const gates = [Promise.withResolvers<void>(), Promise.withResolvers<void>()] as const;
       const model = scripted([gates[0].promise, ...thinks('sig-1'), ...calls('ask')], [gates[1].promise, ...thinks('sig-2'), ...says('a1')]);
-      const page = await open(chat.id, { model, tools: { ask: tool({ inputSchema }) } } as Partial<AnswerOptions>);
+      const page = await open(chat.id, { model, tools: { ask: tool({ inputSchema }) } });
       for (const [i, gate] of gates.entries()) {
         const sent = page.sendMessage(i === 0 ? ui('q1') : undefined);
         await until('the model call', () => model.doStreamCalls.length > i);

@@ -36,7 +36,7 @@ describe('the example chat', () => {
   const texts = (): Promise<string[]> => page.locator('article p').allTextContents();
   const ask = async (text: string): Promise<void> => {
     await page.fill('input', text);
-    await page.press('input', 'Enter');
+    await page.click('#send');
   };
   /** Waits for the end of an answer that contains the words. */
   const answered = (words: string): Promise<void> => until(`an answer with ${words}`, async () => new RegExp(`${words}.*to a real one`).test((await texts()).at(-1) ?? '') && (await page.locator('#window').textContent()) !== '' && !(await page.locator('#stop').isVisible()), 60_000);

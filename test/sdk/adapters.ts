@@ -1,6 +1,7 @@
 /** The adapters of the packed client, with the packages that they are for. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { readFile } from 'node:fs/promises';
 import { describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { AIMessage, HumanMessage, SystemMessage, ToolMessage } from '@langchain/core/messages';
@@ -43,6 +44,7 @@ describe('the adapter', () => {
     const approval: UIMessage = { id: '2', role: 'assistant', metadata: { model: 'm' }, parts: [{ type: 'dynamic-tool', toolName: 'pay', toolCallId: 'c', state: 'approval-requested', input: {}, approval: { id: 'a' } }] };
     assert.equal(await saved(question, approval, ui('3', 'user', 'Well?')), 4, 'one edit and one new message');
     assert.equal(await saved(question, ui('4', 'assistant', 'Again')), 6, 'taken back, and another answer');
+    await store.saveChat({ chatId: 'chat', messages: [ui('5', 'user', 'Another chat')], seen: ['1', '4'] });
     assert.equal(await saved(ui('5', 'user', 'Another chat')), 8);
     assert.equal(await saved(), 9);
   });
@@ -138,13 +140,18 @@ describe('the adapter', () => {
     const use = `
       await history.addUserMessage('one');
       await session.addItems([{ role: 'user', content: 'one' }]);
-      await (await answerChat('docs', [{ id: '1', role: 'user', parts: [] }])).text();
+      await (await answerChat('docs', [{ id: '1', role: 'user', parts: [{ type: 'text', text: 'Hi' }] }])).text();
       await stop('docs');
       console.log((await load('docs')).length, (await resume('none')).status, (await history.getMessages()).length, (await session.getItems()).length, await checkpointer.getTuple({ configurable: { thread_id: 'none' } }));
     `;
     await compile(app, 'docs', setup + documentedCode().adapters + use, ['--skipLibCheck']);
     const { stdout } = await run(process.execPath, ['docs.mjs'], { cwd: app });
-    assert.match(stdout, /^\d 204 1 1 undefined$/m);
+    assert.match(stdout, /^2 204 1 1 undefined$/m);
+  });
+
+  test('for the AI SDK is documented with the code of the example chat', async () => {
+    const example = await readFile(new URL('../../examples/chat/chat.ts', import.meta.url), 'utf8');
+    assert.ok(documentedCode().adapters.includes(example.slice(example.indexOf('import { createChatStore'))));
   });
 
   test('of each framework runs its quick start', async (t) => {
