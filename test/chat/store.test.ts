@@ -145,6 +145,29 @@ describe('answer', { concurrency: true }, () => {
     assert.deepEqual([await texts('twice'), model.doStreamCalls.length], ['q0 q1 a1', 1]);
   });
 
+  test('answers the right question if its first request arrives while the repeat reads', async () => {
+    const chat = client.context('overtaken');
+    await chat.append(ui('q0'));
+    const overtaken: typeof fetch = async (url, init) => {
+      if (String(url).includes('/tail')) await chat.append(ui('q1'), { upsert: true });
+      return fetch(url, init);
+    };
+    const [model, server] = [scripted(says('a1')), createChatStore(createClient({ baseUrl, fetch: overtaken }))];
+    await (await server.answer({ id: chat.id, message: ui('q1'), trigger: 'submit-message', model })).text();
+    assert.match(JSON.stringify(model.doStreamCalls[0]?.prompt), /q1/);
+  });
+
+  test('calls the model once for equal requests at once', async () => {
+    const gate = Promise.withResolvers<void>();
+    const model = scripted([gate.promise, ...says('a1')]);
+    await client.context('equal').append(ui('q1'));
+    const request = { id: 'equal', message: ui('q1'), trigger: 'submit-message', model } as const;
+    const responses = await Promise.all([store.answer(request), store.answer(request)]);
+    gate.resolve();
+    for (const response of responses) assert.match(await response.text(), /"a1"/);
+    assert.equal(model.doStreamCalls.length, 1);
+  });
+
   test('grows one message by a client tool and an approval, which runs once', async () => {
     const gate = Promise.withResolvers<void>();
     let paid = 0;

@@ -4,7 +4,8 @@ import type { Context } from '../context.ts';
 import type { Draft } from '../draft.ts';
 import { FastpacaError } from '../errors.ts';
 import type { ProviderWindow, Settings } from '../types.ts';
-import { BROKE_OFF, HEARTBEAT, HEARTBEAT_MS, unfinished, type AnswerDrafts } from './drafts.ts';
+import { BROKE_OFF, HEARTBEAT, HEARTBEAT_MS, idOf, unfinished } from './drafts.ts';
+import type { AnswerDrafts, OpenDraft } from './drafts.ts';
 import { conflict } from './log.ts';
 import { callsOf } from './messages.ts';
 import { saveRequest, type ChatRequest, type Turn } from './question.ts';
@@ -52,13 +53,15 @@ export async function answer(chat: Context, drafts: AnswerDrafts, options: Answe
     if (anchor.role === 'assistant') throw conflict(`The answer ${anchor.id} was continued already.`);
     return respond(async (send) => toChunks(stored).forEach(send));
   }
+  const join = (open: OpenDraft): Response => {
+    if (anchor.role === 'assistant') throw conflict(`The answer ${anchor.id} is being continued already.`);
+    return respond((send, signal) => drafts.follow(open, send, signal));
+  };
   for (const open of turn.kind === 'new' ? [] : await drafts.list()) {
     const other = open.metadata.fastpaca_answer;
     if (other === undefined) continue;
     if (turn.outdated?.includes(other.anchor) && other.version < version) await chat.draft(open.draft).delete();
-    if (turn.kind !== 'repeated' || other.anchor !== anchor.id) continue;
-    if (anchor.role === 'assistant') throw conflict(`The answer ${anchor.id} is being continued already.`);
-    return respond((send, signal) => drafts.follow(open, send, signal));
+    if (turn.kind === 'repeated' && other.anchor === anchor.id) return join(open);
   }
   // Only the request that stored an approval runs its tool.
   if (turn.kind === 'repeated' && callsOf(anchor).some(({ state }) => state === 'approval-responded')) {
@@ -69,6 +72,7 @@ export async function answer(chat: Context, drafts: AnswerDrafts, options: Answe
   if (window['version'] !== version) window = await chat.window({ for: 'ai-sdk', at_version: version });
   const placement = await placementOf(anchor, version);
   const draft = await drafts.open(placement);
+  if (draft === null) return join({ draft: idOf(placement), offset: 0, metadata: { fastpaca_answer: placement } });
   return respond(async (send) => {
     const saving = write({ chat, draft, turn, window, placement, options }, send);
     const work = saving

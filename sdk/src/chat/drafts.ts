@@ -6,7 +6,7 @@ import type { UIMessageChunk } from 'ai';
 import type { Client } from '../client.ts';
 import { contextPath, type Context } from '../context.ts';
 import type { Draft } from '../draft.ts';
-import { FastpacaError } from '../errors.ts';
+import { FastpacaError, hasCode } from '../errors.ts';
 import { ifExists } from '../history.ts';
 import { pause } from '../transport.ts';
 import { indexOf, readLog } from './log.ts';
@@ -25,10 +25,14 @@ const SKEW_MS = 60_000;
 export interface OpenDraft {
   readonly draft: string;
   readonly offset: number;
-  readonly stop: boolean;
-  readonly updated_at: string;
   /** Drafts of `streamFor` have no placement. */
   readonly metadata: { readonly fastpaca_answer?: Placement };
+}
+
+type ListedDraft = OpenDraft & { readonly updated_at: string };
+
+export function idOf({ version }: Placement): string {
+  return `fastpaca-answer-${version}`;
 }
 
 export function unfinished(reason: 'stopped' | 'failed' | 'interrupted'): UIMessageChunk {
@@ -48,13 +52,20 @@ export class AnswerDrafts {
     this.#timeoutMs = timeoutMs;
   }
 
-  open(placement: Placement): Promise<Draft> {
-    const options = { ttl_seconds: TTL_SECONDS, metadata: { fastpaca_answer: placement } };
-    return this.#chat.draft(undefined, options).open();
+  /** Null if another request is answering the same window. */
+  async open(placement: Placement): Promise<Draft | null> {
+    // An open draft refuses other metadata, so only one writer gets this id.
+    const metadata = { fastpaca_answer: placement, writer: crypto.randomUUID() };
+    const open = (id?: string) => this.#chat.draft(id, { ttl_seconds: TTL_SECONDS, metadata }).open();
+    return open(idOf(placement)).catch((error: unknown) => {
+      if (hasCode(error, 'conflict')) return null;
+      if (hasCode(error, 'draft_ended')) return open();
+      throw error;
+    });
   }
 
-  async list(signal?: AbortSignal): Promise<readonly OpenDraft[]> {
-    const read = () => this.#client.request<{ drafts: OpenDraft[] }>({ path: this.#path, signal });
+  async list(signal?: AbortSignal): Promise<readonly ListedDraft[]> {
+    const read = () => this.#client.request<{ drafts: ListedDraft[] }>({ path: this.#path, signal });
     return (await ifExists(read, { drafts: [] })).drafts;
   }
 

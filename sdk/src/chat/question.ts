@@ -47,7 +47,12 @@ export async function saveRequest(
   const ids = [...earlier, message].map(({ id }) => id).concat(messageId ?? []);
   return retryRaces(async () => {
     const log = await readLog(chat, ids);
-    return (message.role === 'user' ? saveQuestion : saveResults)(chat, log, request);
+    const turn = await (message.role === 'user' ? saveQuestion : saveResults)(chat, log, request);
+    if (turn.kind !== 'repeated') return turn;
+    // No write has proved that the messages were those of this version.
+    const { version: found } = await chat.info();
+    if (found !== log.version) throw conflict('The chat keeps changing.', { expected: log.version, found });
+    return turn;
   });
 }
 
