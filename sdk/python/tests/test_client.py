@@ -85,7 +85,7 @@ class CallsTest(unittest.TestCase):
         self.assertEqual((error.code, error.status, error.outcome), ("invalid_request", 400, "not_applied"))
         self.assertIn("message", error.path)
         with self.assertRaises(FastpacaError) as raised:
-            Client("http://127.0.0.1:9", retries=0).context("a").info()
+            Client(f"http://127.0.0.1:{run.free_port()}", retries=0).context("a").info()
         self.assertEqual((raised.exception.code, raised.exception.status), ("unreachable", 0))
         with self.assertRaises(FastpacaError) as raised:
             Client(api_key="wrong").context("a").info()

@@ -8,12 +8,15 @@ import ssl
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
+import httpx
+
 from ._client import AsyncClient
 from ._context import AsyncContext
 from ._draft import AsyncDraft
 from ._net import BlockingNet, Net, run
+from ._pools import Pools
 from ._stream import AsyncStream
-from ._transport import Key
+from ._transport import Key, Transport
 from ._types import Frame
 
 P = ParamSpec("P")
@@ -144,7 +147,7 @@ class Context:
 
 
 class Client:
-    """A client for threads: any number of them may share it. Its options are those of ``AsyncClient``."""
+    """A client that threads and forked processes may share. Its options are those of ``AsyncClient``."""
 
     def __init__(
         self,
@@ -154,9 +157,12 @@ class Client:
         timeout: float = 30,
         retries: int = 20,
         ssl_context: ssl.SSLContext | None = None,
+        http_client: httpx.Client | Callable[[], httpx.Client] | None = None,
     ) -> None:
-        self._inner = AsyncClient(base_url, api_key, timeout=timeout, retries=retries, ssl_context=ssl_context).over(
-            BlockingNet()
+        pools = Pools(httpx.Client, http_client, ssl_context)
+        self._inner = object.__new__(AsyncClient)
+        self._inner._transport = Transport(
+            BlockingNet(), base_url, api_key, timeout=timeout, retries=retries, pools=pools
         )
 
     def __repr__(self) -> str:

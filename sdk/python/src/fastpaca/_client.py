@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import Any
+
+import httpx
 
 from ._context import AsyncContext, context_path
 from ._net import AsyncioNet, Net
+from ._pools import Pools
 from ._transport import Key, Transport
 from ._types import ContextInfo, SearchResult
 
@@ -23,6 +26,9 @@ class AsyncClient:
     attempt without a complete answer is given up after ``timeout`` seconds. Each node is asked again up to
     ``retries`` times, which takes about 17 seconds. ``ssl_context`` replaces the default one, for example to trust a
     private certificate authority.
+
+    ``http_client`` is a function that creates an httpx client, for proxies, transports and event hooks. It is called
+    in each process and event loop. An httpx client itself serves only one of them, and you close it.
     """
 
     def __init__(
@@ -33,10 +39,10 @@ class AsyncClient:
         timeout: float = 30,
         retries: int = 20,
         ssl_context: ssl.SSLContext | None = None,
+        http_client: httpx.AsyncClient | Callable[[], httpx.AsyncClient] | None = None,
     ) -> None:
-        self._transport = Transport(
-            AsyncioNet(), base_url, api_key, timeout=timeout, retries=retries, ssl_context=ssl_context
-        )
+        pools = Pools(httpx.AsyncClient, http_client, ssl_context)
+        self._transport = Transport(AsyncioNet(), base_url, api_key, timeout=timeout, retries=retries, pools=pools)
 
     def over(self, net: Net) -> AsyncClient:
         """The same client over connections of this kind."""
@@ -98,13 +104,13 @@ class AsyncClient:
         )
 
     async def aclose(self) -> None:
-        self._transport.close()
+        await self._transport.close()
 
     async def __aenter__(self) -> AsyncClient:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        self._transport.close()
+        await self._transport.close()
 
     async def _pages(
         self, path: str, name: str, query: Mapping[str, Any], metadata: Mapping[str, Any] | None, limit: int | None

@@ -5,13 +5,12 @@ from __future__ import annotations
 import secrets
 from collections.abc import AsyncIterator, Mapping
 from typing import Any, Literal, overload
-from urllib.parse import quote
 
 from ._append import append, given, keyed
 from ._draft import AsyncDraft
 from ._errors import FastpacaError
 from ._stream import AsyncStream, ContextFeed
-from ._transport import Transport
+from ._transport import Transport, segment
 from ._types import (
     Appended,
     AppendedList,
@@ -291,7 +290,7 @@ class AsyncContext:
 
 
 def context_path(context_id: str) -> str:
-    return f"/contexts/{quote(context_id, safe='')}"
+    return f"/contexts/{segment(context_id)}"
 
 
 def api_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -299,4 +298,4 @@ def api_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _message_path(message: int | str) -> str:
-    return f"/messages/{message}" if isinstance(message, int) else f"/messages/by-id/{quote(message, safe='')}"
+    return f"/messages/{message}" if isinstance(message, int) else f"/messages/by-id/{segment(message)}"

@@ -9,7 +9,7 @@ from typing import Any, overload
 from ._append import append
 from ._errors import FastpacaError
 from ._stream import AsyncStream
-from ._transport import Transport
+from ._transport import Transport, segment
 from ._types import Appended, AppendedList, NewMessage, NewMessages
 
 CHUNKS_MAX = 1000
@@ -26,7 +26,7 @@ class AsyncDraft:
         self._transport = transport
         self._drafts = drafts
         self._settings = settings
-        self._path = f"{drafts}/{draft_id}"
+        self._path = f"{drafts}/{segment(draft_id)}"
         self._offset: int | None = None
         self._is_ended = False
 
@@ -72,7 +72,7 @@ class AsyncDraft:
         if draft_id is None:
             return
         try:
-            await self._transport.send("POST", f"{self._drafts}/{draft_id}/stop")
+            await self._transport.send("POST", f"{self._drafts}/{segment(draft_id)}/stop")
         except FastpacaError as error:
             if error.code != "draft_ended":
                 raise
@@ -110,7 +110,7 @@ class DraftFeed:
         if found is None:
             return None
         self._id = found
-        return f"{self._drafts}/{found}/stream", {"offset": self._offset}
+        return f"{self._drafts}/{segment(found)}/stream", {"offset": self._offset}
 
     def take(self, event_id: str | None, data: str) -> list[Any]:
         self.is_over = data == "[DONE]"

@@ -1,132 +1,112 @@
-"""HTTP/1.1 (RFC 9112) over one connection: one request after the other."""
+"""One request and its answer, over a blocking or an asynchronous httpx client."""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+import os
+import socket
 import time
-from collections.abc import Mapping
+from collections.abc import AsyncIterator
 
-from ._net import Socket
+import httpx
 
-HEAD_BYTES_MAX = 64 * 1024
+from ._net import Net, run
+from ._pools import Http, Pool
+
+NETWORK_ERRORS = (httpx.RequestError, OSError)
+NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.ProxyError)
 
 
-class ConnectionLost(OSError):
-    """The connection ended within an answer, or the peer does not speak HTTP."""
-
-
-class Connection:
-    def __init__(self, connection: Socket) -> None:
-        self._socket = connection
-        self._buffer = bytearray()
-        self._is_last = False
-        self.deadline = 0.0
-        """Time (``time.monotonic``) at which reads and writes fail."""
-        self.used_at = 0.0
-
-    async def request(self, method: str, target: str, headers: Mapping[str, str], body: bytes | None) -> Answer:
-        """Sends a request and reads the head of the answer. Its body must be read before the next request."""
-        lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items())]
-        if any("\r" in line or "\n" in line for line in lines):
-            raise ValueError("A key or an idempotency key must not contain line breaks.")
-        if body is not None or method not in ("GET", "DELETE"):
-            lines.append(f"content-length: {len(body or b'')}")
-        await self._socket.write("\r\n".join([*lines, "", ""]).encode("latin-1") + (body or b""), self._seconds_left())
-        status = 100
-        while status < 200:
-            protocol, code, *_ = [*(await self.line()).split(None, 2), b"", b""]
-            if not protocol.startswith(b"HTTP/1.") or not code.isdigit():
-                raise ConnectionLost("the answer is not HTTP/1.1")
-            status = int(code)
-            received: dict[str, str] = {}
-            while line := await self.line():
-                name, _, value = line.decode("latin-1").partition(":")
-                received[name.lower()] = value.strip()
-        self._is_last = "close" in received.get("connection", "").lower() or protocol == b"HTTP/1.0"
-        return Answer(self, status, received)
-
-    def is_reusable(self) -> bool:
-        return not self._is_last and not self._buffer and self._socket.is_reusable()
-
-    def close(self) -> None:
-        self._is_last = True
-        self._socket.close()
-
-    async def line(self) -> bytes:
-        while (end := self._buffer.find(b"\r\n")) < 0:
-            if len(self._buffer) > HEAD_BYTES_MAX:
-                raise ConnectionLost("the answer is not HTTP/1.1")
-            await self._fill()
-        line = bytes(self._buffer[:end])
-        del self._buffer[: end + 2]
-        return line
-
-    async def some(self, most: int | None) -> bytes:
-        """At least one byte; ``most`` is None for a body that ends with the connection."""
-        if not self._buffer:
-            await self._fill()
-        part = bytes(self._buffer[:most])
-        del self._buffer[:most]
-        return part
-
-    async def _fill(self) -> None:
-        data = await self._socket.read(self._seconds_left())
-        if not data:
-            raise ConnectionLost("the connection was closed")
-        self._buffer += data
-
-    def _seconds_left(self) -> float:
-        left = self.deadline - time.monotonic()
-        if left <= 0:
-            raise TimeoutError("timed out")
-        return left
+async def exchange(net: Net, pool: Pool, http: Http, request: httpx.Request) -> Answer:
+    """Sends a request and reads the head of the answer, which the caller must close."""
+    try:
+        if isinstance(http, httpx.Client):
+            response = await net.call(
+                lambda: http.send(request, stream=True, follow_redirects=False),
+                discard=httpx.Response.close,
+            )
+        else:
+            response = await http.send(request, stream=True, follow_redirects=False)
+    except BaseException:
+        await pool.release(http, is_reusable=False)
+        raise
+    return Answer(net, pool, http, response)
 
 
 class Answer:
-    def __init__(self, connection: Connection, status: int, headers: Mapping[str, str]) -> None:
-        self.connection = connection
-        self.status = status
-        self.headers = headers
-        has_body = status not in (204, 304)
-        self._is_chunked = has_body and headers.get("transfer-encoding", "").lower() == "chunked"
-        length = headers.get("content-length") if has_body and not self._is_chunked else "0"
-        # Of the body or the current chunk; None: the body ends with the connection.
-        self._left = None if length is None else int(length)
-        self._is_over = self._left == 0 and not self._is_chunked
+    def __init__(self, net: Net, pool: Pool, http: Http, response: httpx.Response) -> None:
+        self.status = response.status_code
+        self.headers = response.headers
+        self.owner = pool.owner
+        self._net = net
+        self._pool = pool
+        self._http = http
+        self._response = response
+        self._parts = response.aiter_bytes() if self.owner.loop else response.iter_bytes()
+        self._reading: asyncio.Task[bytes] | None = None
+
+    async def stream_part(self) -> bytes:
+        """As ``part``, but also empty after a failure. A cancelled wait keeps the connection."""
+
+        async def read() -> bytes:
+            try:
+                return await self.part()
+            except (*NETWORK_ERRORS, httpx.StreamClosed):
+                return b""
+
+        if not self._net.is_async:
+            return await read()
+        reading = self._reading = self._reading or asyncio.create_task(read())
+        await asyncio.wait([reading])
+        self._reading = None
+        return b"" if reading.cancelled() else reading.result()
 
     async def part(self) -> bytes:
         """The next part of the body; empty at its end."""
-        if self._is_chunked and self._left == 0 and not self._is_over:
-            await self._next_chunk()
-        if self._is_over:
-            return b""
-        try:
-            part = await self.connection.some(self._left)
-        except ConnectionLost:
-            if self._left is not None:
-                raise
-            self._is_over = True
-            self.connection.close()
-            return b""
-        if self._left is not None:
-            self._left -= len(part)
-            if self._left == 0 and self._is_chunked:
-                await self.connection.line()
-            elif self._left == 0:
-                self._is_over = True
-        return part
+        parts = self._parts
+        if isinstance(parts, AsyncIterator):
+            return await anext(parts, b"")
+        return await self._net.call(lambda: next(parts, b""))
 
-    async def body(self) -> bytes:
+    async def body(self, deadline: float) -> bytes:
+        """Reads to the end and releases the connection. A half-read one is never reused."""
         parts = []
-        while part := await self.part():
-            parts.append(part)
+        try:
+            while part := await self.part():
+                parts.append(part)
+                if time.monotonic() > deadline:
+                    raise TimeoutError("timed out")
+        except BaseException:
+            await self.close()
+            raise
+        await self._pool.release(self._http, is_reusable=True)
         return b"".join(parts)
 
-    async def _next_chunk(self) -> None:
-        try:
-            self._left = int((await self.connection.line()).split(b";")[0], 16)
-        except ValueError as error:
-            raise ConnectionLost("the answer is not HTTP/1.1") from error
-        if self._left == 0:
-            while await self.connection.line():
-                pass
-            self._is_over = True
+    async def close(self) -> None:
+        if self.owner.loop:
+            if self._reading:
+                self._reading.cancel()
+            await self._response.aclose()
+        else:
+            self._wake_reader()
+            self._response.close()
+        await self._pool.release(self._http, is_reusable=False)
+
+    def abort(self) -> None:
+        """Closes from any thread or loop, without waiting. Does nothing in a forked child."""
+        pid, loop = self.owner
+        if pid != os.getpid():
+            return
+        if loop is None:
+            run(self.close())
+        elif not loop.is_closed():
+            loop.call_soon_threadsafe(lambda: asyncio.ensure_future(self.close()))
+
+    def _wake_reader(self) -> None:
+        response = self._response
+        stream = response.extensions.get("network_stream")
+        # Other calls use the socket of a complete answer, and that of HTTP/2.
+        if stream and not response.is_closed and response.http_version != "HTTP/2":
+            with contextlib.suppress(OSError):
+                stream.get_extra_info("socket").shutdown(socket.SHUT_RDWR)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-import time
+import weakref
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Generic, Protocol, TypeVar
 
 from ._http import Answer
@@ -13,8 +13,6 @@ from ._transport import Transport, backoff
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
-SILENCE_MAX = 75.0
-"""A node sends a comment every 30 s."""
 
 
 class Feed(Protocol[T_co]):
@@ -37,10 +35,15 @@ class AsyncStream(Generic[T]):
         self._feed = feed
         self._items: deque[T] = deque()
         self._answer: Answer | None = None
+        self._abort: Callable[[], object] | None = None
         self._events = _Events()
         self._connections = 0
         self._failures = 0
         self._is_closed = False
+
+    def __getstate__(self) -> dict[str, Any]:
+        """A copy continues on a connection of its own."""
+        return {**vars(self), "_answer": None, "_abort": None}
 
     def __aiter__(self) -> AsyncStream[T]:
         return self
@@ -48,7 +51,7 @@ class AsyncStream(Generic[T]):
     async def __anext__(self) -> T:
         while not self._items:
             if self._is_closed or self._feed.is_over:
-                self.close()
+                await self.aclose()
                 raise StopAsyncIteration
             await (self._connect() if self._answer is None else self._read(self._answer))
         return self._items.popleft()
@@ -57,9 +60,12 @@ class AsyncStream(Generic[T]):
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        self.close()
+        await self.aclose()
 
     async def aclose(self) -> None:
+        answer, self._is_closed = self._answer, True
+        if answer is not None and answer.owner.is_current():
+            await answer.close()
         self.close()
 
     def close(self) -> None:
@@ -79,17 +85,16 @@ class AsyncStream(Generic[T]):
         answer = await self._transport.open(*position, is_patient=self._connections > 0)
         self._connections += 1
         self._answer = answer
+        # Also closes the connection of a stream that is dropped half read.
+        self._abort = weakref.finalize(self, answer.abort)
         self._events = _Events()
         if answer.status == 204 or self._is_closed:
             self.close()
 
     async def _read(self, answer: Answer) -> None:
-        answer.connection.deadline = time.monotonic() + SILENCE_MAX
-        try:
-            data = await answer.part()
-        except OSError:
-            data = b""
-        if not data:
+        # Another process or event loop needs a connection of its own.
+        data = await answer.stream_part() if answer.owner.is_current() else b""
+        if not data or self._is_closed:
             # The next connection continues after the last event.
             self._disconnect()
             return
@@ -100,9 +105,9 @@ class AsyncStream(Generic[T]):
                 return
 
     def _disconnect(self) -> None:
-        if self._answer is not None:
-            self._answer.connection.close()
-            self._answer = None
+        self._answer = None
+        if self._abort is not None:
+            self._abort()
 
 
 class _Events:

@@ -3,25 +3,31 @@ attempts."""
 
 from __future__ import annotations
 
+import copy
 import itertools
 import json
 import os
 import random
+import re
 import ssl
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal, TypeVar
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import quote, urlencode, urlsplit
+
+import httpx
 
 from ._errors import FastpacaError, refusal
-from ._http import Answer, Connection
-from ._net import CALLS_MAX, Net
+from ._http import NETWORK_ERRORS, NOT_SENT, Answer, exchange
+from ._net import Net
+from ._nodes import Nodes, group_of
+from ._pools import Pools
 
 T = TypeVar("T")
 Key = str | Callable[[], str]
-Read = Callable[[str, Answer], Awaitable[T]]
-"""Takes the answer of the node at a URL."""
+Read = Callable[[Answer, float], Awaitable[T]]
+"""Takes an answer and the deadline of its attempt."""
 Repeat = Literal["always", "guarded", "never"]
 """``always``: the call can be sent again, and its last answer counts. ``guarded``: it is applied once at most, but a
 refusal after a lost answer does not tell whether it was. ``never``: only if nothing was applied."""
@@ -30,8 +36,8 @@ BACKOFF = 0.1
 BACKOFF_MAX = 2.0
 RETRY_AFTER_MAX = 60.0
 """A node that asks for a longer wait has refused the call."""
-IDLE_MAX = 60.0
-"""A node closes idle connections after 72 s."""
+SILENCE_MAX = 75.0
+"""A node sends a comment on each stream every 30 s."""
 ANSWERS = ("application/json", "text/event-stream")
 """Other types come from something that is not a node."""
 TRANSIENT = (429, 502, 503, 504)
@@ -43,6 +49,8 @@ class Request:
     target: str
     headers: Mapping[str, str]
     body: bytes | None = None
+    group: int | None = None
+    is_stream: bool = False
 
 
 class AttemptFailed(Exception):
@@ -62,11 +70,12 @@ class Transport:
         *,
         timeout: float,
         retries: int,
-        ssl_context: ssl.SSLContext | None,
+        pools: Pools,
     ) -> None:
         given = urls or os.environ.get("FASTPACA_URL") or []
         self.urls = [
-            url.strip().rstrip("/").removesuffix("/v1")
+            # httpx would send credentials of the URL in place of the key.
+            re.sub("//[^/]*@", "//", url, count=1).strip().rstrip("/").removesuffix("/v1")
             for url in (given.split(",") if isinstance(given, str) else given)
         ]
         if not self.urls:
@@ -80,16 +89,19 @@ class Transport:
         self._key = os.environ.get("FASTPACA_API_KEY", "").split(",")[0] if key is None else key
         self._timeout = timeout
         self._retries = retries
-        self._ssl_context = ssl_context
-        # Any node at first, so that clients spread over the nodes.
-        self._first = random.randrange(len(self.urls))
-        self._idle: dict[str, list[Connection]] = {url: [] for url in self.urls}
+        self._pools = pools
+        self._nodes = Nodes(self.urls)
+        self._has_tls = any(urlsplit(url).scheme == "https" for url in self.urls)
+
+    def __deepcopy__(self, memo: object) -> Transport:
+        # Safe to share, while TLS contexts and httpx clients cannot be copied.
+        return self
 
     def over(self, net: Net) -> Transport:
-        """The same nodes and key over other connections."""
-        return Transport(
-            net, self.urls, self._key, timeout=self._timeout, retries=self._retries, ssl_context=self._ssl_context
-        )
+        """The same nodes, key and pools for the other kind of caller."""
+        transport = copy.copy(self)
+        transport.net = net
+        return transport
 
     async def send(
         self,
@@ -102,36 +114,30 @@ class Transport:
         repeat: Repeat = "always",
     ) -> Any:
         """The parsed answer; None without a body. Raises FastpacaError."""
-
-        async def read(url: str, answer: Answer) -> bytes:
-            text = await answer.body()
-            self._release(url, answer.connection)
-            return text
-
         # Encoded once, as a repeated call must be the same.
-        request = Request(method, _target(path, query), headers or {}, None if body is None else encode(body))
-        async with self.net.slot():
-            text = await self._repeat(request, read, repeat, self._retries)
+        request = Request(
+            method, _target(path, query), headers or {}, None if body is None else encode(body), group_of(path)
+        )
+        async with self._pools.current(self.net.is_async).slot:
+            text = await self._repeat(request, Answer.body, repeat, self._retries)
         return json.loads(text) if text else None
 
     async def open(self, path: str, query: Mapping[str, Any], *, is_patient: bool) -> Answer:
         """A stream of events, whose connection belongs to the caller. ``is_patient``: ask the nodes until one
         answers."""
 
-        async def take(_url: str, answer: Answer) -> Answer:
+        async def take(answer: Answer, _deadline: float) -> Answer:
             return answer
 
-        request = Request("GET", _target(path, query), {"accept": "text/event-stream"})
+        request = Request("GET", _target(path, query), {"accept": "text/event-stream"}, is_stream=True)
         return await self._repeat(request, take, "always", None if is_patient else self._retries)
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """Closes idle connections."""
-        for connections in self._idle.values():
-            while connections:
-                connections.pop().close()
+        await self._pools.close(self.net.is_async)
 
     async def _repeat(self, request: Request, read: Read[T], repeat: Repeat, retries: int | None) -> T:
-        urls, first = self.urls, self._first
+        urls, first = self.urls, self._nodes.first(request.group)
         ready_at: dict[str, float] = {}
         is_unknown = False
         for attempt in itertools.count():
@@ -143,6 +149,8 @@ class Transport:
                 return await self._attempt(url, request, read, is_new=repeat == "never")
             except AttemptFailed as failure:
                 error = failure.error
+                if failure.is_transient or error.status == 0:
+                    self._nodes.forget(url, request.group, is_down=error.status == 0)
                 is_unknown = is_unknown or error.outcome == "unknown"
                 is_out = retries is not None and attempt + 1 >= len(urls) * (retries + 1)
                 is_refused = not failure.is_transient or failure.retry_after > RETRY_AFTER_MAX
@@ -156,79 +164,61 @@ class Transport:
         raise AssertionError("unreachable")
 
     async def _attempt(self, url: str, request: Request, read: Read[T], *, is_new: bool) -> T:
-        connection: Connection | None = None
         try:
-            connection = await self._connect(url, is_new)
-            target, headers = urlsplit(url).path + request.target, self._headers(url, request)
-            answer = await connection.request(request.method, target, headers, request.body)
-            is_api = answer.status == 204 or answer.headers.get("content-type", "").startswith(ANSWERS)
-            if answer.status < 300 and is_api:
-                return await read(url, answer)
-            error = refusal(url, answer.status, answer.headers.get("x-request-id"), await answer.body())
-            self._release(url, connection)
-            retry_after = answer.headers.get("retry-after", "")
-            seconds = float(retry_after) if retry_after.isdigit() else 0.0
-            raise AttemptFailed(error, is_transient=answer.status in TRANSIENT, retry_after=seconds)
-        except OSError as cause:
-            if connection is not None:
-                connection.close()
-            # New calls begin with another node.
-            if self.urls[self._first] == url:
-                self._first = (self._first + 1) % len(self.urls)
-            message = f"{url} did not answer: {cause}. Check that the node runs and that base_url is its address."
-            is_sent = connection is not None and request.method != "GET"
+            return await self.net.within(self._timeout, self._ask(url, request, read, is_new=is_new))
+        except NETWORK_ERRORS as cause:
+            reason = str(cause) or type(cause).__name__
+            message = f"{url} did not answer: {reason}. Check that the node runs and that base_url is its address."
+            is_sent = request.method != "GET" and not isinstance(cause, NOT_SENT)
             error = FastpacaError(message, code="unreachable", outcome="unknown" if is_sent else "not_applied")
-            raise AttemptFailed(error, is_transient=not isinstance(cause, ssl.SSLCertVerificationError)) from cause
-        except AttemptFailed:
-            raise
-        except BaseException:
-            # Cancelled: the answer would be taken for that of the next call.
-            if connection is not None:
-                connection.close()
-            raise
+            raise AttemptFailed(error, is_transient=not _is_untrusted(cause)) from cause
 
-    async def _connect(self, url: str, is_new: bool) -> Connection:
-        now = time.monotonic()
-        idle = self._idle[url]
-        while idle and not is_new:
-            # pop is atomic: threads share this client.
-            try:
-                connection = idle.pop()
-            except IndexError:
-                break
-            if now - connection.used_at < IDLE_MAX and connection.is_reusable():
-                connection.deadline = now + self._timeout
-                return connection
-            connection.close()
-        parts = urlsplit(url)
-        is_tls = parts.scheme == "https"
-        if is_tls and self._ssl_context is None:
-            self._ssl_context = ssl.create_default_context()
-        tcp = await self.net.connect(
-            parts.hostname or "",
-            parts.port or (443 if is_tls else 80),
-            self._ssl_context if is_tls else None,
-            self._timeout,
+    async def _ask(self, url: str, request: Request, read: Read[T], *, is_new: bool) -> T:
+        deadline = time.monotonic() + self._timeout
+        headers = self._headers(request)
+        pool = self._pools.current(self.net.is_async)
+        http = pool.take(self._pools.tls(self._has_tls), is_new=is_new)
+        # Connecting fails before the deadline, which tells that nothing was sent.
+        timeout = httpx.Timeout(self._timeout, connect=self._timeout * 0.9)
+        sent = http.build_request(
+            request.method, url + request.target, headers=headers, content=request.body, timeout=timeout
         )
-        connection = Connection(tcp)
-        connection.deadline = now + self._timeout
-        return connection
+        answer = await exchange(self.net, pool, http, sent)
+        if answer.status not in TRANSIENT:
+            self._nodes.learn(url, request.group, answer.headers)
+        is_api = answer.status == 204 or answer.headers.get("content-type", "").startswith(ANSWERS)
+        if answer.status < 300 and is_api:
+            if request.is_stream:
+                # httpx looks the limit up again when it begins to read the body.
+                sent.extensions["timeout"]["read"] = SILENCE_MAX
+            return await read(answer, deadline)
+        error = refusal(url, answer.status, answer.headers.get("x-request-id"), await answer.body(deadline))
+        retry_after = answer.headers.get("retry-after", "")
+        seconds = float(retry_after) if retry_after.isdigit() else 0.0
+        raise AttemptFailed(error, is_transient=answer.status in TRANSIENT, retry_after=seconds)
 
-    def _release(self, url: str, connection: Connection) -> None:
-        connection.used_at = time.monotonic()
-        if connection.is_reusable() and len(self._idle[url]) < CALLS_MAX:
-            self._idle[url].append(connection)
-        else:
-            connection.close()
-
-    def _headers(self, url: str, request: Request) -> dict[str, str]:
+    def _headers(self, request: Request) -> dict[bytes, bytes]:
         key = self._key() if callable(self._key) else self._key
-        return {
-            "host": urlsplit(url).netloc.rpartition("@")[2],
+        headers = {
             **({"authorization": f"Bearer {key}"} if key else {}),
             **({} if request.body is None else {"content-type": "application/json"}),
             **request.headers,
         }
+        # The error of httpx would show the key.
+        if any(re.search(r"[\0\n-\r]", value) for value in headers.values()):
+            raise ValueError("A key or an idempotency key must not contain line breaks.")
+        return {name.encode(): value.strip().encode("latin-1") for name, value in headers.items()}
+
+
+def _is_untrusted(error: BaseException | None) -> bool:
+    while error is not None and not isinstance(error, ssl.SSLCertVerificationError):
+        error = error.__cause__ or error.__context__
+    return error is not None
+
+
+def segment(name: str) -> str:
+    """An id in a path. httpx would resolve ``.`` and ``..``, and so address something else."""
+    return "%2E" * len(name) if name in (".", "..") else quote(name, safe="")
 
 
 def backoff(attempt: int) -> float:
