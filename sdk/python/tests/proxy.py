@@ -27,6 +27,8 @@ class Proxy:
             while True:
                 client, _ = self._listener.accept()
                 node = socket.create_connection(("127.0.0.1", run.server.port))
+                # httpx sends head and body apart.
+                node.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 threading.Thread(target=self._forward, args=(client, node, False), daemon=True).start()
                 threading.Thread(target=self._forward, args=(node, client, True), daemon=True).start()
 
