@@ -18,7 +18,7 @@ from proxy import Proxy
 @checkpointer_test(name="FastpacaSaver")
 async def saver():
     async with AsyncClient() as client:
-        yield FastpacaSaver(client)
+        yield FastpacaSaver(client, prefix=f"{uuid.uuid4()}:")
 
 
 class ConformanceTest(unittest.IsolatedAsyncioTestCase):
@@ -26,7 +26,7 @@ class ConformanceTest(unittest.IsolatedAsyncioTestCase):
         report = await validate(saver)
         results = {name: result for name, result in report.results.items() if result.detected}
         self.assertEqual({name: result.failures for name, result in results.items() if result.failures}, {})
-        self.assertEqual(set(results), {"put", "put_writes", "get_tuple", "list", "delete_thread", "copy_thread"})
+        self.assertEqual(set(results), set(report.results))
 
 
 FILE = bytes(range(256)) * 8000

@@ -11,12 +11,13 @@ follow within ``REGION`` messages. A write further away begins another region, w
 from __future__ import annotations
 
 import base64
+import contextlib
 import hashlib
 import itertools
 import json
 import math
 import random
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from langchain_core.runnables import RunnableConfig
@@ -38,6 +39,7 @@ from ._client import AsyncClient
 from ._context import AsyncContext
 from ._errors import FastpacaError
 from ._net import AsyncioNet, BlockingNet, run
+from ._pruning import Entry, ThreadIndex
 from ._types import Message
 
 REGION = 32
@@ -55,7 +57,8 @@ SETTINGS: Mapping[str, Any] = {"policy": {"strategy": "manual"}}
 
 class FastpacaSaver(BaseCheckpointSaver[str]):
     """Works with ``invoke`` and ``ainvoke``. Without ``client``: that of ``FASTPACA_URL``. Contexts are named
-    ``prefix`` + thread id."""
+    ``prefix`` + thread id, and created with ``settings``: those of ``client.context``, or a function of the thread id
+    that returns them."""
 
     def __init__(
         self,
@@ -63,9 +66,11 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         *,
         prefix: str = "langgraph:",
         serde: SerializerProtocol | None = None,
+        settings: Mapping[str, Any] | Callable[[str], Mapping[str, Any]] | None = None,
     ) -> None:
         super().__init__(serde=serde)
         self._prefix = prefix
+        self._settings = settings or {}
         self._blocking = client_over(BlockingNet(), client)
         self._asyncio = client_over(AsyncioNet(), client)
         self._regions: dict[str, tuple[int, int]] = {}
@@ -141,11 +146,29 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
 
     def copy_thread(self, source_thread_id: str, target_thread_id: str) -> None:
         """Copies a thread to an id that was not used before."""
-        run(self._context(self._blocking, source_thread_id).fork(self._prefix + target_thread_id))
+        run(self._copy(self._blocking, source_thread_id, target_thread_id))
 
     async def acopy_thread(self, source_thread_id: str, target_thread_id: str) -> None:
         """Copies a thread to an id that was not used before."""
-        await self._context(self._asyncio, source_thread_id).fork(self._prefix + target_thread_id)
+        await self._copy(self._asyncio, source_thread_id, target_thread_id)
+
+    def prune(self, thread_ids: Sequence[str], *, strategy: str = "keep_latest") -> None:
+        """Erases all checkpoints but the latest of each namespace, or with ``"delete"`` all. Ancestors that a
+        ``DeltaChannel`` needs stay."""
+        run(self._prune(self._blocking, thread_ids, strategy))
+
+    async def aprune(self, thread_ids: Sequence[str], *, strategy: str = "keep_latest") -> None:
+        """Erases all checkpoints but the latest of each namespace, or with ``"delete"`` all. Ancestors that a
+        ``DeltaChannel`` needs stay."""
+        await self._prune(self._asyncio, thread_ids, strategy)
+
+    def delete_for_runs(self, run_ids: Sequence[str]) -> None:
+        """Erases the checkpoints and writes of runs. Reads all threads to find them."""
+        run(self._delete_runs(self._blocking, run_ids))
+
+    async def adelete_for_runs(self, run_ids: Sequence[str]) -> None:
+        """Erases the checkpoints and writes of runs. Reads all threads to find them."""
+        await self._delete_runs(self._asyncio, run_ids)
 
     def get_next_version(self, current: str | None, channel: None) -> str:
         """The random part keeps the values of branches apart, which begin with the same version."""
@@ -153,7 +176,67 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         return f"{number + 1:032}.{random.random():016}"
 
     def _context(self, client: AsyncClient, thread_id: str) -> AsyncContext:
-        return client.context(self._prefix + thread_id, **SETTINGS)
+        return client.context(self._prefix + thread_id)
+
+    def _context_to_write(self, client: AsyncClient, thread_id: str) -> AsyncContext:
+        return client.context(self._prefix + thread_id, **self._settings_of(thread_id))
+
+    def _settings_of(self, thread_id: str) -> Mapping[str, Any]:
+        return {**SETTINGS, **(self._settings(thread_id) if callable(self._settings) else self._settings)}
+
+    async def _copy(self, client: AsyncClient, source: str, target: str) -> None:
+        metadata = self._settings_of(target).get("metadata")
+        await self._context(client, source).fork(self._prefix + target, metadata=metadata)
+
+    async def _prune(self, client: AsyncClient, thread_ids: Sequence[str], strategy: str) -> None:
+        if strategy not in ("keep_latest", "delete"):
+            raise ValueError(f"strategy is {strategy!r}. Pass 'keep_latest' or 'delete'.")
+        for thread_id in _id_set(thread_ids):
+            if strategy == "delete":
+                await self._delete(client, thread_id)
+            else:
+                index = await self._index(self._context(client, thread_id))
+                await index.erase(index.outdated())
+        self._regions.clear()
+
+    async def _delete_runs(self, client: AsyncClient, run_ids: Sequence[str]) -> None:
+        if not (runs := _id_set(run_ids)):
+            return
+        # All threads are checked before the first is changed.
+        affected = []
+        async for info in client.contexts(prefix=self._prefix, status="active"):
+            index = await self._index(client.context(info["id"]))
+            if index.of_runs(runs) or any(index.markers().values()):
+                affected.append(index.context)
+        for context in affected:
+            index = await self._index(context)
+            await index.erase(index.of_runs(runs))
+        self._regions.clear()
+
+    async def _index(self, context: AsyncContext) -> ThreadIndex:
+        log, index = _Log(context), ThreadIndex(context, [], {}, {})
+        async for message in log.backwards():
+            facts = message["metadata"]
+            index.messages.append({**message, "parts": []})
+            if message["role"] == "writes" and "id" in message and "checkpoint" in facts:
+                index.region_ends[message["seq"] + REGION - 1] = tuple(facts["checkpoint"])
+            if message["role"] == "checkpoint" and "apart" in facts:
+                index.checkpoints[facts["namespace"], facts["checkpoint"]] = self._entry(await log.whole(message))
+        return index
+
+    def _entry(self, message: Message) -> Entry:
+        facts = message["metadata"]
+        checkpoint, metadata = map(self._unpack, message["parts"])
+        namespace, versions = facts["namespace"], checkpoint["channel_versions"]
+        return Entry(
+            seq=message["seq"],
+            parent=(namespace, facts["parent"]),
+            run_id=str(metadata["run_id"]) if metadata.get("run_id") else None,
+            latest_id=_id(namespace),
+            value_ids=[_id(namespace, channel, versions.get(channel)) for channel in facts["apart"]],
+            absent_channels=set(versions) - {*checkpoint["channel_values"], *facts["apart"]},
+            delta_channels=set(metadata.get("counters_since_delta_snapshot") or ()),
+        )
 
     async def _put(
         self,
@@ -183,7 +266,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
             for channel in apart
             if channel in new_versions
         ]
-        context = self._context(client, place["thread_id"])
+        context = self._context_to_write(client, place["thread_id"])
         if sum(len(message["parts"][0]["data"]) for message in messages) > BODY_BYTES_MAX:
             for message in messages:
                 await context.append([message], upsert=True)
@@ -205,7 +288,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
             return
         place = config["configurable"]
         checkpoint = [place.get("checkpoint_ns", ""), place["checkpoint_id"]]
-        context = self._context(client, place["thread_id"])
+        context = self._context_to_write(client, place["thread_id"])
         parts = [
             {**self._pack(value), "channel": channel, "index": WRITES_IDX_MAP.get(channel, index)}
             for index, (channel, value) in enumerate(writes)
@@ -231,7 +314,9 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
     def _remember(self, name: str, region: int, first: int) -> None:
         self._regions[name] = (region, first)
         if len(self._regions) > REGIONS_MAX:
-            self._regions.pop(next(iter(self._regions)), None)
+            # Another thread may change the dictionary meanwhile.
+            with contextlib.suppress(RuntimeError, StopIteration):
+                self._regions.pop(next(iter(self._regions)), None)
 
     async def _delete(self, client: AsyncClient, thread_id: str) -> None:
         self._regions.clear()
@@ -400,6 +485,12 @@ def _message(
 def _id(*names: str | int | float | None) -> str:
     """Namespaces of nested graphs are longer than an id may be."""
     return hashlib.sha256(json.dumps(names).encode()).hexdigest()
+
+
+def _id_set(ids: Sequence[str]) -> set[str]:
+    if isinstance(ids, str):
+        raise TypeError(f"{ids!r} is one id. Pass a list of ids.")
+    return set(map(str, ids))
 
 
 def _config(thread_id: str, namespace: str, checkpoint_id: str) -> RunnableConfig:
