@@ -122,6 +122,7 @@ class Context:
     remove = blocking(AsyncContext.remove)
     rewind = blocking(AsyncContext.rewind)
     compact = blocking(AsyncContext.compact)
+    compact_with = blocking(AsyncContext.compact_with)
     claim = blocking(AsyncContext.claim)
     usage = blocking(AsyncContext.usage)
     info = blocking(AsyncContext.info)

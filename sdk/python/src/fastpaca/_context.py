@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import inspect
 import secrets
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Literal, overload
 
 from ._append import append, given, keyed
+from ._compaction import Messages, compact_with
 from ._draft import AsyncDraft
 from ._errors import FastpacaError
 from ._stream import AsyncStream, ContextFeed
@@ -226,6 +228,23 @@ class AsyncContext:
             body=body,
             repeat="never" if if_version is None and claim is None else "guarded",
         )
+
+    async def compact_with(
+        self, summarise: Callable[[Messages], Awaitable[str] | str], *, keep_ratio: float = 0.3, ttl_seconds: int = 120
+    ) -> bool:
+        """Replaces the older messages of the window with the text that ``summarise(messages)`` returns. The newest
+        turns stay, up to ``keep_ratio`` of the budget. Other workers are kept out for ``ttl_seconds``. False if there
+        is no need, another worker is compacting, or a message was changed meanwhile."""
+
+        async def text(messages: Messages) -> str:
+            summary = summarise(messages)
+            if not inspect.isawaitable(summary):
+                return summary
+            if not self._transport.net.is_async:
+                raise TypeError("summarise is asynchronous. Use an AsyncClient, or a blocking function.")
+            return await summary
+
+        return await compact_with(self, text, keep_ratio=keep_ratio, ttl_seconds=ttl_seconds)
 
     async def claim(self, *, ttl_seconds: int = 120, claim: str | None = None) -> Claim:
         """Claims the right to compact, so that one worker at a time summarises. Pass ``claim`` to extend one, and

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import sys
+from collections.abc import Mapping
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Literal, cast
 
-from ._blocking import Client, client_over
+from ._adapter import async_context
+from ._blocking import Client, Context
 from ._client import AsyncClient
+from ._context import AsyncContext
 from ._errors import FastpacaError
-from ._net import AsyncioNet
 from ._types import Message, NewMessage
 
 if TYPE_CHECKING:
@@ -19,50 +23,60 @@ LAYOUT = "fastpaca"
 TAIL_MAX = 1000
 UNANSWERED = "No result was recorded for this call."
 """Output that the window gives a call without a result."""
+DEFAULTS = {
+    "token_budget": 8000,
+    "policy": {"strategy": "last_n", "config": {"limit": 400, "target_ratio": 0.5, "pin": True}},
+}
+"""Settings of a context for which nobody chose any."""
+ATTEMPTS = 20
+_compaction_input: ContextVar[tuple[str, list[Message]]] = ContextVar("compaction_input")
+"""Session id and messages that the compaction of the current task has read."""
 
 
 class FastpacaSession:
     """Each item is one message of the context ``session_id``. Without ``client``: that of ``FASTPACA_URL``.
 
-    ``history``: a run sends the model ``"all"`` items, or the ``"window"`` that fits the token budget.
+    ``context`` replaces both. ``settings`` are those of ``client.context``, and apply when the context is created.
+
+    ``history``: a run sends the model ``"all"`` items, or the ``"window"`` that fits the token budget. The default is
+    the window if the context was given a budget or a policy, or was compacted.
     """
 
     def __init__(
         self,
-        session_id: str,
+        session_id: str | None = None,
         client: Client | AsyncClient | None = None,
-        session_settings: SessionSettings | None = None,
+        session_settings: SessionSettings | Mapping[str, Any] | None = None,
         *,
-        history: Literal["all", "window"] = "all",
+        context: Context | AsyncContext | None = None,
+        settings: Mapping[str, Any] | None = None,
+        history: Literal["all", "window"] | None = None,
     ) -> None:
-        if history not in ("all", "window"):
+        source = context or session_id
+        if source is None or (context is not None and session_id is not None):
+            raise TypeError("Pass either session_id or context.")
+        if isinstance(session_settings, Mapping):
+            session_settings = _session_settings(session_settings)
+        if history not in ("all", "window", None):
             raise ValueError(f"history is {history!r}. Pass 'all' or 'window'.")
         if history == "window" and session_settings is not None and session_settings.limit is not None:
             raise ValueError(f"limit={session_settings.limit} would replace the window. Set a token budget instead.")
         self._history = history
-        self.session_id = session_id
+        self._context = async_context(source, client, settings)
+        self.session_id = self._context.id
         self.session_settings = session_settings
-        self._context = client_over(AsyncioNet(), client).context(session_id)
 
     async def get_items(self, limit: int | None = None) -> list[TResponseInputItem]:
-        if limit is None and self.session_settings is not None:
-            limit = self.session_settings.limit
-        if limit is not None and limit <= 0:
-            return []
+        limit = self._limit(limit)
         try:
             # The runner checks its own writes with a limit, and must then get the log.
-            if limit is None and self._history == "window":
+            if limit is None and await self._uses_window():
                 return await self._window()
-            if limit is not None and limit <= TAIL_MAX:
-                messages = await self._context.get_tail(limit=limit)
-            else:
-                messages = [message async for message in self._context.messages()][-(limit or 0) :]
-            items = await self._items_of(messages)
+            return (await self._items_of(await self._newest(limit)))[-(limit or 0) :]
         except FastpacaError as error:
             if error.code != "context_not_found":
                 raise
             return []
-        return items if limit is None else items[-limit:]
 
     async def add_items(self, items: list[TResponseInputItem]) -> None:
         if items:
@@ -85,6 +99,58 @@ class FastpacaSession:
         if await self._newest():
             await self._context.rewind(0)
 
+    async def _read_compaction_items(self, limit: int | None) -> tuple[list[TResponseInputItem], bool]:
+        """Hook of ``OpenAIResponsesCompactionSession``, which replaces the log and so must not read the window."""
+        limit = self._limit(limit)
+        methods = ("get_items", "add_items", "clear_session")
+        # A subclass may store items in its own way, for example encrypted.
+        if any(getattr(type(self), name) is not getattr(FastpacaSession, name) for name in methods):
+            _compaction_input.set(("", []))
+            items = await self.get_items(sys.maxsize if limit is None else limit)
+        else:
+            messages = await self._newest(limit)
+            _compaction_input.set((self.session_id, messages))
+            items = (await self._items_of(messages))[-(limit or 0) :]
+        return items, limit is None or len(items) < limit
+
+    async def _atomic_replace_items(self, items: list[TResponseInputItem]) -> bool:
+        """Hook of the same class. Keeps the messages that others appended during the compaction."""
+        session_id, read = _compaction_input.get(("", []))
+        if session_id != self.session_id or not read:
+            return False
+        replacement = [_from_item(cast("dict[str, Any]", item)) for item in items]
+        for _ in range(ATTEMPTS):
+            version = (await self._context.info())["version"]
+            stored = [message async for message in self._context.messages(from_seq=read[0]["seq"])]
+            if stored[: len(read)] != read:
+                break
+            try:
+                await self._context.rewind(0, [*replacement, *stored[len(read) :]], if_version=version)
+                return True
+            except FastpacaError as error:
+                if error.code != "conflict":
+                    raise
+        raise FastpacaError(
+            f"Session {session_id} changed during its compaction. Compact it again.", code="conflict", status=409
+        )
+
+    def _limit(self, limit: int | None) -> int | None:
+        return self.session_settings.limit if limit is None and self.session_settings is not None else limit
+
+    async def _uses_window(self) -> bool:
+        if self._history is not None:
+            return self._history == "window"
+        if DEFAULTS.keys() & self._context._settings.keys():
+            return True
+        info = await self._context.info()
+        if any(info.get(name) != value for name, value in DEFAULTS.items()):
+            return True
+        # Only appends so far, so no compaction.
+        if info["version"] == info["last_seq"] and "forked_from" not in info:
+            return False
+        window = await self._context.window(full=True, attachments="links")
+        return any(segment["type"] == "summary" for segment in window["segments"])
+
     async def _window(self) -> list[TResponseInputItem]:
         window = await self._context.window(for_="openai-responses")
         system = [{"role": "system", "content": window["instructions"]}] if "instructions" in window else []
@@ -104,13 +170,25 @@ class FastpacaSession:
         ]
         return cast("list[TResponseInputItem]", found)
 
-    async def _newest(self) -> list[Message]:
+    async def _newest(self, limit: int | None = 1) -> list[Message]:
+        if limit is not None and limit <= 0:
+            return []
         try:
-            return await self._context.get_tail(limit=1)
+            if limit is not None and limit <= TAIL_MAX:
+                return await self._context.get_tail(limit=limit)
+            return [message async for message in self._context.messages()][-(limit or 0) :]
         except FastpacaError as error:
             if error.code != "context_not_found":
                 raise
             return []
+
+
+def _session_settings(fields: Mapping[str, Any]) -> SessionSettings:
+    from agents.memory import SessionSettings
+
+    if unknown := fields.keys() - SessionSettings().to_dict().keys():
+        raise TypeError(f"session_settings has unknown fields {sorted(unknown)}. Pass those of SessionSettings.")
+    return SessionSettings(**fields)
 
 
 def _reopen_calls(items: list[dict[str, Any]]) -> list[dict[str, Any]]:

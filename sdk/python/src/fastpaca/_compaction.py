@@ -1,0 +1,80 @@
+"""The compaction loop: claim, read the window, summarise its older part, replace it."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any
+
+from ._errors import FastpacaError
+
+if TYPE_CHECKING:
+    from ._context import AsyncContext
+
+Messages = list[dict[str, Any]]
+Summarise = Callable[[Messages], Awaitable[str]]
+
+
+async def compact_with(context: AsyncContext, summarise: Summarise, *, keep_ratio: float, ttl_seconds: int) -> bool:
+    if not 0 <= keep_ratio < 1:
+        raise ValueError(f"keep_ratio is {keep_ratio}. Pass a share of the budget from 0 to below 1.")
+    if not 1 <= ttl_seconds <= 3600:
+        raise ValueError(f"ttl_seconds is {ttl_seconds}. Pass 1 to 3600.")
+    # A claim is a write, and most calls have nothing to do.
+    if not (await context.info())["needs_compaction"]:
+        return False
+    try:
+        claim = (await context.claim(ttl_seconds=ttl_seconds))["claim"]
+    except FastpacaError as error:
+        if error.code != "claim_held":
+            raise
+        return False
+    is_compacted = False
+    try:
+        is_compacted = await _compact(context, summarise, claim=claim, keep_ratio=keep_ratio)
+        return is_compacted
+    finally:
+        if not is_compacted:
+            # A claim that cannot be returned expires.
+            with contextlib.suppress(FastpacaError):
+                await context.claim(ttl_seconds=0, claim=claim)
+
+
+async def _compact(context: AsyncContext, summarise: Summarise, *, claim: str, keep_ratio: float) -> bool:
+    window = await context.window(full=True)
+    messages = window["messages"]
+    start = next((i for i, each in enumerate(messages) if each["role"] not in ("system", "developer")), len(messages))
+    end = start + _first_kept(messages[start:], window["token_budget"] * keep_ratio)
+    # Summarising only the last summary again would gain nothing.
+    if not window["needs_compaction"] or not any("seq" in each for each in messages[start:end]):
+        return False
+    summary = await summarise(messages[start:end])
+    if not isinstance(summary, str) or not summary.strip():
+        raise ValueError(f"summarise returned {summary!r}. Return the text of the summary.")
+    # The system prompt stays unchanged, so that the prompt cache still covers it.
+    replacement = [{name: each[name] for name in ("role", "parts", "metadata")} for each in messages[:start]]
+    parts = [{"type": "text", "text": f"Summary of the conversation so far: {summary}"}]
+    replacement.append({"role": "user", "parts": parts})
+    seq = messages[end]["seq"] if end < len(messages) else window["segments"][-1]["to_seq"] + 1
+    try:
+        await context.compact(replacement, keep_from_seq=seq, claim=claim)
+    except FastpacaError as error:
+        # An edit, another worker, or an attempt without an answer has ended the claim.
+        if error.code not in ("conflict", "claim_held"):
+            raise
+        if error.outcome != "unknown":
+            return False
+        return any(each["parts"] == parts for each in (await context.window(full=True))["messages"])
+    return True
+
+
+def _first_kept(messages: Messages, tokens: float) -> int:
+    """Keeps whole turns from the end, up to ``tokens``, and always the last one."""
+    first = len(messages)
+    for index, message in reversed(list(enumerate(messages))):
+        tokens -= message["token_count"]
+        if "seq" not in message or (tokens < 0 and first < len(messages)):
+            break
+        if message["role"] in ("user", "human"):
+            first = index
+    return first

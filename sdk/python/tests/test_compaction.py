@@ -1,0 +1,93 @@
+"""``compact_with``, and sessions with settings and concurrent writers."""
+
+import unittest
+
+import httpx
+from agents.memory import OpenAIResponsesCompactionSession
+from openai import AsyncOpenAI
+
+from fastpaca import AsyncClient, Client, FastpacaError
+from fastpaca.openai_agents import FastpacaSession
+from proxy import Proxy
+from test_client import new_id, text
+
+TURNS = [{"role": role, "content": f"{i} " + "word " * 500} for i in range(10) for role in ("user", "assistant")]
+LATE = {"role": "user", "content": "late"}
+
+
+class CompactWithTest(unittest.IsolatedAsyncioTestCase):
+    def setUp(self) -> None:
+        self.chat = Client().context(new_id(), budget=4000, policy={"strategy": "manual"})
+        self.chat.append([{"role": "system", "content": "Help."}, *TURNS])
+
+    async def test_it_keeps_the_system_prompt_the_last_turn_and_late_messages(self) -> None:
+        async def summarise(messages):
+            self.assertFalse(self.chat.compact_with(self.fail))
+            self.chat.append(LATE)
+            return str(len(messages))
+
+        self.assertTrue(await AsyncClient().context(self.chat.id).compact_with(summarise))
+        expected = ["Help.", "Summary of the conversation so far: 18", *[TURNS[-1]["content"]] * 2, "late"]
+        self.assertEqual([text(m) for m in self.chat.window()["messages"]], expected)
+        self.assertFalse(self.chat.compact_with(self.fail))
+
+    def test_a_failed_or_outdated_summary_changes_nothing(self) -> None:
+        with self.assertRaisesRegex(ValueError, "returned None"):
+            self.chat.compact_with(lambda _: None)
+        self.assertFalse(self.chat.compact_with(lambda _: str(self.chat.remove(2))))
+        self.assertEqual(self.chat.info()["message_count"], 20)
+        self.assertTrue(self.chat.compact_with(lambda _: "short"))
+
+    def test_it_reports_a_compaction_whose_answer_was_lost(self) -> None:
+        proxy = Proxy(is_lossy=True)
+        self.addCleanup(proxy.close)
+        self.assertTrue(Client(proxy.url).context(self.chat.id).compact_with(lambda _: "short"))
+
+
+class SessionSettingsTest(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        self.client = Client()
+        self.chat = self.client.context(new_id())
+        self.session = FastpacaSession(self.chat.id, self.client)
+        await self.session.add_items(TURNS)
+
+    async def test_budget_and_metadata_apply(self) -> None:
+        settings = {"budget": 2000, "metadata": {"user": new_id()}}
+        for session in (
+            FastpacaSession(context=self.client.context(new_id(), **settings)),
+            FastpacaSession(new_id(), settings=settings),
+        ):
+            await session.add_items(TURNS)
+            self.assertEqual(len(await session.get_items()), 2)
+            self.assertEqual(len(await FastpacaSession(session.session_id).get_items()), 2)
+            self.assertEqual(await FastpacaSession(session.session_id, history="all").get_items(), TURNS)
+        self.assertEqual(len(list(self.client.contexts(metadata=settings["metadata"]))), 2)
+
+    async def test_without_a_chosen_budget_it_returns_everything_until_a_compaction(self) -> None:
+        await self.session.pop_item()
+        self.assertEqual(await self.session.get_items(), TURNS[:-1])
+        self.chat.compact([LATE])
+        self.assertEqual(len(await self.session.get_items()), 1)
+
+    async def test_session_settings_may_be_a_dictionary(self) -> None:
+        self.assertEqual(await FastpacaSession(self.chat.id, None, {"limit": 3}).get_items(), TURNS[-3:])
+        with self.assertRaisesRegex(TypeError, "limt"):
+            FastpacaSession(self.chat.id, None, {"limt": 3})
+
+    async def compact(self, meanwhile):
+        async def answer(_):
+            await meanwhile
+            return httpx.Response(200, json={"output": [{"type": "compaction", "encrypted_content": "short"}]})
+
+        openai = AsyncOpenAI(api_key="k", http_client=httpx.AsyncClient(transport=httpx.MockTransport(answer)))
+        wrapper = OpenAIResponsesCompactionSession("c", self.session, client=openai, compaction_mode="input")
+        await wrapper.run_compaction({"force": True})
+
+    async def test_a_compaction_by_openai_keeps_what_another_writer_appended(self) -> None:
+        await self.compact(FastpacaSession(self.chat.id).add_items([LATE]))
+        self.assertEqual((await self.session.get_items())[1:], [LATE])
+
+    async def test_a_compaction_by_openai_does_not_restore_a_cleared_session(self) -> None:
+        with self.assertRaisesRegex(FastpacaError, "changed during"):
+            await self.compact(FastpacaSession(self.chat.id).clear_session())
+        self.assertEqual(await self.session.get_items(), [])
