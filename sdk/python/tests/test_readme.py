@@ -24,7 +24,7 @@ PROGRAM = re.compile(r"Save (?:this|it) as `([\w.]+)`:\n\n```python\n(.*?)```\n\
 class ReadmeTest(unittest.TestCase):
     def test_the_code_runs(self) -> None:
         # What applications have already.
-        names = {"answer": lambda messages: ["Tomor", "row."]}
+        names = {"answer": lambda messages: ["Tomor", "row."], "summarise": lambda messages: "A trip."}
 
         async def play() -> None:
             for code in re.findall(r"```python\n(.*?)```", PROGRAM.sub("", README), re.DOTALL):

@@ -133,11 +133,16 @@ class Context:
         return Context(run(self._inner.fork(new_id, at_seq=at_seq, metadata=metadata)))
 
     def draft(
-        self, draft_id: str | None = None, *, metadata: dict[str, Any] | None = None, ttl_seconds: int | None = None
+        self,
+        draft_id: str | None = None,
+        *,
+        metadata: dict[str, Any] | None = None,
+        ttl_seconds: int | None = None,
+        on_stop: Callable[[], object] | None = None,
     ) -> Draft:
         """A draft: an answer that is stored while it is written. Without an id a new one; ``latest`` is the newest
-        open one, to read."""
-        return Draft(self._inner.draft(draft_id, metadata=metadata, ttl_seconds=ttl_seconds))
+        open one, to read. ``on_stop`` is called once when somebody stops it, also while nothing is written."""
+        return Draft(self._inner.draft(draft_id, metadata=metadata, ttl_seconds=ttl_seconds, on_stop=on_stop))
 
     def stream(
         self, *, cursor: int | None = None, include_messages: bool = True, drafts: bool = False

@@ -275,15 +275,21 @@ class AsyncContext:
         return await self._transport.send("POST", f"{self._path}/usage", body=body)
 
     def draft(
-        self, draft_id: str | None = None, *, metadata: Mapping[str, Any] | None = None, ttl_seconds: int | None = None
+        self,
+        draft_id: str | None = None,
+        *,
+        metadata: Mapping[str, Any] | None = None,
+        ttl_seconds: int | None = None,
+        on_stop: Callable[[], object] | None = None,
     ) -> AsyncDraft:
         """A draft: an answer that is stored while it is written. Without an id a new one; ``latest`` is the newest
-        open one, to read."""
+        open one, to read. ``on_stop`` is called once when somebody stops it, also while nothing is written."""
         return AsyncDraft(
             self._transport,
             f"{self._path}/drafts",
             draft_id or secrets.token_hex(16),
             given(metadata=metadata, ttl_seconds=ttl_seconds),
+            on_stop=on_stop,
         )
 
     def stream(

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import inspect
 import json
-from collections.abc import Mapping
+import weakref
+from collections.abc import Callable, Mapping
 from typing import Any, overload
 
 from ._append import append
 from ._errors import FastpacaError
+from ._keep_alive import KeepAlive
 from ._stream import AsyncStream
 from ._transport import Transport, segment
 from ._types import Appended, AppendedList, NewMessage, NewMessages
@@ -19,7 +22,17 @@ LATEST = "latest"
 
 
 class AsyncDraft:
-    def __init__(self, transport: Transport, drafts: str, draft_id: str, settings: Mapping[str, Any]) -> None:
+    def __init__(
+        self,
+        transport: Transport,
+        drafts: str,
+        draft_id: str,
+        settings: Mapping[str, Any],
+        *,
+        on_stop: Callable[[], object] | None = None,
+    ) -> None:
+        if on_stop is not None and (not callable(on_stop) or inspect.iscoroutinefunction(on_stop)):
+            raise TypeError(f"on_stop is {on_stop!r}. Pass a plain function, such as the cancel of a task.")
         self.id = draft_id
         self.stopped = False
         """True after somebody has called ``stop``: end the model call, then finish the draft with what there is."""
@@ -29,13 +42,22 @@ class AsyncDraft:
         self._path = f"{drafts}/{segment(draft_id)}"
         self._offset: int | None = None
         self._is_ended = False
+        self._on_stop = [on_stop] if on_stop else []
+        self._keep_alive: KeepAlive | None = None
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**vars(self), "_keep_alive": None}
 
     async def open(self) -> None:
-        """Opens the draft before its first chunk, so that readers find it while the model thinks."""
+        """Opens the draft before its first chunk, so that readers find it while the model thinks. From then on
+        it is kept alive, for up to 15 minutes without a chunk."""
         if self._offset is None:
             self._offset = (await self._transport.send("POST", self._drafts, body={"id": self.id, **self._settings}))[
                 "offset"
             ]
+        if not self._is_ended and not (self._keep_alive and self._keep_alive.is_running()):
+            self._keep_alive = KeepAlive(self._transport, self._drafts, {"id": self.id, **self._settings})
+            self._keep_alive.start(weakref.WeakMethod(self._note_stop))
 
     async def add(self, *chunks: Any) -> None:
         """Adds chunks, any JSON. Returns when they are stored."""
@@ -45,7 +67,10 @@ class AsyncDraft:
                 "POST", self._path, body={"offset": self._offset, "chunks": chunks[first : first + CHUNKS_MAX]}
             )
             self._offset = answer["offset"]
-            self.stopped = answer["stop"]
+            if self._keep_alive:
+                self._keep_alive.note_chunk()
+            if answer["stop"]:
+                self._note_stop()
 
     @overload
     async def finish(
@@ -59,11 +84,13 @@ class AsyncDraft:
         self, message: NewMessage | NewMessages, *, if_version: int | None = None, idempotency_key: str | None = None
     ) -> Appended | AppendedList:
         """Appends the final messages and ends the draft, both or neither."""
+        # A late stop must not cancel the call that saves the answer.
+        self._on_stop.clear()
         await self.open()
         appended = await append(
             self._transport, f"{self._path}/finish", message, idempotency_key, if_version=if_version
         )
-        self._is_ended = True
+        self._end()
         return appended
 
     async def stop(self) -> None:
@@ -79,7 +106,7 @@ class AsyncDraft:
 
     async def delete(self) -> None:
         """Ends the draft without a message."""
-        self._is_ended = True
+        self._end()
         await self._transport.send("DELETE", self._path)
 
     def stream(self, *, offset: int = 0) -> AsyncStream[Any]:
@@ -95,6 +122,20 @@ class AsyncDraft:
         """Deletes a draft that was not finished."""
         if not self._is_ended:
             await self.delete()
+
+    def _end(self) -> None:
+        self._is_ended = True
+        if self._keep_alive:
+            self._keep_alive.end()
+
+    def _note_stop(self) -> None:
+        self.stopped = True
+        try:
+            # pop is atomic: the writer and the timer may both see the stop.
+            on_stop = self._on_stop.pop()
+        except IndexError:
+            return
+        on_stop()
 
 
 class DraftFeed:

@@ -1,0 +1,82 @@
+"""Timer of an open draft: renews it and polls for a stop while its writer is silent."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import threading
+import time
+from collections.abc import Callable, Mapping
+from typing import Any
+from weakref import WeakMethod
+
+from ._errors import FastpacaError
+from ._net import run
+from ._transport import Transport
+
+TICK_MAX = 1.0
+TTL_DEFAULT = 60
+SILENCE_MAX = 15 * 60
+"""Seconds without a chunk after which a draft is left to expire."""
+
+
+class KeepAlive:
+    def __init__(self, transport: Transport, drafts: str, body: Mapping[str, Any]) -> None:
+        """``body`` opened the draft. Sending it again renews the draft."""
+        self._transport = transport
+        self._drafts = drafts
+        self._body = body
+        self._period = body.get("ttl_seconds", TTL_DEFAULT) / 3
+        self._written_at = self._renewed_at = time.monotonic()
+        self._pid = os.getpid()
+        self._task: asyncio.Task[None] | None = None
+        self._is_ended = False
+
+    def start(self, on_stop: WeakMethod[Callable[[], None]]) -> None:
+        """The reference is weak, so that the timer ends when the draft is dropped."""
+        ticks = self._run(on_stop)
+        if self._transport.net.is_async:
+            self._task = asyncio.create_task(ticks)
+        else:
+            threading.Thread(target=run, args=(ticks,), name="fastpaca-draft", daemon=True).start()
+
+    def is_running(self) -> bool:
+        if self._task and self._task.get_loop().is_closed():
+            return False
+        return not self._is_ended and self._pid == os.getpid()
+
+    def note_chunk(self) -> None:
+        self._written_at = self._renewed_at = time.monotonic()
+
+    def end(self) -> None:
+        if self._task and self.is_running():
+            self._task.get_loop().call_soon_threadsafe(self._task.cancel)
+        self._is_ended = True
+
+    async def _run(self, on_stop: WeakMethod[Callable[[], None]]) -> None:
+        try:
+            while not self._is_ended and on_stop() and time.monotonic() - self._written_at < SILENCE_MAX:
+                written_at = self._written_at
+                await self._transport.net.sleep(min(TICK_MAX, self._period))
+                if written_at == self._written_at and not self._is_ended:
+                    await self._tick(on_stop)
+        finally:
+            self._is_ended = True
+
+    async def _tick(self, on_stop: WeakMethod[Callable[[], None]]) -> None:
+        try:
+            drafts = (await self._transport.send("GET", self._drafts))["drafts"]
+            own = next((each for each in drafts if each["draft"] == self._body["id"]), None)
+            if own is None or self._is_ended:
+                self._is_ended = True
+                return
+            if own["stop"] and (notify := on_stop()):
+                notify()
+            # Also after a stop: a blocking tool cannot be interrupted, and its writer must finish.
+            if (now := time.monotonic()) - self._renewed_at >= self._period:
+                await self._transport.send("POST", self._drafts, body=self._body)
+                self._renewed_at = now
+        except FastpacaError as error:
+            # The writer's next call gets the same refusal.
+            if 400 <= error.status < 500 and error.status != 429:
+                self._is_ended = True

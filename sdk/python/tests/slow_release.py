@@ -1,0 +1,57 @@
+"""A released client and this one continue each other's sessions, threads and drafts.
+
+Run before a release: ``RELEASED_WHEEL=/path/to/fastpaca.whl sdk/python/test.sh slow_release``.
+"""
+
+import asyncio
+import os
+import subprocess
+import sys
+import unittest
+
+import fastpaca
+from fastpaca.langgraph import FastpacaSaver
+from fastpaca.openai_agents import FastpacaSession
+from test_langgraph import FILE, one_node
+
+
+def items(turn):
+    call = {"type": "function_call", "call_id": f"c{turn}", "name": "f", "arguments": "{}"}
+    output = {"type": "function_call_output", "call_id": f"c{turn}", "output": "word " * 5000}
+    return [{"role": "user", "content": f"é {turn}"}, call, output]
+
+
+def play(turn):
+    """Checks all earlier turns and adds one. The released client plays the even turns."""
+    assert (".whl" in fastpaca.__file__) == (turn % 2 == 0)
+    session = FastpacaSession("release")
+    assert asyncio.run(session.get_items()) == [item for n in range(turn) for item in items(n)]
+    asyncio.run(session.add_items(items(turn)))
+
+    saver, config = FastpacaSaver(), {"configurable": {"thread_id": "release"}}
+    graph = one_node(lambda _: {}, saver)
+    state = graph.invoke({"items": [turn], **({} if turn else {"file": FILE})}, config)
+    assert state == {"items": list(range(turn + 1)), "file": FILE}
+    assert len(list(saver.list(config))) == [3, 6, 9, 12, 4][turn]
+    if turn == 3:
+        graph.invoke({"items": ["undone"]}, {**config, "metadata": {"run_id": "undone"}})
+        saver.delete_for_runs(["undone"])
+        saver.prune(["release"])
+
+    draft = fastpaca.Client().context("release").draft("answer", ttl_seconds=600)
+    draft.add({"turn": turn})
+    with draft.stream() as chunks:
+        assert all(next(chunks) == {"turn": n} for n in range(turn + 1))
+    assert draft.stopped == (turn > 0)
+    draft.stop()
+
+
+class ReleaseTest(unittest.TestCase):
+    def test_each_reads_what_the_other_wrote(self) -> None:
+        for turn in range(5):
+            path = "" if turn % 2 else os.environ["RELEASED_WHEEL"]
+            subprocess.run([sys.executable, __file__, str(turn)], env=os.environ | {"PYTHONPATH": path}, check=True)
+
+
+if __name__ == "__main__":
+    play(int(sys.argv[1]))
