@@ -1,0 +1,106 @@
+"""Codec between messages of Pydantic AI and stored ones. Parts are stored as Pydantic AI writes
+them, and the other fields of a message in its metadata."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from itertools import groupby
+from typing import Any
+
+from pydantic_ai.messages import ModelMessage, ModelMessagesTypeAdapter
+
+from ._frameworks import LAYOUT, OPENING, layout_of, plain_text, standard_base64
+
+NAME = "pydantic-ai"
+Json = dict[str, Any]
+
+
+def encode(messages: list[ModelMessage], window_version: int | None) -> list[Json]:
+    """``window_version``: the window that the model answered, to which its thinking is bound."""
+    stored = []
+    for fields in json.loads(ModelMessagesTypeAdapter.dump_json(messages)):
+        parts = fields.pop("parts")
+        for part in parts:
+            _standardise_files([part.get("content"), part.get("audio")])
+        metadata: Json = {LAYOUT: {NAME: fields}}
+        if fields["kind"] == "request":
+            for role, run in groupby(parts, _request_role):
+                stored.append({"role": role, "parts": list(run), "metadata": metadata})
+            continue
+        if window_version is not None:
+            metadata["fastpaca_window"] = {"version": window_version}
+        stored.append({"role": "assistant", "parts": parts, "metadata": metadata})
+    return stored
+
+
+def decode(stored: Sequence[Mapping[str, Any]]) -> list[ModelMessage]:
+    messages: list[Json] = []
+    for fields, run in groupby(stored, _fields_of):
+        parts = [_part_of(part, message) for message in run for part in message["parts"]]
+        if parts:
+            messages.append({**fields, "parts": parts})
+    _quote_late_results(messages)
+    return ModelMessagesTypeAdapter.validate_json(json.dumps(messages))
+
+
+def with_opening(stored: list[Json]) -> list[Json]:
+    for index, message in enumerate(stored):
+        if message["role"] == "assistant":
+            opening = {"role": "user", "parts": [{"type": "text", "text": OPENING}]}
+            return [*stored[:index], opening, *stored[index:]]
+        if message["role"] != "system":
+            break
+    return stored
+
+
+def is_claude_thinking(part: Json) -> bool:
+    return part.get("part_kind") == "thinking" and part.get("provider_name") == "anthropic"
+
+
+def _request_role(part: Json) -> str:
+    # Cuts keep the system messages that open a log.
+    return "system" if part["part_kind"] == "system-prompt" else "user"
+
+
+def _standardise_files(content: Any) -> None:
+    if isinstance(content, list):
+        for item in content:
+            _standardise_files(item)
+    elif isinstance(content, dict):
+        if content.get("kind") == "binary" and {"data", "media_type", "identifier"} <= set(content):
+            content["data"] = standard_base64(content["data"])
+        else:
+            _standardise_files(list(content.values()))
+
+
+def _fields_of(message: Mapping[str, Any]) -> Json:
+    kind = "response" if message["role"] == "assistant" else "request"
+    return layout_of(message, NAME) or {"kind": kind}
+
+
+def _part_of(part: Json, message: Mapping[str, Any]) -> Json:
+    if "part_kind" in part:
+        return part
+    kinds = {"assistant": "text", "system": "system-prompt", "developer": "system-prompt"}
+    kind = kinds.get(message["role"], "user-prompt")
+    return {"part_kind": kind, "content": plain_text(part, "Pydantic AI")}
+
+
+def _quote_late_results(messages: list[Json]) -> None:
+    """Another run can pass or answer a call while its approved tool runs. Providers would refuse
+    that tool's result in every later request, so it becomes text."""
+    open_calls: list[str] = []
+    for message in messages:
+        parts = message["parts"]
+        if message["kind"] == "response":
+            open_calls = [part["tool_call_id"] for part in parts if "tool_call_id" in part]
+            continue
+        for index, part in enumerate(parts):
+            if part["part_kind"] != "tool-return":
+                continue
+            if part["tool_call_id"] in open_calls:
+                open_calls.remove(part["tool_call_id"])
+            else:
+                text = f"[late result of {part['tool_name']}] {json.dumps(part['content'])}"
+                parts[index] = {"part_kind": "user-prompt", "content": text}

@@ -1,0 +1,236 @@
+"""Runs of Pydantic AI with its Anthropic client against the local model."""
+
+import asyncio
+import copy
+import json
+import os
+import random
+import unittest
+from typing import Any
+from unittest.mock import patch
+
+from pydantic_ai import Agent, BinaryContent, DeferredToolRequests, ModelHTTPError, RunContext, Tool, UserError
+from pydantic_ai.capabilities import ProcessHistory
+from pydantic_ai.messages import (
+    InstructionPart,
+    ModelRequest,
+    ModelResponse,
+    TextPart,
+    ThinkingPart,
+    ToolCallPart,
+    ToolReturnPart,
+)
+from pydantic_ai.models.anthropic import AnthropicModel
+from pydantic_ai.providers.anthropic import AnthropicProvider
+
+from fastpaca import AsyncClient, Client
+from fastpaca.pydantic_ai import FastpacaHistory
+
+from .model import Model
+
+TURN = ["user-prompt", "thinking", "text"]
+TOOL_TURN = ["user-prompt", "thinking", "tool-call", "tool-return", "thinking", "text"]
+
+
+async def rain() -> str:
+    return "rain"
+
+
+class HistoryTest(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        asyncio.get_running_loop().set_debug(False)
+        self.enterContext(patch.dict(os.environ, PYDANTIC_AI_NO_VERSION_CHECK="1"))
+        self.model = Model(self, thinks=True)
+        self.client = await self.enterAsyncContext(AsyncClient())
+        self.context = self.client.context(self.id())
+        self.history = FastpacaHistory(self.context)
+
+    def agent(self, tool: Any = rain, *, approval: bool = False, **options: Any) -> Agent[None, Any]:
+        provider = AnthropicProvider(base_url=self.model.url, api_key="none")
+        return Agent(
+            AnthropicModel("claude-sonnet-4-6", provider=provider),
+            tools=[Tool(tool, name="weather", requires_approval=approval)],
+            output_type=[str, DeferredToolRequests],
+            **options,
+        )
+
+    async def ask(self, agent: Agent[None, Any], question: Any, **options: Any) -> Any:
+        return await agent.run(question, capabilities=[self.history], **options)
+
+    async def kinds(self) -> list[str]:
+        return [part["part_kind"] async for message in self.context.messages() for part in message["parts"]]
+
+    async def test_it_stores_the_messages_of_each_run_once(self) -> None:
+        agent = self.agent(system_prompt="Be brief.", instructions="Be kind.")
+        results = [await self.ask(agent, text) for text in ("My name is Ada", "Weather?", "What is my name?")]
+        self.assertEqual(results[-1].output, "Your name is Ada.")
+        self.assertEqual(await self.kinds(), ["system-prompt", *TURN, *TOOL_TURN, *TURN])
+        self.assertEqual(await self.history.messages(), [m for result in results for m in result.new_messages()])
+        self.assertEqual(self.model.last.count("signature"), 3)
+        window = (await self.context.window(for_="openai"))["messages"]
+        self.assertEqual(window[0], {"role": "system", "content": "Be brief."})
+        self.assertEqual([message["content"] for message in window if message["role"] == "tool"], ["rain"])
+
+    async def test_every_way_to_run_saves(self) -> None:
+        agent = self.agent(capabilities=[self.history])
+        async with agent.run_stream("Weather?") as stream:
+            await stream.get_output()
+        async with agent.iter("Weather?") as run:
+            _ = [node async for node in run]
+        async with agent.run_stream_events("Weather?") as events:
+            _ = [event async for event in events]
+        blocking = FastpacaHistory(Client().context(self.id()))
+        await asyncio.to_thread(self.agent().run_sync, "Weather?", capabilities=[blocking])
+        self.assertEqual(await self.kinds(), TOOL_TURN * 4)
+
+    async def test_the_question_is_durable_before_the_model_is_called(self) -> None:
+        seen = []
+
+        def refuse() -> None:
+            seen.extend(Client().context(self.id()).get_tail())
+            raise AssertionError("refused")
+
+        self.model.on_request = refuse
+        with self.assertRaises(ModelHTTPError):
+            await self.ask(self.agent(), "My name is Ada")
+        self.assertEqual([message["parts"][0]["content"] for message in seen], ["My name is Ada"])
+        self.model.on_request = lambda: None
+        self.assertEqual((await self.ask(self.agent(), None)).output, "Hello Ada!")
+        self.assertEqual(await self.kinds(), TURN)
+
+    async def test_cuts_keep_the_system_prompt_and_only_valid_thinking(self) -> None:
+        agent = self.agent(system_prompt="Be brief.")
+        for strategy in ("last_n", "skip_parts", "manual"):
+            with self.subTest(strategy):
+                settings = {"budget": 400, "policy": {"strategy": strategy}}
+                self.history = FastpacaHistory(self.id() + strategy, self.client, settings=settings)
+                self.model.requests.clear()
+                dice = random.Random(1)
+                await self.ask(agent, "My name is Ada")
+                for _ in range(20):
+                    await self.ask(agent, dice.choice(["Weather?", "Hi"]) + " word" * dice.randrange(50))
+                    self.assertIn("Be brief.", self.model.last)
+                    self.assertLess(self.model.last.count(" word"), 400)
+                    self.assertEqual(self.model.requests[-1]["messages"][0]["role"], "user")
+                self.assertNotIn("My name is Ada", self.model.last)
+                # Over its budget, a manual window changes its beginning with each message.
+                if strategy != "manual":
+                    self.assertIn("signature", json.dumps(self.model.requests[-15:]))
+
+    async def test_thinking_behind_a_stripped_part_is_left_out(self) -> None:
+        await self.context.update(budget=400, policy={"strategy": "skip_parts", "config": {"skip_kinds": ["tool"]}})
+        thinking = ThinkingPart("Hm.", signature="old", provider_name="anthropic")
+        answer = ModelResponse([ToolCallPart("weather", {}, "c"), thinking, TextPart("My name is Bo")])
+        result = ModelRequest([ToolReturnPart("weather", "rain " * 200, "c")])
+        await self.history.add_messages([ModelRequest.user_text_prompt("Hi"), answer, result])
+        self.assertEqual((await self.ask(self.agent(), "word " * 100)).output, "Hello Bo!")
+        self.assertNotIn("rain", self.model.last)
+
+    async def test_history_all_ignores_the_budget(self) -> None:
+        self.history = FastpacaHistory(self.client.context(self.id(), budget=5), history="all")
+        await self.ask(self.agent(), "My name is Ada")
+        self.assertEqual((await self.ask(self.agent(), "What is my name?")).output, "Your name is Ada.")
+        self.assertEqual(await self.kinds(), TURN * 2)
+
+    async def test_a_summary_written_during_the_model_call_outdates_its_thinking(self) -> None:
+        await self.ask(self.agent(), "Hi")
+        summary = [{"role": "user", "content": "My name is Bo"}, *await self.context.get_tail(limit=1)]
+        self.model.on_request = lambda: Client().context(self.id()).compact(summary, keep_from_seq=3)
+        await self.ask(self.agent(), "Hi")
+        self.model.on_request = lambda: None
+        self.assertEqual((await self.ask(self.agent(), "What is my name?")).output, "Your name is Bo.", self.model.last)
+
+    async def test_compact_with_keeps_the_system_prompt(self) -> None:
+        await self.context.update(budget=100, policy={"strategy": "manual"})
+        agent = self.agent(system_prompt="Be brief.")
+        for text in ("word " * 80, "Weather?"):
+            await self.ask(agent, text)
+        self.assertTrue(Client().context(self.id()).compact_with(lambda messages: "My name is Bo"))
+        self.assertEqual((await self.ask(agent, "What is my name?")).output, "Your name is Bo.")
+        self.assertIn("Be brief.", str(self.model.requests[-1]["system"]))
+
+    async def test_concurrent_runs_lose_nothing(self) -> None:
+        agent = self.agent()
+        await asyncio.gather(*(self.ask(agent, f"Weather? {number}") for number in range(10)))
+        await self.ask(agent, "Hi")
+        self.assertCountEqual(await self.kinds(), TOOL_TURN * 10 + TURN)
+
+    async def test_the_chat_goes_on_after_a_cancelled_tool(self) -> None:
+        async def hang() -> None:
+            task.cancel()
+            await asyncio.Event().wait()
+
+        task = asyncio.create_task(self.ask(self.agent(hang), "Weather?"))
+        with self.assertRaises(asyncio.CancelledError):
+            await task
+        self.assertEqual((await self.kinds())[:3], TOOL_TURN[:3])
+        self.assertEqual((await self.ask(self.agent(), "My name is Ada")).output, "Hello Ada!")
+
+    async def test_an_approval_resumes_its_call(self) -> None:
+        agent = self.agent(approval=True)
+        requests = (await self.ask(agent, "Weather?")).output
+        await self.ask(agent, None, deferred_tool_results=requests.build_results(approve_all=True))
+        self.assertEqual(await self.kinds(), TOOL_TURN)
+
+    async def test_a_question_may_overtake_an_approved_tool(self) -> None:
+        async def slow() -> str:
+            await self.ask(agent, "Hi")
+            return "hail"
+
+        agent = self.agent(slow, approval=True)
+        requests = (await self.ask(agent, "Weather?")).output
+        await self.ask(agent, None, deferred_tool_results=requests.build_results(approve_all=True))
+        await self.ask(agent, "Hi")
+        self.assertIn("hail", self.model.last)
+
+    async def test_history_processors_change_the_request_but_not_the_log(self) -> None:
+        def redact(messages: list[Any]) -> list[Any]:
+            messages = copy.deepcopy(messages)
+            messages[0].parts[0].content = "Weather?"
+            return messages
+
+        await self.ask(self.agent(capabilities=[ProcessHistory(redact)]), "secret")
+        self.assertNotIn("secret", json.dumps(self.model.requests))
+        self.assertEqual(await self.kinds(), TOOL_TURN)
+
+    async def test_it_saves_what_the_framework_adds_to_a_request(self) -> None:
+        async def enqueue(ctx: RunContext[None]) -> str:
+            ctx.enqueue("My name is Bo")
+            return "rain"
+
+        agent = self.agent(enqueue, instructions=InstructionPart("Be kind.", name="tone", on_change="append"))
+        result = await self.ask(agent, "Weather?")
+        self.assertEqual(result.output, "Hello Bo!")
+        self.assertCountEqual(await self.kinds(), [*TOOL_TURN, "user-prompt", "instruction-baseline"])
+        self.assertIn("signature", self.model.last)
+
+    async def test_dynamic_system_prompts_are_current(self) -> None:
+        agent, days = self.agent(), iter(["Monday", "Tuesday"])
+        agent.system_prompt(dynamic=True)(lambda: next(days))
+        await self.ask(agent, "Hi")
+        await self.ask(agent, "Weather?")
+        self.assertIn("Tuesday", self.model.last)
+
+    async def test_a_file_may_be_larger_than_a_message(self) -> None:
+        data = random.Random(1).randbytes(2_000_000)
+        await self.ask(self.agent(), ["Look", BinaryContent(data, media_type="image/png")])
+        self.assertTrue((await self.history.messages())[0].parts[0].content[1].data == data)
+
+    async def test_clear_erases_and_leaves_the_id_usable(self) -> None:
+        await self.history.clear()
+        await self.history.add_messages((await self.agent().run("My name is Ada")).all_messages())
+        self.assertEqual((await self.ask(self.agent(), "What is my name?")).output, "Your name is Ada.")
+        await self.history.clear()
+        self.assertEqual((await self.ask(self.agent(), "What is my name?")).output, "Your name is unknown.")
+        self.assertNotIn("Ada", str([message async for message in self.context.messages(include="all")]))
+
+    async def test_bad_input_is_refused_before_anything_is_saved(self) -> None:
+        with self.assertRaisesRegex(ValueError, "'window' or 'all'"):
+            FastpacaHistory(self.context, history="some")
+        earlier = (await self.agent().run("Hi")).all_messages()
+        with self.assertRaisesRegex(UserError, "add_messages"):
+            await self.ask(self.agent(), "Hi", message_history=earlier)
+        await self.context.append({"role": "user", "parts": [{"type": "poll"}]})
+        with self.assertRaisesRegex(ValueError, "'poll'"):
+            await self.ask(self.agent(), "Hi")
+        self.assertEqual((await self.context.info())["message_count"], 1)
