@@ -1,0 +1,106 @@
+"""Codec between events of Google ADK and stored messages. The content becomes parts that windows
+and the console read; the other fields of an event are in the metadata."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from google.adk.events import Event
+from google.adk.sessions import State
+
+from ._frameworks import LAYOUT, OPENING, epoch_seconds, layout_of, plain_text, standard_base64
+
+NAME = "google-adk"
+Json = dict[str, Any]
+
+
+def encode(event: Event) -> Json:
+    delta = event.actions.state_delta
+    lasting = {key: value for key, value in delta.items() if not key.startswith(State.TEMP_PREFIX)}
+    event = event.model_copy(update={"actions": event.actions.model_copy(update={"state_delta": lasting})})
+    fields = json.loads(event.model_dump_json(by_alias=True, exclude_none=True))
+    content = fields.get("content", {})
+    parts = [_encode_part(part) for part in content.pop("parts")] if content.get("parts") else []
+    if any("functionResponse" in part for part in parts):
+        role = "tool"
+    else:
+        # A user message starts a turn, which a mere change of state does not.
+        role = "user" if parts and content.get("role", event.author) == "user" else "assistant"
+    return {"role": role, "parts": parts, "metadata": {LAYOUT: {NAME: fields}}}
+
+
+def decode(message: Mapping[str, Any]) -> Event:
+    fields = layout_of(message, NAME)
+    if fields is None:
+        return _foreign_event(message)
+    parts = [_decode_part(part) for part in message["parts"]]
+    content = {**fields.get("content", {}), "parts": parts} if parts else fields.get("content")
+    return Event.model_validate_json(json.dumps({**fields, "content": content}))
+
+
+def decode_window(log: list[Any], window: list[Json]) -> list[Event]:
+    """Events outside the window lose only their content: ADK's rewind computes the state from the
+    actions of all events."""
+    live = {message["seq"]: message for message in window if "seq" in message}
+    opening = [message for message in window if "seq" not in message and message["parts"]]
+    roles = [message["role"] for message in window if message["parts"]]
+    is_cut = any(message["seq"] not in live for message in log)
+    if is_cut and roles[:1] == ["assistant"]:
+        opening.insert(0, {"role": "user", "parts": [{"type": "text", "text": OPENING}]})
+    events = []
+    for message in log:
+        if message["seq"] in live:
+            events += [*map(decode, opening), decode(live[message["seq"]])]
+            opening = []
+        else:
+            events.append(decode({**message, "parts": []}).model_copy(update={"content": None}))
+    return [*events, *map(decode, opening)]
+
+
+def delta_of(message: Mapping[str, Any]) -> Json:
+    return (layout_of(message, NAME) or {}).get("actions", {}).get("stateDelta", {})
+
+
+def timestamp_of(message: Mapping[str, Any]) -> float:
+    if fields := layout_of(message, NAME):
+        return fields["timestamp"]
+    inserted = message.get("inserted_at")
+    return epoch_seconds(inserted) if inserted else 0
+
+
+def _foreign_event(message: Mapping[str, Any]) -> Event:
+    is_model = message["role"] == "assistant"
+    parts = [{"text": plain_text(part, "Google ADK")} for part in message["parts"]]
+    return Event.model_validate(
+        {
+            "id": f"fastpaca-{message['seq']}" if "seq" in message else "",
+            "author": "assistant" if is_model else "user",
+            "timestamp": timestamp_of(message),
+            "content": {"role": "model" if is_model else "user", "parts": parts},
+        }
+    )
+
+
+def _encode_part(part: Json) -> Json:
+    if "functionCall" in part or "functionResponse" in part:
+        for result in part.get("functionResponse", {}).get("parts", []):
+            if "data" in (file := result.get("inlineData", {})):
+                file["data"] = standard_base64(file["data"])
+        return part
+    if "text" in part:
+        return {"type": "reasoning" if part.get("thought") else "text", **part}
+    if "data" in (file := part.get("inlineData", {})):
+        data = standard_base64(file.pop("data"))
+        return {"type": "file", "mediaType": file.get("mimeType"), "data": data, **part}
+    if "fileUri" in (file := part.get("fileData", {})):
+        return {"type": "file", "mediaType": file.get("mimeType"), "url": file["fileUri"], **part}
+    return {"type": next(iter(part), "data-empty"), **part}
+
+
+def _decode_part(stored: Json) -> Json:
+    part = {name: value for name, value in stored.items() if name not in ("type", "mediaType", "url")}
+    if "data" in part:
+        part["inlineData"] = {**part["inlineData"], "data": part.pop("data")}
+    return part

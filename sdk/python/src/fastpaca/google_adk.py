@@ -1,0 +1,236 @@
+"""A session service of Google's Agent Development Kit.
+
+A session is a context: a header with the initial state, then one message for each event. Its state
+is the sum of their deltas. The state of an app or a user is a context with one message for each key.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import uuid
+from collections.abc import Callable, Mapping
+from copy import deepcopy
+from typing import Any, NamedTuple
+from urllib.parse import quote
+from weakref import WeakValueDictionary
+
+from google.adk.errors import StaleSessionError
+from google.adk.errors.already_exists_error import AlreadyExistsError
+from google.adk.errors.session_not_found_error import SessionNotFoundError
+from google.adk.events import Event, EventActions
+from google.adk.sessions import BaseSessionService, Session, State
+from google.adk.sessions.base_session_service import GetSessionConfig, ListSessionsResponse
+
+from ._adapter import async_client
+from ._adk_events import Json, decode, decode_window, delta_of, encode, timestamp_of
+from ._blocking import Client
+from ._client import AsyncClient
+from ._context import AsyncContext
+from ._errors import FastpacaError
+from ._frameworks import APPEND_MAX, LAYOUT, History, checked_history, ignore_missing, layout_of, read_log
+from ._types import Message
+
+HEADER = "google-adk-session"
+PREFIX_BYTES_MAX = 48
+SEGMENT_CHARS_MAX = 65
+"""With the prefix, three segments fit the 256 bytes of an id."""
+PARALLEL_READS = 8
+APPEND_ATTEMPTS = 5
+"""Attempts that a compaction or an edit may overtake; then the conflict is raised."""
+
+
+class SessionKey(NamedTuple):
+    app_name: str
+    user_id: str
+    session_id: str
+
+
+class FastpacaSessionService(BaseSessionService):
+    """Without ``client``: that of ``FASTPACA_URL``. ``prefix`` begins the id of each context.
+
+    ``settings``, or a function of the ``SessionKey``, apply when a session's context is created.
+    ``history``: only the events of the ``"window"`` have their content, or ``"all"``.
+    """
+
+    def __init__(
+        self,
+        client: Client | AsyncClient | None = None,
+        *,
+        settings: Mapping[str, Any] | Callable[[SessionKey], Mapping[str, Any]] | None = None,
+        history: History = "window",
+        prefix: str = "adk/",
+    ) -> None:
+        if len(prefix.encode()) > PREFIX_BYTES_MAX:
+            raise ValueError(f"prefix is {prefix!r}. Pass at most {PREFIX_BYTES_MAX} bytes.")
+        self._client = async_client(client)
+        self._settings = settings or {}
+        self._history = checked_history(history)
+        self._prefix = prefix
+        self._locks: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()
+
+    async def create_session(
+        self, *, app_name: str, user_id: str, state: Json | None = None, session_id: str | None = None
+    ) -> Session:
+        key = SessionKey(app_name, user_id, (session_id or "").strip() or str(uuid.uuid4()))
+        settings = self._settings(key) if callable(self._settings) else self._settings
+        header = encode(Event(author="user", actions=EventActions(state_delta=state or {})))
+        header["metadata"][LAYOUT][HEADER] = key._asdict()
+        try:
+            # The message id lets only one of several creators succeed.
+            header |= await self._context(key, settings).append({**header, "role": "system", "id": HEADER})
+        except FastpacaError as error:
+            if error.code != "message_exists":
+                raise
+            raise AlreadyExistsError(f"Session with id {key.session_id} already exists.") from error
+        await self._share(key, delta_of(header))
+        return _session_of(key, [header], await self._shared_state(key))
+
+    async def get_session(
+        self, *, app_name: str, user_id: str, session_id: str, config: GetSessionConfig | None = None
+    ) -> Session | None:
+        """With a ``config``, even an empty one, its selection of the log replaces the window."""
+        key = SessionKey(app_name, user_id, session_id.strip())
+        context = self._context(key)
+        log = await read_log(context)
+        if _key_of(log) is None:
+            return None
+        session = _session_of(key, log, await self._shared_state(key))
+        if config is None and self._history == "window":
+            session.events = decode_window(log[1:], (await context.window())["messages"])
+        else:
+            session.events = [decode(message) for message in _select(log[1:], config)]
+        return session
+
+    async def list_sessions(self, *, app_name: str, user_id: str | None = None) -> ListSessionsResponse:
+        prefix = self._context((app_name,) if user_id is None else (app_name, user_id)).id + "/"
+        found = self._client.contexts(prefix=prefix, status="active")
+        ids = [info["id"] async for info in found if info["message_count"] > 0]
+        sessions = []
+        shared: dict[str, Json] = {}
+        for start in range(0, len(ids), PARALLEL_READS):
+            contexts = [self._client.context(name) for name in ids[start : start + PARALLEL_READS]]
+            for context, log in zip(contexts, await asyncio.gather(*map(read_log, contexts)), strict=True):
+                key = _key_of(log)
+                if key is None or self._context(key).id != context.id:
+                    continue
+                if key.user_id not in shared:
+                    shared[key.user_id] = await self._shared_state(key)
+                sessions.append(_session_of(key, log, shared[key.user_id]))
+        sessions.sort(key=lambda session: (session.last_update_time, session.user_id, session.id))
+        return ListSessionsResponse(sessions=sessions)
+
+    async def delete_session(self, *, app_name: str, user_id: str, session_id: str) -> None:
+        """Erases the session. Its id stays usable, and the state of its app and user remains."""
+        context = self._context((app_name, user_id, session_id.strip()))
+        with ignore_missing():
+            await self._client.delete_context(context.id, purge=True, keep_id=True)
+
+    async def get_user_state(self, *, app_name: str, user_id: str) -> Json:
+        state = await self._read_state((app_name, user_id))
+        return {name.removeprefix(State.USER_PREFIX): value for name, value in state.items()}
+
+    async def append_event(self, session: Session, event: Event) -> Event:
+        if event.partial:
+            return event
+        key = SessionKey(session.app_name, session.user_id, session.id)
+        message = encode(event)
+        # Tasks that share a session object take turns; only other objects make it stale.
+        async with self._locks.setdefault(id(session), asyncio.Lock()):
+            seq = await self._append(self._context(key), session, message)
+            session._storage_update_marker = str(seq)
+            session.last_update_time = event.timestamp
+            await super().append_event(session, event)
+            await self._share(key, delta_of(message))
+        return event
+
+    async def _append(self, context: AsyncContext, session: Session, message: Json) -> int:
+        attempts = 0
+        while True:
+            attempts += 1
+            version = await _version_if_current(context, session)
+            try:
+                return (await context.append(message, if_version=version))["seq"]
+            except FastpacaError as error:
+                if error.code != "conflict" or attempts == APPEND_ATTEMPTS:
+                    raise
+
+    async def _share(self, key: SessionKey, delta: Json) -> None:
+        """Each key is upserted by itself, so that concurrent sessions keep each other's keys."""
+        for scope, path in ((State.APP_PREFIX, key[:1]), (State.USER_PREFIX, key[:2])):
+            messages = [_state_message(name, value) for name, value in delta.items() if name.startswith(scope)]
+            for start in range(0, len(messages), APPEND_MAX):
+                await self._context(path).append(messages[start : start + APPEND_MAX], upsert=True)
+
+    async def _shared_state(self, key: SessionKey) -> Json:
+        app, user = await asyncio.gather(self._read_state(key[:1]), self._read_state(key[:2]))
+        return app | user
+
+    async def _read_state(self, path: tuple[str, ...]) -> Json:
+        log = await read_log(self._context(path))
+        return {part["key"]: part["data"] for message in log for part in message["parts"]}
+
+    def _context(self, path: tuple[str, ...], settings: Mapping[str, Any] | None = None) -> AsyncContext:
+        """``path``: an app, an app and a user, or the key of a session."""
+        settings = dict(settings or {})
+        owner = dict(zip(SessionKey._fields, path, strict=False))
+        settings["metadata"] = {**owner, **settings.get("metadata", {})}
+        return self._client.context(self._prefix + "/".join(map(_segment, path)), **settings)
+
+
+async def _version_if_current(context: AsyncContext, session: Session) -> int:
+    version, tail = 0, []
+    with ignore_missing():
+        version = (await context.info())["version"]
+        tail = await context.get_tail(limit=1, attachments="links")
+    if not tail:
+        raise SessionNotFoundError(f"Session {session.id} not found. Create it with create_session.")
+    marker = session._storage_update_marker
+    # A session that went through JSON has no marker.
+    if marker != str(tail[0]["seq"]) if marker else timestamp_of(tail[0]) > session.last_update_time:
+        raise StaleSessionError(f"Session {session.id} has changed since it was read. Call get_session again.")
+    return version
+
+
+def _key_of(log: list[Message]) -> SessionKey | None:
+    fields = layout_of(log[0], HEADER) if log else None
+    return None if fields is None else SessionKey(**fields)
+
+
+def _session_of(key: SessionKey, log: list[Any], shared: Json) -> Session:
+    own = {
+        name: value
+        for message in log
+        for name, value in delta_of(message).items()
+        if not name.startswith((State.APP_PREFIX, State.USER_PREFIX))
+    }
+    session = Session(
+        app_name=key.app_name,
+        user_id=key.user_id,
+        id=key.session_id,
+        state=own | deepcopy(shared),
+        last_update_time=timestamp_of(log[-1]),
+    )
+    session._storage_update_marker = str(log[-1]["seq"])
+    return session
+
+
+def _select(log: list[Message], config: GetSessionConfig | None) -> list[Message]:
+    if config is not None and config.after_timestamp is not None:
+        log = [message for message in log if timestamp_of(message) >= config.after_timestamp]
+    if config is not None and config.num_recent_events is not None:
+        log = log[max(0, len(log) - config.num_recent_events) :]
+    return log
+
+
+def _state_message(key: str, value: Any) -> Json:
+    part = {"type": "data-state", "key": key, "data": value}
+    return {"id": _segment(key), "role": "state", "parts": [part], "token_count": 0}
+
+
+def _segment(name: str) -> str:
+    """Percent-encoded, or hashed if that is too long. No encoded name has a ``#``."""
+    encoded = quote(name, safe="@:")
+    if len(encoded) <= SEGMENT_CHARS_MAX:
+        return encoded
+    return "#" + hashlib.sha256(name.encode()).hexdigest()

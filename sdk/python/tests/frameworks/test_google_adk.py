@@ -1,0 +1,193 @@
+"""The session service: compared with ADK's own, and in runs against the local model."""
+
+import asyncio
+import datetime
+import os
+import random
+import unittest
+import uuid
+from typing import Any
+from unittest.mock import patch
+
+from google.adk import Agent, Runner
+from google.adk.errors import StaleSessionError
+from google.adk.errors.already_exists_error import AlreadyExistsError
+from google.adk.errors.session_not_found_error import SessionNotFoundError
+from google.adk.events import Event, EventActions
+from google.adk.models import Gemini
+from google.adk.sessions import BaseSessionService, Session
+from google.adk.sessions.base_session_service import GetSessionConfig
+from google.adk.sessions.sqlite_session_service import SqliteSessionService
+from google.adk.tools import ToolContext
+from google.genai.types import Content, Part
+
+from fastpaca import AsyncClient, FastpacaError
+from fastpaca.google_adk import FastpacaSessionService
+
+from .model import Model
+
+USER = {"app_name": "shop", "user_id": "ada"}
+KEY = {**USER, "session_id": "s"}
+PARTS = [
+    Part(),
+    Part(text=""),
+    Part(text="Hm", thought=True, thought_signature=b"\xfb\xff"),
+    Part.from_bytes(data=b"\xfb\xff\xfe", mime_type="image/png"),
+    Part.from_uri(file_uri="gs://files/a.pdf", mime_type="application/pdf"),
+    Part.from_function_call(name="f", args={"snake_case": None}),
+    Part.from_function_response(name="f", response={"n": 2**60 + 1}),
+    Part.from_executable_code(code="1", language="PYTHON"),
+]
+VALUES = [None, 1.5, 2**60 + 1, "ü", {"a": None}, {"b": [1]}, datetime.date(2026, 1, 5)]
+
+
+def change(delta: dict[str, Any], **fields: Any) -> Event:
+    return Event(author="user", actions=EventActions(state_delta=delta), **fields)
+
+
+def weather(tool_context: ToolContext) -> str:
+    """Tells the weather."""
+    tool_context.state["calls"] = tool_context.state.get("calls", 0) + 1
+    return "rain"
+
+
+async def random_call(service: BaseSessionService, seed: int) -> object:
+    dice = random.Random(seed)
+    user = {"app_name": dice.choice(["a", "a/b"]), "user_id": dice.choice(["b", "", "ü" * 300])}
+    key = {**user, "session_id": dice.choice(["b/..", " s ", "s"])}
+    delta = {dice.choice(["", "app:", "user:", "temp:"]) + name: dice.choice(VALUES) for name in "xy"}
+    match dice.choice(["create", "create", "delete", "list", "user", *["get", "append"] * 4]):
+        case "create":
+            try:
+                return (await service.create_session(**key, state=delta)).state
+            except AlreadyExistsError:
+                return "exists"
+        case "delete":
+            return await service.delete_session(**key)
+        case "list":
+            found = await service.list_sessions(**dice.choice([user, {"app_name": "a"}]))
+            return [(session.user_id, session.id, session.state) for session in found.sessions]
+        case "user":
+            return await service.get_user_state(**user)
+        case "get":
+            count, after = dice.choice([None, 0, 2]), dice.choice([None, 4e9 + seed - 50])
+            config = dice.choice([None, GetSessionConfig(num_recent_events=count, after_timestamp=after)])
+            session = await service.get_session(**key, config=config)
+        case _:
+            content = dice.choice([None, *[Content(role="user", parts=dice.sample(PARTS, n)) for n in (0, 2, 3)]])
+            event = change(delta, id=str(seed), timestamp=4e9 + seed, content=content, partial=seed % 9 == 0)
+            if session := await service.get_session(**key):
+                await service.append_event(session, event)
+    return session and session.model_dump(exclude={"last_update_time"})
+
+
+class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        asyncio.get_running_loop().set_debug(False)
+        self.enterContext(patch.dict(os.environ, GOOGLE_API_KEY="none"))
+        self.model = Model(self)
+        self.client = await self.enterAsyncContext(AsyncClient())
+        self.prefix = f"{uuid.uuid4()}/"
+        self.context = self.client.context(f"{self.prefix}shop/ada/s")
+        self.use()
+
+    def use(self, **options: Any) -> None:
+        self.service = FastpacaSessionService(self.client, prefix=self.prefix, **options)
+        model = Gemini(model="gemini-flash-latest", base_url=self.model.url)
+        agent = Agent(name="clerk", model=model, tools=[weather])
+        self.runner = Runner(app_name="shop", agent=agent, session_service=self.service, auto_create_session=True)
+
+    async def ask(self, text: str) -> Event:
+        question = Content(role="user", parts=[Part(text=text)])
+        events = self.runner.run_async(user_id="ada", session_id="s", new_message=question)
+        return [event async for event in events][-1]
+
+    async def test_random_calls_give_the_results_of_the_sqlite_service(self) -> None:
+        self.use(settings={"budget": 1_000_000})
+        reference = SqliteSessionService(":memory:")
+        self.addAsyncCleanup(reference.close)
+        for seed in range(600):
+            self.assertEqual(await random_call(self.service, seed), await random_call(reference, seed), seed)
+
+    async def test_a_run_is_remembered_and_readable_as_a_window(self) -> None:
+        for text in ("My name is Ada", "Weather?", "What is my name?"):
+            self.use()
+            answer = await self.ask(text)
+        self.assertEqual(answer.content.parts[0].text, "Your name is Ada.")
+        self.assertIn("thoughtSignature", self.model.last)
+        window = (await self.context.window(for_="openai"))["messages"]
+        self.assertEqual(window[0], {"role": "user", "content": "My name is Ada"})
+        self.assertEqual(window[3]["tool_calls"][0]["function"]["name"], "weather")
+        self.assertEqual(window[4]["content"], '{"result":"rain"}')
+
+    async def test_the_model_gets_the_window_while_state_and_rewinds_cover_the_log(self) -> None:
+        self.use(settings=lambda key: {"budget": 200, "metadata": {"owner": key.user_id}})
+        await self.ask("My name is Ada. Weather?")
+        for number in range(8):
+            await self.ask("word " * (20 + number))
+        last = await self.ask("Weather?")
+        self.assertNotIn("My name is Ada", self.model.last)
+        self.assertEqual((await self.service.get_session(**KEY)).state, {"calls": 2})
+        await self.runner.rewind_async(user_id="ada", session_id="s", rewind_before_invocation_id=last.invocation_id)
+        self.assertEqual((await self.service.get_session(**KEY)).state, {"calls": 1})
+        self.assertEqual((await self.context.info())["metadata"], {**KEY, "owner": "ada"})
+        self.assertIn("My name is Ada", str(await self.service.get_session(**KEY, config=GetSessionConfig())))
+        self.use(history="all")
+        await self.ask("Hi")
+        self.assertIn("My name is Ada", self.model.last)
+
+    async def test_a_summary_reaches_the_model_and_makes_no_session_stale(self) -> None:
+        await self.ask("My name is Ada")
+        session = await self.service.get_session(**KEY)
+        await self.context.compact([{"role": "user", "content": "My name is Bo"}])
+        await self.service.append_event(session, change({"a": 1}))
+        self.assertEqual((await self.ask("What is my name?")).content.parts[0].text, "Your name is Bo.")
+
+    async def test_one_of_concurrent_creators_succeeds(self) -> None:
+        calls = (self.service.create_session(**KEY, state={f"user:{n}": n}) for n in range(8))
+        results = await asyncio.gather(*calls, return_exceptions=True)
+        self.assertCountEqual(map(type, results), [Session] + [AlreadyExistsError] * 7)
+        self.assertEqual(len(await self.service.get_user_state(**USER)), 1)
+
+    async def test_concurrent_writers_of_a_session_lose_no_update(self) -> None:
+        async def count() -> None:
+            session = await self.service.get_session(**KEY)
+            try:
+                await self.service.append_event(session, change({"n": session.state["n"] + 1}))
+            except StaleSessionError:
+                await count()
+
+        first = await self.service.create_session(**KEY, state={"n": 0})
+        await asyncio.gather(*(count() for _ in range(8)))
+        with self.assertRaises(StaleSessionError):
+            await self.service.append_event(Session(**first.model_dump()), change({"user:n": 0}))
+        session = await self.service.get_session(**KEY)
+        await asyncio.gather(*(self.service.append_event(session, change({name: 1})) for name in "ab"))
+        self.assertEqual((await self.service.get_session(**KEY)).state, {"n": 8, "a": 1, "b": 1})
+
+    async def test_concurrent_sessions_keep_each_others_shared_keys(self) -> None:
+        states = [{f"user:{n}": n, f"app:{n}": n} for n in range(10)]
+        await asyncio.gather(*(self.service.create_session(**USER, state=state) for state in states))
+        self.assertEqual(len((await self.service.create_session(**KEY)).state), 20)
+
+    async def test_delete_erases_and_leaves_the_id_usable(self) -> None:
+        old = await self.service.create_session(**KEY, state={"a": "secret"})
+        await self.service.delete_session(**KEY)
+        with self.assertRaises(SessionNotFoundError):
+            await self.service.append_event(old, change({}))
+        self.assertEqual((await self.service.create_session(**KEY)).state, {})
+        with self.assertRaises(StaleSessionError):
+            await self.service.append_event(old, change({}))
+        self.assertNotIn("secret", str([message async for message in self.context.messages(include="all")]))
+
+    async def test_a_large_file_is_stored_and_a_too_large_event_changes_nothing(self) -> None:
+        session = await self.service.create_session(**KEY)
+        with self.assertRaises(FastpacaError):
+            await self.service.append_event(session, change({"user:a": 1, "b": "b " * 600_000}))
+        photo = Part.from_bytes(data=random.Random(1).randbytes(2_000_000), mime_type="image/png")
+        await self.service.append_event(session, change({}, content=Content(role="user", parts=[photo])))
+        stored = await self.service.get_session(**KEY)
+        self.assertEqual((stored.state, session.state), ({}, {}))
+        self.assertTrue(stored.events[0].content.parts == [photo])
+        window = await self.context.window(for_="anthropic")
+        self.assertEqual(window["messages"][0]["content"][0]["type"], "image")
