@@ -12,9 +12,9 @@ from typing import Any
 from claude_agent_sdk import list_sessions_from_store, project_key_for_directory
 from claude_agent_sdk.testing import run_session_store_conformance
 
-import run
-from fastpaca import AsyncClient
+from fastpaca import AsyncClient, Client
 from fastpaca.claude_agent_sdk import FastpacaSessionStore
+from run import ROOT, until
 
 KEY = {"project_key": "p", "session_id": "s"}
 #: Copies the sessions of a project from one prefix to another.
@@ -76,8 +76,8 @@ class SessionStoreTest(unittest.IsolatedAsyncioTestCase):
         keys = [main, {**main, "subpath": "subagents/a"}]
         for key in keys:
             await self.store.append(key, ENTRIES)
-        node = [run.ROOT / "node_modules/.bin/node", "--input-type=module", "--eval", COPY]
-        subprocess.run([*node, main["project_key"], self.prefix, "copy:"], cwd=run.ROOT, check=True)
+        node = [ROOT / "node_modules/.bin/node", "--input-type=module", "--eval", COPY]
+        subprocess.run([*node, main["project_key"], self.prefix, "copy:"], cwd=ROOT, check=True)
         copy = FastpacaSessionStore(self.client, prefix="copy:")
         self.assertEqual((await copy.list_sessions(main["project_key"]))[0]["session_id"], "a:b")
         self.assertEqual(await copy.list_subkeys(main), ["subagents/a"])
@@ -112,7 +112,8 @@ class SessionStoreTest(unittest.IsolatedAsyncioTestCase):
         await store.append(KEY, [said("a", "Hi")])
         self.assertEqual(await store.load(KEY), [said("a", "Hi")])
         self.assertEqual((await self.context.info())["metadata"]["user_id"], "bo")
-        self.assertNotIn("secret", str([message async for message in self.context.messages(include="all")]))
+        log = self.enterContext(Client()).context(self.context.id)
+        until("the erasure", lambda: "secret" not in str(list(log.messages(include="all"))))
 
     async def test_bad_input_is_refused_before_anything_is_saved(self) -> None:
         with self.assertRaisesRegex(ValueError, "subpath"):

@@ -21,8 +21,9 @@ from google.adk.sessions.sqlite_session_service import SqliteSessionService
 from google.adk.tools import ToolContext
 from google.genai.types import Content, Part
 
-from fastpaca import AsyncClient, FastpacaError
+from fastpaca import AsyncClient, Client, FastpacaError
 from fastpaca.google_adk import FastpacaSessionService
+from run import until
 
 from .model import Model
 
@@ -178,7 +179,8 @@ class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual((await self.service.create_session(**KEY)).state, {})
         with self.assertRaises(StaleSessionError):
             await self.service.append_event(old, change({}))
-        self.assertNotIn("secret", str([message async for message in self.context.messages(include="all")]))
+        log = self.enterContext(Client()).context(self.context.id)
+        until("the erasure", lambda: "secret" not in str(list(log.messages(include="all"))))
 
     async def test_a_large_file_is_stored_and_a_too_large_event_changes_nothing(self) -> None:
         session = await self.service.create_session(**KEY)

@@ -25,6 +25,7 @@ from pydantic_ai.providers.anthropic import AnthropicProvider
 
 from fastpaca import AsyncClient, Client
 from fastpaca.pydantic_ai import FastpacaHistory
+from run import until
 
 from .model import Model
 
@@ -222,7 +223,8 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual((await self.ask(self.agent(), "What is my name?")).output, "Your name is Ada.")
         await self.history.clear()
         self.assertEqual((await self.ask(self.agent(), "What is my name?")).output, "Your name is unknown.")
-        self.assertNotIn("Ada", str([message async for message in self.context.messages(include="all")]))
+        log = self.enterContext(Client()).context(self.context.id)
+        until("the erasure", lambda: "Ada" not in str(list(log.messages(include="all"))))
 
     async def test_bad_input_is_refused_before_anything_is_saved(self) -> None:
         with self.assertRaisesRegex(ValueError, "'window' or 'all'"):
