@@ -1,0 +1,159 @@
+/**
+ * A SessionStore of the Claude Agent SDK. A transcript is one context, an entry one message.
+ * The Python client has the same layout: change both together.
+ */
+import { createClient, type Client } from './client.ts';
+import type { Context } from './context.ts';
+import { ifExists, LAYOUT, layoutOf } from './history.ts';
+import {
+  collect, erase, gather, KeyedQueue, messageIdOf, nameOf, prepare, upsert,
+} from './stores/contexts.ts';
+import { fitsMessage, pack, PARTS_MAX, preview, unpack } from './stores/packing.ts';
+import type { ContextEntry, Message, NewMessage, NewPart, Settings } from './types.ts';
+
+export interface SessionKey {
+  projectKey: string;
+  sessionId: string;
+  /** Transcript of a subagent. */
+  subpath?: string;
+}
+
+export interface SessionEntry {
+  type: string;
+  uuid?: string;
+  timestamp?: string;
+  [field: string]: unknown;
+}
+
+export interface FastpacaSessionStoreOptions {
+  readonly client?: Client;
+  /** Start of all context ids. Default: `claude:`. */
+  readonly prefix?: string;
+  /** Settings of new contexts, such as the metadata by which a user's sessions are found. */
+  readonly settings?: Settings | ((key: SessionKey) => Settings);
+}
+
+/** `content`: the form in which the entry had the parts as its `message.content`. */
+type Layout =
+  | { readonly entry: SessionEntry; readonly content?: 'text' | 'blocks' }
+  | { readonly gzip: string };
+
+export class FastpacaSessionStore {
+  readonly #client: Client;
+  readonly #prefix: string;
+  readonly #settings: (key: SessionKey) => Settings;
+  readonly #writes = new KeyedQueue();
+
+  constructor(options: FastpacaSessionStoreOptions = {}) {
+    const { client = createClient(), prefix = 'claude:', settings = {} } = options;
+    this.#client = client;
+    this.#prefix = prefix;
+    this.#settings = typeof settings === 'function' ? settings : () => settings;
+  }
+
+  /** An entry with a `uuid` is stored once, however often it is appended. */
+  async append(key: SessionKey, entries: readonly SessionEntry[]): Promise<void> {
+    if (entries.length === 0) return;
+    await this.#write(key, async (context) => {
+      const messages = await gather(entries, toMessage);
+      const settings = this.#settings(key);
+      const claude = { projectKey: key.projectKey, sessionId: key.sessionId, subpath: key.subpath };
+      await prepare(context, { ...settings, metadata: { ...settings.metadata, claude } });
+      await upsert(context, messages);
+    });
+  }
+
+  /** The whole transcript, whatever the budget: the agent compacts by itself. */
+  async load(key: SessionKey): Promise<SessionEntry[] | null> {
+    const context = await this.#context(key);
+    const entries = await gather(await ifExists(() => collect(context.messages()), []), toEntry);
+    return entries.length === 0 ? null : entries;
+  }
+
+  async listSessions(projectKey: string): Promise<{ sessionId: string; mtime: number }[]> {
+    const found = await this.#list(await this.#mainPrefix(projectKey));
+    return found.map((each) => ({ sessionId: keyOf(each).sessionId, mtime: Date.parse(each.updated_at) }));
+  }
+
+  async listSubkeys(key: Omit<SessionKey, 'subpath'>): Promise<string[]> {
+    return (await this.#list(await this.#subPrefix(key))).flatMap((each) => keyOf(each).subpath ?? []);
+  }
+
+  /** Erases a transcript from all disks, a main one with its subagents. The key stays usable. */
+  async delete(key: SessionKey): Promise<void> {
+    await this.#write(key, async (context) => {
+      // The main transcript goes last, so that the session is still listed after a failure.
+      const subs = key.subpath === undefined ? await this.#list(await this.#subPrefix(key)) : [];
+      await gather(subs, ({ id }) => erase(this.#client.context(id), ['claude']));
+      await erase(context, ['claude']);
+    });
+  }
+
+  #write(key: SessionKey, task: (context: Context) => Promise<void>): Promise<void> {
+    const session = JSON.stringify([key.projectKey, key.sessionId]);
+    return this.#writes.run(session, async () => task(await this.#context(key)));
+  }
+
+  async #list(prefix: string): Promise<ContextEntry[]> {
+    const all = await collect(this.#client.contexts({ prefix, status: 'active' }));
+    return all.filter(({ message_count, metadata }) => message_count > 0 && 'claude' in metadata);
+  }
+
+  async #context(key: SessionKey): Promise<Context> {
+    const { projectKey, sessionId, subpath } = key;
+    if (subpath === '') throw new TypeError('subpath is empty: omit it for the main transcript.');
+    const prefix = await (subpath === undefined ? this.#mainPrefix(projectKey) : this.#subPrefix(key));
+    return this.#client.context(prefix + (await nameOf(subpath ?? sessionId)));
+  }
+
+  async #mainPrefix(projectKey: string): Promise<string> {
+    return `${this.#prefix}${await nameOf(projectKey)}:main:`;
+  }
+
+  async #subPrefix({ projectKey, sessionId }: SessionKey): Promise<string> {
+    return `${this.#prefix}${await nameOf(projectKey)}:sub:${await nameOf(sessionId)}:`;
+  }
+}
+
+function keyOf({ metadata }: ContextEntry): SessionKey {
+  return metadata['claude'] as SessionKey;
+}
+
+async function toMessage(entry: SessionEntry): Promise<NewMessage> {
+  const { uuid } = entry;
+  const id = typeof uuid === 'string' && uuid !== '' ? await messageIdOf(uuid) : undefined;
+  const { role, parts, claude } = split(entry);
+  const message = { id, role, parts, metadata: { [LAYOUT]: { claude } } };
+  if (fitsMessage(message)) return message;
+  const packed: Layout = { gzip: await pack(entry) };
+  return { id, role, parts: preview(parts), metadata: { [LAYOUT]: { claude: packed } } };
+}
+
+/** Only the conversation becomes parts, so windows show nothing of titles, tags and the like. */
+function split(entry: SessionEntry): { role: string; parts: NewPart[]; claude: Layout } {
+  const { type: role } = entry;
+  if (role === 'user' || role === 'assistant') {
+    const { content, ...message } = (entry['message'] ?? {}) as { content?: unknown };
+    const rest = { ...entry, message };
+    if (typeof content === 'string') {
+      return { role, parts: [{ type: 'text', text: content }], claude: { entry: rest, content: 'text' } };
+    }
+    if (isBlocks(content)) return { role, parts: content, claude: { entry: rest, content: 'blocks' } };
+  }
+  return { role: 'entry', parts: [], claude: { entry } };
+}
+
+function isBlocks(content: unknown): content is NewPart[] {
+  return Array.isArray(content)
+    && content.length <= PARTS_MAX
+    && content.every((block) => typeof block?.type === 'string' && /^[\w-]{1,128}$/.test(block.type));
+}
+
+async function toEntry(stored: Message): Promise<SessionEntry | null> {
+  const layout = layoutOf(stored)['claude'] as Layout | undefined;
+  if (layout === undefined) return null;
+  if ('gzip' in layout) return unpack(layout.gzip);
+  if (layout.content === undefined) return layout.entry;
+  const content = layout.content === 'text' ? stored.parts[0]?.['text'] : stored.parts;
+  return { ...layout.entry, message: { ...(layout.entry['message'] as object), content } };
+}
