@@ -119,13 +119,15 @@ describe('imports run one way', () => {
 
   test('sdk/ imports only itself, and each adapter the package that it is for', async () => {
     const packages: Record<string, RegExp> = { 'sdk/src/ai-sdk.ts': /^ai$/, 'sdk/src/langchain.ts': /^@langchain\/core\//, 'sdk/src/langgraph.ts': /^@langchain\/langgraph-checkpoint$/, 'sdk/src/openai-agents.ts': /^@openai\/agents$/ };
+    const mastra = /^@mastra\/core\//;
+    for (const name of ['mastra', 'stores/mastra-memory', 'stores/mastra-messages']) packages[`sdk/src/${name}.ts`] = mastra;
     for (const { path, text } of await sources('sdk/src')) {
       for (const specifier of importsOf(text)) {
         assert.ok(target(path, specifier) === 'sdk' || packages[path]?.test(specifier) === true, `${path} imports ${specifier}: the client runs in browsers, and has no dependencies`);
       }
     }
     for (const { path, text } of await sources('sdk/src')) {
-      for (const specifier of importsOf(text)) assert.ok(packages[normalize(join(dirname(path), specifier))] === undefined, `${path} imports the adapter ${specifier}: applications without its package could not load it`);
+      for (const specifier of importsOf(text)) assert.ok([undefined, packages[path]].includes(packages[normalize(join(dirname(path), specifier))]), `${path} imports the adapter ${specifier}: applications without its package could not load it`);
     }
   });
 
