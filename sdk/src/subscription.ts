@@ -39,21 +39,28 @@ export class Subscription<T> implements AsyncIterableIterator<T> {
     // Items that have arrived already are not shown after an abort.
     if (this.#caller?.aborted === true) await this.return();
     this.#caller?.throwIfAborted();
-    const abort = (): void => this.#closing.abort();
-    this.#caller?.addEventListener('abort', abort);
+    // Stays between two calls, so that an abort also closes a stream that nobody reads.
+    this.#caller?.addEventListener('abort', this.#close);
     try {
-      return await this.#items.next();
+      const result = await this.#items.next();
+      if (result.done === true) this.#close();
+      return result;
     } catch (error) {
+      const wasClosed = this.#closing.signal.aborted;
+      this.#close();
       this.#caller?.throwIfAborted();
-      if (this.#closing.signal.aborted) return { done: true, value: undefined };
+      if (wasClosed) return { done: true, value: undefined };
       throw error;
-    } finally {
-      this.#caller?.removeEventListener('abort', abort);
     }
   }
 
-  async return(): Promise<IteratorResult<T, void>> {
+  readonly #close = (): void => {
+    this.#caller?.removeEventListener('abort', this.#close);
     this.#closing.abort();
+  };
+
+  async return(): Promise<IteratorResult<T, void>> {
+    this.#close();
     return await this.#items.return();
   }
 

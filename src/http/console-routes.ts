@@ -24,7 +24,7 @@ const LIBRARIES: Readonly<Record<string, string>> = {
 };
 const TYPES: Readonly<Record<string, string>> = { '.html': 'text/html; charset=utf-8', '.css': 'text/css; charset=utf-8', '.svg': 'image/svg+xml', '.ts': 'text/javascript; charset=utf-8', '.mjs': 'text/javascript; charset=utf-8' };
 /** The client's modules that the console loads. */
-const CLIENT = /^(?!ai-sdk|api|history|lang|openai).*\.ts$/;
+const CLIENT = /^(?!ai-sdk|api|claude|history|lang|mastra|openai).*\.ts$/;
 const IMPORT_MAP = /<script type="importmap">(.*?)<\/script>/;
 
 interface Asset {

@@ -46,6 +46,18 @@ describe('users of one client', () => {
     }));
   });
 
+  test('free the connection of a stream that is aborted while nobody reads it', async () => {
+    let request: RequestInit | undefined;
+    const watching: typeof fetch = (to, init) => fetch(to, (request = init));
+    const chat = sdk.createClient({ baseUrl: url, fetch: watching }).context('abandoned');
+    await chat.append(user('Hi'));
+    const caller = new AbortController();
+    await using frames = chat.stream({ cursor: 0, signal: caller.signal });
+    await frames.next();
+    caller.abort();
+    assert.equal(request?.signal?.aborted, true);
+  });
+
   test('never share a conversation because an id is missing', () => {
     for (const id of [undefined, null, {}, Promise.resolve('a')]) {
       assert.throws(() => client.context(id as never), /Pass a string/);

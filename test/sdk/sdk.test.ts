@@ -15,6 +15,8 @@ import './compaction.ts';
 import './isolation.ts';
 import './released.ts';
 import './writers.ts';
+import './claude-sessions.ts';
+import './commonjs.ts';
 
 after(() => cluster.stop());
 
