@@ -24,7 +24,7 @@ const ARGS = ['--disable-gpu', '--disable-software-rasterizer'];
 type Count = (name: string) => void;
 type Kind = 'questions' | 'edits' | 'regenerations';
 
-/** What the users of one chat did, as their pages showed it. */
+/** Actions of the users of one chat, as their pages showed them. */
 interface Ledger {
   readonly typed: Set<string>;
   /** By request: the questions that the user saw and chose to take back. */
