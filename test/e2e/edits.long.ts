@@ -166,7 +166,7 @@ class Editor {
     for (const provider of PROVIDERS) {
       const { json, text } = await this.client.send(this.path(`/context?for=${provider}&budget_tokens=150`));
       assert.ok(Number(json['used_tokens']) <= 150 || json['over_budget'] === true, text);
-      RULES[provider](json as unknown as Request);
+      RULES[provider]({ system: json['system'] ?? json['instructions'], messages: json['messages'] ?? json['input'] } as Request);
     }
     const archived = async (): Promise<string> => JSON.stringify((await postgres.query<{ body: Buffer }>('SELECT body FROM current_messages WHERE context_id = $1 ORDER BY seq', [id])).map(({ body }) => JSON.parse(body.toString()) as Message).map((message) => [message.seq, contentOf(message)]));
     await until(`Postgres to have ${id}`, async () => (await archived()) === JSON.stringify([...log]), SETTLE_MS, async () => `it has ${await archived()}\ninstead of ${JSON.stringify([...log])}`);
