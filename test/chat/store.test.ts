@@ -281,6 +281,17 @@ describe('saveChat', () => {
     });
   }
 
+  test('names the questions that it removes without knowing whether the page saw them', async (t) => {
+    const { mock } = t.mock.method(console, 'warn', () => undefined);
+    const save = (words: string, seen?: string[]) => store.saveChat({ chatId: 'stale', messages: list(words), seen });
+    await save('q1 a1 q2 a2 q3 a3');
+    await save('q1 a1 q2 a2 q3 a4');
+    await save('q1 a1 q2 a5', ['a2', 'q3', 'a4']);
+    assert.equal(mock.callCount(), 0);
+    await save('q1 a6');
+    assert.match(String(mock.calls[0]?.arguments[0]), /questions \["q2"\] from "stale".*Pass "seen"/);
+  });
+
   test('removes from a loaded list only what was loaded', async () => {
     await store.saveChat({ chatId: 'loaded', messages: list('q1 a1 q2 a2') });
     const loaded = await store.loadChat('loaded');

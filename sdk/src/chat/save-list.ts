@@ -12,14 +12,21 @@ export async function saveList(chat: Context, list: List, seen?: readonly string
   if (byId(list).size < list.length) {
     throw invalid('messages', 'Two messages have the same id. Give each its own.');
   }
-  let removable = seen;
+  let guessed: List | undefined;
   await retryRaces(async () => {
     const log = await readLog(chat);
     const stored = log.entries.map(({ message }) => message);
     // Decided once: messages that arrive during the save are never removed.
-    removable ??= removedBy(list, stored).map(({ id }) => id);
+    const removable = seen ?? (guessed ??= removedBy(list, stored)).map(({ id }) => id);
     await write(chat, log, { list, merged: merge(list, stored, new Set(removable)) });
   });
+  // An edit of an earlier turn and a stale tab send the same list, so neither can be refused.
+  const questions = guessed?.filter(isQuestion).map(({ id }) => id) ?? [];
+  if (questions.length === 0) return;
+  console.warn(
+    `fastpaca: saveChat removed the questions ${JSON.stringify(questions)} from ${JSON.stringify(chat.id)}. `
+    + 'They stay in the log (include=all). Pass "seen" to keep the turns of other tabs.',
+  );
 }
 
 /** Stored messages that the list takes back, judged by its shape. Throws if that is in doubt. */
