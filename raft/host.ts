@@ -449,6 +449,7 @@ export class RaftHost {
       }
       if (replica.removed) continue;
       if (replica.hasBacklog) this.#applying.push(replica);
+      else replica.clearBacklog();
       if (replica.raft.hasReady()) this.#markDirty(replica);
     }
   }

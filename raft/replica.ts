@@ -292,8 +292,7 @@ export class HostedReplica {
       next.compactTo = 0;
       this.installing = true;
       // The snapshot contains their effects.
-      this.backlog = [];
-      this.backlogAt = 0;
+      this.clearBacklog();
     }
     next.entries = next.entries.length === 0 ? ready.entries : replaceTail(next.entries, ready.entries);
     if (ready.persist !== null) next.tokens = [...next.tokens, ready.persist];
@@ -316,11 +315,14 @@ export class HostedReplica {
   }
 
   addCommitted(entries: readonly Entry[]): void {
-    if (this.hasBacklog) this.backlog.push(...entries);
-    else {
-      this.backlog = entries.slice();
-      this.backlogAt = 0;
-    }
+    this.backlog = this.hasBacklog ? this.backlog.slice(this.backlogAt).concat(entries) : entries.slice();
+    this.backlogAt = 0;
+  }
+
+  /** Releases the entries, each of which holds the whole frame that it came in. */
+  clearBacklog(): void {
+    this.backlog = [];
+    this.backlogAt = 0;
   }
 
   startWrite(): GroupWrite | null {

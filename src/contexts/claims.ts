@@ -3,13 +3,13 @@
  * worker from writing it too. It is live until its time, and ends with the compact that shows its token or when it is
  * given back. It stops other compactions only: messages appended meanwhile stay in the window by keep_from_seq.
  */
-import { BYTES, equalBytes, record, UINT } from './codec.ts';
+import { equalBytes, OWN_BYTES, record, UINT } from './codec.ts';
 import type { ValueOf } from './codec.ts';
 
 /** A claim as the context's header holds it. */
 export const CLAIM = record({
   /** Random bytes; a worker that shows them holds the claim. */
-  token: BYTES,
+  token: OWN_BYTES,
   /** Milliseconds since the epoch; the claim is live while stamps are below it. */
   expiresAt: UINT,
 });
@@ -20,7 +20,7 @@ export const CLAIM_COMMAND = record({
   /** 0 gives the claim back. */
   ttlSeconds: UINT,
   /** CLAIM_TOKEN_BYTES random bytes made by the proposer. */
-  token: BYTES,
+  token: OWN_BYTES,
 });
 
 /** An hour: longer than any summary takes, short enough to wait for after a crash. */
@@ -30,8 +30,7 @@ export const CLAIM_TOKEN_BYTES = 16;
 /** The claim that a `claim` command makes; null if it gives the claim back, undefined if the command is invalid. */
 export function newClaim({ ttlSeconds, token }: ValueOf<typeof CLAIM_COMMAND>, stampMs: number): Claim | null | undefined {
   if (ttlSeconds > CLAIM_TTL_SECONDS_MAX || token.length !== CLAIM_TOKEN_BYTES) return undefined;
-  // Copied: a cached header must not hold on to the bytes of a whole log entry.
-  return ttlSeconds === 0 ? null : { token: token.slice(), expiresAt: stampMs + ttlSeconds * 1000 };
+  return ttlSeconds === 0 ? null : { token, expiresAt: stampMs + ttlSeconds * 1000 };
 }
 
 /** `claim` if it forbids a claim or compaction that shows `token` (null: shows none); else null. */

@@ -303,6 +303,8 @@ export const BOOL: Codec<boolean> = { write: (writer, value) => writer.byte(valu
 export const STRING: Codec<string> = { write: (writer, value) => writer.string(value), read: (reader) => reader.string() };
 /** Decoded to a view of the bytes read: copy what outlives them. */
 export const BYTES: Codec<Uint8Array> = { write: (writer, value) => writer.bytes(value), read: (reader) => reader.bytes() };
+/** Decoded to a copy, for values that are cached: a view would keep the whole command in memory. */
+export const OWN_BYTES: Codec<Uint8Array> = { write: BYTES.write, read: (reader) => new Uint8Array(reader.bytes()) };
 /** Ascending integers. */
 export const ASCENDING: Codec<readonly number[]> = { write: (writer, values) => writer.ascending(values), read: (reader) => reader.ascending() };
 

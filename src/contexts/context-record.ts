@@ -4,7 +4,7 @@
  */
 import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
 import { CLAIM } from './claims.ts';
-import { ASCENDING, BYTES, DOUBLE, list, nullable, oneOf, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL } from './codec.ts';
+import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL } from './codec.ts';
 import type { ValueOf } from './codec.ts';
 import { EMPTY_WINDOW, WINDOW_STATE } from './window-state.ts';
 
@@ -13,7 +13,7 @@ const FIELDS = {
   triggerRatio: DOUBLE,
   policy: POLICY,
   /** JSON object text. */
-  metadataText: BYTES,
+  metadataText: OWN_BYTES,
   /** Model whose tokens are estimated; '' for the server's default. */
   model: STRING,
   /** 0: never expires. */

@@ -14,7 +14,7 @@ import { revisionWrite } from './window-history.ts';
 export function create(rows: Rows, stampMs: number, { context, settings, ifConfigRevision, mustExist }: CommandOf<'put'>): Outcome {
   if (mustExist) return refuse('context_not_found');
   if (ifConfigRevision > 0) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: 0 });
-  const config = merge(DEFAULT_CONFIG, settings);
+  const config = { ...DEFAULT_CONFIG, ...settings };
   if (!validConfig(config)) return refuse('invalid_command');
   const header = newHeader(stampMs);
   const writes = [...configWrites(context, header, config, 0), ...indexWrites(rows, context, null, config.metadataText)];
@@ -24,7 +24,7 @@ export function create(rows: Rows, stampMs: number, { context, settings, ifConfi
 export function changeSettings({ rows, context, header: before, config, stampMs }: Target, { settings, ifConfigRevision }: CommandOf<'put'>): Outcome {
   const { configRevision, window } = before;
   if (ifConfigRevision >= 0 && ifConfigRevision !== configRevision) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: configRevision });
-  const next = merge(config, settings);
+  const next = { ...config, ...settings };
   if (!validConfig(next)) return refuse('invalid_command');
   const reply = { ok: true, type: 'put', created: false } as const;
   if (equalBytes(encodeConfig(config), encodeConfig(next))) return answer(reply);
@@ -43,10 +43,4 @@ export function configWrites(context: string, header: ContextHeader, config: Con
   const expires = config.ttlSeconds > 0;
   if (expires !== ttlBefore > 0) writes.push(listing('expiring', context, expires));
   return writes;
-}
-
-function merge(base: ContextConfig, settings: Partial<ContextConfig>): ContextConfig {
-  const merged = { ...base, ...settings };
-  // Copied: a cached config must not hold on to the bytes of a whole log entry.
-  return { ...merged, metadataText: merged.metadataText.slice() };
 }

@@ -28,6 +28,8 @@ const LOG_MS = 60_000;
 const NOT_FOR_CLIENTS = /^\/(_peer|health)(\/|$)/;
 /** For the database, links to other nodes, snapshots, traces and webhooks. */
 const RESERVED_FILES = 256;
+/** LevelDB keeps so many tables open, and at most a fifth of the limit. */
+const TABLE_FILES_MAX = 1000;
 /** Below this limit, files rather than memory bound the number of clients. */
 const FILES_LOW = 4096;
 /** Bounds memory. */
@@ -324,7 +326,7 @@ export function connectionPlaces(config: Config, logger: Logger): ConnectionPlac
 
 /** `others`: files for connections to Postgres. */
 export function divideOpenFiles(limit: number, { streamsMax, others }: { streamsMax: number; others: number }): ConnectionPlaces {
-  const reserved = Math.min(RESERVED_FILES + others + GUESTS_MAX, Math.ceil(limit / 2));
+  const reserved = Math.min(RESERVED_FILES + Math.min(TABLE_FILES_MAX, Math.ceil(limit / 5)) + others + GUESTS_MAX, Math.ceil(limit / 2));
   const quarter = Math.floor((limit - reserved) / 4);
   const streams = Math.min(streamsMax, quarter);
   const connections = Math.min(limit - reserved - streams, CONNECTIONS_MAX + 2 * streams);

@@ -130,9 +130,8 @@ export class PackedContexts {
     const [idLength = 0, headerLength = 0, configLength = 0] = this.slots.subarray(at, at + LENGTHS_BYTES);
     const headerAt = at + LENGTHS_BYTES + idLength;
     const configAt = headerAt + headerLength;
-    // Copied: the decoded values hold views, and the slot is written again.
-    const header = decodeHeader(new Uint8Array(this.slots.subarray(headerAt, configAt)));
-    const config = decodeConfig(new Uint8Array(this.slots.subarray(configAt, configAt + configLength)));
+    const header = decodeHeader(this.slots.subarray(headerAt, configAt));
+    const config = decodeConfig(this.slots.subarray(configAt, configAt + configLength));
     return header === null || config === null ? null : { header, config };
   }
 

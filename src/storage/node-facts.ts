@@ -29,7 +29,7 @@ export class StoredFacts implements NodeFacts {
 
   async put(key: string, value: Uint8Array): Promise<void> {
     const stored = factKey(key);
-    const copy = value.slice();
+    const copy = new Uint8Array(value);
     await this.writer.run((sink) => sink.put(stored, addChecksum(stored, copy)));
     this.values.set(key, copy);
   }

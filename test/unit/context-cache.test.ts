@@ -38,7 +38,7 @@ class MemoryStorage {
 function machineWith(bytesMax?: number, packedBytesMax?: number): { readonly storage: MemoryStorage; readonly machine: Machine; readonly run: (command: Command) => unknown } {
   const storage = new MemoryStorage();
   const machine = new Machine(storage, (_, reason) => assert.fail(reason), new ContextCache(bytesMax, packedBytesMax));
-  const run = (command: Command): unknown => machine.apply(groupOf(command.context), { term: 1, index: 1, type: EntryType.normal, data: encodeCommand(command) });
+  const run = (command: Command): unknown => machine.apply(groupOf(command.context), { term: 1, index: 1, type: EntryType.normal, data: Buffer.from(encodeCommand(command)) });
   return { storage, machine, run };
 }
 
@@ -100,4 +100,12 @@ it('drops all of a purged context, rendered texts too', () => {
   assert.deepEqual(machine.cache.entry('c').rendered, { size: 10 });
   run({ type: 'purge', context: 'c' });
   assert.equal(machine.cache.entry('c').rendered, null);
+});
+
+it('keeps no view of a command in the cache', () => {
+  const { machine, run } = machineWith();
+  run({ ...put({ metadataText: new TextEncoder().encode('{"a":1}') }), context: 'a' });
+  run({ type: 'claim', context: 'a', ttlSeconds: 60, token: new Uint8Array(16) });
+  const { config, header } = machine.cache.entry('a');
+  assert.deepEqual([config?.metadataText.buffer.byteLength, header?.claim?.token.buffer.byteLength], [7, 16]);
 });
