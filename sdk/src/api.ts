@@ -211,7 +211,7 @@ export interface components {
             seq?: unknown;
             /** Ignored. */
             version?: unknown;
-            /** Ignored. */
+            /** Original time of an imported message, in RFC 3339. Ignored if it is no such time, beside seq or version, and in edits and replacements. */
             inserted_at?: unknown;
             /** Ignored. */
             edited_at?: unknown;

@@ -152,7 +152,7 @@ export class ClusterNode {
       now: () => this.clock.now(),
     });
     this.api = new ClusterApi({ self: identity.name, host, network, view, membership, statuses, events: this.events, history: this.history, status: () => this.status() });
-    this.health = new Health({ host, router: this.router, starting: () => this.startingReason(), logger });
+    this.health = new Health({ host, router: this.router, starting: () => this.startingReason(), hasSettledFormats: () => membership.hasSettledFormats(), logger });
     this.founding = new Founding({
       facts: storage.facts,
       identity,

@@ -24,6 +24,8 @@ interface HealthOptions {
   readonly router: Router;
   /** Why the node belongs to no cluster yet, or null. */
   readonly starting: () => { status: ReadinessStatus; reason: string } | null;
+  /** The start waits for it, so that a ready node accepts all that its cluster can store. */
+  readonly hasSettledFormats: () => boolean;
   readonly logger: Pick<Logger, 'info' | 'warn'>;
 }
 
@@ -92,6 +94,7 @@ export class Health {
   private startingStatus(): Readiness {
     const blocked = this.options.starting();
     if (blocked !== null) return { ready: false, ...blocked };
+    if (this.pending?.size === 0) return { ready: false, status: 'starting', reason: 'the members are agreeing on formats' };
     const waiting = [...(this.pending ?? [])];
     const named = waiting.slice(0, NAMED_MAX).join(', ') + (waiting.length > NAMED_MAX ? ', …' : '');
     return { ready: false, status: 'starting', reason: this.pending === null ? 'the groups are being opened' : `${waiting.length} groups have no leader or are catching up (${named})` };
@@ -108,7 +111,7 @@ export class Health {
   }
 
   private finishStart(): void {
-    if (this.pending?.size !== 0) return;
+    if (this.pending?.size !== 0 || !this.options.hasSettledFormats()) return;
     this.wasReady = true;
     clearInterval(this.starting);
   }

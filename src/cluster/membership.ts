@@ -54,7 +54,7 @@ export class Membership {
   private readonly options: MembershipOptions;
   private readonly requests: PeerRequests<object, { readonly table: Topology | null }>;
   private readonly stops: (() => void)[] = [];
-  /** A change by maintainTable is under way. */
+  /** A change by correctTable is under way. */
   private isChanging = false;
   private isPlanScheduled = false;
   private isRemoved = false;
@@ -92,6 +92,16 @@ export class Membership {
     if (view.table !== null) await this.replicas.open(view.table);
     this.comparison.open();
     this.stops.push(every(PLAN_MS, () => this.plan()), every(MAINTAIN_MS, () => this.maintain()), every(FETCH_MS, () => this.fetchTable()));
+    this.correctTable();
+  }
+
+  /** Whether the table has this program's formats, and uses the highest that all members speak. */
+  hasSettledFormats(): boolean {
+    const { view: { table }, host, self } = this.options;
+    // Without a replica of the table, a node does not depend on that group for its start.
+    if (table === null || host.status(TOPOLOGY_GROUP) === undefined) return true;
+    const own = table.nodes.find((node) => node.storeId === self.storeId);
+    return own === undefined || (isSameFormats(own.formats, OWN_FORMATS) && raisableFormats(table) === null);
   }
 
   async close(): Promise<void> {
@@ -119,6 +129,7 @@ export class Membership {
     setImmediate(() => {
       this.isPlanScheduled = false;
       this.plan();
+      this.correctTable();
     });
   }
 
@@ -138,7 +149,12 @@ export class Membership {
     const { table } = this.options.view;
     if (table === null) return;
     this.transfers.round(table);
-    const command = this.isChanging ? null : this.nextCorrection(table);
+    this.correctTable();
+  }
+
+  private correctTable(): void {
+    const { table } = this.options.view;
+    const command = table === null || this.closed || this.isChanging ? null : this.nextCorrection(table);
     if (command === null) return;
     this.isChanging = true;
     const { logger } = this.options;

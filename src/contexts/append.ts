@@ -165,7 +165,7 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
     version++;
     const links = calls.add(message.parts, lastSeq);
     growth.add(message, lastSeq, links);
-    const value = encodeMessageRow(message, { version, stampMs, links, windowTokens: growth.tokens, windowCount: growth.count });
+    const value = encodeMessageRow(message, { version, stampMs: message.givenMs ?? stampMs, writtenMs: stampMs, links, windowTokens: growth.tokens, windowCount: growth.count });
     writes.push({ table: 'message', context, key: lastSeq, value });
     events.push({ type: 'message', context, seq: lastSeq, version, tokens: message.tokens, roleKind: message.roleKind });
   }

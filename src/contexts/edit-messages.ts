@@ -66,7 +66,7 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   // A result must not be in the window without its call.
   const isIn = inWindow(header.window, seq);
   const links = calls.replace(row, message.parts, seq, (call) => inWindow(header.window, call) === isIn);
-  const stored = { version: row.version, stampMs: row.stampMs, links, windowTokens: row.windowTokens, windowCount: row.windowCount, edit: { version, stampMs, count } };
+  const stored = { version: row.version, stampMs: row.stampMs, writtenMs: row.writtenMs, links, windowTokens: row.windowTokens, windowCount: row.windowCount, edit: { version, stampMs, count } };
   const writes: Write[] = [
     { table: 'former', context, key: formerKey(seq, count - 1), value },
     { table: 'message', context, key: seq, value: encodeMessageRow(message, stored) },

@@ -114,7 +114,7 @@ class Copying {
     // Edits of the source can have added calls before results that answer none.
     const stays = inWindow(window, lastSeq);
     const links = this.#calls.add(message.parts, lastSeq, (call) => inWindow(window, call) === stays);
-    const stored = { version, stampMs: row.stampMs, links, windowTokens: tokens, windowCount: count };
+    const stored = { version, stampMs: row.stampMs, writtenMs: row.writtenMs, links, windowTokens: tokens, windowCount: count };
     // The copy has no former contents: its edits count from 0.
     const edit = row.edit === undefined ? {} : { edit: { version, stampMs: row.edit.stampMs, count: 0 } };
     writes.push({ table: 'message', context, key: lastSeq, value: encodeMessageRow(message, { ...stored, ...edit }) });

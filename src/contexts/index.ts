@@ -28,7 +28,7 @@ export type { Projection, ProjectionElement, Segment } from './fit-window.ts';
 export { copyCommand } from './fork-source.ts';
 export type { CopiedMessage, ForkQuery, ForkSource } from './fork-source.ts';
 export { cacheKeys } from './idempotency.ts';
-export { decodeMessageHead, decodeMessageRow, encodeMessageRow, messageTextLengths, PartRole, replacementKey, RoleKind, rowLinks, rowParts, formerKey } from './message.ts';
+export { decodeMessageHead, decodeMessageRow, encodeMessageRow, GIVEN_TIME_FORMAT, isGivenTime, messageTextLengths, PartRole, replacementKey, RoleKind, rowLinks, rowParts, formerKey } from './message.ts';
 export type { Link, MessageRow, NewMessage, PartInfo, Place } from './message.ts';
 export type { ContextEvent, DraftEnd, Outcome, Reply } from './outcome.ts';
 export { MessageIds, seqOfId } from './message-ids.ts';

@@ -2,8 +2,8 @@
  * Messages: as commands carry them, and as rows store them. The edge parses their JSON and describes it here, so that apply
  * never parses any. Text from clients stays the bytes that came in (`…Text`: UTF-8 JSON text), and answers copy it.
  */
-import { BOOL, BYTES, list, oneOf, Reader, record, UINT, Writer } from './codec.ts';
-import type { Codec, ValueOf } from './codec.ts';
+import { list, oneOf, Reader, Writer } from './codec.ts';
+import type { Codec } from './codec.ts';
 
 /** Role of a part in tool use. `both`: a call that carries its own result (AI SDK tool parts). */
 export const PartRole = { none: 0, call: 1, result: 2, both: 3 } as const;
@@ -106,22 +106,64 @@ const PARTS: Codec<readonly PartInfo[]> = {
 };
 
 /** A validated message. */
-export const NEW_MESSAGE = record({
+export interface NewMessage {
   /** JSON string literal of the role, quotes included. */
-  roleText: BYTES,
-  roleKind: oneOf<RoleKind>(...Object.values(RoleKind)),
+  readonly roleText: Uint8Array;
+  readonly roleKind: RoleKind;
   /** JSON string literal of the client's id, or empty. */
-  idText: BYTES,
+  readonly idText: Uint8Array;
   /** JSON array text. */
-  partsText: BYTES,
+  readonly partsText: Uint8Array;
   /** JSON object text. */
-  metadataText: BYTES,
-  parts: PARTS,
+  readonly metadataText: Uint8Array;
+  readonly parts: readonly PartInfo[];
   /** The client's `token_count` when tokensGiven, else the sum of the parts' estimates. */
-  tokens: UINT,
-  tokensGiven: BOOL,
-});
-export interface NewMessage extends ValueOf<typeof NEW_MESSAGE> {}
+  readonly tokens: number;
+  readonly tokensGiven: boolean;
+  /** The client's `inserted_at`. Needs the command format GIVEN_TIME_FORMAT. */
+  readonly givenMs?: number | undefined;
+}
+
+export const GIVEN_TIME_FORMAT = 2;
+
+/** Whether these milliseconds since the epoch are in the years 1 to 9999. */
+export function isGivenTime(ms: number): boolean {
+  return Number.isInteger(ms) && ms >= -62_135_596_800_000 && ms < 253_402_300_800_000;
+}
+
+const ROLE_KIND = oneOf<RoleKind>(...Object.values(RoleKind));
+/** Flags for what the client gave. A message without a time is the same in command format 1. */
+const Given = { tokens: 1, time: 2 } as const;
+
+export const NEW_MESSAGE: Codec<NewMessage> = {
+  write(writer, message) {
+    const { tokensGiven, givenMs } = message;
+    writer.bytes(message.roleText);
+    ROLE_KIND.write(writer, message.roleKind);
+    writer.bytes(message.idText);
+    writer.bytes(message.partsText);
+    writer.bytes(message.metadataText);
+    PARTS.write(writer, message.parts);
+    writer.uint(message.tokens);
+    writer.byte((tokensGiven ? Given.tokens : 0) | (givenMs === undefined ? 0 : Given.time));
+    if (givenMs !== undefined) writer.double(givenMs);
+  },
+  read(reader) {
+    const message = {
+      roleText: reader.bytes(),
+      roleKind: ROLE_KIND.read(reader),
+      idText: reader.bytes(),
+      partsText: reader.bytes(),
+      metadataText: reader.bytes(),
+      parts: PARTS.read(reader),
+      tokens: reader.uint(),
+      tokensGiven: false,
+    };
+    const given = reader.byte();
+    message.tokensGiven = (given & Given.tokens) !== 0;
+    return (given & Given.time) === 0 ? message : { ...message, givenMs: reader.double() };
+  },
+};
 export const NEW_MESSAGES = list(NEW_MESSAGE);
 
 /** Checks again what the edge has checked: no command may break a replica. */
@@ -129,7 +171,8 @@ export function validMessages(messages: readonly NewMessage[], countMin: number)
   return messages.length >= countMin && messages.length <= MESSAGES_MAX && messages.every(validMessage);
 }
 
-function validMessage({ tokens, parts, partsText }: NewMessage): boolean {
+function validMessage({ tokens, parts, partsText, givenMs }: NewMessage): boolean {
+  if (givenMs !== undefined && !isGivenTime(givenMs)) return false;
   if (!Number.isSafeInteger(tokens) || tokens < 0 || tokens > TOKENS_MAX) return false;
   let last = 0;
   for (const part of parts) {
@@ -171,8 +214,10 @@ export interface Link {
 export interface StoredWith {
   /** Version that added it; for a replacement message the version of its compaction. */
   readonly version: number;
-  /** Milliseconds since the epoch: `inserted_at`. */
+  /** Milliseconds since the epoch: `inserted_at`. Only for display: a client may have given it. */
   readonly stampMs: number;
+  /** Time of the write by the context's clock, which never decreases. Default: stampMs. */
+  readonly writtenMs?: number;
   readonly links: readonly Link[];
   /** Sums of the stored window including this message, before any cut; zeros for a replacement message. */
   readonly windowTokens: number;
@@ -195,6 +240,7 @@ export interface Edit {
 /** A stored message. Offsets are into `bytes`; the four texts follow each other, each [start, end). */
 export interface MessageRow extends Omit<StoredWith, 'links'> {
   readonly bytes: Uint8Array;
+  readonly writtenMs: number;
   readonly tokens: number;
   readonly tokensGiven: boolean;
   readonly roleKind: RoleKind;
@@ -217,6 +263,8 @@ export interface MessageRow extends Omit<StoredWith, 'links'> {
 }
 
 const FORMAT = 1;
+/** Format of a row in which the client's time follows the time of the write. */
+const FORMAT_TWO_TIMES = 2;
 const TOKENS_GIVEN = 8;
 const BEGINS_TURN = 16;
 const CALLS = 32;
@@ -228,11 +276,13 @@ export function encodeMessageRow(message: NewMessage, stored: StoredWith): Uint8
   const { roleKind, parts, tokensGiven } = message;
   const texts = [message.roleText, message.idText, message.partsText, message.metadataText];
   const writer = new Writer(texts.reduce((sum, text) => sum + text.length, 64 + parts.length * 24 + stored.links.length * 16));
-  writer.byte(FORMAT);
+  const { stampMs, writtenMs = stampMs } = stored;
+  writer.byte(stampMs === writtenMs ? FORMAT : FORMAT_TWO_TIMES);
   const calls = parts.some(({ role }) => role === PartRole.call);
   writer.byte(roleKind | (tokensGiven ? TOKENS_GIVEN : 0) | (beginsTurn(roleKind, parts) ? BEGINS_TURN : 0) | (calls ? CALLS : 0) | (stored.edit === undefined ? 0 : EDITED) | (stored.isErased === true ? ERASED : 0));
   writer.uint(stored.version);
-  writer.uint(stored.stampMs);
+  writer.uint(writtenMs);
+  if (stampMs !== writtenMs) writer.double(stampMs);
   writer.uint(message.tokens);
   writer.uint(stored.windowTokens);
   writer.uint(stored.windowCount);
@@ -272,7 +322,8 @@ function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
   const format = reader.byte();
   const flags = reader.byte();
   const version = reader.uint();
-  const stampMs = reader.uint();
+  const writtenMs = reader.uint();
+  const stampMs = format === FORMAT_TWO_TIMES ? reader.double() : writtenMs;
   const tokens = reader.uint();
   const windowTokens = reader.uint();
   const windowCount = reader.uint();
@@ -291,11 +342,12 @@ function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
   const partsStart = metadataStart - partsLength;
   const idStart = partsStart - idLength;
   const roleStart = idStart - roleLength;
-  if (!reader.ok || format !== FORMAT || roleStart < partTableStart) return null;
+  if (!reader.ok || (format !== FORMAT && format !== FORMAT_TWO_TIMES) || roleStart < partTableStart) return null;
   return {
     bytes,
     version,
     stampMs,
+    writtenMs,
     tokens,
     tokensGiven: (flags & TOKENS_GIVEN) !== 0,
     roleKind: ROLE_KINDS[flags & 7] ?? RoleKind.other,

@@ -173,7 +173,7 @@ export const COMPONENTS: readonly Component[] = [
         id: { type: 'string', maxLength: ID_BYTES_MAX, description: "The client's own id. It names at most one current message of a context." },
         seq: { description: 'Ignored.' },
         version: { description: 'Ignored.' },
-        inserted_at: { description: 'Ignored.' },
+        inserted_at: { description: 'Original time of an imported message, in RFC 3339. Ignored if it is no such time, beside seq or version, and in edits and replacements.' },
         edited_at: { description: 'Ignored.' },
         replaced_at_version: { description: 'Ignored.' },
       },

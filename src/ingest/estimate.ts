@@ -29,7 +29,7 @@ const CACHE_ENTRIES = 32_768;
 
 /** Completes drafts. Parts are counted even if the client sent a `token_count`, because skip_parts scales that by them. */
 export function estimate(drafts: readonly MessageDraft[], count: (text: string) => number): NewMessage[] {
-  return drafts.map(({ roleText, roleKind, idText, partsText, metadataText, parts, tokenCount }) => {
+  return drafts.map(({ roleText, roleKind, idText, partsText, metadataText, parts, tokenCount, givenMs }) => {
     let sum = 0;
     const counted = parts.map((part) => {
       const tokens = partTokens(part, count);
@@ -37,7 +37,7 @@ export function estimate(drafts: readonly MessageDraft[], count: (text: string) 
       return { start: part.start, end: part.end, kind: part.kind, role: part.role, callId: part.callId, tokens };
     });
     const isGiven = tokenCount !== -1;
-    return { roleText, roleKind, idText, partsText, metadataText, parts: counted, tokens: isGiven ? tokenCount : sum, tokensGiven: isGiven };
+    return { roleText, roleKind, idText, partsText, metadataText, parts: counted, tokens: isGiven ? tokenCount : sum, tokensGiven: isGiven, givenMs };
   });
 }
 

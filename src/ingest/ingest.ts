@@ -10,6 +10,7 @@ import { ATTACHMENT_CHARS_MIN, detach, escapeReferences, NO_ATTACHMENTS, referen
 import { decodeClaimToken } from './claims-and-usage.ts';
 import { Encodings, estimate, type SharedTable } from './estimate.ts';
 import { FairQueue, type ClientName } from './fair-queue.ts';
+import { checkGivenTimes } from './given-time.ts';
 import { parseAppend, parseCompact, parseEdit, parseRewind, type IngestLimits, type MessageDraft } from './messages.ts';
 import { encodingOf, type EncodingName } from './models.ts';
 import { ServiceThread } from './threads.ts';
@@ -182,6 +183,7 @@ function encodeRequest({ body, sent, keepPlain }: RequestBody, request: CommandR
   if (kind === 'append' || kind === 'rewind') {
     const { messages, ifVersion, many, upsert, create, rewindTo } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
     if (keepPlain !== undefined) for (const text of [create?.metadataText ?? NO_TEXT, ...messages.map(({ idText }) => idText)]) keepPlain(text);
+    checkGivenTimes(messages, many, format);
     // The digest tells whether a repeated key comes with the same request.
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: hash('sha256', digested, 'buffer').subarray(0, 16) };

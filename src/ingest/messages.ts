@@ -4,6 +4,7 @@
  */
 import { PartRole, RoleKind, classifyPart, partType, type ContextConfig } from '../contexts/index.ts';
 import { ApiError } from '../errors.ts';
+import { givenTime } from './given-time.ts';
 import { isObject, JsonScanner, parseJson, type JsonObject } from './scanner.ts';
 import { mergeSettings, parsePut } from './settings.ts';
 import { invalid, shorten } from './validation.ts';
@@ -48,6 +49,8 @@ export interface MessageDraft {
   readonly parts: readonly PartDraft[];
   /** The client's `token_count`; -1 if absent. */
   readonly tokenCount: number;
+  /** The client's `inserted_at`. Edits and replacements have none. */
+  readonly givenMs?: number | undefined;
 }
 
 export interface ParsedAppend {
@@ -121,7 +124,7 @@ export function parseEdit(body: Buffer, limits: IngestLimits): { readonly messag
   const { messages, fields } = parseBody(body, 'edit', limits);
   const [message] = withinBounds([draft(body, messages[0], fields['message'], 'message', limits)], 'message');
   if (message === undefined) throw new Error('a message without a draft');
-  return { message, ifVersion: integer(fields['if_version'], 'if_version', VERSION) };
+  return { message: withoutTime(message), ifVersion: integer(fields['if_version'], 'if_version', VERSION) };
 }
 
 function createSettings(value: unknown, text: Buffer, limits: IngestLimits): ContextConfig | null {
@@ -142,7 +145,7 @@ export function parseCompact(body: Buffer, limits: IngestLimits): ParsedCompact 
   const { replacement, claim } = fields;
   if (claim !== undefined && typeof claim !== 'string') throw invalid('claim', 'claim must be the string that …/compact/claim returned.');
   return {
-    replacement: drafts(body, messages, replacement, { name: 'replacement', min: 0 }, limits),
+    replacement: drafts(body, messages, replacement, { name: 'replacement', min: 0 }, limits).map(withoutTime),
     ifVersion: integer(fields['if_version'], 'if_version', VERSION),
     keepFromSeq: integer(fields['keep_from_seq'], 'keep_from_seq', { min: 1, max: Number.MAX_SAFE_INTEGER, absent: 0 }),
     claim: claim ?? null,
@@ -308,7 +311,12 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
     parts: typeof content === 'string' ? [textDraft(content, spans.text(body, 'content').length)] : partDrafts(spans, content === undefined ? 'parts' : 'content', content ?? parts, path),
     // A message that was read from here has the count of the text that it had then.
     tokenCount: value['inserted_at'] === undefined ? tokenCount : -1,
+    givenMs: givenTime(value),
   };
+}
+
+function withoutTime(message: MessageDraft): MessageDraft {
+  return { ...message, givenMs: undefined };
 }
 
 /** Whether paths can name the message by this id. An empty one means none, as the AI SDK sends it. */

@@ -56,6 +56,6 @@ describe('formats', () => {
     assert.equal(tooOldFor(OWN_FORMATS), null);
     assert.match(tooOldFor({ ...OWN_FORMATS, command: OWN_FORMATS.command + 1 }) ?? '', /uses command format \d+, this program speaks up to \d+: run the version/);
     const node = founded().nodes[0];
-    assert.ok(node !== undefined && isSameFormats(node.formats, OWN_FORMATS), 'a program of the first version has nothing to say');
+    assert.ok(node !== undefined && isSameFormats(node.formats, { disk: 1, wire: 1, command: 1 }), 'founders of all versions make the same table');
   });
 });

@@ -209,7 +209,7 @@ export class MeshNode {
       drafts: { bytesMax: 65_536, openMax: 16 },
       appliedIndex: (group) => this.host.status(group)?.applied ?? 0,
     });
-    this.health = new Health({ host: this.host, router: this.router, starting: () => null, logger: { info: () => undefined, warn: () => undefined } });
+    this.health = new Health({ host: this.host, router: this.router, starting: () => null, hasSettledFormats: () => true, logger: { info: () => undefined, warn: () => undefined } });
     for (const { group, replica, damaged } of storage.groups()) if (damaged === null) this.host.addGroup(group, replica);
     this.ticker = setInterval(() => this.host.tick(), TICK_MS);
   }
