@@ -3,6 +3,7 @@
  * the start, so that a misspelt one is noticed. Constants of the stored data are in constants.ts.
  */
 import { KNOWN_MODELS, tokenizerOf } from './ingest/index.ts';
+import { readTraceSettings } from './trace-settings.ts';
 
 /** An invalid variable. The message is one line: its name, the value, what is allowed. */
 export class ConfigError extends Error {
@@ -154,8 +155,7 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     corsOrigins: Object.freeze(from.origins('FASTPACA_CORS_ORIGINS')),
     /** `*`: all. */
     allowedHosts: Object.freeze(from.hosts('FASTPACA_ALLOWED_HOSTS')),
-    /** May contain a password. null: no traces. */
-    otlpEndpoint: otlpEndpoint(from),
+    traces: readTraceSettings(env, otlpEndpoint(from)),
     streamConnectionsMax: from.integer('FASTPACA_STREAM_MAX_CONNECTIONS', 0, 1_000_000),
     tailKeep: from.integer('FASTPACA_TAIL_KEEP', 1, 10_000_000),
     nodeDeadAfterMs: from.integer('FASTPACA_NODE_DEAD_AFTER_MS', 1000),

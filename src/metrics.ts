@@ -71,6 +71,10 @@ export function createMetrics() {
     sampleFrom: sampled,
     archive: createArchiveMetrics(registry),
     totals: () => readTotals(registry),
+    spans: {
+      sent: new Counter({ name: 'fastpaca_trace_spans_sent_total', help: 'Spans delivered to the collector.', registers }),
+      dropped: new Counter({ name: 'fastpaca_trace_spans_dropped_total', help: 'Spans lost to a failed export or a full queue.', registers }),
+    },
     notices: {
       sent: new Counter({ name: 'fastpaca_webhook_sent_total', help: 'Delivered compaction notices.', registers }),
       failed: new Counter({ name: 'fastpaca_webhook_failed_total', help: 'Failed compaction notices: refused, or not accepted for an hour.', registers }),
@@ -154,6 +158,7 @@ const SAMPLED = {
   raftSnapshotsInstalledTotal: { name: 'fastpaca_raft_snapshots_installed_total', help: 'Snapshots installed on this node.', type: 'total' },
   stateComparisonsTotal: { name: 'fastpaca_state_comparisons_total', help: 'Completed comparisons of the replicas of a group, by its leader on this node.', type: 'total' },
   stateMismatchesTotal: { name: 'fastpaca_state_mismatches_total', help: 'Comparisons that found different states. Alert on any.', type: 'total' },
+  clusterMembers: { name: 'fastpaca_cluster_members', help: 'Members of the cluster, up or not. Before this node has joined: the founding members.', type: 'gauge' },
   peersUp: { name: 'fastpaca_peers_up', help: 'Peers with a live link.', type: 'gauge' },
   peerBytesSentTotal: { name: 'fastpaca_peer_bytes_sent_total', help: 'Bytes sent over peer links.', type: 'total' },
   peerBytesReceivedTotal: { name: 'fastpaca_peer_bytes_received_total', help: 'Bytes received over peer links.', type: 'total' },

@@ -68,8 +68,10 @@ export class Node {
     try {
       const identity = await openIdentity(storage.facts, config.nodeName);
       logger.setNode(identity.name);
+      const { settings, warnings } = config.traces;
+      if (warnings.length > 0) logger.warn({ type: 'traces_setting', warnings }, 'unsupported trace settings ignored');
       // Loaded only if configured: it takes 50 ms.
-      const traces = config.otlpEndpoint === null ? null : new (await import('./tracing.ts')).OtlpTraces(config.otlpEndpoint, identity.name);
+      const traces = settings === null ? null : new (await import('./tracing.ts')).OtlpTraces(settings, { node: identity.name, logger, counters: metrics.spans });
       const tls = config.tls === null ? null : await NodeTls.open(config.tls, { logger, reachedAt: config.clusterSeeds.length === 0 ? null : address });
       const base: Base = { config, logger, metrics, storage, identity, tls, traces };
       cluster = new ClusterNode({ ...base, address, fatal, restart });
@@ -287,7 +289,7 @@ async function serve({ config, logger, metrics, tls, traces, identity }: Base, c
 }
 
 /** Values for a scrape of the metrics. */
-function sample({ storage, tls }: Base, { host, sender, links, membership }: ClusterNode, { streams }: Services): NodeSample {
+function sample({ config, storage, tls }: Base, { host, sender, links, membership, view }: ClusterNode, { streams }: Services): NodeSample {
   const groups = host.groups();
   const statuses = groups.map((group) => host.status(group));
   const { stats } = host;
@@ -303,6 +305,7 @@ function sample({ storage, tls }: Base, { host, sender, links, membership }: Clu
     raftSnapshotsInstalledTotal: stats.snapshotsInstalled,
     stateComparisonsTotal: membership.comparison.stats.comparisons,
     stateMismatchesTotal: membership.comparison.stats.mismatches,
+    clusterMembers: view.members().size || config.clusterSize,
     peersUp: links.up().length,
     peerBytesSentTotal: stats.bytesOut,
     peerBytesReceivedTotal: stats.bytesIn,

@@ -1,14 +1,20 @@
 /**
  * Traces over OTLP: a span for each request, one for its command until the leader answers, and on the leader one for commit
- * and one for apply. Loaded only if a collector is configured. Spans that the collector does not accept are dropped.
+ * and one for apply. Loaded only if a collector is configured. Spans that the collector does not accept are dropped,
+ * counted and logged.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { ROOT_CONTEXT, SpanKind, SpanStatusCode, trace, TraceFlags } from '@opentelemetry/api';
 import type { Context, Span, SpanContext, Tracer } from '@opentelemetry/api';
-import { OTLPTraceExporter } from '@opentelemetry/exporter-trace-otlp-http';
+import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http';
+import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto';
 import { resourceFromAttributes } from '@opentelemetry/resources';
-import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base';
+import { AlwaysOnSampler, BasicTracerProvider, BatchSpanProcessor, ParentBasedSampler, TraceIdRatioBasedSampler } from '@opentelemetry/sdk-trace-base';
+import type { SpanExporter, SpanProcessor } from '@opentelemetry/sdk-trace-base';
 import type { StateMachine } from '../raft/ports.ts';
+import type { Logger } from './log.ts';
+import type { Metrics } from './metrics.ts';
+import type { TraceSettings } from './trace-settings.ts';
 
 export interface RequestTraces {
   /** `route` is the registered path, with parameter names. `traceparent` is the header as sent. */
@@ -41,10 +47,12 @@ interface LeadSpan {
   end(outcome: string): void;
 }
 
-/** Further spans are dropped. */
-const QUEUE_SPANS_MAX = 4096;
-const EXPORT_INTERVAL_MS = 1000;
-const EXPORT_TIMEOUT_MS = 5000;
+interface TraceOptions {
+  readonly node: string;
+  readonly logger: Logger;
+  readonly counters: Metrics['spans'];
+}
+
 /** A stop waits this long for the last export. */
 const CLOSE_TIMEOUT_MS = 1000;
 /** Trace context between nodes: trace id 16, span id 8, flags 1. */
@@ -58,12 +66,13 @@ export class OtlpTraces implements RequestTraces, CommandTraces {
   private applyStarted = 0;
   private applyEnded = 0;
 
-  /** Spans are posted to `endpoint`/v1/traces as JSON. */
-  constructor(endpoint: string, node: string) {
-    const exporter = new OTLPTraceExporter({ url: `${endpoint.replace(/\/$/, '')}/v1/traces`, timeoutMillis: EXPORT_TIMEOUT_MS });
+  constructor(settings: TraceSettings, options: TraceOptions) {
+    const { attributes, sampleRatio, followsParent } = settings;
+    const root = sampleRatio === 1 ? new AlwaysOnSampler() : new TraceIdRatioBasedSampler(sampleRatio);
     this.provider = new BasicTracerProvider({
-      resource: resourceFromAttributes({ 'service.name': 'fastpaca', 'service.instance.id': node }),
-      spanProcessors: [new BatchSpanProcessor(exporter, { maxQueueSize: QUEUE_SPANS_MAX, scheduledDelayMillis: EXPORT_INTERVAL_MS, exportTimeoutMillis: EXPORT_TIMEOUT_MS })],
+      resource: resourceFromAttributes({ 'service.instance.id': options.node, ...attributes }),
+      sampler: followsParent ? new ParentBasedSampler({ root }) : root,
+      spanProcessors: [createExportQueue(settings, options)],
     });
     this.tracer = this.provider.getTracer('fastpaca');
   }
@@ -128,6 +137,63 @@ export class OtlpTraces implements RequestTraces, CommandTraces {
       restored: (group, meta) => machine.restored(group, meta),
     };
   }
+}
+
+function createExporter({ protocol, url, headers, compression, timeoutMs }: TraceSettings): SpanExporter {
+  // The SDK types the names of compressions as an enum, which these packages do not export.
+  type Options = ConstructorParameters<typeof JsonExporter>[0];
+  const options = { url, headers, compression, timeoutMillis: timeoutMs } as Options;
+  return protocol === 'http/json' ? new JsonExporter(options) : new ProtobufExporter(options);
+}
+
+/** The SDK's batch processor, with a count and a log line for the spans that it would lose silently. */
+function createExportQueue(settings: TraceSettings, { logger, counters }: TraceOptions): SpanProcessor {
+  const exporter = createExporter(settings);
+  // The rest of the URL may hold secrets.
+  const collector = new URL(settings.url).origin;
+  const warn = (reason: string): void => logger.warn({ type: 'traces_dropped', collector, reason }, 'spans dropped');
+  let queued = 0;
+  let hasOverflowed = false;
+  const counting: SpanExporter = {
+    export(spans, done) {
+      queued -= spans.length;
+      exporter.export(spans, (result) => {
+        (result.error === undefined ? counters.sent : counters.dropped).inc(spans.length);
+        if (result.error !== undefined) warn(failureReason(result.error));
+        else if (hasOverflowed) warn('the queue is full');
+        hasOverflowed = false;
+        done(result);
+      });
+    },
+    shutdown: () => exporter.shutdown(),
+  };
+  const batches = new BatchSpanProcessor(counting, {
+    maxQueueSize: settings.queueSpansMax,
+    scheduledDelayMillis: settings.intervalMs,
+    exportTimeoutMillis: settings.timeoutMs,
+  });
+  return {
+    onStart: (span, parent) => batches.onStart(span, parent),
+    onEnd(span) {
+      if (queued < settings.queueSpansMax) {
+        queued++;
+        batches.onEnd(span);
+      } else {
+        hasOverflowed = true;
+        counters.dropped.inc();
+      }
+    },
+    forceFlush: () => batches.forceFlush(),
+    shutdown: () => batches.shutdown(),
+  };
+}
+
+/** Prefers the code, because messages of Node and of the collector can quote a header. */
+function failureReason(error: Error): string {
+  const code = 'code' in error ? error.code : undefined;
+  if (typeof code === 'number') return `HTTP ${code}`;
+  if (typeof code !== 'string') return error.message;
+  return code.startsWith('HPE_') ? 'the answer is not HTTP/1; use the HTTP port (4318), not that of gRPC' : code;
 }
 
 function setOutcome(span: Span, outcome: string): void {

@@ -17,6 +17,7 @@ export async function checkStart(env: Env): Promise<Findings> {
   const { config, problems } = checkVariables(env);
   const notes: string[] = [];
   if (config === null) return { problems, notes };
+  notes.push(...config.traces.warnings);
   await checkTls(config, problems, notes);
   await checkDirectory(config, problems, notes);
   if (config.apiKeys.length === 0) notes.push('FASTPACA_API_KEY is not set: the API is open');

@@ -89,7 +89,7 @@ describe('traces', () => {
 
   before(async () => {
     collector = await Collector.open();
-    cluster = await ClusterProcesses.start(3, { OTEL_EXPORTER_OTLP_ENDPOINT: `${collector.endpoint}/` });
+    cluster = await ClusterProcesses.start(3, { OTEL_EXPORTER_OTLP_ENDPOINT: `${collector.endpoint}/`, OTEL_EXPORTER_OTLP_PROTOCOL: 'grpc' });
   });
   after(async () => {
     await cluster.stop();
@@ -153,6 +153,10 @@ describe('traces', () => {
     await call(`${cluster.node(0).url}/v1/contexts/traced%2F1/tail`, 'GET', undefined, { traceparent: 'nonsense' });
     await until('a new trace', () => collector.spans.slice(before).some(({ name, parentSpanId }) => name === 'GET /v1/contexts/:id/tail' && (parentSpanId ?? '') === ''));
     assert.deepEqual(collector.of(unsampled.traceId), []);
+  });
+
+  test('an unsupported setting is named in the log', async () => {
+    assert.match(await cluster.node(0).log(), /"traces_setting".*OTEL_EXPORTER_OTLP_PROTOCOL.*grpc/);
   });
 
   test('without a collector requests work as usual', async () => {

@@ -87,9 +87,9 @@ test('a bad value is refused by name, with what was given and what is allowed', 
 
 test('limits and origins are off unless given', () => {
   const off = loadConfig({ FASTPACA_RATE_LIMIT: '0', FASTPACA_CORS_ORIGINS: '' });
-  assert.deepEqual([off.rateLimit, off.corsOrigins, off.otlpEndpoint], [null, [], null]);
+  assert.deepEqual([off.rateLimit, off.corsOrigins, off.traces.settings], [null, [], null]);
   const on = loadConfig({ FASTPACA_RATE_LIMIT: '600', FASTPACA_CORS_ORIGINS: 'https://a.example, http://localhost:3000', OTEL_EXPORTER_OTLP_ENDPOINT: 'http://collector:4318' });
-  assert.deepEqual([on.rateLimit, on.corsOrigins, on.otlpEndpoint], [600, ['https://a.example', 'http://localhost:3000'], 'http://collector:4318']);
+  assert.deepEqual([on.rateLimit, on.corsOrigins, on.traces.settings?.url], [600, ['https://a.example', 'http://localhost:3000'], 'http://collector:4318/v1/traces']);
   assert.deepEqual(loadConfig({ FASTPACA_CORS_ORIGINS: '*' }).corsOrigins, ['*']);
 });
 
