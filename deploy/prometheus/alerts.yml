@@ -1,4 +1,5 @@
 # Alerts for a cluster of three nodes. All nodes must be scraped by the job `fastpaca`.
+# The labels cluster, namespace and service tell clusters apart: every sum and join keeps them.
 # Disk thresholds follow the default of FASTPACA_DISK_SOFT_FREE_BYTES; change them together.
 # Remedies: docs/troubleshoot.md.
 groups:
@@ -6,7 +7,7 @@ groups:
     rules:
       # Clients are affected.
       - alert: FastpacaGroupsWithoutLeader
-        expr: sum by (job) (fastpaca_raft_leaders{job="fastpaca"}) < 257
+        expr: sum by (job, cluster, namespace, service) (fastpaca_raft_leaders{job="fastpaca"}) < 257
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -19,7 +20,7 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
           description: Appends are refused (503 read_only) for groups that it leads, and for groups with most replicas on full disks. Below the hard mark it stops writing.
       - alert: FastpacaInternalErrors
-        expr: sum by (job, instance) (increase(fastpaca_http_requests_total{job="fastpaca",status="500"}[5m])) > 0
+        expr: sum by (job, cluster, namespace, service, instance) (increase(fastpaca_http_requests_total{job="fastpaca",status="500"}[5m])) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} answered requests with 500 ({{ $value | humanize }})"
@@ -31,14 +32,14 @@ groups:
           summary: "{{ $labels.instance }} found replicas with different states"
           description: A bug of the server or faulty hardware. A replica that differs from the majority is rebuilt automatically; without a majority nothing is done. The log names the group (type state_mismatch).
       - alert: FastpacaRefusals
-        expr: sum by (job) (rate(fastpaca_http_requests_total{job="fastpaca",status=~"429|503"}[5m])) / sum by (job) (rate(fastpaca_http_requests_total{job="fastpaca"}[5m])) > 0.05
+        expr: sum by (job, cluster, namespace, service) (rate(fastpaca_http_requests_total{job="fastpaca",status=~"429|503"}[5m])) / sum by (job, cluster, namespace, service) (rate(fastpaca_http_requests_total{job="fastpaca"}[5m])) > 0.05
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value | humanizePercentage }} of requests are answered 429 or 503"
           description: No quorum, a full disk, or too much load.
       - alert: FastpacaSlowAppends
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(fastpaca_append_duration_ms_bucket{job="fastpaca"}[5m]))) > 500
+        expr: histogram_quantile(0.99, sum by (job, cluster, namespace, service, instance, le) (rate(fastpaca_append_duration_ms_bucket{job="fastpaca"}[5m]))) > 500
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -47,21 +48,47 @@ groups:
 
       # The next failure would affect clients.
       - alert: FastpacaNodeDown
-        expr: up{job="fastpaca"} == 0
+        # Service discovery drops a pod without an address, so its `up` ends and never is 0.
+        # Such a target counts for an hour, unless the cluster has all members without it.
+        # Older nodes lack fastpaca_cluster_members; their recent links stand in for it.
+        expr: |-
+          up{job="fastpaca"} == 0
+          or (
+            (0 * max_over_time(up{job="fastpaca"}[1h]) unless up{job="fastpaca"})
+            unless on (job, cluster, namespace, service) (
+              count by (job, cluster, namespace, service) (up{job="fastpaca"}) >= (
+                max by (job, cluster, namespace, service) (fastpaca_cluster_members{job="fastpaca"})
+                or max by (job, cluster, namespace, service) (max_over_time(fastpaca_peers_up{job="fastpaca"}[1h])) + 1
+              )
+            )
+          )
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: Three nodes tolerate the loss of one. Start the node, or replace it.
+      - alert: FastpacaMembersMissing
+        expr: |-
+          count by (job, cluster, namespace, service) (up{job="fastpaca"})
+          < max by (job, cluster, namespace, service) (fastpaca_cluster_members{job="fastpaca"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus finds only {{ $value }} members of the cluster"
+          description: A pod is Pending, a member was stopped without being removed, or a node is not among the targets.
       - alert: FastpacaPeersMissing
-        expr: fastpaca_peers_up{job="fastpaca"} < on (job) group_left () (count by (job) (up{job="fastpaca"}) - 1)
+        expr: |-
+          fastpaca_peers_up{job="fastpaca"} < on (job, cluster, namespace, service) group_left ()
+            (count by (job, cluster, namespace, service) (up{job="fastpaca"}) - 1)
+          or fastpaca_peers_up{job="fastpaca"} <
+            (fastpaca_cluster_members{job="fastpaca"} - 1 or max_over_time(fastpaca_peers_up{job="fastpaca"}[1h]))
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is connected to {{ $value }} peers only"
           description: A node is down, cut off or refused. The logs of both name the reason (type peer).
       - alert: FastpacaReplicasMissing
-        expr: sum by (job) (fastpaca_raft_groups{job="fastpaca"}) < 771
+        expr: sum by (job, cluster, namespace, service) (fastpaca_raft_groups{job="fastpaca"}) < 771
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -77,7 +104,7 @@ groups:
 
       # Slow or unstable.
       - alert: FastpacaSlowDisk
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(fastpaca_fsync_duration_ms_bucket{job="fastpaca"}[5m]))) > 50
+        expr: histogram_quantile(0.99, sum by (job, cluster, namespace, service, instance, le) (rate(fastpaca_fsync_duration_ms_bucket{job="fastpaca"}[5m]))) > 50
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -137,6 +164,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not deliver compaction notices"
           description: FASTPACA_COMPACTION_WEBHOOK refuses them or does not answer. The windows still need compaction.
+      - alert: FastpacaTracesLost
+        expr: rate(fastpaca_trace_spans_dropped_total{job="fastpaca"}[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} drops {{ $value | humanize }} spans a second"
+          description: The collector is down, slow or refuses them (log type traces_dropped). Requests are not affected.
 
       - alert: FastpacaPeersRefused
         expr: rate(fastpaca_peer_refused_total{job="fastpaca",reason!~"not_founded|stale|stepped_back"}[5m]) > 0
@@ -157,14 +191,14 @@ groups:
 
       # Archive; never fires if it is off.
       - alert: FastpacaArchiveStuck
-        expr: sum by (job) (fastpaca_archive_pending_rows{job="fastpaca"}) > 0 and sum by (job) (increase(fastpaca_archive_attempted_total{job="fastpaca"}[10m])) == 0
+        expr: sum by (job, cluster, namespace, service) (fastpaca_archive_pending_rows{job="fastpaca"}) > 0 and sum by (job, cluster, namespace, service) (increase(fastpaca_archive_attempted_total{job="fastpaca"}[10m])) == 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} messages wait for the archive, and none is written"
           description: Postgres is down or refuses them (log types archive_failed, archive_unusable). Nothing is lost; hot storage grows.
       - alert: FastpacaArchiveBehind
-        expr: sum by (job) (fastpaca_archive_pending_rows{job="fastpaca"}) > 100000
+        expr: sum by (job, cluster, namespace, service) (fastpaca_archive_pending_rows{job="fastpaca"}) > 100000
         for: 15m
         labels: {severity: warning}
         annotations:

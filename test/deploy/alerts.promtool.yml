@@ -117,6 +117,7 @@ tests:
       - {series: 'process_max_fds{job="fastpaca",instance="a:4000"}', values: '1000x80'}
       - {series: 'fastpaca_streams_evicted_total{job="fastpaca",instance="a:4000"}', values: '0+60x80'}
       - {series: 'fastpaca_webhook_failed_total{job="fastpaca",instance="a:4000"}', values: '0+1x80'}
+      - {series: 'fastpaca_trace_spans_dropped_total{job="fastpaca",instance="a:4000"}', values: '0+9x80'}
       - {series: 'fastpaca_webhook_dropped_total{job="fastpaca",instance="a:4000"}', values: '0x80'}
       - {series: 'fastpaca_archive_pending_rows{job="fastpaca",instance="a:4000"}', values: '200000x80'}
       - {series: 'fastpaca_archive_attempted_total{job="fastpaca",instance="a:4000"}', values: '5x80'}
@@ -139,6 +140,7 @@ tests:
           - {labels: '{alertname="FastpacaFewFilesLeft"}', value: 1}
           - {labels: '{alertname="FastpacaStreamsEvicted"}', value: 1}
           - {labels: '{alertname="FastpacaWebhookFailing"}', value: 1}
+          - {labels: '{alertname="FastpacaTracesLost"}', value: 1}
           - {labels: '{alertname="FastpacaPeersRefused"}', value: 1}
           - {labels: '{alertname="FastpacaCertificateEnds"}', value: 1}
           - {labels: '{alertname="FastpacaArchiveStuck"}', value: 1}

@@ -55,27 +55,37 @@ test('every scrape configuration has the job that the alerts select, all nodes, 
 test('each alert fires in its case, and none in a healthy cluster', async (t) => {
   const tools = needTools(t, ['promtool']);
   if (tools === null) return;
-  const file = join(import.meta.dirname, 'alerts.promtool.yml');
-  await run(tools.promtool, ['test', 'rules', file]).catch((error: { stdout: string; stderr: string }) => assert.fail(error.stdout + error.stderr));
-  const tried = readFileSync(file, 'utf8');
+  const files = ['alerts', 'clusters'].map((name) => join(import.meta.dirname, `${name}.promtool.yml`));
+  await run(tools.promtool, ['test', 'rules', ...files]).catch((error: { stdout: string; stderr: string }) => assert.fail(error.stdout + error.stderr));
+  const tried = files.map((file) => readFileSync(file, 'utf8')).join();
   for (const { alert } of rules()) assert.ok(tried.includes(alert), `${alert} has no unit test`);
+});
+
+test('every sum and join of an alert keeps clusters apart', () => {
+  for (const { alert, expr } of rules()) {
+    assert.doesNotMatch(expr, /\b(sum|count|min|max|avg|by|on) ?\((?!job, cluster, namespace, service\b)/, alert);
+  }
 });
 
 test('a started node exports every metric that an alert uses', async () => {
   const served = await (await fetch(`${cluster.node(0).url}/metrics`)).text();
   const named = rules().flatMap(({ alert, expr }) => [...expr.matchAll(/\b((?:fastpaca|process|nodejs)_\w+)(\{[^}]*\})?/g)].map(([, metric = '', labels = '']) => ({ alert, metric, labels })));
   assert.ok(named.length > 20);
+  assert.match(served, /^fastpaca_cluster_members 1$/m);
   for (const { alert, metric } of named) assert.match(served, new RegExp(`^${metric}[ {]`, 'm'), `${alert} names ${metric}`);
 });
 
-test('every query of the dashboard returns series', async (t) => {
+test('every query of the dashboard returns series, of the chosen cluster only', async (t) => {
   const tools = needTools(t, ['prometheus']);
   if (tools === null) return;
   const { panels }: { panels: { title: string; targets?: { expr: string }[] }[] } = JSON.parse(readFileSync(join(ROOT, 'deploy/prometheus/dashboard.json'), 'utf8'));
-  const queries = panels.flatMap(({ title, targets = [] }) => targets.map(({ expr }) => ({ title, expr: expr.replaceAll('$__rate_interval', '1m') })));
+  const queries = panels.flatMap(({ title, targets = [] }) => targets.map(({ expr }) => ({ title, expr: expr.replaceAll('$__rate_interval', '1m').replace(/\$(cluster|namespace|service)/g, '') })));
   assert.ok(queries.length > 20);
   const [config, address] = [join(cluster.dir, 'prometheus.yml'), `127.0.0.1:${await freePort()}`];
-  writeFileSync(config, JSON.stringify({ scrape_configs: [{ job_name: 'fastpaca', scrape_interval: '1s', scrape_timeout: '1s', static_configs: [{ targets: [`127.0.0.1:${cluster.node(0).port}`] }] }] }));
+  // The node stands for four clusters. The chosen one has none of the labels, like those of the examples.
+  const targets = [`127.0.0.1:${cluster.node(0).port}`];
+  const clusters = [{}, { cluster: 'b' }, { namespace: 'c' }, { service: 'd' }].map((labels) => ({ targets, labels }));
+  writeFileSync(config, JSON.stringify({ scrape_configs: [{ job_name: 'fastpaca', scrape_interval: '1s', scrape_timeout: '1s', static_configs: clusters }] }));
   const prometheus = spawn(tools.prometheus, [`--config.file=${config}`, `--storage.tsdb.path=${join(cluster.dir, 'prometheus')}`, `--web.listen-address=${address}`, '--log.level=error'], { stdio: 'inherit' });
   t.after(async () => {
     prometheus.kill();
@@ -89,7 +99,8 @@ test('every query of the dashboard returns series', async (t) => {
   await until('Prometheus to listen', () => hasSeries({ expr: 'vector(1)' }).catch(() => false));
   await call(`${cluster.node(0).url}/v1/contexts/c/messages`, 'POST', { message: { role: 'user', content: 'Hello' }, create: true });
   // A rate needs two scrapes, and after one that failed nothing has series.
-  let missing = queries;
+  const leaders = queries.find(({ title }) => title === 'Groups with a leader')?.expr;
+  let missing = [...queries, { title: 'One of four clusters', expr: `${leaders} == 257 and sum(up) == 4` }];
   const retry = async (): Promise<boolean> => {
     const found = await Promise.all(missing.map(hasSeries));
     missing = missing.filter((_, i) => !found[i]);
