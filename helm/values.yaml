@@ -27,8 +27,7 @@ auth:
   clusterSecret: ""
 
 tls:
-  # Name of a Secret with tls.crt, tls.key and ca.crt. The certificate must name *.PEERS-SERVICE.NAMESPACE.svc.DOMAIN,
-  # PEERS-SERVICE.NAMESPACE.svc.DOMAIN and the client Service. Empty: no TLS.
+  # Name of a Secret with tls.crt, tls.key and ca.crt. README.md lists the names of the certificate. Empty: no TLS.
   existingSecret: ""
 
 archiver:
@@ -37,6 +36,8 @@ archiver:
   databaseUrl: ""
   existingSecret: ""
   existingSecretKey: DATABASE_URL
+  # Name of a Secret whose key ca.crt has the authority of the database's certificate. Sets PGSSLROOTCERT.
+  caSecret: ""
 
 # Other variables of fastpaca.example.env, such as FASTPACA_RATE_LIMIT: 600
 config: {}
@@ -49,6 +50,7 @@ service:
   annotations: {}
 
 storage:
+  # To change it later, follow "Enlarge the disks" in README.md.
   size: 20Gi
   # Empty: the default class. Use SSDs: every write waits for the disk.
   className: ""
@@ -86,6 +88,9 @@ metrics:
   serviceMonitor:
     enabled: false
     interval: 15s
+    # Name of a Secret with tls.crt and tls.key that Prometheus presents. Empty: tls.existingSecret if
+    # config.FASTPACA_TLS_CLIENT_AUTH is require, else none.
+    clientSecret: ""
     labels: {}
   prometheusRule:
     enabled: false

@@ -10,6 +10,7 @@ auth:
 archiver:
   enabled: true
   databaseUrl: postgres://fastpaca:p%40ss@db.example:5432/fastpaca
+  caSecret: postgres-ca
 tls:
   existingSecret: fastpaca-tls
 config:
@@ -17,6 +18,10 @@ config:
   FASTPACA_LOG_LEVEL: warn
   MIGRATE_ON_BOOT: false
   FASTPACA_TAIL_KEEP: "500"
+  FASTPACA_TLS_CLIENT_AUTH: require
+  OTEL_EXPORTER_OTLP_ENDPOINT: http://collector.monitoring:4318
+  OTEL_TRACES_SAMPLER: parentbased_traceidratio
+  OTEL_TRACES_SAMPLER_ARG: 0.05
 configSecrets: [fastpaca-webhook]
 service:
   type: LoadBalancer

@@ -39,10 +39,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{ if .Values.tls.existingSecret }}HTTPS{{ else }}HTTP{{ end }}
 {{- end }}
 
+{{- define "fastpaca.needsClientCertificate" -}}
+{{ if eq (get (.Values.config | default dict) "FASTPACA_TLS_CLIENT_AUTH" | toString | trim | lower) "require" }}true{{ end }}
+{{- end }}
+
 {{- /* What values.schema.json cannot say: values that contradict each other. */ -}}
 {{- define "fastpaca.check" -}}
 {{- if lt (int .Values.replicas) (int .Values.foundingMembers) }}{{ fail "replicas is smaller than foundingMembers: the cluster would wait for its members for ever" }}{{ end }}
 {{- if and .Values.archiver.enabled (not .Values.archiver.databaseUrl) (not .Values.archiver.existingSecret) }}{{ fail "archiver.enabled needs archiver.databaseUrl or archiver.existingSecret" }}{{ end }}
 {{- if and .Values.archiver.databaseUrl .Values.archiver.existingSecret }}{{ fail "give archiver.databaseUrl or archiver.existingSecret, not both" }}{{ end }}
+{{- if and .Values.metrics.serviceMonitor.clientSecret (not .Values.tls.existingSecret) }}{{ fail "metrics.serviceMonitor.clientSecret needs tls.existingSecret" }}{{ end }}
 {{- if and .Values.auth.existingSecret (or .Values.auth.apiKey .Values.auth.clusterSecret) }}{{ fail "auth.existingSecret holds both keys: leave auth.apiKey and auth.clusterSecret empty" }}{{ end }}
 {{- end }}

@@ -19,6 +19,11 @@ spec:
       tlsConfig:
         serverName: {{ include "fastpaca.peersHost" . }}
         ca: {secret: {name: {{ .Values.tls.existingSecret }}, key: ca.crt}}
+        {{- if or .Values.metrics.serviceMonitor.clientSecret (include "fastpaca.needsClientCertificate" .) }}
+        {{- $client := .Values.metrics.serviceMonitor.clientSecret | default .Values.tls.existingSecret }}
+        cert: {secret: {name: {{ $client | quote }}, key: tls.crt}}
+        keySecret: {name: {{ $client | quote }}, key: tls.key}
+        {{- end }}
       {{- end }}
       {{- if .Values.metrics.token }}
       authorization:
@@ -27,6 +32,8 @@ spec:
       relabelings:
         # Alerts expect this job name for every release.
         - {targetLabel: job, replacement: fastpaca}
+        # A member keeps its name, while its address changes with every pod.
+        - {targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
 {{- end }}
 {{- if .Values.metrics.prometheusRule.enabled }}
 ---
@@ -36,7 +43,22 @@ metadata:
   name: {{ include "fastpaca.name" . }}
   labels: {{- include "fastpaca.labels" . | nindent 4 }}
     {{- with .Values.metrics.prometheusRule.labels }}{{ toYaml . | nindent 4 }}{{ end }}
-spec: {{- .Files.Get "files/alerts.yml" | fromYaml | toYaml | nindent 2 }}
+{{- $alerts := .Files.Get "files/alerts.yml" | fromYaml }}
+{{- /* The Operator gives the targets of a ServiceMonitor these labels. Other targets may lack them. */}}
+{{- if .Values.metrics.serviceMonitor.enabled }}
+  {{- $all := `job="fastpaca"` }}
+  {{- $own := printf "%s,namespace=%q,service=%q" $all .Release.Namespace (include "fastpaca.peers" .) }}
+  {{- range $rule := (first $alerts.groups).rules }}
+    {{- $expr := replace $all $own $rule.expr }}
+    {{- /* Only the chart knows of members that never started. */}}
+    {{- if eq $rule.alert "FastpacaMembersMissing" }}
+      {{- $expr = printf "%s\nor count by (job, cluster, namespace, service) (up{%s}) < %d" $expr $own (int $.Values.replicas) }}
+      {{- $expr = printf "%s\nor 0 * absent(up{%s})" $expr $own }}
+    {{- end }}
+    {{- $_ := set $rule "expr" $expr }}
+  {{- end }}
+{{- end }}
+spec: {{- toYaml $alerts | nindent 2 }}
 {{- end }}
 {{- if .Values.metrics.dashboard.enabled }}
 ---

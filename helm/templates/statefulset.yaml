@@ -1,3 +1,4 @@
+{{- $databaseCa := and .Values.archiver.enabled .Values.archiver.caSecret -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -121,6 +122,10 @@ spec:
             - name: DATABASE_URL
               valueFrom: {secretKeyRef: {name: {{ include "fastpaca.databaseSecret" . }}, key: {{ include "fastpaca.databaseKey" . }}}}
             {{- end }}
+            {{- if $databaseCa }}
+            - name: PGSSLROOTCERT
+              value: /database-ca/ca.crt
+            {{- end }}
             {{- if .Values.tls.existingSecret }}
             - name: FASTPACA_TLS_CERT
               value: /tls/tls.crt
@@ -132,7 +137,7 @@ spec:
             {{- range $name, $value := .Values.config }}
             - name: {{ $name }}
               {{- /* Helm reads numbers as floating point: 600 must not become 6e+02. */}}
-              value: {{ if kindIs "float64" $value }}{{ int64 $value | quote }}{{ else }}{{ $value | toString | quote }}{{ end }}
+              value: {{ if kindIs "float64" $value }}{{ toJson $value | quote }}{{ else }}{{ $value | toString | quote }}{{ end }}
             {{- end }}
           {{- with .Values.configSecrets }}
           envFrom:
@@ -170,13 +175,27 @@ spec:
               mountPath: /tls
               readOnly: true
             {{- end }}
-      {{- if .Values.tls.existingSecret }}
+            {{- if $databaseCa }}
+            - name: database-ca
+              mountPath: /database-ca
+              readOnly: true
+            {{- end }}
+      {{- if or .Values.tls.existingSecret $databaseCa }}
       volumes:
+        {{- if .Values.tls.existingSecret }}
         - name: tls
           secret:
             secretName: {{ .Values.tls.existingSecret }}
             # 0440 in decimal, because YAML parsers differ on octal numbers.
             defaultMode: 288
+        {{- end }}
+        {{- if $databaseCa }}
+        - name: database-ca
+          secret:
+            secretName: {{ $databaseCa | quote }}
+            # Only this key: the Secret of a database operator may also hold the authority's private key.
+            items: [{key: ca.crt, path: ca.crt}]
+        {{- end }}
       {{- end }}
   volumeClaimTemplates:
     - metadata:

@@ -1,6 +1,6 @@
 /** Renders the chart with Helm, and derives the environment of its pods. */
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { Server } from 'node:http';
 import { once } from 'node:events';
@@ -41,6 +41,18 @@ export interface Container {
   readonly volumeMounts: readonly { readonly name: string; readonly mountPath: string }[];
 }
 
+export interface SecretKey {
+  readonly name: string;
+  readonly key: string;
+}
+
+interface ScrapeTls {
+  readonly serverName: string;
+  readonly ca: { readonly secret: SecretKey };
+  readonly cert?: { readonly secret: SecretKey };
+  readonly keySecret?: SecretKey;
+}
+
 /** One rendered object, as far as tests look into it. */
 export interface Manifest {
   readonly apiVersion: string;
@@ -60,7 +72,7 @@ export interface Manifest {
     readonly policyTypes?: readonly string[];
     readonly ingress?: readonly { readonly ports: readonly { readonly port: string | number; readonly endPort?: number }[]; readonly from: readonly { readonly podSelector?: { readonly matchLabels?: Readonly<Record<string, string>> } }[] }[];
     readonly ports?: readonly { readonly name: string; readonly port: number; readonly targetPort: string }[];
-    readonly endpoints?: readonly { readonly port: string; readonly path: string; readonly relabelings: readonly unknown[] }[];
+    readonly endpoints?: readonly { readonly port: string; readonly path: string; readonly relabelings: readonly unknown[]; readonly tlsConfig?: ScrapeTls }[];
     readonly persistentVolumeClaimRetentionPolicy?: { readonly whenDeleted: string; readonly whenScaled: string };
     readonly template?: { readonly metadata: { readonly labels: Readonly<Record<string, string>> }; readonly spec: PodSpec };
     readonly volumeClaimTemplates?: readonly {
@@ -97,6 +109,12 @@ export async function render(helm: string, { values, set = [], flags = ['--kube-
     const manifest: Manifest | null = document.toJS();
     return manifest === null ? [] : [manifest];
   });
+}
+
+/** DNS names that the chart's page asks for, for the release fastpaca. */
+export function certificateNames(): string[] {
+  const [table = ''] = /^\| Names \|.*?\n\n/ms.exec(readFileSync(join(CHART, 'README.md'), 'utf8')) ?? [];
+  return [...table.matchAll(/`(.+?)`/g)].map(([, name = '']) => name);
 }
 
 /** The one object of a kind whose name ends so. */

@@ -1,7 +1,8 @@
 /** The Helm chart: rendered by Helm 3 and 4, validated against the Kubernetes models, and started as real servers. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { readdirSync, readFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
@@ -46,7 +47,8 @@ test('the pod that restores a backup in docs/backup.md fits those of the chart',
   const [member, pod] = [podSpec(chart), the(documented, 'Pod').spec as unknown as PodSpec];
   assert.equal(the(documented, 'PersistentVolumeClaim').metadata.name, `${claim?.metadata.name}-fastpaca-0`);
   assert.deepEqual([pod.containers[0].image, pod.enableServiceLinks], [member.containers[0].image, false]);
-  for (const [field, id] of Object.entries(pod.securityContext)) assert.equal(member.securityContext[field], id, field);
+  for (const [field, id] of Object.entries(pod.securityContext)) assert.deepEqual(member.securityContext[field], id, field);
+  assert.deepEqual({ ...pod.containers[0].securityContext, readOnlyRootFilesystem: true }, member.containers[0].securityContext);
 });
 
 test('misspelt, missing and contradictory values are refused', async (t) => {
@@ -60,6 +62,7 @@ test('misspelt, missing and contradictory values are refused', async (t) => {
     ['config.FASTPACA_NODE_NAME=x', /FASTPACA_NODE_NAME/],
     ['config.PATH=x', /PATH/],
     ['podAntiAffinity=no', /podAntiAffinity/],
+    ['metrics.serviceMonitor.clientSecret=scraper', /needs tls\.existingSecret/],
     ['storage.size=20', /storage/],
   ];
   await Promise.all(refused.flatMap(([set, words]) => [tools.helm3, tools.helm4].map((helm) => assert.rejects(render(helm, { set: [set] }), words, set))));
@@ -131,10 +134,33 @@ test('references between objects resolve: labels, ports, volumes, Secrets', asyn
   assert.deepEqual([policy?.policyTypes, policy?.ingress?.length, policy?.ingress?.[0]?.ports[0]?.port, policy?.ingress?.[0]?.from[0]], [['Ingress'], 1, 'http', { podSelector: {} }]);
   const monitor = the(manifests, 'ServiceMonitor').spec;
   assert.deepEqual(services.filter(({ metadata }) => selects(monitor?.selector?.matchLabels, metadata.labels)).map(({ metadata }) => metadata.name), ['demo-fastpaca-peers'], 'each member is scraped once');
-  assert.deepEqual([monitor?.endpoints?.[0]?.port, monitor?.endpoints?.[0]?.path, monitor?.endpoints?.[0]?.relabelings], ['http', '/metrics', [{ targetLabel: 'job', replacement: 'fastpaca' }]]);
+  assert.deepEqual([monitor?.endpoints?.[0]?.port, monitor?.endpoints?.[0]?.path, monitor?.endpoints?.[0]?.relabelings], ['http', '/metrics', [{ targetLabel: 'job', replacement: 'fastpaca' }, { targetLabel: 'instance', sourceLabels: ['__meta_kubernetes_pod_name'] }]]);
   const manifest: { version: string } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
   const chart: { appVersion: string } = parse(readFileSync(join(CHART, 'Chart.yaml'), 'utf8'));
   assert.equal(chart.appVersion, manifest.version, 'the chart starts the image of this version');
+});
+
+test('PGSSLROOTCERT names the mounted ca.crt of archiver.caSecret', async (t) => {
+  const tools = needTools(t, ['helm4']);
+  if (tools === null) return;
+  const set = ['archiver.enabled=true', 'archiver.databaseUrl=postgres://db/chat', 'archiver.caSecret=postgres-ca'];
+  const manifests = await render(tools.helm4, { set });
+  const { volumes: [volume] = [], containers: [container] } = podSpec(manifests);
+  assert.deepEqual(volume?.secret, { secretName: 'postgres-ca', items: [{ key: 'ca.crt', path: 'ca.crt' }] });
+  const mount = container.volumeMounts.find(({ name }) => name === volume?.name);
+  assert.equal(podEnv(manifests, 0)['PGSSLROOTCERT'], `${mount?.mountPath}/ca.crt`);
+});
+
+test('the alerts of a release cover all its replicas, and no other release', async (t) => {
+  const tools = needTools(t, ['helm4', 'promtool']);
+  if (tools === null) return;
+  const rules = async (...set: string[]) => the(await render(tools.helm4, { set: ['metrics.prometheusRule.enabled=true', ...set] }), 'PrometheusRule').spec;
+  assert.deepEqual(await rules(), parse(readFileSync(join(CHART, 'files/alerts.yml'), 'utf8')), 'other scrapes may lack the labels of a release');
+  const dir = mkdtempSync(join(tmpdir(), 'fastpaca-rules-'));
+  t.after(() => rmSync(dir, { recursive: true }));
+  writeFileSync(join(dir, 'rules.json'), JSON.stringify(await rules('metrics.serviceMonitor.enabled=true')));
+  cpSync(join(import.meta.dirname, 'release.promtool.yml'), join(dir, 'tests.yml'));
+  await run(tools.promtool, ['test', 'rules', join(dir, 'tests.yml')]);
 });
 
 test('a pod has no privileges, fits the image, and has time to hand over', async (t) => {
@@ -161,9 +187,10 @@ test('every rendered environment is a valid configuration', async (t) => {
   for (const values of VALUES) {
     const { POD_NAME, ...env } = podEnv(await render(tools.helm4, { values }), 0, EXISTING);
     assert.equal(POD_NAME, 'demo-fastpaca-0');
-    for (const name of Object.keys(env)) assert.ok(name in VARIABLES, `${values}: ${name}`);
+    for (const name of Object.keys(env)) assert.ok(name in VARIABLES || /^(OTEL_|PGSSLROOTCERT$)/.test(name), `${values}: ${name}`);
     const config = loadConfig(env);
     assert.equal(config.advertise, 'demo-fastpaca-0.demo-fastpaca-peers.chat.svc.cluster.local:4000');
+    if (values.includes('production')) assert.equal(config.traces.settings?.sampleRatio, 0.05);
     if (values.includes('production')) assert.deepEqual([config.rateLimit, config.apiKeys, config.archiver !== null], [6_000_000, ['the-new-key-of-clients', 'the-old-key-of-clients'], true]);
   }
 });

@@ -1,0 +1,168 @@
+/**
+ * The helm and kubectl lines of the documents, run as written against a real control plane.
+ * Needs the history of this repository, and the programs of PROGRAMS on PATH. conda-forge has
+ * them in kubernetes-server, kubernetes-client, kubernetes-helm and etcd.
+ */
+import assert from 'node:assert/strict';
+import { cpSync, globSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, afterEach, before, describe, test } from 'node:test';
+import { until } from '../e2e/processes.ts';
+import { certificateNames, CHART } from './chart.ts';
+import { ControlPlane } from './control-plane.ts';
+import { findTool, ROOT } from './tools.ts';
+
+const PROGRAMS = ['etcd', 'kube-apiserver', 'kube-controller-manager', 'kubectl', 'helm'];
+const RELEASED = '36119e7';
+const NEEDS_KUBELET = /^kubectl (--namespace \w+ )?(cp|exec|logs|port-forward) /;
+const CHART_PAGE = 'helm/README.md';
+const INSTALL = 'helm install fastpaca ./helm --namespace chat --create-namespace';
+const KUBECTL = 'kubectl --namespace chat';
+
+const read = (page: string): string => readFileSync(join(ROOT, page), 'utf8');
+
+/** Lines with arguments that can run here, from code blocks and between backticks. */
+function commands(text: string): string[] {
+  const found = text.matchAll(/(?<=^|`)(?:helm|kubectl) [\w-]+ [^`\n]+/gm);
+  return [...found].map(([line]) => line).filter((line) => !NEEDS_KUBELET.test(line));
+}
+
+function documented(page: string, heading: string): string[] {
+  const section = read(page).split(/^##+ /m).find((text) => text.startsWith(`${heading}\n`));
+  return commands(section ?? assert.fail(`${page} has no section ${heading}`));
+}
+
+const missing = PROGRAMS.filter((name) => findTool(name) === null);
+
+describe('Kubernetes', { skip: missing.length > 0 && `not on PATH: ${missing.join(', ')}` }, () => {
+  let plane: ControlPlane;
+  const succeeded = new Set<string>();
+
+  async function type(...lines: (string | undefined)[]): Promise<string> {
+    let output = '';
+    for (const line of lines) {
+      assert.ok(line, 'a documented line is missing');
+      output = await plane.shell(line);
+      succeeded.add(line);
+    }
+    return output;
+  }
+
+  const claims = () => plane.list('persistentvolumeclaims');
+  const sizes = async () => (await claims()).map(({ spec }) => spec.resources?.requests.storage);
+  const podIds = async () => (await plane.list('pods')).map(({ metadata }) => metadata.uid);
+  const keys = () => type(`${KUBECTL} get secret fastpaca --output jsonpath={.data}`);
+
+  async function rolledOut(members = 3): Promise<void> {
+    await type(`${KUBECTL} rollout status statefulset/fastpaca`);
+    await until(`${members} pods with bound claims`, async () => {
+      const bound = (await claims()).filter(({ status }) => status.phase === 'Bound');
+      return bound.length === members && (await podIds()).length === members;
+    });
+  }
+
+  before(async () => {
+    plane = new ControlPlane();
+    await plane.start();
+    cpSync(CHART, join(plane.dir, 'helm'), { recursive: true });
+    await type(`mkdir released; git -C '${ROOT}' archive ${RELEASED}:helm | tar -x -C released`);
+    await type('kubectl create priorityclass important --value 1');
+    // Without schemas: helm.long.ts holds these objects to the models of the Operator.
+    for (const kind of ['ServiceMonitor', 'PrometheusRule']) {
+      const [group, plural] = ['monitoring.coreos.com', `${kind.toLowerCase()}s`];
+      const schema = { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } };
+      const versions = [{ name: 'v1', served: true, storage: true, schema }];
+      await plane.call('POST', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions', {
+        metadata: { name: `${plural}.${group}` },
+        spec: { group, scope: 'Namespaced', names: { kind, plural }, versions },
+      });
+    }
+  });
+  afterEach(() => type('kubectl delete namespace chat --ignore-not-found'));
+  after(() => plane.close());
+
+  test('the chart installs under the restricted policy, and an upgrade keeps the keys', async () => {
+    const [install, upgrade, single] = documented(CHART_PAGE, '# Helm chart');
+    await type(single, 'kubectl rollout status statefulset/fastpaca', 'helm uninstall fastpaca', 'kubectl delete pvc --all');
+    const notes = await type(install);
+    await rolledOut();
+    await assert.rejects(type(`${KUBECTL} run plain --image none`), /violates PodSecurity "restricted/);
+    assert.match(await type(`${/export KEY=.*/.exec(notes)?.[0]}; echo $KEY`), /^\w{40}\n$/);
+    const generated = await keys();
+    await type(upgrade);
+    await rolledOut();
+    assert.match(await type(...documented('docs/troubleshoot.md', 'Alerts')), /context-store:0\.2\.0/);
+    assert.equal(await keys(), generated);
+  });
+
+  for (const [values, members] of [['default', 3], ['production', 5]] as const) {
+    test(`an upgrade from the released chart keeps pods and keys: ${values} values`, async () => {
+      const file = `--values released/ci/${values}-values.yaml`;
+      await type(`${INSTALL.replace('./helm', './released')} ${file}`);
+      await rolledOut(members);
+      const released = [await podIds(), await keys()];
+      for (const flags of ['--reuse-values', `--reset-values ${file}`]) {
+        await type(`helm upgrade fastpaca ./helm --namespace chat ${flags}`);
+        await rolledOut(members);
+        assert.deepEqual([await podIds(), await keys()], released);
+      }
+    });
+  }
+
+  test('claims grow while their pods stay, also after a refused upgrade', async () => {
+    const [patch, orphan, upgrade, show] = documented(CHART_PAGE, 'Enlarge the disks');
+    await type(...documented('docs/install.md', 'Kubernetes'));
+    await rolledOut();
+    const pods = await podIds();
+    await assert.rejects(type(upgrade), /updates to statefulset spec .* are forbidden/);
+    await type(patch, orphan, upgrade, show, 'helm upgrade fastpaca ./helm --namespace chat --reuse-values --set replicas=4');
+    await rolledOut(4);
+    assert.deepEqual(await sizes(), ['50Gi', '50Gi', '50Gi', '50Gi']);
+    assert.deepEqual((await podIds()).slice(0, 3), pods);
+  });
+
+  test('a claim that cannot grow is replaced by a larger one', async () => {
+    const [patch, ...others] = documented(CHART_PAGE, 'Enlarge the disks');
+    await type(`${INSTALL} --set storage.className=fixed`);
+    await rolledOut();
+    await assert.rejects(type(patch), /must support resize/);
+    await type(...others);
+    await rolledOut();
+    assert.deepEqual(await sizes(), ['20Gi', '20Gi', '50Gi']);
+  });
+
+  test('the restore pod is admitted, and a new or existing release takes its claim', async () => {
+    const [namespace, stop, erase, ...rest] = documented('docs/backup.md', 'Kubernetes');
+    const [install, scale] = rest.splice(-2);
+    writeFileSync(join(plane.dir, 'restore.yml'), /```yaml\n(.*?)```/s.exec(read('docs/backup.md'))?.[1] ?? '');
+    const account = `${KUBECTL} wait --for=create serviceaccount/default`;
+    for (const [prepare, start] of [[[namespace, account], install], [[stop, erase], scale]] as const) {
+      await type(...prepare, ...rest);
+      const filled = (await claims()).map(({ metadata }) => metadata.uid);
+      await type(start);
+      await rolledOut();
+      assert.deepEqual([(await claims())[0]?.metadata.uid], filled);
+    }
+    // Helm must accept that kubectl has set the replicas.
+    await type('helm upgrade fastpaca ./helm --namespace chat --reuse-values --set replicas=4');
+    await rolledOut(4);
+  });
+
+  test('pods with TLS and the authority of Postgres are admitted, with Secrets that exist', async () => {
+    for (const name of ['tls.crt', 'tls.key', 'ca.crt', 'postgres-ca.pem']) writeFileSync(join(plane.dir, name), name);
+    const notes = await type(...documented(CHART_PAGE, 'TLS'));
+    assert.deepEqual(/needs these names:\s+(.*?)\n\n/s.exec(notes)?.[1]?.split(/\s+/), certificateNames());
+    await type('helm upgrade fastpaca ./helm --namespace chat --reuse-values --set archiver.enabled=true,archiver.databaseUrl=postgres://db/chat');
+    await type(...documented(CHART_PAGE, 'Postgres with its own authority'));
+    await rolledOut();
+    const secrets = await type(`${KUBECTL} get pod fastpaca-0 --output jsonpath={..secretName}`);
+    const authorities = await type(`${KUBECTL} get secret ${secrets} --output 'jsonpath={..data.ca\\.crt}'`);
+    assert.deepEqual(authorities.split(' ').map(atob), ['ca.crt', 'postgres-ca.pem']);
+  });
+
+  test('the tests above ran every documented line that needs no kubelet', () => {
+    const lines = globSync(['README.md', CHART_PAGE, 'docs/*.md'], { cwd: ROOT }).flatMap((page) => commands(read(page)));
+    assert.ok(lines.length > 20);
+    assert.deepEqual(lines.filter((line) => !succeeded.has(line)), []);
+  });
+});
