@@ -127,6 +127,7 @@ describe('Kubernetes', { skip: missing.length > 0 && `not on PATH: ${missing.joi
     await rolledOut();
     await assert.rejects(type(patch), /must support resize/);
     await type(...others);
+    await until('a new claim', async () => (await sizes()).includes('50Gi'));
     await rolledOut();
     assert.deepEqual(await sizes(), ['20Gi', '20Gi', '50Gi']);
   });
