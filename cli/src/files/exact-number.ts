@@ -1,0 +1,30 @@
+/** JSON numbers that a double would change, such as 64-bit ids. */
+
+export class ExactNumber {
+  readonly text: string;
+
+  constructor(text: string) {
+    this.text = text;
+  }
+
+  toString(): string {
+    return this.text;
+  }
+
+  /** Node.js 20 lacks `JSON.rawJSON`; a string keeps the digits there. */
+  toJSON(): unknown {
+    return (JSON as { rawJSON?: (text: string) => unknown }).rawJSON?.(this.text) ?? this.text;
+  }
+}
+
+export function fitsDouble(text: string): boolean {
+  const number = Number(text);
+  if (!/[.e]/i.test(text)) return Number.isSafeInteger(number);
+  const printed = String(number);
+  return printed === text || (Number.isFinite(number) && digitsOf(printed) === digitsOf(text));
+}
+
+/** The significant digits. */
+function digitsOf(text: string): string {
+  return /[1-9](?:\d*[1-9])?/.exec(text.replace(/e.*|\./gi, ''))?.[0] ?? '';
+}

@@ -1,0 +1,178 @@
+/**
+ * Scanner for one JSON value. It finds the end or the first fault, and the spots that JSON.parse
+ * would refuse or round: trailing commas, Python's NaN and Infinity, long numbers.
+ */
+import { randomUUID } from 'node:crypto';
+import { CR, LF } from './cursor.ts';
+import { ExactNumber, fitsDouble } from './exact-number.ts';
+
+/** Readers and JSON.stringify recurse. */
+const MAX_DEPTH = 1000;
+const NUMBER = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
+const QUOTE = 0x22;
+const BACKSLASH = 0x5c;
+const COMMA = 0x2c;
+const COLON = 0x3a;
+const OPEN_LIST = 0x5b;
+const CLOSE_LIST = 0x5d;
+const OPEN_OBJECT = 0x7b;
+const CLOSE_OBJECT = 0x7d;
+const WORD_BYTES = byteSet(/[\w.+-]/);
+const ESCAPE_BYTES = byteSet(/["\\/bfnrt]/);
+const HEX_BYTES = byteSet(/[\da-f]/i);
+/** Stands for the end of a token that the buffer does not hold whole. */
+const INCOMPLETE = Infinity;
+
+/** Explanations of unexpected text, by its start. */
+const CAUSES: readonly (readonly [RegExp, string])[] = [
+  [/^(ObjectId|ISODate|NumberLong)\(/, 'it looks like MongoDB shell output. Use mongoexport.'],
+  [
+    /^([bu]?'|(None|True|False)\b|[\w.]+\()/,
+    'it looks like a Python repr. Write it with json.dumps().',
+  ],
+  [/^(\/[/*]|#)/, 'it has a comment. Remove it.'],
+  [/^[“”„‘’]/, 'it has typographic quotes. Replace them with ".'],
+  [/^[a-z_$][\w$]*:/i, 'a name has no quotes, as in JavaScript. Write it with JSON.stringify().'],
+  [/^\0/, 'it has zero bytes, from damage or from UTF-16 mixed with UTF-8. Export it again.'],
+];
+
+interface Repair {
+  readonly kind: 'comma' | 'non-finite' | 'exact';
+  readonly start: number;
+  readonly end: number;
+}
+
+export interface Scan {
+  readonly end: number;
+  readonly repairs: readonly Repair[];
+}
+
+export class JsonFault extends Error {
+  readonly at: number;
+
+  constructor(at: number, message: string) {
+    super(message);
+    this.at = at;
+  }
+}
+
+function byteSet(pattern: RegExp): Uint8Array {
+  const has = (byte: number): boolean => pattern.test(String.fromCharCode(byte));
+  return Uint8Array.from({ length: 256 }, (_, byte) => Number(has(byte)));
+}
+
+export function isSpace(byte: number | undefined): boolean {
+  return byte === 0x20 || byte === LF || byte === CR || byte === 0x09;
+}
+
+/** Shows one character only: the text around it may be a secret. */
+export function unexpected(bytes: Buffer, at: number, expected: string): JsonFault {
+  const text = bytes.toString('utf8', at, at + 64);
+  const code = text.codePointAt(0) ?? 0;
+  const hex = code.toString(16).toUpperCase().padStart(4, '0');
+  const found = code > 0x20 && code < 0x7f ? `'${text.charAt(0)}'` : `U+${hex}`;
+  const cause = CAUSES.find(([pattern]) => pattern.test(text))?.[1];
+  return new JsonFault(at, cause ?? `expected ${expected}, found ${found}. Correct or remove it.`);
+}
+
+/** Scans the value at the start of `bytes`; null if it goes on after them. Throws JsonFault. */
+export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
+  const closers: number[] = [];
+  const repairs: Repair[] = [];
+  let expected: 'a value' | 'a name' | 'a colon' | 'a comma' = 'a value';
+  let previous = 0;
+  for (let at = 0; at < bytes.length; ) {
+    const start = at++;
+    const byte = bytes[start];
+    if (isSpace(byte)) continue;
+    const closer = closers.at(-1);
+    if (byte === closer && expected !== 'a colon' && bytes[previous] !== COLON) {
+      if (bytes[previous] === COMMA) repairs.push({ kind: 'comma', start: previous, end: start });
+      closers.pop();
+      expected = 'a comma';
+    } else if (expected === 'a comma' && byte === COMMA) {
+      expected = closer === CLOSE_OBJECT ? 'a name' : 'a value';
+    } else if (expected === 'a colon' && byte === COLON) {
+      expected = 'a value';
+    } else if (expected === 'a name' && byte === QUOTE) {
+      at = stringEnd(bytes, at);
+      expected = 'a colon';
+    } else if (expected !== 'a value') {
+      throw unexpected(bytes, start, expected);
+    } else if (byte === OPEN_OBJECT || byte === OPEN_LIST) {
+      if (closers.push(byte === OPEN_LIST ? CLOSE_LIST : CLOSE_OBJECT) > MAX_DEPTH) {
+        throw new JsonFault(start, `it is nested deeper than ${MAX_DEPTH} levels. Flatten it.`);
+      }
+      expected = byte === OPEN_LIST ? 'a value' : 'a name';
+    } else if (byte === QUOTE) {
+      at = stringEnd(bytes, at);
+      expected = 'a comma';
+    } else {
+      at = start;
+      while (WORD_BYTES[bytes[at] ?? 0] === 1) at += 1;
+      if (at === bytes.length && (!ended || closers.length > 0)) return null;
+      const kind = repairOfWord(bytes, start, at);
+      if (kind !== null) repairs.push({ kind, start, end: at });
+      expected = 'a comma';
+    }
+    if (closers.length === 0 && at !== INCOMPLETE) return { end: at, repairs };
+    previous = start;
+  }
+  return null;
+}
+
+function stringEnd(bytes: Buffer, from: number): number {
+  const { length } = bytes;
+  for (let at = from; at < length; at++) {
+    const byte = bytes[at] ?? 0;
+    if (byte === QUOTE) return at + 1;
+    if (byte === BACKSLASH) at += escapeLength(bytes, at);
+    else if (byte === LF || byte === CR) {
+      throw new JsonFault(at, 'it ends inside a string. Complete it, or write line breaks as \\n.');
+    } else if (byte < 0x20) {
+      const escape = JSON.stringify(String.fromCharCode(byte)).slice(1, -1);
+      throw new JsonFault(at, `a string has a control character. Write it as ${escape}.`);
+    }
+  }
+  return INCOMPLETE;
+}
+
+/** The number of bytes after the backslash. */
+function escapeLength(bytes: Buffer, at: number): number {
+  const letter = bytes[at + 1];
+  if (letter === undefined || ESCAPE_BYTES[letter] === 1) return 1;
+  let length = 1;
+  while (length < 5 && HEX_BYTES[bytes[at + length + 1] ?? 0] === 1) length += 1;
+  if (letter === 0x75 && (length === 5 || at + length + 1 === bytes.length)) return length;
+  throw new JsonFault(at, 'a string has an invalid escape. Write a backslash as \\\\.');
+}
+
+function repairOfWord(bytes: Buffer, start: number, end: number): Repair['kind'] | null {
+  const word = bytes.toString('latin1', start, end);
+  if (word === 'null' || word === 'true' || word === 'false') return null;
+  if (NUMBER.test(word)) return fitsDouble(word) ? null : 'exact';
+  if (word === 'NaN' || word === 'Infinity' || word === '-Infinity') return 'non-finite';
+  throw unexpected(bytes, start, 'a value');
+}
+
+export function parseValue(bytes: Buffer, scan: Scan, note: (text: string) => void): unknown {
+  // Exact numbers pass JSON.parse as strings, behind a prefix that no file can know.
+  const prefix = scan.repairs.some(({ kind }) => kind === 'exact') ? randomUUID() : '';
+  let text = '';
+  let at = 0;
+  for (const { kind, start, end } of scan.repairs) {
+    text += bytes.toString('utf8', at, start);
+    if (kind === 'exact') text += `"${prefix}${bytes.toString('latin1', start, end)}"`;
+    if (kind === 'non-finite') {
+      text += 'null';
+      note('read NaN and Infinity as null');
+    }
+    at = end;
+  }
+  text += bytes.toString('utf8', at, scan.end);
+  if (prefix === '') return JSON.parse(text);
+  return JSON.parse(text, (_, value: unknown) => {
+    const isExact = typeof value === 'string' && value.startsWith(prefix);
+    return isExact ? new ExactNumber(value.slice(prefix.length)) : value;
+  });
+}

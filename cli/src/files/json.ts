@@ -1,0 +1,206 @@
+/**
+ * Splits JSON into records: top-level values, or the elements of one array or of a large object's
+ * list. One cursor scouts the shape and others follow it, so that memory holds one record.
+ */
+import type { CliError } from '../errors.ts';
+import { Cursor, startsWithByteOrderMark } from './cursor.ts';
+import { isSpace, JsonFault, parseValue, scanValue, unexpected, type Scan } from './json-syntax.ts';
+import { MAX_RECORD_BYTES, MIB, refusal, tooLarge } from './records.ts';
+import type { FileRecord, TextFile } from './records.ts';
+
+/** A larger top-level object has its main list streamed. */
+const WHOLE_OBJECT_BYTES = 16 * MIB;
+/** Between top-level values: a comma, the separator of RFC 7464, the end mark of DOS. */
+const SEPARATORS: readonly string[] = [',', '\x1e', '\x1a'];
+
+/** Each moves forward only, so a file with many large objects still takes linear time. */
+type Cursors = Readonly<Record<'scout' | 'fields' | 'records', Cursor>>;
+
+interface ListSpan {
+  readonly key: string;
+  readonly start: number;
+  readonly size: number;
+}
+
+export async function* jsonRecords(file: TextFile): AsyncGenerator<FileRecord, void> {
+  const scout = new Cursor(file);
+  const cursors = { scout, fields: new Cursor(file), records: new Cursor(file) };
+  try {
+    if ((await nextValue(scout)) === '[') yield* leadingArray(cursors);
+    for (let first = await nextValue(scout); first !== null; first = await nextValue(scout)) {
+      const scan = await (first === '{' ? scanUpTo(scout, WHOLE_OBJECT_BYTES) : scanRecord(scout));
+      if (scan === null) yield* largeObject(cursors);
+      else yield takeRecord(scout, scan);
+    }
+  } finally {
+    await Promise.all(Object.values(cursors).map((cursor) => cursor.close()));
+  }
+}
+
+/** Only its end shows whether the array is the whole file or the first of its lines. */
+async function* leadingArray({ scout, records }: Cursors): AsyncGenerator<FileRecord, void> {
+  await records.seek(scout.offset);
+  await skipList(scout);
+  if ((await nextValue(scout)) === null) yield* elements(records);
+  else yield takeRecord(records, await scanRecord(records));
+}
+
+async function* largeObject(cursors: Cursors): AsyncGenerator<FileRecord, void> {
+  const { scout, records } = cursors;
+  const start = scout.offset;
+  const list = await largestList(scout);
+  if (list.size * 2 < scout.offset - start) {
+    await records.seek(start);
+    yield takeRecord(records, await scanRecord(records));
+    return;
+  }
+  const withoutList = Buffer.concat([
+    await cursors.fields.slice(start, list.start),
+    Buffer.from('[]'),
+    await cursors.fields.slice(list.start + list.size, scout.offset),
+  ]);
+  const scan = rescan(withoutList, records);
+  const fields = parseValue(withoutList, scan, scout.file.note) as Record<string, unknown>;
+  Reflect.deleteProperty(fields, list.key);
+  await records.seek(list.start);
+  yield* elements(records, { key: list.key, fields });
+}
+
+/** The scout passed these bytes, but it allows byte order marks and one level more. */
+function rescan(bytes: Buffer, cursor: Cursor): Scan {
+  try {
+    const scan = scanValue(bytes, true);
+    if (scan === null) throw truncated(cursor);
+    return scan;
+  } catch (error) {
+    if (!(error instanceof JsonFault)) throw error;
+    throw refusal(`${cursor.file.label} is not JSON: ${error.message}`);
+  }
+}
+
+/** Moves past an object. The size is 0 if it has no list. */
+async function largestList(cursor: Cursor): Promise<ListSpan> {
+  const place = cursor.place();
+  const objectStart = cursor.offset;
+  let largest: ListSpan = { key: '', start: 0, size: 0 };
+  for (let more = await enter(cursor, '}'); more; more = await nextItem(cursor, '}')) {
+    await expect(cursor, '"', 'a name');
+    const key = String(takeRecord(cursor, await scanRecord(cursor)).value);
+    await expect(cursor, ':', 'a colon');
+    cursor.take(1);
+    if ((await peek(cursor)) === '[') {
+      const start = cursor.offset;
+      await skipList(cursor);
+      const size = cursor.offset - start;
+      if (size > largest.size) largest = { key, start, size };
+    } else cursor.take((await scanRecord(cursor)).end);
+    if (cursor.offset - objectStart - largest.size > MAX_RECORD_BYTES) throw tooLarge(place);
+  }
+  return largest;
+}
+
+async function* elements(
+  cursor: Cursor,
+  within?: FileRecord['within'],
+): AsyncGenerator<FileRecord, void> {
+  let number = 0;
+  let previousLine = cursor.line;
+  for (let more = await enter(cursor, ']'); more; more = await nextItem(cursor, ']')) {
+    number += 1;
+    // A line does not locate anything in a file without line breaks.
+    const item = cursor.line === previousLine ? `, item ${number}` : '';
+    previousLine = cursor.line;
+    const { value, place, bytes } = takeRecord(cursor, await scanRecord(cursor));
+    const record = { value, place: place + item, bytes, kind: 'element' } as const;
+    yield within === undefined ? record : { ...record, within };
+  }
+}
+
+async function skipList(cursor: Cursor): Promise<void> {
+  for (let more = await enter(cursor, ']'); more; more = await nextItem(cursor, ']')) {
+    cursor.take((await scanRecord(cursor)).end);
+  }
+}
+
+/** Moves past an opening bracket or a comma to the next item; false after the closing bracket. */
+async function enter(cursor: Cursor, closer: string): Promise<boolean> {
+  await cursor.fill(1);
+  cursor.take(1);
+  if ((await peek(cursor)) !== closer) return true;
+  cursor.take(1);
+  return false;
+}
+
+async function nextItem(cursor: Cursor, closer: string): Promise<boolean> {
+  if ((await peek(cursor)) === ',') return enter(cursor, closer);
+  await expect(cursor, closer, 'a comma');
+  cursor.take(1);
+  return false;
+}
+
+async function expect(cursor: Cursor, character: string, name: string): Promise<void> {
+  const found = await peek(cursor);
+  if (found === null) throw truncated(cursor);
+  if (found !== character) throw notJson(cursor, unexpected(cursor.bytes, 0, name));
+}
+
+/** Moves to the next top-level value and returns its first character. */
+async function nextValue(cursor: Cursor): Promise<string | null> {
+  for (;;) {
+    const first = await peek(cursor);
+    if (first === null || !SEPARATORS.includes(first)) return first;
+    cursor.take(1);
+  }
+}
+
+/** Moves past white space and byte order marks; null at the end of the file. */
+async function peek(cursor: Cursor): Promise<string | null> {
+  for (;;) {
+    const { bytes } = cursor;
+    let at = 0;
+    while (isSpace(bytes[at]) || startsWithByteOrderMark(bytes, at)) {
+      at += isSpace(bytes[at]) ? 1 : 3;
+    }
+    if (at > 0) cursor.take(at);
+    const byte = bytes[at];
+    if (byte !== undefined) return String.fromCharCode(byte);
+    if (cursor.ended) return null;
+    await cursor.fill(1);
+  }
+}
+
+async function scanRecord(cursor: Cursor): Promise<Scan> {
+  const scan = await scanUpTo(cursor, MAX_RECORD_BYTES);
+  if (scan === null) throw tooLarge(cursor.place());
+  return scan;
+}
+
+/** Scans the value at the cursor without moving; null if it is larger than `limit`. */
+async function scanUpTo(cursor: Cursor, limit: number): Promise<Scan | null> {
+  try {
+    const scan = await cursor.find(scanValue, limit);
+    if (scan === null && cursor.bytes.length <= limit) throw truncated(cursor);
+    return scan;
+  } catch (error) {
+    throw error instanceof JsonFault ? notJson(cursor, error) : error;
+  }
+}
+
+function takeRecord(cursor: Cursor, scan: Scan): FileRecord {
+  const place = cursor.place();
+  const value = parseValue(cursor.take(scan.end), scan, cursor.file.note);
+  return { value, place, bytes: scan.end * cursor.file.scale, kind: 'value' };
+}
+
+function notJson(cursor: Cursor, fault: JsonFault): CliError {
+  const place = cursor.place(fault.at);
+  const start = place === cursor.place() ? '' : ` The value starts in line ${cursor.line}.`;
+  return refusal(`${place} is not JSON: ${fault.message}${start}`);
+}
+
+function truncated(cursor: Cursor): CliError {
+  return refusal(
+    `${cursor.place()} is not JSON: the file ends inside a value, so it is probably truncated. ` +
+      'Export it again, or remove the incomplete value.',
+  );
+}

@@ -1,0 +1,61 @@
+/** The records that a file yields, their limit, and the error for a file that cannot be read. */
+import { CliError, ExitCode } from '../errors.ts';
+
+export const MIB = 1024 * 1024;
+/** A record is parsed from one string, and V8 allows strings of 512 MiB. */
+export const MAX_RECORD_BYTES = 256 * MIB;
+
+export interface FileRecord {
+  readonly value: unknown;
+  /** Such as `chats.json, line 3`. */
+  readonly place: string;
+  /** Share of the file's size, for progress. */
+  readonly bytes: number;
+  /**
+   * `value`: a top-level JSON value or line.
+   * `element`: of a file that is one array, or of the list that `within` names.
+   * `row`: of a table, as an object of strings by column name.
+   */
+  readonly kind: 'value' | 'element' | 'row';
+  /** A large top-level object, whose list `key` is streamed. Its elements share this object. */
+  readonly within?: { readonly key: string; readonly fields: Record<string, unknown> };
+}
+
+/** Reads from the start at every call. */
+export type Chunks = () => AsyncIterable<Buffer>;
+
+/** The content of a file as valid UTF-8. */
+export interface TextFile {
+  readonly label: string;
+  readonly chunks: Chunks;
+  /** Stored bytes per byte of UTF-8. */
+  readonly scale: number;
+  /** Tells the user once how the file was interpreted. */
+  readonly note: (text: string) => void;
+}
+
+export function placeOf(label: string, line: number): string {
+  return `${label}, line ${line}`;
+}
+
+export function refusal(message: string): CliError {
+  return new CliError(ExitCode.refused, message);
+}
+
+export function tooLarge(place: string): CliError {
+  const limit = `${MAX_RECORD_BYTES / MIB} MiB`;
+  return refusal(`${place}: a record is larger than ${limit}. Write one message a line.`);
+}
+
+/** Quotes text of a file for an error, without characters that a terminal would act on. */
+export function quoted(text: string): string {
+  return `"${printable(text.length > 40 ? `${text.slice(0, 40)}…` : text)}"`;
+}
+
+export function printable(text: string): string {
+  return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, '?');
+}
+
+export function reasonOf(error: unknown): string {
+  return printable(error instanceof Error ? error.message : String(error));
+}
