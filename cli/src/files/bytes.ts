@@ -118,7 +118,7 @@ export async function headOf(chunks: Chunks, length = 4096): Promise<Buffer> {
 }
 
 export function decompress(chunks: Chunks, method: 'gzip' | 'zstd', label: string): Chunks {
-  if (method === 'zstd' && typeof zlib.createZstdDecompress !== 'function') {
+  if (method === 'zstd' && !hasReliableZstd()) {
     throw refusal(
       `${label} is compressed with zstd, which Node.js ${process.versions.node} cannot read. ` +
         "Unpack it first: 'zstd -d FILE'.",
@@ -133,6 +133,18 @@ export function decompress(chunks: Chunks, method: 'gzip' | 'zstd', label: strin
       throw damaged(label, method, error);
     }
   };
+}
+
+/** Node.js 20 lacks zstd. Node.js 22 drops all frames but the first, and accepts truncated ones. */
+function hasReliableZstd(): boolean {
+  if (typeof zlib.zstdCompressSync !== 'function') return false;
+  const frame = zlib.zstdCompressSync('probe');
+  try {
+    zlib.zstdDecompressSync(Buffer.concat([frame, frame.subarray(0, -1)]));
+    return false;
+  } catch {
+    return true;
+  }
 }
 
 export function damaged(label: string, method: string, error: unknown): CliError {

@@ -50,13 +50,15 @@ const CODECS: Readonly<Record<Encoding, Codec>> = {
 };
 
 export async function toUtf8(raw: Chunks, label: string): Promise<Utf8Text> {
-  const candidates = candidatesFor(await headOf(raw), label);
+  const head = await headOf(raw);
+  const candidates = candidatesFor(head, label);
   let faultLine: number | undefined;
   for (const encoding of candidates) {
     const { size, line, valid } = await survey(raw, CODECS[encoding]);
     if (valid) return { encoding, size, chunks: () => convert(raw, CODECS[encoding], label) };
     faultLine ??= line;
   }
+  if (head.includes('\0\0\0')) throw refusal(`${label} is binary data. Convert it to text first.`);
   throw refusal(
     `${placeOf(label, faultLine ?? 1)} is not valid ${candidates[0]}: the text is damaged, ` +
       'truncated, or in another or a mixed encoding. Save it as UTF-8, or convert it: ' +
@@ -64,13 +66,14 @@ export async function toUtf8(raw: Chunks, label: string): Promise<Utf8Text> {
   );
 }
 
-/** The whole text, without a byte order mark. */
+/** The whole text, without the byte order marks of the files that it was concatenated from. */
 export async function decodeText(
   bytes: Buffer,
   label: string,
 ): Promise<{ text: string; encoding: Encoding }> {
   const { chunks, size, encoding } = await toUtf8(() => chunksOf(bytes), label);
-  return { text: (await headOf(chunks, size)).toString().replace(/^\ufeff/, ''), encoding };
+  const text = (await headOf(chunks, size)).toString();
+  return { text: text.replace(/(?<=^|[\r\n])\ufeff/g, ''), encoding };
 }
 
 function candidatesFor(head: Buffer, label: string): readonly [Encoding, ...Encoding[]] {

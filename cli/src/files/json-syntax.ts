@@ -7,7 +7,7 @@ import { CR, LF } from './cursor.ts';
 import { ExactNumber, fitsDouble } from './exact-number.ts';
 
 /** Readers and JSON.stringify recurse. */
-const MAX_DEPTH = 1000;
+const MAX_DEPTH = 2000;
 const NUMBER = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;

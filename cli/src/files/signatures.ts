@@ -45,7 +45,7 @@ const TEXT: readonly Signature[] = [
     'Load it into a database, and export the table of messages as CSV or JSON.',
   ],
   [/^(---\s|(\w+:\s+)?- \w+: )/, 'YAML', "Convert it: 'yq -o json FILE'."],
-  [/^```/, 'Markdown', 'Remove the lines with ``` around the JSON.'],
+  [/^```/, 'Markdown', 'Remove the lines with ``` around the data.'],
   [/^(data: \{|event: \w)/, 'a stream of server-sent events', EXPORT_AGAIN],
 ];
 
