@@ -1,0 +1,202 @@
+/** From bytes to records: packing, encodings, JSON and CSV as people save them. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { readdirSync } from 'node:fs';
+import { test } from 'node:test';
+import { gzipSync, zstdCompressSync } from 'node:zlib';
+import fc from 'fast-check';
+import { ExactNumber, openSources } from '../../cli/src/files/index.ts';
+import { ROOT } from '../e2e/programs.ts';
+import { SEED } from '../seed.ts';
+import { directory, latin1, read, refused, utf16, values, zip } from './files-fixtures.ts';
+
+const MIB = 1024 * 1024;
+const CHUNK = 256 * 1024;
+const MESSAGE = { role: 'user', content: 'Grüße 日本 😀 a\u2028b\u0085 \ufeff\ufffd "NaN",]\\' };
+const LINE = `${JSON.stringify(MESSAGE)}\n`;
+const ENCODINGS = [(text: string) => text, utf16, (text: string) => utf16(text).swap16()];
+
+test('encodings, byte order marks and line ends change neither values nor lines', async () => {
+  for (const encode of ENCODINGS) {
+    for (const mark of ['', '\ufeff']) {
+      for (const end of ['\n', '\r\n', '\r']) {
+        const text = `${mark}${LINE} \n${mark}${LINE}`.replaceAll('\n', end);
+        const { records, places } = await read(encode(text));
+        assert.deepEqual(records.map(({ value }) => value), [MESSAGE, MESSAGE]);
+        assert.deepEqual(places, ['value chats, line 1', 'value chats, line 3']);
+      }
+    }
+  }
+});
+
+test('Windows-1252 keeps its letters, also where they happen to be valid UTF-8', async () => {
+  const { records, notes } = await read(latin1('["\x84gro\xdf\x93 5\x80 caf\xe9\xa0\xbb"]'));
+  assert.equal(records[0]?.value, '„groß“ 5€ café\u00a0»');
+  assert.deepEqual(notes, ['read as Windows-1252']);
+});
+
+test('damaged text and other encodings are refused with their line', async () => {
+  const others = ['it\xe2\x80', '\xcf\xf0\xe8\xe2\xe5\xf2', 'caf\x8e', 'f\x81r', '\xed\xa0\xbd'];
+  for (const text of others) await refused(latin1(`{}\r\n["${text}"]`), /line 2 is not valid UTF/);
+  await refused(latin1('["\xc3\xa9"]\n["\xe9"]'), /line 2 is not valid UTF-8.*mixed/);
+  await refused(latin1(`["\xe9"]${'\n'.repeat(CHUNK)}["\xc3\xa9"]`), /line 1 is not valid UTF-8/);
+  await refused(latin1('\xef\xbb\xbf["\xe9"]'), /line 1 is not valid UTF-8/);
+  await refused(utf16('{}\n["\ud83d"]'), /line 2 is not valid UTF-16LE/);
+  await refused(utf16('{}\n{}').subarray(0, -1), /line 2 is not valid UTF-16LE/);
+});
+
+test('only a file that is exactly one array yields elements', async () => {
+  const places = async (text: string): Promise<string> => (await read(text)).places.join('; ');
+  assert.equal(await places('[{},\n{},]'), 'element chats, line 1, item 1; element chats, line 2');
+  assert.equal(await places('[1,2]\n[3]'), 'value chats, line 1; value chats, line 2');
+  for (const empty of ['', '\ufeff', ' \n', '[ ]']) assert.equal(await places(empty), '');
+});
+
+test('concatenated values, trailing commas and NaN are read', async () => {
+  const text = '{\n "a": [1,\n],\n}{"b":[NaN,-Infinity,Infinity]},\n\x1e{}\x1a';
+  assert.deepEqual(await values(text), [{ a: [1] }, { b: [null, null, null] }, {}]);
+  assert.deepEqual((await read(text)).notes, ['read NaN and Infinity as null']);
+});
+
+test('numbers keep their digits', async () => {
+  const exact = ['9007199254740993', '-1234567890123456789', '0.12345678901234567890', '1e999'];
+  const text = `[${exact.join()}]`;
+  assert.deepEqual(await values(text), exact.map((each) => new ExactNumber(each)));
+  assert.equal(JSON.stringify(await values(text)), text);
+  assert.deepEqual(await values('[9007199254740991,1.50,1E3,0.0]'), [2 ** 53 - 1, 1.5, 1000, 0]);
+  const deep = `${'{"a":'.repeat(2000)}1e999${'}'.repeat(2000)}`;
+  assert.equal(JSON.stringify(await values(deep)), `[${deep}]`);
+});
+
+test('broken JSON is refused with its line and cause', async () => {
+  await refused('{}\n{"a":1\n{}', /line 3 is not JSON: expected a comma.* starts in line 2/);
+  await refused('{}\n{"a":"b\n{}', /line 2 is not JSON: it ends inside a string/);
+  await refused("[{'role': 'user'}]", /line 1 .*Python repr.*json\.dumps/);
+  await refused('[HumanMessage(content="Hi")]', /Python repr/);
+  await refused('{\n// note\n}', /line 2 .*comment/);
+  await refused('{role: "user"}', /JavaScript/);
+  await refused('["C:\\users"]', /invalid escape/);
+  await refused('[1,,2]', /expected a value, found ','/);
+  await refused('{\x1b}', /found U\+001B/);
+  await refused('['.repeat(9000), /deeper than 2000/);
+  const whole = '[{"a":[true,-1.5e3,"\\u00e9\\n"]}, {}]';
+  for (let end = 1; end < whole.length; end++) await refused(whole.slice(0, end), /truncated/);
+});
+
+test('edited JSON is read as JSON.parse reads it, or refused without a crash', async () => {
+  const edit = fc.constantFrom('', ...'"\\,:[]{}-. x'.split(''));
+  const property = fc.asyncProperty(fc.json(), fc.nat(), edit, async (json, position, insert) => {
+    const at = position % json.length;
+    const text = `{"a":${json.slice(0, at)}${insert}${json.slice(at + (position % 2))}}`;
+    const found = await values(text).catch((error: Error) => assert.equal(error.name, 'CliError'));
+    const expected: unknown = await Promise.resolve(text).then(JSON.parse).catch(() => null);
+    if (expected === null) return;
+    assert.equal(JSON.stringify(JSON.parse(JSON.stringify(found))), JSON.stringify([expected]));
+  });
+  await fc.assert(property, { seed: SEED, numRuns: 200 });
+});
+
+test('a read may end at any byte of a record', async () => {
+  for (let shift = 0; shift < 28; shift++) {
+    const json = (padding: number): string => `[${' '.repeat(padding)}"😀\\u00e9\\"",-1.5,null]`;
+    assert.deepEqual(await values(json(CHUNK - shift)), ['😀é"', -1.5, null]);
+    assert.deepEqual(await values(utf16(json(CHUNK / 2 - shift))), ['😀é"', -1.5, null]);
+    const a = 'x'.repeat(CHUNK - shift);
+    const { records, places } = await read(`a,b\r\n${a},"😀""\r\n"\r\n1,2`);
+    assert.deepEqual([records[0]?.value, places[1]], [{ a, b: '😀"\r\n' }, 'row chats, line 4']);
+  }
+});
+
+test('a large object streams its largest list, with the fields around it', async () => {
+  const data = Array.from({ length: 17 }, (_, id) => ({ id, text: 'x'.repeat(MIB) }));
+  const { records } = await read(`${LINE}${JSON.stringify({ tags: [1], data, id: 'z' })}\n${LINE}`);
+  assert.deepEqual(records.map(({ value }) => value), [MESSAGE, ...data, MESSAGE]);
+  assert.deepEqual(records[1]?.within, { key: 'data', fields: { tags: [1], id: 'z' } });
+  const nested = { tags: [1], mapping: { data } };
+  assert.deepEqual(await values(JSON.stringify(nested)), [nested]);
+});
+
+test('CSV is read as spreadsheets save it', async () => {
+  const rows = [{ role: 'user', content: 'a,;\t"b"\nc' }, { role: 'tool', content: '5" disk' }];
+  for (const delimiter of [',', ';', '\t', '|', ', ']) {
+    for (const top of ['', `\ufeffsep=${delimiter.trimEnd() || '\t'}\n`, 'Chats~March\n~\n']) {
+      const body = 'user~"a,;\t""b""\nc"\r\n~\r\n\r\n\ufeffrole~content\r\ntool~5" disk';
+      const text = `${top}role ~content\r\n${body}`.replaceAll('~', delimiter);
+      assert.deepEqual(await values(text), rows, text);
+    }
+  }
+  assert.deepEqual(await values(',a,b,\n0,x\n'), [{ 'column 1': '0', a: 'x', b: '' }]);
+});
+
+test('CSV whose cells are uncertain is refused', async () => {
+  await refused('role,content\nuser,Hi, you\n', /line 2: the header has 2 .* row has 3/);
+  await refused('role,content\nuser,Hi\nyou\n', /line 3: the header has 2 .* row has 1/);
+  await refused('role,content\nuser,"Hi\nuser,"Ho"\n', /line 2: text follows the closing quote/);
+  await refused('role,content\nuser,"Hi', /line 2: the file is truncated/);
+  await refused('id,role,id\n1,user,2', /two columns "id"/);
+});
+
+for (const [ending, compress] of [['gz', gzipSync], ['zst', zstdCompressSync]] as const) {
+  test(`${ending} files are read, also concatenated, and refused if truncated`, async () => {
+    const packed = Buffer.concat([compress(LINE), compress(LINE)]);
+    const { records, names } = await read(packed, `a.b.jsonl.${ending}`);
+    assert.deepEqual([records.map(({ value }) => value), names], [[MESSAGE, MESSAGE], ['a.b']]);
+    const share = records.reduce((sum, { bytes }) => sum + bytes, 0) / packed.length;
+    assert.ok(share > 0.9 && share <= 1, `progress ends at ${share}`);
+    await refused(packed.subarray(0, -5), /data is truncated or damaged/);
+  });
+}
+
+test('a zip yields its conversations files, or else all JSON and CSV files', async () => {
+  const others = { 'user.json': '[0]', 'chat.html': '<p>', '__MACOSX/._user.json': '\0' };
+  const parts = { 'x/conversations-001.json': '[2]', 'x/conversations-000.json': '[1]' };
+  assert.deepEqual(await values(zip({ ...others, ...parts })), [1, 2]);
+  assert.deepEqual(await values(zip({ ...others, 'conversations.json': '[3]' })), [3]);
+  assert.deepEqual(await values(zip({ ...others, 'a.csv': 'a,b\n1,2' })), [{ a: '1', b: '2' }, 0]);
+  await refused(zip(parts).subarray(0, -30), /zip data is truncated/);
+  await refused(latin1(zip(parts).toString('latin1').replace('[1]', '[7]')), /wrong checksum/);
+  await refused(zip(parts, 1), /has a password/);
+  await refused(zip({}), /without JSON or CSV/);
+});
+
+test('other kinds of files are refused by name', async () => {
+  await refused(zip({ 'xl/workbook.xml': '' }), /Excel workbook.*CSV UTF-8/);
+  await refused('PAR1\x15', /Parquet/);
+  await refused('SQLite format 3\0', /SQLite.*sqlite3 -json/);
+  await refused(gzipSync(`${'a.json'.padEnd(257, '\0')}ustar\0`), /tar archive/);
+  await refused(gzipSync(gzipSync(LINE)), /packed twice/);
+  await refused(latin1('\x96\0\0\0\x07_id\0'), /binary data/);
+  await refused('BZh91AY', /bzip2/);
+  await refused(latin1('\xfd7zXZ\0'), /xz/);
+  await refused(latin1('\xff\xfe\0\0{\0\0\0'), /UTF-32/);
+  await refused(utf16('\ufeff<!DOCTYPE html>'), /HTML/);
+  await refused('User: Hi\nAssistant: Hello', /not JSON, and not CSV/);
+  await assert.rejects(openSources(directory), { exitCode: 2, message: /is a folder/ });
+  await assert.rejects(openSources(`${directory}/none`), { exitCode: 2, message: /cannot read/ });
+});
+
+function pipeInto(script: string, input: string | Buffer): string {
+  const env = { ...process.env, TMPDIR: directory };
+  const options = { cwd: ROOT, env, input, encoding: 'utf8' } as const;
+  const { stdout, stderr } = spawnSync(process.execPath, ['-e', script], options);
+  return stderr + stdout;
+}
+
+test('standard input can be read twice, and leaves no file behind', () => {
+  const script = `import { openSources } from './cli/src/files/index.ts';
+    const [source] = await openSources('-');
+    for (const pass of [1, 2]) for await (const { value } of source.records()) console.log(value);
+    await source.close();`;
+  const before = readdirSync(directory);
+  assert.equal(pipeInto(script, zip({ 'a.json': '["a"]' })), 'a\na\n');
+  assert.equal(pipeInto(script, `["a",${' '.repeat(33 * MIB)}"b"]`), 'a\nb\na\nb\n');
+  assert.deepEqual(readdirSync(directory), before);
+});
+
+test('the text of append and compact is decoded like a file', () => {
+  const script = `import { textOrInput } from './cli/src/input.ts';
+    console.log(await textOrInput(undefined, 'the text').catch((error) => error.message));`;
+  assert.equal(pipeInto(script, utf16('\ufeff日本\n\ufeffé')), '日本\né\n');
+  assert.match(pipeInto(script, latin1('caf\xe9')), /read as Windows-1252\ncafé\n$/);
+  assert.match(pipeInto(script, latin1('\xc3\xa9\n\xe9')), /^standard input, line 2 is not valid/);
+});
