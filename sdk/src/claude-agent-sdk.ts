@@ -5,11 +5,12 @@
 import { createClient, type Client } from './client.ts';
 import type { Context } from './context.ts';
 import { ifExists, LAYOUT, layoutOf } from './history.ts';
+import { splitEntry, type EntryLayout } from './stores/claude-entries.ts';
 import {
   collect, erase, gather, KeyedQueue, messageIdOf, nameOf, prepare, upsert,
 } from './stores/contexts.ts';
-import { fitsMessage, pack, PARTS_MAX, preview, unpack } from './stores/packing.ts';
-import type { ContextEntry, Message, NewMessage, NewPart, Settings } from './types.ts';
+import { fitsMessage, pack, preview, unpack } from './stores/packing.ts';
+import type { ContextEntry, Message, NewMessage, Settings } from './types.ts';
 
 export interface SessionKey {
   projectKey: string;
@@ -33,10 +34,7 @@ export interface FastpacaSessionStoreOptions {
   readonly settings?: Settings | ((key: SessionKey) => Settings);
 }
 
-/** `content`: the form in which the entry had the parts as its `message.content`. */
-type Layout =
-  | { readonly entry: SessionEntry; readonly content?: 'text' | 'blocks' }
-  | { readonly gzip: string };
+type Layout = EntryLayout | { readonly gzip: string };
 
 export class FastpacaSessionStore {
   readonly #client: Client;
@@ -122,31 +120,11 @@ function keyOf({ metadata }: ContextEntry): SessionKey {
 async function toMessage(entry: SessionEntry): Promise<NewMessage> {
   const { uuid } = entry;
   const id = typeof uuid === 'string' && uuid !== '' ? await messageIdOf(uuid) : undefined;
-  const { role, parts, claude } = split(entry);
+  const { role, parts, claude } = splitEntry(entry);
   const message = { id, role, parts, metadata: { [LAYOUT]: { claude } } };
   if (fitsMessage(message)) return message;
   const packed: Layout = { gzip: await pack(entry) };
   return { id, role, parts: preview(parts), metadata: { [LAYOUT]: { claude: packed } } };
-}
-
-/** Only the conversation becomes parts, so windows show nothing of titles, tags and the like. */
-function split(entry: SessionEntry): { role: string; parts: NewPart[]; claude: Layout } {
-  const { type: role } = entry;
-  if (role === 'user' || role === 'assistant') {
-    const { content, ...message } = (entry['message'] ?? {}) as { content?: unknown };
-    const rest = { ...entry, message };
-    if (typeof content === 'string') {
-      return { role, parts: [{ type: 'text', text: content }], claude: { entry: rest, content: 'text' } };
-    }
-    if (isBlocks(content)) return { role, parts: content, claude: { entry: rest, content: 'blocks' } };
-  }
-  return { role: 'entry', parts: [], claude: { entry } };
-}
-
-function isBlocks(content: unknown): content is NewPart[] {
-  return Array.isArray(content)
-    && content.length <= PARTS_MAX
-    && content.every((block) => typeof block?.type === 'string' && /^[\w-]{1,128}$/.test(block.type));
 }
 
 async function toEntry(stored: Message): Promise<SessionEntry | null> {

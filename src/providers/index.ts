@@ -4,10 +4,11 @@
  * To add a provider: write its file (turns of conversation.ts in, JSON messages out; openai.ts is the shortest example)
  * and add it to the table FORMATS in provider-formats.ts. The API, its schema and the tests take the names from that table.
  */
-export { itemPrefix, itemsOfMessage, messageOfItem, sharesId } from './items.ts';
+export { isItem, isShownAsJson, itemPrefix, itemsOfMessage, messageOfItem, sharesId } from './items.ts';
 export type { ItemMessage } from './items.ts';
 export { forkMarker } from './fork-marks.ts';
 export { OMISSIONS } from './omissions.ts';
 export { Prompts } from './prompts.ts';
 export { omittedFor, PROVIDERS, ProviderWindow } from './provider-formats.ts';
 export type { Provider } from './provider-formats.ts';
+export { isKnownRole, speakerNamed } from './stored-parts.ts';

@@ -123,6 +123,15 @@ export function isItem(value: JsonObject): boolean {
   return kind === 'reasoning' ? Array.isArray(value['summary']) : ITEM.test(kind) && value['callId'] === undefined;
 }
 
+/** Whether no reader knows a part, so that windows show its JSON text. */
+export function isShownAsJson(stored: JsonObject): boolean {
+  if (stored['type'] === 'text' && typeof stored['text'] === 'string') return false;
+  if (isItem(stored) || classifyPart(stored).role !== PartRole.none) return false;
+  const part = fromPydantic({ kind: String(pairType(stored)), value: stored, text: JSON.stringify(stored) });
+  if (innerItems(part, { isPlain: true }) !== null) return false;
+  return readContent(part).some((each) => each.type === 'text' && each.text === part.text);
+}
+
 /** Items of a message inside a part: one of the Responses API, or what the user of the AI SDK said to a running agent. */
 function innerItems({ kind, value }: StoredPart, options: { readonly isPlain: boolean }): JsonObject[] | null {
   if (kind !== 'message' && kind !== 'steering-message') return null;

@@ -62,6 +62,11 @@ export function speakerNamed(role: string): Speaker {
   return role === 'assistant' || ASSISTANTS.has(role) ? 'assistant' : 'user';
 }
 
+/** Whether a role is the user's by its name, or another speaker's. */
+export function isKnownRole(role: string): boolean {
+  return role === 'user' || role === 'human' || speakerNamed(role) !== 'user';
+}
+
 function textOf(bytes: Uint8Array, start: number, end: number): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString('utf8');
 }

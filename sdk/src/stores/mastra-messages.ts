@@ -6,6 +6,7 @@ import type { MastraDBMessage } from '@mastra/core/memory';
 import type { Context } from '../context.ts';
 import { ifExists, LAYOUT, layoutOf } from '../history.ts';
 import type { Message, NewMessage, NewPart } from '../types.ts';
+import { fromVersion4 } from './ai-sdk-4.ts';
 import { collect, messageIdOf } from './contexts.ts';
 import { fitsMessage, pack, PARTS_MAX, preview, unpack } from './packing.ts';
 
@@ -62,10 +63,9 @@ function toPart(part: Content['parts'][number]): NewPart {
   switch (part.type) {
     case 'text':
       return { type: 'text', text: part.text };
-    case 'reasoning': {
-      const details = (part.details ?? []).map((detail) => ('text' in detail ? detail.text : ''));
-      return { type: 'reasoning', text: part.reasoning || details.join('') };
-    }
+    case 'reasoning':
+    case 'tool-invocation':
+      return fromVersion4({ ...part });
     case 'file': {
       const isUrl = /^\w+:/.test(part.data);
       const url = isUrl ? part.data : `data:${part.mimeType};base64,${part.data}`;
@@ -73,18 +73,7 @@ function toPart(part: Content['parts'][number]): NewPart {
     }
     case 'source':
       return { type: 'source-url', url: part.source.url, title: part.source.title };
-    case 'tool-invocation': {
-      const { state, args: input, result: output, ...call } = { result: undefined, ...part.toolInvocation };
-      return { type: 'dynamic-tool', ...call, state: TOOL_STATES[state] ?? state, input, output };
-    }
     default:
       return { ...part };
   }
 }
-
-/** The other states have the same name in both. */
-const TOOL_STATES: Readonly<Record<string, string>> = {
-  'partial-call': 'input-streaming',
-  call: 'input-available',
-  result: 'output-available',
-};
