@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { mapStoredMessagesToChatMessages, type StoredMessage } from '@langchain/core/messages';
 import { convertToModelMessages, safeValidateUIMessages } from 'ai';
 import { FORMATS } from '../../cli/src/export-formats.ts';
-import { readMessage } from '../../cli/src/foreign-messages.ts';
+import { readMessageLines } from '../../cli/src/foreign-messages.ts';
 import type { Message } from '../../sdk/src/index.ts';
 import { CURIOSITIES, LAYOUTS, pairOf } from '../unit/providers-histories.ts';
 import { assertOpenAI, type Request } from '../providers/rules/index.ts';
@@ -41,6 +41,6 @@ test('LangChain loads every export', () => {
 
 test('every export can be imported', () => {
   for (const history of HISTORIES) {
-    for (const format of Object.keys(FORMATS) as (keyof typeof FORMATS)[]) assert.ok(exported(format, history).every((message) => readMessage(message) !== null));
+    for (const format of Object.keys(FORMATS) as (keyof typeof FORMATS)[]) assert.ok(exported(format, history).every((message) => readMessageLines(JSON.stringify(message)) !== null));
   }
 });

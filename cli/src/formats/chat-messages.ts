@@ -1,0 +1,243 @@
+/**
+ * Messages with a role and content: those of chat APIs, the AI SDK, ShareGPT, and the tables of
+ * applications. Fields without a meaning here become metadata.
+ */
+import { isKnownRole, speakerNamed } from '../../../src/providers/index.ts';
+import {
+  described, Fields, filtered, idOf, isFilled, isJson, isScalar, isText, listIn, objectIn,
+  plainName, quoted, unpacked, type Json,
+} from './fields.ts';
+import { Refusal, type Entry, type Position, type Reading } from './format.ts';
+import { callPart, filePart, readParts, textPart } from './parts.ts';
+import { readTime } from './times.ts';
+
+/** Fields that name the conversation of a row, the most specific first. */
+export const CHAT_FIELDS = [
+  'chatid',
+  'conversationid',
+  'threadid',
+  'sessionid',
+  'contextid',
+  'convid',
+  'dialogid',
+  'dialogueid',
+  'chatsessionid',
+  'conversationuuid',
+  'chatuuid',
+  'conversation',
+  'chat',
+  'thread',
+  'session',
+];
+const ROLE_FIELDS = [
+  'role', 'from', 'sender', 'speaker', 'author', 'sendertype', 'authorrole', 'messagerole',
+];
+/** They name a role only if their value is one. */
+const KIND_FIELDS = ['type', 'messagetype'];
+const CONTENT_FIELDS = [
+  'parts', 'content', 'blocks', 'text', 'value', 'message', 'body', 'messagetext', 'messagecontent',
+];
+const CALL_FIELDS = ['toolcalls', 'functioncall', 'toolinvocations', 'refusal'];
+const TIME_FIELDS = [
+  'insertedat', 'createdat', 'timestamp', 'createtime', 'created', 'sentat', 'datetime', 'date',
+  'time', 'ts',
+];
+const SEQ_FIELDS = [
+  'seq', 'sequence', 'sequencenumber', 'position', 'messageindex', 'turn', 'turnindex',
+];
+const PARENT_FIELDS = ['parentid', 'parentmessageid'];
+
+/** Names of data sets and products that the renderer does not know. */
+const ROLES: ReadonlyMap<string, string> = new Map([
+  ...['gpt', 'chatgpt', 'chatbot', 'bard', 'bing', 'function_call'].map(
+    (name) => [name, 'assistant'] as const,
+  ),
+  ...['observation', 'function_response', 'ipython'].map((name) => [name, 'tool'] as const),
+  ['prompter', 'user'],
+]);
+
+export function isChatMessage(record: Json): boolean {
+  const fields = new Fields(record);
+  return roleField(fields) !== '' && fields.has(...CONTENT_FIELDS, ...CALL_FIELDS);
+}
+
+export function readChatMessage(record: Json, reading: Reading): Entry {
+  const fields = new Fields(record);
+  const given = String(fields.take(roleField(fields)));
+  const isOpen = !reading.isCsv && 'role' in record;
+  const role = readRole(given, reading, { isOpen });
+  const content = takeContent(fields, role, reading);
+  const said =
+    given === 'function_call' ? [unpacked(content)].flat().map(callPart) : readParts(content);
+  const isVerbatim =
+    fields.has('parts') && Array.isArray(content) && content.every((part) => 'type' in objectIn(part));
+  const parts = withOtherParts(said, fields);
+  if (reading.isCsv && content === '' && parts.length === 1) {
+    reading.note('rows without content are stored as empty messages');
+  }
+  const idFields = ['id', 'messageid', 'uuid'].filter(
+    (name) => name !== plainName(reading.options.groupBy ?? ''),
+  );
+  const id = idOf(fields.take(fields.find(idFields, (value) => idOf(value) !== undefined)));
+  const position = readPosition(fields, reading);
+  const tokens =
+    isVerbatim && typeof record['token_count'] === 'number'
+      ? Number(fields.take('tokencount'))
+      : undefined;
+  const own = isJson(unpacked(fields.get('metadata')))
+    ? objectIn(unpacked(fields.take('metadata')))
+    : {};
+  const metadata = { ...own, ...(reading.isCsv ? filtered(fields.rest(), isFilled) : fields.rest()) };
+  // A count beside `inserted_at` is this store's own, and it counts again.
+  const message = {
+    id,
+    role,
+    parts,
+    metadata,
+    token_count: 'inserted_at' in record ? undefined : tokens,
+  };
+  return { ...position, message, isVerbatim };
+}
+
+/** `isOpen`: the layout allows roles of the application's own, as the API does. */
+export function readRole(
+  given: string,
+  reading: Reading,
+  { isOpen }: { readonly isOpen: boolean },
+): string {
+  const name = given.trim().toLowerCase();
+  const role = reading.options.role?.get(name) ?? knownRole(name);
+  if (role !== undefined) return role;
+  const remedy = `--role ${quoted(`${name}=assistant`)}`;
+  if (!isOpen)
+    throw new Refusal(
+      `the role ${quoted(given)} is unknown. Pass ${remedy}, or =user, =system or =tool.`,
+    );
+  reading.note(`windows show the unknown role ${quoted(given)} as the user; ${remedy} changes that`);
+  return given;
+}
+
+export function knownRole(given: unknown): string | undefined {
+  const name = typeof given === 'string' ? given.trim().toLowerCase() : '';
+  return isKnownRole(name) ? name : ROLES.get(name);
+}
+
+export function readPosition(fields: Fields, reading: Reading): Position {
+  const number = idOf(fields.first(...SEQ_FIELDS))?.trim() ?? '';
+  return {
+    time: timeIn(fields, reading),
+    seq: /^\d+([.,]00?)?$/.test(number) ? Number.parseInt(number, 10) : undefined,
+    parent: fields.has(...PARENT_FIELDS) ? (idOf(fields.first(...PARENT_FIELDS)) ?? null) : undefined,
+  };
+}
+
+function timeIn(fields: Fields, reading: Reading): number | undefined {
+  const name = fields.find(TIME_FIELDS);
+  const [value, clock] = [fields.get(name), fields.get('time')];
+  try {
+    const time = readTime(
+      name === 'date' && isText(value) && isText(clock) ? `${value} ${clock}` : value,
+      reading,
+    );
+    if (time !== undefined && (reading.isCsv || name === 'insertedat')) fields.take(name);
+    return time;
+  } catch (error) {
+    // The order of rows depends on their times; that of a list does not.
+    if (!(error instanceof Refusal) || reading.isCsv || fields.has(...CHAT_FIELDS)) throw error;
+    reading.note('times that are ambiguous or unreadable stay in the metadata; see --dates');
+    return undefined;
+  }
+}
+
+function roleField(fields: Fields): string {
+  if (isText(fields.get('role'))) return 'role';
+  const known = fields.find(
+    [...ROLE_FIELDS, ...KIND_FIELDS],
+    (value) => knownRole(value) !== undefined,
+  );
+  return known === '' ? fields.find(ROLE_FIELDS, isText) : known;
+}
+
+function takeContent(fields: Fields, role: string, { isCsv }: Reading): unknown {
+  const name =
+    fields.find(CONTENT_FIELDS) || fields.find(CONTENT_FIELDS, (value) => value !== undefined);
+  const value = fields.take(name);
+  if (name === 'parts' || name === 'blocks') {
+    const parts = listColumn(value, name);
+    // The AI SDK 4 repeats the text of the parts.
+    const text = typeof fields.get('content') === 'string' ? fields.take('content') : '';
+    return text === '' || parts.some((part) => isText(objectIn(part)['text']))
+      ? parts
+      : [...parts, textPart(text)];
+  }
+  if (isCsv && isPartList(unpacked(value))) return unpacked(value);
+  const isData = [value ?? []]
+    .flat()
+    .some((part) => isJson(part) && !('type' in part) && !('text' in part));
+  return isData && speakerNamed(role) === 'tool' ? JSON.stringify(value) : value;
+}
+
+/** Tells a JSON column from text that somebody typed. */
+function isPartList(value: unknown): boolean {
+  const isPart = ({ type, text, toolCallId, image_url: url }: Json): boolean =>
+    isText(type) && (text ?? toolCallId ?? url) !== undefined;
+  const parts = listIn(value).map(objectIn);
+  return (
+    parts.every(({ type }) => isText(type)) &&
+    parts.some(
+      (part) =>
+        /^tool_(use|result)$/.test(String(part['type'])) ||
+        (/text$|^tool-|^image/.test(String(part['type'])) && isPart(part)),
+    )
+  );
+}
+
+/** Adds the calls and files that stand beside the content. A result names its call in its parts. */
+function withOtherParts(said: readonly Json[], fields: Fields): Json[] {
+  const extra = objectIn(fields.get('additionalkwargs'));
+  const callId = idOf(takeCell(fields, 'toolcallid') ?? extra['tool_call_id']);
+  const refusal = takeCell(fields, 'refusal');
+  const older = takeCell(fields, 'functioncall');
+  const hasCalls = said.some((part) => 'toolCallId' in part || part['type'] === 'tool_call');
+  const invocations = listColumn(takeCell(fields, 'toolinvocations'), 'toolInvocations');
+  const calls = listColumn(
+    takeCell(fields, 'toolcalls') ?? (hasCalls ? [] : extra['tool_calls']),
+    'tool_calls',
+  );
+  const answer = said.length === 0 ? [textPart('')] : said;
+  return [
+    ...(hasCalls
+      ? []
+      : readParts(invocations.map((toolInvocation) => ({ type: 'tool-invocation', toolInvocation })))),
+    ...(callId === undefined ? said : answer.map((part) => ({ ...part, tool_call_id: callId }))),
+    ...takeFiles(fields),
+    ...(isText(refusal) ? [{ type: 'refusal', refusal }] : []),
+    ...calls.filter(isJson).map((call) => ({ ...call, type: call['type'] ?? 'function' })),
+    ...(older === undefined ? [] : [callPart(unpacked(older))]),
+  ];
+}
+
+/** Databases write an empty column in several ways. */
+function takeCell(fields: Fields, name: string): unknown {
+  const value = fields.take(name);
+  return isScalar(value) && /^(|null|\\N)$/i.test(String(value)) ? undefined : value;
+}
+
+function listColumn(value: unknown, name: string): readonly unknown[] {
+  const list = isFilled(value) ? unpacked(value) : [];
+  if (Array.isArray(list) || isJson(list)) return [list].flat();
+  throw new Refusal(`"${name}" is ${described(list)}. Write it as a list in JSON.`);
+}
+
+/** Attachments of the AI SDK 4. */
+function takeFiles(fields: Fields): Json[] {
+  const name = fields.find(['experimentalattachments', 'attachments'], (value) => {
+    const files = unpacked(value);
+    return (
+      Array.isArray(files) &&
+      files.map(objectIn).every((file) => isText(file['url']) && 'contentType' in file)
+    );
+  });
+  const files = listIn(unpacked(fields.take(name))).map(objectIn);
+  return files.map((file) => filePart(file['url'], file['contentType'], file['name']));
+}

@@ -1,0 +1,250 @@
+/** General formats: an object with a list of messages, a row with one, and wrappers of either. */
+import type { Settings } from '../../../sdk/src/index.ts';
+import { CHAT_FIELDS } from './chat-messages.ts';
+import {
+  described, Fields, filtered, idOf, isFilled, isJson, isScalar, isText, listIn, objectIn,
+  plainName, quoted, unpacked, type Json,
+} from './fields.ts';
+import {
+  at, Refusal, type Entry, type Format, type Piece, type Reading, type Result,
+} from './format.ts';
+import { isMessage, isPydantic, readMessage, readMessages } from './messages.ts';
+import { readParts } from './parts.ts';
+
+const ID_FIELDS = [
+  'id', 'context', 'chatid', 'threadid', 'sessionid', ...CHAT_FIELDS, 'uuid', 'customid',
+];
+const LIST_FIELDS = [
+  'messages', 'items', 'input', 'data', 'contents', 'conversations', 'conversation', 'history',
+  'chathistory', 'chatmessages', 'turns', 'prompt',
+];
+const WRAPPER_FIELDS = [
+  'conversations', 'chats', 'threads', 'sessions', 'history', 'data', 'items', 'rows', 'results',
+  'records', 'requests', 'runs', 'observations', 'traces',
+];
+const SYSTEM_FIELDS = ['system', 'systemprompt', 'systeminstruction', 'instructions'];
+const ANSWER_FIELDS = ['output', 'response', 'completion', 'choices', 'candidates'];
+
+export const CONVERSATION: Format = {
+  name: 'conversations',
+  recognises: (record) => listField(new Fields(record)) !== '',
+  read: readListOrRows,
+};
+
+export const ROW: Format = {
+  name: 'message rows',
+  recognises: isMessage,
+  read(record, reading) {
+    const id = chatOf(record, reading);
+    const arrangement = id !== undefined || reading.isCsv ? 'rows' : 'list';
+    return { id, arrangement, isPartial: true, entries: readMessage(record, reading) };
+  },
+};
+
+export const THREAD: Format = {
+  name: 'OpenAI threads',
+  recognises: (record) => record['object'] === 'thread.message',
+  read(record, reading) {
+    if (isFilled(record['attachments'])) {
+      reading.note('attachments of a thread stay ids in the metadata');
+    }
+    const entries = readMessage(record, reading);
+    return { id: chatOf(record, reading), arrangement: 'thread', isPartial: true, entries };
+  },
+};
+
+export const WRAPPER: Format = {
+  name: 'wrapper',
+  recognises: (record) => new Fields(record).find(WRAPPER_FIELDS, isRecordList) !== '',
+  read(record, reading) {
+    const fields = new Fields(record);
+    const records = listIn(fields.take(fields.find(WRAPPER_FIELDS, isRecordList)));
+    noteOthers(fields.rest(), reading);
+    return { records };
+  },
+};
+
+/** Whether an object can be read with each element of this list by itself. */
+export function isStreamable(key: string, others: Json): boolean {
+  if (plainName(key) === 'messages') return true;
+  const isKnown = [...LIST_FIELDS, ...WRAPPER_FIELDS].includes(plainName(key));
+  return isKnown && !CONVERSATION.recognises(others) && !WRAPPER.recognises(others);
+}
+
+/** The messages of a conversation or a request, with its system prompt and its answer. */
+export function readConversation(record: Json, reading: Reading): Piece {
+  const fields = new Fields(record);
+  const name = listField(fields);
+  if (name === '') {
+    throw new Refusal(`${described(record)} has no list of messages. Remove it from the file.`);
+  }
+  const list = unpacked(fields.take(name));
+  const given = Array.isArray(list) ? list : [{ role: 'user', content: fields.get(name) }];
+  // Gemini's default role.
+  const withRoles =
+    name === 'contents' ? given.map((each) => ({ role: 'user', ...objectIn(each) })) : given;
+  const entries = readMessages(withRoles, reading);
+  const id = idOf(fields.take(idField(record, fields)));
+  const system = takeSystem(fields, entries);
+  const answer = takeAnswer(fields, entries, reading);
+  const arrangement = record['object'] === 'list' ? 'page' : 'list';
+  return {
+    id,
+    arrangement,
+    entries: [...system, ...entries, ...answer],
+    settings: readSettings(fields, reading),
+  };
+}
+
+/** The messages in a provider's response; null for another value. */
+export function answerIn(value: unknown): readonly unknown[] | null {
+  if (isText(value)) return [{ role: 'assistant', content: value }];
+  if (Array.isArray(value)) {
+    const { message, content, text } = objectIn(value[0]);
+    if (message === undefined && value.every(isMessage)) return value;
+    // Choices, candidates or generations.
+    if (Array.isArray(value[0])) return answerIn(value[0]);
+    const isBlocks = message === undefined && value.every((block) => isText(objectIn(block)['type']));
+    return isBlocks ? [{ role: 'assistant', content: value }] : answerIn(message ?? content ?? text);
+  }
+  if (!isJson(value)) return null;
+  if (isMessage(value)) return [value];
+  const inner = new Fields(value).first(
+    'choices',
+    'candidates',
+    'generations',
+    'messages',
+    'output',
+    'body',
+  );
+  return inner === undefined ? null : answerIn(inner);
+}
+
+/** Other tools have no settings, but fields such as a title, by which `fastpaca ls` finds a conversation. */
+export function scalarsOf(record: Json): Settings {
+  return { metadata: filtered(record, isScalar) };
+}
+
+function readListOrRows(record: Json, reading: Reading): Result {
+  const fields = new Fields(record);
+  if (record['has_more'] === true) {
+    reading.note('a list has "has_more": import all its pages with one command');
+  }
+  const records = listIn(fields.get(listField(fields)));
+  const isBare = idField(record, fields) === '' && fields.find(SYSTEM_FIELDS) === '';
+  const chats = new Set(records.map((each) => chatOf(objectIn(each), reading)));
+  const isNamed = !chats.delete(undefined);
+  if (reading.options.groupBy !== undefined || (isBare && chats.size > (isNamed ? 0 : 1))) {
+    fields.take(listField(fields));
+    return { records, settings: readSettings(fields, reading) };
+  }
+  if (chats.size > 1) {
+    reading.note('the messages of a conversation name several; --group-by parts them');
+  }
+  return readConversation(record, reading);
+}
+
+function listField(fields: Fields): string {
+  if (isFilled(fields.get('messages')) && Array.isArray(unpacked(fields.get('messages')))) {
+    return 'messages';
+  }
+  if (fields.has('role')) return '';
+  const isFirstMessage = (value: unknown): boolean => isMessage(listIn(unpacked(value))[0]);
+  const isEmpty = (value: unknown): boolean => Array.isArray(value) && value.length === 0;
+  const isOther = fields.has('type') || fields.find(WRAPPER_FIELDS, isRecordList) !== '';
+  return (
+    fields.find(LIST_FIELDS, isFirstMessage) ||
+    fields.find(['contents'], (value) => 'parts' in objectIn(listIn(value)[0])) ||
+    (fields.has('model') && fields.has('instructions', 'output')
+      ? fields.find(['input'], isText)
+      : '') ||
+    fields.find(isOther ? ['messages'] : LIST_FIELDS, isEmpty)
+  );
+}
+
+/** Text comes before a number, which may only count the rows of a table. */
+function idField(record: Json, fields: Fields): string {
+  const names = ID_FIELDS.filter((name) => !Array.isArray(unpacked(fields.get(name))) || name === 'id');
+  // The `_id` of MongoDB comes after the application's own id.
+  const ranked = '_id' in record && !('id' in record) ? [...names.slice(1), 'id'] : names;
+  return fields.find(ranked, isText) || fields.find(ranked, (value) => idOf(value) !== undefined);
+}
+
+function chatOf(record: Json, { options: { groupBy }, isCsv }: Reading): string | undefined {
+  // One history of Pydantic AI may have runs with different conversation ids.
+  if (groupBy === undefined && isPydantic(record)) return undefined;
+  const fields = new Fields(record);
+  const idIn = (value: unknown): string | undefined => idOf(value) ?? idOf(objectIn(value)['id']);
+  const names = groupBy === undefined ? CHAT_FIELDS : [plainName(groupBy)];
+  const id = idIn(fields.get(fields.find(names, (value) => idIn(value) !== undefined)));
+  if (id === undefined && groupBy !== undefined) {
+    throw new Refusal(
+      `${described(record)} has no value for --group-by ${quoted(groupBy)}. Name another field.`,
+    );
+  }
+  if (!isCsv || id === undefined) return id;
+  if (/^\s*\d([.,]\d+)?E\+\d+\s*$/i.test(id)) {
+    throw new Refusal(`a spreadsheet has rounded the id ${quoted(id)}. Save that column as text.`);
+  }
+  return /^\s*(|null|\\N)\s*$/i.test(id) ? undefined : id.trim();
+}
+
+function takeSystem(fields: Fields, [first]: readonly Entry[]): Entry[] {
+  const isPrompt = (value: unknown): boolean =>
+    isText(value) || listIn(value).length > 0 || new Fields(objectIn(value)).has('parts', 'text');
+  const configured = new Fields(objectIn(fields.get('config'))).get('systeminstruction');
+  const parts = at('system prompt', () =>
+    readParts(fields.take(fields.find(SYSTEM_FIELDS, isPrompt)) ?? configured),
+  );
+  const isListed =
+    first?.message?.role === 'system' && JSON.stringify(first.message.parts) === JSON.stringify(parts);
+  return parts.length === 0 || isListed ? [] : [{ message: { role: 'system', parts }, edge: 'first' }];
+}
+
+function takeAnswer(fields: Fields, entries: readonly Entry[], reading: Reading): Entry[] {
+  const name = fields.find(ANSWER_FIELDS, (value) => answerIn(value) !== null);
+  // After an answer, a text beside the list is a copy or a label.
+  if (name === '' || (isText(fields.get(name)) && entries.at(-1)?.message?.role === 'assistant')) {
+    return [];
+  }
+  return readAnswer(fields.take(name), reading);
+}
+
+/** Throws Refusal for a value that is no answer. */
+export function readAnswer(value: unknown, reading: Reading): Entry[] {
+  const messages = answerIn(value);
+  if (messages === null) {
+    throw new Refusal(`the answer is ${described(value)}. Give it "role" and "content".`);
+  }
+  const choices = listIn(isJson(value) ? (value['choices'] ?? value['candidates']) : value);
+  if (choices.length > 1 && 'index' in objectIn(choices[0])) {
+    reading.note('only the first of several answers is stored');
+  }
+  return at('answer', () => readMessages(messages, reading)).map((entry) => ({
+    ...entry,
+    edge: 'last',
+  }));
+}
+
+function readSettings(fields: Fields, reading: Reading): Settings {
+  const metadata = objectIn(
+    unpacked(fields.take(fields.find(['metadata'], (value) => isJson(unpacked(value))))),
+  );
+  const rest = fields.rest();
+  const { token_budget, trigger_ratio, policy, model, ttl_seconds } = rest;
+  if (typeof token_budget === 'number') {
+    return { token_budget, trigger_ratio, policy, model, ttl_seconds, metadata } as Settings;
+  }
+  noteOthers(rest, reading);
+  return { metadata: { ...filtered(rest, isScalar), ...metadata } };
+}
+
+function noteOthers(rest: Json, { note }: Reading): void {
+  for (const [key, value] of Object.entries(rest)) {
+    if (!isScalar(value) && isFilled(value)) note(`the field ${quoted(key)} is not stored`);
+  }
+}
+
+function isRecordList(value: unknown): boolean {
+  return Array.isArray(value) && (isJson(value[0]) || Array.isArray(value[0]));
+}

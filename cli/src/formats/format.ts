@@ -1,0 +1,93 @@
+/** The contract of a file format, and the values that its reader returns. */
+import type { Settings } from '../../../sdk/src/index.ts';
+import type { Json } from './fields.ts';
+
+export interface ForeignMessage {
+  readonly id?: string | undefined;
+  readonly role: string;
+  readonly parts: readonly Json[];
+  readonly metadata?: Json | undefined;
+  readonly token_count?: number | undefined;
+}
+
+/** The facts that give a message its place in a conversation. */
+export interface Position {
+  /** Milliseconds since 1970, with the fraction that the file has. */
+  readonly time?: number | undefined;
+  readonly seq?: number | undefined;
+  /** Name in a tree. Default: the id of the message. */
+  readonly node?: string | undefined;
+  /** Null: a root. Absent: the entry before it. */
+  readonly parent?: string | null | undefined;
+  /** It stood beside the list of messages, as a system prompt or an answer does. */
+  readonly edge?: 'first' | 'last' | undefined;
+}
+
+export interface Entry extends Position {
+  /** Null: a node that only connects others. */
+  readonly message: ForeignMessage | null;
+  /** Its parts have the layout of this store, so calls and results get no ids. */
+  readonly isVerbatim?: boolean;
+}
+
+/**
+ * - `list`: in order, or newest first if the times say so.
+ * - `page`: a list of OpenAI's API, which is newest first by default.
+ * - `rows`: in any order.
+ * - `thread`: rows from such pages.
+ * - `tree`: each entry names its parent.
+ * - `log`: a tree in the order of writing. A parent that is unknown means the entry before.
+ */
+export type Arrangement = 'list' | 'page' | 'rows' | 'thread' | 'tree' | 'log';
+
+/** A conversation, or a part of one. */
+export interface Piece {
+  /** Absent: the file has no name for it. */
+  readonly id?: string | undefined;
+  readonly arrangement: Arrangement;
+  readonly entries: readonly Entry[];
+  /** Other records with the same id continue it. */
+  readonly isPartial?: boolean;
+  readonly settings?: Settings | undefined;
+  /** The node that ends the current branch. Default: the newest. */
+  readonly current?: string | undefined;
+}
+
+export interface ReadOptions {
+  readonly dates?: 'day-first' | 'month-first' | 'ignore';
+  /** Replacements of roles, by their lower-case names. */
+  readonly role?: ReadonlyMap<string, string>;
+  readonly groupBy?: string;
+}
+
+export interface Reading {
+  readonly options: ReadOptions;
+  /** Every value is text, also JSON and numbers. */
+  readonly isCsv: boolean;
+  /** Tells the user of a decision, or of something that is not stored. */
+  readonly note: (text: string) => void;
+}
+
+/** A reader of a wrapper returns the records inside. Null: a record without messages. */
+export type Result =
+  Piece | { readonly records: readonly unknown[]; readonly settings?: Settings } | null;
+
+export interface Format {
+  readonly name: string;
+  /** True only for fields that identify the format. */
+  readonly recognises: (record: Json) => boolean;
+  /** Throws Refusal. */
+  readonly read: (record: Json, reading: Reading) => Result;
+}
+
+/** A fault of a record, with its remedy. The caller adds the place. */
+export class Refusal extends Error {}
+
+/** Adds a place to the refusals of `read`. */
+export function at<T>(place: string, read: () => T): T {
+  try {
+    return read();
+  } catch (error) {
+    throw error instanceof Refusal ? new Refusal(`${place}: ${error.message}`) : error;
+  }
+}

@@ -1,0 +1,100 @@
+/**
+ * The table of formats that `fastpaca import` reads: records in, pieces of conversations out.
+ * To add one, list it here and put a sample into test/cli/import-samples.ts.
+ */
+import { CONVERSATION, ROW, THREAD, WRAPPER } from './conversations.ts';
+import { described, Fields, objectIn } from './fields.ts';
+import { Refusal, type Format } from './format.ts';
+import { BEDROCK_LOG, LANGFUSE, LANGSMITH, PREFERENCE, REQUEST } from './logs.ts';
+import { CHATGPT, CLAUDE_AI, LIBRECHAT, OPEN_WEBUI } from './products.ts';
+import { claudeCode, codex } from './sessions.ts';
+
+export { knownRole } from './chat-messages.ts';
+export { isStreamable } from './conversations.ts';
+export {
+  idOf,
+  isFilled,
+  isJson,
+  objectIn,
+  parseExactly,
+  quoted,
+  unpacked,
+  type Json,
+} from './fields.ts';
+export { at, Refusal } from './format.ts';
+export type {
+  Arrangement,
+  Entry,
+  ForeignMessage,
+  Format,
+  Piece,
+  Position,
+  Reading,
+  ReadOptions,
+} from './format.ts';
+export { isMessage, readMessages } from './messages.ts';
+export { readParts } from './parts.ts';
+
+/** Readers for one file. The first that recognises a record reads it, so the general ones are last. */
+export function createFormats(): readonly Format[] {
+  return [
+    CHATGPT,
+    CLAUDE_AI,
+    OPEN_WEBUI,
+    LIBRECHAT,
+    claudeCode(),
+    codex(),
+    LANGFUSE,
+    LANGSMITH,
+    BEDROCK_LOG,
+    PREFERENCE,
+    REQUEST,
+    THREAD,
+    CONVERSATION,
+    ROW,
+    WRAPPER,
+  ];
+}
+
+const AS_MESSAGES = 'Write each as {"messages": [{"role": …, "content": …}, …]}.';
+const WITH_REQUEST = 'Import the input file, or add each request to its result as "request".';
+
+/** Files that people take for conversations, by the fields that they all have. */
+const LOOKALIKES: readonly (readonly [fields: string, name: string, remedy: string])[] = [
+  ['customid response', 'a result of an OpenAI batch, which lacks the question', WITH_REQUEST],
+  ['customid result', 'a result of an Anthropic batch, which lacks the question', 'Import the input file.'],
+  ['key response', 'a result of a Gemini batch, which lacks the question', WITH_REQUEST],
+  ['customid body', 'a batch request that is no chat', 'Remove it from the file.'],
+  ['choices', 'a response of OpenAI without its request', 'Add the "messages" of the request.'],
+  ['candidates', 'a response of Gemini without its request', 'Add the "contents" of the request.'],
+  ['object toolresources', 'an OpenAI thread or assistant without messages', 'Save GET /v1/threads/ID/messages.'],
+  ['header products', 'activity from Google Takeout, which has no chats of Gemini', AS_MESSAGES],
+  ['chunkedprompt', 'a prompt of Google AI Studio', 'Import the list in "chunkedPrompt.chunks".'],
+  ['modelid operation', 'a Bedrock log without its request', 'Put the body from S3 into "input.inputBodyJson".'],
+  ['traceid', 'a trace without input and output', 'Export it with both.'],
+  ['sessionid ts text', 'the prompt history of Codex', 'Import the files in ~/.codex/sessions.'],
+  ['id timestamp instructions', 'a session of an early Codex', 'Import only the lines that have a "type".'],
+  ['display project', 'the prompt history of Claude Code', 'Import the files in ~/.claude/projects.'],
+  ['instruction output', 'an Alpaca example', AS_MESSAGES],
+  ['prompt completion', 'a prompt with its completion', AS_MESSAGES],
+  ['role content', 'a message with an empty role', 'Fill it in with text, such as "user".'],
+  ['role', 'a message without content', 'Put its text into "content".'],
+  ['content', 'a message without a role', 'Add "role".'],
+  ['name version', 'a package manifest', 'Leave the file out.'],
+];
+
+/** The refusal of a record that no format recognises. */
+export class UnknownFormat extends Refusal {
+  constructor(value: unknown) {
+    const fields = new Fields(objectIn(value));
+    const [, name, remedy] =
+      LOOKALIKES.find(([names]) => names.split(' ').every((each) => fields.has(each))) ?? [];
+    const advice =
+      name === undefined
+        ? 'A conversation has "messages"; a message has "role" and "content".'
+        : `It looks like ${name}. ${remedy}`;
+    super(
+      `found no conversation or message, but ${described(value)}. ${advice} 'fastpaca import --help' lists the formats.`,
+    );
+  }
+}

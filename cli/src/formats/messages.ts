@@ -1,0 +1,219 @@
+/**
+ * Layouts of single messages. Those of frameworks are stored as their adapters store them, so
+ * that the adapters can continue an imported conversation.
+ */
+import { isPydanticFile, isPydanticPart } from '../../../src/contexts/index.ts';
+import { isItem, messageOfItem } from '../../../src/providers/index.ts';
+import { LAYOUT } from '../../../sdk/src/history.ts';
+import { fromStored } from '../../../sdk/src/langchain-messages.ts';
+import { isChatMessage, readChatMessage, readPosition, readRole } from './chat-messages.ts';
+import {
+  described, Fields, filtered, idOf, isFilled, isJson, isText, listIn, objectIn, unpacked,
+  type Json,
+} from './fields.ts';
+import { at, Refusal, type Entry, type ForeignMessage, type Reading } from './format.ts';
+import { readParts, standardBase64 } from './parts.ts';
+import { readTime } from './times.ts';
+
+interface Layout {
+  readonly recognises: (record: Json) => boolean;
+  readonly read: (record: Json, reading: Reading) => readonly Entry[];
+}
+
+const LANGCHAIN_TYPE =
+  /^(human|ai|system|tool|function|chat|generic|developer)(?:message(?:chunk)?)?$/i;
+/** Columns of LangChain's tables and of the Agents SDK's sessions that hold a whole message. */
+const MESSAGE_COLUMNS = ['message', 'messagedata', 'history'];
+
+/** The first that recognises a record reads it. */
+const LAYOUTS: readonly Layout[] = [
+  { recognises: isExported, read: readExported },
+  { recognises: isPydantic, read: readPydantic },
+  { recognises: (record) => langChainOf(record) !== null, read: readLangChain },
+  { recognises: isResponsesItem, read: readItem },
+  { recognises: (record) => innerMessage(record) !== null, read: readWrapped },
+  { recognises: isChatMessage, read: (record, reading) => [readChatMessage(record, reading)] },
+];
+
+export function isMessage(value: unknown): boolean {
+  return isJson(value) && LAYOUTS.some(({ recognises }) => recognises(value));
+}
+
+/** Several entries only for a request of Pydantic AI. Throws Refusal. */
+export function readMessage(value: unknown, reading: Reading): readonly Entry[] {
+  const layout = isJson(value) ? LAYOUTS.find(({ recognises }) => recognises(value)) : undefined;
+  if (layout !== undefined) return layout.read(objectIn(value), reading);
+  throw new Refusal(`${described(value)} is no message. Give it "role" and "content".`);
+}
+
+export function readMessages(list: readonly unknown[], reading: Reading): Entry[] {
+  const inner = { ...reading, isCsv: false };
+  if (list.length === 1) return [...readMessage(unpacked(list[0]), inner)];
+  return list.flatMap((value, index) =>
+    at(`message ${index + 1}`, () => readMessage(unpacked(value), inner)),
+  );
+}
+
+function isExported({ seq, version, role, parts, inserted_at: time }: Json): boolean {
+  return (
+    typeof seq === 'number' &&
+    typeof version === 'number' &&
+    isText(role) &&
+    isText(time) &&
+    new Date(time).toJSON() === time &&
+    Array.isArray(parts) &&
+    parts.every(isJson)
+  );
+}
+
+/** The server counts the tokens again. */
+function readExported(record: Json): Entry[] {
+  const { id, role, parts, metadata, seq, inserted_at: time } = record;
+  const message = {
+    id: idOf(id),
+    role: String(role),
+    parts: parts as Json[],
+    metadata: objectIn(metadata),
+  };
+  return [{ message, seq: Number(seq), time: Date.parse(String(time)), isVerbatim: true }];
+}
+
+export function isPydantic({ kind, parts }: Json): boolean {
+  return (
+    (kind === 'request' || kind === 'response') &&
+    Array.isArray(parts) &&
+    parts.every((part) => isJson(part) && isPydanticPart(part))
+  );
+}
+
+/** The layout of `encode` in the Python client's _pydantic_messages.py. */
+function readPydantic({ parts, ...fields }: Json, reading: Reading): Entry[] {
+  const metadata = { [LAYOUT]: { 'pydantic-ai': fields } };
+  const runs: { role: string; parts: Json[] }[] = [];
+  for (const part of listIn(withStandardFiles(parts)).map(objectIn)) {
+    const asker = part['part_kind'] === 'system-prompt' ? 'system' : 'user';
+    const role = fields['kind'] === 'response' ? 'assistant' : asker;
+    if (runs.at(-1)?.role !== role) runs.push({ role, parts: [] });
+    runs.at(-1)?.parts.push(part);
+  }
+  if (isText(fields['instructions'])) {
+    reading.note('"instructions" stay in the metadata: the agent sends its own');
+  }
+  return runs.map((run) => {
+    const time = readTime(fields['timestamp'] ?? run.parts[0]?.['timestamp'], reading);
+    // Equal numbers keep the order of the file: answers have the provider's clock, in whole seconds.
+    return { message: { ...run, metadata }, time, seq: 0, isVerbatim: true };
+  });
+}
+
+function withStandardFiles(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(withStandardFiles);
+  if (!isJson(value)) return value;
+  const { data, content } = value;
+  const changed =
+    Array.isArray(content) || isJson(content)
+      ? { ...value, content: withStandardFiles(content) }
+      : value;
+  return isText(data) && isPydanticFile(value) ? { ...value, data: standardBase64(data) } : changed;
+}
+
+/** A stored (`data`), serialised (`kwargs`) or flat message of LangChain. */
+function langChainOf(record: Json): { readonly type: string; readonly data: Json } | null {
+  const name = 'lc' in record ? listIn(record['id']).at(-1) : record['type'];
+  const type = isText(name) ? LANGCHAIN_TYPE.exec(name)?.[1]?.toLowerCase() : undefined;
+  if (type === undefined) return null;
+  const { type: _type, ...flat } = record;
+  const wrapped = record['kwargs'] ?? record['data'];
+  if (isJson(wrapped)) return 'content' in wrapped ? { type, data: wrapped } : null;
+  return 'content' in flat && ('additional_kwargs' in flat || !('role' in flat))
+    ? { type, data: flat }
+    : null;
+}
+
+function readLangChain(record: Json, reading: Reading): Entry[] {
+  const { type = '', data = {} } = langChainOf(record) ?? {};
+  if (reading.isCsv) return [readChatMessage({ role: type, ...data }, reading)];
+  const { content, tool_calls: calls } = data;
+  const extra = objectIn(data['additional_kwargs']);
+  const isOlder = !isFilled(calls) && !isFilled(data['invalid_tool_calls']);
+  const fields = {
+    ...filtered(data, (value, key) => key !== 'tool_call_id' || value !== null),
+    content: typeof content === 'string' ? content : readParts(content),
+    tool_calls: isOlder ? olderCalls(extra) : listIn(calls).map(objectIn),
+  };
+  const stored = fromStored({ type, data: fields }) as ForeignMessage;
+  // A message with a role of its own has no type that windows know.
+  if (/^(chat|generic)$/.test(type) && /^(assistant|system)$/i.test(String(data['role']))) {
+    return [readChatMessage(data, reading)];
+  }
+  const position = readPosition(new Fields({ ...extra, ...record }), reading);
+  return [{ ...position, message: { ...stored, id: idOf(data['id']) } }];
+}
+
+/** Before `tool_calls`, LangChain kept the calls as OpenAI wrote them. */
+function olderCalls({ tool_calls: calls, function_call: call }: Json): Json[] {
+  return (isJson(call) ? [{ function: call }] : listIn(calls))
+    .map(objectIn)
+    .map(({ id, function: inner }) => {
+      const { name, arguments: args } = objectIn(inner);
+      return { id: id ?? `call_${String(name)}`, name, args: unpacked(args) };
+    });
+}
+
+/** Also in the layout of the Agents SDK for JavaScript, and of tools that are newer than this code. */
+function isResponsesItem(record: Json): boolean {
+  const { type, role, content } = record;
+  if (!isText(type)) return false;
+  if (type === 'message') {
+    return isText(role) && (typeof content === 'string' || Array.isArray(content));
+  }
+  if (isItem(record)) return true;
+  if (role !== undefined) return false;
+  if (type === 'reasoning') return Array.isArray(content) || 'encrypted_content' in record;
+  return (
+    ['call_id', 'callId', 'providerData'].some((name) => name in record) ||
+    (/_(call|output|result)$/.test(type) && ('id' in record || 'status' in record))
+  );
+}
+
+function readItem(record: Json, reading: Reading): Entry[] {
+  const { type, role, content, id } = record;
+  const fields =
+    type !== 'message'
+      ? {}
+      : {
+          role: readRole(String(role), reading, { isOpen: !reading.isCsv }),
+          content: typeof content === 'string' ? content : readParts(content),
+        };
+  const message = messageOfItem({ ...record, ...fields, id: idOf(id) });
+  return [{ ...readPosition(new Fields(record), reading), message, isVerbatim: true }];
+}
+
+function innerMessage(record: Json): Json | null {
+  const fields = new Fields(record);
+  const column = fields.first(...MESSAGE_COLUMNS);
+  // Beside a role, text is what somebody said, even if it looks like JSON.
+  if (column === undefined || (typeof column === 'string' && isChatMessage(record))) return null;
+  const inner = unpacked(column);
+  return isJson(inner) && isMessage(inner) ? inner : null;
+}
+
+function readWrapped(record: Json, reading: Reading): Entry[] {
+  const fields = new Fields(record);
+  fields.take(fields.find(MESSAGE_COLUMNS));
+  const node = idOf(fields.take('id'));
+  const { time, seq } = readPosition(fields, reading);
+  return readMessage(innerMessage(record), { ...reading, isCsv: false }).map(
+    ({ message, ...entry }) => ({
+      ...entry,
+      node,
+      time: time ?? entry.time,
+      seq,
+      message: message && {
+        ...message,
+        id: message.id ?? node,
+        metadata: { ...fields.rest(), ...message.metadata },
+      },
+    }),
+  );
+}

@@ -1,0 +1,172 @@
+/**
+ * Content of foreign messages as parts. A layout that the server's renderer reads stays as it is;
+ * only the others are translated.
+ */
+import { partType } from '../../../src/contexts/index.ts';
+import { fromVersion4, isOfVersion4 } from '../../../sdk/src/stores/ai-sdk-4.ts';
+import {
+  described, Fields, isJson, isScalar, isText, listIn, objectIn, unpacked, type Json,
+} from './fields.ts';
+import { Refusal } from './format.ts';
+
+const DOCUMENT_TYPES = new Map<unknown, string>([
+  ['pdf', 'application/pdf'],
+  ['txt', 'text/plain'],
+  ['md', 'text/markdown'],
+  ['csv', 'text/csv'],
+  ['html', 'text/html'],
+]);
+
+export function textPart(text: unknown): Json {
+  return { type: 'text', text };
+}
+
+/** Stands for a file that an export only names. */
+export function missingFile(name: unknown): Json {
+  return textPart(`[file not shown${isText(name) ? `: ${name}` : ''}]`);
+}
+
+export function filePart(url: unknown, mediaType: unknown, filename?: unknown): Json {
+  if (!isText(url) || !/^(data|https?):/.test(url)) return missingFile(filename ?? url);
+  return { type: 'file', mediaType: mediaType ?? /^data:([^;,]+)/.exec(url)?.[1], url, filename };
+}
+
+/** A call without an id, which it gets beside its result. */
+export function callPart(call: unknown): Json {
+  if (isJson(call) && isText(call['name'])) return { type: 'function', function: call };
+  throw new Refusal(`a function call is ${described(call)}. Give it "name" and "arguments".`);
+}
+
+/** A call together with its result, as the AI SDK has it. */
+export function toolPart({ id, name, args, output }: Json): Json {
+  const state = output === undefined ? 'input-available' : 'output-available';
+  return {
+    type: 'dynamic-tool',
+    toolCallId: id ?? 'call',
+    toolName: name,
+    state,
+    input: unpacked(args),
+    output,
+  };
+}
+
+export function readParts(content: unknown): Json[] {
+  if (content === undefined || content === null) return [];
+  if (Array.isArray(content)) return content.filter((part) => part !== null).map(readPart);
+  // Mastra and Gemini wrap the list.
+  return isJson(content) && Array.isArray(content['parts'])
+    ? readParts(content['parts'])
+    : [readPart(content)];
+}
+
+function readPart(part: unknown): Json {
+  if (isScalar(part)) return textPart(String(part));
+  const read = isJson(part) ? (isText(part['type']) ? typedPart(part) : untypedPart(part)) : null;
+  if (read !== null) return read;
+  throw new Refusal(`a part of its content is ${described(part)}. Make it text, or give it a "type".`);
+}
+
+function typedPart(part: Json): Json {
+  if (isOfVersion4(part)) return fromVersion4(part);
+  const { type, text, think } = part;
+  const inner = objectIn(part[String(type)]);
+  // OpenAI's threads.
+  if (type === 'text' && isJson(text) && typeof text['value'] === 'string') {
+    const { value, annotations } = text;
+    return { ...part, text: value, ...(listIn(annotations).length > 0 ? { annotations } : {}) };
+  }
+  if (type === 'image_file' && isText(inner['file_id'])) {
+    return { type: 'input_image', detail: 'auto', ...inner };
+  }
+  // LibreChat.
+  if (type === 'think' && typeof think === 'string') return { type: 'reasoning', text: think };
+  if (type === 'tool_call' && isJson(part['tool_call'])) {
+    const call = { ...inner, ...objectIn(inner['function']) };
+    return toolPart({ args: call['arguments'], ...call });
+  }
+  // OpenTelemetry.
+  if (
+    type === 'text' &&
+    text === undefined &&
+    typeof part['content'] === 'string' &&
+    !('part_kind' in part)
+  ) {
+    return textPart(part['content']);
+  }
+  return type !== 'text' && /^\s*text\s*$/i.test(String(type))
+    ? typedPart({ ...part, type: 'text' })
+    : part;
+}
+
+/** Parts of Gemini, Bedrock and LlamaIndex are known by their members. */
+function untypedPart(part: Json): Json | null {
+  const { toolResult: result } = part;
+  if (isJson(result) && Array.isArray(result['content'])) {
+    const blocks = result['content'].map((block) =>
+      isJson(block) && 'json' in block ? JSON.stringify(block['json']) : block,
+    );
+    return { toolResult: { ...result, content: readParts(blocks) } };
+  }
+  if (typeof partType(part) === 'string') return part;
+  const fields = new Fields(part);
+  for (const name of ['functionCall', 'functionResponse']) {
+    const value = fields.take(name.toLowerCase());
+    if (isJson(value)) return { [name]: value, ...fields.rest() };
+  }
+  const text = fields.take('text');
+  if (typeof text !== 'string') return geminiPart(fields) ?? bedrockPart(part) ?? llamaIndexPart(part);
+  fields.take('type');
+  fields.take('blocktype');
+  return { type: fields.take('thought') === true ? 'reasoning' : 'text', text, ...fields.rest() };
+}
+
+function geminiPart(fields: Fields): Json | null {
+  const name = fields.find(['inlinedata', 'filedata', 'executablecode', 'codeexecutionresult'], isJson);
+  if (name === '') return null;
+  const inner = new Fields(objectIn(fields.get(name)));
+  if (name === 'inlinedata') return inlineFile(inner.get('data'), inner.get('mimetype'));
+  if (name === 'filedata') return filePart(inner.get('fileuri'), inner.get('mimetype'));
+  return textPart(`\`\`\`\n${String(inner.first('code', 'output') ?? '')}\n\`\`\``);
+}
+
+function bedrockPart(part: Json): Json | null {
+  const { reasoningContent: reasoning, cachePoint, guardContent } = part;
+  if (isJson(cachePoint)) return { type: 'data-cache-point', data: cachePoint };
+  if (isJson(guardContent)) {
+    return untypedPart(isJson(guardContent['text']) ? guardContent['text'] : guardContent);
+  }
+  if (isJson(reasoning)) {
+    const { text = '', signature } = objectIn(reasoning['reasoningText']);
+    const bedrock = { signature, redactedData: reasoning['redactedContent'] };
+    return { type: 'reasoning', text, providerOptions: { bedrock } };
+  }
+  const kind = ['image', 'document', 'video', 'audio'].find((name) =>
+    isJson(objectIn(part[name])['source']),
+  );
+  if (kind === undefined) return null;
+  const { format, name, source } = objectIn(part[kind]);
+  const { bytes, s3Location } = objectIn(source);
+  const mediaType = kind === 'document' ? DOCUMENT_TYPES.get(format) : `${kind}/${String(format)}`;
+  return inlineFile(bytes, mediaType, name ?? objectIn(s3Location)['uri']);
+}
+
+function llamaIndexPart({ block_type: type, ...block }: Json): Json | null {
+  if (type === 'thinking') return { type: 'reasoning', text: block['content'] ?? '' };
+  if (type === 'tool_call') {
+    return { type, id: block['tool_call_id'], name: block['tool_name'], args: block['tool_kwargs'] };
+  }
+  if (type !== 'image') return null;
+  const { image, url, path, image_mimetype: mediaType } = block;
+  return isText(image) ? inlineFile(image, mediaType) : filePart(url ?? path, mediaType ?? 'image/*');
+}
+
+function inlineFile(data: unknown, type: unknown, name?: unknown): Json {
+  if (!isText(data)) return missingFile(name);
+  const mediaType = isText(type) ? type : 'application/octet-stream';
+  return filePart(`data:${mediaType};base64,${standardBase64(data)}`, mediaType, name);
+}
+
+/** Python's libraries write the URL-safe alphabet, which the server does not store as a file. */
+export function standardBase64(data: string): string {
+  return data.replaceAll('-', '+').replaceAll('_', '/');
+}

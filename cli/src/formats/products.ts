@@ -1,0 +1,265 @@
+/** Exports of chat products. Each is a tree, in which an edit or another answer begins a branch. */
+import { readChatMessage } from './chat-messages.ts';
+import { scalarsOf } from './conversations.ts';
+import {
+  filtered, idOf, isFilled, isJson, isText, listIn, objectIn, quoted, unpacked, type Json,
+} from './fields.ts';
+import { at, type Entry, type ForeignMessage, type Format, type Reading } from './format.ts';
+import { callPart, filePart, missingFile, readParts, textPart } from './parts.ts';
+import { readTime } from './times.ts';
+
+export const CHATGPT: Format = {
+  name: 'ChatGPT',
+  recognises: (record) =>
+    isJson(record['mapping']) && ('current_node' in record || 'create_time' in record),
+  read({ mapping, current_node: current, id, conversation_id: other, ...rest }, reading) {
+    const entries = Object.entries(objectIn(mapping)).map(([node, value]) =>
+      at(`message ${quoted(node)}`, () => {
+        const { parent, message } = objectIn(value);
+        const time = readTime(objectIn(message)['create_time'], reading);
+        return {
+          node,
+          parent: idOf(parent) ?? null,
+          time,
+          message: isJson(message) ? chatGptMessage(message, reading) : null,
+        };
+      }),
+    );
+    return {
+      id: idOf(other ?? id),
+      arrangement: 'tree',
+      entries,
+      current: idOf(current),
+      settings: scalarsOf(rest),
+    };
+  },
+};
+
+export const CLAUDE_AI: Format = {
+  name: 'Claude.ai',
+  recognises: (record) => Array.isArray(record['chat_messages']) && 'uuid' in record,
+  read({ uuid, chat_messages: messages, current_leaf_message_uuid: current, ...rest }, reading) {
+    const entries = readEach(listIn(messages), (message) => claudeEntry(message, reading));
+    const arrangement = entries.some(({ parent }) => parent !== undefined) ? 'tree' : 'list';
+    return { id: idOf(uuid), arrangement, entries, current: idOf(current), settings: scalarsOf(rest) };
+  },
+};
+
+export const OPEN_WEBUI: Format = {
+  name: 'Open WebUI',
+  recognises: (record) => isJson(objectIn(webUiChat(record)['history'])['messages']),
+  read(record, reading) {
+    const { id, chat: _chat, ...rest } = record;
+    const chat = webUiChat(record);
+    const { messages, currentId } = objectIn(chat['history']);
+    const list = Object.entries(objectIn(messages)).map(([key, message]) => ({
+      ...objectIn(message),
+      id: key,
+    }));
+    const entries = readEach(list, (message) => webUiEntry(message, reading));
+    return {
+      id: idOf(id) ?? idOf(chat['id']),
+      arrangement: 'tree',
+      entries: [...systemEntry(objectIn(chat['params'])['system'] ?? chat['system']), ...entries],
+      current: idOf(currentId),
+      settings: scalarsOf({ title: chat['title'], ...rest }),
+    };
+  },
+};
+
+/** An export, or a document of its collection `messages`. */
+export const LIBRECHAT: Format = {
+  name: 'LibreChat',
+  recognises: (record) =>
+    'conversationId' in record &&
+    'isCreatedByUser' in objectIn(listIn(record['messagesTree'] ?? record['messages'])[0] ?? record),
+  read(record, reading) {
+    const { conversationId, messages, messagesTree, options, ...rest } = record;
+    const piece = { id: idOf(conversationId), arrangement: 'tree' } as const;
+    if ('isCreatedByUser' in record) {
+      return { ...piece, isPartial: true, entries: [libreChatEntry(record, reading)] };
+    }
+    const list = listIn(messagesTree ?? messages).map(objectIn);
+    // The loop also visits the children that it adds.
+    for (const { children, messageId } of list) {
+      for (const child of listIn(children)) {
+        list.push({ ...objectIn(child), parentMessageId: messageId });
+      }
+    }
+    const entries = readEach(list, (message) => libreChatEntry(message, reading));
+    return {
+      ...piece,
+      entries: [...systemEntry(objectIn(options)['promptPrefix']), ...entries],
+      settings: scalarsOf(rest),
+    };
+  },
+};
+
+function readEach(list: readonly unknown[], read: (message: Json) => Entry): Entry[] {
+  return list.map((message, index) => at(`message ${index + 1}`, () => read(objectIn(message))));
+}
+
+function systemEntry(text: unknown): Entry[] {
+  return isText(text) ? [{ message: { role: 'system', parts: [textPart(text)] }, edge: 'first' }] : [];
+}
+
+function namedFile(name: unknown, { note }: Reading): Json {
+  note('files that the export only names are stored as their names');
+  return missingFile(name);
+}
+
+/** Null for the empty messages that ChatGPT does not show. */
+function chatGptMessage(
+  { id, author, content, recipient, metadata }: Json,
+  reading: Reading,
+): ForeignMessage | null {
+  const { role, name } = objectIn(author);
+  const { model_slug: model, attachments } = objectIn(metadata);
+  const documents = listIn(attachments)
+    .map(objectIn)
+    .filter((file) => !String(file['mime_type']).startsWith('image/'));
+  const said = [
+    ...chatGptParts(objectIn(content), reading),
+    ...documents.map((file) => namedFile(file['name'], reading)),
+  ];
+  if (said.length === 0) return null;
+  const isCall = role === 'assistant' && isText(recipient) && recipient !== 'all';
+  return {
+    id: idOf(id),
+    role: objectIn(content)['content_type'] === 'user_editable_context' ? 'system' : (idOf(role) ?? ''),
+    parts: isCall
+      ? [callPart({ name: recipient, arguments: said.map(({ text }) => text).join('\n') })]
+      : said,
+    metadata: filtered({ name, model }, isFilled),
+  };
+}
+
+function chatGptParts(content: Json, reading: Reading): Json[] {
+  const { content_type: type, parts, text, result, asset_pointer: file } = content;
+  const texts = (...all: unknown[]): Json[] => all.filter(isText).map(textPart);
+  if (Array.isArray(parts)) {
+    return parts.flatMap((part) => (isJson(part) ? chatGptParts(part, reading) : texts(part)));
+  }
+  if (isText(file)) return [namedFile(file, reading)];
+  if (type === 'user_editable_context') {
+    return texts(content['user_profile'], content['user_instructions']);
+  }
+  if (type === 'thoughts') {
+    return listIn(content['thoughts']).map((thought) => ({
+      type: 'reasoning',
+      text: objectIn(thought)['content'] ?? '',
+    }));
+  }
+  if (typeof (text ?? result) === 'string') return texts(text ?? result);
+  reading.note(`content of the type ${quoted(type)} is stored as data, which windows leave out`);
+  return [{ type: 'data-chatgpt', data: content }];
+}
+
+function claudeEntry(message: Json, reading: Reading): Entry {
+  const {
+    text,
+    content,
+    attachments,
+    files,
+    files_v2: _files,
+    parent_message_uuid: parent,
+    ...rest
+  } = message;
+  const read = listIn(attachments)
+    .map(objectIn)
+    .filter((file) => isText(file['extracted_content']));
+  const names = new Set(
+    [...listIn(attachments), ...listIn(files)].map((file) => objectIn(file)['file_name']),
+  );
+  for (const file of read) names.delete(file['file_name']);
+  const parts = [
+    ...read.map((file) =>
+      textPart(`[${String(file['file_name'])}]\n${String(file['extracted_content'])}`),
+    ),
+    ...[...names].map((name) => namedFile(name, reading)),
+    ...readParts(isFilled(content) ? content : text).map(claudePart),
+  ];
+  const sender = rest['sender'] === 'human' ? 'user' : rest['sender'];
+  return { ...readChatMessage({ ...rest, sender, content: parts }, reading), parent: idOf(parent) };
+}
+
+/** The blocks have fields for the page, which Anthropic's API refuses. */
+function claudePart(block: Json): Json {
+  const { type, text, thinking, id, name, input, tool_use_id, content, is_error } = block;
+  if (type === 'thinking') return { type: 'reasoning', text: thinking };
+  if (type === 'tool_use') return { type, id, name, input };
+  if (type !== 'tool_result') {
+    return typeof text === 'string' ? textPart(text) : { type: 'data-claude', data: block };
+  }
+  const texts = readParts(content).map((each) =>
+    textPart(each['type'] === 'text' ? each['text'] : JSON.stringify(each)),
+  );
+  return { type, tool_use_id, content: texts, is_error };
+}
+
+function webUiChat(record: Json): Json {
+  return objectIn(unpacked(record['chat'] ?? record));
+}
+
+function webUiEntry(
+  { content, output, files, childrenIds: _children, ...rest }: Json,
+  reading: Reading,
+): Entry {
+  const attached = listIn(files)
+    .map(objectIn)
+    .map(({ type, url, name }) => {
+      const isThere = type === 'image' && isText(url) && /^(data|https?):/.test(url);
+      return isThere
+        ? filePart(url, url.startsWith('data:') ? undefined : 'image/*', name)
+        : namedFile(name ?? url, reading);
+    });
+  const items = listIn(output).map(objectIn).flatMap(webUiItem);
+  if (items.length > 0) return readChatMessage({ ...rest, content: [...items, ...attached] }, reading);
+  const said =
+    isText(content) && rest['role'] === 'assistant'
+      ? webUiAnswer(content, reading)
+      : readParts(content);
+  return readChatMessage({ ...rest, content: [...said, ...attached] }, reading);
+}
+
+/** Its items resemble those of the Responses API, but have ids that OpenAI refuses. */
+function webUiItem({ id: _id, ...item }: Json): Json[] {
+  const { type, content, summary } = item;
+  if (type === 'message') return readParts(content);
+  if (type !== 'reasoning') return [item];
+  return readParts(isFilled(content) ? content : summary).map(({ text }) => ({ type, text }));
+}
+
+/** Without `output`, Open WebUI keeps reasoning and tool calls as HTML in the text. */
+function webUiAnswer(text: string, { note }: Reading): Json[] {
+  if (text.includes('<details type="tool_calls"')) {
+    note('tool calls of Open WebUI stay HTML in the text of their answer');
+  }
+  const end = text.startsWith('<details type="reasoning"') ? text.indexOf('</details>') : -1;
+  if (end === -1) return [textPart(text)];
+  const thought = text
+    .slice(0, end)
+    .replace(/^[^>]*>\s*(<summary>[^<]*<\/summary>)?/, '')
+    .replace(/^(>|&gt;) ?/gm, '');
+  return [
+    { type: 'reasoning', text: thought.trim() },
+    textPart(text.slice(end + '</details>'.length).trimStart()),
+  ];
+}
+
+function libreChatEntry(message: Json, reading: Reading): Entry {
+  const {
+    messageId,
+    isCreatedByUser,
+    text,
+    content,
+    files,
+    children: _children,
+    _id,
+    ...rest
+  } = message;
+  const attached = listIn(files).map((file) => namedFile(objectIn(file)['filename'], reading));
+  const role = String(isCreatedByUser).toLowerCase() === 'true' ? 'user' : 'assistant';
+  const parts = [...readParts(isFilled(content) ? unpacked(content) : text), ...attached];
+  return readChatMessage({ ...rest, id: messageId, role, content: parts }, reading);
+}

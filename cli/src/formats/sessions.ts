@@ -1,0 +1,109 @@
+/** Session logs of coding agents. A record depends on earlier ones, so each file gets its own reader. */
+import { messageOfItem } from '../../../src/providers/index.ts';
+import { LAYOUT } from '../../../sdk/src/history.ts';
+import { splitEntry } from '../../../sdk/src/stores/claude-entries.ts';
+import { scalarsOf } from './conversations.ts';
+import { idOf, isJson, isText, objectIn, quoted, type Json } from './fields.ts';
+import { Refusal, type Entry, type Format, type Piece } from './format.ts';
+import { isMessage } from './messages.ts';
+import { textPart } from './parts.ts';
+import { readTime } from './times.ts';
+
+/** Records that may stand before the first message. */
+const CLAUDE_OPENING =
+  /^(summary|file-history-snapshot|queue-operation|(permission-)?mode|(custom|ai)-title|last-prompt|agent-\w+)$/;
+
+export function claudeCode(): Format {
+  let hasBegun = false;
+  let hasParents = true;
+  return {
+    name: 'Claude Code',
+    recognises(record) {
+      const { type } = record;
+      if (!isText(type) || 'role' in record) return false;
+      if ('parentUuid' in record && 'sessionId' in record) return true;
+      if (hasBegun) return !isMessage(record) && !('messages' in record);
+      return (
+        CLAUDE_OPENING.test(type) &&
+        ['sessionId', 'leafUuid', 'snapshot'].some((name) => name in record)
+      );
+    },
+    // `toolUseResult` repeats a result for the terminal.
+    read({ toolUseResult: _copy, ...record }, reading) {
+      hasBegun = true;
+      const { type, uuid, parentUuid, sessionId, isSidechain, agentId, timestamp } = record;
+      const { role, parts, claude } = splitEntry({ ...record, type: String(type) });
+      const isSaid = role !== 'entry';
+      if (!isSaid && (type === 'user' || type === 'assistant')) {
+        throw new Refusal(
+          'this message of Claude Code has no text or blocks in "message.content". Remove the line.',
+        );
+      }
+      if (!isSaid) reading.note(`records of the type ${quoted(type)} are not stored`);
+      if (!('parentUuid' in record)) return null;
+      // Results of parallel calls fork the chain too, but only a prompt begins a branch.
+      const isPrompt = role === 'user' && !parts.some((part) => part.type === 'tool_result');
+      const message = {
+        id: idOf(uuid),
+        role,
+        parts: parts.map(objectIn),
+        metadata: { [LAYOUT]: { claude } },
+      };
+      // Tools that rewrite a session may leave all parents empty.
+      if (role === 'assistant') hasParents = parentUuid !== null;
+      const parent = isPrompt && hasParents ? (idOf(parentUuid) ?? null) : undefined;
+      const id =
+        isSidechain === true ? `${idOf(sessionId)}~agent-${idOf(agentId) ?? 1}` : idOf(sessionId);
+      return logPiece(id, {
+        node: idOf(uuid),
+        parent,
+        time: readTime(timestamp, reading),
+        message: isSaid ? message : null,
+      });
+    },
+  };
+}
+
+export function codex(): Format {
+  let session: string | undefined;
+  let count = 0;
+  /** For each prompt of the current branch, the node before it. */
+  let turns: string[] = [];
+  const next = (entry: Entry): Piece => logPiece(session, { ...entry, node: String(++count) });
+  return {
+    name: 'Codex',
+    recognises: ({ type, payload }) =>
+      isJson(payload) &&
+      isText(type) &&
+      (count > 0 || type === 'session_meta' || type === 'response_item'),
+    read(record, reading) {
+      const payload = objectIn(record['payload']);
+      const time = readTime(record['timestamp'], reading);
+      // A fork has the record of its source directly after its own.
+      if (record['type'] === 'session_meta' && count !== 1 && idOf(payload['id']) !== session) {
+        const { id, instructions, base_instructions: base, ...rest } = payload;
+        [session, count, turns] = [idOf(id), 0, []];
+        const text = objectIn(base)['text'] ?? instructions;
+        const message = isText(text) ? { role: 'system', parts: [textPart(text)] } : null;
+        return { ...next({ message, time }), settings: scalarsOf(rest) };
+      }
+      if (record['type'] === 'response_item' && isMessage(payload)) {
+        if (payload['role'] === 'user') turns.push(String(count));
+        return next({ message: messageOfItem(payload), time, isVerbatim: true });
+      }
+      if (payload['type'] === 'thread_rolled_back' && Number(payload['num_turns']) > 0) {
+        return next({ message: null, parent: turns.splice(-Number(payload['num_turns']))[0] });
+      }
+      reading.note(`records of the type ${quoted(typeOf(record))} are not stored`);
+      return null;
+    },
+  };
+}
+
+function typeOf({ type, payload }: Json): unknown {
+  return type === 'response_item' ? objectIn(payload)['type'] : type;
+}
+
+function logPiece(id: string | undefined, entry: Entry): Piece {
+  return { id, arrangement: 'log', isPartial: true, entries: [entry] };
+}

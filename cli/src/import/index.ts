@@ -1,0 +1,113 @@
+/** An import in two steps: read and check all files, then store or show their conversations. */
+import { FastpacaError, type Client } from '../../../sdk/src/index.ts';
+import { CliError, ExitCode, failureOf } from '../errors.ts';
+import { Refusal } from '../formats/index.ts';
+import { Progress } from '../progress.ts';
+import { counted, oneLine, print, printJson } from '../terminal.ts';
+import type { OrderOptions } from './order.ts';
+import { Plan, type Conversation } from './plan.ts';
+import { printPreview } from './preview.ts';
+import { readFile, type FileOptions } from './read-files.ts';
+import { Store } from './store.ts';
+
+/** Conversations that are written at the same time. */
+const LANES = 8;
+
+export type ImportOptions = FileOptions & OrderOptions;
+
+interface Job extends ImportOptions {
+  /** Null: a dry run. */
+  readonly client: Client | null;
+  /** Of all files. */
+  readonly bytes: number;
+  readonly isJson: boolean;
+}
+
+export async function importFiles(files: readonly string[], job: Job): Promise<void> {
+  const plan = new Plan(job);
+  try {
+    const progress = new Progress('Checking', job.bytes);
+    for (const file of new Set(files)) {
+      await readFile(file, plan, { ...job, onProgress: (bytes) => progress.add(bytes) });
+    }
+    const planned = { conversations: 0, messages: 0, lastId: '' };
+    for (const { id, slots } of plan.conversations()) {
+      planned.conversations += 1;
+      planned.messages += slots.length;
+      planned.lastId = id;
+    }
+    progress.clear();
+    if (job.client === null) {
+      await printPreview(plan, job);
+      printNotes(plan);
+      const sums = `${counted(planned.conversations, 'conversation')} with ${counted(planned.messages, 'message')}`;
+      if (!job.isJson) print(`Would import ${sums}. Nothing was stored.`);
+      return;
+    }
+    const store = new Store(job.client, plan);
+    await store.check(planned.lastId);
+    printTotal(await storeAll(plan, store, new Progress('Importing', planned.messages)), job);
+  } catch (error) {
+    throw error instanceof Refusal
+      ? new CliError(ExitCode.refused, `${oneLine(error.message)} Nothing was stored.`)
+      : error;
+  } finally {
+    plan.close();
+  }
+}
+
+type Total = Record<'conversations' | 'messages' | 'present' | 'failed', number>;
+
+async function storeAll(plan: Plan, store: Store, progress: Progress): Promise<Total> {
+  const total = { conversations: 0, messages: 0, present: 0, failed: 0 };
+  const storeOne = async (conversation: Conversation): Promise<void> => {
+    try {
+      const added = await store.add(conversation, (messages) => progress.add(messages));
+      total.conversations += 1;
+      total.messages += added;
+      total.present += conversation.slots.length - added;
+      progress.add(conversation.slots.length - added);
+    } catch (error) {
+      const failure = failureOf(error);
+      // Other conversations would fail too.
+      if (failure === null || failure.exitCode === ExitCode.unreachable) throw error;
+      if (error instanceof FastpacaError && error.code === 'unauthorized') throw error;
+      total.failed += 1;
+      progress.clear();
+      warn(conversation.place, failure.message);
+    }
+  };
+  // The lanes share one generator, so a lane that throws ends it for all.
+  const waiting = plan.conversations();
+  const lanes = await Promise.allSettled(
+    Array.from({ length: LANES }, async () => {
+      for (const conversation of waiting) await storeOne(conversation);
+    }),
+  );
+  progress.clear();
+  printNotes(plan);
+  for (const lane of lanes) if (lane.status === 'rejected') throw lane.reason;
+  return total;
+}
+
+function printTotal(total: Total, { isJson }: Job): void {
+  const present = total.present > 0 ? `, ${total.present.toLocaleString('en')} were there already` : '';
+  if (isJson) printJson(total);
+  else
+    print(
+      `Imported ${counted(total.conversations, 'conversation')}: ${counted(total.messages, 'message')} added${present}.`,
+    );
+  if (total.failed > 0)
+    throw new CliError(
+      ExitCode.refused,
+      `${counted(total.failed, 'conversation')} could not be imported`,
+    );
+}
+
+function printNotes({ notes }: Plan): void {
+  for (const [text, place] of notes) warn(place, `note: ${text}`);
+}
+
+function warn(place: string, text: string): void {
+  process.stderr.write(`fastpaca: ${oneLine(`${place}: ${text}`)}\n`);
+}

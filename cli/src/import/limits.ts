@@ -1,0 +1,88 @@
+/** The limits of the API (docs/api.md), checked before an import stores anything. */
+import { classifyPart, PartRole, partType } from '../../../src/contexts/index.ts';
+import type { Settings } from '../../../sdk/src/index.ts';
+import { quoted, Refusal, type ForeignMessage } from '../formats/index.ts';
+
+export const CALLS_MAX = 4096;
+const PARTS_MAX = 10_000;
+const ID_BYTES_MAX = 256;
+const ROLE_BYTES_MAX = 64;
+const TYPE_BYTES_MAX = 128;
+const TOKENS_MAX = 10_000_000;
+const METADATA_BYTES_MAX = 64 * 1024;
+const FILE_CHARACTERS_MIN = 64 * 1024;
+/** Keeps recursive readers within the stack. Nodes allow 64 by default. */
+const DEPTH_MAX = 1000;
+
+export function isMessageId(id: string): boolean {
+  return Buffer.byteLength(id) <= ID_BYTES_MAX && id.isWellFormed() && id !== '.' && id !== '..';
+}
+
+export function isContextId(id: string): boolean {
+  return id !== '' && isMessageId(id) && !/\p{Cc}/u.test(id);
+}
+
+export function checkConversation(id: string, { metadata = {} }: Settings): void {
+  if (!isContextId(id)) {
+    throw new Refusal(
+      `${quoted(id)} cannot name a conversation. Use 1 to ${ID_BYTES_MAX} bytes without control characters.`,
+    );
+  }
+  checkCount(
+    Buffer.byteLength(JSON.stringify(metadata)),
+    METADATA_BYTES_MAX,
+    'bytes of fields beside its messages',
+  );
+}
+
+export function checkMessage({ role, parts, token_count: tokens = 0 }: ForeignMessage): void {
+  if (role === '') throw new Refusal('it has no role. Add one, such as "user".');
+  if (!Number.isInteger(tokens) || tokens < 0) {
+    throw new Refusal(`"token_count" is ${tokens}. Remove it.`);
+  }
+  checkCount(tokens, TOKENS_MAX, 'tokens');
+  checkCount(Buffer.byteLength(role), ROLE_BYTES_MAX, 'bytes in its role');
+  checkCount(parts.length, PARTS_MAX, 'parts');
+  checkCount(
+    parts.filter((part) => classifyPart(part).role !== PartRole.none).length,
+    CALLS_MAX,
+    'calls and results',
+  );
+  for (const type of parts.map(partType)) {
+    if (typeof type !== 'string') {
+      throw new Refusal('one of its parts has no "type". Add one, such as "text".');
+    }
+    checkCount(Buffer.byteLength(type), TYPE_BYTES_MAX, 'bytes in the type of a part');
+  }
+}
+
+/** Levels of nesting. Throws Refusal above DEPTH_MAX. */
+export function depthOf(value: unknown, above = 0): number {
+  if (typeof value !== 'object' || value === null) return above;
+  if (above === DEPTH_MAX) {
+    throw new Refusal(`it is nested more than ${DEPTH_MAX} levels deep. Flatten it.`);
+  }
+  return Object.values(value).reduce<number>(
+    (depth, each) => Math.max(depth, depthOf(each, above + 1)),
+    above + 1,
+  );
+}
+
+/** Bytes of base64, which nodes store outside the message. */
+export function fileBytesOf(value: unknown): number {
+  if (typeof value === 'string') {
+    const isFile =
+      value.length >= FILE_CHARACTERS_MIN &&
+      !/[^A-Za-z\d+/=]/.test(value.replace(/^data:[^,]{0,200},/, ''));
+    return isFile ? value.length : 0;
+  }
+  if (typeof value !== 'object' || value === null) return 0;
+  return Object.entries(value).reduce(
+    (sum, [key, each]) => sum + (key === 'text' ? 0 : fileBytesOf(each)),
+    0,
+  );
+}
+
+function checkCount(count: number, max: number, unit: string): void {
+  if (count > max) throw new Refusal(`it has ${count} ${unit}; the limit is ${max}. Shorten it.`);
+}

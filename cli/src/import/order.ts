@@ -1,0 +1,192 @@
+/** Puts the messages of one conversation in order, and parts a tree into its branches. */
+import { speakerNamed } from '../../../src/providers/index.ts';
+import { quoted, Refusal, type Arrangement, type Position } from '../formats/index.ts';
+
+/** Each branch repeats the messages before it. */
+const BRANCHES_MAX = 1000;
+
+/** A message without its content. */
+export interface Slot extends Position {
+  /** Of the message in the spool. Absent: the slot only connects others. */
+  readonly offset?: number | undefined;
+  readonly role?: string | undefined;
+  readonly id?: string | undefined;
+  readonly isVerbatim?: boolean | undefined;
+}
+
+export interface OrderOptions {
+  readonly order?: 'oldest-first' | 'newest-first';
+  readonly branches?: boolean;
+}
+
+interface Ordering extends OrderOptions {
+  readonly arrangement: Arrangement;
+  readonly current: string | undefined;
+  readonly note: (text: string) => void;
+}
+
+export interface Branch {
+  /** The node that ends it; absent for the current branch. */
+  readonly name?: string;
+  readonly slots: readonly Slot[];
+}
+
+/** The current branch comes first. Throws Refusal. */
+export function* branchesOf(slots: readonly Slot[], ordering: Ordering): Generator<Branch, void> {
+  const { arrangement } = ordering;
+  if (arrangement === 'log') return yield* treeBranches(slots, ordering);
+  const [first = [], listed = [], last = []] = ['first', undefined, 'last'].map((name) =>
+    slots.filter(({ edge }) => edge === name),
+  );
+  const branches =
+    arrangement === 'tree' || isTree(listed)
+      ? treeBranches(listed, ordering)
+      : [{ slots: ordered(listed, ordering) }];
+  for (const branch of branches) yield { ...branch, slots: first.concat(branch.slots, last) };
+}
+
+export function isRows(arrangement: Arrangement): boolean {
+  return arrangement === 'rows' || arrangement === 'thread';
+}
+
+function ordered(slots: readonly Slot[], { arrangement, order, note }: Ordering): readonly Slot[] {
+  if (order !== undefined) return order === 'oldest-first' ? slots : slots.toReversed();
+  if (slots.every(({ seq }) => seq !== undefined)) {
+    const rising = falls(slots.map(({ seq = 0 }) => seq)) ? slots.toReversed() : slots;
+    return arrangement === 'rows' ? rising.toSorted((a, b) => Number(a.seq) - Number(b.seq)) : rising;
+  }
+  // A system prompt that an application puts in front has no time, or that of the last request.
+  const opening = slots[0]?.role === 'system' ? slots.slice(0, 1) : [];
+  const rest = slots.slice(opening.length);
+  const times = rest.flatMap(({ time }) => time ?? []);
+  const isOpen = times.every((time) => time === times[0]) && looksReversed(slots);
+  const isReversed = falls(times) || (isOpen && (arrangement === 'page' || arrangement === 'thread'));
+  if (isReversed) note('messages that are listed newest first are stored oldest first');
+  const rising = isReversed ? opening.concat(rest.toReversed()) : slots;
+  const sorted = isRows(arrangement) ? sortedRows(rising, note) : rising;
+  if (isOpen && looksReversed(sorted)) {
+    note(
+      'a conversation begins with an answer and ends with a question; if it is reversed, pass --order newest-first',
+    );
+  }
+  return sorted;
+}
+
+/** By time, then by an id that the database counted up. */
+function sortedRows(slots: readonly Slot[], note: Ordering['note']): readonly Slot[] {
+  const timed = slots.filter(({ time }) => time !== undefined).length;
+  const isNumbered = slots.every(({ node = '' }) => /^\d+$/.test(node));
+  if (timed > 0 && timed < slots.length) note('rows are not sorted by time where some have none');
+  const byNumber = (a = '', b = ''): number => a.length - b.length || Number(a > b) - Number(a < b);
+  return slots.toSorted(
+    (a, b) =>
+      (timed === slots.length ? Number(a.time) - Number(b.time) : 0) ||
+      (isNumbered ? byNumber(a.node, b.node) : 0),
+  );
+}
+
+function falls(values: readonly number[]): boolean {
+  return (
+    values[0] !== values.at(-1) && values.every((value, index) => value <= (values[index - 1] ?? value))
+  );
+}
+
+function looksReversed(slots: readonly Slot[]): boolean {
+  const isAnswer = (slot?: Slot): boolean => /^(assistant|tool)$/.test(speakerNamed(slot?.role ?? ''));
+  return isAnswer(slots[0]) && !isAnswer(slots.at(-1));
+}
+
+/** A parent may also mean "in reply to". In a tree of edits, siblings have one role, and a question follows an answer. */
+function isTree(slots: readonly Slot[]): boolean {
+  if (!slots.some(({ parent }) => typeof parent === 'string')) return false;
+  const nodes = new Set(slots.map(({ node }) => node));
+  if (
+    nodes.has(undefined) ||
+    nodes.size < slots.length ||
+    slots.slice(1).some(({ parent }) => parent === undefined)
+  )
+    return false;
+  const roles = new Map<string, string | undefined>();
+  let roots = 0;
+  for (const { parent, role } of slots) {
+    if (typeof parent !== 'string' || !nodes.has(parent)) roots += 1;
+    else if ((roles.get(parent) ?? role) !== role) return false;
+    else roles.set(parent, role);
+  }
+  return roots === 1 || [...roles.values()].includes('user');
+}
+
+function* treeBranches(slots: readonly Slot[], ordering: Ordering): Generator<Branch, void> {
+  const { current, arrangement, note } = ordering;
+  const parents = parentsOf(slots, arrangement);
+  const all = [...parents.keys()];
+  const said = all.filter(({ offset }) => offset !== undefined);
+  const inner = ancestorsOf(said, parents);
+  const leaves = said.filter((slot) => !inner.has(slot));
+  const newest =
+    arrangement === 'log'
+      ? all.at(-1)
+      : leaves.toSorted((a, b) => (a.time ?? 0) - (b.time ?? 0)).at(-1);
+  const pathTo = (end: Slot | undefined): Slot[] => {
+    const path: Slot[] = [];
+    for (let slot = end; slot !== undefined; slot = parents.get(slot)) {
+      if (slot.offset !== undefined) path.push(slot);
+    }
+    return path.reverse();
+  };
+  const main = pathTo(all.find(({ node }) => current !== undefined && node === current) ?? newest);
+  yield { slots: main };
+  const others = leaves.filter((leaf) => leaf !== main.at(-1));
+  if (others.length === 0) return;
+  if (ordering.branches === false) return note('other branches are not stored');
+  if (others.length > BRANCHES_MAX) {
+    throw new Refusal(
+      `the conversation has ${others.length} branches; the limit is ${BRANCHES_MAX}. Pass --no-branches.`,
+    );
+  }
+  note('other branches are stored as conversations named ID~MESSAGE; --no-branches leaves them out');
+  for (const [index, leaf] of others.entries()) {
+    yield { name: leaf.node ?? String(index + 1), slots: pathTo(leaf) };
+  }
+}
+
+/** The parent of each slot. A node that is listed again, as in a resumed session, counts once. */
+function parentsOf(slots: readonly Slot[], arrangement: Arrangement): Map<Slot, Slot | undefined> {
+  const nodes = new Map<string, Slot>();
+  for (const slot of slots) {
+    if (slot.node !== undefined && !nodes.has(slot.node)) nodes.set(slot.node, slot);
+  }
+  const parents = new Map<Slot, Slot | undefined>();
+  let previous: Slot | undefined;
+  for (const listed of slots) {
+    const slot = nodes.get(listed.node ?? '') ?? listed;
+    const named = nodes.get(slot.parent ?? '');
+    const isLost =
+      arrangement === 'log' && slot.parent !== null && (named === undefined || !parents.has(named));
+    if (slot === listed) parents.set(slot, slot.parent === undefined || isLost ? previous : named);
+    previous = slot;
+  }
+  refuseCycles(parents);
+  return parents;
+}
+
+function refuseCycles(parents: ReadonlyMap<Slot, Slot | undefined>): void {
+  const starts = new Map<Slot, Slot>();
+  for (const start of parents.keys()) {
+    let slot: Slot | undefined = start;
+    for (; slot !== undefined && !starts.has(slot); slot = parents.get(slot)) starts.set(slot, start);
+    if (slot !== undefined && starts.get(slot) === start) {
+      throw new Refusal(`the message ${quoted(slot.node)} is its own ancestor. Correct its parent.`);
+    }
+  }
+}
+
+function ancestorsOf(
+  slots: readonly Slot[],
+  parents: ReadonlyMap<Slot, Slot | undefined>,
+): Set<Slot | undefined> {
+  const ancestors = new Set(slots.map((slot) => parents.get(slot)));
+  // The loop also visits the slots that it adds.
+  for (const slot of ancestors) if (slot !== undefined) ancestors.add(parents.get(slot));
+  return ancestors;
+}

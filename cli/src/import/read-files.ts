@@ -1,0 +1,282 @@
+/** Reads the records of files into a plan, and names the conversations that have no id. */
+import type { Settings } from '../../../sdk/src/index.ts';
+import { CliError, ExitCode } from '../errors.ts';
+import { openSources, type FileRecord, type Source } from '../files/index.ts';
+import {
+  at, createFormats, idOf, isFilled, isJson, isMessage, isStreamable, objectIn, quoted, Refusal,
+  UnknownFormat, unpacked, type Json, type Piece, type ReadOptions,
+} from '../formats/index.ts';
+import { depthOf } from './limits.ts';
+import { UNNAMED, type Plan } from './plan.ts';
+
+export interface FileOptions extends ReadOptions {
+  readonly id?: string;
+  readonly onProgress?: (bytes: number) => void;
+}
+
+/** Rows with the id of their conversation are joined across files. */
+const SHARED_COPY = 0;
+/** Version 0.1.0 took ids only from these fields, and only text. */
+const FORMER_ID_FIELDS = ['id', 'context', 'chatId', 'thread_id', 'session_id', 'conversation_id'];
+/** Of a list that its reader needs whole. */
+const GATHERED_BYTES_MAX = 256 * 1024 * 1024;
+/** Fields that may tell conversations apart, but do not say so. */
+const OWNER_FIELD =
+  /^(ticket|room|channel|case|topic|conv|convo|dialog|dialogue|chat|conversation|thread|session|user|customer)[\s_-]?(id|key|no|number|name|title)?$/i;
+
+/** Throws CliError or Refusal, both with the place. */
+export async function readFile(file: string, plan: Plan, options: FileOptions): Promise<void> {
+  const sources = await openSources(file);
+  try {
+    const skipped: Refusal[] = [];
+    for (const source of sources) {
+      const reader = new SourceReader(source, plan, options);
+      await reader.read().catch((error: unknown) => {
+        // Archives of chat products also have files about the account.
+        if (!(error instanceof Refusal) || reader.isRecognised) throw error;
+        if (skipped.push(error) === sources.length) throw skipped[0];
+        plan.note(file, `skipped ${source.label}, which has no conversation`);
+      });
+      for (const note of source.notes) plan.note(source.label, note);
+    }
+  } finally {
+    for (const source of sources) await source.close();
+  }
+}
+
+/** An object whose list arrives element by element. */
+interface LargeObject extends NonNullable<FileRecord['within']> {
+  readonly place: string;
+  /** Null: each element is read at once. */
+  readonly gathered: unknown[] | null;
+  bytes: number;
+  /** The conversation that its first element began. */
+  target?: Target;
+  /** Its first element was a row or a conversation of its own. */
+  isWrapper?: boolean;
+  settings?: Settings | undefined;
+}
+
+/** The object around a record. */
+interface Enclosure {
+  readonly large?: LargeObject;
+  readonly settings?: Settings | undefined;
+}
+
+interface Target {
+  readonly id: string;
+  readonly copy: number;
+}
+
+class SourceReader {
+  isRecognised = false;
+  readonly #source: Source;
+  readonly #plan: Plan;
+  readonly #options: FileOptions;
+  readonly #formats = createFormats();
+  #isCsv = false;
+  #count = 0;
+  #large: LargeObject | null = null;
+  /** The first row of the file, to which the others are compared. */
+  #firstRow: { readonly id: string | undefined; readonly record: Json; readonly copy: number } | null =
+    null;
+  readonly #owners = new Map<string, string>();
+  #firstChat: string | undefined;
+  #hasSeveralChats = false;
+  /** Place of the first row without a conversation. */
+  #unnamedRow: string | undefined;
+  #skippedFormat = '';
+
+  constructor(source: Source, plan: Plan, options: FileOptions) {
+    this.#source = source;
+    this.#plan = plan;
+    this.#options = options;
+  }
+
+  async read(): Promise<void> {
+    for await (const record of this.#source.records()) {
+      this.#readRecord(record);
+      this.#options.onProgress?.(record.bytes);
+    }
+    this.#endLargeObject();
+    const { label } = this.#source;
+    if (this.#firstRow !== null && this.#firstRow.id === undefined) {
+      this.#plan.nameRows(this.#name(undefined));
+    }
+    if (this.#count > 0) return;
+    // Coding agents leave files with only a title beside their sessions.
+    if (!['', 'Claude Code'].includes(this.#skippedFormat)) {
+      throw new Refusal(
+        `${label}: this export of ${this.#skippedFormat} has no messages. Export model calls with input and output.`,
+      );
+    }
+    this.#plan.note(label, 'the file has no conversation');
+  }
+
+  #readRecord({ value, place, kind, within, bytes }: FileRecord): void {
+    this.#isCsv = kind === 'row';
+    at(place, () => depthOf(value));
+    if (within?.fields !== this.#large?.fields) this.#endLargeObject();
+    if (kind === 'row') return this.#readValue(withWholeIds(objectIn(value)), place);
+    if (within === undefined) return this.#readValue(value, place);
+    const { key, fields } = within;
+    const large = (this.#large ??= {
+      key,
+      fields,
+      place,
+      bytes: 0,
+      gathered: this.#streams(within, value) ? null : [],
+    });
+    if (large.isWrapper === true) return this.#readValue(value, place, { settings: large.settings });
+    if (large.gathered === null) {
+      return this.#readValue({ ...fields, [key]: [value] }, place, { large });
+    }
+    large.gathered.push(value);
+    large.bytes += Math.max(bytes, JSON.stringify(value).length);
+    if (large.bytes > GATHERED_BYTES_MAX) {
+      throw new Refusal(`${place}: the list ${quoted(key)} exceeds 256 MiB. Split it.`);
+    }
+  }
+
+  #streams({ key, fields }: NonNullable<FileRecord['within']>, first: unknown): boolean {
+    const record = { ...fields, [key]: [first] };
+    // Without a format, the first element is refused.
+    return isStreamable(key, fields) || !this.#formats.some(({ recognises }) => recognises(record));
+  }
+
+  #endLargeObject(): void {
+    const large = this.#large;
+    this.#large = null;
+    if (large?.gathered) this.#readValue({ ...large.fields, [large.key]: large.gathered }, large.place);
+  }
+
+  #readValue(given: unknown, place: string, { large, settings }: Enclosure = {}): void {
+    const value = unpacked(given);
+    if (Array.isArray(value)) {
+      if (value.length === 0 || isMessage(value[0])) return this.#readValue({ messages: value }, place);
+      return this.#readEach(value, place);
+    }
+    if (isEmptyRow(value)) return;
+    const record = objectIn(value);
+    const format = at(place, () => {
+      const found = this.#formats.find(({ recognises }) => recognises(record));
+      if (found === undefined) throw new UnknownFormat(value);
+      return found;
+    });
+    const wasRecognised = this.isRecognised;
+    this.isRecognised = true;
+    const note = (text: string): void => this.#plan.note(place, text);
+    const result = at(place, () =>
+      format.read(record, { options: this.#options, isCsv: this.#isCsv, note }),
+    );
+    if (result === null) {
+      this.#skippedFormat = format.name;
+    } else if ('records' in result) {
+      if (large?.target !== undefined) {
+        throw new Refusal(`${place}: only some messages name a conversation. Give the object an "id".`);
+      }
+      if (large !== undefined) [large.isWrapper, large.settings] = [true, result.settings];
+      this.isRecognised = wasRecognised;
+      this.#readEach(result.records, place, result.settings);
+    } else {
+      at(place, () => {
+        const count = this.#count;
+        const piece = large?.target === undefined ? result : continued(result);
+        const { id, copy } = large?.target ?? this.#targetOf(piece, record, place);
+        if (large !== undefined) large.target = { id, copy };
+        const formerId = this.#count > count ? this.#formerId(piece, record) : undefined;
+        this.#plan.add(id, { settings, ...piece }, { place, copy, formerId, format: format.name });
+      });
+    }
+  }
+
+  #readEach(values: readonly unknown[], place: string, settings?: Settings): void {
+    for (const [index, value] of values.entries()) {
+      this.#readValue(value, values.length === 1 ? place : `${place}: record ${index + 1}`, {
+        settings,
+      });
+    }
+  }
+
+  #targetOf({ id, isPartial }: Piece, record: Json, place: string): Target {
+    if (isPartial !== true) return { id: this.#name(id), copy: this.#plan.newCopy() };
+    const isFirst = this.#firstRow === null;
+    const first = (this.#firstRow ??= { id, record, copy: this.#plan.newCopy() });
+    this.#firstChat ??= id;
+    if (id === undefined) this.#unnamedRow ??= place;
+    this.#hasSeveralChats ||= id !== undefined && id !== this.#firstChat;
+    // Merged cells of a spreadsheet leave the id empty.
+    if (this.#unnamedRow !== undefined && this.#hasSeveralChats) {
+      const row = id === undefined ? 'this row' : this.#unnamedRow;
+      throw new Refusal(
+        `${row} names no conversation, and the file has several. Give each row its id.`,
+      );
+    }
+    const { id: given } = this.#options;
+    if ((isFirst && id !== undefined) || (given !== undefined && this.#hasSeveralChats)) this.#name(id);
+    if (first.id !== undefined) return { id: given ?? id ?? first.id, copy: SHARED_COPY };
+    if (given === undefined) this.#checkOwner(record, place);
+    return { id: UNNAMED, copy: first.copy };
+  }
+
+  #formerId({ id, isPartial }: Piece, record: Json): string | undefined {
+    if (id === undefined || this.#options.id !== undefined) return undefined;
+    const wasRead = isPartial !== true && FORMER_ID_FIELDS.some((name) => record[name] === id);
+    return wasRead ? undefined : this.#nameOfFile();
+  }
+
+  /** Rows without a known field for their conversation may still be of several. */
+  #checkOwner(record: Json, place: string): void {
+    const first = this.#firstRow?.record ?? record;
+    for (const [key, value] of Object.entries(record)) {
+      const text = OWNER_FIELD.test(key) ? idOf(value) : undefined;
+      if (text !== undefined && !this.#owners.has(key)) this.#owners.set(key, text);
+      const isSharedId =
+        /^id$/i.test(key) && record !== first && isFilled(value) && value === first[key];
+      if (!isSharedId && (text === undefined || text === this.#owners.get(key))) continue;
+      const advice = `the rows may be of several conversations. Pass --group-by ${quoted(key)}, or --id NAME for one`;
+      if (this.#isCsv) throw new Refusal(`${advice}.`);
+      this.#plan.note(place, advice);
+    }
+  }
+
+  #name(own: string | undefined): string {
+    const { id } = this.#options;
+    const { label } = this.#source;
+    this.#count += 1;
+    if (id !== undefined && this.#count > 1) {
+      throw new CliError(
+        ExitCode.usage,
+        `${label} has several conversations, so --id cannot name them`,
+      );
+    }
+    return id ?? own ?? this.#nameOfFile();
+  }
+
+  #nameOfFile(): string {
+    const name = this.#source.name || 'import';
+    return this.#count === 1 ? name : `${name}-${this.#count}`;
+  }
+}
+
+/** pandas writes 17 as 17.0 in a column that has empty cells. */
+function withWholeIds(row: Json): Json {
+  const cells = Object.entries(row).map(([key, cell]) => {
+    const isId = typeof cell === 'string' && /(\b|_)id$|Id$|ID$/.test(key);
+    return [key, isId ? cell.replace(/^\s*(\d+)(?:\.0)?\s*$/, '$1') : cell] as const;
+  });
+  return Object.fromEntries(cells);
+}
+
+function isEmptyRow(value: unknown): boolean {
+  return isJson(value) ? Object.values(value).every((field) => (field ?? '') === '') : value === null;
+}
+
+/** The first element of a large object has brought the fields around the list. */
+function continued(piece: Piece): Piece {
+  return {
+    ...piece,
+    settings: undefined,
+    entries: piece.entries.filter(({ edge }) => edge === undefined),
+  };
+}

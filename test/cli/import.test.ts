@@ -1,0 +1,180 @@
+/** `fastpaca import` against a real node: the windows that files give, and what a fault leaves. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import fc from 'fast-check';
+import { createFormats } from '../../cli/src/formats/index.ts';
+import { createClient, type Message } from '../../sdk/src/index.ts';
+import { ClusterProcesses } from '../e2e/processes.ts';
+import { execute, type Ended } from '../e2e/programs.ts';
+import '../seed.ts';
+import { fileText, SAMPLES, TIME, type Sample } from './import-samples.ts';
+
+const directory = mkdtempSync(join(tmpdir(), 'fastpaca-import-'));
+const cluster = await ClusterProcesses.start(1);
+const env = { FASTPACA_URL: cluster.node(0).url };
+const client = createClient({ baseUrl: env.FASTPACA_URL });
+const hello = { role: 'user', content: 'Hello' };
+
+after(async () => {
+  await cluster.stop();
+  rmSync(directory, { recursive: true });
+});
+
+const cli = (...args: string[]): Promise<Ended> =>
+  execute('cli/fastpaca.js', args, { cwd: directory, env });
+
+async function output(...args: string[]): Promise<string> {
+  const { code, out, err } = await cli(...args);
+  assert.equal(code, 0, err);
+  return out;
+}
+
+function save(name: string, records: Sample['records']): string {
+  writeFileSync(join(directory, name), fileText(records));
+  return name;
+}
+
+interface ChatMessage {
+  readonly role: string;
+  readonly content: string | null;
+  readonly tool_calls?: readonly {
+    readonly function: { readonly name: string; readonly arguments: string };
+  }[];
+}
+
+function lineOf({ role, content, tool_calls: calls = [] }: ChatMessage): string {
+  return `${role}: ${content ?? ''}${calls.map((call) => call.function.name + call.function.arguments).join(' ')}`;
+}
+
+async function windowOf(id: string): Promise<string[]> {
+  return (
+    (await client.context(id).window({ for: 'openai' })).messages as unknown as ChatMessage[]
+  ).map(lineOf);
+}
+
+test('each sample gives its windows and times, and a second import adds nothing', async (t) => {
+  const files = SAMPLES.map(({ id, records }) => save(id, records));
+  const { conversations, messages } = JSON.parse(await output('import', '--json', ...files));
+  assert.equal(
+    conversations,
+    SAMPLES.flatMap(({ id, branches = {} }) => [id, ...Object.keys(branches)]).length,
+  );
+  for (const { id, window, branches = {}, isTimed } of SAMPLES) {
+    await t.test(id, async () => {
+      assert.deepEqual(await windowOf(id), window);
+      for (const [name, lines] of Object.entries(branches)) {
+        assert.deepEqual(await windowOf(`${id}~${name}`), lines);
+      }
+      const question = (await client.context(id).getTail()).find(({ role }) => role !== 'system');
+      assert.equal(question?.inserted_at === TIME, isTimed === true);
+    });
+  }
+  assert.deepEqual(JSON.parse(await output('import', '--json', ...files)), {
+    conversations,
+    messages: 0,
+    present: messages,
+    failed: 0,
+  });
+});
+
+test('a dry run needs no node, names each format, and prints no control sequence', async () => {
+  const files = [
+    ...SAMPLES.map(({ id, records }) => save(id, records)),
+    save('red', [{ role: 'user', content: '\u001b[31mred' }]),
+  ];
+  const shown = await output('import', '--dry-run', '--url', 'none', ...files);
+  for (const { id, format } of SAMPLES) {
+    assert.match(shown, new RegExp(`^${id} {2}\\d+ messages {2}${format} in `, 'm'));
+  }
+  assert.match(
+    shown,
+    /\n {2}user: red\n\nWould import \d+ conversations with \d+ messages\. Nothing was stored\.\n$/,
+  );
+  const unsampled = createFormats().filter(
+    ({ name }) => !SAMPLES.some(({ format }) => format === name),
+  );
+  assert.deepEqual(
+    unsampled.map(({ name }) => name),
+    ['wrapper'],
+  );
+});
+
+test('saved files give the windows of imports/windows.json', async () => {
+  const folder = join(import.meta.dirname, 'imports');
+  await output(
+    'import',
+    ...readdirSync(folder)
+      .filter((name) => name !== 'windows.json')
+      .map((name) => join(folder, name)),
+  );
+  const windows: Record<string, ChatMessage[]> = JSON.parse(
+    readFileSync(join(folder, 'windows.json'), 'utf8'),
+  );
+  for (const [id, messages] of Object.entries(windows)) {
+    assert.deepEqual(await windowOf(id), messages.map(lineOf), id);
+  }
+});
+
+test('a late fault stores nothing, also a limit that only the node knows', async () => {
+  const good = save('good', [hello]);
+  for (const [message, expected] of [
+    [{ role: 'user' }, /late, line 2: message 2: a record with "role" is no message/],
+    [{ role: 'user', content: 'word '.repeat(220_000) }, /late, line 2: message 2: payload_too_large/],
+  ] as const) {
+    const { code, err } = await cli(
+      'import',
+      good,
+      save('late', [{ messages: [hello] }, { messages: [hello, message] }]),
+    );
+    assert.equal(code, 1);
+    assert.match(err, expected);
+    for (const id of ['good', 'late', 'late-2']) {
+      await assert.rejects(client.context(id).info(), { code: 'context_not_found' });
+    }
+  }
+});
+
+test('an export read back is the same conversation, whatever characters it has', async () => {
+  const odd = fc.constantFrom(
+    '\u2028',
+    '\u2029',
+    '\ufeff',
+    '\ufffd',
+    '\0',
+    '\r',
+    '\n',
+    '\x85',
+    '\ud800',
+    '"',
+    '\\',
+    ',]',
+    'NaN',
+  );
+  const text = fc.string({ unit: fc.oneof(odd, fc.string({ unit: 'binary', maxLength: 3 })) });
+  const message = fc.record({
+    role: fc.constantFrom('user', 'Assistant', 'tool', 'gpt', 'critic'),
+    parts: fc.array(fc.record({ type: fc.constantFrom('text', 'function', 'Text', 'own'), text }), {
+      maxLength: 3,
+    }),
+    metadata: fc.dictionary(text, fc.jsonValue({ maxDepth: 2 }), { maxKeys: 2 }),
+    inserted_at: fc
+      .date({ min: new Date('0001-01-01'), max: new Date('9999-01-01'), noInvalidDate: true })
+      .map((date) => date.toISOString()),
+  });
+  const cases = fc.sample(fc.tuple(text, fc.array(message, { minLength: 1 })), 40);
+  await Promise.all(
+    cases.map(([title, messages], i) =>
+      client.context(`from-${i}`, { metadata: { title } }).append(messages),
+    ),
+  );
+  const exported = await output('export', ...cases.map((_, i) => `from-${i}`));
+  await output('import', save('copy', exported.replaceAll('{"id":"from-', '{"id":"to-')));
+  const read = async (id: string): Promise<[object, readonly Message[]]> => [
+    (await client.context(id).info()).metadata,
+    await client.context(id).getTail(),
+  ];
+  for (const i of cases.keys()) assert.deepEqual(await read(`to-${i}`), await read(`from-${i}`));
+});
