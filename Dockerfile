@@ -50,6 +50,8 @@ COPY --from=build /usr/local/bin/node /usr/local/bin/node
 COPY --from=build /app /app
 WORKDIR /app
 ENV NODE_ENV=production NODE_COMPILE_CACHE=/app/.compile-cache FASTPACA_RAFT_DATA_DIR=/data
+# Large imports need temporary files, and the root may be read-only.
+ENV TMPDIR=/data
 VOLUME /data
 EXPOSE 4000
 # By number, so that Kubernetes can tell that it is not root.

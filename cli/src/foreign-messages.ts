@@ -8,7 +8,7 @@ import { oneLine } from './terminal.ts';
 /** Messages if each line is one in JSON; null for other text. They get the time of the append. */
 export function readMessageLines(text: string): readonly MessageInput[] | null {
   const values = text
-    .split('\n')
+    .split(/[\r\n]/)
     .filter((line) => line.trim() !== '')
     .map(unpacked);
   if (!values.every(isMessage)) return null;

@@ -29,6 +29,8 @@ export interface Call {
    */
   readonly repeat?: 'always' | 'guarded' | 'never';
   readonly retries?: number;
+  /** Passed to `JSON.parse` for the answer. */
+  readonly reviver?: (key: string, value: unknown) => unknown;
 }
 
 const BACKOFF_MS = 100;
@@ -69,7 +71,7 @@ export class Transport {
       deadline.end();
       return body;
     });
-    return (text === '' ? null : JSON.parse(text)) as T;
+    return (text === '' ? null : JSON.parse(text, call.reviver)) as T;
   }
 
   /** The answer with its unread body. `deadline` goes on: the reader renews it, and ends it. */

@@ -47,13 +47,13 @@ test('damaged text and other encodings are refused with their line', async () =>
 
 test('only a file that is exactly one array yields elements', async () => {
   const places = async (text: string): Promise<string> => (await read(text)).places.join('; ');
-  assert.equal(await places('[{},\n{},]'), 'element chats, line 1, item 1; element chats, line 2');
+  assert.equal(await places('[{},\n{}]'), 'element chats, line 1, item 1; element chats, line 2');
   assert.equal(await places('[1,2]\n[3]'), 'value chats, line 1; value chats, line 2');
   for (const empty of ['', '\ufeff', ' \n', '[ ]']) assert.equal(await places(empty), '');
 });
 
-test('concatenated values, trailing commas and NaN are read', async () => {
-  const text = '{\n "a": [1,\n],\n}{"b":[NaN,-Infinity,Infinity]},\n\x1e{}\x1a';
+test('concatenated values and NaN are read', async () => {
+  const text = '{\n "a": [1\n]\n}{"b":[NaN,-Infinity,Infinity]},\n\x1e{}\x1a';
   assert.deepEqual(await values(text), [{ a: [1] }, { b: [null, null, null] }, {}]);
   assert.deepEqual((await read(text)).notes, ['read NaN and Infinity as null']);
 });
@@ -69,6 +69,8 @@ test('numbers keep their digits', async () => {
 });
 
 test('broken JSON is refused with its line and cause', async () => {
+  await refused('{"id":"tc","messages":[\n {"role":"user","content":"Hi"},\n]}', /line 3 .*the comma before \]/);
+  await refused('[{},\n]', /line 2 .*the comma before \]/);
   await refused('{}\n{"a":1\n{}', /line 3 is not JSON: expected a comma.* starts in line 2/);
   await refused('{}\n{"a":"b\n{}', /line 2 is not JSON: it ends inside a string/);
   await refused("[{'role': 'user'}]", /line 1 .*Python repr.*json\.dumps/);

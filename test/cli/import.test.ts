@@ -178,3 +178,9 @@ test('an export read back is the same conversation, whatever characters it has',
   ];
   for (const i of cases.keys()) assert.deepEqual(await read(`to-${i}`), await read(`from-${i}`));
 });
+
+test('numbers keep their digits through import and export', async () => {
+  const message = '{"role":"user","parts":[{"type":"data-order","id":9007199254740993}]}';
+  await output('import', save('long', `{"id":"long","messages":[${message}]}`));
+  assert.match(await output('export', 'long'), /"id":9007199254740993/);
+});

@@ -7,6 +7,7 @@ import type { Client, ContextInfo, Message } from '../../../sdk/src/index.ts';
 import { connect, ifFound, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import type { Format } from '../export-formats.ts';
+import { keepDigits as reviver } from '../files/exact-number.ts';
 import { inOrder } from '../in-order.ts';
 import { Progress } from '../progress.ts';
 import { counted, print, printJson } from '../terminal.ts';
@@ -81,11 +82,15 @@ interface Exported {
 
 /** null if it was erased meanwhile. */
 async function read(client: Client, id: string): Promise<Exported | null> {
-  const context = client.context(id);
-  const info = await ifFound(context.info());
+  const path = `/contexts/${encodeURIComponent(id)}`;
+  const info = await ifFound(client.context(id).info());
   if (info === null) return null;
   const messages: Message[] = [];
-  for await (const message of context.messages()) messages.push(message);
+  for (let next: number | null = 1; next !== null; ) {
+    const page: { messages: Message[]; next_seq: number | null } = await client.request({ path: `${path}/messages`, query: { from_seq: next }, reviver });
+    messages.push(...page.messages);
+    next = page.next_seq;
+  }
   return { info, messages };
 }
 

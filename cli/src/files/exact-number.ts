@@ -17,6 +17,12 @@ export class ExactNumber {
   }
 }
 
+/** A reviver for `JSON.parse`. Node.js 20 does not pass the source. */
+export function keepDigits(_key: string, value: unknown, read?: { source?: string }): unknown {
+  if (typeof value !== 'number' || read?.source === undefined) return value;
+  return fitsDouble(read.source) ? value : new ExactNumber(read.source);
+}
+
 export function fitsDouble(text: string): boolean {
   const number = Number(text);
   if (!/[.e]/i.test(text)) return Number.isSafeInteger(number);

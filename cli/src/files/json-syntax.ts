@@ -1,6 +1,6 @@
 /**
  * Scanner for one JSON value. It finds the end or the first fault, and the spots that JSON.parse
- * would refuse or round: trailing commas, Python's NaN and Infinity, long numbers.
+ * would refuse or round: Python's NaN and Infinity, long numbers.
  */
 import { randomUUID } from 'node:crypto';
 import { CR, LF } from './cursor.ts';
@@ -37,7 +37,7 @@ const CAUSES: readonly (readonly [RegExp, string])[] = [
 ];
 
 interface Repair {
-  readonly kind: 'comma' | 'non-finite' | 'exact';
+  readonly kind: 'non-finite' | 'exact';
   readonly start: number;
   readonly end: number;
 }
@@ -75,6 +75,12 @@ export function unexpected(bytes: Buffer, at: number, expected: string): JsonFau
   return new JsonFault(at, cause ?? `expected ${expected}, found ${found}. Correct or remove it.`);
 }
 
+/** `at` is the closing bracket. */
+export function trailingComma(bytes: Buffer, at: number): JsonFault {
+  const bracket = bytes.toString('latin1', at, at + 1);
+  return new JsonFault(at, `the comma before ${bracket} has no item after it. Remove it.`);
+}
+
 /** Scans the value at the start of `bytes`; null if it goes on after them. Throws JsonFault. */
 export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
   const closers: number[] = [];
@@ -87,7 +93,7 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
     if (isSpace(byte)) continue;
     const closer = closers.at(-1);
     if (byte === closer && expected !== 'a colon' && bytes[previous] !== COLON) {
-      if (bytes[previous] === COMMA) repairs.push({ kind: 'comma', start: previous, end: start });
+      if (bytes[previous] === COMMA) throw trailingComma(bytes, start);
       closers.pop();
       expected = 'a comma';
     } else if (expected === 'a comma' && byte === COMMA) {

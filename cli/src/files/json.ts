@@ -4,7 +4,7 @@
  */
 import type { CliError } from '../errors.ts';
 import { Cursor, startsWithByteOrderMark } from './cursor.ts';
-import { isSpace, JsonFault, parseValue, scanValue, unexpected, type Scan } from './json-syntax.ts';
+import { isSpace, JsonFault, parseValue, scanValue, trailingComma, unexpected, type Scan } from './json-syntax.ts';
 import { MAX_RECORD_BYTES, MIB, refusal, tooLarge } from './records.ts';
 import type { FileRecord, TextFile } from './records.ts';
 
@@ -122,7 +122,7 @@ async function skipList(cursor: Cursor): Promise<void> {
   }
 }
 
-/** Moves past an opening bracket or a comma to the next item; false after the closing bracket. */
+/** Moves past an opening bracket to the first item; false after the closing bracket. */
 async function enter(cursor: Cursor, closer: string): Promise<boolean> {
   await cursor.fill(1);
   cursor.take(1);
@@ -132,7 +132,11 @@ async function enter(cursor: Cursor, closer: string): Promise<boolean> {
 }
 
 async function nextItem(cursor: Cursor, closer: string): Promise<boolean> {
-  if ((await peek(cursor)) === ',') return enter(cursor, closer);
+  if ((await peek(cursor)) === ',') {
+    cursor.take(1);
+    if ((await peek(cursor)) === closer) throw notJson(cursor, trailingComma(cursor.bytes, 0));
+    return true;
+  }
   await expect(cursor, closer, 'a comma');
   cursor.take(1);
   return false;
