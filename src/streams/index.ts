@@ -3,3 +3,4 @@
  * import http or jobs.
  */
 export { StreamServer } from './server.ts';
+export { EMPTY_STREAM_HEADERS, isEventSource } from './event-source.ts';

@@ -14,6 +14,7 @@ import { groupOf } from '../constants.ts';
 import { ApiError, stopping } from '../errors.ts';
 import type { Logger } from '../log.ts';
 import { selectDraft } from './draft-feed.ts';
+import { keepEventSource } from './event-source.ts';
 import { StreamHub, type HubSource } from './hub.ts';
 import { dialPeer, Relay } from './relay.ts';
 import { parseDraftStreamRequest, parsePeerStreamTarget, parseStreamRequest, pathOf, PEER_STREAM_PATH, peerStreamTarget, streamTarget, type StreamRequest } from './request.ts';
@@ -128,11 +129,11 @@ export class StreamServer {
   /** Mounts the route of both transports. */
   mount(api: FastifyInstance): void {
     this.route = (request, response) => api.routing(request, response);
-    api.get('/contexts/:id/stream', { schema: { hide: true }, exposeHeadRoute: false }, (request, reply) => {
+    api.get('/contexts/:id/stream', { schema: { hide: true }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
       const head = this.upgrades.get(request.raw);
       return head === undefined ? this.openEvents(request, reply, parseEventsRequest(request)) : this.openSocket(reply, head);
     });
-    api.get<{ Params: { id: string; draft: string } }>('/contexts/:id/drafts/:draft/stream', { schema: { hide: true }, exposeHeadRoute: false }, (request, reply) => {
+    api.get<{ Params: { id: string; draft: string } }>('/contexts/:id/drafts/:draft/stream', { schema: { hide: true }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
       return this.openEvents(request, reply, parseDraftStreamRequest(request.params, request.raw.url ?? '', request.headers));
     });
   }
@@ -144,7 +145,7 @@ export class StreamServer {
     if (origin === null) {
       this.clients.delete(socket);
       this.options.requestAnswered(204);
-      // Only 204 stops an EventSource from reconnecting.
+      // An EventSource would reconnect after an empty stream; 204 stops it.
       return reply.code(204).send();
     }
     reply.hijack();
