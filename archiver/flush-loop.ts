@@ -4,11 +4,13 @@
  *
  * At most two batches are in memory: Postgres writes one while the next is read.
  */
-import pg from 'pg';
+import type pg from 'pg';
+import { Connector } from './connection.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { ContextSlice, PendingContext, SliceStart } from './backlog.ts';
 import { prepareArchive } from './migrations.ts';
-import { ArchiveSetupError, Breaker, connectionSettings, errorText, isTimeout } from './postgres.ts';
+import { ArchiveSetupError, Breaker, errorText, isTimeout } from './postgres.ts';
+import { checkSearchPath } from './setup-checks.ts';
 import { writeBatch } from './writer.ts';
 
 const STATEMENT_MS = 30_000;
@@ -37,6 +39,8 @@ export class FlushLoop {
   private readonly options: ArchiveOptions;
   private readonly flushed: () => void;
   private readonly breaker: Breaker;
+  private readonly connector: Connector;
+  private readonly cancel = new AbortController();
   private client: pg.Client | null = null;
   private batchRows: number;
   /**
@@ -53,6 +57,7 @@ export class FlushLoop {
   constructor(options: ArchiveOptions, flushed: () => void = () => undefined) {
     this.options = options;
     this.flushed = flushed;
+    this.connector = new Connector(options.config, { role: 'writer', statementMs: STATEMENT_MS });
     this.batchRows = options.config.batchSize;
     this.breaker = new Breaker({ stepMs: RETRY_MS, stepMsMax: RETRY_MS_MAX, random: options.random, now: () => performance.now() });
   }
@@ -72,7 +77,10 @@ export class FlushLoop {
   async close(): Promise<void> {
     this.isClosed = true;
     this.wake();
-    const timer = setTimeout(() => this.disconnect(), CLOSE_MS);
+    const timer = setTimeout(() => {
+      this.cancel.abort();
+      this.disconnect();
+    }, CLOSE_MS);
     await this.running;
     clearTimeout(timer);
     this.disconnect();
@@ -214,11 +222,11 @@ export class FlushLoop {
   private async connect(clusterId: string): Promise<pg.Client> {
     if (this.client !== null) return this.client;
     const { config, log } = this.options;
-    const client = new pg.Client(connectionSettings(config.postgresUrl, { role: 'writer', statementMs: STATEMENT_MS }));
+    const client = await this.connector.connect(this.cancel.signal);
     this.client = client;
-    // Without a listener an idle connection that breaks ends the process.
     client.on('error', () => this.disconnect(client));
-    await client.connect();
+    const { searchPath } = this.connector.settings;
+    if (searchPath !== undefined) await checkSearchPath(client, searchPath, log);
     // Checked on each new connection, because Postgres may have been set up again.
     await prepareArchive(client, { migrate: config.migrateOnBoot, clusterId });
     const { rows } = await client.query<{ name: string }>(`SELECT name FROM pg_settings WHERE name IN ('fsync', 'full_page_writes') AND setting = 'off'`);

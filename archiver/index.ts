@@ -6,13 +6,17 @@ import type { FlushLoop } from './flush-loop.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { ArchiveReader } from './reader.ts';
 import type { ArchiveSearch } from './search.ts';
+import { connectionWarnings } from './setup-checks.ts';
 
 export { Backlog } from './backlog.ts';
 export { joinRow } from './archived-rows.ts';
 export type { ArchivedMessage } from './archived-rows.ts';
 export { ColdMiss, ColdPages, ColdReads, TieredRows } from './cold-reads.ts';
 export type { ColdNeed, ColdSource } from './cold-reads.ts';
+export { parseDatabase, postgresVariables, type DatabaseConfig } from './database-url.ts';
+export { ArchiveSetupError } from './postgres.ts';
 export type { SearchAnswer, SearchHit, SearchQuery } from './search.ts';
+export { connectionWarnings };
 
 /** An open archive. */
 export interface Archive {
@@ -25,6 +29,7 @@ export interface Archive {
 
 export async function openArchive(options: ArchiveOptions): Promise<Archive> {
   const [{ FlushLoop }, { ArchiveReader }, { ArchiveSearch }] = await Promise.all([import('./flush-loop.ts'), import('./reader.ts'), import('./search.ts')]);
+  for (const { type, message } of connectionWarnings(options.config)) options.log.warn({ type }, message);
   const search = new ArchiveSearch(options);
   const flushes = new FlushLoop(options, () => search.index());
   const reader = new ArchiveReader(options);

@@ -1,13 +1,13 @@
 /** Settings of the archive, and the node's backlog, metrics and log that it uses. */
 import type { Backlog } from './backlog.ts';
+import type { DatabaseConfig } from './database-url.ts';
 
 type Gauges<Name extends string> = Record<Name, { set(value: number): void }>;
 type Counters<Name extends string> = Record<Name, { inc(count: number): void }>;
 type ContextGauges<Name extends string> = Record<Name, { reset(): void; set(labels: { context_id: string }, value: number): void }>;
 
 export interface ArchiveOptions {
-  readonly config: {
-    readonly postgresUrl: string;
+  readonly config: DatabaseConfig & {
     /** At least 2: one connection writes, the others read. */
     readonly poolSize: number;
     readonly flushIntervalMs: number;

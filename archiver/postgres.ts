@@ -1,20 +1,4 @@
-/** Postgres connections: settings, classification of errors, and the circuit breaker with its backoff. */
-import type { ClientConfig } from 'pg';
-
-const CONNECT_MS = 5000;
-/** The driver gives up a silent server this long after the server itself should have cancelled the statement. */
-const SILENCE_MS = 5000;
-
-export function connectionSettings(url: string, { role, statementMs }: { readonly role: 'writer' | 'reader' | 'search'; readonly statementMs: number }): ClientConfig {
-  return {
-    connectionString: url,
-    application_name: `fastpaca-archive-${role}`,
-    connectionTimeoutMillis: CONNECT_MS,
-    statement_timeout: statementMs,
-    query_timeout: statementMs + SILENCE_MS,
-    keepAlive: true,
-  };
-}
+/** Postgres failures: classification of errors, and the circuit breaker with its backoff. */
 
 /** The archive cannot be used until an operator changes something. The message is one line for the log. */
 export class ArchiveSetupError extends Error {}

@@ -2,12 +2,13 @@
  * Reads archived messages and erases contexts, over a connection pool of its own. While Postgres is known to be down, calls
  * fail at once.
  */
-import pg from 'pg';
+import type pg from 'pg';
 import { decodeMessageHead, erasedRow, type MessageRow } from '../src/contexts/index.ts';
 import { splitRow, type ArchivedMessage } from './archived-rows.ts';
+import { Connector } from './connection.ts';
 import type { ArchiveOptions } from './options.ts';
 import { bytesArray, int8Array } from './parameters.ts';
-import { Breaker, connectionSettings, errorText } from './postgres.ts';
+import { Breaker, errorText } from './postgres.ts';
 
 const STATEMENT_MS = 4000;
 /** Calls waiting for a connection; more fail at once. */
@@ -71,13 +72,11 @@ export class ArchiveReader {
   private readonly breaker: Breaker;
   private readonly log: ArchiveOptions['log'];
 
-  constructor({ config, log, random }: Pick<ArchiveOptions, 'log' | 'random'> & { readonly config: Pick<ArchiveOptions['config'], 'postgresUrl' | 'poolSize'> }) {
+  constructor({ config, log, random }: Pick<ArchiveOptions, 'log' | 'random'> & { readonly config: Pick<ArchiveOptions['config'], 'postgresUrl' | 'postgresEnv' | 'poolSize'> }) {
     this.log = log;
     this.breaker = new Breaker({ stepMs: 100, stepMsMax: 2000, random, now: () => performance.now() });
     // One connection is the flush loop's.
-    this.pool = new pg.Pool({ ...connectionSettings(config.postgresUrl, { role: 'reader', statementMs: STATEMENT_MS }), max: Math.max(1, config.poolSize - 1), idleTimeoutMillis: 30_000 });
-    // The pool replaces idle connections that break.
-    this.pool.on('error', () => undefined);
+    this.pool = new Connector(config, { role: 'reader', statementMs: STATEMENT_MS }).pool(Math.max(1, config.poolSize - 1));
   }
 
   /** Messages from `from` on, ascending without gaps; fewer than up to `to` where the page is full. */

@@ -5,9 +5,10 @@
  * Text is split into plain words, the same way for messages and queries. Characters of languages without spaces are words of
  * their own, and a run of them is a phrase. This needs no extension and works in every locale.
  */
-import pg from 'pg';
+import type pg from 'pg';
+import { Connector } from './connection.ts';
 import type { ArchiveOptions } from './options.ts';
-import { Breaker, connectionSettings, errorText, isDataError, isTimeout } from './postgres.ts';
+import { Breaker, errorText, isDataError, isTimeout } from './postgres.ts';
 
 /** Characters of a message that are indexed. */
 const TEXT_MAX = 20_000;
@@ -144,14 +145,12 @@ export class ArchiveSearch {
   private indexing: Promise<void> | null = null;
   private isClosed = false;
 
-  constructor({ config, log, random }: Pick<ArchiveOptions, 'log' | 'random'> & { readonly config: Pick<ArchiveOptions['config'], 'postgresUrl'> }) {
+  constructor({ config, log, random }: Pick<ArchiveOptions, 'log' | 'random'> & { readonly config: Pick<ArchiveOptions['config'], 'postgresUrl' | 'postgresEnv'> }) {
     this.log = log;
     this.breaker = new Breaker({ stepMs: 100, stepMsMax: 2000, random, now: () => performance.now() });
-    const pool = (statementMs: number, max: number): pg.Pool => new pg.Pool({ ...connectionSettings(config.postgresUrl, { role: 'search', statementMs }), max, idleTimeoutMillis: 30_000 });
+    const pool = (statementMs: number, max: number): pg.Pool => new Connector(config, { role: 'search', statementMs }).pool(max);
     this.pool = pool(FIND_MS, FINDS_AT_ONCE);
     this.indexer = pool(INDEX_MS, 1);
-    // The pools replace idle connections that break.
-    for (const each of [this.pool, this.indexer]) each.on('error', () => undefined);
   }
 
   /** Best matches first, the newest of equal ones. */

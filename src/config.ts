@@ -2,6 +2,7 @@
  * Configuration: environment variables, parsed once, validated against each other and frozen. Unknown FASTPACA_ variables stop
  * the start, so that a misspelt one is noticed. Constants of the stored data are in constants.ts.
  */
+import { ArchiveSetupError, parseDatabase, postgresVariables, type DatabaseConfig } from '../archiver/index.ts';
 import { KNOWN_MODELS, tokenizerOf } from './ingest/index.ts';
 import { readTraceSettings } from './trace-settings.ts';
 
@@ -36,9 +37,7 @@ interface WebhookConfig {
   readonly secret: string;
 }
 
-interface ArchiverConfig {
-  /** Contains a password. */
-  readonly postgresUrl: string;
+interface ArchiverConfig extends DatabaseConfig {
   readonly poolSize: number;
   readonly flushIntervalMs: number;
   readonly batchSize: number;
@@ -164,7 +163,7 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     diskHardFreeBytes,
     ballastBytes: from.integer('FASTPACA_BALLAST_BYTES', 0),
     /** null: the archive is neither written nor read. */
-    archiver: archiverConfig(from),
+    archiver: archiverConfig(from, env),
     webhook: webhookConfig(from),
   });
 }
@@ -223,7 +222,7 @@ function webhookConfig(from: Reader): WebhookConfig | null {
   return Object.freeze({ url, secret });
 }
 
-function archiverConfig(from: Reader): ArchiverConfig | null {
+function archiverConfig(from: Reader, env: Readonly<Record<string, string | undefined>>): ArchiverConfig | null {
   const allowed = 'a URL that starts with postgres:// or postgresql://';
   const pattern = /^postgres(ql)?:\/\/\S+$/;
   const enabled = from.boolean('FASTPACA_ARCHIVER_ENABLED');
@@ -240,11 +239,18 @@ function archiverConfig(from: Reader): ArchiverConfig | null {
   if (postgresUrl === null) {
     throw new ConfigError('DATABASE_URL', 'DATABASE_URL (or FASTPACA_POSTGRES_URL) must be set where FASTPACA_ARCHIVER_ENABLED is true.', 'FASTPACA_ARCHIVER_ENABLED');
   }
-  if (!URL.canParse(postgresUrl)) throw from.bad(own === null ? 'DATABASE_URL' : 'FASTPACA_POSTGRES_URL', allowed);
+  const database = { postgresUrl, postgresEnv: postgresVariables(env) };
+  try {
+    parseDatabase(database);
+  } catch (error) {
+    if (!(error instanceof ArchiveSetupError)) throw error;
+    const variable = own === null ? 'DATABASE_URL' : 'FASTPACA_POSTGRES_URL';
+    throw new ConfigError(variable, `${variable} cannot be used: ${error.message}.`);
+  }
   if (settings.poolSize < 2) {
     throw from.bad('DB_POOL_SIZE', 'an integer from 2 to 1000 where FASTPACA_ARCHIVER_ENABLED is true, because one connection writes and the others read');
   }
-  return Object.freeze({ postgresUrl, ...settings });
+  return Object.freeze({ ...database, ...settings });
 }
 
 const NODE_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;

@@ -1,4 +1,5 @@
 /** `--check`: finds the problems that would prevent a start, as many as possible at once. */
+import { connectionWarnings } from '../../archiver/index.ts';
 import { OfflineStore } from '../storage/index.ts';
 import { IdentityError, TlsError, checkStoredName, nameProblem, readCertificate } from '../transport/index.ts';
 import { ConfigError, loadConfig } from '../config.ts';
@@ -20,6 +21,9 @@ export async function checkStart(env: Env): Promise<Findings> {
   notes.push(...config.traces.warnings);
   await checkTls(config, problems, notes);
   await checkDirectory(config, problems, notes);
+  for (const { type, message } of config.archiver === null ? [] : connectionWarnings(config.archiver)) {
+    (type === 'archive_unusable' ? problems : notes).push(message);
+  }
   if (config.apiKeys.length === 0) notes.push('FASTPACA_API_KEY is not set: the API is open');
   if (config.clusterSeeds.length > 0 && config.clusterSecrets.length === 0) notes.push('FASTPACA_CLUSTER_SECRET is not set: any node can be a founding member of the cluster, and none can join later');
   return { problems, notes };

@@ -9,6 +9,7 @@ import type { FastifyError, FastifyReply, FastifyRequest } from 'fastify';
 import { ApiError } from '../errors.ts';
 import type { Logger } from '../log.ts';
 import type { Metrics } from '../metrics.ts';
+import { EMPTY_STREAM_HEADERS, isEventSource } from '../streams/index.ts';
 
 export const JSON_TYPE = 'application/json; charset=utf-8';
 const CONTEXT_PATH = '/v1/contexts/';
@@ -77,6 +78,11 @@ const MALFORMED = { status: '400 Bad Request', message: 'This is not a well-form
 /** Answers a request before fastify sees it, and closes its connection. `status` may be one that no ApiError has. */
 export function answerEarly(response: ServerResponse, status: number, error: ApiError): void {
   response.shouldKeepAlive = false;
+  if (status === 429 && isEventSource(response.req.headers)) {
+    // The hook for CORS has not run, and the answer holds no data.
+    response.writeHead(200, { ...EMPTY_STREAM_HEADERS, 'access-control-allow-origin': '*' }).end(`: ${error.code}\n`);
+    return;
+  }
   response.statusCode = status;
   response.setHeader('content-type', JSON_TYPE);
   if (error.retryAfterSeconds !== null) response.setHeader('retry-after', error.retryAfterSeconds);

@@ -38,7 +38,7 @@ export class Authority implements Pair {
   static async create(directory: string, name: string): Promise<Authority> {
     const authority = new Authority(directory, name);
     await newKey(authority.key);
-    await openssl('req', '-x509', '-new', '-key', authority.key, '-out', authority.cert, '-subj', `/CN=${name}`, '-days', '1', '-addext', 'basicConstraints=critical,CA:TRUE', '-addext', 'keyUsage=critical,keyCertSign');
+    await openssl('req', '-x509', '-new', '-key', authority.key, '-out', authority.cert, '-subj', `/CN=${name}`, '-days', '1', '-addext', 'basicConstraints=critical,CA:TRUE', '-addext', 'keyUsage=critical,keyCertSign,cRLSign');
     return authority;
   }
 

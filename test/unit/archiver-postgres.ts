@@ -65,6 +65,7 @@ export class PostgresServer {
   private readonly dir: string;
   private readonly binaries: Binaries;
   private readonly identity: { uid?: number; gid?: number };
+  private settings: readonly string[] = [];
   private child: ChildProcess | null = null;
   private readonly killAtExit = (): void => void this.child?.kill('SIGQUIT');
 
@@ -76,16 +77,17 @@ export class PostgresServer {
     process.on('exit', this.killAtExit);
   }
 
-  /** Creates an empty cluster and starts it: about a second. */
-  static async start(): Promise<PostgresServer> {
+  /** Creates an empty cluster and starts it: about a second. `bin`: the programs of another Postgres. */
+  static async start({ bin, settings = [] }: { readonly bin?: string | undefined; readonly settings?: readonly string[] } = {}): Promise<PostgresServer> {
     const dir = mkdtempSync(join(tmpdir(), 'fastpaca-postgres-'));
     const identity = process.getuid?.() === 0 ? { uid: NOBODY, gid: NOBODY } : {};
     if (identity.uid !== undefined) chownSync(dir, identity.uid, identity.gid);
-    const binaries = reachable(await packaged(), dir, identity);
+    const binaries = bin === undefined ? reachable(await packaged(), dir, identity) : { initdb: join(bin, 'initdb'), postgres: join(bin, 'postgres') };
     const flags = ['-D', join(dir, 'data'), '-U', 'postgres', '--auth=trust', '-E', 'UTF8', '--locale=C', '--no-sync'];
     const made = spawnSync(binaries.initdb, flags, { ...identity, cwd: dir, env: { ...process.env, LC_ALL: 'C' }, encoding: 'utf8' });
     if (made.status !== 0) throw new Error(`initdb failed: ${made.error?.message ?? ''}${made.stderr}`);
     const server = new PostgresServer(await freePort(), dir, binaries, identity);
+    server.settings = settings;
     await server.run();
     return server;
   }
@@ -109,6 +111,7 @@ export class PostgresServer {
   async run(): Promise<void> {
     const log = openSync(join(this.dir, 'log'), 'a');
     const args = ['-D', join(this.dir, 'data'), '-p', String(this.port), '-h', '127.0.0.1', '-c', 'unix_socket_directories=', '-c', 'max_wal_size=2GB'];
+    args.push(...this.settings.flatMap((setting) => ['-c', setting]));
     this.child = spawn(this.binaries.postgres, args, { ...this.identity, cwd: this.dir, stdio: ['ignore', log, log], env: { ...process.env, LC_ALL: 'C' } });
     closeSync(log);
     const deadline = Date.now() + READY_MS;

@@ -111,8 +111,11 @@ test('the archive needs a database and two connections, and only then are its sh
   const on = { FASTPACA_ARCHIVER_ENABLED: 'true' };
   assert.equal(loadConfig({ DATABASE_URL: 'mysql://elsewhere', DB_POOL_SIZE: '1' }).archiver, null);
   const archiver = loadConfig({ ...on, DATABASE_URL: url }).archiver;
-  assert.deepEqual(archiver, { postgresUrl: url, poolSize: 10, flushIntervalMs: 5000, batchSize: 5000, migrateOnBoot: true });
+  assert.deepEqual(archiver, { postgresUrl: url, postgresEnv: {}, poolSize: 10, flushIntervalMs: 5000, batchSize: 5000, migrateOnBoot: true });
   assert.ok(Object.isFrozen(archiver));
+  const socket = { ...on, DATABASE_URL: 'postgres://user:hunter2@/fastpaca?host=/cloudsql/a:b:c', PGSSLROOTCERT: '/ca.crt' };
+  assert.deepEqual(loadConfig(socket).archiver?.postgresEnv, { PGSSLROOTCERT: '/ca.crt' });
+  assert.match(refused({ ...socket, PGSSLMODE: 'on' }).message, /PGSSLMODE is "on"; allowed: disable, /);
   assert.equal(loadConfig({ ...on, DATABASE_URL: 'mysql://elsewhere', FASTPACA_POSTGRES_URL: url }).archiver?.postgresUrl, url);
   assert.match(refused(on).message, /^DATABASE_URL \(or FASTPACA_POSTGRES_URL\) must be set where FASTPACA_ARCHIVER_ENABLED/);
   assert.match(refused({ ...on, DATABASE_URL: url, DB_POOL_SIZE: '1' }).message, /^DB_POOL_SIZE is "1"; allowed: an integer from 2/);

@@ -134,6 +134,9 @@ test('with all places busy, clients are refused, and nodes and probes get in', a
   assert.match(refused.text, /^HTTP\/1\.1 429 .*"error":"overloaded"/s);
   assert.match(refused.text, /retry-after: 1\r\n/i);
   assert.deepEqual(answered, [429]);
+  const browser = (await open()).send(get('/v1/contexts/c/stream', 'Accept: text/event-stream\r\nCache-Control: no-cache\r\nUser-Agent: Mozilla/5.0\r\n'));
+  await browser.closed();
+  assert.match(browser.text, /^HTTP\/1\.1 200 .*text\/event-stream.*: overloaded/s, 'an EventSource would give up after a 429');
   const probe = await open();
   assert.deepEqual(await probe.send(get('/health/live')).answers(1), [200]);
 
