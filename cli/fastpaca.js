@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 /** Starts the compiled package. In a checkout it runs the sources instead, on the Node that the server needs. */
-import { spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import module from 'node:module';
 import { fileURLToPath } from 'node:url';
@@ -17,7 +17,10 @@ if (!existsSync(pathTo('src/main.ts'))) {
 } else if (Number.parseInt(process.versions.node) >= NODE_MIN) {
   await import('./src/main.ts');
 } else if (installed !== undefined) {
-  process.exitCode = spawnSync(installed, [pathTo('fastpaca.js'), ...process.argv.slice(2)], { stdio: 'inherit' }).status ?? 1;
+  const child = spawn(installed, [pathTo('fastpaca.js'), ...process.argv.slice(2)], { stdio: 'inherit' });
+  // A node must not outlive this process.
+  if (process.argv.includes('start')) for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => child.kill(signal));
+  child.on('exit', (code) => (process.exitCode = code ?? 1));
 } else {
   process.stderr.write(`fastpaca: needs Node ${NODE_MIN} or newer, and this is ${process.versions.node}. Run npm ci in the checkout: it installs the right one.\n`);
   process.exitCode = 1;

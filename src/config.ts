@@ -129,7 +129,7 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     /** host:port; null: derived from the listening address. */
     advertise: from.optional('FASTPACA_ADVERTISE', ADDRESS, 'host:port'),
     zone: from.optional('FASTPACA_ZONE', ZONE, 'a name of 1 to 128 letters, digits, ".", "_", ":" or "-"'),
-    dataDir: from.text('FASTPACA_RAFT_DATA_DIR'),
+    dataDir: from.path('FASTPACA_RAFT_DATA_DIR'),
     clusterSeeds: Object.freeze(clusterSeeds),
     clusterSize: clusterSize(from, clusterSeeds),
     /** Empty: the cluster generates a key. */
@@ -257,6 +257,10 @@ const NODE_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 const HOST_NAME = /^\.?[a-z0-9_-]+(\.[a-z0-9_-]+)*$/i;
 const SECRET_LENGTH_MIN = 16;
 const SECRET = new RegExp(`^[\\x21-\\x7e]{${SECRET_LENGTH_MIN},512}$`);
+/** `docker run --env-file` keeps quotes, and every loader keeps those of word processors. */
+const QUOTED = /^(["']).*\1$|^[‘’‚“”„«»]/s;
+/** Docker and systemd keep a comment after a value. */
+const COMMENTED = /\s#\s/;
 const ZONE = /^[A-Za-z0-9._:-]{1,128}$/;
 const ADDRESS = /^(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9_.-]+):([1-9][0-9]{0,4})$/;
 
@@ -282,6 +286,12 @@ class Reader {
 
   text(name: VariableName): string {
     return this.given(name) ?? VARIABLES[name].defaultText;
+  }
+
+  path(name: VariableName): string {
+    const value = this.text(name);
+    if (QUOTED.test(value) || COMMENTED.test(value)) throw this.bad(name, 'a plain path. If a node has run with this value, move its directory to that path');
+    return value;
   }
 
   matching(name: VariableName, pattern: RegExp, allowed: string): string {
@@ -348,18 +358,27 @@ class Reader {
     const value = this.#env[name];
     if (value === undefined) return [];
     const list = value.split(',').map((secret) => secret.trim());
-    if (list.length > max || !list.every((secret) => SECRET.test(secret))) {
+    const isQuoted = QUOTED.test(value.trim());
+    if (list.length > max || (isQuoted && max === 1) || !list.every((secret) => SECRET.test(secret))) {
       const what = max === 1 ? 'a secret' : `a comma-separated list of at most ${max} secrets, each`;
       throw this.bad(name, `${what} of ${SECRET_LENGTH_MIN} to 512 visible ASCII characters. \`openssl rand -hex 32\` generates one`);
     }
-    return list;
+    if (!isQuoted) return list;
+    // Clients and peers that got the secret in the same way send the quotes; others do not.
+    const unquoted = list.map((secret) => secret.replace(/^["']|["']$/g, '')).filter((secret) => SECRET.test(secret));
+    return [...new Set([...list, ...unquoted])].slice(0, max);
   }
 
   bad(name: VariableName, allowed: string): ConfigError {
     const variable: Variable = VARIABLES[name];
     const given = variable.isSecret === true ? 'a value that is not allowed' : quote(this.text(name));
-    return new ConfigError(name, `${name} is ${given}; allowed: ${allowed}.`);
+    return new ConfigError(name, `${name} is ${given}; allowed: ${allowed}.${spellingHint(this.text(name))}`);
   }
+}
+
+function spellingHint(value: string): string {
+  if (QUOTED.test(value)) return ' The quotes arrived as part of the value: remove them.';
+  return COMMENTED.test(value) ? ' A comment arrived as part of the value: give it a line of its own.' : '';
 }
 
 function isAddress(text: string): boolean {
@@ -380,9 +399,29 @@ function isServiceLink(name: string, value: string): boolean {
 function refuseUnknown(env: Readonly<Record<string, string | undefined>>): void {
   const known = Object.keys(VARIABLES);
   for (const [name, value] of Object.entries(env)) {
-    if (!name.startsWith('FASTPACA_') || value === undefined || known.includes(name) || isServiceLink(name, value)) continue;
-    throw new ConfigError(name, `${name} is not a known variable; did you mean ${closest(name, known)}?`);
+    // FASTPACA_URL is for clients, which may share the environment.
+    if (value === undefined || known.includes(name) || name === 'FASTPACA_URL' || isServiceLink(name, value)) continue;
+    // A line `NAME: secret=` arrives with the secret in its name.
+    const [word = ''] = name.replace(/^export /, '').split(/[: ]/);
+    const intended = name.startsWith('FASTPACA_') ? closest(word, known) : intendedVariable(word);
+    if (intended === null) continue;
+    // Other programs may have a `port`, and scripts a lower-case copy of a setting.
+    const isForeign = /^[\w.-]+$/.test(name) && (!intended.startsWith('FASTPACA_') || env[intended] === value);
+    if (isForeign && !name.startsWith('FASTPACA_')) continue;
+    if (word === intended) throw new ConfigError(name, `${word} is not understood; write ${word}=value.`);
+    const shown = word.replace('\ufeff', '<byte order mark>').replace(/[^ -~]/g, '?');
+    throw new ConfigError(name, `${shown} is not a known variable; did you mean ${intended}?`);
   }
+}
+
+/** The variable that `name` spells, in any letter case and punctuation, or with a typo in FASTPACA; else null. */
+export function intendedVariable(name: string): string | null {
+  const letters = name.toUpperCase().replace(/[^A-Z0-9]/g, '');
+  const isPrefix = (text: string): boolean => editDistance(text, 'FASTPACA') <= 1 || text.split('').sort().join('') === 'AAACFPST';
+  return Object.keys(VARIABLES).find((known) => {
+    const rest = known.replace(/^FASTPACA|_/g, '');
+    return known.startsWith('FASTPACA_') ? letters.endsWith(rest) && isPrefix(letters.slice(0, -rest.length)) : letters === rest && !name.startsWith('_');
+  }) ?? null;
 }
 
 function closest(name: string, known: readonly string[]): string {

@@ -2,7 +2,7 @@
  * Process lifecycle: command line, signals, start, restart and exit. Exit codes: 0 after a clean stop; 1 after a failure, also
  * of --check or --restore; 2 if the command line, the configuration or the data prevent the start.
  */
-import { checkCommand, readArguments, restoreCommand, USAGE, type CommandResult } from './admin/index.ts';
+import { checkCommand, loadEnvironment, placedMessage, readArguments, restoreCommand, USAGE, type CommandResult, type Environment } from './admin/index.ts';
 import { ConfigError, loadConfig } from './config.ts';
 import type { Config } from './config.ts';
 import { PROGRAM_VERSION } from './constants.ts';
@@ -18,11 +18,11 @@ export async function main(): Promise<void> {
   const invocation = readArguments(process.argv.slice(2));
   switch (invocation.do) {
     case 'start':
-      return start();
+      return start(exitOnProblems(environmentOf(invocation), 2));
     case 'check':
-      return end(await checkCommand(process.env));
+      return end(await checkCommand(environmentOf(invocation)));
     case 'restore':
-      return end(await restoreCommand(invocation.from, process.env));
+      return end(await restoreCommand(invocation.from, exitOnProblems(environmentOf(invocation), 1).variables));
     case 'help':
       process.stdout.write(USAGE);
       return;
@@ -35,22 +35,33 @@ export async function main(): Promise<void> {
   }
 }
 
+function environmentOf({ dotenv }: { readonly dotenv: boolean }): Environment {
+  return loadEnvironment(process.env, { execArgv: process.execArgv, dotenv });
+}
+
+function exitOnProblems(environment: Environment, code: number): Environment {
+  for (const problem of environment.problems) process.stderr.write(`fastpaca: ${problem}\n`);
+  return environment.problems.length === 0 ? environment : process.exit(code);
+}
+
 function end({ out, err, code }: CommandResult): void {
   process.stdout.write(out);
   process.stderr.write(err);
   process.exitCode = code;
 }
 
-async function start(): Promise<void> {
+async function start(environment: Environment): Promise<void> {
   let config;
   try {
-    config = loadConfig(process.env);
+    config = loadConfig(environment.variables);
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
-    process.stderr.write(`fastpaca: ${error.message}\n`);
+    process.stderr.write(`fastpaca: ${placedMessage(environment, error)}\n`);
     process.exit(2);
   }
   const logger = createLogger({ level: config.logLevel, node: config.nodeName });
+  for (const file of environment.files) logger.info({ type: 'env_file', file }, 'environment file read');
+  for (const reason of environment.warnings) logger.warn({ type: 'setting_overridden', reason }, 'setting overridden');
   warnIfOpen(config, logger, process.env['NODE_ENV'] === 'production');
   const runner = new Runner(config, logger);
   process.on('SIGTERM', () => runner.stop('SIGTERM'));

@@ -80,7 +80,7 @@ function isSpoken(part: NewPart): boolean {
 }
 
 function isRepeated(before: Message | undefined, { role, parts, inserted_at: time }: Message): boolean {
-  if (before === undefined || Date.parse(time) - Date.parse(before.inserted_at) > RETRY_MS_MAX) return false;
+  if (before === undefined || Math.abs(Date.parse(time) - Date.parse(before.inserted_at)) > RETRY_MS_MAX) return false;
   return JSON.stringify([before.role, before.parts]) === JSON.stringify([role, parts]);
 }
 

@@ -16,6 +16,7 @@ import { restore } from './commands/restore.ts';
 import { rm } from './commands/rm.ts';
 import { search } from './commands/search.ts';
 import { show } from './commands/show.ts';
+import { start } from './commands/start.ts';
 import { tail } from './commands/tail.ts';
 import { window } from './commands/window.ts';
 
@@ -24,7 +25,7 @@ const COMMANDS: Readonly<Record<string, readonly ((program: Command) => void)[]>
   'Read conversations:': [ls, show, tail, window, search],
   'Change conversations:': [append, compact, rm, doctor],
   'Move conversations:': [exportCommand, importCommand],
-  'Operate:': [cluster, backupCommand, restore, addCompletion],
+  'Operate:': [start, cluster, backupCommand, restore, addCompletion],
 };
 
 const EXAMPLES = `

@@ -4,6 +4,7 @@ import { OfflineStore } from '../storage/index.ts';
 import { IdentityError, TlsError, checkStoredName, nameProblem, readCertificate } from '../transport/index.ts';
 import { ConfigError, loadConfig } from '../config.ts';
 import type { Config } from '../config.ts';
+import { placedMessage, type Environment } from './environment.ts';
 
 interface Findings {
   /** They prevent a start, or joining the cluster. */
@@ -11,12 +12,10 @@ interface Findings {
   readonly notes: readonly string[];
 }
 
-type Env = Readonly<Record<string, string | undefined>>;
-
 /** Never throws. */
-export async function checkStart(env: Env): Promise<Findings> {
-  const { config, problems } = checkVariables(env);
-  const notes: string[] = [];
+export async function checkStart(environment: Environment): Promise<Findings> {
+  const { config, problems } = checkVariables(environment);
+  const notes = [...environment.files.map((file) => `read ${file}`), ...environment.warnings];
   if (config === null) return { problems, notes };
   notes.push(...config.traces.warnings);
   await checkTls(config, problems, notes);
@@ -30,9 +29,9 @@ export async function checkStart(env: Env): Promise<Findings> {
 }
 
 /** Finds all invalid variables: removes each from the environment and validates the rest again. */
-function checkVariables(env: Env): { config: Config | null; problems: string[] } {
-  const problems: string[] = [];
-  const rest: Record<string, string | undefined> = { ...env };
+function checkVariables(environment: Environment): { config: Config | null; problems: string[] } {
+  const problems = [...environment.problems];
+  const rest: Record<string, string | undefined> = { ...environment.variables };
   const removed = new Set<string>();
   for (;;) {
     try {
@@ -41,7 +40,7 @@ function checkVariables(env: Env): { config: Config | null; problems: string[] }
     } catch (error) {
       if (!(error instanceof ConfigError)) throw error;
       // A removed variable may now be missing.
-      if (!removed.has(error.variable)) problems.push(error.message);
+      if (!removed.has(error.variable)) problems.push(placedMessage(environment, error));
       const culprit = error.requiredBy ?? error.variable;
       if (rest[culprit] === undefined) return { config: null, problems };
       removed.add(culprit);

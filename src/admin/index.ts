@@ -1,3 +1,5 @@
 /** Command line of the server, and offline work on data directories. Imports neither http nor streams. */
+export { loadEnvironment, placedMessage } from './environment.ts';
+export type { Environment } from './environment.ts';
 export { checkCommand, readArguments, restoreCommand, USAGE } from './server-commands.ts';
 export type { CommandResult } from './server-commands.ts';

@@ -1,17 +1,20 @@
-/** Command line of the server, and its commands that run without a node. Settings come only from the environment. */
+/** Command line of the server, and its commands that run without a node. */
 import { parseArgs } from 'node:util';
 import { ConfigError, loadConfig } from '../config.ts';
+import type { Environment } from './environment.ts';
 
 type Invocation =
-  | { readonly do: 'start' | 'check' | 'help' | 'version' }
-  | { readonly do: 'restore'; readonly from: string }
+  | { readonly do: 'help' | 'version' }
+  | { readonly do: 'start' | 'check'; readonly dotenv: boolean }
+  | { readonly do: 'restore'; readonly from: string; readonly dotenv: boolean }
   | { readonly do: 'refuse'; readonly reason: string };
 
-export const USAGE = `Usage: node src/main.ts [--check | --restore FROM | --help | --version]
+export const USAGE = `Usage: node src/main.ts [--dotenv] [--check | --restore FROM | --help | --version]
 
 Starts one node of Fastpaca Context Store. It is configured by environment variables;
 fastpaca.example.env lists them all.
 
+  --dotenv   also read .env of the working directory, as npm start does; the environment wins
   --check    validate the configuration, the data directory and the TLS files, and print
              one line for each problem that would prevent a start; exit with 0 or 1
   --restore FROM
@@ -27,15 +30,16 @@ export function readArguments(argv: readonly string[]): Invocation {
     const { values } = parseArgs({
       args: [...argv],
       strict: true,
-      options: { check: { type: 'boolean' }, restore: { type: 'string' }, help: { type: 'boolean', short: 'h' }, version: { type: 'boolean' } },
+      options: { dotenv: { type: 'boolean' }, check: { type: 'boolean' }, restore: { type: 'string' }, help: { type: 'boolean', short: 'h' }, version: { type: 'boolean' } },
     });
     if (values.help === true) return { do: 'help' };
     if (values.version === true) return { do: 'version' };
+    const dotenv = values.dotenv === true;
     if (values.restore !== undefined) {
       if (values.check === true || values.restore === '') return { do: 'refuse', reason: '--restore takes one directory and no other option; --help lists the options' };
-      return { do: 'restore', from: values.restore };
+      return { do: 'restore', from: values.restore, dotenv };
     }
-    return { do: values.check === true ? 'check' : 'start' };
+    return { do: values.check === true ? 'check' : 'start', dotenv };
   } catch (error) {
     // The first sentence of parseArgs says what is wrong.
     const reason = error instanceof Error ? (error.message.split(/\. |\n/)[0] ?? '') : String(error);
@@ -50,9 +54,9 @@ export interface CommandResult {
   readonly code: number;
 }
 
-export async function checkCommand(env: Readonly<Record<string, string | undefined>>): Promise<CommandResult> {
+export async function checkCommand(environment: Environment): Promise<CommandResult> {
   const { checkStart } = await import('./check.ts');
-  const { problems, notes } = await checkStart(env);
+  const { problems, notes } = await checkStart(environment);
   const out = notes.map((note) => `note: ${note}\n`).join('');
   return { out: problems.length === 0 ? `${out}ok\n` : out, err: problems.map((problem) => `fastpaca: ${problem}\n`).join(''), code: problems.length === 0 ? 0 : 1 };
 }

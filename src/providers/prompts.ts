@@ -74,7 +74,7 @@ export class Prompts {
     const editedAt = row.edit !== undefined && row.edit.count > 0 ? row.edit.version : null;
     const header = this.#read.rows.header(this.#read.context);
     // Forks that an earlier release made have no marks.
-    if (editedAt === null && header?.forkedFrom != null && row.stampMs < header.createdAt) return null;
+    if (editedAt === null && header?.forkedFrom != null && row.writtenMs < header.createdAt) return null;
     const start = editedAt === null ? this.#startOfAppend(seq, row) : { seq, version: editedAt };
     const storedAfter = (editedAt ?? row.version) - 1;
     const { version, budget_tokens: budget } = objectOf(metadataOf(row), WINDOW_FIELD) ?? {};
@@ -85,11 +85,11 @@ export class Prompts {
     return { ...unbounded, readAt, storedAfter, budgetTokens, ...(isLatest && editedAt === null ? { tokensMax: row.windowTokens } : {}) };
   }
 
-  #startOfAppend(seq: number, { version, stampMs }: MessageRow): AppendStart {
+  #startOfAppend(seq: number, { version, writtenMs }: MessageRow): AppendStart {
     let start = { seq, version };
     while (!this.#starts.has(start.seq)) {
       const before = this.#windows.message(start.seq - 1);
-      if (before?.stampMs !== stampMs || before.version !== start.version - 1) break;
+      if (before?.writtenMs !== writtenMs || before.version !== start.version - 1) break;
       start = { seq: start.seq - 1, version: before.version };
     }
     start = this.#starts.get(start.seq) ?? start;

@@ -61,7 +61,7 @@ export class TurnBuilder {
   /** The current message began the last turn or added to it. */
   private ownsLast = false;
   /** Messages of one append have the same stamp. */
-  private stampMs = -1;
+  private writtenMs = -1;
 
   constructor(format: ProviderFormat) {
     this.format = format;
@@ -85,8 +85,8 @@ export class TurnBuilder {
       links: new Map(rowLinks(row).map((link) => [link.part, link])),
       unchanged,
     };
-    const isSameAppend = row.stampMs === this.stampMs;
-    this.stampMs = row.stampMs;
+    const isSameAppend = row.writtenMs === this.writtenMs;
+    this.writtenMs = row.writtenMs;
     if (!isSameAppend) this.thinking.beginAppend();
     this.ownsLast = this.origins.beginMessage(seq, infos[0]) && this.ownsLast && speaker === 'assistant' && this.continuesAnswer(parts, isSameAppend);
     const isNewAnswer = speaker === 'assistant' && !this.ownsLast;

@@ -26,6 +26,7 @@ const OPEN = ['DeviceAllow', 'IPAddressDeny', 'MemoryDenyWriteExecute', 'Private
 const SAID: Readonly<Record<string, string>> = {
   NoNewPrivileges: 'yes', ProtectSystem: 'strict', ProtectHome: 'yes', PrivateTmp: 'yes', RestrictSUIDSGID: 'yes', RemoveIPC: 'yes', AmbientCapabilities: '', DevicePolicy: 'closed',
   KeyringMode: 'private', StateDirectoryMode: '0700', MemoryMax: '4G', LimitNOFILE: '65536', Restart: 'on-failure', EnvironmentFile: '/etc/fastpaca/fastpaca.env',
+  LoadCredential: 'fastpaca.env:/etc/fastpaca/fastpaca.env',
 };
 
 /** Values of a setting, in order. */

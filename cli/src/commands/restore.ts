@@ -18,6 +18,6 @@ export function restore(program: Command): void {
     .addHelpText('after', '\ndocs/backup.md explains the steps.')
     .action((folder: string) => {
       if (!existsSync(SERVER)) throw new CliError(ExitCode.usage, 'restore needs the server: run it in the container or the checkout of the node that shall have the data');
-      process.exitCode = spawnSync(process.execPath, [SERVER, '--restore', resolve(folder)], { stdio: 'inherit' }).status ?? ExitCode.refused;
+      process.exitCode = spawnSync(process.execPath, [SERVER, '--dotenv', '--restore', resolve(folder)], { stdio: 'inherit' }).status ?? ExitCode.refused;
     });
 }
