@@ -1,7 +1,6 @@
 /** The `inserted_at` that a client gives a new message. */
-import { GIVEN_TIME_FORMAT, isGivenTime } from '../contexts/index.ts';
+import { isGivenTime } from '../contexts/index.ts';
 import type { JsonObject } from './scanner.ts';
-import { invalid } from './validation.ts';
 
 /** RFC 3339, and the shorter offsets that Postgres and strftime write. */
 const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d):(\d\d)(?:\.(\d+))?(?:Z|([+-]\d\d)(?::?(\d\d))?)$/i;
@@ -20,19 +19,4 @@ export function givenTime(message: JsonObject): number | undefined {
   const seconds = second === '60' ? '59.999' : `${second}.${fraction.slice(0, 3).padEnd(3, '0')}`;
   const ms = Date.parse(`${day}T${minute}:${seconds}${hours}:${minutes}`);
   return isGivenTime(ms) ? ms : undefined;
-}
-
-/** Throws ApiError if a message has a time that a cluster in this command format cannot store. */
-export function checkGivenTimes(
-  messages: readonly { readonly givenMs?: number | undefined }[],
-  isList: boolean,
-  format: number,
-): void {
-  if (format >= GIVEN_TIME_FORMAT) return;
-  const at = messages.findIndex(({ givenMs }) => givenMs !== undefined);
-  if (at === -1) return;
-  throw invalid(
-    `${isList ? `messages[${at}]` : 'message'}.inserted_at`,
-    'inserted_at cannot be stored until all nodes are upgraded. Finish the upgrade, or leave it out.',
-  );
 }

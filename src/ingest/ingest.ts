@@ -4,14 +4,13 @@
  */
 import { hash } from 'node:crypto';
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
-import { BODY_AT, PACKED_COMMAND, encodeCommand, formatOf, typeCodeOf } from '../contexts/index.ts';
+import { BODY_AT, GIVEN_TIME_FORMAT, PACKED_COMMAND, encodeCommand, formatOf, typeCodeOf } from '../contexts/index.ts';
 import { stopping } from '../errors.ts';
 import { ATTACHMENT_CHARS_MIN, detach, escapeReferences, NO_ATTACHMENTS, referencesInText, type Attachment, type LinkedAttachments } from './attachments.ts';
 import { decodeClaimToken } from './claims-and-usage.ts';
 import { Encodings, estimate, type SharedTable } from './estimate.ts';
 import { FairQueue, type ClientName } from './fair-queue.ts';
-import { checkGivenTimes } from './given-time.ts';
-import { parseAppend, parseCompact, parseEdit, parseRewind, type IngestLimits, type MessageDraft } from './messages.ts';
+import { parseAppend, parseCompact, parseEdit, parseRewind, withoutTime, type IngestLimits, type MessageDraft } from './messages.ts';
 import { encodingOf, type EncodingName } from './models.ts';
 import { ServiceThread } from './threads.ts';
 
@@ -183,11 +182,11 @@ function encodeRequest({ body, sent, keepPlain }: RequestBody, request: CommandR
   if (kind === 'append' || kind === 'rewind') {
     const { messages, ifVersion, many, upsert, create, rewindTo } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
     if (keepPlain !== undefined) for (const text of [create?.metadataText ?? NO_TEXT, ...messages.map(({ idText }) => idText)]) keepPlain(text);
-    checkGivenTimes(messages, many, format);
+    const storable = format < GIVEN_TIME_FORMAT ? messages.map(withoutTime) : messages;
     // The digest tells whether a repeated key comes with the same request.
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: hash('sha256', digested, 'buffer').subarray(0, 16) };
-    const append = { messages: estimate(messages, count), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create };
+    const append = { messages: estimate(storable, count), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create };
     const command = encodeCommand(draft === undefined ? { type: 'append', context, ...append } : { type: 'draft_finish', context, draft, append }, format);
     return { command: packCommand(command), roles: messages.map(roleOf), many };
   }

@@ -315,7 +315,7 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
   };
 }
 
-function withoutTime(message: MessageDraft): MessageDraft {
+export function withoutTime(message: MessageDraft): MessageDraft {
   return { ...message, givenMs: undefined };
 }
 

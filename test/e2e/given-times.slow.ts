@@ -35,16 +35,14 @@ test('a mixed cluster serves and can go back; it stores times once all are upgra
   await restart(a);
   await restart(b);
 
-  const refused = await append(a, 'chat');
-  assert.equal(refused.status, 400);
-  assert.match(refused.text, /"path":"messages\[0\]\.inserted_at"/);
+  assert.equal((await append(a, 'ignored')).status, 201);
   assert.equal((await append(c, 'ignored')).status, 201);
   assert.equal((await append(a, 'ignored', [{ ...MESSAGES[0], seq: 1 }])).status, 201);
   const ignored = `${a.url}/v1/contexts/ignored`;
   assert.equal((await call(`${ignored}/messages/1`, 'PUT', { message: { ...MESSAGES[0], content: 'new' } })).status, 200);
   assert.equal((await call(`${ignored}/compact`, 'POST', { replacement: MESSAGES })).status, 200);
   await restart(a, released);
-  assert.equal((await times(a, 'ignored')).filter((time) => !TIMES.includes(time)).length, 5);
+  assert.equal((await times(a, 'ignored')).filter((time) => !TIMES.includes(time)).length, 9);
 
   await restart(a);
   await restart(c);

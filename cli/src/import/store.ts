@@ -40,7 +40,7 @@ export class Store {
         });
     }
     try {
-      // Older nodes ignore `inserted_at` without an error.
+      // Clusters with older nodes ignore `inserted_at` without an error.
       const { formats } = await this.#client.request<{ formats: { command: number } | null }>({
         path: '/cluster',
       });
@@ -78,9 +78,8 @@ export class Store {
         return added;
       } catch (error) {
         if (!(error instanceof FastpacaError) || attempt === ATTEMPTS) throw error;
-        if (error.path?.endsWith('inserted_at') === true) this.#storesTimes = false;
         // Such as the last call of an import that was killed, which the node has just carried out.
-        else if (error.code !== 'conflict') throw error;
+        if (error.code !== 'conflict') throw error;
       }
     }
   }
