@@ -636,6 +636,8 @@ export interface operations {
             query?: {
                 /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
                 consistency?: "linearizable" | "stale";
+                /** Accept any state with at least this version. A replica that has it answers without asking the leader. */
+                after_version?: number;
             };
             header?: never;
             path: {
@@ -906,6 +908,23 @@ export interface operations {
                         /** The context is erased this long after its last write; null: never. */
                         ttl_seconds?: number | null;
                     };
+                    /** Answer with the window as it is right after this write. */
+                    window?: boolean | {
+                        /**
+                         * Messages in this provider's request shape; absent: as stored.
+                         * @enum {string}
+                         */
+                        for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses";
+                        /** Replaces token_budget for this answer. */
+                        budget_tokens?: number;
+                        /**
+                         * The whole stored window, regardless of the budget.
+                         * @default false
+                         */
+                        full?: boolean;
+                        /** @enum {string} */
+                        attachments?: "inline" | "links";
+                    };
                 } | {
                     messages: components["schemas"]["NewMessage"][];
                     if_version?: number;
@@ -936,6 +955,23 @@ export interface operations {
                         /** The context is erased this long after its last write; null: never. */
                         ttl_seconds?: number | null;
                     };
+                    /** Answer with the window as it is right after this write. */
+                    window?: boolean | {
+                        /**
+                         * Messages in this provider's request shape; absent: as stored.
+                         * @enum {string}
+                         */
+                        for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses";
+                        /** Replaces token_budget for this answer. */
+                        budget_tokens?: number;
+                        /**
+                         * The whole stored window, regardless of the budget.
+                         * @default false
+                         */
+                        full?: boolean;
+                        /** @enum {string} */
+                        attachments?: "inline" | "links";
+                    };
                 };
             };
         };
@@ -946,9 +982,17 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["Appended"] | {
+                    "application/json": {
+                        seq: number;
+                        version: number;
+                        token_estimate: number;
+                        window?: components["schemas"]["Window"] | components["schemas"]["ProviderWindow"] | components["schemas"]["ResponsesWindow"];
+                        window_error?: components["schemas"]["Error"];
+                    } | {
                         messages: components["schemas"]["Appended"][];
                         version: number;
+                        window?: components["schemas"]["Window"] | components["schemas"]["ProviderWindow"] | components["schemas"]["ResponsesWindow"];
+                        window_error?: components["schemas"]["Error"];
                     };
                 };
             };
@@ -993,6 +1037,23 @@ export interface operations {
                     to_seq: number;
                     messages?: components["schemas"]["NewMessage"][];
                     if_version?: number;
+                    /** Answer with the window as it is right after this write. */
+                    window?: boolean | {
+                        /**
+                         * Messages in this provider's request shape; absent: as stored.
+                         * @enum {string}
+                         */
+                        for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses";
+                        /** Replaces token_budget for this answer. */
+                        budget_tokens?: number;
+                        /**
+                         * The whole stored window, regardless of the budget.
+                         * @default false
+                         */
+                        full?: boolean;
+                        /** @enum {string} */
+                        attachments?: "inline" | "links";
+                    };
                 };
             };
         };
@@ -1006,6 +1067,8 @@ export interface operations {
                     "application/json": {
                         messages: components["schemas"]["Appended"][];
                         version: number;
+                        window?: components["schemas"]["Window"] | components["schemas"]["ProviderWindow"] | components["schemas"]["ResponsesWindow"];
+                        window_error?: components["schemas"]["Error"];
                     };
                 };
             };
@@ -1018,6 +1081,8 @@ export interface operations {
                 attachments?: "inline" | "links";
                 /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
                 consistency?: "linearizable" | "stale";
+                /** Accept any state with at least this version. A replica that has it answers without asking the leader. */
+                after_version?: number;
             };
             header?: never;
             path: {
@@ -1125,6 +1190,8 @@ export interface operations {
                 attachments?: "inline" | "links";
                 /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
                 consistency?: "linearizable" | "stale";
+                /** Accept any state with at least this version. A replica that has it answers without asking the leader. */
+                after_version?: number;
             };
             header?: never;
             path: {
@@ -1236,6 +1303,8 @@ export interface operations {
                 attachments?: "inline" | "links";
                 /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
                 consistency?: "linearizable" | "stale";
+                /** Accept any state with at least this version. A replica that has it answers without asking the leader. */
+                after_version?: number;
             };
             header?: never;
             path: {
@@ -1498,6 +1567,23 @@ export interface operations {
                         /** The context is erased this long after its last write; null: never. */
                         ttl_seconds?: number | null;
                     };
+                    /** Answer with the window as it is right after this write. */
+                    window?: boolean | {
+                        /**
+                         * Messages in this provider's request shape; absent: as stored.
+                         * @enum {string}
+                         */
+                        for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses";
+                        /** Replaces token_budget for this answer. */
+                        budget_tokens?: number;
+                        /**
+                         * The whole stored window, regardless of the budget.
+                         * @default false
+                         */
+                        full?: boolean;
+                        /** @enum {string} */
+                        attachments?: "inline" | "links";
+                    };
                 } | {
                     messages: components["schemas"]["NewMessage"][];
                     if_version?: number;
@@ -1528,6 +1614,23 @@ export interface operations {
                         /** The context is erased this long after its last write; null: never. */
                         ttl_seconds?: number | null;
                     };
+                    /** Answer with the window as it is right after this write. */
+                    window?: boolean | {
+                        /**
+                         * Messages in this provider's request shape; absent: as stored.
+                         * @enum {string}
+                         */
+                        for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses";
+                        /** Replaces token_budget for this answer. */
+                        budget_tokens?: number;
+                        /**
+                         * The whole stored window, regardless of the budget.
+                         * @default false
+                         */
+                        full?: boolean;
+                        /** @enum {string} */
+                        attachments?: "inline" | "links";
+                    };
                 };
             };
         };
@@ -1538,9 +1641,17 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["Appended"] | {
+                    "application/json": {
+                        seq: number;
+                        version: number;
+                        token_estimate: number;
+                        window?: components["schemas"]["Window"] | components["schemas"]["ProviderWindow"] | components["schemas"]["ResponsesWindow"];
+                        window_error?: components["schemas"]["Error"];
+                    } | {
                         messages: components["schemas"]["Appended"][];
                         version: number;
+                        window?: components["schemas"]["Window"] | components["schemas"]["ProviderWindow"] | components["schemas"]["ResponsesWindow"];
+                        window_error?: components["schemas"]["Error"];
                     };
                 };
             };
@@ -1599,6 +1710,8 @@ export interface operations {
                 attachments?: "inline" | "links";
                 /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
                 consistency?: "linearizable" | "stale";
+                /** Accept any state with at least this version. A replica that has it answers without asking the leader. */
+                after_version?: number;
             };
             header?: {
                 /** ETag of an earlier answer. */

@@ -6,9 +6,10 @@ import { FastpacaError } from './errors.ts';
 import { Subscription } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
 import type {
-  Appended, AppendedList, AppendOptions, Calibration, CallOptions, CompactOptions, CompactWithOptions, ContextInfo, DraftOptions, ForkOptions, Frame, Message, MessagesOptions,
-  MessageInput, Provider, ProviderWindow, ResponsesWindow, RewindOptions, Settings, StreamOptions, Summarise, TailOptions, Usage, Window, WindowOptions,
+  Appended, AppendedList, AppendOptions, AskWindow, Calibration, CallOptions, CompactOptions, CompactWithOptions, ContextInfo, DraftOptions, ForkOptions, Frame, Message, MessagesOptions,
+  MessageInput, Provider, ProviderWindow, ResponsesWindow, RewindOptions, Settings, StreamOptions, Summarise, TailOptions, Usage, Window, WindowOptions, WindowRequest, WithWindow,
 } from './types.ts';
+import { write } from './write.ts';
 
 const CLAIM_SECONDS = 120;
 
@@ -41,6 +42,8 @@ export class Context {
   }
 
   /** Appends one message, or several at once. The first append creates the context, with the settings of this object. */
+  append<const W extends WindowRequest>(message: MessageInput, options: AppendOptions & AskWindow<W>): Promise<Appended & WithWindow<W>>;
+  append<const W extends WindowRequest>(messages: readonly MessageInput[], options: AppendOptions & AskWindow<W>): Promise<AppendedList & WithWindow<W>>;
   append(message: MessageInput, options?: AppendOptions): Promise<Appended>;
   append(messages: readonly MessageInput[], options?: AppendOptions): Promise<AppendedList>;
   append(messages: MessageInput | readonly MessageInput[], options: AppendOptions = {}): Promise<Appended | AppendedList> {
@@ -110,8 +113,10 @@ export class Context {
   }
 
   /** Takes back all messages after `to_seq` and appends others, in one step. */
-  rewind(to_seq: number, messages: readonly MessageInput[] = [], { signal, idempotency_key, erase, if_version }: RewindOptions = {}): Promise<AppendedList> {
-    return this.#send({ method: 'POST', path: '/rewind', query: { erase }, headers: keyed(idempotency_key), body: { to_seq, messages, if_version }, signal });
+  rewind<const W extends WindowRequest>(to_seq: number, messages: readonly MessageInput[], options: RewindOptions & AskWindow<W>): Promise<AppendedList & WithWindow<W>>;
+  rewind(to_seq: number, messages?: readonly MessageInput[], options?: RewindOptions): Promise<AppendedList>;
+  rewind(to_seq: number, messages: readonly MessageInput[] = [], { signal, idempotency_key, erase, if_version, window }: RewindOptions & Partial<AskWindow> = {}): Promise<AppendedList> {
+    return write(this.#transport, this.#path, { method: 'POST', path: `${this.#path}/rewind`, query: { erase }, headers: keyed(idempotency_key), body: { to_seq, messages, if_version, window }, signal });
   }
 
   /** Copies the conversation, up to `at_seq` if given, into a new context. */
@@ -170,7 +175,7 @@ export class Context {
 
   readonly #append: Append = (path, messages, { signal, idempotency_key, ...options }, more = {}) => {
     const body = { ...(isList(messages) ? { messages } : { message: messages }), ...options, ...more };
-    return this.#transport.send({ method: 'POST', path, headers: keyed(idempotency_key), body, signal });
+    return write(this.#transport, this.#path, { method: 'POST', path, headers: keyed(idempotency_key), body, signal });
   };
 }
 
@@ -195,7 +200,7 @@ function keyed(key: string = randomId()): Record<string, string> {
 
 /** 32 hexadecimal digits. Browsers have randomUUID only on secure pages. */
 function randomId(): string {
-  return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, '0')).join('');
+  return crypto.randomUUID?.().replaceAll('-', '') ?? Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, '0')).join('');
 }
 
 function isList(messages: MessageInput | readonly MessageInput[]): messages is readonly MessageInput[] {

@@ -2,7 +2,7 @@
 import { FastpacaError } from './errors.ts';
 import { Subscription, type Feed, type ServerEvent } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
-import type { AppendOptions, Appended, AppendedList, CallOptions, DraftOptions, MessageInput } from './types.ts';
+import type { AppendOptions, AskWindow, Appended, AppendedList, CallOptions, DraftOptions, MessageInput, WindowRequest, WithWindow } from './types.ts';
 
 /** Chunks of one call. */
 const CHUNKS_MAX = 1000;
@@ -66,6 +66,8 @@ export class Draft {
   }
 
   /** Appends the final messages and ends the draft, both or neither. */
+  finish<const W extends WindowRequest>(message: MessageInput, options: Omit<AppendOptions, 'upsert'> & AskWindow<W>): Promise<Appended & WithWindow<W>>;
+  finish<const W extends WindowRequest>(messages: readonly MessageInput[], options: Omit<AppendOptions, 'upsert'> & AskWindow<W>): Promise<AppendedList & WithWindow<W>>;
   finish(message: MessageInput, options?: Omit<AppendOptions, 'upsert'>): Promise<Appended>;
   finish(messages: readonly MessageInput[], options?: Omit<AppendOptions, 'upsert'>): Promise<AppendedList>;
   async finish(messages: MessageInput | readonly MessageInput[], options: AppendOptions = {}): Promise<Appended | AppendedList> {

@@ -90,6 +90,15 @@ export interface RewindOptions extends Omit<AppendOptions, 'upsert'> {
   /** Also erase the content from all disks and the archive. */
   readonly erase?: boolean | undefined;
 }
+/** `true`, or options as those of `window()`. */
+export type WindowRequest = true | Pick<QueryOf<'getWindow'>, 'for' | 'budget_tokens' | 'full' | 'attachments'>;
+export interface AskWindow<W extends WindowRequest = WindowRequest> {
+  /** Also returns the window as it is right after this write, in the same call. */
+  readonly window: W;
+}
+export interface WithWindow<W extends WindowRequest> {
+  readonly window: W extends { readonly for: 'openai-responses' } ? ResponsesWindow : W extends { readonly for: string } ? ProviderWindow : Window;
+}
 export interface MessagesOptions extends CallOptions, QueryOf<'getMessages'> {}
 export interface TailOptions extends CallOptions, QueryOf<'getTail'> {}
 export interface WindowOptions extends CallOptions, Omit<QueryOf<'getWindow'>, 'for' | 'explain' | 'from_seq' | 'fold' | 'limit'> {}

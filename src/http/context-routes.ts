@@ -4,7 +4,7 @@ import { metadataTerm, TERM_LENGTH_MAX } from '../contexts/index.ts';
 import { LIST_ORDERS } from '../service/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../constants.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from './operation.ts';
-import { CONSISTENCY, CONTEXT, CURSOR, LIMIT, pageOf, pageSize, READ_ERRORS, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
+import { CONSISTENCY, CONTEXT, CURSOR, FRESHNESS, freshnessOf, LIMIT, pageOf, pageSize, READ_ERRORS, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
 
 /** Metadata filters of one call. */
 const FILTERS_MAX = 8;
@@ -73,9 +73,9 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     return sender.send(reply, created ? 201 : 200, body);
   });
 
-  const getContext = operation({ id: 'getContext', summary: 'Read a context', params: CONTEXT, query: CONSISTENCY, success: { 200: ref('Context') }, errors: READ_ERRORS });
+  const getContext = operation({ id: 'getContext', summary: 'Read a context', params: CONTEXT, query: FRESHNESS, success: { 200: ref('Context') }, errors: [...READ_ERRORS, 'conflict'] });
   api.get('/contexts/:id', { schema: getContext }, async (request, reply) => {
-    return sender.sendRead(reply, await answers.hold(request, reply, () => store.get(request.params.id, request.query.consistency)));
+    return sender.sendRead(reply, await answers.hold(request, reply, () => store.get(request.params.id, freshnessOf(request.query))));
   });
 
   const deleteContext = operation({

@@ -3,6 +3,7 @@ import { checkDraftId, CHUNKS_BODY, closed, DRAFT_BODY, parseChunks, parseDraft 
 import { APPEND_BODY, APPENDED, idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from './operation.ts';
 import { anyObject, CONSISTENCY, CONTEXT, count, instant, listOf, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
+import { sendWritten } from './write-answers.ts';
 
 const DRAFT = { ...CONTEXT, draft: { type: 'string', minLength: 1, description: 'Draft id.' } } as const;
 const ENDED = ['draft_not_found', 'draft_ended'] as const;
@@ -66,9 +67,9 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   api.post('/contexts/:id/drafts/:draft/finish', { schema: finishDraft }, async (request, reply) => {
     const { id, draft } = request.params;
     const options = { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), client: () => clientOf(request) };
-    const { body, replayed } = await drafts.finish(id, checkDraftId(draft, 'draft'), bodyOf(request), options);
-    if (replayed) reply.header('idempotent-replayed', 'true');
-    return sender.send(reply, 201, body);
+    const written = await drafts.finish(id, checkDraftId(draft, 'draft'), bodyOf(request), options);
+    await sendWritten(deps, reply.code(201), written);
+    return reply;
   });
 
   const stopDraft = operation({

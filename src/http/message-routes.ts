@@ -2,7 +2,8 @@
 import { closed, ID_BYTES_MAX, invalid, MESSAGES_MAX, PUT_BODY, type MessageName } from '../ingest/index.ts';
 import { acceptsLines, LineExports } from './line-exports.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from './operation.ts';
-import { CONSISTENCY, CONTEXT, count, EXAMPLE_MESSAGE, ATTACHMENTS, LIMIT, listOf, pageSize, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
+import { CONSISTENCY, CONTEXT, count, EXAMPLE_MESSAGE, ATTACHMENTS, FRESHNESS, freshnessOf, LIMIT, listOf, pageSize, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
+import { sendWritten, WINDOW_ANSWER, WINDOW_FIELD } from './write-answers.ts';
 
 const IDEMPOTENCY_KEY_BYTES_MAX = 200;
 export const IDEMPOTENCY_KEY = {
@@ -17,6 +18,7 @@ const APPEND_OPTIONS = {
   if_version: count,
   upsert: { type: 'boolean', description: 'Messages whose id a current message has replace it in place.' },
   create: { oneOf: [{ type: 'boolean' }, PUT_BODY], description: 'Create the context if there is none, with default or these settings.' },
+  ...WINDOW_FIELD,
 } as const;
 
 export const APPEND_BODY = {
@@ -26,7 +28,9 @@ export const APPEND_BODY = {
   ],
   examples: [{ message: EXAMPLE_MESSAGE }, { messages: [EXAMPLE_MESSAGE], if_version: 0 }],
 } as const;
-export const APPENDED = { oneOf: [ref('Appended'), closed({ messages: listOf(ref('Appended')), version: count })] } as const;
+const APPENDED_ONE = closed({ seq: count, version: count, token_estimate: count, ...WINDOW_ANSWER }, ['seq', 'version', 'token_estimate']);
+const APPENDED_LIST = closed({ messages: listOf(ref('Appended')), version: count, ...WINDOW_ANSWER }, ['messages', 'version']);
+export const APPENDED = { oneOf: [APPENDED_ONE, APPENDED_LIST] } as const;
 
 export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store, answers, sender, metrics, logger, clientOf } = deps;
@@ -46,9 +50,8 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   api.post('/contexts/:id/messages', { schema: appendMessages }, async (request, reply) => {
     const started = performance.now();
     const { id } = request.params;
-    const { body, replayed } = await store.append(id, bodyOf(request), idempotencyKey(request.headers['idempotency-key']), () => clientOf(request));
-    if (replayed) reply.header('idempotent-replayed', 'true');
-    sender.send(reply, 201, body);
+    const written = await store.append(id, bodyOf(request), idempotencyKey(request.headers['idempotency-key']), () => clientOf(request));
+    await sendWritten(deps, reply.code(201), written);
     const elapsed = performance.now() - started;
     metrics.appendDuration.observe(elapsed);
     if (elapsed > SLOW_APPEND_MS) logger.warn({ type: 'slow_append', context_id: id, duration_ms: Math.round(elapsed) }, 'slow append');
@@ -63,16 +66,16 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
     query: ERASE,
     headers: IDEMPOTENCY_KEY,
     body: {
-      ...closed({ to_seq: { ...count, description: 'The last message to keep; 0: none.' }, messages: { type: 'array', maxItems: MESSAGES_MAX, items: ref('NewMessage') }, if_version: count }, ['to_seq']),
+      ...closed({ to_seq: { ...count, description: 'The last message to keep; 0: none.' }, messages: { type: 'array', maxItems: MESSAGES_MAX, items: ref('NewMessage') }, if_version: count, ...WINDOW_FIELD }, ['to_seq']),
       examples: [{ to_seq: 1, messages: [EXAMPLE_MESSAGE] }],
     },
-    success: { 200: closed({ messages: listOf(ref('Appended')), version: count }) },
+    success: { 200: APPENDED_LIST },
     errors: [...WRITE_ERRORS, 'conflict', 'idempotency_conflict', 'message_not_found', 'message_exists', 'archive_unavailable'],
   });
   api.post('/contexts/:id/rewind', { schema: rewindMessages }, async (request, reply) => {
-    const { body, replayed } = await store.rewind(request.params.id, bodyOf(request), { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), erase: request.query.erase }, () => clientOf(request));
-    if (replayed) reply.header('idempotent-replayed', 'true');
-    return sender.send(reply, 200, body);
+    const written = await store.rewind(request.params.id, bodyOf(request), { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), erase: request.query.erase }, () => clientOf(request));
+    await sendWritten(deps, reply, written);
+    return reply;
   });
 
   mountNamedMessages(api, deps, 'seq');
@@ -82,14 +85,14 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
     id: 'getTail',
     summary: 'Read the newest messages, oldest first',
     params: CONTEXT,
-    query: { offset: { type: 'integer', minimum: 0, default: 0, description: 'Newest messages to skip.' }, ...LIMIT, ...ATTACHMENTS, ...CONSISTENCY },
+    query: { offset: { type: 'integer', minimum: 0, default: 0, description: 'Newest messages to skip.' }, ...LIMIT, ...ATTACHMENTS, ...FRESHNESS },
     success: { 200: closed({ messages: listOf(ref('Message')) }) },
-    errors: [...READ_ERRORS, 'payload_too_large'],
+    errors: [...READ_ERRORS, 'conflict', 'payload_too_large'],
   });
   api.get('/contexts/:id/tail', { schema: getTail }, async (request, reply) => {
-    const { offset, limit, attachments, consistency } = request.query;
+    const { offset, limit, attachments } = request.query;
     const { id } = request.params;
-    const answer = await answers.hold(request, reply, (client) => store.tail(id, { offset, limit: pageSize(limit) }, consistency, client));
+    const answer = await answers.hold(request, reply, (client) => store.tail(id, { offset, limit: pageSize(limit) }, freshnessOf(request.query), client));
     return sender.sendRead(reply, answer, store.attachments.render(id, answer, attachments));
   });
 
@@ -151,13 +154,13 @@ function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): voi
     id: `getMessage${suffix}`,
     summary: `Read one current message by its ${by}`,
     params,
-    query: { ...ATTACHMENTS, ...CONSISTENCY },
+    query: { ...ATTACHMENTS, ...FRESHNESS },
     success: { 200: ref('Message') },
-    errors: [...READ_ERRORS, 'message_not_found'],
+    errors: [...READ_ERRORS, 'conflict', 'message_not_found'],
   });
   api.get(path, { schema: getMessage }, async (request, reply) => {
     const { id } = request.params;
-    const answer = await answers.hold(request, reply, () => store.message(id, nameOf(request.params), request.query.consistency));
+    const answer = await answers.hold(request, reply, () => store.message(id, nameOf(request.params), freshnessOf(request.query)));
     return sender.sendRead(reply, answer, store.attachments.render(id, answer, request.query.attachments));
   });
 

@@ -1,6 +1,7 @@
 /** Schemas that several calls share: parameters, pages, error lists, and the named schemas of the OpenAPI document. */
 import { TOOL_MEMBERS } from '../contexts/index.ts';
 import { closed, ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, POLICIES, PUT_BODY, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../ingest/index.ts';
+import type { Consistency, Freshness } from '../service/index.ts';
 import { OMISSIONS } from '../providers/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../constants.ts';
 import { ERROR_STATUS, type ErrorCode } from '../errors.ts';
@@ -35,6 +36,13 @@ export const CONTEXT = { id: { type: 'string', minLength: 1, description: `Conte
 export const CONSISTENCY = {
   consistency: { type: 'string', enum: ['linearizable', 'stale'], default: 'linearizable', description: '`stale` answers from the local replica, even without quorum; X-Applied-Index is its log position.' },
 } as const;
+export const FRESHNESS = {
+  ...CONSISTENCY,
+  after_version: { type: 'integer', minimum: 0, description: 'Accept any state with at least this version. A replica that has it answers without asking the leader.' },
+} as const;
+export function freshnessOf({ consistency, after_version: afterVersion }: { readonly consistency: Consistency; readonly after_version: number | null }): Freshness {
+  return afterVersion === null ? consistency : { afterVersion };
+}
 export const ATTACHMENTS = {
   attachments: { type: 'string', enum: ['inline', 'links'], default: 'inline', description: '`links` replaces files by the paths of their content.' },
 } as const;

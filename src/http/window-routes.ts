@@ -1,8 +1,8 @@
 /** Calls for the LLM window: read it, explain it, compact it, calibrate its token counts. */
 import { CLAIM_BODY, CLAIM_PATTERN, closed, invalid, MESSAGES_MAX, parseClaim, parseUsage, USAGE_BODY } from '../ingest/index.ts';
-import { PROVIDERS } from '../providers/index.ts';
+import { WINDOW_OPTIONS } from '../service/index.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from './operation.ts';
-import { calibration, CONSISTENCY, CONTEXT, count, CURSOR, ATTACHMENTS, instant, LIMIT, pageOf, pageSize, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
+import { calibration, CONSISTENCY, CONTEXT, count, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, pageOf, pageSize, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 
 export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store, answers, sender, config, clientOf } = deps;
@@ -13,9 +13,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     description: 'With explain=true the answer explains the window instead, and with for also what that format leaves out. at_version excludes if_version.',
     params: CONTEXT,
     query: {
-      for: { type: 'string', enum: PROVIDERS, description: "Messages in this provider's request shape; absent: as stored." },
-      budget_tokens: { type: 'integer', minimum: 1, maximum: 100_000_000, description: 'Replaces token_budget for this answer.' },
-      full: { type: 'boolean', default: false, description: 'The whole stored window, regardless of the budget.' },
+      ...WINDOW_OPTIONS,
       if_version: { type: 'integer', minimum: 0, description: 'Answer 409 unless the context is at this version.' },
       at_version: { type: 'integer', minimum: 0, description: 'The window at this version, with the settings of that time.' },
       explain: { type: 'boolean', default: false, description: 'Return the state of each message of the log, in pages.' },
@@ -23,7 +21,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
       fold: { type: 'boolean', default: false, description: 'With explain=true: the messages of the window, and the others as runs in left_out, without pages.' },
       ...LIMIT,
       ...ATTACHMENTS,
-      ...CONSISTENCY,
+      ...FRESHNESS,
     },
     headers: { 'If-None-Match': { type: 'string', description: 'ETag of an earlier answer.' } },
     success: { 200: { oneOf: [ref('Window'), ref('ProviderWindow'), ref('ResponsesWindow'), ref('Explanation')] }, 304: null },
@@ -31,7 +29,8 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.get('/contexts/:id/context', { schema: getWindow }, async (request, reply) => {
     const { id } = request.params;
-    const { for: provider, budget_tokens: budgetTokens, full, if_version: ifVersion, at_version: atVersion, explain, from_seq: fromSeq, fold, limit, attachments, consistency } = request.query;
+    const { for: provider, budget_tokens: budgetTokens, full, if_version: ifVersion, at_version: atVersion, explain, from_seq: fromSeq, fold, limit, attachments } = request.query;
+    const consistency = freshnessOf(request.query);
     const selection = { budgetTokens, full, ifVersion, atVersion };
     // An answer that ignored a parameter would be mistaken for the requested one.
     if (atVersion !== null && ifVersion !== null) throw invalid('if_version', 'if_version refers to the newest window, at_version to an older one: send one of them.');

@@ -20,5 +20,5 @@ export type { JsonObject } from './scanner.ts';
 export { mergeSettings, parseMetadataPatch, parsePut, PATCH_BODY, patchMetadataText, POLICIES, PUT_BODY, SETTINGS_BODY_BYTES_MAX } from './settings.ts';
 export type { PutSettings } from './settings.ts';
 export { serveRequests, ServiceThread } from './threads.ts';
-export { closed, expected, invalid, matches, parseFields, shorten } from './validation.ts';
+export { closed, expected, invalid, matches, parseFields, shorten, validate } from './validation.ts';
 export type { Schema, ValueOf } from './validation.ts';

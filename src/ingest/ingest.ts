@@ -67,6 +67,8 @@ export interface MadeCommand {
   readonly roles: readonly string[];
   /** The body has a list of messages, so the answer is a list too. */
   readonly many: boolean;
+  /** The body's `window`, not validated. */
+  readonly window?: unknown;
   /** Files of the messages, to be stored before the command is proposed. */
   readonly attachments: readonly Attachment[];
 }
@@ -180,7 +182,7 @@ function encodeRequest({ body, sent, keepPlain }: RequestBody, request: CommandR
     return { command: packCommand(command), roles: [roleOf(message)], many: false };
   }
   if (kind === 'append' || kind === 'rewind') {
-    const { messages, ifVersion, many, upsert, create, rewindTo } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
+    const { messages, ifVersion, many, upsert, create, rewindTo, window } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
     if (keepPlain !== undefined) for (const text of [create?.metadataText ?? NO_TEXT, ...messages.map(({ idText }) => idText)]) keepPlain(text);
     const storable = format < GIVEN_TIME_FORMAT ? messages.map(withoutTime) : messages;
     // The digest tells whether a repeated key comes with the same request.
@@ -188,7 +190,7 @@ function encodeRequest({ body, sent, keepPlain }: RequestBody, request: CommandR
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: hash('sha256', digested, 'buffer').subarray(0, 16) };
     const append = { messages: estimate(storable, count), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create };
     const command = encodeCommand(draft === undefined ? { type: 'append', context, ...append } : { type: 'draft_finish', context, draft, append }, format);
-    return { command: packCommand(command), roles: messages.map(roleOf), many };
+    return { command: packCommand(command), roles: messages.map(roleOf), many, window };
   }
   const { replacement, ifVersion, keepFromSeq, claim } = parseCompact(body, limits);
   const command = encodeCommand({ type: 'compact', context, replacement: estimate(replacement, count), ifVersion, keepFromSeq, claim: claim === null ? null : decodeClaimToken(claim) }, format);

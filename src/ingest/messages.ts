@@ -64,6 +64,8 @@ export interface ParsedAppend {
   readonly create: ContextConfig | null;
   /** Last message to keep; -1: all. */
   readonly rewindTo: number;
+  /** As sent: the service validates it. */
+  readonly window: unknown;
 }
 
 interface ParsedCompact {
@@ -75,7 +77,7 @@ interface ParsedCompact {
   readonly claim: string | null;
 }
 
-const BODY_FIELDS = { append: ['message', 'messages', 'if_version', 'upsert', 'create'], rewind: ['to_seq', 'messages', 'if_version'], edit: ['message', 'if_version'], compact: ['replacement', 'if_version', 'keep_from_seq', 'claim'] } as const;
+const BODY_FIELDS = { append: ['message', 'messages', 'if_version', 'upsert', 'create', 'window'], rewind: ['to_seq', 'messages', 'if_version', 'window'], edit: ['message', 'if_version'], compact: ['replacement', 'if_version', 'keep_from_seq', 'claim'] } as const;
 const MESSAGE_FIELDS = ['role', 'parts', 'content', 'metadata', 'id', 'token_count', 'seq', 'version', 'inserted_at', 'edited_at', 'replaced_at_version'] as const;
 const PARTS_FIELD = MESSAGE_FIELDS.indexOf('parts');
 const CONTENT_FIELD = MESSAGE_FIELDS.indexOf('content');
@@ -101,6 +103,7 @@ export function parseAppend(body: Buffer, limits: IngestLimits): ParsedAppend {
     upsert,
     create: createSettings(fields['create'], create, limits),
     rewindTo: -1,
+    window: fields['window'],
   };
 }
 
@@ -116,6 +119,7 @@ export function parseRewind(body: Buffer, limits: IngestLimits): ParsedAppend {
     upsert: false,
     create: null,
     rewindTo,
+    window: fields['window'],
   };
 }
 

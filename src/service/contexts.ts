@@ -15,9 +15,10 @@ import { fork } from './fork.ts';
 import { ContextReads, type ContextReadsOptions } from './reads.ts';
 import { calibrationRatio, timestamp } from './render.ts';
 import { decodeSettings } from './replica-reads.ts';
-import type { CompactionsQuery, Consistency, ExplainQuery, MessagesQuery, ReadAnswer, SliceQuery, TailQuery, WindowAnswer, WindowQuery } from './queries.ts';
+import type { CompactionsQuery, Consistency, ExplainQuery, Freshness, MessagesQuery, ReadAnswer, SliceQuery, TailQuery, WindowAnswer, WindowQuery } from './queries.ts';
 import { accepted, contextNotFound, notApplied, replyError } from './reply-errors.ts';
 import { proposeRestoring } from './restored-messages.ts';
+import { windowRequest, type WindowRequest, type Written } from './write-window.ts';
 
 /** Attempts to write messages for the model and with the files that the context has when the command is applied. */
 const WRITE_ATTEMPTS = 6;
@@ -112,12 +113,12 @@ export class ContextService {
   }
 
   /** `body`: the request body, {"message":…} or {"messages":[…]}. */
-  append(id: string, body: Buffer, idempotencyKey: string | null, client: ClientName = NO_CLIENT): Promise<{ body: string; replayed: boolean }> {
+  append(id: string, body: Buffer, idempotencyKey: string | null, client: ClientName = NO_CLIENT): Promise<Written> {
     return this.add(id, body, { kind: 'append', idempotencyKey }, client);
   }
 
   /** Takes back all messages after one, and appends others. `body`: {"to_seq":…,"messages"?:[…]}. `erase`: also erases their content. */
-  rewind(id: string, body: Buffer, options: { readonly idempotencyKey: string | null; readonly erase: boolean }, client: ClientName = NO_CLIENT): Promise<{ body: string; replayed: boolean }> {
+  rewind(id: string, body: Buffer, options: { readonly idempotencyKey: string | null; readonly erase: boolean }, client: ClientName = NO_CLIENT): Promise<Written> {
     return this.add(id, body, { kind: 'rewind', ...options }, client);
   }
 
@@ -156,15 +157,15 @@ export class ContextService {
     return { body: Buffer.from(`{"calibration":${calibrationRatio(calibration)},"fixed_tokens":${fixedTokens},"changed":${changed}}\n`) };
   }
 
-  message(id: string, message: MessageName, consistency: Consistency): Promise<ReadAnswer> {
+  message(id: string, message: MessageName, consistency: Freshness): Promise<ReadAnswer> {
     return this.reads.read(id, { verb: 'message', ...message }, consistency, NO_CLIENT);
   }
 
-  get(id: string, consistency: Consistency): Promise<ReadAnswer> {
+  get(id: string, consistency: Freshness): Promise<ReadAnswer> {
     return this.reads.read(id, { verb: 'get' }, consistency, NO_CLIENT);
   }
 
-  tail(id: string, query: TailQuery, consistency: Consistency, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
+  tail(id: string, query: TailQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
     return this.reads.read(id, { verb: 'tail', ...query }, consistency, client);
   }
 
@@ -172,12 +173,24 @@ export class ContextService {
     return this.reads.read(id, { verb: 'messages', query }, consistency, client);
   }
 
-  window(id: string, query: WindowQuery, consistency: Consistency, client: ClientName = NO_CLIENT): Promise<WindowAnswer> {
+  window(id: string, query: WindowQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<WindowAnswer> {
     return this.reads.read(id, { verb: 'window', query }, consistency, client);
   }
 
+  /** The window right after the write that made `version`. */
+  async windowAfter(id: string, { request, version }: NonNullable<Written['window']>, client: ClientName): Promise<WindowAnswer> {
+    const query = { provider: request.for ?? null, budgetTokens: request.budget_tokens ?? null, full: request.full ?? false, ifNoneMatch: null, ifVersion: version, atVersion: null };
+    try {
+      // Only the present window is cached, and nearly always it is the one.
+      return await this.window(id, query, { afterVersion: version }, client);
+    } catch (error) {
+      if (!(error instanceof ApiError) || error.code !== 'conflict') throw error;
+      return this.window(id, { ...query, ifVersion: null, atVersion: version }, { afterVersion: version }, client);
+    }
+  }
+
   /** A page of the log with the reason why each message is in the window or not. */
-  explain(id: string, query: ExplainQuery, consistency: Consistency, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
+  explain(id: string, query: ExplainQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
     return this.reads.read(id, { verb: 'explain', query }, consistency, client);
   }
 
@@ -232,8 +245,8 @@ export class ContextService {
     return reply.ok ? contextNotFound(id) : replyError(id, reply);
   }
 
-  private async add(id: string, body: Buffer, request: CountedRequest, client: ClientName): Promise<{ body: string; replayed: boolean }> {
-    const { reply, made } = await this.proposeCounted(id, body, request, client);
+  private async add(id: string, body: Buffer, request: CountedRequest, client: ClientName): Promise<Written> {
+    const { reply, made, window } = await this.proposeCounted(id, body, request, client);
     const { firstSeq, firstVersion, tokens, replayed, seqs, versions } = accepted(id, 'append', reply);
     if (!replayed) for (const [i, role] of made.roles.entries()) this.options.metrics.messageAppended(role, made.many ? 'batch' : 'single', tokens[i] ?? 0);
     const version = versions === undefined ? firstVersion + tokens.length - 1 : Math.max(firstVersion - 1, ...versions);
@@ -241,20 +254,21 @@ export class ContextService {
     const rising = versions === undefined ? undefined : runningMax(versions);
     const answer = (i: number): string => `{"seq":${seqs?.[i] ?? firstSeq + i},"version":${rising?.[i] ?? firstVersion + i},"token_estimate":${tokens[i] ?? 0}}`;
     const text = made.many ? `{"messages":[${tokens.map((_, i) => answer(i)).join(',')}],"version":${version}}` : answer(0);
-    return { body: `${text}\n`, replayed };
+    return { body: `${text}\n`, replayed, window: window === null ? undefined : { request: window, version } };
   }
 
   /** Counts tokens for the model in the local settings. If apply finds another one, counts again for that. */
-  private async proposeCounted(id: string, body: Buffer, request: CountedRequest, client: ClientName): Promise<{ reply: Reply; made: MadeCommand }> {
+  private async proposeCounted(id: string, body: Buffer, request: CountedRequest, client: ClientName): Promise<{ reply: Reply; made: MadeCommand; window: WindowRequest | null }> {
     let model = this.localModel(id);
     for (let attempt = 1; ; attempt++) {
       const prepared = this.prepare(id, body, { ...request, model }, client);
       const made = prepared instanceof Promise ? await prepared : prepared;
+      const window = windowRequest(made.window);
       const reply = await this.proposeInTurn(id, made.command, client);
-      if (reply.ok || attempt === WRITE_ATTEMPTS) return { reply, made };
+      if (reply.ok || attempt === WRITE_ATTEMPTS) return { reply, made, window };
       if (reply.code === 'model_mismatch') model = reply.model;
       // An erasure deletes files that no message refers to yet.
-      else if (reply.code !== 'attachment_missing') return { reply, made };
+      else if (reply.code !== 'attachment_missing') return { reply, made, window };
     }
   }
 

@@ -6,6 +6,7 @@ import type { Urgency } from '../replication/index.ts';
 import type { Consistency, ReadAnswer } from './queries.ts';
 import { timestamp } from './render.ts';
 import { accepted } from './reply-errors.ts';
+import type { Written } from './write-window.ts';
 
 interface DraftServiceOptions {
   readonly bytesMax: number;
@@ -15,7 +16,7 @@ interface DraftServiceOptions {
   /** For commands with content, which clients propose in turn. Throws ApiError. */
   readonly proposeInTurn: (command: Command, client: ClientName) => Promise<Reply>;
   /** Appends messages and ends the draft. Throws ApiError. */
-  readonly append: (id: string, body: Buffer, options: { idempotencyKey: string | null; draft: string; client: ClientName }) => Promise<{ body: string; replayed: boolean }>;
+  readonly append: (id: string, body: Buffer, options: { idempotencyKey: string | null; draft: string; client: ClientName }) => Promise<Written>;
   readonly read: (id: string, consistency: Consistency) => Promise<ReadAnswer>;
 }
 
@@ -42,7 +43,7 @@ export class DraftService {
   }
 
   /** `body`: as of an append. */
-  finish(id: string, draft: string, body: Buffer, options: { idempotencyKey: string | null; client: ClientName }): Promise<{ body: string; replayed: boolean }> {
+  finish(id: string, draft: string, body: Buffer, options: { idempotencyKey: string | null; client: ClientName }): Promise<Written> {
     return this.options.append(id, body, { ...options, draft });
   }
 

@@ -3,6 +3,8 @@ import type { ContextStatus, ForkQuery } from '../contexts/index.ts';
 import type { Provider } from '../providers/index.ts';
 
 export type Consistency = 'linearizable' | 'stale';
+/** With `afterVersion`, any state of the context that has at least this version. */
+export type Freshness = Consistency | { readonly afterVersion: number };
 
 /** A read's answer. `appliedIndex` is set for stale reads (header X-Applied-Index). */
 export interface ReadAnswer extends Pick<ReadResult, 'mayHaveAttachments'> {

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ColdMiss, ColdPages, type ColdReads } from '../../archiver/index.ts';
-import type { Rows } from '../contexts/index.ts';
+import { isVisible, type Rows } from '../contexts/index.ts';
 import type { ClientName } from '../ingest/index.ts';
 import type { Machine, Router } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
@@ -12,7 +12,7 @@ import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.
 import { groupOf } from '../constants.ts';
 import { ApiError } from '../errors.ts';
 import { TooLong, type LongReads } from './long-reads.ts';
-import type { Consistency, ReadResult, ReadVerb, WindowAnswer } from './queries.ts';
+import type { Consistency, Freshness, ReadResult, ReadVerb, WindowAnswer } from './queries.ts';
 import { RenderCache } from './render-cache.ts';
 import { read } from './replica-reads.ts';
 import { contextNotFound } from './reply-errors.ts';
@@ -36,6 +36,8 @@ interface ReadRequest {
   readonly id: string;
   readonly verb: ReadVerb;
   readonly consistency: Consistency;
+  /** Saves the barrier of a linearizable read on a replica that has this version. Older nodes ignore it. */
+  readonly afterVersion?: number | undefined;
   /** The client of the node that first received the request (see ClientName). */
   readonly client: string;
 }
@@ -56,22 +58,28 @@ export class ContextReads {
     });
   }
 
-  async read(id: string, verb: ReadVerb, consistency: Consistency, client: ClientName): Promise<WindowAnswer> {
+  async read(id: string, verb: ReadVerb, freshness: Freshness, client: ClientName): Promise<WindowAnswer> {
     const { timeoutMs, router } = this.options;
     const deadline = performance.now() + timeoutMs;
-    const answer = await this.readHere({ id, verb, consistency }, timeoutMs, client);
-    return answer ?? this.requests.sendToAny(router.hostsOf(groupOf(id)), { id, verb, consistency, client: client() }, deadline);
+    const request: Omit<ReadRequest, 'client'> = typeof freshness === 'string'
+      ? { id, verb, consistency: freshness, afterVersion: undefined }
+      : { id, verb, consistency: 'linearizable', afterVersion: freshness.afterVersion };
+    const answer = await this.readHere(request, timeoutMs, client);
+    return answer ?? this.requests.sendToAny(router.hostsOf(groupOf(id)), { ...request, client: client() }, deadline);
   }
 
   /** Null if this node has no intact replica of the group. */
-  private async readHere({ id, verb, consistency }: Omit<ReadRequest, 'client'>, timeoutMs: number, client: ClientName): Promise<WindowAnswer | null> {
+  private async readHere({ id, verb, consistency, afterVersion }: Omit<ReadRequest, 'client'>, timeoutMs: number, client: ClientName): Promise<WindowAnswer | null> {
     const { router, machine, cold, longReads } = this.options;
     const group = groupOf(id);
     const deadline = performance.now() + timeoutMs;
-    if (consistency === 'linearizable' && router.hosts(group) && !(await router.barrier(group, timeoutMs))) return null;
-    if (verb.verb === 'slice') await this.nextSlice();
     if (!router.hosts(group)) return null;
     try {
+      const isFresh = consistency === 'stale' || (afterVersion !== undefined && this.versionOf(id) >= afterVersion);
+      if (!isFresh && !(await router.barrier(group, timeoutMs))) return null;
+      if (verb.verb === 'slice') await this.nextSlice();
+      if (!router.hosts(group)) return null;
+      if (!isFresh && afterVersion !== undefined) checkReached(afterVersion, this.versionOf(id));
       const answer = await readThrough(machine.rowsOf(id), id, verb, { cache: this.cache, cold, isHere: () => router.hosts(group), deadline, long: { reads: longReads, client } });
       return answer === null ? null : { ...answer, appliedIndex: consistency === 'stale' ? this.options.appliedIndex(group) : null };
     } catch (error) {
@@ -81,11 +89,22 @@ export class ContextReads {
     }
   }
 
+  /** -1 if this replica has no such context. */
+  private versionOf(id: string): number {
+    const header = this.options.machine.rowsOf(id).header(id);
+    return isVisible(header) ? header.version : -1;
+  }
+
   /** Allows one slice in each turn of the event loop, whatever the number of exports. */
   private nextSlice(): Promise<void> {
     this.sliceTurn = this.sliceTurn.then(() => new Promise((resolve) => setImmediate(resolve)));
     return this.sliceTurn;
   }
+}
+
+function checkReached(expected: number, found: number): void {
+  if (found === -1 || found >= expected) return;
+  throw new ApiError('conflict', `after_version is ${expected}, but the context is at version ${found}. Pass a version that an answer named.`, { expected, found });
 }
 
 interface ReadAccess {

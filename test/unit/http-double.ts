@@ -112,6 +112,10 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
     return { body: ANSWER.toString(), replayed: this.replayed };
   }
 
+  async windowAfter(): Promise<never> {
+    throw new Error('no write of this double asks for a window');
+  }
+
   async rewind(id: string, body: Buffer, options: { idempotencyKey: string | null; erase: boolean }): Promise<{ body: string; replayed: boolean }> {
     this.#called({ verb: 'rewind', id, body, options });
     parseRewind(body, this.#limits());

@@ -67,7 +67,7 @@ export async function answer(chat: Context, drafts: AnswerDrafts, options: Answe
   if (turn.kind === 'repeated' && callsOf(anchor).some(({ state }) => state === 'approval-responded')) {
     throw conflict(`The approval in ${anchor.id} was sent before, and its tool may have run.`);
   }
-  let window = await chat.window({ for: 'ai-sdk' });
+  let window = turn.window ?? (await chat.window({ for: 'ai-sdk' }));
   // Another tab's question may have come since.
   if (window['version'] !== version) window = await chat.window({ for: 'ai-sdk', at_version: version });
   const placement = await placementOf(anchor, version);

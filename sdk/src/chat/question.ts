@@ -2,6 +2,7 @@
 import type { DynamicToolUIPart, UIMessage } from 'ai';
 import type { Context } from '../context.ts';
 import { FastpacaError } from '../errors.ts';
+import type { ProviderWindow } from '../types.ts';
 import { checkSeen, conflict, indexOf, invalid, readLog, retryRaces, unseenConflict } from './log.ts';
 import type { ChatLog } from './log.ts';
 import { callsOf, fromUi, jsonOf, type ChatEntry } from './messages.ts';
@@ -29,6 +30,8 @@ export interface Turn {
   readonly answer?: UIMessage | undefined;
   /** Ids of the questions whose unfinished answers are no longer wanted. */
   readonly outdated?: readonly string[];
+  /** The window of `version`, if the write returned it. */
+  readonly window?: ProviderWindow;
 }
 
 interface Request extends ChatRequest {
@@ -115,14 +118,14 @@ async function append(chat: Context, log: ChatLog, { message, earlier }: Request
     return isWhole && jsonOf(merged) !== jsonOf(entry.message) ? [merged] : [];
   });
   const messages = [...unsaved, message].map((each) => fromUi(each));
-  const options = { if_version: log.version, upsert: true };
-  const { version } = await chat.append(messages, options).catch((error: unknown) => {
+  const options = { if_version: log.version, upsert: true, window: { for: 'ai-sdk' } } as const;
+  const { version, window } = await chat.append(messages, options).catch((error: unknown) => {
     // The store may have refused an earlier message before, for example for its size.
-    const isRefused = error instanceof FastpacaError && [400, 413].includes(error.status);
+    const isRefused = error instanceof FastpacaError && error.outcome !== 'unknown' && [400, 413].includes(error.status);
     if (!isRefused || unsaved.length === 0) throw error;
     return chat.append(messages.slice(-1), options);
   });
-  return { kind: 'new', anchor: message, version };
+  return { kind: 'new', anchor: message, version, window };
 }
 
 async function rewind(
@@ -136,11 +139,12 @@ async function rewind(
   const later = entries.slice(entries.indexOf(entry) + 1).map((each) => each.message);
   const unseen = later.filter(({ id, role }) => role === 'user' && !seen.includes(id));
   if (unseen.length > 0) throw unseenConflict(unseen);
-  const { version } = isEdit
-    ? await chat.rewind(entry.seq - 1, [fromUi(message)], { if_version })
-    : await chat.rewind(entry.seq, [], { if_version });
+  const options = { if_version, window: { for: 'ai-sdk' } } as const;
+  const { version, window } = isEdit
+    ? await chat.rewind(entry.seq - 1, [fromUi(message)], options)
+    : await chat.rewind(entry.seq, [], options);
   const outdated = [entry.message, ...later].map(({ id }) => id);
-  return { kind: 'rewound', anchor: isEdit ? message : entry.message, version, outdated };
+  return { kind: 'rewound', anchor: isEdit ? message : entry.message, version, outdated, window };
 }
 
 async function saveResults(chat: Context, log: ChatLog, { message }: Request): Promise<Turn> {

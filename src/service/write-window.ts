@@ -1,0 +1,37 @@
+/** The window that a write asks for with its answer, which saves the read after every question. */
+import { closed, invalid, validate, type ValueOf } from '../ingest/index.ts';
+import { PROVIDERS } from '../providers/index.ts';
+
+/** Parameters that a window takes both in a query and in the body of a write. */
+export const WINDOW_OPTIONS = {
+  for: { type: 'string', enum: PROVIDERS, description: "Messages in this provider's request shape; absent: as stored." },
+  budget_tokens: { type: 'integer', minimum: 1, maximum: 100_000_000, description: 'Replaces token_budget for this answer.' },
+  full: { type: 'boolean', default: false, description: 'The whole stored window, regardless of the budget.' },
+} as const;
+
+export const WINDOW_REQUEST = closed({
+  ...WINDOW_OPTIONS,
+  attachments: { type: 'string', enum: ['inline', 'links'] },
+}, []);
+
+export type WindowRequest = ValueOf<typeof WINDOW_REQUEST>;
+
+/** The answer of an append, a rewind or the end of a draft. */
+export interface Written {
+  /** A JSON object and a line break. */
+  readonly body: string;
+  readonly replayed: boolean;
+  /** The window to add to the answer, and its version. */
+  readonly window?: { readonly request: WindowRequest; readonly version: number } | undefined;
+}
+
+/** Null if no window is wanted. Throws ApiError invalid_request. */
+export function windowRequest(value: unknown): WindowRequest | null {
+  if (value === undefined || value === false) return null;
+  if (value === true) return {};
+  if (typeof value !== 'object') {
+    throw invalid('window', 'window must be true or an object such as {"for":"openai"}.');
+  }
+  validate(WINDOW_REQUEST, value, 'window');
+  return value as WindowRequest;
+}
