@@ -39,7 +39,7 @@ export class Routes {
     return this.#addresses.indexOf(unknown);
   }
 
-  answered(index: number, group: number | null, headers: Headers): void {
+  answered(index: number, group: number | null, headers: Pick<Headers, 'get'>): void {
     const address = this.#addresses[index];
     if (address === undefined || group === null) return;
     this.#leaders.set(group, headers.get('fastpaca-leader'));
@@ -62,8 +62,8 @@ export function groupIn(path: string): number | null {
   const id = /^\/contexts\/([^/?]+)/.exec(path)?.[1];
   if (id === undefined) return null;
   let crc = -1;
-  for (const [char, hex] of id.matchAll(/%(..)|./g)) {
-    crc ^= hex === undefined ? char.charCodeAt(0) : Number.parseInt(hex, 16);
+  for (let at = 0; at < id.length; at += id[at] === '%' ? 3 : 1) {
+    crc ^= id[at] === '%' ? Number.parseInt(id.slice(at + 1, at + 3), 16) : id.charCodeAt(at);
     for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0xedb88320 : 0);
   }
   return (~crc >>> 0) % GROUPS;

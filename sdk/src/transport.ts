@@ -1,4 +1,5 @@
 /** Sends requests to the nodes, and repeats those that may be repeated. The rest of the package knows calls, not attempts. */
+import { dispatch, dispatcherOf, type Answer, type Request } from './direct.ts';
 import { FastpacaError, refusal } from './errors.ts';
 import { groupIn, Routes } from './routes.ts';
 
@@ -39,15 +40,24 @@ const BACKOFF_MS_MAX = 2000;
 const RETRY_AFTER_MS_MAX = 60_000;
 /** Other types come from something that is not a node. */
 const ANSWERS = /^(application\/json|text\/event-stream)\b/;
+/** Only `fetch` follows them. */
+const REDIRECTS = [301, 302, 303, 307, 308];
 const NODE_FAILED = [0, 502, 503, 504];
 const TRANSIENT = [...NODE_FAILED, 429];
 /** Codes of Node.js and Bun for a connection that was never made. */
 const NOT_CONNECTED = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'UND_ERR_CONNECT_TIMEOUT', 'ConnectionRefused'];
 
+/** One way to make an attempt, and to read its successful answer. */
+interface Way<A, T> {
+  request(url: string, request: Request, deadline: Deadline): Promise<A>;
+  read(answer: A, deadline: Deadline): Promise<T>;
+}
+
 export class Transport {
   readonly urls: readonly string[];
   readonly #key: () => string | Promise<string>;
-  readonly #fetch: typeof globalThis.fetch;
+  readonly #fetch: Way<Response, unknown>['request'];
+  #dispatcher: ReturnType<typeof dispatcherOf>;
   readonly #timeoutMs: number;
   readonly #retries: number;
   readonly #routes: Routes;
@@ -58,7 +68,8 @@ export class Transport {
     if (this.urls.length === 0) throw new TypeError('The address of the store is missing: pass baseUrl to createClient, or set FASTPACA_URL, for example to http://localhost:4000.');
     this.#key = typeof apiKey === 'function' ? apiKey : () => apiKey;
     // Browsers refuse a fetch that is called as a method.
-    this.#fetch = (url, init) => fetch(url, init);
+    this.#fetch = (url, request, { signal }) => fetch(url, { ...request, signal });
+    this.#dispatcher = dispatcherOf(fetch);
     this.#timeoutMs = timeoutMs;
     this.#retries = retries;
     this.#routes = new Routes(this.urls.length);
@@ -66,21 +77,34 @@ export class Transport {
 
   /** The parsed answer; null without a body. Throws FastpacaError, or the reason of the signal. */
   async send<T>(call: Call): Promise<T> {
-    const text = await this.#repeat(call, this.urls.length > 1 ? groupIn(call.path) : null, async (response, deadline) => {
-      const body = await response.text();
-      deadline.end();
-      return body;
-    });
+    const text = await this.#repeat(call, this.urls.length > 1 ? groupIn(call.path) : null, this.#whole);
     return (text === '' ? null : JSON.parse(text, call.reviver)) as T;
   }
 
+  readonly #whole: Way<Answer, string> = {
+    request: async (url, request, deadline) => {
+      const dispatcher = this.#dispatcher();
+      if (dispatcher !== undefined) {
+        const answer = await dispatch(dispatcher, new URL(url), request, deadline);
+        if (!REDIRECTS.includes(answer.status)) return answer;
+        this.#dispatcher = () => undefined;
+      }
+      return this.#fetch(url, request, deadline);
+    },
+    read: async (answer, deadline) => {
+      const body = await answer.text();
+      deadline.end();
+      return body;
+    },
+  };
+
   /** The answer with its unread body. `deadline` goes on: the reader renews it, and ends it. */
   async open(call: Call): Promise<{ readonly response: Response; readonly deadline: Deadline }> {
-    return this.#repeat({ ...call, headers: { accept: 'text/event-stream' } }, null, async (response, deadline) => ({ response, deadline }));
+    return this.#repeat({ ...call, headers: { accept: 'text/event-stream' } }, null, { request: this.#fetch, read: async (response, deadline) => ({ response, deadline }) });
   }
 
   /** `group`: begins with its leader. Streams have none, as any replica serves them. */
-  async #repeat<T>(call: Call, group: number | null, read: (response: Response, deadline: Deadline) => Promise<T>): Promise<T> {
+  async #repeat<A extends Answer, T>(call: Call, group: number | null, { request, read }: Way<A, T>): Promise<T> {
     const { signal, repeat = 'always', retries = this.#retries } = call;
     const { urls } = this;
     // fetch resolves such segments, so the call would reach another context.
@@ -93,14 +117,17 @@ export class Transport {
     for (let attempt = 0, first = this.#routes.first(group, repeat === 'always'); ; attempt++) {
       const index = (first + attempt) % urls.length;
       const url = urls[index] ?? '';
-      await pause((readyAt.get(url) ?? 0) - performance.now(), signal);
-      const headers = { ...call.headers, ...(await this.#authorization()), ...(body === null ? {} : { 'content-type': 'application/json' }) };
+      if (attempt > 0) await pause((readyAt.get(url) ?? 0) - performance.now(), signal);
+      const headers: Record<string, string> = Object.assign({}, call.headers);
+      const key = await this.#key();
+      if (key !== '') headers['authorization'] = `Bearer ${key}`;
+      if (body !== null) headers['content-type'] = 'application/json';
       const deadline = new Deadline(this.#timeoutMs, signal);
       let waitMs = 0;
       try {
-        const response = await this.#fetch(urlOf(url, call), { method: call.method ?? 'GET', headers, body, signal: deadline.signal });
+        const response = await request(urlOf(url, call), { method: call.method ?? 'GET', headers, body }, deadline);
         if (!TRANSIENT.includes(response.status)) this.#routes.answered(index, group, response.headers);
-        if (response.ok && (response.status === 204 || ANSWERS.test(response.headers.get('content-type') ?? ''))) return await read(response, deadline);
+        if (response.status >= 200 && response.status < 300 && (response.status === 204 || ANSWERS.test(response.headers.get('content-type') ?? ''))) return await read(response, deadline);
         waitMs = 1000 * (Number(response.headers.get('retry-after')) || 0);
         throw refusal(response, await response.text());
       } catch (error) {
@@ -118,15 +145,12 @@ export class Transport {
       }
     }
   }
-
-  async #authorization(): Promise<Record<string, string>> {
-    const key = await this.#key();
-    return key === '' ? {} : { authorization: `Bearer ${key}` };
-  }
 }
 
 /** Aborts a request when its caller does, or when time is up. */
 export class Deadline {
+  /** For requests without the signal, which is slow to create. */
+  onAbort: ((reason: unknown) => void) | null = null;
   readonly #controller = new AbortController();
   readonly #caller: AbortSignal | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
@@ -144,7 +168,7 @@ export class Deadline {
 
   renew(ms: number): void {
     this.stop();
-    this.#timer = setTimeout(() => this.#controller.abort(new DOMException(`There was no answer for ${ms} ms.`, 'TimeoutError')), ms);
+    this.#timer = setTimeout(() => this.#fail(new DOMException(`There was no answer for ${ms} ms.`, 'TimeoutError')), ms);
   }
 
   /** Until `renew`, time does not count. */
@@ -159,8 +183,13 @@ export class Deadline {
   }
 
   readonly #abort = (): void => {
-    this.#controller.abort(this.#caller?.reason);
+    this.#fail(this.#caller?.reason);
   };
+
+  #fail(reason: unknown): void {
+    this.#controller.abort(reason);
+    this.onAbort?.(reason);
+  }
 }
 
 /** Full jitter: a random part of a time that doubles with each attempt, so that clients do not return together. */

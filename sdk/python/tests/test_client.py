@@ -35,6 +35,15 @@ class CallsTest(unittest.TestCase):
         self.chat.append({"role": "user", "content": "Next", "metadata": {"edit": 40}})
         self.assertEqual([m["metadata"].get("edit") for m in self.chat.messages(include="all")], [None, *range(41)])
 
+    def test_writes_return_their_window(self) -> None:
+        chat, message = self.chat, {"role": "user", "content": "Hi"}
+        self.assertEqual(chat.append(message, window={"for_": "openai"})["window"]["messages"], [message])
+        self.assertEqual(chat.draft().finish([message], window=True)["window"], chat.window(after_version=2))
+        self.assertEqual(chat.rewind(1, window={"for": "anthropic"})["window"], chat.window(for_="anthropic"))
+        with self.assertRaisesRegex(FastpacaError, "window.for must be"):
+            chat.append(message, window={"for": "gpt"})
+        self.assertEqual(len(chat.get_tail(after_version=3)), 1)
+
     def test_messages_are_appended_read_changed_and_taken_back(self) -> None:
         chat = self.chat
         self.assertEqual(chat.append({"role": "user", "content": "héllo \ud83d", "id": "m/1"})["seq"], 1)

@@ -6,6 +6,7 @@ import secrets
 from collections.abc import Mapping
 from typing import Any
 
+from ._errors import FastpacaError
 from ._transport import Transport
 from ._types import NewMessage, NewMessages
 
@@ -14,7 +15,38 @@ async def append(
     transport: Transport, path: str, message: NewMessage | NewMessages, idempotency_key: str | None, **options: Any
 ) -> Any:
     body = {"message": message} if isinstance(message, Mapping) else {"messages": list(message)}
-    return await transport.send("POST", path, headers=keyed(idempotency_key), body={**body, **given(**options)})
+    return await write(transport, path, {**body, **given(**options)}, headers=keyed(idempotency_key))
+
+
+async def write(transport: Transport, path: str, body: dict[str, Any], **call: Any) -> Any:
+    """If the body asks for the window, the answer has it, also from an older node."""
+    window = body.pop("window", False)
+    if window is False:
+        return await transport.send("POST", path, body=body, **call)
+    if not (window is True or isinstance(window, Mapping)):
+        raise TypeError(f'window is {window!r}. Pass True, or options such as {{"for": "openai"}}.')
+    query = {} if window is True else {name.rstrip("_"): value for name, value in given(**window).items()}
+    try:
+        written = await transport.send("POST", path, body={**body, "window": query}, **call)
+    except FastpacaError as error:
+        if error.path != "window":
+            raise
+        written = await transport.send("POST", path, body=body, **call)
+    if "window" in written:
+        return written
+    written.pop("window_error", None)
+    query["at_version"] = written["version"]
+    try:
+        return written | {"window": await transport.send("GET", f"/contexts/{path.split('/')[2]}/context", query=query)}
+    except FastpacaError as error:
+        raise FastpacaError(
+            f"The write was applied, but its window could not be read: {error}",
+            code=error.code,
+            status=error.status,
+            request_id=error.request_id,
+            outcome="unknown",
+            details={"written": written},
+        ) from error
 
 
 def keyed(key: str | None) -> dict[str, str]:

@@ -7,7 +7,7 @@ import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Literal, overload
 
-from ._append import append, given, keyed
+from ._append import append, given, keyed, write
 from ._compaction import Messages, compact_with
 from ._draft import AsyncDraft
 from ._errors import FastpacaError
@@ -27,6 +27,7 @@ from ._types import (
     Provider,
     Version,
     Window,
+    WindowRequest,
 )
 
 SHORT_SETTINGS = {"budget": "token_budget", "trigger": "trigger_ratio"}
@@ -50,6 +51,7 @@ class AsyncContext:
         if_version: int | None = None,
         upsert: bool | None = None,
         idempotency_key: str | None = None,
+        window: WindowRequest | None = None,
     ) -> Appended: ...
     @overload
     async def append(
@@ -59,6 +61,7 @@ class AsyncContext:
         if_version: int | None = None,
         upsert: bool | None = None,
         idempotency_key: str | None = None,
+        window: WindowRequest | None = None,
     ) -> AppendedList: ...
     async def append(
         self,
@@ -67,9 +70,10 @@ class AsyncContext:
         if_version: int | None = None,
         upsert: bool | None = None,
         idempotency_key: str | None = None,
+        window: WindowRequest | None = None,
     ) -> Appended | AppendedList:
         """Appends one message, or a list: all or none. The first append creates the context, with the settings of
-        this object."""
+        this object. ``window``: also returns the window as it is right after this write."""
         return await append(
             self._transport,
             f"{self._path}/messages",
@@ -77,6 +81,7 @@ class AsyncContext:
             idempotency_key,
             if_version=if_version,
             upsert=upsert,
+            window=window,
             create=api_settings(self._settings) or True,
         )
 
@@ -88,6 +93,7 @@ class AsyncContext:
         full: bool | None = None,
         if_version: int | None = None,
         at_version: int | None = None,
+        after_version: int | None = None,
         attachments: Attachments | None = None,
         consistency: str | None = None,
     ) -> Window:
@@ -100,6 +106,7 @@ class AsyncContext:
                 "full": full,
                 "if_version": if_version,
                 "at_version": at_version,
+                "after_version": after_version,
                 "attachments": attachments,
                 "consistency": consistency,
             },
@@ -147,13 +154,21 @@ class AsyncContext:
         self,
         *,
         offset: int | None = None,
+        after_version: int | None = None,
         limit: int | None = None,
         attachments: Attachments | None = None,
         consistency: str | None = None,
     ) -> list[Message]:
         """The newest messages, oldest first."""
         page = await self._get(
-            "/tail", {"offset": offset, "limit": limit, "attachments": attachments, "consistency": consistency}
+            "/tail",
+            {
+                "offset": offset,
+                "limit": limit,
+                "after_version": after_version,
+                "attachments": attachments,
+                "consistency": consistency,
+            },
         )
         return page["messages"]
 
@@ -193,11 +208,12 @@ class AsyncContext:
         if_version: int | None = None,
         erase: bool | None = None,
         idempotency_key: str | None = None,
+        window: WindowRequest | None = None,
     ) -> AppendedList:
         """Takes back all messages after ``to_seq`` and appends others, in one step."""
-        body = {"to_seq": to_seq, "messages": list(messages), **given(if_version=if_version)}
-        return await self._transport.send(
-            "POST", f"{self._path}/rewind", query={"erase": erase}, headers=keyed(idempotency_key), body=body
+        body = {"to_seq": to_seq, "messages": list(messages), **given(if_version=if_version, window=window)}
+        return await write(
+            self._transport, f"{self._path}/rewind", body, query={"erase": erase}, headers=keyed(idempotency_key)
         )
 
     async def fork(

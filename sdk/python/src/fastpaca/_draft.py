@@ -13,7 +13,7 @@ from ._errors import FastpacaError
 from ._keep_alive import KeepAlive
 from ._stream import AsyncStream
 from ._transport import Transport, segment
-from ._types import Appended, AppendedList, NewMessage, NewMessages
+from ._types import Appended, AppendedList, NewMessage, NewMessages, WindowRequest
 
 CHUNKS_MAX = 1000
 """Chunks of one call."""
@@ -74,21 +74,36 @@ class AsyncDraft:
 
     @overload
     async def finish(
-        self, message: NewMessage, *, if_version: int | None = None, idempotency_key: str | None = None
+        self,
+        message: NewMessage,
+        *,
+        if_version: int | None = None,
+        idempotency_key: str | None = None,
+        window: WindowRequest | None = None,
     ) -> Appended: ...
     @overload
     async def finish(
-        self, message: NewMessages, *, if_version: int | None = None, idempotency_key: str | None = None
+        self,
+        message: NewMessages,
+        *,
+        if_version: int | None = None,
+        idempotency_key: str | None = None,
+        window: WindowRequest | None = None,
     ) -> AppendedList: ...
     async def finish(
-        self, message: NewMessage | NewMessages, *, if_version: int | None = None, idempotency_key: str | None = None
+        self,
+        message: NewMessage | NewMessages,
+        *,
+        if_version: int | None = None,
+        idempotency_key: str | None = None,
+        window: WindowRequest | None = None,
     ) -> Appended | AppendedList:
         """Appends the final messages and ends the draft, both or neither."""
         # A late stop must not cancel the call that saves the answer.
         self._on_stop.clear()
         await self.open()
         appended = await append(
-            self._transport, f"{self._path}/finish", message, idempotency_key, if_version=if_version
+            self._transport, f"{self._path}/finish", message, idempotency_key, if_version=if_version, window=window
         )
         self._end()
         return appended

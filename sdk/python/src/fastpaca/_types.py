@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
 
 NewMessage = Mapping[str, Any]
 """``{"role": …, "content": …}``, or ``parts`` instead of ``content``; also ``id``, ``metadata`` and ``token_count``."""
 NewMessages = Sequence[NewMessage]
 Provider = Literal["openai", "anthropic", "ai-sdk", "openai-responses"]
 Attachments = Literal["links"]
+WindowRequest = bool | Mapping[str, Any]
+"""``True``, or ``for``, ``budget_tokens``, ``full`` and ``attachments`` as for a window."""
 
 
 class _Stored(TypedDict):
@@ -32,11 +34,13 @@ class Appended(TypedDict):
     seq: int
     version: int
     token_estimate: int
+    window: NotRequired[Window]
 
 
 class AppendedList(TypedDict):
     messages: list[Appended]
     version: int
+    window: NotRequired[Window]
 
 
 class Version(TypedDict):

@@ -1,0 +1,56 @@
+/** Calls that go straight to Node's dispatcher behave as those through `fetch`. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer, type IncomingMessage } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { after, test } from 'node:test';
+import { getGlobalDispatcher, MockAgent, setGlobalDispatcher } from 'undici';
+import { createClient, type ClientOptions } from '../../sdk/src/index.ts';
+
+const JSON_TYPE = { 'content-type': 'application/json' };
+const LONG = '€'.repeat(100_000);
+const server = createServer(({ url, headers }, response) => {
+  if (url === '/v1/silent') return;
+  if (url === '/v1/moved') response.writeHead(308, { location: '/v1/echo' }).end();
+  else if (url === '/v1/torn') response.writeHead(200, JSON_TYPE).write('1', () => response.destroy());
+  else response.writeHead(200, JSON_TYPE).end(JSON.stringify({ ...headers, long: LONG }));
+}).listen(0, '127.0.0.1');
+await once(server, 'listening');
+after(() => server.close().closeAllConnections());
+const baseUrl = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+const get = (path: string, options: ClientOptions = {}, signal?: AbortSignal) =>
+  createClient({ baseUrl, retries: 0, ...options }).request<Record<string, string>>({ path, signal });
+
+test('a call skips fetch, unless the application has replaced it', async (t) => {
+  const direct = await get('/echo', { apiKey: 'key\n' });
+  assert.deepEqual([direct['sec-fetch-mode'], direct['authorization']], [undefined, 'Bearer key']);
+  assert.equal(direct['long'], LONG);
+  const { mock } = t.mock.method(globalThis, 'fetch');
+  await get('/echo');
+  assert.equal(mock.callCount(), 1);
+});
+
+test('the global dispatcher gets the call', async (t) => {
+  const [before, agent] = [getGlobalDispatcher(), new MockAgent()];
+  t.after(() => setGlobalDispatcher(before));
+  setGlobalDispatcher(agent);
+  agent.get(baseUrl).intercept({ path: '/v1/echo' }).reply(200, { mocked: 1 }, { headers: JSON_TYPE });
+  assert.deepEqual(await get('/echo'), { mocked: 1 });
+});
+
+test('redirects are followed', async () => {
+  assert.equal((await get('/moved'))['long'], LONG);
+});
+
+test('an abort closes the connection', async () => {
+  const stop = new AbortController();
+  const refused = assert.rejects(get('/silent', {}, stop.signal), /enough/);
+  const [{ socket }] = (await once(server, 'request')) as [IncomingMessage];
+  stop.abort(new Error('enough'));
+  await Promise.all([refused, once(socket, 'close')]);
+});
+
+test('half an answer and no answer are failures', async () => {
+  await assert.rejects(get('/torn'), { code: 'unreachable' });
+  await assert.rejects(get('/silent', { timeoutMs: 20 }), /no answer for 20 ms/);
+});
