@@ -104,7 +104,7 @@ export class Router {
    * Commits `command` in `group` and resolves to the state machine's reply.
    * Throws ApiError: `overloaded`, `read_only`, `raft_unavailable` (outcome not_applied) or `timeout` (outcome unknown).
    */
-  propose(group: GroupId, command: Uint8Array, urgency: Urgency): Promise<unknown> {
+  propose(group: GroupId, command: Uint8Array, urgency: Urgency, until = performance.now() + this.options.timeoutMs): Promise<unknown> {
     return new Promise((resolve, reject) => {
       if (this.pendingCalls >= PENDING_MAX || this.pendingBytes + command.length > PENDING_BYTES_MAX) return reject(overloaded());
       this.pendingCalls++;
@@ -127,7 +127,7 @@ export class Router {
         if (error === null) resolve(reply);
         else reject(error);
       };
-      const deadline = this.startDeadline(this.options.timeoutMs, () => finish(isOpen ? unknownOutcome('no answer in time') : noLeader(group), null));
+      const deadline = this.startDeadline(Math.max(1, until - performance.now()), () => finish(isOpen ? unknownOutcome('no answer in time') : noLeader(group), null));
       const pause = (): void => {
         redirects = 0;
         redirect = null;

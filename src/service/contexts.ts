@@ -260,11 +260,14 @@ export class ContextService {
   /** Counts tokens for the model in the local settings. If apply finds another one, counts again for that. */
   private async proposeCounted(id: string, body: Buffer, request: CountedRequest, client: ClientName): Promise<{ reply: Reply; made: MadeCommand; window: WindowRequest | null }> {
     let model = this.localModel(id);
+    let deadline: number | undefined;
     for (let attempt = 1; ; attempt++) {
       const prepared = this.prepare(id, body, { ...request, model }, client);
       const made = prepared instanceof Promise ? await prepared : prepared;
       const window = windowRequest(made.window);
-      const reply = await this.proposeInTurn(id, made.command, client);
+      // Files take as long as they take: each of their pieces has a deadline.
+      if (deadline === undefined || made.attachments.length > 0) deadline = this.newDeadline();
+      const reply = await this.proposeInTurn(id, made.command, client, deadline);
       if (reply.ok || attempt === WRITE_ATTEMPTS) return { reply, made, window };
       if (reply.code === 'model_mismatch') model = reply.model;
       // An erasure deletes files that no message refers to yet.
@@ -296,13 +299,17 @@ export class ContextService {
   }
 
   private propose(command: Command, urgency: Urgency = 'normal'): Promise<Reply> {
-    return this.proposeEncoded(command.context, packCommand(encodeCommand(command, this.options.router.commandFormat)), urgency);
+    return this.proposeEncoded(command.context, packCommand(encodeCommand(command, this.options.router.commandFormat)), urgency, this.newDeadline());
+  }
+
+  /** One deadline covers the queue, every proposal and the archive. */
+  private newDeadline(): number {
+    return performance.now() + this.options.timeoutMs;
   }
 
   /** For commands with messages, which clients propose in turn. One that waits too long is refused, not proposed. */
-  private proposeInTurn(id: string, command: Uint8Array, client: ClientName): Promise<Reply> {
+  private proposeInTurn(id: string, command: Uint8Array, client: ClientName, deadline = this.newDeadline()): Promise<Reply> {
     const group = groupOf(id);
-    const deadline = performance.now() + this.options.timeoutMs;
     let queue = this.groupQueues.get(group);
     if (queue === undefined) {
       queue = new FairQueue({
@@ -317,18 +324,18 @@ export class ContextService {
     }
     const propose = (): Promise<Reply> => {
       if (performance.now() > deadline) throw new ApiError('overloaded', `Too many writes to Raft group ${group}: this one timed out in the queue. Retry later.`, { outcome: 'not_applied' });
-      return this.proposeEncoded(id, command, 'normal');
+      return this.proposeEncoded(id, command, 'normal', deadline);
     };
     return queue.run(client, propose, Math.max(command.length, COMMAND_BYTES_MIN));
   }
 
   /** The router carries replies of any state machine; data groups answer with Reply. */
-  private proposeEncoded(id: string, command: Uint8Array, urgency: Urgency): Promise<Reply> {
-    const { router, cold, timeoutMs } = this.options;
-    const propose = (bytes: Uint8Array): Promise<Reply> => router.propose(groupOf(id), bytes, urgency) as Promise<Reply>;
+  private proposeEncoded(id: string, command: Uint8Array, urgency: Urgency, deadline: number): Promise<Reply> {
+    const { router, cold } = this.options;
+    const propose = (bytes: Uint8Array): Promise<Reply> => router.propose(groupOf(id), bytes, urgency, deadline) as Promise<Reply>;
     const restore = (messages: Omit<CommandOf<'restore_messages'>, 'type' | 'context'>): Promise<Reply> =>
       propose(packCommand(encodeCommand({ type: 'restore_messages', context: id, ...messages }, router.commandFormat)));
-    return proposeRestoring(id, () => propose(command), { cold, timeoutMs, restore });
+    return proposeRestoring(id, () => propose(command), { cold, deadline, restore });
   }
 }
 

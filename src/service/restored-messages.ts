@@ -19,21 +19,22 @@ const MESSAGES_MAX = 32_768;
 
 interface RestoreOptions {
   readonly cold: ColdReads;
-  readonly timeoutMs: number;
+  /** In the time of performance.now(). */
+  readonly deadline: number;
   readonly restore: (restored: Restored) => Promise<Reply>;
 }
 
 /** Runs `propose`, again after each restore. Throws ApiError; the change is then not applied. */
 export async function proposeRestoring(id: string, propose: () => Promise<Reply>, options: RestoreOptions): Promise<Reply> {
-  const deadline = performance.now() + options.timeoutMs;
+  const { deadline } = options;
   for (let attempt = 1; ; attempt++) {
     const reply = await propose();
     if (reply.ok || reply.code !== 'rows_needed' || attempt === ATTEMPTS || performance.now() > deadline) return reply;
-    await restoreAll(id, reply, options, deadline);
+    await restoreAll(id, reply, options);
   }
 }
 
-async function restoreAll(id: string, { ranges, erasedVersion }: Needed, { cold, restore }: RestoreOptions, deadline: number): Promise<void> {
+async function restoreAll(id: string, { ranges, erasedVersion }: Needed, { cold, restore, deadline }: RestoreOptions): Promise<void> {
   const count = countOf(ranges);
   if (count > MESSAGES_MAX) {
     throw new ApiError('payload_too_large', `This change needs ${count} archived messages in hot storage again, and at most ${MESSAGES_MAX} are restored. Nothing was applied. Choose a later message, or use a new context.`, { outcome: 'not_applied' });
