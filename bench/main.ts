@@ -5,11 +5,15 @@
 import { writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
+import { Passes } from './applications/passes.ts';
+import type { Outcome } from './applications/passes.ts';
+import { applicationSubjects } from './applications/subjects.ts';
 import { isInMemory } from './measure/proc.ts';
 import { parseOptions, USAGE, UsageError } from './options.ts';
 import type { Options } from './options.ts';
 import { PROBES } from './probes.ts';
 import type { ProbeFigure } from './probes.ts';
+import { applicationChart } from './report/application-chart.ts';
 import { chart } from './report/chart.ts';
 import { section, writePage } from './report/page.ts';
 import { machineName, mergeEntries, readEntries, writeEntries } from './report/results.ts';
@@ -18,7 +22,7 @@ import { growths, ratios, summarise } from './report/summary.ts';
 import { measureSubject } from './runner.ts';
 import type { Measurement, RunOptions } from './runner.ts';
 import { pointsOf, SCENARIOS } from './scenarios.ts';
-import type { Axes, LoadScenario, ProbeScenario } from './scenarios.ts';
+import type { ApplicationScenario, Axes, LoadScenario, ProbeScenario } from './scenarios.ts';
 import { etcd } from './subjects/etcd.ts';
 import { fastpaca, runningCluster } from './subjects/fastpaca.ts';
 import { postgres } from './subjects/postgres.ts';
@@ -29,6 +33,7 @@ const DOCS = resolve(import.meta.dirname, '../docs');
 /** The scenario that the chart shows. */
 const CHARTED = 'append';
 const PROBE_NODES = 3;
+const YARDSTICKS = [symmetric, bare, ready, etcd, postgres];
 
 /** Upper bounds of the axes with --quick, so that a scenario takes seconds. */
 const QUICK: { readonly [axis in 'clients' | 'contexts' | 'messagesEach' | 'subscribers' | 'rate']: number } = { clients: 16, contexts: 50, messagesEach: 60, subscribers: 20, rate: 200 };
@@ -41,7 +46,7 @@ function say(line: string, isTransient = false): void {
 }
 
 function subjectOf(name: string): Subject {
-  const found = [symmetric, bare, ready, etcd, postgres].find((subject) => subject.name === name);
+  const found = YARDSTICKS.find((subject) => subject.name === name);
   if (found !== undefined) return found;
   if (name.includes('/')) return fastpaca(name, resolve(name));
   throw new UsageError(`--against: ${name} is not known`);
@@ -76,6 +81,18 @@ async function measureLoad(scenario: LoadScenario, options: Options, run: RunOpt
   return measured;
 }
 
+function measureApplications(scenario: ApplicationScenario, options: Options, run: RunOptions): Promise<Outcome> {
+  const defaults = options.isQuick ? quickened(scenario.axes) : scenario.axes;
+  const { clients, contexts, messagesEach, messageBytes } = { ...defaults, ...options.axes };
+  const axes = { ...defaults, clients, contexts, messagesEach, messageBytes: messageBytes.slice(0, 1) };
+  const points = pointsOf(axes, scenario.name === 'turns' ? 'messagesEach' : 'clients');
+  if ([...clients, ...contexts].includes(0)) throw new UsageError('--clients and --contexts must be above 0');
+  const chosen = { ...scenario, nodes: options.nodes ?? scenario.nodes, against: options.against ?? scenario.against };
+  const product = options.urls.length > 0 ? runningCluster(options.urls, options.pids) : fastpaca();
+  const subjects = applicationSubjects(chosen, product, YARDSTICKS.map(({ name }) => name));
+  return new Passes({ ...run, scenario: chosen, points, runs: options.runs }).run(subjects);
+}
+
 async function measureProbe({ name }: ProbeScenario, options: Options, run: RunOptions): Promise<ProbeFigure[]> {
   const figures: ProbeFigure[] = [];
   const probe = { ...run, nodes: options.nodes ?? PROBE_NODES, messages: options.messages };
@@ -89,7 +106,8 @@ async function main(args: readonly string[]): Promise<void> {
   const run: RunOptions = { seconds: options.seconds, warmupSeconds: options.warmupSeconds, settleSeconds: options.settleSeconds, env: options.env, profileDirectory: options.profileDirectory, say };
   const everything: { measurements: Measurement[]; figures: ProbeFigure[] } = { measurements: [], figures: [] };
   for (const scenario of options.scenarios) {
-    const measurements = scenario.kind === 'load' ? await measureLoad(scenario, options, run) : [];
+    const outcome = scenario.kind === 'application' ? await measureApplications(scenario, options, run) : null;
+    const measurements = scenario.kind === 'load' ? await measureLoad(scenario, options, run) : (outcome?.measurements ?? []);
     const figures = scenario.kind === 'probe' ? await measureProbe(scenario, options, run) : [];
     const entry: Entry = {
       name: scenario.name,
@@ -102,6 +120,7 @@ async function main(args: readonly string[]): Promise<void> {
       rows: summarise(measurements),
       ratios: [...ratios(measurements), ...(scenario.kind === 'load' && scenario.grows !== null ? growths(measurements, scenario.grows) : [])],
       figures,
+      ...(outcome === null ? {} : { guarantees: outcome.guarantees }),
     };
     process.stdout.write(`\n${section(entry)}\n`);
     // After each scenario: a run that is cut short keeps what it has.
@@ -125,8 +144,12 @@ function keep(entry: Entry): void {
   writePage(file('md'), entries);
   const appends = entries.find(({ name }) => name === CHARTED);
   if (appends !== undefined) writeFileSync(file('svg'), chart(appends.rows));
+  if (entry.name === 'turns') writeFileSync(join(DOCS, 'benchmarks-turns.svg'), applicationChart(entry.rows, 'Turns'));
+  if (entry.name === 'client') writeFileSync(join(DOCS, 'benchmarks-client.svg'), applicationChart(entry.rows, 'Appends'));
 }
 
+// Every running server, directory and application has an exit listener.
+process.setMaxListeners(100);
 // Servers are killed and their files removed as this process exits, which a signal alone would not make it do.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130));
 

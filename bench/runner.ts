@@ -113,7 +113,7 @@ async function jobOf(point: Point, { speaks }: Subject, running: RunningSubject,
 }
 
 /** Waits until the machine has nothing else to do, for a while at most. */
-async function settle(seconds: number): Promise<void> {
+export async function settle(seconds: number): Promise<void> {
   const deadline = performance.now() + seconds * 1000;
   while (performance.now() < deadline) {
     const before = sampleMachine('/');
@@ -124,7 +124,7 @@ async function settle(seconds: number): Promise<void> {
   }
 }
 
-function lineOf({ units, seconds, latency, serverCpuSeconds, errors, errorKinds, frames }: LoadResult): string {
+export function lineOf({ units, seconds, latency, serverCpuSeconds, errors, errorKinds, frames }: LoadResult): string {
   const rate = Math.round(units / seconds).toLocaleString('en');
   const cpu = serverCpuSeconds === null || units === 0 ? '' : `, ${((serverCpuSeconds / units) * 1000).toFixed(3)} CPU s per 1,000`;
   const times = latency === null ? '' : `, p50 ${latency.p50.toFixed(2)} p99 ${latency.p99.toFixed(1)} ms`;

@@ -45,7 +45,13 @@ export interface ProbeScenario {
   readonly title: string;
 }
 
-export type Scenario = LoadScenario | ProbeScenario;
+/** Whole applications with their client libraries, in place of the load generator. */
+export interface ApplicationScenario extends Pick<LoadScenario, 'title' | 'nodes' | 'axes' | 'against'> {
+  readonly kind: 'application';
+  readonly name: 'turns' | 'client';
+}
+
+export type Scenario = ApplicationScenario | LoadScenario | ProbeScenario;
 
 const BASE: Axes = {
   operation: ['append'],
@@ -72,6 +78,22 @@ function load(name: string, { title, nodes = 3, axes, against = [], grows }: Loa
 }
 
 export const SCENARIOS: readonly Scenario[] = [
+  {
+    kind: 'application',
+    name: 'turns',
+    title: 'Turns: the window, a question, an answer with a tool call',
+    nodes: 3,
+    axes: { ...BASE, operation: ['mixed'], clients: [32], contexts: [200], messagesEach: [20, 200, 2000] },
+    against: ['drafts', 'postgres', 'redis', 'mastra', 'langgraph', 'agents-redis', 'agents-postgres'],
+  },
+  {
+    kind: 'application',
+    name: 'client',
+    title: 'Appends through the JavaScript client',
+    nodes: 3,
+    axes: { ...BASE, clients: [1, 64, 256] },
+    against: ['unrouted', 'etcd'],
+  },
   load('append', { title: 'Appends, clients spread over three nodes', axes: { clients: [1, 16, 64, 256] }, against: ['symmetric', 'bare', 'etcd', 'postgres'] }),
   load('append-one', { title: 'Appends to a single node', nodes: 1, axes: { clients: [1, 64, 256] } }),
   load('append-leader', { title: 'Appends sent to the leader of their context', axes: { clients: [1, 64, 256], route: ['spread', 'leader'] } }),
@@ -96,15 +118,15 @@ export const SCENARIOS: readonly Scenario[] = [
 const TAIL_LIMIT = 50;
 const APPEND_SHARE = 0.2;
 
-/** All combinations, in the order of the axes; each is labelled by the axes that vary, or by its clients. */
-export function pointsOf(axes: Axes): Point[] {
+/** All combinations, in the order of the axes; each is labelled by the axes that vary, or else by `fallback`. */
+export function pointsOf(axes: Axes, fallback: keyof Axes = 'clients'): Point[] {
   let points: Omit<Point, 'label'>[] = [EMPTY];
   const spread = <K extends keyof Axes>(axis: K): void => {
     points = points.flatMap((point) => axes[axis].map((value) => ({ ...point, [axis]: value })));
   };
   for (const axis of AXES) spread(axis);
   const varying = AXES.filter((axis) => axes[axis].length > 1);
-  return points.map((point) => ({ ...point, label: (varying.length === 0 ? (['clients'] as const) : varying).map((axis) => LABELS[axis](point)).join(', ') }));
+  return points.map((point) => ({ ...point, label: (varying.length === 0 ? [fallback] : varying).map((axis) => LABELS[axis](point)).join(', ') }));
 }
 
 export const AXES = ['operation', 'messagesEach', 'contexts', 'messageBytes', 'batch', 'subscribers', 'route', 'rate', 'clients'] as const satisfies readonly (keyof Axes)[];

@@ -68,6 +68,8 @@ export interface LoadResult {
   readonly requests: number;
   /** Messages appended by them; requests where the operation reads. */
   readonly units: number;
+  /** Messages in all windows that were read; application scenarios only. */
+  readonly messagesRead?: number;
   readonly answerBytes: number;
   readonly latency: Percentiles | null;
   /** How late requests were sent against their time, by the generator itself; open loop only. */

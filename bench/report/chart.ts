@@ -17,7 +17,7 @@ const PANELS: readonly Panel[] = [
   { title: 'CPU seconds per 1,000 appends (less is better)', value: (row) => row.cpuPer1000 },
 ];
 
-const escaped = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
+export const escaped = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
 
 /** Groups of bars: one group for each point, one bar for each subject. Rows come from one scenario. */
 export function chart(rows: readonly Row[]): string {

@@ -62,18 +62,34 @@ const COST: readonly Column[] = [
   known('loop lag p99 ms', (row) => row.loopLagP99Ms),
 ];
 
-/** All rows of one scenario; `speed`: what clients see, `cost`: what it takes. */
-export function rowTable(rows: readonly Row[], which: 'speed' | 'cost'): string {
-  const columns = (which === 'speed' ? SPEED : COST).filter(({ has }) => rows.some(has));
+const pick = (...heads: string[]): Column[] => [...SPEED, ...COST].filter(({ head }) => heads.includes(head));
+
+const APPLICATION: readonly Column[] = [
+  ...NAMES,
+  ...pick('/s', '±', 'p50 ms', 'p99'),
+  known('server CPU ms', (row) => row.cpuPer1000),
+  known('application CPU ms', (row) => row.application?.cpuMs ?? null),
+  known('CPU ms in all', (row) => row.application?.totalCpuMs ?? null),
+  known('messages read', (row) => row.application?.messagesRead ?? null),
+  ...pick('bytes written per byte'),
+  // Not for turns: a sum over Postgres's processes counts its shared buffers many times.
+  known('RSS MiB', (row) => (row.point.operation === 'append' ? row.residentMiB : null)),
+  ...pick('errors', 'other cores', 'loop lag p99 ms'),
+];
+
+/** All rows of one scenario; `speed`: what clients see, `cost`: what it takes, `application`: both. */
+export function rowTable(rows: readonly Row[], which: 'speed' | 'cost' | 'application'): string {
+  const columns = { speed: SPEED, cost: COST, application: APPLICATION }[which].filter(({ has }) => rows.some(has));
   return table(columns.map(({ head }) => head), rows.map((row) => columns.map(({ cell }) => cell(row))));
 }
 
 /** How the product stands against each yardstick; '' where there is none. */
 export function ratioTable(ratios: readonly Ratio[]): string {
   if (ratios.length === 0) return '';
+  const hasTotal = ratios.some(({ totalCpu }) => totalCpu !== undefined);
   return table(
-    ['load', 'against', 'throughput', 'CPU per 1,000', 'p50', 'p99'],
-    ratios.map(({ label, yardstick, throughput, cpu, p50, p99 }) => [label, yardstick, rangeCell(throughput), rangeCell(cpu), rangeCell(p50), rangeCell(p99)]),
+    ['load', 'against', 'throughput', ...(hasTotal ? ['server CPU', 'CPU in all'] : ['CPU per 1,000']), 'p50', 'p99'],
+    ratios.map(({ label, yardstick, throughput, cpu, totalCpu = null, p50, p99 }) => [label, yardstick, ...[throughput, cpu, ...(hasTotal ? [totalCpu] : []), p50, p99].map(rangeCell)]),
   );
 }
 

@@ -1,17 +1,18 @@
 /** The measured part of docs/benchmarks.md: the text between two markers is generated from the stored results. */
 import { readFileSync, writeFileSync } from 'node:fs';
-import { probeTable, ratioTable, rowTable } from './markdown.ts';
+import { probeTable, ratioTable, rowTable, table } from './markdown.ts';
 import type { Entry } from './results.ts';
 
 const START = '<!-- measured: written by npm run bench -- --write -->';
 const END = '<!-- end of measured -->';
 
 /** Markdown of one scenario, for the page and the terminal. */
-export function section({ title, rows, ratios, figures }: Pick<Entry, 'title' | 'rows' | 'ratios' | 'figures'>): string {
+export function section({ title, rows, ratios, figures, guarantees }: Pick<Entry, 'title' | 'rows' | 'ratios' | 'figures' | 'guarantees'>): string {
   const parts = [`### ${title}`];
-  if (rows.length > 0) parts.push(rowTable(rows, 'speed'));
+  if (rows.length > 0) parts.push(rowTable(rows, guarantees === undefined ? 'speed' : 'application'));
   if (ratios.length > 0) parts.push('Within the same runs, median of the ratios (least–greatest):', ratioTable(ratios));
-  if (rows.length > 0) parts.push('<details><summary>What it takes</summary>', rowTable(rows, 'cost'), '</details>');
+  if (guarantees !== undefined) parts.push(table(['subject', 'state of an acknowledged message'], Object.entries(guarantees)));
+  else if (rows.length > 0) parts.push('<details><summary>What it takes</summary>', rowTable(rows, 'cost'), '</details>');
   if (figures.length > 0) parts.push(probeTable(figures));
   return parts.join('\n\n');
 }

@@ -17,6 +17,8 @@ export interface Entry {
   readonly rows: readonly Row[];
   readonly ratios: readonly Ratio[];
   readonly figures: readonly ProbeFigure[];
+  /** By subject; application scenarios only. */
+  readonly guarantees?: Readonly<Record<string, string>>;
 }
 
 export function machineName(): string {

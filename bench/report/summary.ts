@@ -21,6 +21,8 @@ export interface Row {
   readonly max: number | null;
   /** CPU seconds of the server processes for 1,000 messages appended, or requests. */
   readonly cpuPer1000: number | null;
+  /** Application scenarios only. All figures are for one operation. */
+  readonly application?: Readonly<Record<'cpuMs' | 'totalCpuMs' | 'messagesRead', number | null>>;
   readonly serverCores: number | null;
   readonly generatorCores: number;
   readonly otherCores: number | null;
@@ -77,6 +79,11 @@ function rowOf({ scenario, point, subject }: Measurement, results: readonly Load
   const rates = results.map(({ units, seconds }) => units / seconds);
   const perSecond = median(rates) ?? 0;
   const appends = point.operation === 'append';
+  const application = {
+    cpuMs: over(({ generatorCpuSeconds, units }) => (units === 0 ? null : (generatorCpuSeconds * 1000) / units)),
+    totalCpuMs: over(totalCpuMs),
+    messagesRead: over(({ messagesRead = 0, units }) => (messagesRead === 0 ? null : messagesRead / units)),
+  };
   return {
     scenario,
     point,
@@ -90,6 +97,7 @@ function rowOf({ scenario, point, subject }: Measurement, results: readonly Load
     p999: over(({ latency }) => latency?.p999 ?? null),
     max: results.some(({ latency }) => latency !== null) ? Math.max(...results.map(({ latency }) => latency?.max ?? 0)) : null,
     cpuPer1000: over(cpuPer1000),
+    ...(results.some(isOfApplication) ? { application } : {}),
     serverCores: over(({ serverCpuSeconds, seconds }) => (serverCpuSeconds === null ? null : serverCpuSeconds / seconds)),
     generatorCores: over(({ generatorCpuSeconds, seconds }) => generatorCpuSeconds / seconds) ?? 0,
     otherCores: over(({ otherCpuSeconds, seconds }) => (otherCpuSeconds === null ? null : otherCpuSeconds / seconds)),
@@ -111,12 +119,23 @@ export function cpuPer1000({ serverCpuSeconds, units }: LoadResult): number | nu
   return serverCpuSeconds === null || units === 0 ? null : (serverCpuSeconds / units) * 1000;
 }
 
+function isOfApplication({ messagesRead }: LoadResult): boolean {
+  return messagesRead !== undefined;
+}
+
+/** CPU of servers and application for one operation. */
+function totalCpuMs({ serverCpuSeconds, generatorCpuSeconds, units }: LoadResult): number | null {
+  return serverCpuSeconds === null || units === 0 ? null : ((serverCpuSeconds + generatorCpuSeconds) * 1000) / units;
+}
+
 /** Something against a yardstick, each ratio taken within one pass: median, least and greatest. */
 export interface Ratio {
   readonly label: string;
   readonly yardstick: string;
   readonly throughput: Range;
   readonly cpu: Range | null;
+  /** Servers and application; application scenarios only. */
+  readonly totalCpu?: Range | null;
   readonly p50: Range | null;
   readonly p99: Range | null;
 }
@@ -169,5 +188,6 @@ function ratioOf(ours: readonly Measurement[], theirs: readonly Measurement[], l
   const throughput = over(({ units, seconds }) => units / seconds);
   if (throughput === null) return [];
   const at = (field: 'p50' | 'p99'): Range | null => over(({ latency }) => latency?.[field] ?? null);
-  return [{ label, yardstick, throughput, cpu: over(cpuPer1000), p50: at('p50'), p99: at('p99') }];
+  const total = ours.some(({ result }) => isOfApplication(result)) ? { totalCpu: over(totalCpuMs) } : {};
+  return [{ label, yardstick, throughput, cpu: over(cpuPer1000), ...total, p50: at('p50'), p99: at('p99') }];
 }

@@ -11,6 +11,8 @@ const HERE = resolve(import.meta.dirname, '../..');
 const STREAMS_MAX = '20000';
 /** A node over millions of messages takes its time. */
 const READY_MS = 120_000;
+/** Nodes are spread over so many zones, if they divide evenly. */
+const ZONES = 3;
 
 /** Nodes of the checkout at `root`, so that a change can be measured against the state before it, run by run. */
 export function fastpaca(name = 'fastpaca', root = HERE): Subject {
@@ -65,6 +67,7 @@ function launch(root: string, ports: readonly number[], { env, directory, profil
         FASTPACA_LOG_LEVEL: 'warn',
         FASTPACA_STREAM_MAX_CONNECTIONS: STREAMS_MAX,
         ...(ports.length === 1 ? {} : { FASTPACA_CLUSTER_SEED: seeds, FASTPACA_CLUSTER_SIZE: String(ports.length), FASTPACA_ADVERTISE: `127.0.0.1:${port}` }),
+        ...(ports.length % ZONES === 0 ? { FASTPACA_ZONE: `zone-${(i % ZONES) + 1}` } : {}),
         ...profile,
         ...env,
       },

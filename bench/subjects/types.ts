@@ -38,6 +38,15 @@ export interface Subject {
   start(options: SubjectOptions): Promise<RunningSubject | null>;
 }
 
+export type RunningServers = Omit<RunningSubject, 'endpoints' | 'restart'>;
+
+/** Servers that an application uses through their own protocol. */
+export interface Servers {
+  readonly name: string;
+  /** null where its programs are not installed. */
+  start(options: SubjectOptions): Promise<RunningServers | null>;
+}
+
 export function endpointOf(url: string, contexts: readonly number[] | null = null): Endpoint {
   const { hostname, port } = new URL(url);
   return { host: hostname, port: Number(port || 80), contexts };

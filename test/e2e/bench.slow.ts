@@ -71,8 +71,28 @@ test('a fixed rate and streams are measured', async () => {
   assert.ok((fanout?.frames ?? 0) > 0 && (fanout?.frameLatency?.p50 ?? 0) > 0, 'frames are counted and timed');
 });
 
+test('turns of every installed subject read a window that is cut to the budget', async () => {
+  const { printed, measurements } = await bench('--scenario', 'turns', '--contexts', '4', '--messages-each', '20,200', '--warmup', '0.05');
+  assert.deepEqual(measurements.slice(0, 2).map(({ subject }) => subject), ['fastpaca', 'drafts']);
+  for (const { subject, point, result } of measurements) {
+    assertSound(subject, result);
+    const read = (result.messagesRead ?? 0) / result.units;
+    assert.ok(read >= (point.messagesEach === 20 ? 10 : 40) && read <= 120, `${subject}, ${point.label}: ${read} messages read`);
+  }
+  assert.match(printed, /\| fastpaca \| Synced on a majority/);
+  assert.doesNotMatch(printed, /reads the window in a call of its own/);
+});
+
+test('appends of the client are measured on six nodes, with and without routing', async () => {
+  const { printed, measurements } = await bench('--scenario', 'client', '--nodes', '6', '--warmup', '0.05');
+  assert.deepEqual(measurements.slice(0, 2).map(({ subject }) => subject), ['fastpaca', 'unrouted']);
+  for (const { subject, result } of measurements) assertSound(subject, result);
+  for (const { result } of measurements.slice(0, 2)) assert.equal(result.nodes?.appended, result.units);
+  assert.match(printed, /application CPU ms .* bytes written per byte \| RSS MiB/);
+});
+
 test('unknown options are refused with the usage text', async () => {
   const refused = await run(process.execPath, [MAIN, '--scenario', 'apend']).catch((error: { code: number; stderr: string }) => error);
   assert.equal('code' in refused ? refused.code : 0, 2);
-  assert.match(refused.stderr, /apend is none of append/);
+  assert.match(refused.stderr, /apend is none of turns, client, append/);
 });

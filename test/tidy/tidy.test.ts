@@ -214,7 +214,7 @@ describe('habits', () => {
     const banned = /\b(whoever|anew|lets? go|in vain|dear)\b/i;
     const opening = /(?:\/\*[\s*]*|(?<!\/\/.*\n\s*)\/\/ ?)(?:What|Who|Where)\b.*/;
     const found: string[] = [];
-    for (const path of globSync(['README.md', '{src,raft,archiver,console,test,bench,scripts,docs,sdk/src,cli/src}/**/*.{ts,js,md,txt}'], { cwd: root, exclude: ['test/tidy/**'] })) {
+    for (const path of globSync(['README.md', '{src,raft,archiver,console,test,bench,scripts,docs,sdk/src,cli/src}/**/*.{ts,js,md,txt}'], { cwd: root, exclude: ['test/tidy/**', 'bench/packages/node_modules'] })) {
       const text = await readFile(join(root, path), 'utf8');
       for (const line of text.split('\n')) if (banned.test(line)) found.push(`${path}: '${banned.exec(line)?.[0]}' in: ${line.trim()}`);
       if (!/\.[jt]s$/.test(path)) continue;

@@ -5,6 +5,7 @@ import { createServer } from 'node:net';
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { partition, rotation, TURNS_EACH } from '../../bench/applications/plans.ts';
 import { Connection } from '../../bench/load/connection.ts';
 import type { Answer, Target } from '../../bench/load/connection.ts';
 import type { LoadResult } from '../../bench/load/job.ts';
@@ -13,6 +14,7 @@ import { OpenLoop } from '../../bench/load/open.ts';
 import { appendBody, scattered } from '../../bench/load/requests.ts';
 import { Subscriber } from '../../bench/load/subscribers.ts';
 import { Window } from '../../bench/load/window.ts';
+import { applicationChart } from '../../bench/report/application-chart.ts';
 import { chart } from '../../bench/report/chart.ts';
 import { mergeEntries } from '../../bench/report/results.ts';
 import type { Entry } from '../../bench/report/results.ts';
@@ -213,4 +215,24 @@ test('a scenario measured again replaces its entry and no other', () => {
 test('the chart has a bar for each subject in both panels', () => {
   const svg = chart(summarise([measurement('fastpaca', 1, 500, 1), measurement('a<b', 1, 1000, 1)]));
   assert.equal(svg.match(/<title>(fastpaca|a&lt;b), 4 clients/g)?.length, 4);
+});
+
+test('a conversation belongs to one worker, and short ones are replaced after some turns', () => {
+  assert.deepEqual(partition(['a', 'b', 'c'], 2), [['a', 'c'], ['b']]);
+  assert.deepEqual(partition(['a', 'b'], 3), [['a'], ['b'], ['a']]);
+  const plans = rotation([['a', 'b', 'c'], ['d', 'e', 'f']], 2).map((plan) => plan.join(''));
+  assert.deepEqual(plans, ['ac'.repeat(TURNS_EACH) + 'df'.repeat(TURNS_EACH), 'b'.repeat(TURNS_EACH) + 'e'.repeat(TURNS_EACH)]);
+});
+
+test('applications are compared by the CPU of servers and application together', () => {
+  const of = (subject: string, perSecond: number, generatorCpuSeconds: number): Measurement => {
+    const one = measurement(subject, 1, perSecond, 1);
+    return { ...one, result: { ...one.result, generatorCpuSeconds, messagesRead: perSecond * 80 } };
+  };
+  const measured = [of('fastpaca', 1000, 0.5), of('postgres', 500, 2)];
+  const rows = summarise(measured);
+  assert.deepEqual(rows[0]?.application, { cpuMs: 0.5, totalCpuMs: 1.5, messagesRead: 80 });
+  assert.equal(ratios(measured)[0]?.totalCpu?.median, 0.25);
+  const [ours = 0, theirs = 0] = [...applicationChart(rows, 'Turns').matchAll(/<rect x.* width="(\d+)"/g)].map(([, width]) => Number(width));
+  assert.equal(ours / theirs, 2);
 });
