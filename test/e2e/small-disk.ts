@@ -1,4 +1,4 @@
-/** Small filesystem that a test can fill: ext4 on a loop device, or else a tmpfs. Needs root. */
+/** Small filesystem that a test can fill or cut the power of: ext4 on a loop device, or else a tmpfs. Needs root. */
 import { execFile } from 'node:child_process';
 import { mkdir, open, rm, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -6,6 +6,21 @@ import { promisify } from 'node:util';
 
 const run = promisify(execFile);
 const STEP = Buffer.alloc(1024 * 1024, 'filler');
+/** Node.js has no ioctl. Each descriptor is checked first: on any other filesystem, the call would stop the machine. */
+const CUT_POWER = `
+import fcntl, json, os, signal, struct, sys
+EXT4_IOC_SHUTDOWN, NOLOGFLUSH = 0x8004587D, 2
+mounts, pids = json.loads(sys.argv[1])
+descriptors = []
+for directory, device in mounts:
+    descriptors.append(os.open(directory, os.O_RDONLY | os.O_DIRECTORY))
+    if not os.path.ismount(directory) or os.fstat(descriptors[-1]).st_dev != os.stat(device).st_rdev:
+        sys.exit(f"{directory} is not the mount of {device}")
+for pid in pids:
+    os.kill(pid, signal.SIGKILL)
+for descriptor in descriptors:
+    fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, struct.pack("I", NOLOGFLUSH))
+`;
 
 export class SmallDisk {
   readonly dir: string;
@@ -33,6 +48,28 @@ export class SmallDisk {
       if (!isMounted) return null;
     }
     return new SmallDisk(dir, image);
+  }
+
+  /** Kills the processes and shuts the filesystems down in one moment, without flushing data or journal. Needs python3. */
+  static async cutPower(disks: readonly SmallDisk[], pids: readonly number[]): Promise<void> {
+    const mounts = await Promise.all(disks.map(async (disk) => {
+      const device = await disk.loopDevice();
+      if (device === null) throw new Error(`${disk.dir} is not on a loop device`);
+      return [disk.dir, device];
+    }));
+    await run('python3', ['-c', CUT_POWER, JSON.stringify([mounts, pids])]);
+  }
+
+  /** The device of this disk's image; null for a tmpfs. */
+  async loopDevice(): Promise<string | null> {
+    const { stdout } = await run('losetup', ['--noheadings', '--output', 'NAME', '--associated', this.image]);
+    return stdout.trim() || null;
+  }
+
+  /** Drops the page cache and replays the journal, as a boot does. Nothing may use the directory. */
+  async remount(): Promise<void> {
+    await run('umount', [this.dir]);
+    await run('mount', ['-o', 'loop', this.image, this.dir]);
   }
 
   async freeBytes(): Promise<number> {
