@@ -5,6 +5,8 @@
 
 const EMPTY = new Uint8Array(0);
 
+/** Ids and keys are no longer. */
+const NAME_BYTES_MAX = 256;
 const SLAB_BYTES = 64 * 1024;
 /** Larger ones get an array of their own. */
 const SHARED_BYTES_MAX = 4 * 1024;
@@ -255,6 +257,13 @@ function encodeUtf8(value: string): number[] {
 
 /** Strict UTF-8 (no overlong forms, no surrogates); null when malformed. */
 export function readUtf8(bytes: Uint8Array, start: number, end: number): string | null {
+  if (end - start <= NAME_BYTES_MAX) {
+    // In one piece: a string that grew by characters is a tree, which every use as a key must flatten first.
+    const units = new Array<number>(end - start);
+    let bits = 0;
+    for (let i = 0; i < units.length; i++) bits |= units[i] = bytes[start + i] ?? 0;
+    if (bits < 0x80) return String.fromCharCode.apply(null, units);
+  }
   let text = '';
   let at = start;
   while (at < end) {

@@ -83,6 +83,12 @@ export class Encoding {
     let tokens = 0;
     let start = 0;
     while (start < text.length) {
+      const wordEnd = this.#word(text, start);
+      if (wordEnd > start) {
+        tokens += this.#whole(text, start, wordEnd);
+        start = wordEnd;
+        continue;
+      }
       pattern.lastIndex = start;
       if (!pattern.test(text)) {
         // The patterns cover every character; the reference implementation skips one that they would not.
@@ -94,6 +100,27 @@ export class Encoding {
       start = end;
     }
     return tokens;
+  }
+
+  /**
+   * Fills #bytes with a space and the lower-case ASCII word after it, which is one piece in every encoding, and returns its end.
+   * Returns `start` where the pattern must decide.
+   */
+  #word(text: string, start: number): number {
+    let code = text.charCodeAt(start);
+    if (code !== 0x20) return start;
+    const bytes = this.#bytes;
+    const prefix = this.#prefix;
+    let hash = 0;
+    let length = 0;
+    do {
+      bytes[length++] = code;
+      prefix[length] = hash = (Math.imul(hash, HASH_FACTOR) + code + BYTE_BIAS) | 0;
+      code = start + length < text.length ? text.charCodeAt(start + length) : 0x20;
+    } while (code >= 0x61 && code <= 0x7a && length < CACHED_UNITS_MAX);
+    this.#length = length;
+    // An apostrophe may begin a contraction, which some encodings join to the word.
+    return length === 1 || code >= 0x80 || code === 0x27 || isLetter(code) ? start : start + length;
   }
 
   #piece(text: string, start: number, end: number): number {
