@@ -78,6 +78,7 @@ export class Node {
       cluster.checkFormats();
       const services = buildServices(base, cluster, await openNodeArchive(base, cluster));
       metrics.sampleFrom(() => sample(base, cluster as ClusterNode, services));
+      await services.ingest.warmUp();
       const app = await serve(base, cluster, services);
       logger.info({ type: 'listening', host: config.host, port: config.port, advertise: address, generation: identity.generation }, 'listening');
       const node = new Node(base, cluster, services, app);

@@ -108,6 +108,11 @@ export class Ingest {
     this.defaultEncoding = encodingOf(defaultModel);
   }
 
+  /** Builds the default tokenizer, so that the first append waits neither for it nor for a worker. Blocks the thread. */
+  async warmUp(): Promise<void> {
+    (await this.encodings.load(this.defaultEncoding)).count('Compiles the pattern.');
+  }
+
   /** Throws or rejects with the ApiErrors of makeCommand, and overloaded. */
   command(body: Buffer, request: CommandRequest, client: ClientName): MadeCommand | Promise<MadeCommand> {
     const name = request.model === '' ? this.defaultEncoding : encodingOf(request.model);
