@@ -90,7 +90,8 @@ export interface StorageStats {
   readonly scrubbedRows: number;
 }
 
-const BLOCK_CACHE_BYTES = 64 * 1024 * 1024;
+/** Small, as the page cache of the system lies behind it. */
+const BLOCK_CACHE_BYTES = 16 * 1024 * 1024;
 /** Least garbage deleted by each write. A write deletes more than it adds, so that deletion keeps up. */
 export const DELETIONS_PER_WRITE_MIN = 64;
 const FLUSH_POLL_MS = 20;
