@@ -91,7 +91,7 @@ export interface RewindOptions extends Omit<AppendOptions, 'upsert'> {
   readonly erase?: boolean | undefined;
 }
 /** `true`, or options as those of `window()`. */
-export type WindowRequest = true | Pick<QueryOf<'getWindow'>, 'for' | 'budget_tokens' | 'full' | 'attachments'>;
+export type WindowRequest = true | (Pick<WindowOptions, 'budget_tokens' | 'full' | 'attachments'> & { readonly for?: Provider | 'openai-responses' | undefined });
 export interface AskWindow<W extends WindowRequest = WindowRequest> {
   /** Also returns the window as it is right after this write, in the same call. */
   readonly window: W;

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { createClient, type FastpacaError } from '../../sdk/src/index.ts';
 import { call, ClusterProcesses, noise } from '../e2e/processes.ts';
+import { checkOutRelease, skip } from '../released.ts';
 import { user } from './cases.ts';
 
 // Of four nodes, one leads a group, two follow and one has no replica.
@@ -91,4 +92,14 @@ test('a replica that has the version needs no other node', async () => {
   for (const path of ['', '/context', '/tail', '/messages/1']) {
     assert.equal((await call(`${left?.url}/v1/contexts/alone${path}?after_version=${version}`)).status, 200);
   }
+});
+
+test('the client reads the window itself from a released node', { skip }, async (t) => {
+  const old = await ClusterProcesses.create(1);
+  t.after(() => old.stop());
+  old.node(0).start({}, `${checkOutRelease(['src', 'raft', 'archiver', 'console', 'sdk'])}/src/main.ts`);
+  await old.ready();
+  const chat = createClient({ baseUrl: old.node(0).url }).context('old');
+  const { window } = await chat.append(user('Hi'), { window: { for: 'openai' } });
+  assert.deepEqual(window.messages, [{ role: 'user', content: 'Hi' }]);
 });
