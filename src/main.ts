@@ -3,9 +3,10 @@ import { enableCompileCache } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { setFlagsFromString } from 'node:v8';
 
-// Calls after which V8's fast compiler optimises a function (default: 400). Starting its slow one earlier too takes more CPU
-// from a new node than it saves.
+// Calls after which V8 optimises a function (defaults: 400 and 3,000). A node reaches full speed within seconds instead of a
+// minute (docs/benchmarks.md).
 setFlagsFromString('--invocation-count-for-maglev=100');
+setFlagsFromString('--invocation-count-for-turbofan=200');
 // Saves a third of the start time. A directory that is not writable is no error.
 enableCompileCache(fileURLToPath(new URL('../node_modules/.cache/compile', import.meta.url)));
 
