@@ -1,7 +1,7 @@
 /**
  * Chooses which log entries a replica may drop. A leader keeps what its slowest member needs, up to a limit per group, so
  * that a short absence needs no snapshot. A member that answers may need more: otherwise every snapshot would be out of
- * date on arrival. All logs together stay within the limit of the node.
+ * date on arrival. A follower keeps no more than its leader. All logs together stay within the limit of the node.
  */
 import type { CompactionLimits } from './options.ts';
 import type { HostStorage } from './ports.ts';
@@ -43,6 +43,7 @@ export function compactionTarget(storage: HostStorage, group: GroupId, raft: Raf
   let wanted = storage.firstIndexKeeping(group, keepBytes);
   if (keepsNeeded) wanted = Math.min(wanted, raft.neededIndex);
   if (status.role === 'leader') wanted = Math.max(wanted, Math.min(status.commit, ...status.progress.map(({ match }) => match)) + 1);
+  else wanted = Math.max(wanted, raft.leaderCompacted + 1);
   const target = Math.min(wanted, storage.durableApplied(group) + 1);
   if (target <= status.firstIndex) return 0;
   const isWorthwhile = target - status.firstIndex >= limits.compactEntriesMin || storage.logBytes(group) > keepBytes;

@@ -52,6 +52,7 @@ export class Raft {
   #leader: ReplicaId = NONE;
   /** Leader of this term, kept when `#leader` is cleared, to detect a second one (I1). */
   #leaderOfTerm: ReplicaId = NONE;
+  #leaderCompacted = 0;
 
   /** Ticks since the last message of the leader (follower), the campaign (candidate) or the quorum check (leader). */
   #electionElapsed = 0;
@@ -159,6 +160,11 @@ export class Raft {
       if (member.id !== this.id && (member.active || member.wasActive)) needed = Math.min(needed, member.match + 1);
     }
     return needed;
+  }
+
+  /** The last index that the sender of the latest append had dropped from its log. */
+  get leaderCompacted(): number {
+    return this.#leaderCompacted;
   }
 
   /** False for a joining replica until its first snapshot. */
@@ -677,6 +683,7 @@ export class Raft {
   }
 
   #handleAppend(append: Message): void {
+    this.#leaderCompacted = append.context;
     if (!this.hasMembership) {
       // A joining replica always starts from a snapshot: the founding membership is in no log entry. A snapshot of at
       // least the commit index includes this replica as a member.
@@ -895,6 +902,7 @@ export class Raft {
     append.logTerm = prevTerm;
     append.commit = this.#log.commit;
     append.entries = entries;
+    append.context = this.#log.firstIndex() - 1;
     this.#messages.push(append);
     member.sent(entries.length, entriesBytes(entries), append.commit);
     return true;

@@ -93,7 +93,7 @@ export interface Message {
   readonly reject: boolean;
   /** Rejected append: where the logs may agree. */
   readonly rejectHint: number;
-  /** heartbeat, readIndex and their responses: the read, 0: none. vote: 1 in a leadership transfer. */
+  /** heartbeat, readIndex and their responses: the read, 0: none. vote: 1 in a leadership transfer. append: the last compacted index. */
   readonly context: number;
 }
 

@@ -117,6 +117,12 @@ test('a replica that needs a snapshot catches up under steady load', () => {
   assert.ok(pair.node(1).storage.logBytes(GROUP) <= LIMITS.logKeepBytesMax, 'what it needed is not kept any longer');
 });
 
+test('a follower drops the entries that its leader has dropped', () => {
+  const pair = new Pair({ logKeepBytesMax: 1_000_000 });
+  pair.run(TRANSFER_TICKS * 4);
+  assert.ok(pair.node(2).storage.logBytes(GROUP) <= 3 * LIMITS.compactTicks * ENTRIES_PER_TICK * ENTRY_BYTES);
+});
+
 test('above the log limit of the node the transfer starts again', () => {
   const logKeepBytesNodeMax = 40_000;
   const pair = new Pair({ logKeepBytesNodeMax });
