@@ -1,7 +1,6 @@
 /**
  * Caches of one context that apply reads. MessageHeads has message rows without their texts: a cut looks at every message of the
- * window, and at no text. IdempotencyKeys saves negative lookups, which are expensive: nearly every key is new, and LevelDB
- * searches every level for it and compacts files for every miss.
+ * window, and at no text.
  */
 import { decodeMessageRow } from './message.ts';
 
@@ -72,51 +71,5 @@ export class MessageHeads {
     bytes.set(this.#bytes.subarray(from, this.#used));
     this.#bytes = bytes;
     this.#used -= from;
-  }
-}
-
-/** A keyed write: its entry in the ring of keys (idempotency.ts). */
-export interface RingEntry {
-  readonly stampMs: number;
-  readonly key: string;
-}
-
-/** Memory of one entry with a key of 36 characters, and about that of an empty cache. */
-const ENTRY_BYTES = 250;
-
-/** Idempotency keys of one context. */
-export class IdempotencyKeys {
-  /** By position in the ring. */
-  readonly #entries = new Map<number, RingEntry>();
-  /** Newest position of each key. */
-  readonly #positions = new Map<string, number>();
-
-  /** In bytes. */
-  get size(): number {
-    return (1 + this.#entries.size) * ENTRY_BYTES;
-  }
-
-  /** Whether every position from `oldest` to `newest` is cached. */
-  covers(oldest: number, newest: number): boolean {
-    return this.#entries.size === newest - oldest + 1;
-  }
-
-  positionOf(key: string): number | undefined {
-    return this.#positions.get(key);
-  }
-
-  at(position: number): RingEntry | undefined {
-    return this.#entries.get(position);
-  }
-
-  add(position: number, entry: RingEntry): void {
-    this.#entries.set(position, entry);
-    this.#positions.set(entry.key, Math.max(position, this.#positions.get(entry.key) ?? 0));
-  }
-
-  delete(position: number): void {
-    const key = this.#entries.get(position)?.key;
-    this.#entries.delete(position);
-    if (key !== undefined && this.#positions.get(key) === position) this.#positions.delete(key);
   }
 }

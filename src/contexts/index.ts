@@ -1,7 +1,7 @@
 /**
  * Pure state machine of conversations: a command in; rows, events and a reply out. Imports nothing outside this folder.
  */
-export { IdempotencyKeys, MessageHeads } from './apply-caches.ts';
+export { MessageHeads } from './apply-caches.ts';
 export { apply } from './apply.ts';
 export { ACKS_MAX, isTrimmed, trimmedBy } from './archive-marks.ts';
 export { ATTACHMENT_BYTES_MAX, decodePiece, decodeStoredAttachments, encodePiece, encodeStoredAttachments, findReferences, INLINE_BYTES, isWhole, PIECE_BYTES, pieceKey, readAttachment, referenceText, mediaTypeOf, storedAttachments } from './attachments.ts';
@@ -27,7 +27,6 @@ export { ANSWER_BYTES_MAX, projectView } from './fit-window.ts';
 export type { Projection, ProjectionElement, Segment } from './fit-window.ts';
 export { copyCommand } from './fork-source.ts';
 export type { CopiedMessage, ForkQuery, ForkSource } from './fork-source.ts';
-export { cacheKeys } from './idempotency.ts';
 export { decodeMessageHead, decodeMessageRow, encodeMessageRow, GIVEN_TIME_FORMAT, isGivenTime, messageTextLengths, PartRole, replacementKey, RoleKind, rowLinks, rowParts, formerKey } from './message.ts';
 export type { Link, MessageRow, NewMessage, PartInfo, Place } from './message.ts';
 export type { ContextEvent, DraftEnd, Outcome, Reply } from './outcome.ts';

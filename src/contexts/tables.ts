@@ -1,5 +1,5 @@
 /** Rows of contexts: the tables they live in, and how apply reads and writes them. */
-import type { IdempotencyKeys, MessageHeads } from './apply-caches.ts';
+import type { MessageHeads } from './apply-caches.ts';
 import type { ContextConfig, ContextHeader } from './context-record.ts';
 
 /**
@@ -56,8 +56,6 @@ export interface Rows {
   get(table: Table, context: string, key: RowKey): Uint8Array | undefined;
   /** Cached heads of the context's messages, for a cut of its window. */
   heads?(context: string): MessageHeads;
-  /** Cached idempotency keys of the context. */
-  keys?(context: string): IdempotencyKeys;
   /** Cached index of the client's message ids. */
   ids?(context: string): IdIndex | undefined;
 }

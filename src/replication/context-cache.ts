@@ -2,7 +2,8 @@
  * Per-node cache of the context state that apply and reads use: one entry a context, one LRU, one budget in bytes. It holds only
  * what the rows say, so any entry can be evicted at any time; a compact copy of its header and settings stays.
  */
-import { cacheKeys, type ContextConfig, type ContextHeader, decodeConfig, decodeHeader, encodeConfig, encodeHeader, IdempotencyKeys, MessageHeads, MessageIds, type Outcome } from '../contexts/index.ts';
+import { type ContextConfig, type ContextHeader, decodeConfig, decodeHeader, encodeConfig, encodeHeader, MessageHeads, MessageIds, type Outcome, type RowKey } from '../contexts/index.ts';
+import { isFiltered, KeyFilter } from './key-filter.ts';
 
 /** Entry of an LRU cache, in a list from the oldest to the newest. */
 interface Entry<T> {
@@ -194,16 +195,26 @@ export class CachedContext {
   header: ContextHeader | null | undefined;
   config: ContextConfig | undefined;
   heads: MessageHeads | null = null;
-  keys: IdempotencyKeys | null = null;
+  /** The entry has seen every write since the context was created. */
+  sawCreation = false;
+  keyed: KeyFilter | null = null;
+  openCall: KeyFilter | null = null;
+  /** The oldest row of the ring of idempotency keys, which every keyed write reads. */
+  ringRow: { readonly key: RowKey; readonly value: Uint8Array } | null = null;
   ids: MessageIds | null = null;
   /** Rendered messages of the context (RenderCache in the service room). */
   rendered: { readonly size: number } | null = null;
+
+  filter(table: 'keyed' | 'openCall'): KeyFilter {
+    return (this[table] ??= new KeyFilter(this.sawCreation));
+  }
 
   get size(): number {
     if (this.header === null) return ABSENT_BYTES;
     const { pinned, excluded, replacementExcluded } = this.header?.window ?? { pinned: [], excluded: [], replacementExcluded: [] };
     const lists = 8 * (pinned.length + excluded.length + replacementExcluded.length + (this.header?.untrimmed.length ?? 0));
-    return ENTRY_BYTES + lists + (this.config?.metadataText.length ?? 0) + (this.heads?.size ?? 0) + (this.keys?.size ?? 0) + (this.ids?.size ?? 0) + (this.rendered?.size ?? 0);
+    const keys = (this.keyed?.size ?? 0) + (this.openCall?.size ?? 0) + (this.ringRow?.value.length ?? 0);
+    return ENTRY_BYTES + lists + (this.config?.metadataText.length ?? 0) + (this.heads?.size ?? 0) + keys + (this.ids?.size ?? 0) + (this.rendered?.size ?? 0);
   }
 }
 
@@ -242,10 +253,6 @@ export class ContextCache extends LruCache<CachedContext> {
     return (this.entry(context).ids ??= new MessageIds());
   }
 
-  keys(context: string): IdempotencyKeys {
-    return (this.entry(context).keys ??= new IdempotencyKeys());
-  }
-
   /** Takes the result of a command on `context` into the cache. */
   applied(context: string, { header, headers, config, writes }: Outcome): void {
     for (const [other, changed] of headers ?? []) {
@@ -253,25 +260,26 @@ export class ContextCache extends LruCache<CachedContext> {
       entry.header = changed;
       this.keep(other, entry);
     }
+    const entry = this.entry(context);
+    if (entry.header === null && header !== null) Object.assign(entry, { sawCreation: true, keyed: null, openCall: null });
+    for (const { table, key, value } of writes) {
+      if (isFiltered(table) && value !== null) entry.filter(table).add(key);
+      else if (table === 'keyedRing' && key === entry.ringRow?.key) entry.ringRow = null;
+    }
     if (header === null) {
       if (writes.some(({ table, value }) => table === 'header' && value === null)) this.delete(context);
       return;
     }
-    const entry = this.entry(context);
     if (header.status === 'purged') Object.assign(entry, new CachedContext());
     // Earlier messages have changed.
     if (header.editedVersion !== (entry.header?.editedVersion ?? 0)) entry.heads = entry.rendered = null;
-    // All keys were forgotten.
-    if (header.clearedVersion !== (entry.header?.clearedVersion ?? 0)) entry.keys = null;
     entry.header = header;
     if (config !== null) entry.config = config;
-    const [first] = writes;
-    if (first?.table === 'message' && first.key === 1) entry.heads ??= new MessageHeads();
+    if (writes.find(({ table }) => table === 'message')?.key === 1) entry.heads ??= new MessageHeads();
     if (entry.heads !== null) {
       for (const { table, key, value } of writes) if (table === 'message' && typeof key === 'number' && value !== null) entry.heads.add(key, value);
       entry.heads.dropBefore(header.window.firstSeq);
     }
-    if (entry.keys !== null) cacheKeys(entry.keys, writes);
     entry.ids?.applied(writes, header.lastSeq);
     this.keep(context, entry);
   }

@@ -5,10 +5,11 @@
 import { crc32 } from 'node:zlib';
 import type { StateMachine } from '../../raft/ports.ts';
 import type { ConfState, Entry, GroupId, SnapshotMeta } from '../../raft/types.ts';
-import { COMMAND_FORMAT, apply, decodeCommand, decodeConfig, decodeHeader, formatOf, isTrimmed, replacementKey, stampOf, isVisible, type Command, type ContextConfig, type ContextEvent, type ContextHeader, type IdempotencyKeys, type MessageHeads, type MessageIds, type Reply, type RowKey, type Rows, type Table } from '../contexts/index.ts';
+import { COMMAND_FORMAT, apply, decodeCommand, decodeConfig, decodeHeader, formatOf, isTrimmed, replacementKey, stampOf, isVisible, type Command, type ContextConfig, type ContextEvent, type ContextHeader, type MessageHeads, type MessageIds, type Reply, type RowKey, type Rows, type Table } from '../contexts/index.ts';
 import { commandBytes, unpackCommand } from '../ingest/index.ts';
 import { DamageError, type Storage } from '../storage/index.ts';
 import { ContextCache } from './context-cache.ts';
+import { isFiltered } from './key-filter.ts';
 import { groupOf } from '../constants.ts';
 
 /** Rows with the content of clients. */
@@ -32,7 +33,7 @@ export interface MachineListener {
 export type DamageHandler = (group: GroupId, reason: string) => void;
 
 /** The part of Storage that the state machine needs. */
-export type StateRows = Pick<Storage, 'get' | 'put' | 'stateHash' | 'setStateHash'>;
+export type StateRows = Pick<Storage, 'get' | 'keys' | 'put' | 'stateHash' | 'setStateHash'>;
 
 /** Rows of one group, current to the last applied entry. */
 class GroupRows implements Rows {
@@ -54,10 +55,6 @@ class GroupRows implements Rows {
 
   ids(context: string): MessageIds {
     return this.cache.ids(context);
-  }
-
-  keys(context: string): IdempotencyKeys {
-    return this.cache.keys(context);
   }
 
   header(context: string): ContextHeader | undefined {
@@ -86,8 +83,27 @@ class GroupRows implements Rows {
   }
 
   get(table: Table, context: string, key: RowKey): Uint8Array | undefined {
+    if (isFiltered(table)) return this.filteredRow(table, context, key);
+    if (table === 'keyedRing') return this.ringRow(context, key);
     const row = this.storage.get(this.group, table, context, key);
     if (row === undefined && this.mustExist(table, context, key)) throw this.missing(table, context, key);
+    return row;
+  }
+
+  private filteredRow(table: 'keyed' | 'openCall', context: string, key: RowKey): Uint8Array | undefined {
+    const filter = this.cache.entry(context).filter(table);
+    if (filter.lacks(key)) return undefined;
+    const row = this.storage.get(this.group, table, context, key);
+    if (row === undefined) filter.noteMiss((range) => this.storage.keys(this.group, table, context, range));
+    return row;
+  }
+
+  private ringRow(context: string, key: RowKey): Uint8Array | undefined {
+    const entry = this.cache.entry(context);
+    if (entry.ringRow?.key === key) return entry.ringRow.value;
+    const row = this.storage.get(this.group, 'keyedRing', context, key);
+    // A copy, because an unwritten row is a view of shared memory.
+    if (row !== undefined) entry.ringRow = { key, value: new Uint8Array(row) };
     return row;
   }
 

@@ -1,13 +1,14 @@
 /** The context cache: what is read through it is what the rows say, whatever was evicted in between. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { setImmediate as turn } from 'node:timers/promises';
 import fc from 'fast-check';
 import { EntryType } from '../../raft/types.ts';
 import { groupOf } from '../../src/constants.ts';
-import { encodeCommand, type Command, type RowKey, type Table, type Write } from '../../src/contexts/index.ts';
+import { encodeCommand, setStamp, type Command, type RowKey, type Table, type Write } from '../../src/contexts/index.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
 import { Machine } from '../../src/replication/machine.ts';
-import { MemoryRows, append, compact, message, policy, put, text, user } from './contexts-fixture.ts';
+import { MemoryRows, append, call, compact, message, policy, put, result, text, user } from './contexts-fixture.ts';
 
 const CONTEXTS = ['a', 'b', 'c', 'd', ...Array.from({ length: 36 }, (_, i) => `e${i}`)];
 
@@ -24,6 +25,12 @@ class MemoryStorage {
   put(_group: number, { table, context, key, value }: Write): void {
     if (value === null) this.rows.delete(`${table}|${context}|${key}`);
     else this.rows.set(`${table}|${context}|${key}`, Uint8Array.from(value));
+  }
+
+  async keys(_group: number, table: Table, context: string, { after, limit }: { after: RowKey | null; limit: number }): Promise<RowKey[]> {
+    const prefix = `${table}|${context}|`;
+    const keys = [...this.rows.keys()].filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length));
+    return keys.sort().filter((key) => after === null || key > after).slice(0, limit);
   }
 
   stateHash(): number {
@@ -82,6 +89,49 @@ it('spares every read of a context that was used before', () => {
   const before = storage.reads;
   for (let i = 0; i < 20; i++) for (const context of CONTEXTS) run({ ...append([user()]), context });
   assert.equal(storage.reads, before);
+});
+
+it('pairs calls and replays keys as the rows say, across evictions, scans and expiry', async () => {
+  const name = fc.integer({ min: 0, max: 12 }).map(String);
+  const write = fc.tuple(name, name, fc.boolean()).map(([key, id, isCall]) => append([message(isCall ? 'assistant' : 'tool', [isCall ? call(id) : result(id)])], { key }));
+  const step = fc.oneof({ weight: 8, arbitrary: write }, { weight: 2, arbitrary: fc.constantFrom('evict' as const, 'scan' as const, 'scan' as const, 'wait' as const) });
+  await fc.assert(
+    fc.asyncProperty(fc.array(step, { maxLength: 120, size: 'max' }), async (steps) => {
+      const plain = new MemoryRows();
+      const { storage, machine } = machineWith();
+      let now = 0;
+      for (const given of [put(), ...steps]) {
+        if (given === 'evict') machine.cache.clear();
+        else if (given === 'scan') await turn();
+        else if (given === 'wait') now += 13 * 3_600_000;
+        else {
+          const data = Buffer.from(encodeCommand(given));
+          setStamp(data, now);
+          assert.deepEqual(machine.apply(groupOf('c'), { term: 1, index: 1, type: EntryType.normal, data }), plain.run(given, now).reply);
+        }
+      }
+      assert.deepEqual(storage.rows, plain.stored);
+    }),
+    { numRuns: 200, seed: 1 },
+  );
+});
+
+it('looks up no new call id or idempotency key, also after an eviction', async () => {
+  const { storage, machine, run } = machineWith();
+  let count = 0;
+  const readsOf = async (appends: number): Promise<number> => {
+    const before = storage.reads;
+    for (let i = 0; i < appends; i++) {
+      run(append([message('assistant', [call(`id${++count}`)])], { key: `key${count}` }));
+      await turn();
+    }
+    return storage.reads - before;
+  };
+  run(put());
+  assert.equal(await readsOf(70), 1, 'the oldest key of the ring');
+  machine.cache.clear();
+  await readsOf(5);
+  assert.equal(await readsOf(20), 0);
 });
 
 it('keeps header and settings of evicted contexts', () => {

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { AS_COUNTED, compactionDue } from '../../src/contexts/budget.ts';
-import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, type IdempotencyKeys, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Projection, projectView, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../src/contexts/index.ts';
+import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Projection, projectView, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../src/contexts/index.ts';
 import { REPLACEMENT_SPAN } from '../../src/contexts/message.ts';
 import { strip } from '../../src/contexts/skip-parts.ts';
 import { readWindow, RowSource, UnitSet } from '../../src/contexts/window-items.ts';
@@ -14,7 +14,7 @@ import { ContextCache } from '../../src/replication/context-cache.ts';
 import { append, call, compact, MemoryRows, message, policy, put, reasoning, result, text } from './contexts-fixture.ts';
 import type { Part } from './contexts-fixture.ts';
 
-/** Caches heads of messages and idempotency keys as a node does. */
+/** Caches heads of messages and their ids as a node does. */
 export class CachingRows extends MemoryRows {
   readonly cache: ContextCache;
 
@@ -25,10 +25,6 @@ export class CachingRows extends MemoryRows {
 
   heads(context: string): MessageHeads {
     return this.cache.heads(context);
-  }
-
-  keys(context: string): IdempotencyKeys {
-    return this.cache.keys(context);
   }
 
   ids(context: string): MessageIds {

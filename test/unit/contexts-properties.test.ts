@@ -59,34 +59,6 @@ describe('windows of generated conversations', () => {
     assert.ok(heads.get(1_000_001) !== undefined);
   });
 
-  it('keys are told apart without a read, and forgotten when they are old', () => {
-    const hour = 3_600_000;
-    const anyKeys = fc.array(fc.record({ key: fc.integer({ min: 0, max: 30 }), waitHours: fc.constantFrom(0, 0, 0, 1, 9, 25) }), { maxLength: 120, size: 'max' });
-    fc.assert(
-      fc.property(anyKeys, fc.nat(40), (given, lostAt) => {
-        const one = new MemoryRows();
-        const others = [new CachingRows(), new CachingRows(0), new CachingRows(4000)];
-        let now = 1_700_000_000_000;
-        for (const rows of [one, ...others]) rows.run(put(), now);
-        given.forEach(({ key, waitHours }, i) => {
-          now += waitHours * hour + 1;
-          if (i === lostAt) for (const rows of others) rows.cache.clear();
-          const command = append([message('user', [text()])], { key: `${key}` });
-          const { reply } = one.run(command, now);
-          for (const rows of others) assert.deepEqual(rows.run(command, now).reply, reply);
-        });
-        for (const rows of others) assert.deepEqual(rows.stored, one.stored);
-      }),
-      { numRuns: 60 },
-    );
-    const rows = new CachingRows();
-    rows.run(put());
-    for (let i = 0; i < 200; i++) rows.run(append([message('user', [text()])], { key: `${i}` }));
-    assert.deepEqual([rows.reads.get('keyed') ?? 0, rows.reads.get('keyedRing') ?? 0], [0, 0]);
-    rows.run(append([message('user', [text()])], { key: '7' }));
-    assert.equal(rows.reads.get('keyed'), 1);
-  });
-
   it('one batch or one by one: the same seqs, versions and pairs', () => {
     fc.assert(
       fc.property(fc.array(anyMessage, { minLength: 1, maxLength: 40, size: 'max' }), (messages) => {
