@@ -7,6 +7,8 @@ import { setFlagsFromString } from 'node:v8';
 // minute (docs/benchmarks.md).
 setFlagsFromString('--invocation-count-for-maglev=100');
 setFlagsFromString('--invocation-count-for-turbofan=200');
+// V8's collections of an idle heap discard the optimised code: the node would be cold after every quiet minute.
+setFlagsFromString('--memory-reducer-gc-count=0');
 // Saves a third of the start time. A directory that is not writable is no error.
 enableCompileCache(fileURLToPath(new URL('../node_modules/.cache/compile', import.meta.url)));
 
