@@ -83,6 +83,19 @@ export function rowTable(rows: readonly Row[], which: 'speed' | 'cost' | 'applic
   return table(columns.map(({ head }) => head), rows.map((row) => columns.map(({ cell }) => cell(row))));
 }
 
+/** The main figures of a scenario in one table. `ratios` name rows by load and subject. */
+export function briefTable(rows: readonly Row[], ratios: readonly Ratio[]): string {
+  const ratioOf = ({ point, subject }: Row): Range | null => ratios.find(({ label, yardstick }) => label === point.label && yardstick === subject)?.throughput ?? null;
+  const columns = [
+    ...NAMES,
+    ...pick('/s', '±', 'p50 ms', 'p99', 'errors'),
+    known('CPU ms', (row) => row.application?.totalCpuMs ?? row.cpuPer1000),
+    { head: 'fastpaca against it', cell: (row: Row) => rangeCell(ratioOf(row)), has: (row: Row) => ratioOf(row) !== null },
+  ].filter(({ has }) => rows.some(has));
+  const isRepeated = (row: Row, i: number): boolean => rows[i - 1]?.point.label === row.point.label;
+  return table(columns.map(({ head }) => head), rows.map((row, i) => columns.map(({ head, cell }) => (head === 'load' && isRepeated(row, i) ? '' : cell(row)))));
+}
+
 /** How the product stands against each yardstick; '' where there is none. */
 export function ratioTable(ratios: readonly Ratio[]): string {
   if (ratios.length === 0) return '';
