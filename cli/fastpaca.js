@@ -13,7 +13,18 @@ const installed = ['../node_modules/node/bin/node', '../bin/node'].map(pathTo).f
 // Halves the time to start. Node 20 has none.
 module.enableCompileCache?.();
 if (!existsSync(pathTo('src/main.ts'))) {
-  await import('./dist/cli/src/main.js');
+  // Of the packages @fastpaca/cli and fastpaca.
+  const compiled = ['./dist/cli/src/main.js', '../dist/fastpaca.js'].find((path) => existsSync(pathTo(path)));
+  const [major, minor] = process.versions.node.split('.').map(Number);
+  if (major < 20 || (major === 20 && minor < 12)) {
+    process.stderr.write(`fastpaca: needs Node 22.19, 24 or newer (20.12 without the server), and this is ${process.versions.node}.\n`);
+    process.exitCode = 1;
+  } else if (compiled === undefined) {
+    process.stderr.write('fastpaca: this package was not built. Install a git URL without --ignore-scripts and --global, or install the file of npm pack.\n');
+    process.exitCode = 1;
+  } else {
+    await import(compiled);
+  }
 } else if (Number.parseInt(process.versions.node) >= NODE_MIN) {
   await import('./src/main.ts');
 } else if (installed !== undefined) {

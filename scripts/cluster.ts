@@ -1,5 +1,5 @@
 /**
- * `npm run cluster`: starts a cluster on this machine. Each node is a process with its own data directory and log file.
+ * `npm run cluster` and `fastpaca cluster start`: starts a cluster on this machine. Each node is a process with its own data directory and log file.
  *
  *   npm run cluster -- [--nodes 3] [--zones N] [--base-port 4000] [--dir data/cluster] [--fresh] [--restart]
  */
@@ -9,9 +9,17 @@ import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync } from
 import { createServer } from 'node:net';
 import { join, relative, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
+import { PROGRAM_ARGUMENTS } from '../cli/src/installation.ts';
+import { takeSettings } from '../src/admin/index.ts';
 import { VARIABLES } from '../src/config.ts';
+import { messageOf } from '../src/errors.ts';
+import { loadSharedSettings, USAGE } from './cluster-settings.ts';
 
 const ROOT = resolve(import.meta.dirname, '..');
+/** Run by `fastpaca`, which works in the current folder and reads its .env. */
+const IS_PROGRAM = process.argv.includes('--dotenv');
+const NODE_FOLDER = IS_PROGRAM ? process.cwd() : ROOT;
+const NODE_ARGUMENTS = IS_PROGRAM ? [...PROGRAM_ARGUMENTS, 'start'] : ['src/main.ts'];
 const HOST = '127.0.0.1';
 const NODES_MAX = 16;
 const READY_TIMEOUT_MS = 60_000;
@@ -24,6 +32,7 @@ interface Options {
   readonly nodes: number;
   /** Zones that the nodes are spread over; 0: each node is a zone of its own. */
   readonly zones: number;
+  readonly host: string;
   readonly basePort: number;
   readonly dir: string;
   readonly fresh: boolean;
@@ -47,15 +56,21 @@ let stopping = false;
 
 process.on('SIGINT', () => void stop(0));
 process.on('SIGTERM', () => void stop(0));
+// The nodes are detached, and would outlive a closed terminal.
+if (IS_PROGRAM) process.on('SIGHUP', () => void (stopping || stop(0)));
 await main();
 
 async function main(): Promise<void> {
   for (const node of nodes) {
     if (await portIsFree(node.port)) continue;
-    fail(`Port ${node.port} is in use, so ${node.name} cannot listen there. Stop what uses it (is a cluster running already?) or choose others with --base-port.`);
+    fail(`Port ${node.port} is in use, so ${node.name} cannot listen there. Stop what uses it (is a cluster running already?) or choose others with ${IS_PROGRAM ? '--port' : '--base-port'}.`);
   }
-  if (options.fresh) removeData();
-  mkdirSync(options.dir, { recursive: true });
+  try {
+    if (options.fresh) removeData();
+    mkdirSync(options.dir, { recursive: true });
+  } catch (error) {
+    fail(`Cannot keep data in ${options.dir}: ${messageOf(error)}`);
+  }
   const started = performance.now();
   for (const node of nodes) start(node);
   console.log(`Starting ${nodes.length} nodes; data and logs are in ${shown(options.dir)}`);
@@ -67,13 +82,21 @@ async function main(): Promise<void> {
 }
 
 function readOptions(): Options {
+  if (process.argv.includes('--help') || process.argv.includes('-h')) {
+    process.stdout.write(USAGE);
+    process.exit(0);
+  }
   try {
+    const { settings, others } = takeSettings(process.argv.slice(2));
+    const shared = IS_PROGRAM || Object.keys(settings).length > 0 ? loadSharedSettings(settings, IS_PROGRAM) : null;
     const { values } = parseArgs({
+      args: others,
       options: {
+        dotenv: { type: 'boolean' },
         nodes: { type: 'string', default: '3' },
         zones: { type: 'string', default: '0' },
-        'base-port': { type: 'string', default: VARIABLES.PORT.defaultText },
-        dir: { type: 'string', default: join('data', 'cluster') },
+        'base-port': { type: 'string', default: String(shared?.port ?? VARIABLES.PORT.defaultText) },
+        dir: { type: 'string', default: join(shared?.dataDir ?? 'data', 'cluster') },
         fresh: { type: 'boolean', default: false },
         restart: { type: 'boolean', default: false },
       },
@@ -86,30 +109,33 @@ function readOptions(): Options {
     const nodes = number('nodes', 1, NODES_MAX);
     const zones = number('zones', 0, nodes);
     const basePort = number('base-port', 1, 65_535 - nodes + 1);
-    return { nodes, zones, basePort, dir: resolve(values.dir), fresh: values.fresh, restart: values.restart };
+    return { nodes, zones, host: shared?.host ?? HOST, basePort, dir: resolve(values.dir), fresh: values.fresh, restart: values.restart };
   } catch (error) {
+    if (IS_PROGRAM) fail(`${messageOf(error)}\n'fastpaca cluster start --help' lists the options.`);
     fail(`${error instanceof Error ? error.message : String(error)}\nKnown: --nodes N, --zones N, --base-port PORT, --dir DIRECTORY, --fresh (delete the data first), --restart (start a dead node again).`);
   }
 }
 
-function describeNodes({ nodes, zones, basePort, dir }: Options): Node[] {
+function describeNodes({ nodes, zones, host, basePort, dir }: Options): Node[] {
+  const reached = host === '0.0.0.0' || host === '::' ? HOST : host;
+  const address = reached.includes(':') ? `[${reached}]` : reached;
   const ports = Array.from({ length: nodes }, (_, at) => basePort + at);
   return ports.map((port, at) => {
     const name = `node-${at + 1}`;
     const dataDir = join(dir, name);
     return {
       name,
-      url: `http://${HOST}:${port}`,
+      url: `http://${address}:${port}`,
       port,
       dataDir,
       logFile: `${dataDir}.log`,
       settings: {
         PORT: String(port),
-        FASTPACA_HOST: HOST,
-        FASTPACA_ADVERTISE: `${HOST}:${port}`,
+        FASTPACA_HOST: host,
+        FASTPACA_ADVERTISE: `${address}:${port}`,
         FASTPACA_NODE_NAME: name,
         FASTPACA_RAFT_DATA_DIR: dataDir,
-        ...(nodes === 1 ? {} : { FASTPACA_CLUSTER_SEED: ports.map((seed) => `${HOST}:${seed}`).join(',') }),
+        ...(nodes === 1 ? {} : { FASTPACA_CLUSTER_SEED: ports.map((seed) => `${address}:${seed}`).join(',') }),
         FASTPACA_CLUSTER_SIZE: String(nodes),
         ...(zones === 0 ? {} : { FASTPACA_ZONE: `zone-${(at % zones) + 1}` }),
       },
@@ -121,8 +147,8 @@ function describeNodes({ nodes, zones, basePort, dir }: Options): Node[] {
 function start(node: Node): void {
   const log = openSync(node.logFile, 'a');
   // Detached: a Ctrl-C in the terminal reaches this process only, which then stops the nodes in order, once.
-  const child = spawn(process.execPath, ['src/main.ts'], {
-    cwd: ROOT,
+  const child = spawn(process.execPath, NODE_ARGUMENTS, {
+    cwd: NODE_FOLDER,
     env: { ...process.env, ...node.settings },
     stdio: ['ignore', log, log],
     detached: true,
@@ -151,7 +177,7 @@ function died(node: Node, how: string): void {
   const settings = Object.entries(node.settings).map(([name, value]) => `${name}=${quoted(value)}`);
   const inherited = Object.keys(VARIABLES).filter((name) => process.env[name] !== undefined && !(name in node.settings));
   const asHere = inherited.length === 0 ? '' : `, with ${inherited.join(', ')} set as here`;
-  console.error(`The others go on. To start it again (then it is yours to stop)${asHere}:\n  cd ${quoted(ROOT)} && ${settings.join(' ')} ${quoted(process.execPath)} src/main.ts >> ${quoted(node.logFile)} 2>&1 &\n`);
+  console.error(`The others go on. To start it again (then it is yours to stop)${asHere}:\n  cd ${quoted(NODE_FOLDER)} && ${settings.join(' ')} ${[process.execPath, ...NODE_ARGUMENTS].map(quoted).join(' ')} >> ${quoted(node.logFile)} 2>&1 &\n`);
 }
 
 async function restart(node: Node): Promise<void> {
@@ -233,8 +259,8 @@ function removeData(): void {
 function portIsFree(port: number): Promise<boolean> {
   return new Promise((answer) => {
     const probe = createServer();
-    probe.once('error', () => answer(false));
-    probe.listen(port, HOST, () => probe.close(() => answer(true)));
+    probe.once('error', (error: NodeJS.ErrnoException) => (error.code === 'EADDRINUSE' ? answer(false) : fail(`Cannot listen: ${error.message}`)));
+    probe.listen(port, options.host, () => probe.close(() => answer(true)));
   });
 }
 
@@ -255,7 +281,7 @@ function walkthrough(): string {
     -d '{"message":{"role":"user","parts":[{"type":"text","text":"Where is my order?"}]}}'
   curl ${third?.url}/v1/contexts/demo/context${key}
 
-Then open ${first?.url} in a browser to see the cluster and this conversation.
+Then open ${first?.url}/console/ in a browser to see the cluster and this conversation.
 `;
 }
 
@@ -278,6 +304,6 @@ function quoted(text: string): string {
 }
 
 function fail(message: string): never {
-  console.error(message);
-  process.exit(1);
+  console.error(IS_PROGRAM ? `fastpaca: ${message}` : message);
+  process.exit(IS_PROGRAM ? 2 : 1);
 }

@@ -1,6 +1,6 @@
 /** Constants of the stored data and of the protocol between nodes. Existing disks cannot be read with other values. */
-import { readFileSync } from 'node:fs';
 import { crc32 } from 'node:zlib';
+import manifest from '../package.json' with { type: 'json' };
 import { ApiError } from './errors.ts';
 
 /** Number of data groups. */
@@ -31,6 +31,5 @@ export const WIRE_FORMAT_MIN = 1;
 /** Upgrade header of connections between nodes. Changes with the handshake that negotiates the wire format. */
 export const PEER_PROTOCOL = 'fastpaca-peer';
 
-const manifest = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8')) as { readonly version: string };
 /** Version of this program. */
 export const PROGRAM_VERSION = manifest.version;

@@ -2,7 +2,7 @@
  * Process lifecycle: command line, signals, start, restart and exit. Exit codes: 0 after a clean stop; 1 after a failure, also
  * of --check or --restore; 2 if the command line, the configuration or the data prevent the start.
  */
-import { checkCommand, loadEnvironment, placedMessage, readArguments, restoreCommand, USAGE, type CommandResult, type Environment } from './admin/index.ts';
+import { checkCommand, createTerminalLogger, loadEnvironment, localUrl, placedMessage, readArguments, restoreCommand, type CommandResult, type Environment, type Settings } from './admin/index.ts';
 import { ConfigError, loadConfig } from './config.ts';
 import type { Config } from './config.ts';
 import { PROGRAM_VERSION } from './constants.ts';
@@ -18,13 +18,13 @@ export async function main(): Promise<void> {
   const invocation = readArguments(process.argv.slice(2));
   switch (invocation.do) {
     case 'start':
-      return start(exitOnProblems(environmentOf(invocation), 2));
+      return start(exitOnProblems(environmentOf(invocation), 2), invocation.pretty);
     case 'check':
       return end(await checkCommand(environmentOf(invocation)));
     case 'restore':
       return end(await restoreCommand(invocation.from, exitOnProblems(environmentOf(invocation), 1).variables));
     case 'help':
-      process.stdout.write(USAGE);
+      process.stdout.write(invocation.text);
       return;
     case 'version':
       process.stdout.write(`fastpaca ${PROGRAM_VERSION}\n`);
@@ -35,8 +35,8 @@ export async function main(): Promise<void> {
   }
 }
 
-function environmentOf({ dotenv }: { readonly dotenv: boolean }): Environment {
-  return loadEnvironment(process.env, { execArgv: process.execArgv, dotenv });
+function environmentOf({ dotenv, settings }: { readonly dotenv: boolean; readonly settings: Settings }): Environment {
+  return loadEnvironment(process.env, { execArgv: process.execArgv, dotenv, settings });
 }
 
 function exitOnProblems(environment: Environment, code: number): Environment {
@@ -50,7 +50,7 @@ function end({ out, err, code }: CommandResult): void {
   process.exitCode = code;
 }
 
-async function start(environment: Environment): Promise<void> {
+async function start(environment: Environment, pretty: boolean): Promise<void> {
   let config;
   try {
     config = loadConfig(environment.variables);
@@ -59,7 +59,9 @@ async function start(environment: Environment): Promise<void> {
     process.stderr.write(`fastpaca: ${placedMessage(environment, error)}\n`);
     process.exit(2);
   }
-  const logger = createLogger({ level: config.logLevel, node: config.nodeName });
+  const logger = pretty
+    ? createTerminalLogger(config, environment.variables['FASTPACA_LOG_LEVEL'] ? config.logLevel : 'warn')
+    : createLogger({ level: config.logLevel, node: config.nodeName });
   for (const file of environment.files) logger.info({ type: 'env_file', file }, 'environment file read');
   for (const reason of environment.warnings) logger.warn({ type: 'setting_overridden', reason }, 'setting overridden');
   warnIfOpen(config, logger, process.env['NODE_ENV'] === 'production');
@@ -120,6 +122,7 @@ class Runner {
     const { Node } = await import('./node.ts');
     try {
       this.node = await Node.start(this.config, this.logger, { fatal: (error) => this.fail(error, 'fatal'), restart: () => this.restart() });
+      this.logger.info({ type: 'console', url: `${localUrl(this.config)}/console/` }, 'console available');
     } catch (error) {
       if (!(error instanceof StartError)) throw error;
       this.logger.error({ type: 'start_refused', reason: error.message }, error.message);

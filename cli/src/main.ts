@@ -1,9 +1,9 @@
 /** Entry of `fastpaca`: puts the commands together and runs one. */
-import { readFileSync } from 'node:fs';
 import { Command, CommanderError, type Argument } from 'commander';
 import { addCompletion } from './completion.ts';
 import { addConnectionOptions } from './connection.ts';
 import { ExitCode, failureOf } from './errors.ts';
+import { VERSION } from './installation.ts';
 import { append } from './commands/append.ts';
 import { backupCommand } from './commands/backup.ts';
 import { cluster } from './commands/cluster.ts';
@@ -30,6 +30,7 @@ const COMMANDS: Readonly<Record<string, readonly ((program: Command) => void)[]>
 
 const EXAMPLES = `
 Examples:
+  fastpaca start                            run a store with its console
   fastpaca ls --metadata user_id=u-17       the newest conversations of a user
   fastpaca show support-17                  read one
   fastpaca window support-17 --explain      what the model sees, and why
@@ -39,7 +40,7 @@ Exit codes: 0 done, 1 refused, 2 invalid command, 3 no answer.`;
 
 const program = new Command('fastpaca')
   .description('Conversations and cluster of a Fastpaca Context Store.')
-  .version(versionOf(), '--version', 'print the version')
+  .version(VERSION, '--version', 'print the version')
   .helpOption('-h, --help', 'explain a command')
   .helpCommand(false)
   .configureHelp({ showGlobalOptions: true, subcommandTerm: (command) => [command.name(), ...command.registeredArguments.map(argumentTerm)].join(' ') })
@@ -72,11 +73,4 @@ try {
 function argumentTerm(argument: Argument): string {
   const name = `${argument.name()}${argument.variadic ? '...' : ''}`;
   return argument.required ? `<${name}>` : `[${name}]`;
-}
-
-function versionOf(): string {
-  // The compiled code lies deeper.
-  const path = import.meta.url.endsWith('.ts') ? '../package.json' : '../../../package.json';
-  const { version } = JSON.parse(readFileSync(new URL(path, import.meta.url), 'utf8')) as { readonly version: string };
-  return version;
 }

@@ -8,6 +8,7 @@ import { parseArgs, parseEnv } from 'node:util';
 import { intendedVariable, VARIABLES, type ConfigError } from '../config.ts';
 import { messageOf } from '../errors.ts';
 import { parseEnvFile, type Assignment } from './env-file.ts';
+import { optionOf, type Settings } from './setting-options.ts';
 
 const FILE_BYTES_MAX = 1024 * 1024;
 /** Reported per file: one of another kind has a fault in every line. */
@@ -24,7 +25,7 @@ export interface Environment {
   readonly variables: Variables;
   /** Paths of the files that were read. */
   readonly files: string[];
-  /** File and line of each variable that has its value from there. */
+  /** File and line, or option, of each variable that has its value from there. */
   readonly places: Map<string, string>;
   /** They prevent a start. */
   readonly problems: string[];
@@ -37,10 +38,13 @@ interface Sources {
   readonly execArgv: readonly string[];
   /** Read `.env` of the working directory. */
   readonly dotenv: boolean;
+  /** From the command line. They win over all others. */
+  readonly settings?: Settings;
 }
 
 /** Changes `variables` in place. Real variables win over files, and later files over earlier ones. */
-export function loadEnvironment(variables: Variables, { execArgv, dotenv }: Sources): Environment {
+export function loadEnvironment(variables: Variables, sources: Sources): Environment {
+  const { execArgv, dotenv, settings = {} } = sources;
   const environment: Environment = { variables, files: [], places: new Map(), problems: [], warnings: [] };
   const ofNode = filesOfNode(execArgv);
   const credentials = variables['CREDENTIALS_DIRECTORY'];
@@ -50,7 +54,15 @@ export function loadEnvironment(variables: Variables, { execArgv, dotenv }: Sour
     ...ofNode,
   ]);
   const assignments = [...paths].flatMap((path) => readAssignments(environment, path, ofNode.includes(path)));
-  assign(environment, assignments);
+  Object.assign(variables, settings);
+  for (const name of Object.keys(settings)) environment.places.set(name, optionOf(name));
+  const remaining = assignments.filter(({ name }) => !Object.hasOwn(settings, name));
+  assign(environment, remaining);
+  // Unlike a variable, an option cannot be meant for another program.
+  const database = ['DATABASE_URL', 'FASTPACA_POSTGRES_URL'].find((name) => name in settings);
+  if (database !== undefined && !variables['FASTPACA_ARCHIVER_ENABLED']) {
+    environment.problems.push(`${optionOf(database)} has no effect without --archiver-enabled.`);
+  }
   return environment;
 }
 

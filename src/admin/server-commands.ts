@@ -2,19 +2,22 @@
 import { parseArgs } from 'node:util';
 import { ConfigError, loadConfig } from '../config.ts';
 import type { Environment } from './environment.ts';
+import { describeSettings, takeSettings, type Settings } from './setting-options.ts';
 
 type Invocation =
-  | { readonly do: 'help' | 'version' }
-  | { readonly do: 'start' | 'check'; readonly dotenv: boolean }
-  | { readonly do: 'restore'; readonly from: string; readonly dotenv: boolean }
+  | { readonly do: 'help'; readonly text: string }
+  | { readonly do: 'version' }
+  | { readonly do: 'start' | 'check'; readonly dotenv: boolean; readonly settings: Settings; readonly pretty: boolean }
+  | { readonly do: 'restore'; readonly from: string; readonly dotenv: boolean; readonly settings: Settings }
   | { readonly do: 'refuse'; readonly reason: string };
 
-export const USAGE = `Usage: node src/main.ts [--dotenv] [--check | --restore FROM | --help | --version]
+const USAGE = `Usage: node src/main.ts [--dotenv] [settings] [--check | --restore FROM | --help | --version]
 
 Starts one node of Fastpaca Context Store. It is configured by environment variables;
 fastpaca.example.env lists them all.
 
   --dotenv   also read .env of the working directory, as npm start does; the environment wins
+  --pretty   print addresses and problems as text instead of a log of JSON lines
   --check    validate the configuration, the data directory and the TLS files, and print
              one line for each problem that would prevent a start; exit with 0 or 1
   --restore FROM
@@ -25,21 +28,42 @@ fastpaca.example.env lists them all.
   --version  print the version
 `;
 
+const START_USAGE = `Usage: fastpaca start [--cluster | --check | --restore FROM] [settings]
+
+Run a store with its console in this folder, until Ctrl-C.
+
+  --cluster       run three nodes; 'fastpaca cluster start --help' has more
+  --check         only report what would prevent the start
+  --restore FROM  only make a new cluster from a backup or a data directory
+  --json          log JSON lines; the default without a terminal
+  --pretty        print addresses and problems as text; the default on a terminal
+`;
+
 export function readArguments(argv: readonly string[]): Invocation {
   try {
+    const { settings, others } = takeSettings(argv);
     const { values } = parseArgs({
-      args: [...argv],
+      args: others,
       strict: true,
-      options: { dotenv: { type: 'boolean' }, check: { type: 'boolean' }, restore: { type: 'string' }, help: { type: 'boolean', short: 'h' }, version: { type: 'boolean' } },
+      options: {
+        dotenv: { type: 'boolean' },
+        pretty: { type: 'boolean' },
+        check: { type: 'boolean' },
+        restore: { type: 'string' },
+        help: { type: 'boolean', short: 'h' },
+        'help-start': { type: 'boolean' },
+        version: { type: 'boolean' },
+      },
     });
-    if (values.help === true) return { do: 'help' };
+    if (values.help === true) return { do: 'help', text: `${USAGE}\n${describeSettings()}` };
+    if (values['help-start'] === true) return { do: 'help', text: `${START_USAGE}\n${describeSettings()}` };
     if (values.version === true) return { do: 'version' };
     const dotenv = values.dotenv === true;
     if (values.restore !== undefined) {
       if (values.check === true || values.restore === '') return { do: 'refuse', reason: '--restore takes one directory and no other option; --help lists the options' };
-      return { do: 'restore', from: values.restore, dotenv };
+      return { do: 'restore', from: values.restore, dotenv, settings };
     }
-    return { do: values.check === true ? 'check' : 'start', dotenv };
+    return { do: values.check === true ? 'check' : 'start', dotenv, settings, pretty: values.pretty === true };
   } catch (error) {
     // The first sentence of parseArgs says what is wrong.
     const reason = error instanceof Error ? (error.message.split(/\. |\n/)[0] ?? '') : String(error);

@@ -3,28 +3,13 @@
  * policy allows no request to another server and no code but these files.
  */
 import { createHash } from 'node:crypto';
-import { readdirSync, readFileSync } from 'node:fs';
-import { stripTypeScriptTypes } from 'node:module';
 import { extname } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { ApiError } from '../errors.ts';
+import { consoleFiles } from './console-files.ts';
 
-const ROOT = new URL('../../', import.meta.url);
-/** Names of index.html's import map, and the files of the packages. */
-const LIBRARIES: Readonly<Record<string, string>> = {
-  'preact.mjs': 'preact/dist/preact.mjs',
-  'hooks.mjs': 'preact/hooks/dist/hooks.mjs',
-  'htm.mjs': 'htm/dist/htm.mjs',
-  'htm-preact.mjs': 'htm/preact/index.mjs',
-  'signals-core.mjs': '@preact/signals-core/dist/signals-core.mjs',
-  'signals.mjs': '@preact/signals/dist/signals.mjs',
-  'uplot.mjs': 'uplot/dist/uPlot.esm.js',
-  'uplot.css': 'uplot/dist/uPlot.min.css',
-};
 const TYPES: Readonly<Record<string, string>> = { '.html': 'text/html; charset=utf-8', '.css': 'text/css; charset=utf-8', '.svg': 'image/svg+xml', '.ts': 'text/javascript; charset=utf-8', '.mjs': 'text/javascript; charset=utf-8' };
-/** The client's modules that the console loads. */
-const CLIENT = /^(?!ai-sdk|api|claude|history|lang|mastra|openai).*\.ts$/;
 const IMPORT_MAP = /<script type="importmap">(.*?)<\/script>/;
 
 interface Asset {
@@ -34,29 +19,17 @@ interface Asset {
   readonly etag: string;
 }
 
-/** Paths below /console/ and their files. */
-function filesOf(): ReadonlyMap<string, URL> {
-  const pages = readdirSync(new URL('console/', ROOT), { recursive: true, encoding: 'utf8' }).filter((name) => extname(name) in TYPES);
-  const client = readdirSync(new URL('sdk/src/', ROOT)).filter((name) => CLIENT.test(name));
-  return new Map([
-    ...pages.map((name) => [name, new URL(`console/${name}`, ROOT)] as const),
-    ...client.map((name) => [`client/${name}`, new URL(`sdk/src/${name}`, ROOT)] as const),
-    ...Object.entries(LIBRARIES).map(([name, path]) => [`lib/${name}`, new URL(`node_modules/${path}`, ROOT)] as const),
-  ]);
-}
-
 /** Serves /console/. Files are read at their first request. */
 export function mountConsole(app: FastifyInstance): void {
-  const files = filesOf();
+  const files = consoleFiles();
   const assets = new Map<string, Asset>();
-  const page = readFileSync(new URL('console/index.html', ROOT), 'utf8');
+  const page = files.get('index.html')?.() ?? '';
   const importMap = IMPORT_MAP.exec(page)?.[1] ?? '';
   const policy = policyOf(importMap);
   const textOf = (path: string): string => {
-    const url = files.get(path);
-    if (url === undefined) throw new ApiError('not_found', `The console has no file ${JSON.stringify(path)}. It begins at /console/.`);
-    const text = readFileSync(url, 'utf8');
-    return path.endsWith('.ts') ? withoutTypes(text) : text;
+    const read = files.get(path);
+    if (read === undefined) throw new ApiError('not_found', `The console has no file ${JSON.stringify(path)}. It begins at /console/.`);
+    return read();
   };
   const contentOf = (path: string): string => {
     if (path === 'index.html') return page.replace('<!-- modules -->', () => preloads(importMap, textOf));
@@ -98,17 +71,6 @@ function preloads(importMap: string, textOf: (path: string) => string): string {
     }
   }
   return [...modules].map((path) => `<link rel="modulepreload" href="${path}">`).join('\n');
-}
-
-/** Node warns that the function is new; its version is pinned, and operators should not see this. */
-function withoutTypes(code: string): string {
-  const { emitWarning } = process;
-  process.emitWarning = () => undefined;
-  try {
-    return stripTypeScriptTypes(code);
-  } finally {
-    process.emitWarning = emitWarning;
-  }
 }
 
 function send({ type, body, compressed, etag }: Asset, { headers }: FastifyRequest, reply: FastifyReply): FastifyReply {

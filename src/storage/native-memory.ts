@@ -17,8 +17,10 @@ export function boundNativeMemory(): void {
   if (process.platform !== 'linux') return;
   // LevelDB would map up to 1,000 tables, and scans would make all of them resident.
   // Without maps it reads through its bounded block cache.
-  const addon = Object.keys(createRequire(import.meta.url).cache).find((path) =>
-    /classic[-_]level[^/]*\.node$/.test(path));
+  const { cache } = createRequire(import.meta.url);
+  const key = Object.keys(cache).find((path) => /classic[-_]level[^/]*\.node$/.test(path));
+  // In the binary, the file has another name than its key.
+  const addon = cache[key ?? '']?.filename;
   if (addon !== undefined) findFunction(addon, SET_MMAP_LIMIT)?.(0n);
   // glibc keeps the pages of freed buffers and memtables.
   const trim = findFunction(null, 'malloc_trim');

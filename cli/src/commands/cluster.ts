@@ -4,6 +4,7 @@ import { InvalidArgumentError, type Command } from 'commander';
 import type { components } from '../../../sdk/src/api.ts';
 import type { Call } from '../../../sdk/src/index.ts';
 import { connect, isJson } from '../connection.ts';
+import { passedOptions, passOptions, runServer } from '../server.ts';
 import { counted, print, printJson, style, table } from '../terminal.ts';
 
 /** Further groups and rows are only counted. */
@@ -15,6 +16,9 @@ type Row = Readonly<Record<string, unknown>>;
 
 export function cluster(program: Command): void {
   const group = program.command('cluster').description('show and change the nodes of the cluster').helpCommand(false);
+
+  const start = group.command('start').description('run three nodes in this folder');
+  passOptions(start).action(() => runServer('cluster', passedOptions(start)));
 
   const status = group.command('status').description('nodes, groups, and changes in progress');
   status.action(async () => {

@@ -1,0 +1,53 @@
+/** Runs the server in this process, so that signals and the exit code are those of the server. */
+import type { Command } from 'commander';
+import { CliError, ExitCode } from './errors.ts';
+import { ENTRIES, type Entries } from './installation.ts';
+
+/** Options of all commands that describe a client, and those of a node in their place. */
+const CLIENT_OPTIONS = {
+  url: '--host and --port',
+  ca: '--tls-ca',
+  cert: '--tls-cert',
+  key: '--tls-key',
+};
+
+export async function runServer(entry: keyof Entries, args: readonly string[]): Promise<void> {
+  const load = ENTRIES[entry];
+  if (load === null) {
+    throw new CliError(
+      ExitCode.usage,
+      `this installation cannot run a ${entry}: use the package 'fastpaca', the binary or a checkout`,
+    );
+  }
+  checkNode(process.versions.node);
+  process.argv = [...process.argv.slice(0, 2), '--dotenv', ...args];
+  await load();
+}
+
+/** Leaves the options and the help of a command to the server, which knows the settings. */
+export function passOptions(command: Command): Command {
+  return command.helpOption(false).allowUnknownOption().allowExcessArguments();
+}
+
+/** Arguments of such a command, with those that were taken for options of all commands. */
+export function passedOptions(command: Command): string[] {
+  const isGiven = (name: string): boolean =>
+    command.getOptionValueSourceWithGlobals(name) === 'cli';
+  for (const [name, instead] of Object.entries(CLIENT_OPTIONS)) {
+    if (!isGiven(name)) continue;
+    throw new CliError(ExitCode.usage, `--${name} is for clients; a node takes ${instead}`);
+  }
+  const { apiKey } = command.optsWithGlobals<{ readonly apiKey?: string }>();
+  return [...command.args, ...(isGiven('apiKey') ? [`--api-key=${apiKey}`] : [])];
+}
+
+/** The other commands also run on Node 20. */
+function checkNode(version: string): void {
+  const [major = 0, minor = 0] = version.split('.').map(Number);
+  if (major >= 24 || (major === 22 && minor >= 19)) return;
+  throw new CliError(
+    ExitCode.usage,
+    `the server needs Node 22.19, 24 or newer, and this is ${version}. ` +
+      "Upgrade Node, or run 'npm install node@26' here: 'npx fastpaca' then uses that one.",
+  );
+}

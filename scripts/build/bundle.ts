@@ -1,0 +1,79 @@
+/**
+ * Compiles command line, server, console and their libraries to one flat folder of modules, which
+ * read no file beside them. Parts that the source loads on demand stay modules of their own.
+ */
+import { basename, dirname, join } from 'node:path';
+import { build, type Plugin } from 'rolldown';
+import { consoleFiles, LIBRARIES } from '../../src/http/console-files.ts';
+
+export const ROOT = join(import.meta.dirname, '../..');
+/** Optional addons, which ws and pg look for. */
+const OPTIONAL = ['bufferutil', 'utf-8-validate', 'pg-native'];
+const THREAD = /new URL\('(\.\/[\w-]+\.ts)', import\.meta\.url\)/g;
+
+interface Options {
+  /** Packages that stay outside. */
+  readonly external?: readonly string[];
+  /** Code in the place of files, by their paths from the root. */
+  readonly replaced?: Readonly<Record<string, string>>;
+}
+
+/** Writes fastpaca.js and its modules to `dir`. Returns the paths of all files that went in. */
+export async function bundle(dir: string, { external = [], replaced }: Options): Promise<string[]> {
+  const texts = [...consoleFiles()].map(
+    ([path, read]) => `[${JSON.stringify(path)}, () => ${JSON.stringify(read())}]`,
+  );
+  const replacements = replace({
+    'cli/src/installation.ts': "export * from '../../scripts/build/installation.ts';",
+    'src/http/console-files.ts': `export const consoleFiles = () => new Map([${texts.join()}]);`,
+    ...replaced,
+  });
+  const { output } = await build({
+    cwd: ROOT,
+    input: { fastpaca: 'cli/src/main.ts' },
+    platform: 'node',
+    external: [...OPTIONAL, ...external],
+    transform: { target: 'node20.12' },
+    plugins: [replacements, threads()],
+    checks: { pluginTimings: false },
+    onLog: (level, log, report) => report(level === 'warn' ? 'error' : level, log),
+    // Not minified, so that stack traces in the log stay readable.
+    output: { dir, format: 'esm', comments: false, keepNames: true },
+  });
+  return [
+    ...output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : [])),
+    ...Object.values(LIBRARIES).map((path) => join(ROOT, 'node_modules', path)),
+  ];
+}
+
+function replace(files: Readonly<Record<string, string>>): Plugin {
+  const codes = new Map(Object.entries(files).map(([path, code]) => [join(ROOT, path), code]));
+  const unused = new Set(codes.keys());
+  return {
+    name: 'replace',
+    load(id) {
+      unused.delete(id);
+      return codes.get(id);
+    },
+    generateBundle() {
+      if (unused.size > 0) this.error(`no module imports ${[...unused].join(', ')}`);
+    },
+  };
+}
+
+/** Makes an entry of each program of a worker thread. */
+function threads(): Plugin {
+  return {
+    name: 'threads',
+    transform: {
+      filter: { code: 'new ServiceThread' },
+      handler(code, id) {
+        return code.replace(THREAD, (_match, path: string) => {
+          const fileName = `${basename(dirname(id))}-${basename(path, '.ts')}.js`;
+          this.emitFile({ type: 'chunk', id: join(dirname(id), path), fileName });
+          return `new URL('./${fileName}', import.meta.url)`;
+        });
+      },
+    },
+  };
+}
