@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFile, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { cp, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -173,10 +173,10 @@ describe('fastpaca cluster', () => {
 
 test('npm ci prints no warning on an older Node', async () => {
   const root = join(import.meta.dirname, '../..');
-  for (const file of ['package-lock.json', '.npmrc']) await copyFile(join(root, file), join(directory, file));
+  for (const file of ['package-lock.json', '.npmrc', 'src/package.json']) await cp(join(root, file), join(directory, file));
   const manifest = await readFile(join(root, 'package.json'), 'utf8');
   // Newer than any there is.
-  await writeFile(join(directory, 'package.json'), manifest.replace(/"node": ">=\d+"/, '"node": ">=999"'));
+  await writeFile(join(directory, 'package.json'), manifest.replace(/"node": ".*>=\d+"/, '"node": ">=999"'));
   // `npm -s test` passes its log level on.
   const env = { PATH: process.env['PATH'] ?? '', HOME: process.env['HOME'] ?? '' };
   const { stdout, stderr } = await promisify(execFile)('npm', ['ci', '--dry-run', '--ignore-scripts'], { cwd: directory, env });

@@ -11,6 +11,7 @@ import type { Ended } from './programs.ts';
 
 const server = (args: readonly string[], env: Record<string, string> = {}): Promise<Ended> => execute('src/main.ts', args, { cwd: directory, env });
 
+const isProgram = Boolean(process.env['TEST_PROGRAM']);
 let directory = '';
 
 before(async () => {
@@ -20,9 +21,9 @@ after(() => rm(directory, { recursive: true, force: true }));
 
 describe('the server\'s command line', () => {
   test('--help and --version answer; unknown arguments are refused', async () => {
-    assert.match((await server(['--help'])).out, /^Usage: node src\/main\.ts/);
+    assert.match((await server(['--help'])).out, isProgram ? /^Usage: fastpaca start/ : /^Usage: node src\/main\.ts/);
     const manifest: unknown = JSON.parse(await readFile(join(ROOT, 'package.json'), 'utf8'));
-    assert.equal((await server(['--version'])).out, `fastpaca ${typeof manifest === 'object' && manifest !== null && 'version' in manifest ? String(manifest.version) : ''}\n`);
+    assert.equal((await server(['--version'])).out, `${isProgram ? '' : 'fastpaca '}${typeof manifest === 'object' && manifest !== null && 'version' in manifest ? String(manifest.version) : ''}\n`);
     for (const args of [['--chekc'], ['extra'], ['--check=yes']]) {
       const ended = await server(args);
       assert.deepEqual([ended.code, ended.out], [2, ''], args.join(' '));

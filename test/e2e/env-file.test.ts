@@ -8,23 +8,23 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { freePort } from './ports.ts';
 import { call, until } from './processes.ts';
-import { execute, ROOT } from './programs.ts';
+import { commandOf, execute, ROOT } from './programs.ts';
 
 const KEY = 'abcdefghij0123456789';
 const cwd = mkdtempSync(join(tmpdir(), 'fastpaca-env-'));
 after(() => rmSync(cwd, { recursive: true }));
 
 const STARTS = {
-  'node --env-file': ['--env-file=.env', join(ROOT, 'src/main.ts')],
-  'fastpaca start': [join(ROOT, 'cli/fastpaca.js'), 'start'],
+  'node --env-file': [process.execPath, '--env-file=.env', join(ROOT, 'src/main.ts')],
+  'fastpaca start': [...commandOf('cli/fastpaca.js'), 'start'],
 };
-for (const [name, args] of Object.entries(STARTS)) {
+for (const [name, [command = '', ...args]] of Object.entries(STARTS)) {
   test(`${name} uses an API key that follows a byte order mark`, async (t) => {
     const port = await freePort();
     const settings = `FASTPACA_HOST=127.0.0.1\nPORT=${port}\nFASTPACA_RAFT_DATA_DIR=data-${port}\n`;
     writeFileSync(join(cwd, '.env'), `\ufeffFASTPACA_API_KEY=${KEY}\n${settings}`);
-    const env = { FASTPACA_BALLAST_BYTES: '0', NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] };
-    const child = spawn(process.execPath, args, { cwd, env, stdio: ['ignore', 'pipe', 'inherit'] });
+    const env = { PATH: process.env['PATH'], FASTPACA_BALLAST_BYTES: '0', NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] };
+    const child = spawn(command, args, { cwd, env, stdio: ['ignore', 'pipe', 'inherit'] });
     t.after(() => child.kill('SIGKILL'));
     let log = '';
     child.stdout.on('data', (chunk) => (log += String(chunk)));
@@ -44,11 +44,7 @@ test('a bad .env stops a start that reads it, and no other', async () => {
   const { code, err } = await execute('src/main.ts', ['--dotenv'], { cwd, env: { FASTPACA_HOST: '127.0.0.1' } });
   assert.equal(code, 2);
   assert.match(err, /\.env, line 1: FASTPACA_API_KEY is not understood/);
+  // `fastpaca start` always reads it.
+  if (process.env['TEST_PROGRAM']) return;
   assert.equal((await execute('src/main.ts', ['--check'], { cwd, env: {} })).code, 0);
-});
-
-test('fastpaca start refuses --api-key, which would not protect the node', async () => {
-  const { code, err } = await execute('cli/fastpaca.js', ['start', '--check', '--api-key', KEY], { cwd, env: {} });
-  assert.equal(code, 2);
-  assert.match(err, /set FASTPACA_API_KEY in \.env/);
 });

@@ -5,7 +5,10 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { call, ClusterProcesses } from './processes.ts';
 
-test('a node reads its tables without mapping them', { skip: process.platform !== 'linux' }, async (t) => {
+const hasFfi = Number.parseInt(process.env['TEST_PROGRAM_NODE'] ?? process.versions.node) >= 26;
+const skip = (process.platform !== 'linux' || !hasFfi) && 'needs Linux and node:ffi';
+
+test('a node reads its tables without mapping them', { skip }, async (t) => {
   const cluster = await ClusterProcesses.start(1);
   t.after(() => cluster.stop());
   const [node] = cluster.nodes;

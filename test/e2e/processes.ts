@@ -8,6 +8,7 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { freePort } from './ports.ts';
+import { commandOf } from './programs.ts';
 
 const MAIN = join(import.meta.dirname, '../../src/main.ts');
 const READY_MS = 60_000;
@@ -90,8 +91,10 @@ export class NodeProcess {
   /** `main`: of another build of the server. */
   start(extraEnv: Record<string, string> = {}, main = MAIN): void {
     const limited = this.openFilesMax === null ? [] : ['sh', '-c', `ulimit -n ${this.openFilesMax}; exec "$@"`, 'sh'];
-    const [command = '', ...args] = [...limited, process.execPath, main];
-    const child = spawn(command, args, { env: { PATH: process.env['PATH'] ?? '', NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] ?? '', ...this.env, ...extraEnv }, stdio: ['ignore', 'pipe', 'pipe'] });
+    const [command = '', ...args] = [...limited, ...commandOf(main)];
+    // `fastpaca start` would read a .env of the checkout.
+    const cwd = process.env['TEST_PROGRAM'] ? import.meta.dirname : undefined;
+    const child = spawn(command, args, { cwd, env: { PATH: process.env['PATH'] ?? '', NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] ?? '', ...this.env, ...extraEnv }, stdio: ['ignore', 'pipe', 'pipe'] });
     const log = createWriteStream(this.logFile, { flags: 'a' });
     child.stdout?.pipe(log, { end: false });
     child.stderr?.pipe(log, { end: false });

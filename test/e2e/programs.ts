@@ -1,9 +1,21 @@
 /** Runs a program of this repository and returns its output and exit code. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 
 export const ROOT = join(import.meta.dirname, '../..');
+
+/**
+ * Command line that runs `file`. With TEST_PROGRAM, the path of a binary or an installed
+ * `fastpaca`, that program stands for the server and the command line of the checkout.
+ */
+export function commandOf(file: string): [string, ...string[]] {
+  const program = process.env['TEST_PROGRAM'];
+  const path = resolve(ROOT, file);
+  if (program && path === join(ROOT, 'src/main.ts')) return [resolve(program), 'start'];
+  if (program && path === join(ROOT, 'cli/fastpaca.js')) return [resolve(program)];
+  return [process.execPath, path];
+}
 
 export interface Ended {
   readonly code: number;
@@ -13,7 +25,8 @@ export interface Ended {
 
 /** `file` from the root of the repository; of this process' environment it gets PATH alone. */
 export async function execute(file: string, args: readonly string[], { cwd, env }: { cwd: string; env: Record<string, string> }): Promise<Ended> {
-  const child = spawn(process.execPath, [join(ROOT, file), ...args], { cwd, env: { PATH: process.env['PATH'] ?? '', NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] ?? '', ...env }, stdio: ['ignore', 'pipe', 'pipe'] });
+  const [command, ...first] = commandOf(file);
+  const child = spawn(command, [...first, ...args], { cwd, env: { PATH: process.env['PATH'] ?? '', NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] ?? '', ...env }, stdio: ['ignore', 'pipe', 'pipe'] });
   let out = '';
   let err = '';
   child.stdout.on('data', (chunk) => (out += String(chunk)));
