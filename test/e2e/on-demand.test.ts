@@ -39,6 +39,6 @@ test('worker threads take large messages and read a large window', async () => {
   await call(`${url}/v1/contexts/large`, 'PUT', { token_budget: 1_000_000 });
   const text = 'conversation '.repeat(70_000);
   for (let count = 0; count < 6; count++) await append('large', text);
-  const window = await call(`${url}/v1/contexts/large/context?format=openai`);
+  const window = await call(`${url}/v1/contexts/large/context?for=openai`);
   assert.equal(window.text.split(text).length - 1, 6, window.text.slice(0, 300));
 });
