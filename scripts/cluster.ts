@@ -56,8 +56,9 @@ let stopping = false;
 
 process.on('SIGINT', () => void stop(0));
 process.on('SIGTERM', () => void stop(0));
-// The nodes are detached, and would outlive a closed terminal.
+// The nodes are detached, and would outlive a closed terminal or pipe.
 if (IS_PROGRAM) process.on('SIGHUP', () => void (stopping || stop(0)));
+process.on('exit', () => nodes.forEach((node) => node.child?.kill()));
 await main();
 
 async function main(): Promise<void> {
