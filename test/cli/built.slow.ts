@@ -21,8 +21,9 @@ test('the package has the entries of the client, with their types', async () => 
   const entries = JSON.stringify(client.exports).replaceAll('./dist/', './dist/client/');
   assert.deepEqual(manifest.exports, JSON.parse(entries));
   for (const [path] of entries.matchAll(/dist[^"]+/g)) assert.ok(existsSync(join(installed, path)));
-  await compile(app, 'app', "import { createClient } from 'fastpaca'; createClient({});");
-  writeFileSync(join(app, 'app.cjs'), "require('fastpaca').createClient({});");
+  const create = "createClient({ baseUrl: 'http://localhost:4000' });";
+  await compile(app, 'app', `import { createClient } from 'fastpaca'; ${create}`);
+  writeFileSync(join(app, 'app.cjs'), `require('fastpaca').${create}`);
   for (const file of ['app.mjs', 'app.cjs']) execFileSync(process.execPath, [join(app, file)]);
 });
 
