@@ -46,7 +46,8 @@ after(async () => {
 async function write(id: string, first: number): Promise<void> {
   const client = new RetryingClient(urls(), first);
   const settings = { token_budget: 2000, policy: { strategy: 'last_n', config: { limit: 10 } } };
-  assert.equal((await client.send(path(id), 'PUT', settings)).status, 201);
+  // 200 if a first attempt timed out but took effect.
+  assert.ok([200, 201].includes((await client.send(path(id), 'PUT', settings)).status));
   for (let round = 0; round < ROUNDS; round++) {
     const from = round * BATCH + 1;
     const texts = Array.from({ length: BATCH }, (_, i) => `{"role":"user","parts":[{"type":"text","text":"${id} ${from + i}"${i === 3 ? `,"odd":${ODD}` : ''}}],"metadata":{"at": ${from + i}.0}}`);
