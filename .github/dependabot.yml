@@ -12,3 +12,7 @@ updates:
     directory: /
     schedule:
       interval: monthly
+  - package-ecosystem: github-actions
+    directory: /
+    schedule:
+      interval: monthly

@@ -86,6 +86,8 @@ export class Layer {
     const { dir } = this;
     return `set -eu; mount --make-rprivate /; root=${dir}/merged
       mount -t overlay overlay -o lowerdir=/,upperdir=${dir}/upper,workdir=${dir}/work $root
+      # Inside Docker this file is a mount, which the overlay does not show.
+      if [ ! -L /etc/resolv.conf ] && mountpoint -q /etc/resolv.conf; then mount --bind -o ro /etc/resolv.conf $root/etc/resolv.conf; fi
       mount --bind /dev $root/dev; mount -t proc proc $root/proc`;
   }
 
