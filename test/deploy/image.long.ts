@@ -1,7 +1,7 @@
 /** The container image: its Dockerfile is linted, built and run. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, globSync, mkdtempSync, readFileSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
@@ -28,10 +28,11 @@ test('the Dockerfile passes its linter and shellcheck', async (t) => {
   assert.deepEqual(JSON.parse(stdout === '' ? '[]' : stdout), []);
 });
 
-test('the scripts that install test tools pass shellcheck', async (t) => {
+test('the scripts that install and release pass shellcheck', async (t) => {
   const tools = needTools(t, ['shellcheck']);
   if (tools === null) return;
-  await run(tools.shellcheck, ['--enable=quote-safe-variables', join(ROOT, 'deploy/tools/install.sh'), join(ROOT, '.ci/run')]).catch((error: { stdout: string }) => assert.fail(error.stdout));
+  const scripts = globSync(['.ci/run', '{deploy/tools,scripts,test/install}/*.sh'], { cwd: ROOT });
+  await run(tools.shellcheck, ['--enable=quote-safe-variables', ...scripts], { cwd: ROOT }).catch((error: { stdout: string }) => assert.fail(error.stdout));
 });
 
 test('the bases are pinned, and Node is the version that the tests run on', () => {
