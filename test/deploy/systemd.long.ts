@@ -1,7 +1,7 @@
 /** The systemd unit: systemd accepts it, its sandbox is strict, and a running server fits in it. */
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { once } from 'node:events';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,7 +11,7 @@ import { VARIABLES } from '../../src/config.ts';
 import { STOP_MS } from '../../src/lifecycle.ts';
 import { freePort } from '../e2e/ports.ts';
 import { until } from '../e2e/processes.ts';
-import { execute } from '../e2e/programs.ts';
+import { commandOf, execute } from '../e2e/programs.ts';
 import { needTools, ROOT } from './tools.ts';
 
 const run = promisify(execFile);
@@ -39,10 +39,9 @@ test('systemd finds neither errors nor needless privileges in the unit', async (
   if (tools === null) return;
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-unit-'));
   t.after(() => rmSync(dir, { recursive: true, force: true }));
-  mkdirSync(join(dir, 'bin'));
-  symlinkSync(process.execPath, join(dir, 'bin/node'));
+  symlinkSync(process.execPath, join(dir, 'fastpaca'));
   const unit = join(dir, 'fastpaca.service');
-  writeFileSync(unit, text.replaceAll('/opt/fastpaca', dir));
+  writeFileSync(unit, text.replaceAll('/usr/local/bin', dir));
   // Unknown settings are only warned of.
   const { stderr } = await run(tools['systemd-analyze'], ['verify', unit]);
   assert.equal(stderr, '');
@@ -61,13 +60,13 @@ test('redundant and optional settings are explicit', () => {
 
 test('it fits the server: stop timeout, exit codes, variables, files', async () => {
   assert.ok(Number(said('TimeoutStopSec')[0]) * 1000 >= STOP_MS + 5000);
-  const { code } = await execute('src/main.ts', [], { cwd: ROOT, env: { PORT: 'not-a-port' } });
+  const { code } = await execute('cli/fastpaca.js', ['start'], { cwd: ROOT, env: { PORT: 'not-a-port' } });
   assert.deepEqual(said('RestartPreventExitStatus'), [String(code)], 'systemd must not retry a refused start');
   for (const pair of said('Environment').join(' ').split(' ')) {
     const [name = ''] = pair.split('=');
     assert.ok(name === 'NODE_ENV' || name === 'NODE_COMPILE_CACHE' || name in VARIABLES, name);
   }
-  assert.equal(said('ExecStart')[0], '/opt/fastpaca/bin/node /opt/fastpaca/src/main.ts');
+  assert.equal(said('ExecStart')[0], '/usr/local/bin/fastpaca start');
   assert.equal(`/var/cache/${said('CacheDirectory')[0]}`, /NODE_COMPILE_CACHE=(\S+)/.exec(text)?.[1]);
   assert.equal(`/var/lib/${said('StateDirectory')[0]}`, /FASTPACA_RAFT_DATA_DIR=(\S+)/.exec(text)?.[1]);
 });
@@ -90,7 +89,7 @@ test('a working server makes no system call that the filter blocks', async (t) =
   t.after(() => rmSync(dir, { recursive: true, force: true }));
   const port = await freePort();
   const env = { PATH: process.env['PATH'] ?? '', PORT: String(port), FASTPACA_HOST: '127.0.0.1', FASTPACA_RAFT_DATA_DIR: join(dir, 'data'), FASTPACA_LOG_LEVEL: 'silent' };
-  const child = spawn(tools.strace, ['-f', '-qq', '-e', 'signal=none', '-e', 'trace=all', '-o', join(dir, 'calls'), process.execPath, join(ROOT, 'src/main.ts')], { env, stdio: 'ignore' });
+  const child = spawn(tools.strace, ['-f', '-qq', '-e', 'signal=none', '-e', 'trace=all', '-o', join(dir, 'calls'), ...commandOf('cli/fastpaca.js'), 'start'], { cwd: dir, env, stdio: 'ignore' });
   t.after(() => child.kill('SIGKILL'));
   const url = `http://127.0.0.1:${port}`;
   await until('the traced server to be ready', async () => (await fetch(`${url}/health/ready`).catch(() => null))?.status === 200, 40_000);
