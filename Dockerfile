@@ -14,6 +14,7 @@ WORKDIR /app
 COPY package.json package-lock.json ./
 COPY cli/package.json cli/
 COPY sdk/package.json sdk/
+COPY src/package.json src/
 RUN npm ci --omit=dev --no-audit --no-fund
 # What a server never reads: types, source maps, C++ sources and binaries of other systems. The native addon has to load
 # here, so that a platform without a binary fails the build and not the start.
