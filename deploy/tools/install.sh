@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 
-packages=(chromium curl iproute2 nginx-light openssl postgresql prometheus python3-pip python3-venv shellcheck strace systemd unzip)
+packages=(chromium curl iproute2 jq nginx-light openssl postgresql prometheus python3-pip python3-venv shellcheck strace systemd unzip)
 missing=()
 for package in "${packages[@]}"; do
   dpkg-query --show --showformat='${db:Status-Status}\n' "$package" 2>/dev/null | grep -qx installed || missing+=("$package")
