@@ -1,6 +1,7 @@
 # Values of the chart. helm/README.md explains them; values.schema.json refuses unknown ones.
 
 image:
+  # With the chart of a checkout, set this to the image that you built and pushed.
   repository: ghcr.io/fastpaca/context-store
   # Empty: the chart's appVersion.
   tag: ""
