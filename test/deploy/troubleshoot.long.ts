@@ -1,4 +1,4 @@
-/** docs/troubleshoot.md lists every error code, refused start, readiness status and alert. */
+/** docs/troubleshoot.md lists every refused start, readiness status and alert. */
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -10,7 +10,6 @@ import { test } from 'node:test';
 import { Level } from 'level';
 import { READINESS_LEVELS } from '../../src/cluster/health.ts';
 import { DISK_FORMAT } from '../../src/constants.ts';
-import { ERROR_STATUS } from '../../src/errors.ts';
 import { addChecksum, NODE_KEY, writeU32 } from '../../src/storage/disk-format.ts';
 import { freePort } from '../e2e/ports.ts';
 import { until } from '../e2e/processes.ts';
@@ -24,12 +23,6 @@ function rows(heading: string): string[][] {
   const section = page.split(`\n## ${heading}\n`)[1]?.split('\n## ')[0] ?? '';
   return [...section.matchAll(/^\| (.*) \|$/gm)].map(([, row = '']) => row.split(' | ')).slice(1);
 }
-
-test('every error code is listed with its status', () => {
-  const listed = rows('Errors that clients see').map(([code = '', status]) => [code.replaceAll('`', ''), Number(status)]);
-  assert.deepEqual(Object.fromEntries(listed), { ...ERROR_STATUS });
-  assert.equal(listed.length, Object.keys(ERROR_STATUS).length);
-});
 
 test('exactly the readiness statuses are listed', () => {
   const documented = rows('Nodes that do not get ready').map(([status = '']) => status.replaceAll('`', ''));

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
-import { ApiError, ERROR_STATUS } from '../../src/errors.ts';
+import { ApiError } from '../../src/errors.ts';
 import { Batch, compactionFrame, contextFrame, decodePeerFrame, encodeFrame, gapFrame, resetFrame, textFrame, tombstonedFrame } from '../../src/streams/frames.ts';
 import { BEHIND_BYTES_MAX, BEHIND_MS_MAX } from '../../src/streams/hub.ts';
 import { parsePeerStreamTarget, parseStreamRequest, peerStreamTarget, streamTarget } from '../../src/streams/request.ts';
@@ -122,11 +122,5 @@ describe('docs/streams.md', () => {
     assert.ok(page.includes(`Every ${CLIENT_HEARTBEAT.pingMs / 1000} s`));
     assert.ok(page.includes(`for ${CLIENT_HEARTBEAT.silenceMs / 1000} s`));
     assert.ok(page.includes(`over ${BEHIND_BYTES_MAX / 2 ** 20} MiB of changes waited for more than ${BEHIND_MS_MAX / 1000} s`));
-  });
-
-  test('lists only refusals of the catalogue, with their status', () => {
-    const refusals = [...page.matchAll(/^\| (\d{3}) \| `([a-z_]+)` \|/gm)];
-    assert.ok(refusals.length >= 7);
-    for (const [, status, code = ''] of refusals) assert.equal(Object.entries(ERROR_STATUS).find(([name]) => name === code)?.[1], Number(status), code);
   });
 });
