@@ -95,7 +95,8 @@ async function callsInView(id: string): Promise<unknown[]> {
 
 describe('docs/archive.md', () => {
   const text = readFileSync(join(root, 'docs/archive.md'), 'utf8');
-  const queries = [...text.matchAll(/([^\n]+)\n\n```sql\n([\s\S]*?)```/g)].map(([, question = '', sql = '']) => ({ question, sql }));
+  const examples = readFileSync(join(root, 'examples/archive.sql'), 'utf8').matchAll(/\n\n-- (.+)\n([^;]+);/g);
+  const queries = [...text.matchAll(/([^\n]+)\n\n```sql\n([\s\S]*?)```/g), ...examples].map(([, question = '', sql = '']) => ({ question, sql }));
   assert.ok(queries.length >= 18);
   /** Asked of what the sample does not have. */
   const mayBeEmpty = /never got a result|jsonb refused them|failed most recently/;

@@ -58,15 +58,15 @@ test('docs/configuration.md lists every variable once, with its default and mean
   assert.deepEqual(listed.sort(byName), known.sort(byName));
 });
 
-test('docs/monitoring.md lists every metric of the registry, with its type, labels and meaning, and no other', async () => {
+test('docs/monitoring.md lists every metric of the store, with its type, labels and meaning, and no other', async () => {
   const { registry } = createMetrics();
   const listed = [...page('docs/monitoring.md').matchAll(/^\| `([a-z0-9_]+)` \| (counter|gauge|histogram) \| (.*?) ?\| (.+) \|$/gm)].map((row) => row.slice(1, 5).join(' | '));
   assert.equal(new Set(listed).size, listed.length, 'a metric is listed twice');
   const existing = (await registry.getMetricsAsJSON()).map(({ name, type, help }) => `${name} | ${type} | ${labelsOf(registry.getSingleMetric(name))} | ${help}`);
   const own = (row: string): boolean => row.startsWith('fastpaca_');
-  assert.deepEqual(listed.filter(own).sort(), existing.filter(own).sort());
-  // Which of the rest exist depends on the system.
-  for (const row of existing) assert.ok(listed.includes(row), row);
+  assert.deepEqual(listed.sort(), existing.filter(own).sort());
+  // The page names the default metrics of prom-client by their prefixes.
+  for (const row of existing) assert.match(row, /^(fastpaca|process|nodejs(?!_active))_/);
 });
 
 /** Label names as the page writes them; prom-client keeps them in a field that its types leave out. */
