@@ -129,7 +129,7 @@ describe('the adapter', () => {
     assert.deepEqual(await history.getMessages(), []);
   });
 
-  test('of each framework runs the code of docs/sdk.md', async () => {
+  test('of each framework runs the code of sdk/README.md', async () => {
     const setup = `
       import { createClient } from '@fastpaca/client';
       import { simulateReadableStream } from 'ai';

@@ -15,7 +15,7 @@ export async function packClient(checkout = ROOT): Promise<string> {
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-sdk-'));
   process.once('exit', () => rmSync(dir, { recursive: true, force: true }));
   cpSync(join(checkout, 'sdk'), join(dir, 'sdk'), { recursive: true, filter: (path) => !/\/(node_modules|dist|python)$/.test(path) });
-  for (const name of ['docs', 'node_modules']) symlinkSync(join(ROOT, name), join(dir, name));
+  for (const name of ['docs', 'node_modules']) symlinkSync(join(checkout, name), join(dir, name));
   const { stdout } = await run('npm', ['pack', '--silent', '--pack-destination', dir], { cwd: join(dir, 'sdk') });
   const target = join(dir, 'app/node_modules/@fastpaca');
   mkdirSync(target, { recursive: true });
@@ -49,9 +49,9 @@ export async function compileCases(app: string): Promise<void> {
   await run(process.execPath, [join(ROOT, 'node_modules/typescript/bin/tsc'), '--ignoreConfig', ...options, join(import.meta.dirname, 'all.ts')]);
 }
 
-/** The code of docs/sdk.md before and after the heading of the adapters. */
+/** The code of sdk/README.md before and after the heading of the adapters. */
 export function documentedCode(): { readonly client: string; readonly adapters: string } {
-  const parts = readFileSync(join(ROOT, 'docs/sdk.md'), 'utf8').split('\n## Adapters\n');
+  const parts = readFileSync(join(ROOT, 'sdk/README.md'), 'utf8').split('\n## Adapters\n');
   const [client = '', adapters = ''] = parts.map((part) => [...part.matchAll(/^```ts\n([\s\S]*?)^```/gm)].map(([, block]) => block).join('\n'));
   return { client, adapters };
 }

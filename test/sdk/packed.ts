@@ -1,4 +1,4 @@
-/** Size and output of the package, and the code of docs/sdk.md in this Node.js and the one of the system. */
+/** Size and output of the package, and the code of sdk/README.md in this Node.js and the one of the system. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -59,9 +59,9 @@ describe('the packed client', () => {
 
   test('has its pages in the package, for coding agents', async () => {
     const [text = '', reference = ''] = await Promise.all(['llms.txt', 'reference.md'].map((name) => readFile(join(app, 'node_modules/@fastpaca/client', name), 'utf8')));
-    const pages = await Promise.all(['sdk/README.md', 'docs/sdk.md'].map((page) => readFile(join(import.meta.dirname, '../..', page), 'utf8')));
+    const readme = await readFile(join(import.meta.dirname, '../../sdk/README.md'), 'utf8');
     const code = (page: string): string[] => page.match(/^```[\s\S]*?^```/gm) ?? [];
-    assert.deepEqual(code(text), pages.flatMap(code));
+    assert.deepEqual(code(text), code(readme));
     assert.doesNotMatch(text, /\]\(/, 'the package does not have the pages that links lead to');
     assert.match(reference, /^## createClient/m);
   });
@@ -91,7 +91,7 @@ describe('the packed client', () => {
     assert.deepEqual(edits, [undefined, ...Array(41).keys()]);
   });
 
-  test('runs the code of docs/sdk.md, which has no type error', async () => {
+  test('runs the code of sdk/README.md, which has no type error', async () => {
     await compile(app, 'docs', MODEL + documentedCode().client.replace('http://localhost:4000', url));
     for (const node of [process.execPath, ...(await systemNode())]) {
       const { stdout } = await run(node, ['docs.mjs'], { cwd: app, env: { FASTPACA_API_KEY: KEY } });

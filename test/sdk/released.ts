@@ -80,7 +80,7 @@ const ADAPTERS: Readonly<Record<string, Adapter>> = {
 describe('the released client and this one', { skip }, () => {
   let versions: Version[] = [];
   before(async () => {
-    versions = [await load(await packClient(checkOutRelease(['sdk']))), await load(app)];
+    versions = [await load(await packClient(checkOutRelease(['sdk', 'docs/sdk.md']))), await load(app)];
   });
 
   for (const [name, open] of Object.entries(ADAPTERS)) {
