@@ -13,8 +13,8 @@ FROM usage_daily GROUP BY role ORDER BY tokens DESC;
 SELECT id, messages, user_messages, duration FROM conversations ORDER BY messages DESC LIMIT 20;
 
 -- Cost by tenant, with the tenant in the context's metadata
-SELECT coalesce(metadata->>'channel', 'none') AS channel, count(*) AS conversations, sum(tokens) AS
-    tokens
+SELECT coalesce(metadata->>'channel', 'none') AS channel, count(*) AS conversations,
+  sum(tokens) AS tokens
 FROM conversations GROUP BY channel ORDER BY tokens DESC;
 
 -- Distribution of conversation lengths
@@ -64,8 +64,8 @@ FROM compactions;
 SELECT seq, role,
   coalesce(string_agg(part->>'text', E'\n' ORDER BY ordinal)
     FILTER (WHERE part->>'type' = 'text'), '') AS text
-FROM current_messages CROSS JOIN LATERAL jsonb_array_elements(parts) WITH ORDINALITY AS p(part,
-    ordinal)
+FROM current_messages
+  CROSS JOIN LATERAL jsonb_array_elements(parts) WITH ORDINALITY AS p(part, ordinal)
 WHERE context_id = 'bike-shop-1' GROUP BY seq, role ORDER BY seq;
 
 -- Full-text search, as GET /v1/search does it

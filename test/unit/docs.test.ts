@@ -27,7 +27,9 @@ test('docs/api.md lists exactly the error codes of the catalogue, with their sta
 test('docs/api.md lists exactly the calls that exist, with their success statuses', async (t) => {
   const { app } = await startApp();
   t.after(() => app.close());
-  const documented = [...page('docs/api.md').matchAll(/^\| `([A-Z]+) (\/\S+)` \| ([\d, ]+) \|$/gm)].map(([, method, path, statuses]) => `${method} ${path} ${statuses}`);
+  const documented = [...page('docs/api.md').matchAll(/^\| `(\/\S+)` \| (.+) \|$/gm)].flatMap(([, path, methods = '']) =>
+    [...methods.matchAll(/([A-Z]+)(?: \((.+?)\))?/g)].map(([, method, statuses = '200']) => `${method} ${path} ${statuses}`),
+  );
   const openapi: { paths: Record<string, Record<string, { responses: Record<string, unknown> }>> } = (await app.inject('/openapi.json')).json();
   const existing = Object.entries(openapi.paths).flatMap(([path, calls]) =>
     Object.entries(calls).map(([method, { responses }]) => {
@@ -122,6 +124,13 @@ test('commands of every page run after npm ci, whatever Node the system has', ()
     }
   }
   assert.deepEqual(wrong, []);
+});
+
+test('no page installs the project from a registry, where nothing is published', () => {
+  const byName = /\b(?:npm install|pip install|docker pull)(?: -\S+)* ["']?@?fastpaca(?![\w*.-]*\.(?:tgz|whl)).*|ghcr\.io\/fastpaca\S*/;
+  for (const from of PAGES.flatMap((pattern) => globSync(pattern, { cwd: ROOT, exclude: ['CONTRIBUTING.md'] }))) {
+    for (const text of commands(from)) assert.doesNotMatch(text, byName, from);
+  }
 });
 
 test('examples call the ports on which the nodes of the quick start listen', () => {
