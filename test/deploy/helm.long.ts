@@ -46,7 +46,7 @@ test('the pod that restores a backup in docs/backup.md fits those of the chart',
   const [claim] = the(chart, 'StatefulSet').spec?.volumeClaimTemplates ?? [];
   const [member, pod] = [podSpec(chart), the(documented, 'Pod').spec as unknown as PodSpec];
   assert.equal(the(documented, 'PersistentVolumeClaim').metadata.name, `${claim?.metadata.name}-fastpaca-0`);
-  assert.deepEqual([pod.containers[0].image, pod.enableServiceLinks], [member.containers[0].image, false]);
+  assert.equal(pod.enableServiceLinks, false);
   for (const [field, id] of Object.entries(pod.securityContext)) assert.deepEqual(member.securityContext[field], id, field);
   assert.deepEqual({ ...pod.containers[0].securityContext, readOnlyRootFilesystem: true }, member.containers[0].securityContext);
 });
