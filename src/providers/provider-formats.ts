@@ -1,4 +1,4 @@
-/** Table of the provider formats, and the windows rendered with them. The rules are in docs/windows.md. */
+/** Table of the provider formats, and the windows rendered with them. The rules are in docs/providers.md. */
 import { aiSdk } from './ai-sdk.ts';
 import { anthropic } from './anthropic.ts';
 import { TurnBuilder, type WindowElement } from './turns.ts';
