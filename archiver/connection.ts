@@ -4,7 +4,12 @@
  */
 import { EventEmitter } from 'node:events';
 import pg from 'pg';
-import { parseDatabase, TIMEOUT_MS_MAX, type DatabaseConfig, type DatabaseSettings } from './database-url.ts';
+import {
+  parseDatabase,
+  TIMEOUT_MS_MAX,
+  type DatabaseConfig,
+  type DatabaseSettings,
+} from './database-url.ts';
 import { ArchiveSetupError, errorText } from './postgres.ts';
 import { PostgresTls, type Transport } from './tls.ts';
 
@@ -18,7 +23,8 @@ const IDLE_MS = 30_000;
 const NO_TLS = /^The server does not support SSL/;
 const NO_TIMEOUT = /unsupported startup parameter: statement_timeout/;
 const NO_OPTIONS = /unsupported (options )?startup parameter(: options| in options|: only)/;
-const UNKNOWN_AUTHORITY = /self.signed certificate|unable to (verify the first|get (local )?issuer) certificate/;
+const UNKNOWN_AUTHORITY =
+  /self.signed certificate|unable to (verify the first|get (local )?issuer) certificate/;
 
 interface Purpose {
   readonly role: 'writer' | 'reader' | 'search';
@@ -47,25 +53,39 @@ export class Connector {
       try {
         return await this.connectOver(transport, signal);
       } catch (error) {
-        if (deadline.aborted) throw new Error(`no connection within ${CONNECT_MS} ms`, { cause: error });
+        if (deadline.aborted)
+          throw new Error(`no connection within ${CONNECT_MS} ms`, { cause: error });
         errors.push(error);
         if (!dependsOnTransport(error)) break;
       }
     }
-    throw explain(errors.length > 1 ? errors.filter((error) => !NO_TLS.test(errorText(error))) : errors);
+    throw explain(
+      errors.length > 1 ? errors.filter((error) => !NO_TLS.test(errorText(error))) : errors,
+    );
   }
 
   pool(max: number): pg.Pool {
     // The pool uses only the members that PooledClient has.
     const Client = PooledClient.bind(null, this) as unknown as typeof pg.Client;
-    const pool = new pg.Pool({ Client, max, connectionTimeoutMillis: CONNECT_MS, idleTimeoutMillis: IDLE_MS });
+    const pool = new pg.Pool({
+      Client,
+      max,
+      connectionTimeoutMillis: CONNECT_MS,
+      idleTimeoutMillis: IDLE_MS,
+    });
     // The pool replaces idle connections that break.
     pool.on('error', () => undefined);
     return pool;
   }
 
   private async connectOver(transport: Transport, signal: AbortSignal): Promise<pg.Client> {
-    const { driverUrl, options, negotiation, channelBinding, statementMs = this.purpose.statementMs } = this.settings;
+    const {
+      driverUrl,
+      options,
+      negotiation,
+      channelBinding,
+      statementMs = this.purpose.statementMs,
+    } = this.settings;
     const isTls = transport === 'tls';
     const config = {
       connectionString: driverUrl,
@@ -79,7 +99,10 @@ export class Connector {
     };
     try {
       // In the URL, because the driver does not send the number 0.
-      return await this.open({ ...config, connectionString: `${driverUrl}&statement_timeout=${statementMs}` }, signal);
+      return await this.open(
+        { ...config, connectionString: `${driverUrl}&statement_timeout=${statementMs}` },
+        signal,
+      );
     } catch (error) {
       if (!NO_TIMEOUT.test(errorText(error))) throw error;
       // No SET instead: in a pooler it would stay on a connection that others use.
@@ -112,9 +135,12 @@ function requireChannelBinding({ connection, ssl }: pg.Client): void {
   let isBound = false;
   const refuse = (): void => {
     connection.stream.destroy();
-    connection.emit('error', new ArchiveSetupError(
-      'channel_binding=require, but the server does not offer it; it needs TLS and scram-sha-256, also in a pooler',
-    ));
+    connection.emit(
+      'error',
+      new ArchiveSetupError(
+        'channel_binding=require, but the server does not offer it; it needs TLS and scram-sha-256, also in a pooler',
+      ),
+    );
   };
   connection.on('authenticationCleartextPassword', refuse);
   connection.on('authenticationMD5Password', refuse);
@@ -133,18 +159,26 @@ function dependsOnTransport(error: unknown): boolean {
   if (error instanceof pg.DatabaseError) return /^(28|08P01)/.test(error.code ?? '');
   // AggregateError: none of the host's addresses can be reached.
   if (error instanceof ArchiveSetupError || error instanceof AggregateError) return false;
-  return !(error instanceof Error && 'syscall' in error && ['connect', 'getaddrinfo'].includes(String(error.syscall)));
+  return !(
+    error instanceof Error &&
+    'syscall' in error &&
+    ['connect', 'getaddrinfo'].includes(String(error.syscall))
+  );
 }
 
 /** One error for all tries, with the remedy if it is known. */
 function explain(errors: readonly unknown[]): unknown {
   const text = [...new Set(errors.map(errorText))].join('; then ');
   if (NO_OPTIONS.test(text)) {
-    return new ArchiveSetupError(`${text}; remove options from the URL and set them with ALTER ROLE … SET`);
+    return new ArchiveSetupError(
+      `${text}; remove options from the URL and set them with ALTER ROLE … SET`,
+    );
   }
   const authority = UNKNOWN_AUTHORITY.exec(text);
   if (authority !== null) {
-    return new ArchiveSetupError(`${authority[0]}; set sslrootcert or PGSSLROOTCERT to the CA file of this Postgres`);
+    return new ArchiveSetupError(
+      `${authority[0]}; set sslrootcert or PGSSLROOTCERT to the CA file of this Postgres`,
+    );
   }
   return errors.length === 1 ? errors[0] : new Error(text);
 }
@@ -174,7 +208,11 @@ class PooledClient extends EventEmitter {
     return this.client !== null;
   }
 
-  query(text: string, values: unknown[], done: (error: Error, result: pg.QueryResult) => void): void {
+  query(
+    text: string,
+    values: unknown[],
+    done: (error: Error, result: pg.QueryResult) => void,
+  ): void {
     if (this.client === null) throw new Error('the pool used a client that is not connected');
     this.client.query(text, values, done);
   }

@@ -29,23 +29,53 @@ const VARIABLES = {
 type Parameter = keyof typeof VARIABLES;
 
 const OWN_PARAMETERS = new Set([
-  ...Object.keys(VARIABLES), 'ssl', 'sslpassword', 'statement_timeout', 'uselibpqcompat',
+  ...Object.keys(VARIABLES),
+  'ssl',
+  'sslpassword',
+  'statement_timeout',
+  'uselibpqcompat',
 ]);
 const DRIVER_PARAMETERS = new Set([
-  'host', 'port', 'user', 'password', 'application_name', 'fallback_application_name',
-  'client_encoding', 'lock_timeout', 'idle_in_transaction_session_timeout', 'query_timeout',
+  'host',
+  'port',
+  'user',
+  'password',
+  'application_name',
+  'fallback_application_name',
+  'client_encoding',
+  'lock_timeout',
+  'idle_in_transaction_session_timeout',
+  'query_timeout',
 ]);
 
 /** `no-verify` is the driver's: TLS that ignores a root certificate. */
-const SSL_MODES = ['disable', 'allow', 'prefer', 'require', 'verify-ca', 'verify-full', 'no-verify'] as const;
+const SSL_MODES = [
+  'disable',
+  'allow',
+  'prefer',
+  'require',
+  'verify-ca',
+  'verify-full',
+  'no-verify',
+] as const;
 export type SslMode = (typeof SSL_MODES)[number];
 /** Values of the driver's parameter `ssl`. */
 const SSL_FLAGS = new Map<string, SslMode>([
-  ['true', 'verify-full'], ['1', 'verify-full'], ['false', 'disable'], ['0', 'disable'], ['no-verify', 'no-verify'],
+  ['true', 'verify-full'],
+  ['1', 'verify-full'],
+  ['false', 'disable'],
+  ['0', 'disable'],
+  ['no-verify', 'no-verify'],
 ]);
 const TLS_VERSIONS = ['TLSv1', 'TLSv1.1', 'TLSv1.2', 'TLSv1.3'] as const;
 
-const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1000, min: 60_000, h: 3_600_000, d: 86_400_000 };
+const UNIT_MS: Readonly<Record<string, number>> = {
+  ms: 1,
+  s: 1000,
+  min: 60_000,
+  h: 3_600_000,
+  d: 86_400_000,
+};
 /** Limit of Postgres, and of timers. */
 export const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
@@ -62,7 +92,9 @@ export interface DatabaseSettings {
   readonly sslMode: SslMode;
   /** Some setting asks for TLS, so the operator may expect a verified server. */
   readonly expectsTls: boolean;
-  readonly files: Readonly<Record<'sslrootcert' | 'sslcrl' | 'sslcert' | 'sslkey', Setting | undefined>>;
+  readonly files: Readonly<
+    Record<'sslrootcert' | 'sslcrl' | 'sslcert' | 'sslkey', Setting | undefined>
+  >;
   readonly home: string | undefined;
   readonly passphrase: string | undefined;
   readonly minVersion: (typeof TLS_VERSIONS)[number] | undefined;
@@ -85,7 +117,10 @@ export function postgresVariables(env: Environment): Environment {
 }
 
 /** Throws ArchiveSetupError, whose message holds no password. */
-export function parseDatabase({ postgresUrl, postgresEnv: env = {} }: DatabaseConfig): DatabaseSettings {
+export function parseDatabase({
+  postgresUrl,
+  postgresEnv: env = {},
+}: DatabaseConfig): DatabaseSettings {
   const { host, query, driverUrl } = splitUrl(postgresUrl);
   const setting = (name: Parameter): Setting | undefined => {
     const value = query.get(name) ?? env[VARIABLES[name]];
@@ -116,8 +151,12 @@ export function parseDatabase({ postgresUrl, postgresEnv: env = {} }: DatabaseCo
     channelBinding: oneOf(setting('channel_binding'), ['disable', 'prefer', 'require']) ?? 'prefer',
     options,
     searchPath: optionValue(options, 'search_path'),
-    statementMs: timeoutMs(query.get('statement_timeout') || optionValue(query.get('options'), 'statement_timeout')),
-    ignored: [...query.keys()].filter((name) => !OWN_PARAMETERS.has(name) && !DRIVER_PARAMETERS.has(name)),
+    statementMs: timeoutMs(
+      query.get('statement_timeout') || optionValue(query.get('options'), 'statement_timeout'),
+    ),
+    ignored: [...query.keys()].filter(
+      (name) => !OWN_PARAMETERS.has(name) && !DRIVER_PARAMETERS.has(name),
+    ),
   };
 }
 
@@ -129,7 +168,11 @@ function splitUrl(url: string): { host: string; query: Map<string, string>; driv
   const pairs = search.split('&').filter((pair) => pair !== '');
   // An @ in a name is the end of a password with a ? in it.
   const isCut = pairs.some((pair) => /^[^=]*@/.test(pair));
-  if (isCut || address.includes(',') || !URL.canParse(`${start}${hasHost ? '' : 'host'}${address}`)) {
+  if (
+    isCut ||
+    address.includes(',') ||
+    !URL.canParse(`${start}${hasHost ? '' : 'host'}${address}`)
+  ) {
     throw new ArchiveSetupError(
       'the URL is not of the form postgres://USER:PASSWORD@HOST:PORT/DATABASE; give one host, and percent-encode / ? # in the password',
     );
@@ -137,7 +180,11 @@ function splitUrl(url: string): { host: string; query: Map<string, string>; driv
   const kept = pairs.filter((pair) => DRIVER_PARAMETERS.has(pair.split('=', 1)[0] ?? ''));
   if (!hasHost && address !== '') kept.unshift(`port=${address.slice(1)}`);
   const host = hasHost ? address : '';
-  return { host, query: new Map(new URLSearchParams(search)), driverUrl: `${start}${host}${path}?${kept.join('&')}` };
+  return {
+    host,
+    query: new Map(new URLSearchParams(search)),
+    driverUrl: `${start}${host}${path}?${kept.join('&')}`,
+  };
 }
 
 function sslFlag(query: ReadonlyMap<string, string>): SslMode | undefined {
@@ -146,19 +193,29 @@ function sslFlag(query: ReadonlyMap<string, string>): SslMode | undefined {
   return SSL_FLAGS.get(oneOf({ name: 'ssl', value }, [...SSL_FLAGS.keys()]) ?? '');
 }
 
-function sslModeOf(given: SslMode | undefined, root: Setting | undefined, negotiation: string): SslMode {
-  const mode = given ?? (root?.value === 'system' || negotiation === 'direct' ? 'verify-full' : 'prefer');
+function sslModeOf(
+  given: SslMode | undefined,
+  root: Setting | undefined,
+  negotiation: string,
+): SslMode {
+  const mode =
+    given ?? (root?.value === 'system' || negotiation === 'direct' ? 'verify-full' : 'prefer');
   // Anybody can get a certificate of a public authority: only its name proves something.
   if (root?.value === 'system' && mode !== 'verify-full') {
     throw new ArchiveSetupError(`${root.name}=system needs sslmode=verify-full, not ${mode}`);
   }
   if (negotiation === 'direct' && ['disable', 'allow', 'prefer'].includes(mode)) {
-    throw new ArchiveSetupError(`sslnegotiation=direct needs sslmode=require or stricter, not ${mode}`);
+    throw new ArchiveSetupError(
+      `sslnegotiation=direct needs sslmode=require or stricter, not ${mode}`,
+    );
   }
   return mode;
 }
 
-function oneOf<const Value extends string>(setting: Setting | undefined, allowed: readonly Value[]): Value | undefined {
+function oneOf<const Value extends string>(
+  setting: Setting | undefined,
+  allowed: readonly Value[],
+): Value | undefined {
   if (setting === undefined) return undefined;
   const found = allowed.find((value) => value.toLowerCase() === setting.value.toLowerCase());
   if (found === undefined) throw invalid(setting, allowed.join(', '));
@@ -177,10 +234,15 @@ function timeoutMs(value: string | undefined): number | undefined {
   const [, number, unit = 'ms'] = /^(\d+(?:\.\d+)?) ?(ms|s|min|h|d)?$/.exec(value) ?? [];
   const ms = Math.ceil(Number(number) * (UNIT_MS[unit] ?? 1));
   if (ms <= TIMEOUT_MS_MAX) return ms;
-  throw invalid({ name: 'statement_timeout', value }, 'milliseconds, or a time such as 90s or 2min, up to 24d');
+  throw invalid(
+    { name: 'statement_timeout', value },
+    'milliseconds, or a time such as 90s or 2min, up to 24d',
+  );
 }
 
 function invalid({ name, value }: Setting, allowed: string): ArchiveSetupError {
   // After a mistyped separator the value includes the next parameters, possibly a password.
-  return new ArchiveSetupError(`${name} is ${JSON.stringify(value.replace(/=.*/s, '=…'))}; allowed: ${allowed}`);
+  return new ArchiveSetupError(
+    `${name} is ${JSON.stringify(value.replace(/=.*/s, '=…'))}; allowed: ${allowed}`,
+  );
 }

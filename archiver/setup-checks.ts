@@ -36,13 +36,23 @@ SELECT current_setting('search_path') AS path, current_schema() AS schema,
  * Keeps tables out of the wrong schema when a pooler drops the search_path of the URL. An archive
  * that is there already stays in use: it may hold trimmed messages. Throws ArchiveSetupError.
  */
-export async function checkSearchPath(client: Client, wanted: string, log: ArchiveOptions['log']): Promise<void> {
-  const { rows: [found] } = await client.query<{ path: string; schema: string | null; hasArchive: boolean }>(SEARCH_PATH);
+export async function checkSearchPath(
+  client: Client,
+  wanted: string,
+  log: ArchiveOptions['log'],
+): Promise<void> {
+  const {
+    rows: [found],
+  } = await client.query<{ path: string; schema: string | null; hasArchive: boolean }>(SEARCH_PATH);
   if (found === undefined) throw new Error('the query for the search_path returned no row');
   if ([firstSchema(found.path), found.schema].includes(firstSchema(wanted))) return;
   const problem = `the option search_path=${wanted} does not reach Postgres, probably because of a pooler`;
-  if (!found.hasArchive) throw new ArchiveSetupError(`${problem}; use ALTER ROLE … SET search_path = ${wanted}`);
-  log.warn({ type: 'archive_setting_ignored', schema: found.schema }, `${problem}; the tables are in another schema, so remove the option`);
+  if (!found.hasArchive)
+    throw new ArchiveSetupError(`${problem}; use ALTER ROLE … SET search_path = ${wanted}`);
+  log.warn(
+    { type: 'archive_setting_ignored', schema: found.schema },
+    `${problem}; the tables are in another schema, so remove the option`,
+  );
 }
 
 function firstSchema(searchPath: string): string {

@@ -81,11 +81,14 @@ export class PostgresTls {
   private context(): SecureContext {
     const { files, passphrase, minVersion, maxVersion } = this.settings;
     // The authorities of Node.js too: small images have no others.
-    const ca = files.sslrootcert?.value === 'system'
-      ? [...new Set([...getCACertificates('system'), ...getCACertificates('default')])]
-      : this.read('sslrootcert');
+    const ca =
+      files.sslrootcert?.value === 'system'
+        ? [...new Set([...getCACertificates('system'), ...getCACertificates('default')])]
+        : this.read('sslrootcert');
     // Node.js reads one list from each string.
-    const crl = this.read('sslcrl')?.match(/-----BEGIN X509 CRL-----[^-]*-----END X509 CRL-----/g) ?? undefined;
+    const crl =
+      this.read('sslcrl')?.match(/-----BEGIN X509 CRL-----[^-]*-----END X509 CRL-----/g) ??
+      undefined;
     const cert = this.read('sslcert');
     const key = cert === undefined ? undefined : this.read('sslkey');
     if (cert !== undefined && key === undefined) {
@@ -93,7 +96,8 @@ export class PostgresTls {
     }
     const options = { ca, crl, cert, key, passphrase, minVersion, maxVersion };
     const contents = JSON.stringify(options);
-    if (this.cached?.contents !== contents) this.cached = { contents, context: parseFiles(options) };
+    if (this.cached?.contents !== contents)
+      this.cached = { contents, context: parseFiles(options) };
     return this.cached.context;
   }
 
@@ -108,7 +112,8 @@ export class PostgresTls {
     const file = this.find(name);
     if (file === undefined) return undefined;
     // The error of the read would show a private key.
-    if (file.value.includes('-----')) throw new ArchiveSetupError(`${file.name} holds PEM text; give the path of a file`);
+    if (file.value.includes('-----'))
+      throw new ArchiveSetupError(`${file.name} holds PEM text; give the path of a file`);
     let text: string;
     try {
       text = readFileSync(file.value, 'utf8');
@@ -117,7 +122,9 @@ export class PostgresTls {
     }
     const { label } = FILES[name];
     if (text.includes(`${label}-----`)) return text;
-    throw new ArchiveSetupError(`${file.name}: ${file.value} holds no ${label}; give a PEM file in ASCII`);
+    throw new ArchiveSetupError(
+      `${file.name}: ${file.value} holds no ${label}; give a PEM file in ASCII`,
+    );
   }
 }
 
@@ -125,6 +132,8 @@ function parseFiles(options: SecureContextOptions): SecureContext {
   try {
     return createSecureContext(options);
   } catch (error) {
-    throw new ArchiveSetupError(`the TLS files cannot be used (${errorText(error)}); check sslcert, sslkey, sslpassword and sslcrl`);
+    throw new ArchiveSetupError(
+      `the TLS files cannot be used (${errorText(error)}); check sslcert, sslkey, sslpassword and sslcrl`,
+    );
   }
 }

@@ -31,12 +31,14 @@ async function measure(isTurns: boolean, count: number, root: string): Promise<v
     let done = 0;
     for (let step = 1; step <= STEPS; step++) {
       const start = performance.now();
-      await Promise.all(partition(ids, WORKERS).map(async (plan, worker) => {
-        for (let i = 0; done < (count * step) / STEPS; i++) {
-          done++;
-          await application.perform(plan[i % plan.length] ?? '', worker);
-        }
-      }));
+      await Promise.all(
+        partition(ids, WORKERS).map(async (plan, worker) => {
+          for (let i = 0; done < (count * step) / STEPS; i++) {
+            done++;
+            await application.perform(plan[i % plan.length] ?? '', worker);
+          }
+        }),
+      );
       const rate = count / STEPS / ((performance.now() - start) / 1000);
       const sample = sampleProcesses(servers.pids());
       const textBytes = done * MESSAGE_BYTES * (isTurns ? 4 : 1);

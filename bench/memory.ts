@@ -12,7 +12,8 @@ import { ClusterProcesses } from '../test/e2e/processes.ts';
 
 const CLI = join(import.meta.dirname, '../cli/fastpaca.js');
 const MESSAGES = 50;
-const WORDS = 'the agent asked for a summary of last quarter and several invoices were missing'.split(' ');
+const WORDS =
+  'the agent asked for a summary of last quarter and several invoices were missing'.split(' ');
 
 const { values } = parseArgs({
   options: {
@@ -28,10 +29,12 @@ for (const [name, value] of Object.entries(values)) {
 /** Questions of 50 words and answers of 600. */
 function* conversations(name: string): Generator<string> {
   const word = (): string | undefined => WORDS[Math.floor(Math.random() * WORDS.length)];
-  const messages = JSON.stringify(Array.from({ length: MESSAGES }, (_, i) => ({
-    role: i % 2 === 0 ? 'user' : 'assistant',
-    content: Array.from({ length: i % 2 === 0 ? 50 : 600 }, word).join(' '),
-  })));
+  const messages = JSON.stringify(
+    Array.from({ length: MESSAGES }, (_, i) => ({
+      role: i % 2 === 0 ? 'user' : 'assistant',
+      content: Array.from({ length: i % 2 === 0 ? 50 : 600 }, word).join(' '),
+    })),
+  );
   for (let i = 0; i * messages.length < Number(values.megabytes) * 1e6; i++) {
     yield `{"id":"${name}-${i}","messages":${messages}}\n`;
   }
@@ -40,7 +43,8 @@ function* conversations(name: string): Generator<string> {
 function report(moment: string, pid: number): void {
   const status = readFileSync(`/proc/${pid}/status`, 'latin1');
   const cells = ['VmRSS', 'RssAnon', 'RssFile', 'VmHWM'].map((field) =>
-    Math.round(Number(new RegExp(`${field}:\\s+(\\d+)`).exec(status)?.[1]) / 1024));
+    Math.round(Number(new RegExp(`${field}:\\s+(\\d+)`).exec(status)?.[1]) / 1024),
+  );
   console.log(`| ${[moment, ...cells].join(' | ')} |`);
 }
 
@@ -52,7 +56,9 @@ try {
     report('ready', pid);
     for (let i = 1; i <= Number(values.imports); i++) {
       await writeFile(file, conversations(`import-${i}`));
-      await promisify(execFile)(process.execPath, [CLI, 'import', file], { env: { FASTPACA_URL: url } });
+      await promisify(execFile)(process.execPath, [CLI, 'import', file], {
+        env: { FASTPACA_URL: url },
+      });
       report(`import ${i}`, pid);
     }
     await sleep(Number(values.rest) * 1000);

@@ -39,7 +39,10 @@ interface Syntax<T> {
 }
 
 const PROTOCOLS = ['http/json', 'http/protobuf'] as const;
-const SAMPLERS = ['always_on', 'always_off', 'traceidratio'].flatMap((name) => [name, `parentbased_${name}`]);
+const SAMPLERS = ['always_on', 'always_off', 'traceidratio'].flatMap((name) => [
+  name,
+  `parentbased_${name}`,
+]);
 const ATTRIBUTES = pairs();
 const HEADERS = pairs(/^[\w!#$%&'*+.^`|~-]+=[\t\x20-\x7e]*$/);
 const COUNT: Syntax<number> = {
@@ -91,7 +94,8 @@ function readUrl(from: OtelVariables, baseUrl: string | null): string | null {
   const url = from.read('OTEL_EXPORTER_OTLP_TRACES_ENDPOINT', HTTP_URL);
   if (url !== undefined) return url;
   if (baseUrl !== null) return `${baseUrl.replace(/\/$/, '')}/v1/traces`;
-  if (exporter === 'otlp') from.warnings.push('OTEL_TRACES_EXPORTER is ignored without OTEL_EXPORTER_OTLP_ENDPOINT');
+  if (exporter === 'otlp')
+    from.warnings.push('OTEL_TRACES_EXPORTER is ignored without OTEL_EXPORTER_OTLP_ENDPOINT');
   return null;
 }
 
@@ -127,7 +131,10 @@ class OtelVariables {
 }
 
 function oneOf<const T extends string>(names: readonly T[]): Syntax<T> {
-  return { parse: (text) => names.find((name) => name === text.toLowerCase()), allowed: names.join(', ') };
+  return {
+    parse: (text) => names.find((name) => name === text.toLowerCase()),
+    allowed: names.join(', '),
+  };
 }
 
 function listOf(names: readonly string[]): Syntax<string[]> {
@@ -144,11 +151,18 @@ function pairs(pattern?: RegExp): Syntax<Pairs> {
     const found = new Map<string, string>();
     for (const entry of text.split(',').filter((one) => one.trim() !== '')) {
       const at = entry.indexOf('=');
-      const [name, value] = [unescape(entry.slice(0, at).trim()), unescape(entry.slice(at + 1).trim())];
+      const [name, value] = [
+        unescape(entry.slice(0, at).trim()),
+        unescape(entry.slice(at + 1).trim()),
+      ];
       if (at < 0 || name === '' || pattern?.test(`${name}=${value}`) === false) return undefined;
       found.set(name, value);
     }
     return Object.fromEntries(found);
   };
-  return { parse, allowed: 'name=value,name=value, with %2C for a comma in a value', isSecret: true };
+  return {
+    parse,
+    allowed: 'name=value,name=value, with %2C for a comma in a value',
+    isSecret: true,
+  };
 }

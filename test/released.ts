@@ -8,8 +8,9 @@ const RELEASE = '36119e7';
 const ROOT = join(import.meta.dirname, '..');
 
 /** Option of tests that need the release. */
-export const skip = spawnSync('git', ['cat-file', '-e', RELEASE], { cwd: ROOT }).status !== 0
-  && `this clone lacks the released commit ${RELEASE}: run git fetch --unshallow`;
+export const skip =
+  spawnSync('git', ['cat-file', '-e', RELEASE], { cwd: ROOT }).status !== 0 &&
+  `this clone lacks the released commit ${RELEASE}: run git fetch --unshallow`;
 
 /** A folder with these paths of the release and today's packages, until this process ends. */
 export function checkOutRelease(paths: readonly string[]): string {

@@ -5,6 +5,7 @@
 import fc from 'fast-check';
 
 export const SEED = Number(process.env['TEST_SEED'] ?? 1);
-if (!Number.isSafeInteger(SEED)) throw new Error(`TEST_SEED must be a whole number, not ${process.env['TEST_SEED']}`);
+if (!Number.isSafeInteger(SEED))
+  throw new Error(`TEST_SEED must be a whole number, not ${process.env['TEST_SEED']}`);
 
 fc.configureGlobal({ seed: SEED });

@@ -18,9 +18,12 @@ function loadSdk(root: string): Promise<typeof Sdk> {
 
 function toParts({ role, content, tool_calls, tool_call_id }: ChatMessage): Sdk.MessageInput {
   if (tool_call_id) return { role, parts: [{ type: 'tool_result', tool_call_id, content }] };
-  const calls = tool_calls?.map(({ id, function: { name, arguments: json } }) => (
-    { type: 'tool_call', id, name, arguments: JSON.parse(json) }
-  ));
+  const calls = tool_calls?.map(({ id, function: { name, arguments: json } }) => ({
+    type: 'tool_call',
+    id,
+    name,
+    arguments: JSON.parse(json),
+  }));
   return { role, parts: calls ?? [{ type: 'text', text: content }] };
 }
 
@@ -58,8 +61,9 @@ export async function turns(connection: Connection, hasDrafts: boolean): Promise
     return window;
   };
   return {
-    note: 'Windows fill 50 to 100% of the budget.'
-      + (hasWindow ? '' : ' This version reads the window in a call of its own.'),
+    note:
+      'Windows fill 50 to 100% of the budget.' +
+      (hasWindow ? '' : ' This version reads the window in a call of its own.'),
     async fill(id, length) {
       const chat = client.context(id, SETTINGS);
       for (const batch of batches(workload.history(length))) await chat.append(batch.map(toParts));

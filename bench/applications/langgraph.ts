@@ -54,9 +54,11 @@ function converter(core: MessagesPackage): (message: ChatMessage) => Message {
   return ({ role, content, tool_calls: calls, tool_call_id }) => {
     if (role === 'user') return new core.HumanMessage({ id: randomUUID(), content });
     if (role === 'tool') return new core.ToolMessage({ id: randomUUID(), content, tool_call_id });
-    const tool_calls = calls?.map(({ id, function: { name, arguments: json } }) => (
-      { id, name, args: JSON.parse(json) }
-    ));
+    const tool_calls = calls?.map(({ id, function: { name, arguments: json } }) => ({
+      id,
+      name,
+      args: JSON.parse(json),
+    }));
     return new core.AIMessage({ id: randomUUID(), content: content ?? '', tool_calls });
   };
 }
@@ -71,7 +73,10 @@ export async function open({ urls, workers, messageBytes }: Connection): Promise
   const workload = new Workload(messageBytes);
   const convert = converter(core);
   const trim = {
-    maxTokens: BUDGET_TOKENS, strategy: 'last', startOn: 'human', includeSystem: true,
+    maxTokens: BUDGET_TOKENS,
+    strategy: 'last',
+    startOn: 'human',
+    includeSystem: true,
     tokenCounter: tokenEstimator(),
   };
   const windowSizes = new Map<string, number>();

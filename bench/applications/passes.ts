@@ -107,7 +107,11 @@ export class Passes {
   async #startServers(servers: Servers): Promise<RunningServers | null> {
     const known = this.#servers.get(servers);
     if (known !== undefined) return known;
-    const { scenario: { nodes }, env, profileDirectory } = this.#options;
+    const {
+      scenario: { nodes },
+      env,
+      profileDirectory,
+    } = this.#options;
     const directory = mkdtempSync(join(tmpdir(), 'fastpaca-bench-'));
     const remove = (): void => rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
     process.once('exit', remove);
@@ -201,6 +205,10 @@ async function load(participant: Participant, command: Commands['load']): Promis
     serverResidentBytes: after.residentBytes ?? null,
     diskFlushes: growth(before.flushes, after.flushes),
     nodes: deltaOf(metrics, await scrape(servers.metricsUrls)),
-    answerBytes: 0, sendDelay: null, unanswered: 0, frames: 0, frameLatency: null,
+    answerBytes: 0,
+    sendDelay: null,
+    unanswered: 0,
+    frames: 0,
+    frameLatency: null,
   };
 }

@@ -6,7 +6,8 @@ export const TURNS_EACH = 10;
 /** Conversations of each worker. Workers share one only if there are too few. */
 export function partition(ids: readonly string[], workers: number): string[][] {
   return Array.from({ length: workers }, (_, worker) =>
-    ids.filter((_id, i) => i % workers === worker % ids.length));
+    ids.filter((_id, i) => i % workers === worker % ids.length),
+  );
 }
 
 /** Plans that go through the sets in order, so that short conversations stay short. */

@@ -32,7 +32,10 @@ export function startApplication(
   profileDirectory: string | null,
 ): ApplicationProcess {
   const [file, args] = commandLine(program, profileDirectory);
-  const child = spawn(file, args, { stdio: ['pipe', 2, 2, 'pipe'], env: { ...process.env, ...ENV } });
+  const child = spawn(file, args, {
+    stdio: ['pipe', 2, 2, 'pipe'],
+    env: { ...process.env, ...ENV },
+  });
   const kill = (): void => void child.kill('SIGKILL');
   process.prependListener('exit', kill);
   const exit = new Promise((done) => child.once('exit', done));

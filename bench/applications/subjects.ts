@@ -34,34 +34,52 @@ function turnSubjects(product: Servers): ApplicationSubject[] {
   const [packagePostgres, packageRedis] = [{ ...postgresDatabase }, { ...redis }];
   return [
     {
-      name: 'drafts', program: 'drafts', servers: product, conversationsOf: 'fastpaca',
+      name: 'drafts',
+      program: 'drafts',
+      servers: product,
+      conversationsOf: 'fastpaca',
       guarantee: 'As fastpaca. The answer is first stored as a draft: three chunks, a call each.',
     },
     {
-      name: 'postgres', program: 'postgres', servers: postgresDatabase,
+      name: 'postgres',
+      program: 'postgres',
+      servers: postgresDatabase,
       guarantee: `${POSTGRES} Hand-written; the application counts tokens with js-tiktoken.`,
     },
     {
-      name: 'redis', program: 'redis', servers: redis, missing: missingPackage('redis'),
-      guarantee: 'Synced on the primary and received by one of two replicas. '
-        + `${MAY_LOSE} Hand-written, as postgres.`,
+      name: 'redis',
+      program: 'redis',
+      servers: redis,
+      missing: missingPackage('redis'),
+      guarantee:
+        'Synced on the primary and received by one of two replicas. ' +
+        `${MAY_LOSE} Hand-written, as postgres.`,
     },
     {
-      name: 'mastra', program: 'mastra', servers: packagePostgres,
+      name: 'mastra',
+      program: 'mastra',
+      servers: packagePostgres,
       missing: missingPackage('@mastra/pg'),
       guarantee: `${POSTGRES} Counts no tokens: reads 40 messages, which hold 80 of the others.`,
     },
     {
-      name: 'langgraph', program: 'langgraph', servers: packagePostgres,
+      name: 'langgraph',
+      program: 'langgraph',
+      servers: packagePostgres,
       missing: missingPackage('@langchain/langgraph-checkpoint-postgres'),
       guarantee: `${POSTGRES} PostgresSaver in a graph of one node; tokens are estimated.`,
     },
     {
-      name: 'agents-redis', program: 'agents', servers: packageRedis, missing: missingPython(),
+      name: 'agents-redis',
+      program: 'agents',
+      servers: packageRedis,
+      missing: missingPython(),
       guarantee: `Synced on the primary only. ${MAY_LOSE} OpenAI Agents SDK, Python; no tokens.`,
     },
     {
-      name: 'agents-postgres', program: 'agents', servers: packagePostgres,
+      name: 'agents-postgres',
+      program: 'agents',
+      servers: packagePostgres,
       missing: missingPython(),
       guarantee: `${POSTGRES} OpenAI Agents SDK, Python; no tokens.`,
     },
@@ -71,11 +89,16 @@ function turnSubjects(product: Servers): ApplicationSubject[] {
 function clientSubjects(product: Servers): ApplicationSubject[] {
   return [
     {
-      name: 'unrouted', program: 'unrouted', servers: product, conversationsOf: 'fastpaca',
+      name: 'unrouted',
+      program: 'unrouted',
+      servers: product,
+      conversationsOf: 'fastpaca',
       guarantee: 'As fastpaca. Appends go to each node in turn, not to their leader.',
     },
     {
-      name: 'etcd', program: 'etcd', servers: etcd,
+      name: 'etcd',
+      program: 'etcd',
+      servers: etcd,
       guarantee: `${RAFT} Puts through undici at the leader; no tokens, no idempotency key.`,
     },
   ];
@@ -88,12 +111,21 @@ export function applicationSubjects(
   otherNames: readonly string[],
 ): ApplicationSubject[] {
   const program = scenario === 'turns' ? 'turns' : 'appends';
-  const store = (name: string, servers: Servers): ApplicationSubject =>
-    ({ name, servers, program, guarantee: RAFT });
+  const store = (name: string, servers: Servers): ApplicationSubject => ({
+    name,
+    servers,
+    program,
+    guarantee: RAFT,
+  });
   const start: Servers['start'] = (options) => fastpaca().start({ ...options, nodes: 6 });
   const all = { turns: turnSubjects(product), client: clientSubjects(product) };
   const known = [...all[scenario], store('six-nodes', { name: 'fastpaca', start })];
-  const elsewhere = [...otherNames, ...Object.values(all).flat().map(({ name }) => name)];
+  const elsewhere = [
+    ...otherNames,
+    ...Object.values(all)
+      .flat()
+      .map(({ name }) => name),
+  ];
   const others = [...new Set(against)].flatMap((name) => {
     const found = known.find((subject) => subject.name === name);
     if (found !== undefined) return [found];

@@ -20,8 +20,15 @@ export interface Connection {
 }
 
 export type Program =
-  | 'turns' | 'drafts' | 'appends' | 'unrouted' | 'etcd'
-  | 'postgres' | 'redis' | 'mastra' | 'langgraph';
+  | 'turns'
+  | 'drafts'
+  | 'appends'
+  | 'unrouted'
+  | 'etcd'
+  | 'postgres'
+  | 'redis'
+  | 'mastra'
+  | 'langgraph';
 
 /** Commands are JSON lines on standard input. A plan lists the conversations of one worker. */
 export interface Commands {

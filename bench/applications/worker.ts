@@ -26,9 +26,11 @@ const PROGRAMS: Record<Program, (connection: Connection) => Promise<Application>
 };
 
 async function fill(application: Application, { plans, length }: Commands['fill']): Promise<null> {
-  await Promise.all(plans.map(async (plan, worker) => {
-    for (const id of plan) await application.fill(id, length, worker);
-  }));
+  await Promise.all(
+    plans.map(async (plan, worker) => {
+      for (const id of plan) await application.fill(id, length, worker);
+    }),
+  );
   await application.afterFill?.();
   return null;
 }
@@ -38,20 +40,22 @@ async function load(application: Application, command: Commands['load']): Promis
   const errorKinds: Record<string, number> = {};
   let messagesRead = 0;
   const [start, cpu] = [performance.now(), process.cpuUsage()];
-  await Promise.all(command.plans.map(async (plan, worker) => {
-    for (let step = 0; performance.now() - start < command.seconds * 1000; step++) {
-      const began = performance.now();
-      try {
-        const count = await application.perform(plan[step % plan.length] ?? '', worker);
-        latencies.push(performance.now() - began);
-        messagesRead += count;
-      } catch (error) {
-        const kind = String(error).slice(0, 100);
-        errorKinds[kind] = (errorKinds[kind] ?? 0) + 1;
-        await sleep(PAUSE_MS);
+  await Promise.all(
+    command.plans.map(async (plan, worker) => {
+      for (let step = 0; performance.now() - start < command.seconds * 1000; step++) {
+        const began = performance.now();
+        try {
+          const count = await application.perform(plan[step % plan.length] ?? '', worker);
+          latencies.push(performance.now() - began);
+          messagesRead += count;
+        } catch (error) {
+          const kind = String(error).slice(0, 100);
+          errorKinds[kind] = (errorKinds[kind] ?? 0) + 1;
+          await sleep(PAUSE_MS);
+        }
       }
-    }
-  }));
+    }),
+  );
   const { user, system } = process.cpuUsage(cpu);
   const seconds = (performance.now() - start) / 1000;
   return { seconds, latencies, messagesRead, errorKinds, cpuSeconds: (user + system) / 1e6 };

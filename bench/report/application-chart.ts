@@ -27,7 +27,7 @@ export function applicationChart(rows: readonly Row[], unit: string): string {
     return shape + text(x + length + 5, y, figure(perSecond));
   });
   const nameOf = (subject: string): string =>
-    (PRODUCT.indexOf(subject) > 0 ? `fastpaca, ${subject}` : subject);
+    PRODUCT.indexOf(subject) > 0 ? `fastpaca, ${subject}` : subject;
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" role="img"`,
     ' font-family="system-ui, sans-serif" font-size="12" fill="#1f2937">',

@@ -6,8 +6,16 @@ import { freePorts, listens, Processes } from './processes.ts';
 import type { RunningServers, Servers } from './types.ts';
 
 const FLAGS = [
-  '--bind', '127.0.0.1', '--appendonly', 'yes', '--appendfsync', 'always',
-  '--save', '', '--repl-diskless-sync-delay', '0',
+  '--bind',
+  '127.0.0.1',
+  '--appendonly',
+  'yes',
+  '--appendfsync',
+  'always',
+  '--save',
+  '',
+  '--repl-diskless-sync-delay',
+  '0',
 ];
 
 export const redis: Servers = { name: 'redis-server', start: ({ directory }) => start(directory) };
@@ -25,7 +33,8 @@ async function start(directory: string): Promise<RunningServers | null> {
       const role = i === 0 ? [] : ['--replicaof', '127.0.0.1', String(ports[0])];
       const args = ['--port', String(port), '--dir', data, ...FLAGS, ...role];
       processes.start('redis-server', args, { logFile });
-      const isSynced = async () => /sync: Finished with success/.test(readFileSync(logFile, 'utf8'));
+      const isSynced = async () =>
+        /sync: Finished with success/.test(readFileSync(logFile, 'utf8'));
       await processes.until('redis', i === 0 ? () => listens(port) : isSynced);
     }
   } catch (error) {

@@ -6,11 +6,16 @@ import type { UIMessage } from 'ai';
 
 const store = createChatStore(client);
 export const load = (id: string) => store.loadChat(id, { pendingCalls: true });
-export const resume = (id: string) => store.resume(id);   // GET /api/chat/:id/stream
+export const resume = (id: string) => store.resume(id); // GET /api/chat/:id/stream
 export const stop = (id: string) => store.stop(id);
 
 // POST /api/chat. `settings` of a new chat: { budget: 32_000, metadata: { user_id } }
-export function answerChat(id: string, messages: UIMessage[], body: ChatRequest = {}, settings?: Settings) {
+export function answerChat(
+  id: string,
+  messages: UIMessage[],
+  body: ChatRequest = {},
+  settings?: Settings,
+) {
   const { trigger, messageId, seen } = body;
   return store.answer({ id, messages, trigger, messageId, seen, settings, model });
 }

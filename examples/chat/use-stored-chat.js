@@ -47,7 +47,8 @@ export function useStoredChat(id, onRefused) {
       setLoaded(true);
       const question = unsent();
       if (question === null) await chat.resumeStream();
-      else if (stored.some((each) => each.id === question.message.id)) sessionStorage.removeItem(path);
+      else if (stored.some((each) => each.id === question.message.id))
+        sessionStorage.removeItem(path);
       else await send(question, stored);
     }
     async function repeat() {

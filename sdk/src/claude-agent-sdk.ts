@@ -7,7 +7,14 @@ import type { Context } from './context.ts';
 import { ifExists, LAYOUT, layoutOf } from './history.ts';
 import { splitEntry, type EntryLayout } from './stores/claude-entries.ts';
 import {
-  collect, erase, gather, KeyedQueue, messageIdOf, nameOf, prepare, upsert,
+  collect,
+  erase,
+  gather,
+  KeyedQueue,
+  messageIdOf,
+  nameOf,
+  prepare,
+  upsert,
 } from './stores/contexts.ts';
 import { fitsMessage, pack, preview, unpack } from './stores/packing.ts';
 import type { ContextEntry, Message, NewMessage, Settings } from './types.ts';
@@ -70,11 +77,16 @@ export class FastpacaSessionStore {
 
   async listSessions(projectKey: string): Promise<{ sessionId: string; mtime: number }[]> {
     const found = await this.#list(await this.#mainPrefix(projectKey));
-    return found.map((each) => ({ sessionId: keyOf(each).sessionId, mtime: Date.parse(each.updated_at) }));
+    return found.map((each) => ({
+      sessionId: keyOf(each).sessionId,
+      mtime: Date.parse(each.updated_at),
+    }));
   }
 
   async listSubkeys(key: Omit<SessionKey, 'subpath'>): Promise<string[]> {
-    return (await this.#list(await this.#subPrefix(key))).flatMap((each) => keyOf(each).subpath ?? []);
+    return (await this.#list(await this.#subPrefix(key))).flatMap(
+      (each) => keyOf(each).subpath ?? [],
+    );
   }
 
   /** Erases a transcript from all disks, a main one with its subagents. The key stays usable. */
@@ -100,7 +112,9 @@ export class FastpacaSessionStore {
   async #context(key: SessionKey): Promise<Context> {
     const { projectKey, sessionId, subpath } = key;
     if (subpath === '') throw new TypeError('subpath is empty: omit it for the main transcript.');
-    const prefix = await (subpath === undefined ? this.#mainPrefix(projectKey) : this.#subPrefix(key));
+    const prefix = await (subpath === undefined
+      ? this.#mainPrefix(projectKey)
+      : this.#subPrefix(key));
     return this.#client.context(prefix + (await nameOf(subpath ?? sessionId)));
   }
 

@@ -65,7 +65,9 @@ function split({ messages, segments, token_budget }: Window, keepRatio: number) 
     if (USER_ROLES.has(message.role)) end = i;
   }
   return {
-    system: messages.slice(0, start).map(({ role, parts, metadata }) => ({ role, parts, metadata })),
+    system: messages
+      .slice(0, start)
+      .map(({ role, parts, metadata }) => ({ role, parts, metadata })),
     older: messages.slice(start, end),
     keep_from_seq: messages[end]?.seq ?? (segments.at(-1)?.to_seq ?? 0) + 1,
   };

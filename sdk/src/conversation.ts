@@ -53,9 +53,13 @@ export async function usesWindow(context: Context, history: HistoryOptions['hist
     ]);
     if (messages.some(({ seq }) => seq === undefined)) return true;
     // While the window leaves nothing out, the log has the same messages, verbatim.
-    if (messages.length === info.message_count && info.policy.strategy !== 'skip_parts') return false;
+    if (messages.length === info.message_count && info.policy.strategy !== 'skip_parts')
+      return false;
     const { budget, token_budget, trigger, trigger_ratio, policy } = context.settings ?? {};
-    return (budget ?? token_budget ?? trigger ?? trigger_ratio ?? policy) !== undefined || !hasDefaults(info);
+    return (
+      (budget ?? token_budget ?? trigger ?? trigger_ratio ?? policy) !== undefined ||
+      !hasDefaults(info)
+    );
   }, false);
 }
 

@@ -62,7 +62,9 @@ export function dispatch(
 class Exchange implements Answer {
   status = 0;
   readonly url: string;
-  readonly headers = { get: (name: string): string | null => this.#fields[name]?.toString() ?? null };
+  readonly headers = {
+    get: (name: string): string | null => this.#fields[name]?.toString() ?? null,
+  };
   readonly onError: (error: unknown) => void;
   readonly #resolve: (answer: Answer) => void;
   readonly #chunks: Uint8Array[] = [];

@@ -5,7 +5,8 @@ export type Omitted = NonNullable<components['schemas']['Explanation']['omitted'
 
 const REASONS: Readonly<Record<Omitted['reason'], string>> = {
   prefix_changed: 'Thinking that is no longer valid: the conversation before it has changed.',
-  not_accepted: 'Reasoning that this API cannot read: from another API, or not signed or encrypted.',
+  not_accepted:
+    'Reasoning that this API cannot read: from another API, or not signed or encrypted.',
   unfinished: 'From an answer that the model did not finish, or whose rest is not sent.',
   reasoning_missing: 'Valid only after its reasoning, which is not sent.',
 };

@@ -47,15 +47,24 @@ function shownItems(shown: WindowMessage, logged: Message | undefined): readonly
   const items = (logged?.parts ?? []) as unknown as readonly Item[];
   if (shown.token_count === logged?.token_count) return items;
   const parts = JSON.stringify(shown.parts);
-  return items.filter((item) => !('call_id' in item) || parts.includes(JSON.stringify(item.call_id)));
+  return items.filter(
+    (item) => !('call_id' in item) || parts.includes(JSON.stringify(item.call_id)),
+  );
 }
 
 /** A compaction's replacement is not in the log, so the server makes no items of it. */
 function summaryItem({ role, parts }: WindowMessage): Item {
   const content = parts.map((part) => {
     const text = part['text'] ?? part['content'];
-    return { type: 'input_text', text: typeof text === 'string' ? text : JSON.stringify(part) } as const;
+    return {
+      type: 'input_text',
+      text: typeof text === 'string' ? text : JSON.stringify(part),
+    } as const;
   });
   if (/^(system|developer)$/.test(role)) return { type: 'message', role: 'system', content };
-  return { type: 'message', role: /^(assistant|ai|model|bot)$/.test(role) ? 'assistant' : 'user', content };
+  return {
+    type: 'message',
+    role: /^(assistant|ai|model|bot)$/.test(role) ? 'assistant' : 'user',
+    content,
+  };
 }

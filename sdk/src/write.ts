@@ -14,12 +14,15 @@ interface Written {
 
 /** `context` is the path of the context. */
 export function write<T>(transport: Transport, context: string, call: Write): Promise<T> {
-  return call.body['window'] ? (withWindow(transport, context, call) as Promise<T>) : transport.send(call);
+  return call.body['window']
+    ? (withWindow(transport, context, call) as Promise<T>)
+    : transport.send(call);
 }
 
 async function withWindow(transport: Transport, context: string, call: Write): Promise<Written> {
   const answer = await transport.send<Written>(call).catch((error: unknown) => {
-    const isOlderNode = error instanceof FastpacaError && error.message.startsWith('Unknown field "window"');
+    const isOlderNode =
+      error instanceof FastpacaError && error.message.startsWith('Unknown field "window"');
     if (!isOlderNode || error.path !== 'window') throw error;
     return transport.send<Written>({ ...call, body: { ...call.body, window: undefined } });
   });
@@ -27,11 +30,24 @@ async function withWindow(transport: Transport, context: string, call: Write): P
   const { window_error: _reason, ...written } = answer;
   const query = { ...(call.body['window'] as object), at_version: written.version };
   try {
-    return { ...written, window: await transport.send({ path: `${context}/context`, query, signal: call.signal }) };
+    return {
+      ...written,
+      window: await transport.send({ path: `${context}/context`, query, signal: call.signal }),
+    };
   } catch (error) {
     if (!(error instanceof FastpacaError)) throw error;
     const { code, status, requestId, message } = error;
-    const facts = { code, status, requestId, details: { written }, outcome: 'unknown', cause: error } as const;
-    throw new FastpacaError(`The write was applied, but its window could not be read: ${message}`, facts);
+    const facts = {
+      code,
+      status,
+      requestId,
+      details: { written },
+      outcome: 'unknown',
+      cause: error,
+    } as const;
+    throw new FastpacaError(
+      `The write was applied, but its window could not be read: ${message}`,
+      facts,
+    );
   }
 }

@@ -32,7 +32,9 @@ const VALUE_LINES_MAX = 1000;
 /** `isSetting`: names that an unclosed quote above them must not hide. */
 export function parseEnvFile(bytes: Uint8Array, isSetting: (name: string) => boolean): EnvFile {
   // trim() also removes the byte order marks of files that were joined.
-  const lines = decode(bytes).split(/\r\n?|\n/).map((line) => line.trim());
+  const lines = decode(bytes)
+    .split(/\r\n?|\n/)
+    .map((line) => line.trim());
   const assignments: Assignment[] = [];
   const others: { line: number; text: string }[] = [];
   for (let at = 0; at < lines.length; at++) {
@@ -94,12 +96,14 @@ function plainValue(first: string, next: readonly string[]): Value {
 }
 
 function faultOf(value: string, quote: string): string | null {
-  if (value.includes('\ufffd') || value.includes('\0')) return 'is not UTF-8; save the file as UTF-8';
+  if (value.includes('\ufffd') || value.includes('\0'))
+    return 'is not UTF-8; save the file as UTF-8';
   if (quote === "'") return null;
   if (quote === '' && value.includes('#')) {
     return 'has a # that may begin a comment; put the value in single quotes, or a space before the comment';
   }
-  if (quote === '"' && value.includes('\\"')) return 'has an escaped quote; put the value in single quotes';
+  if (quote === '"' && value.includes('\\"'))
+    return 'has an escaped quote; put the value in single quotes';
   return SUBSTITUTION.test(value)
     ? 'refers to a variable or command, which is not expanded; write the value itself, in single quotes'
     : null;

@@ -45,7 +45,13 @@ interface Sources {
 /** Changes `variables` in place. Real variables win over files, and later files over earlier ones. */
 export function loadEnvironment(variables: Variables, sources: Sources): Environment {
   const { execArgv, dotenv, settings = {} } = sources;
-  const environment: Environment = { variables, files: [], places: new Map(), problems: [], warnings: [] };
+  const environment: Environment = {
+    variables,
+    files: [],
+    places: new Map(),
+    problems: [],
+    warnings: [],
+  };
   const ofNode = filesOfNode(execArgv);
   const credentials = variables['CREDENTIALS_DIRECTORY'];
   const paths = new Set([
@@ -53,7 +59,9 @@ export function loadEnvironment(variables: Variables, sources: Sources): Environ
     ...(credentials ? [resolve(credentials, 'fastpaca.env')] : []),
     ...ofNode,
   ]);
-  const assignments = [...paths].flatMap((path) => readAssignments(environment, path, ofNode.includes(path)));
+  const assignments = [...paths].flatMap((path) =>
+    readAssignments(environment, path, ofNode.includes(path)),
+  );
   Object.assign(variables, settings);
   for (const name of Object.keys(settings)) environment.places.set(name, optionOf(name));
   const remaining = assignments.filter(({ name }) => !Object.hasOwn(settings, name));
@@ -73,10 +81,14 @@ export function placedMessage({ places }: Environment, error: ConfigError): stri
 }
 
 function filesOfNode(execArgv: readonly string[]): string[] {
-  const options = { 'env-file': { type: 'string' }, 'env-file-if-exists': { type: 'string' } } as const;
+  const options = {
+    'env-file': { type: 'string' },
+    'env-file-if-exists': { type: 'string' },
+  } as const;
   const { tokens } = parseArgs({ args: [...execArgv], options, strict: false, tokens: true });
   return tokens.flatMap((token) =>
-    token.kind === 'option' && token.name in options ? [resolve(token.value ?? '')] : []);
+    token.kind === 'option' && token.name in options ? [resolve(token.value ?? '')] : [],
+  );
 }
 
 function isTaken(name: string): boolean {
@@ -94,7 +106,9 @@ function readBytes({ problems }: Environment, path: string, isOfNode: boolean): 
     // A folder .env is a virtual environment of Python. A pipe can be read only once.
     if (stats === undefined || !(stats.isFile() || (stats.isFIFO() && !isOfNode))) return null;
     if (stats.size <= FILE_BYTES_MAX) return readFileSync(path);
-    problems.push(`${path} has ${stats.size} bytes; an environment file may have ${FILE_BYTES_MAX}.`);
+    problems.push(
+      `${path} has ${stats.size} bytes; an environment file may have ${FILE_BYTES_MAX}.`,
+    );
   } catch (error) {
     problems.push(`${path} cannot be read: ${messageOf(error)}`);
   }
@@ -124,15 +138,23 @@ function readAssignments(environment: Environment, path: string, isOfNode: boole
 /** Never quotes the line, which may hold a secret. */
 function lineProblem(text: string): string {
   if (text.includes('\0')) return 'the line is not UTF-8; save the file as UTF-8';
-  const name = text.split(/\W+/, 3).map(intendedVariable).find((found) => found !== null);
+  const name = text
+    .split(/\W+/, 3)
+    .map(intendedVariable)
+    .find((found) => found !== null);
   if (name !== undefined) return `${name} is not understood; write ${name}=value`;
   return 'the line is not understood; write NAME=value, or begin a comment with #';
 }
 
-function assign({ variables, places, problems, warnings }: Environment, assignments: readonly Placed[]): void {
+function assign(
+  { variables, places, problems, warnings }: Environment,
+  assignments: readonly Placed[],
+): void {
   const last = new Map(assignments.map((assignment) => [assignment.name, assignment]));
   const valueOf = (name: string): string | undefined => variables[name] ?? last.get(name)?.value;
-  const hasArchive = /^(?:true|1|yes|on)$/i.test(valueOf('FASTPACA_ARCHIVER_ENABLED')?.trim() ?? '');
+  const hasArchive = /^(?:true|1|yes|on)$/i.test(
+    valueOf('FASTPACA_ARCHIVER_ENABLED')?.trim() ?? '',
+  );
   for (const assignment of assignments) {
     const { name, value, fault, place } = assignment;
     const intended = intendedVariable(name) ?? name.toUpperCase();
@@ -142,7 +164,8 @@ function assign({ variables, places, problems, warnings }: Environment, assignme
     if (!isTaken(name)) {
       problems.push(`${place}: ${name} is not a known variable; did you mean ${intended}?`);
     } else if (winner !== assignment) {
-      if (winner.value !== value) warnings.push(`${place}: ${name} is overridden by ${winner.place}`);
+      if (winner.value !== value)
+        warnings.push(`${place}: ${name} is overridden by ${winner.place}`);
     } else if (variables[name] !== undefined) {
       if (variables[name].trim() === value) places.set(name, place);
       else warnings.push(`${place}: ${name} is overridden by the environment`);

@@ -29,7 +29,10 @@ export function marksOf(kind: string): PartMarks {
 }
 
 /** The row with other marks; the same bytes if none changes. */
-export function marked(row: MessageRow, marksAt: (index: number, before: PartMarks) => PartMarks): Uint8Array {
+export function marked(
+  row: MessageRow,
+  marksAt: (index: number, before: PartMarks) => PartMarks,
+): Uint8Array {
   const message = messageOf(row);
   const parts = message.parts.map((part, index) => {
     const { prompt, copy, followsGap } = marksAt(index, marksOf(part.kind));
@@ -43,5 +46,7 @@ export function marked(row: MessageRow, marksAt: (index: number, before: PartMar
 
 /** Whether a kind, marked or not, is that of a model's reasoning. */
 export function isReasoning(kind: string): boolean {
-  return ['reasoning', 'thinking', 'redacted_thinking', 'redacted-reasoning'].includes(unmarked(kind));
+  return ['reasoning', 'thinking', 'redacted_thinking', 'redacted-reasoning'].includes(
+    unmarked(kind),
+  );
 }

@@ -4,8 +4,20 @@
  */
 type Fields = Readonly<Record<string, unknown>>;
 
-export const TOOL_MEMBERS: readonly string[] = ['functionCall', 'functionResponse', 'toolUse', 'toolResult'];
-const FILE_KINDS: ReadonlySet<unknown> = new Set(['binary', 'image-url', 'audio-url', 'video-url', 'document-url', 'uploaded-file']);
+export const TOOL_MEMBERS: readonly string[] = [
+  'functionCall',
+  'functionResponse',
+  'toolUse',
+  'toolResult',
+];
+const FILE_KINDS: ReadonlySet<unknown> = new Set([
+  'binary',
+  'image-url',
+  'audio-url',
+  'video-url',
+  'document-url',
+  'uploaded-file',
+]);
 const TEXT_KINDS: ReadonlySet<unknown> = new Set(['text-content', 'structured-content']);
 
 /** The `type` of a part, or its equivalent. Appends refuse a part for which it is no string. */

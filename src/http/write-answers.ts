@@ -33,7 +33,9 @@ export async function sendWritten(
   const { id } = request.params;
   const members = body.slice(0, -END.length);
   try {
-    const answer = await answers.hold(request, reply, (client) => store.windowAfter(id, window, client));
+    const answer = await answers.hold(request, reply, (client) =>
+      store.windowAfter(id, window, client),
+    );
     // Without its line break.
     const line = { ...answer, body: answer.body.subarray(0, -1) };
     const text = store.attachments.render(id, line, window.request.attachments ?? 'inline');

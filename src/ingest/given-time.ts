@@ -13,7 +13,8 @@ const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d):(\d\d)(?:\.(\d+))?(?:Z|([+-]\d\d
 export function givenTime(message: JsonObject): number | undefined {
   const text = message['inserted_at'];
   if (typeof text !== 'string' || 'seq' in message || 'version' in message) return undefined;
-  const [, day, minute, second, fraction = '', hours = '+00', minutes = '00'] = TIME.exec(text) ?? [];
+  const [, day, minute, second, fraction = '', hours = '+00', minutes = '00'] =
+    TIME.exec(text) ?? [];
   // Date.parse takes 30 February for a day in March, and knows no leap second.
   if (day === undefined || new Date(day).getUTCDate() !== Number(day.slice(-2))) return undefined;
   const seconds = second === '60' ? '59.999' : `${second}.${fraction.slice(0, 3).padEnd(3, '0')}`;

@@ -7,7 +7,14 @@ import type { JsonObject } from './json.ts';
 import type { MessagePart } from './stored-parts.ts';
 
 /** Members with renamed fields inside. Others may hold the user's names, as schemas do. */
-const NESTED: ReadonlySet<string> = new Set(['caller', 'action', 'operation', 'outcome', 'output', 'tools']);
+const NESTED: ReadonlySet<string> = new Set([
+  'caller',
+  'action',
+  'operation',
+  'outcome',
+  'output',
+  'tools',
+]);
 
 /** A part that is a whole item. It keeps its pairing. */
 export function fromAgentsItem(part: MessagePart): MessagePart {
@@ -32,12 +39,17 @@ function itemOf(stored: JsonObject): JsonObject | null {
     case 'reasoning': {
       if (stringOf(fields, 'encrypted_content') === '') return null;
       const { content: _content, raw_content: _raw, ...head } = fields;
-      const summary = objectsOf(stored, 'content').map((part) => ({ type: 'summary_text', text: stringOf(part, 'text') }));
+      const summary = objectsOf(stored, 'content').map((part) => ({
+        type: 'summary_text',
+        text: stringOf(part, 'text'),
+      }));
       return { ...head, summary };
     }
     case 'function_call_result': {
       const text = isObject(output) && output['type'] === 'text' ? output['text'] : output;
-      return typeof text === 'string' ? { ...rest, type: 'function_call_output', output: text } : null;
+      return typeof text === 'string'
+        ? { ...rest, type: 'function_call_output', output: text }
+        : null;
     }
     case 'computer_call_result': {
       if (!isObject(output)) return null;
@@ -76,8 +88,10 @@ function hostedItem({ providerData, name, status, output, ...own }: JsonObject):
 function renamed(object: JsonObject): JsonObject {
   const inner = (value: unknown): unknown => (isObject(value) ? renamed(value) : value);
   const entries = Object.entries(object).filter(([name]) => name !== 'providerData');
-  return Object.fromEntries(entries.map(([name, value]) => {
-    if (NESTED.has(name)) return [name, Array.isArray(value) ? value.map(inner) : inner(value)];
-    return [name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`), value];
-  }));
+  return Object.fromEntries(
+    entries.map(([name, value]) => {
+      if (NESTED.has(name)) return [name, Array.isArray(value) ? value.map(inner) : inner(value)];
+      return [name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`), value];
+    }),
+  );
 }

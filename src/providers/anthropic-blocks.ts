@@ -11,11 +11,22 @@ const TITLE_UNITS_MAX = 500;
 
 /** Fields that SDKs and frameworks add to blocks, which the API refuses, and cache marks, which belong to one request. */
 const ADDED: ReadonlySet<string> = new Set([
-  'cache_control', 'parsed_output', 'index', 'partial_json', 'extras', 'annotations', 'state', 'providerOptions', 'providerMetadata',
+  'cache_control',
+  'parsed_output',
+  'index',
+  'partial_json',
+  'extras',
+  'annotations',
+  'state',
+  'providerOptions',
+  'providerMetadata',
 ]);
 
 /** A block as it was stored, unknown fields too. `changes`: other JSON texts for its members; null leaves one out. */
-export function asStored({ text }: StoredPart, changes: Readonly<Record<string, string | null>> = {}): string {
+export function asStored(
+  { text }: StoredPart,
+  changes: Readonly<Record<string, string | null>> = {},
+): string {
   return withMembers(text, (name, value) => {
     // Python's model_dump() writes null for absent fields. Of those in answers, the Param types allow it only for `citations`.
     if (ADDED.has(name) || (value === 'null' && name !== 'citations')) return null;
@@ -38,14 +49,18 @@ export function resultBlock(call: Call, sent: Sent): string {
   const isUniform = content.every(({ part }) => part?.kind === first?.part?.kind);
   const blocks = content.map((item) => {
     const { part } = item;
-    if (item.type === 'media' || part === null || !isResultBlock(part)) return contentBlock(item, sent);
+    if (item.type === 'media' || part === null || !isResultBlock(part))
+      return contentBlock(item, sent);
     const isAccepted = !failed && (part.kind === 'browser_state' ? toolset !== '' : isUniform);
     if (!isAccepted) return textBlock(item.text);
     return part.kind === 'search_result' ? contentBlock(item, sent) : asStored(part);
   });
   // An error's content must be text alone.
   const error = failed && content.every((item) => item.type === 'text') ? ',"is_error":true' : '';
-  const isText = content.length === 1 && first?.type === 'text' && (first.part === null || blocks[0] === textBlock(first.text));
+  const isText =
+    content.length === 1 &&
+    first?.type === 'text' &&
+    (first.part === null || blocks[0] === textBlock(first.text));
   const body = isText ? quote(first.text) : `[${blocks.join(',')}]`;
   return `{"type":"tool_result","tool_use_id":"${call.id}","content":${body}${error}${toolset === '' ? '' : `,"toolset_name":${quote(toolset)}`}}`;
 }
@@ -53,30 +68,49 @@ export function resultBlock(call: Call, sent: Sent): string {
 export function contentBlock(item: Content, sent: Sent): string {
   const { part } = item;
   if (part?.kind === 'container_upload' && 'file_id' in part.value) return asStored(part);
-  if (part?.kind === 'search_result' && isResultBlock(part)) return citable(asStored(part, { citations: null }), 'search_result', { value: part.value, sent });
+  if (part?.kind === 'search_result' && isResultBlock(part))
+    return citable(asStored(part, { citations: null }), 'search_result', {
+      value: part.value,
+      sent,
+    });
   const block = item.type === 'media' ? mediaBlock(item) : null;
   if (part !== null && hasSettings(part) && (block !== null || hasTextSource(part.value))) {
     if (part.kind === 'image') return asStored(part);
-    return citable(asStored(part, { citations: null, title: titleOf(stringOf(part.value, 'title')) }), 'document', { value: part.value, sent });
+    return citable(
+      asStored(part, { citations: null, title: titleOf(stringOf(part.value, 'title')) }),
+      'document',
+      { value: part.value, sent },
+    );
   }
   if (item.type === 'text') return textBlock(item.text);
   if (block === null) return textBlock(fileText(item) ?? mediaNote(item));
-  return item.kind === 'image' ? block : citable(block, 'document', { value: { title: item.name }, sent });
+  return item.kind === 'image'
+    ? block
+    : citable(block, 'document', { value: { title: item.name }, sent });
 }
 
 /** Settings of a document or an image that no other layout has. */
 function hasSettings({ kind, value }: StoredPart): boolean {
   if (objectOf(value, 'source') === null) return false;
-  return kind === 'document' ? value['citations'] != null || stringOf(value, 'context') !== '' : kind === 'image' && value['transformations'] != null;
+  return kind === 'document'
+    ? value['citations'] != null || stringOf(value, 'context') !== ''
+    : kind === 'image' && value['transformations'] != null;
 }
 
 function hasTextSource(document: JsonObject): boolean {
   const source = objectOf(document, 'source') ?? {};
-  return source['type'] === 'text' || (source['type'] === 'content' && objectsOf(source, 'content').length > 0);
+  return (
+    source['type'] === 'text' ||
+    (source['type'] === 'content' && objectsOf(source, 'content').length > 0)
+  );
 }
 
 /** "Citations": they are enabled for all sources of a type or for none. The first one decides, so that the prefix stays the same. */
-function citable(block: string, type: 'document' | 'search_result', { value, sent }: { readonly value: JsonObject; readonly sent: Sent }): string {
+function citable(
+  block: string,
+  type: 'document' | 'search_result',
+  { value, sent }: { readonly value: JsonObject; readonly sent: Sent },
+): string {
   const isAsked = objectOf(value, 'citations')?.['enabled'] === true;
   const isEnabled = (sent.get(`${type} citations`) ?? String(isAsked)) === 'true';
   sent.set(`${type} citations`, String(isEnabled));
@@ -93,8 +127,10 @@ function addSource(type: 'document' | 'search_result', value: JsonObject, sent: 
 
 /** Notes the pages in the result of a server tool. */
 export function noteSources({ kind, value }: StoredPart, sent: Sent): void {
-  if (kind === 'web_search_tool_result') for (const page of objectsOf(value, 'content')) sent.set(`page ${stringOf(page, 'url')}`);
-  const fetched = kind === 'web_fetch_tool_result' ? objectOf(objectOf(value, 'content') ?? {}, 'content') : null;
+  if (kind === 'web_search_tool_result')
+    for (const page of objectsOf(value, 'content')) sent.set(`page ${stringOf(page, 'url')}`);
+  const fetched =
+    kind === 'web_fetch_tool_result' ? objectOf(objectOf(value, 'content') ?? {}, 'content') : null;
   if (fetched !== null) addSource('document', fetched, sent);
 }
 
@@ -105,13 +141,23 @@ export function noteSources({ kind, value }: StoredPart, sent: Sent): void {
 export function citationsOf({ value, text }: StoredPart, sent: Sent): string | null {
   const all = objectsOf(value, 'citations');
   const found = all.filter((citation) => {
-    if ('document_index' in citation) return sent.get(`document ${Number(citation['document_index'])}`) === stringOf(citation, 'document_title');
-    if ('search_result_index' in citation) return sent.get(`search_result ${Number(citation['search_result_index'])}`) === stringOf(citation, 'title');
+    if ('document_index' in citation)
+      return (
+        sent.get(`document ${Number(citation['document_index'])}`) ===
+        stringOf(citation, 'document_title')
+      );
+    if ('search_result_index' in citation)
+      return (
+        sent.get(`search_result ${Number(citation['search_result_index'])}`) ===
+        stringOf(citation, 'title')
+      );
     return sent.has(`page ${stringOf(citation, 'url')}`);
   });
   if (all.length === 0) return memberText(text, 'citations') === '[]' ? '[]' : null;
   // TextCitationParam lacks the `file_id` of an answer's citations.
-  return found.length === 0 ? null : JSON.stringify(found.map(({ file_id: _, ...citation }) => citation));
+  return found.length === 0
+    ? null
+    : JSON.stringify(found.map(({ file_id: _, ...citation }) => citation));
 }
 
 function titleOf(name: string): string | null {
@@ -119,15 +165,28 @@ function titleOf(name: string): string | null {
 }
 
 /** The block for a medium; null where the API has none. */
-function mediaBlock({ kind, data, url, mediaType, name, fileIds: { anthropic: fileId } }: MediaContent): string | null {
+function mediaBlock({
+  kind,
+  data,
+  url,
+  mediaType,
+  name,
+  fileIds: { anthropic: fileId },
+}: MediaContent): string | null {
   if (kind === 'audio') return null;
   const type = kind === 'image' ? 'image' : 'document';
   const title = type === 'document' ? titleOf(name) : null;
-  const block = (source: string): string => `{"type":"${type}","source":${source}${title === null ? '' : `,"title":${title}`}}`;
+  const block = (source: string): string =>
+    `{"type":"${type}","source":${source}${title === null ? '' : `,"title":${title}`}}`;
   if (fileId !== undefined) return block(`{"type":"file","file_id":${quote(fileId)}}`);
   // The API fetches over https only.
-  const isFetchable = url.toLowerCase().startsWith('https:') && (kind === 'image' || mediaType === 'application/pdf' || mediaType === '');
+  const isFetchable =
+    url.toLowerCase().startsWith('https:') &&
+    (kind === 'image' || mediaType === 'application/pdf' || mediaType === '');
   if (isFetchable) return block(`{"type":"url","url":${quote(url)}}`);
-  const isAccepted = data !== '' && (kind === 'image' ? IMAGES.has(mediaType) : mediaType === 'application/pdf');
-  return isAccepted ? block(`{"type":"base64","media_type":"${mediaType}","data":${quote(data)}}`) : null;
+  const isAccepted =
+    data !== '' && (kind === 'image' ? IMAGES.has(mediaType) : mediaType === 'application/pdf');
+  return isAccepted
+    ? block(`{"type":"base64","media_type":"${mediaType}","data":${quote(data)}}`)
+    : null;
 }

@@ -12,10 +12,15 @@ export function forkMarker(to: string): (message: CopiedMessage) => Uint8Array {
     for (const { read, version } of versions.size === 0 ? [] : windows()) {
       const ofRead = prompts.get(read) ?? new Prompts(read);
       prompts.set(read, ofRead);
-      if (inWindow(read.view.window, seq)) for (const index of ofRead.unchanged(seq, row)) versions.set(index, version);
+      if (inWindow(read.view.window, seq))
+        for (const index of ofRead.unchanged(seq, row)) versions.set(index, version);
     }
     const hasGap = followsGap && speakerOf(row) === 'assistant';
     if (versions.size === 0 && !hasGap) return row.bytes;
-    return marked(row, (index, before) => ({ prompt: versions.get(index) ?? null, copy, followsGap: before.followsGap || (hasGap && index === 0) }));
+    return marked(row, (index, before) => ({
+      prompt: versions.get(index) ?? null,
+      copy,
+      followsGap: before.followsGap || (hasGap && index === 0),
+    }));
   };
 }

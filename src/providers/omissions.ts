@@ -8,7 +8,12 @@ import type { AssistantItem, AssistantTurn, ProviderFormat } from './conversatio
  * `unfinished`: reasoning without the output that it led to, or output of a model that another one took over from.
  * `reasoning_missing`: an item that is valid only after its reasoning, which has left the window.
  */
-export const OMISSIONS = ['prefix_changed', 'not_accepted', 'unfinished', 'reasoning_missing'] as const;
+export const OMISSIONS = [
+  'prefix_changed',
+  'not_accepted',
+  'unfinished',
+  'reasoning_missing',
+] as const;
 export type Omission = (typeof OMISSIONS)[number];
 
 /** The items that are sent after the one that is judged. */
@@ -19,12 +24,18 @@ interface Following {
   hasFallback: boolean;
 }
 
-export function omissionsOf({ items }: AssistantTurn, format: ProviderFormat): ReadonlyMap<AssistantItem, Omission> {
+export function omissionsOf(
+  { items }: AssistantTurn,
+  format: ProviderFormat,
+): ReadonlyMap<AssistantItem, Omission> {
   const omissions = new Map<AssistantItem, Omission>();
   const firstCall = items.find(isClientCall)?.origin.number ?? Number.POSITIVE_INFINITY;
   const following: Following = { next: null, hasText: false, hasCall: false, hasFallback: false };
   for (const item of items.toReversed()) {
-    const omission = omissionOf(item, format, { ...following, isAfterCall: item.origin.number > firstCall });
+    const omission = omissionOf(item, format, {
+      ...following,
+      isAfterCall: item.origin.number > firstCall,
+    });
     if (omission !== null) {
       omissions.set(item, omission);
       if (omission === 'reasoning_missing') following.next = null;
@@ -40,22 +51,42 @@ export function omissionsOf({ items }: AssistantTurn, format: ProviderFormat): R
 
 /** The items of a turn that a format sends. */
 export function sentItems(turn: AssistantTurn, format: ProviderFormat): readonly AssistantItem[] {
-  if (turn.items.every(({ type }) => type !== 'reasoning' && type !== 'verbatim')) return turn.items;
+  if (turn.items.every(({ type }) => type !== 'reasoning' && type !== 'verbatim'))
+    return turn.items;
   const omissions = omissionsOf(turn, format);
   return turn.items.filter((item) => !omissions.has(item));
 }
 
-function omissionOf(item: AssistantItem, format: ProviderFormat, { next, hasText, hasCall, hasFallback, isAfterCall }: Following & { readonly isAfterCall: boolean }): Omission | null {
+function omissionOf(
+  item: AssistantItem,
+  format: ProviderFormat,
+  {
+    next,
+    hasText,
+    hasCall,
+    hasFallback,
+    isAfterCall,
+  }: Following & { readonly isAfterCall: boolean },
+): Omission | null {
   // platform.claude.com, "Refusals and fallback": only text and finished server tools may precede a fallback block.
-  const isDeclined = item.type === 'call' ? !item.isServed || item.results.length === 0 : item.type === 'reasoning' || item.part?.kind === 'connector_text';
+  const isDeclined =
+    item.type === 'call'
+      ? !item.isServed || item.results.length === 0
+      : item.type === 'reasoning' || item.part?.kind === 'connector_text';
   if (hasFallback && isDeclined) return 'unfinished';
   // OpenAI: "was provided without its required 'reasoning' item". Other items only lose their id.
-  if (item.type === 'verbatim') return item.origin.isDetached && format.needsId?.(item.part) === true ? 'reasoning_missing' : null;
+  if (item.type === 'verbatim')
+    return item.origin.isDetached && format.needsId?.(item.part) === true
+      ? 'reasoning_missing'
+      : null;
   if (item.type !== 'reasoning') return null;
   if (!format.acceptsReasoning(item)) return 'not_accepted';
   // Text must not follow the last call, so the calls move behind this block.
-  if (item.isOutdated || (isSigned(item) && isAfterCall && hasText && !hasCall)) return 'prefix_changed';
+  if (item.isOutdated || (isSigned(item) && isAfterCall && hasText && !hasCall))
+    return 'prefix_changed';
   // Anthropic: "The final block in an assistant message cannot be `thinking`".
   // OpenAI: "was provided without its required following item".
-  return next === null || (item.encrypted !== '' && next.origin.run !== item.origin.run) ? 'unfinished' : null;
+  return next === null || (item.encrypted !== '' && next.origin.run !== item.origin.run)
+    ? 'unfinished'
+    : null;
 }

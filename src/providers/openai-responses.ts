@@ -8,7 +8,17 @@ import type { MessageRow } from '../contexts/index.ts';
 import { agentsFields, fromAgentsItem } from './agents-items.ts';
 import { IMAGES, fileText, isOpaque } from './content.ts';
 import { isBlank, isClientCall, mediaNote } from './conversation.ts';
-import type { Answered, AssistantItem, AssistantTurn, Call, Content, ProviderFormat, ReasoningContent, Sent, Turn } from './conversation.ts';
+import type {
+  Answered,
+  AssistantItem,
+  AssistantTurn,
+  Call,
+  Content,
+  ProviderFormat,
+  ReasoningContent,
+  Sent,
+  Turn,
+} from './conversation.ts';
 import { toolName } from './ids.ts';
 import { LAYOUT, isItem, itemPrefix, messagePart } from './items.ts';
 import { isObject, objectOf, objectsOf, partOf, quote, stringOf, withMembers } from './json.ts';
@@ -22,18 +32,30 @@ import { contentOf, outcomeOf } from './tools.ts';
 const NAME_UNITS_MAX = 128;
 const ID = /^[a-zA-Z0-9][\w-]{0,63}$/;
 /** Types whose `id` is required. */
-const NEEDS_ID = /^((web_search|file_search|code_interpreter|image_generation|computer|local_shell|clock|video_metadata|video_read|mcp)_call|mcp_list_tools|mcp_approval_request|program)$/;
+const NEEDS_ID =
+  /^((web_search|file_search|code_interpreter|image_generation|computer|local_shell|clock|video_metadata|video_read|mcp)_call|mcp_list_tools|mcp_approval_request|program)$/;
 /** Items that hold only for one request, or while OpenAI stores a response. */
 const TRANSIENT: ReadonlySet<string> = new Set(['compaction_trigger', 'item_reference']);
 /** Fields of outputs that inputs lack (toResponseInputItems in the package openai), and those of the Agents SDKs. */
-const ADDED: ReadonlySet<string> = new Set(['created_by', 'parsed', 'parsed_arguments', 'async_', 'providerData', 'provider_data']);
+const ADDED: ReadonlySet<string> = new Set([
+  'created_by',
+  'parsed',
+  'parsed_arguments',
+  'async_',
+  'providerData',
+  'provider_data',
+]);
 
 export const openaiResponses: ProviderFormat = {
   members: { system: 'instructions', messages: 'input' },
   render: (turns, sent) => {
     // Only the system text that opens the window becomes `instructions`: later text would change the prefix.
-    const start = sent.has('item') ? 0 : turns.findIndex((turn) => turn.role !== 'system' || turn.isDeveloper);
-    const system = (start === -1 ? turns : turns.slice(0, start)).flatMap((turn) => (turn.role === 'system' ? turn.texts : []));
+    const start = sent.has('item')
+      ? 0
+      : turns.findIndex((turn) => turn.role !== 'system' || turn.isDeveloper);
+    const system = (start === -1 ? turns : turns.slice(0, start)).flatMap((turn) =>
+      turn.role === 'system' ? turn.texts : [],
+    );
     if (start !== -1) sent.set('item');
     const messages = start === -1 ? [] : turns.slice(start).flatMap((turn) => inputOf(turn, sent));
     return { system: system.length === 0 ? null : quote(system.join('\n\n')), messages };
@@ -46,7 +68,11 @@ export const openaiResponses: ProviderFormat = {
   itemsOf,
   isVerbatim,
   needsId: ({ kind }) => NEEDS_ID.test(kind),
-  serves: ({ part, origin }, result) => part.kind === 'program' && isItem(part.value) && !origin.isDetached && (result === null || result.kind === 'program_output'),
+  serves: ({ part, origin }, result) =>
+    part.kind === 'program' &&
+    isItem(part.value) &&
+    !origin.isDetached &&
+    (result === null || result.kind === 'program_output'),
 };
 
 /** Sessions and the Conversations API store the content of a message item as parts, and its other fields in the metadata. */
@@ -56,27 +82,56 @@ function itemsOf(parts: readonly MessagePart[], row: MessageRow): readonly Messa
   const head = isObject(agents) ? agentsFields(agents) : openai;
   const [first] = parts;
   const content = parts.map(({ kind, value }) => {
-    if (kind === 'text' && isObject(head)) return { ...value, type: 'output_text', annotations: [] };
+    if (kind === 'text' && isObject(head))
+      return { ...value, type: 'output_text', annotations: [] };
     return isObject(agents) ? agentsFields(value) : value;
   });
-  if (first !== undefined && speakerOf(row) === 'assistant' && isOutput(content) && parts.every(({ callId }) => callId === '')) {
-    return [{ ...first, ...partOf({ type: 'message', ...(isObject(head) ? head : {}), role: 'assistant', content }) }];
+  if (
+    first !== undefined &&
+    speakerOf(row) === 'assistant' &&
+    isOutput(content) &&
+    parts.every(({ callId }) => callId === '')
+  ) {
+    return [
+      {
+        ...first,
+        ...partOf({ type: 'message', ...(isObject(head) ? head : {}), role: 'assistant', content }),
+      },
+    ];
   }
-  return parts.map((part) => ((head === null && parts.length === 1) || isItem(part.value) ? { ...part, isItem: true } : part));
+  return parts.map((part) =>
+    (head === null && parts.length === 1) || isItem(part.value) ? { ...part, isItem: true } : part,
+  );
 }
 
 function isVerbatim(part: MessagePart): boolean {
   const { kind, value } = part;
   if (kind === 'message') return value['role'] === 'assistant' && isOutput(value['content']);
   // Calls and outputs come here only without their call id.
-  if (part.isItem !== true || TRANSIENT.has(kind) || kind === 'reasoning' || kind === 'function_call' || kind.endsWith('_call_output')) return false;
+  if (
+    part.isItem !== true ||
+    TRANSIENT.has(kind) ||
+    kind === 'reasoning' ||
+    kind === 'function_call' ||
+    kind.endsWith('_call_output')
+  )
+    return false;
   if (kind.startsWith('mcp_')) return 'server_label' in value || 'approve' in value;
-  return ['compaction', 'configuration_update', 'additional_tools'].includes(kind) ? isOpaque(part) && !('content' in value) : true;
+  return ['compaction', 'configuration_update', 'additional_tools'].includes(kind)
+    ? isOpaque(part) && !('content' in value)
+    : true;
 }
 
 function isOutput(content: unknown): boolean {
-  const isPart = (part: JsonObject): boolean => (part['type'] === 'refusal' ? typeof part['refusal'] === 'string' : part['type'] === 'output_text' && typeof part['text'] === 'string');
-  return Array.isArray(content) && content.length > 0 && content.every((part) => isObject(part) && isPart(part));
+  const isPart = (part: JsonObject): boolean =>
+    part['type'] === 'refusal'
+      ? typeof part['refusal'] === 'string'
+      : part['type'] === 'output_text' && typeof part['text'] === 'string';
+  return (
+    Array.isArray(content) &&
+    content.length > 0 &&
+    content.every((part) => isObject(part) && isPart(part))
+  );
 }
 
 function inputOf(turn: Turn, sent: Sent): string[] {
@@ -119,29 +174,45 @@ class AnswerWriter {
   }
 
   #add(item: Exclude<AssistantItem, { readonly type: 'reasoning' }>): void {
-    const hasId = (item.type === 'call' || item.type === 'verbatim') && !item.origin.isDetached && !this.#isAnonymous && this.#isFree(item.part);
+    const hasId =
+      (item.type === 'call' || item.type === 'verbatim') &&
+      !item.origin.isDetached &&
+      !this.#isAnonymous &&
+      this.#isFree(item.part);
     const text = this.#item(item, hasId);
     if (text === null) return;
     // A message needs its id after reasoning that has one. @ai-sdk/openai sends calls without.
     if (this.#reasoning.length > 0 && !hasId && item.type !== 'call') this.#isAnonymous = true;
-    for (const reasoning of this.#reasoning.splice(0)) this.#items.push(this.#reasoningItem(reasoning));
+    for (const reasoning of this.#reasoning.splice(0))
+      this.#items.push(this.#reasoningItem(reasoning));
     this.#items.push(text);
   }
 
   /** Null for an item that refers to one that is not sent. */
-  #item(item: Exclude<AssistantItem, { readonly type: 'reasoning' }>, hasId: boolean): string | null {
+  #item(
+    item: Exclude<AssistantItem, { readonly type: 'reasoning' }>,
+    hasId: boolean,
+  ): string | null {
     if (item.type === 'call') return this.#call(item, hasId);
-    if (item.type !== 'verbatim') return message('assistant', quote(item.type === 'text' ? item.text : mediaNote(item)));
+    if (item.type !== 'verbatim')
+      return message('assistant', quote(item.type === 'text' ? item.text : mediaNote(item)));
     const { part } = item;
     const request = stringOf(part.value, 'approval_request_id');
     const isAsked = this.#sent.has(`id ${request}`);
-    if (part.kind === 'program_output') return this.#sent.has(`program ${part.callId}`) ? this.#asStored(part, true) : null;
+    if (part.kind === 'program_output')
+      return this.#sent.has(`program ${part.callId}`) ? this.#asStored(part, true) : null;
     // The log does not pair tool searches of the Agents SDK for JavaScript, so a cut can take the call alone.
     const search = stringOf(part.value, 'call_id');
     if (part.kind === 'tool_search_call') this.#sent.set(`search ${search}`);
     if (part.kind === 'tool_search_output' && !this.#sent.has(`search ${search}`)) return null;
-    if (part.kind === 'mcp_approval_response' && !(isAsked && this.#sent.set(`approval ${request}`))) return null;
-    return !hasId && NEEDS_ID.test(part.kind) ? null : this.#asStored(part, hasId, isAsked ? {} : { approval_request_id: null });
+    if (
+      part.kind === 'mcp_approval_response' &&
+      !(isAsked && this.#sent.set(`approval ${request}`))
+    )
+      return null;
+    return !hasId && NEEDS_ID.test(part.kind)
+      ? null
+      : this.#asStored(part, hasId, isAsked ? {} : { approval_request_id: null });
   }
 
   #call(call: Answered<Call>, hasId: boolean): string {
@@ -150,21 +221,40 @@ class AnswerWriter {
     const name = toolName(call.name, NAME_UNITS_MAX);
     const type = freeform === null ? 'function_call' : 'custom_tool_call';
     const [result] = results;
-    const hasOutput = results.length === 1 && result !== undefined && isItem(result.value) && result.kind.replace(/(_call)?_output$/, '') === kind.replace(/_call$/, '');
+    const hasOutput =
+      results.length === 1 &&
+      result !== undefined &&
+      isItem(result.value) &&
+      result.kind.replace(/(_call)?_output$/, '') === kind.replace(/_call$/, '');
     // Only functions and custom tools can take an output that is made here.
-    const isComplete = kind === type ? value['name'] === name && typeof (freeform ?? value['arguments']) === 'string' : call.isServed || (hasOutput && id === call.storedId && kind !== 'custom_tool_call');
-    const isAsStored = isComplete && isItem(value) && 'call_id' in value && (hasId || !NEEDS_ID.test(kind));
+    const isComplete =
+      kind === type
+        ? value['name'] === name && typeof (freeform ?? value['arguments']) === 'string'
+        : call.isServed || (hasOutput && id === call.storedId && kind !== 'custom_tool_call');
+    const isAsStored =
+      isComplete && isItem(value) && 'call_id' in value && (hasId || !NEEDS_ID.test(kind));
     const ids = { call_id: `"${id}"` };
-    const text = isAsStored ? this.#asStored(part, hasId, ids) : `{"type":"${type}","call_id":"${id}","name":"${name}","${freeform === null ? 'arguments' : 'input'}":${quote(freeform ?? input)}}`;
+    const text = isAsStored
+      ? this.#asStored(part, hasId, ids)
+      : `{"type":"${type}","call_id":"${id}","name":"${name}","${freeform === null ? 'arguments' : 'input'}":${quote(freeform ?? input)}}`;
     if (isAsStored && !isClientCall(call)) this.#sent.set(`program ${id}`);
-    else if (isAsStored && hasOutput && (kind !== type || typeof result.value['output'] === 'string')) this.#outputs.push(this.#asStored(result, this.#isFree(result), ids));
-    else if (!isAsStored || value['async'] !== true || result !== undefined) this.#outputs.push(`{"type":"${type}_output","call_id":"${id}","output":${inputContent(contentOf(outcomeOf(call)))}}`);
+    else if (
+      isAsStored &&
+      hasOutput &&
+      (kind !== type || typeof result.value['output'] === 'string')
+    )
+      this.#outputs.push(this.#asStored(result, this.#isFree(result), ids));
+    else if (!isAsStored || value['async'] !== true || result !== undefined)
+      this.#outputs.push(
+        `{"type":"${type}_output","call_id":"${id}","output":${inputContent(contentOf(outcomeOf(call)))}}`,
+      );
     return text;
   }
 
   #reasoningItem({ part, text, encrypted }: ReasoningContent): string {
     // The API answers "Expected an array with maximum length 0" to plain `content`.
-    if (isItem(part.value) && 'encrypted_content' in part.value) return this.#asStored(part, !this.#isAnonymous && this.#isFree(part), { content: '[]' });
+    if (isItem(part.value) && 'encrypted_content' in part.value)
+      return this.#asStored(part, !this.#isAnonymous && this.#isFree(part), { content: '[]' });
     return `{"type":"reasoning","summary":[${isBlank(text) ? '' : `{"type":"summary_text","text":${quote(text)}}`}],"encrypted_content":${quote(encrypted)}}`;
   }
 
@@ -172,19 +262,37 @@ class AnswerWriter {
   #isFree({ value }: StoredPart): boolean {
     const id = stringOf(value, 'id');
     const prefix = itemPrefix(value);
-    return ID.test(id) && (prefix === 'item_' || id.startsWith(prefix.slice(0, -1))) && !this.#sent.has(`id ${id}`);
+    return (
+      ID.test(id) &&
+      (prefix === 'item_' || id.startsWith(prefix.slice(0, -1))) &&
+      !this.#sent.has(`id ${id}`)
+    );
   }
 
   /** An item as it was stored, unknown fields too. `changes`: other JSON texts for its members; null leaves one out. */
-  #asStored({ kind, value, text }: StoredPart, hasId: boolean, changes: Readonly<Record<string, string | null>> = {}): string {
+  #asStored(
+    { kind, value, text }: StoredPart,
+    hasId: boolean,
+    changes: Readonly<Record<string, string | null>> = {},
+  ): string {
     if (hasId) this.#sent.set(`id ${stringOf(value, 'id')}`);
     const program = stringOf(objectOf(value, 'caller') ?? {}, 'caller_id');
     const nested = kind === 'message' ? 'content' : kind === 'shell_call_output' ? 'output' : null;
     return withMembers(text, (name, member) => {
-      if (ADDED.has(name) || (name === 'id' && !hasId) || (name === 'caller' && program !== '' && !this.#sent.has(`program ${program}`))) return null;
+      if (
+        ADDED.has(name) ||
+        (name === 'id' && !hasId) ||
+        (name === 'caller' && program !== '' && !this.#sent.has(`program ${program}`))
+      )
+        return null;
       // Python's model_dump() writes null for absent fields, which these do not allow.
       if (member === 'null') return ['status', 'namespace', 'async'].includes(name) ? null : member;
-      if (name === nested) return `[${objectsOf(value, name).map((inner) => withMembers(JSON.stringify(inner), (field, json) => (ADDED.has(field) ? null : json))).join(',')}]`;
+      if (name === nested)
+        return `[${objectsOf(value, name)
+          .map((inner) =>
+            withMembers(JSON.stringify(inner), (field, json) => (ADDED.has(field) ? null : json)),
+          )
+          .join(',')}]`;
       return Object.hasOwn(changes, name) ? (changes[name] ?? null) : member;
     });
   }
@@ -197,14 +305,25 @@ function message(role: string, content: string): string {
 /** One text goes as a string. */
 function inputContent(content: readonly Content[]): string {
   const [only] = content;
-  return content.length === 1 && only?.type === 'text' ? quote(only.text) : `[${content.map(inputPart).join(',')}]`;
+  return content.length === 1 && only?.type === 'text'
+    ? quote(only.text)
+    : `[${content.map(inputPart).join(',')}]`;
 }
 
 function inputPart(item: Content): string {
   const textPart = (text: string): string => `{"type":"input_text","text":${quote(text)}}`;
   if (item.type === 'text') return textPart(item.text);
   const { kind, data, url, mediaType, name, part } = item;
-  const isReadable = kind === 'image' ? IMAGES.has(mediaType) : mediaType === 'application/pdf' || (part.kind === 'input_file' && name !== '');
-  if (!isReadable && (data !== '' || (url !== '' && mediaType !== ''))) return textPart(fileText(item) ?? mediaNote(item));
-  return JSON.stringify(messagePart({ ...item, name: data === '' ? '' : name.toWellFormed() || 'document.pdf' }, 'user'));
+  const isReadable =
+    kind === 'image'
+      ? IMAGES.has(mediaType)
+      : mediaType === 'application/pdf' || (part.kind === 'input_file' && name !== '');
+  if (!isReadable && (data !== '' || (url !== '' && mediaType !== '')))
+    return textPart(fileText(item) ?? mediaNote(item));
+  return JSON.stringify(
+    messagePart(
+      { ...item, name: data === '' ? '' : name.toWellFormed() || 'document.pdf' },
+      'user',
+    ),
+  );
 }

@@ -16,7 +16,9 @@ export class Origins {
 
   /** Returns whether the message directly follows the one before. `seq` is 0 in a replacement. */
   beginMessage(seq: number, first: PartInfo | undefined): boolean {
-    const isNext = (seq === 0 || (seq === this.#seq + 1 && (seq > 1 || this.#number === 0))) && !marksOf(first?.kind ?? '').followsGap;
+    const isNext =
+      (seq === 0 || (seq === this.#seq + 1 && (seq > 1 || this.#number === 0))) &&
+      !marksOf(first?.kind ?? '').followsGap;
     this.#seq = seq;
     if (!isNext) this.skip();
     return isNext;
@@ -30,12 +32,21 @@ export class Origins {
 
   next(part: MessagePart, speaker: Speaker, row: MessageRow): Origin {
     // An edit or a replacement may have dropped reasoning, except between a reasoning item and the next part.
-    const isRewritten = (row.edit !== undefined || this.#seq === 0) && !(this.#followsReasoning && speaker === 'assistant');
+    const isRewritten =
+      (row.edit !== undefined || this.#seq === 0) &&
+      !(this.#followsReasoning && speaker === 'assistant');
     this.#followsReasoning = isReasoning(part.kind);
     if (this.#followsReasoning) this.#isDetached = encryptedOf(part) === '';
     else if (isRewritten) this.#isDetached = true;
     else if (speaker !== 'assistant') this.#isDetached = false;
     this.#number += 1;
-    return { seq: this.#seq, index: part.index, kind: part.kind, number: this.#number, run: this.#run, isDetached: this.#isDetached };
+    return {
+      seq: this.#seq,
+      index: part.index,
+      kind: part.kind,
+      number: this.#number,
+      run: this.#run,
+      isDetached: this.#isDetached,
+    };
   }
 }

@@ -3,7 +3,20 @@
  * those of that request. Changes that only the rendering makes are in signed-thinking.ts.
  */
 import { hash } from 'node:crypto';
-import { PartRole, WindowChanges, decodeMessageRow, firstWhere, formerKey, isReasoning, marksOf, rowLinks, rowParts, type MessageRow, type Prompt, type WindowRead } from '../contexts/index.ts';
+import {
+  PartRole,
+  WindowChanges,
+  decodeMessageRow,
+  firstWhere,
+  formerKey,
+  isReasoning,
+  marksOf,
+  rowLinks,
+  rowParts,
+  type MessageRow,
+  type Prompt,
+  type WindowRead,
+} from '../contexts/index.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import { objectOf } from './json.ts';
 import { metadataOf, partAt, partsOf, speakerOf } from './stored-parts.ts';
@@ -44,11 +57,14 @@ export class Prompts {
       // A message that grows by edits has many long contents, which need no parsing as far as they are the same.
       const same = content === row ? Number.POSITIVE_INFINITY : sameBytes(content, row);
       let changedAt: number | undefined;
-      for (const [signature, then] of content === row ? unfound : signaturesOf(content, previous === null ? 0 : sameBytes(previous, content))) {
+      for (const [signature, then] of content === row
+        ? unfound
+        : signaturesOf(content, previous === null ? 0 : sameBytes(previous, content))) {
         const now = unfound.get(signature);
         if (now === undefined) continue;
         unfound.delete(signature);
-        const isIntact = (kinds[then]?.end ?? 0) <= same || now < (changedAt ??= firstChangedPart(content, row));
+        const isIntact =
+          (kinds[then]?.end ?? 0) <= same || now < (changedAt ??= firstChangedPart(content, row));
         const prompt = isIntact ? this.#promptOf(seq, content, kinds[then]?.kind ?? '') : null;
         if (prompt !== null && this.#windows.isUnchangedBefore(seq, prompt)) unchanged.add(now);
       }
@@ -70,19 +86,33 @@ export class Prompts {
   #promptOf(seq: number, row: MessageRow, kind: string): Prompt | null {
     const unbounded = { budgetTokens: null, full: false, tokensMax: Number.POSITIVE_INFINITY };
     const { prompt, copy } = marksOf(kind);
-    if (prompt !== null) return prompt < 0 || copy !== copyName(this.#read.context) ? null : { ...unbounded, readAt: prompt, storedAfter: prompt, full: prompt < row.version };
+    if (prompt !== null)
+      return prompt < 0 || copy !== copyName(this.#read.context)
+        ? null
+        : { ...unbounded, readAt: prompt, storedAfter: prompt, full: prompt < row.version };
     const editedAt = row.edit !== undefined && row.edit.count > 0 ? row.edit.version : null;
     const header = this.#read.rows.header(this.#read.context);
     // Forks that an earlier release made have no marks.
-    if (editedAt === null && header?.forkedFrom != null && row.writtenMs < header.createdAt) return null;
+    if (editedAt === null && header?.forkedFrom != null && row.writtenMs < header.createdAt)
+      return null;
     const start = editedAt === null ? this.#startOfAppend(seq, row) : { seq, version: editedAt };
     const storedAfter = (editedAt ?? row.version) - 1;
     const { version, budget_tokens: budget } = objectOf(metadataOf(row), WINDOW_FIELD) ?? {};
     const budgetTokens = typeof budget === 'number' ? budget : null;
     const readAt = typeof version === 'number' ? version : start.version - 1;
     const isLatest = readAt === start.version - 1;
-    if (!isLatest && (readAt >= start.version || this.#windows.newestVersionBefore(start.seq) > readAt)) return null;
-    return { ...unbounded, readAt, storedAfter, budgetTokens, ...(isLatest && editedAt === null ? { tokensMax: row.windowTokens } : {}) };
+    if (
+      !isLatest &&
+      (readAt >= start.version || this.#windows.newestVersionBefore(start.seq) > readAt)
+    )
+      return null;
+    return {
+      ...unbounded,
+      readAt,
+      storedAfter,
+      budgetTokens,
+      ...(isLatest && editedAt === null ? { tokensMax: row.windowTokens } : {}),
+    };
   }
 
   #startOfAppend(seq: number, { version, writtenMs }: MessageRow): AppendStart {
@@ -107,7 +137,8 @@ export function copyName(context: string): string {
 export function signaturesOf(row: MessageRow, from = 0): Map<string, number> {
   const signatures = new Map<string, number>();
   for (const [index, info] of rowParts(row).entries()) {
-    const signature = info.end > from && isReasoning(info.kind) ? signatureOf(partAt(row, info, index)) : '';
+    const signature =
+      info.end > from && isReasoning(info.kind) ? signatureOf(partAt(row, info, index)) : '';
     if (signature !== '' && !signatures.has(signature)) signatures.set(signature, index);
   }
   return signatures;
@@ -115,15 +146,27 @@ export function signaturesOf(row: MessageRow, from = 0): Map<string, number> {
 
 /** Number of bytes that the parts of two contents begin with alike. */
 function sameBytes(a: MessageRow, b: MessageRow): number {
-  const start = ({ bytes, partsStart }: MessageRow, length: number): Uint8Array => bytes.subarray(partsStart, partsStart + length);
-  const length = a.roleKind === b.roleKind ? Math.min(a.partsEnd - a.partsStart, b.partsEnd - b.partsStart) : 0;
-  return firstWhere(1, length + 1, (count) => Buffer.compare(start(a, count), start(b, count)) !== 0) - 1;
+  const start = ({ bytes, partsStart }: MessageRow, length: number): Uint8Array =>
+    bytes.subarray(partsStart, partsStart + length);
+  const length =
+    a.roleKind === b.roleKind ? Math.min(a.partsEnd - a.partsStart, b.partsEnd - b.partsStart) : 0;
+  return (
+    firstWhere(1, length + 1, (count) => Buffer.compare(start(a, count), start(b, count)) !== 0) - 1
+  );
 }
 
 function isAlike(before: MessageRow, now: MessageRow, seq: number): boolean {
-  const calls = (row: MessageRow): string => rowLinks(row).flatMap(({ target }) => (target === seq ? [] : [target])).join();
-  const count = (row: MessageRow): number => rowParts(row).filter(({ kind }) => !isUnsent(kind)).length;
-  return count(before) === count(now) && calls(before) === calls(now) && firstChangedPart(before, now) === Number.POSITIVE_INFINITY;
+  const calls = (row: MessageRow): string =>
+    rowLinks(row)
+      .flatMap(({ target }) => (target === seq ? [] : [target]))
+      .join();
+  const count = (row: MessageRow): number =>
+    rowParts(row).filter(({ kind }) => !isUnsent(kind)).length;
+  return (
+    count(before) === count(now) &&
+    calls(before) === calls(now) &&
+    firstChangedPart(before, now) === Number.POSITIVE_INFINITY
+  );
 }
 
 /** Index of the first part of `now` that a model reads differently. Metadata, key order and parts that are never sent do not count. */
@@ -135,16 +178,26 @@ function firstChangedPart(before: MessageRow, now: MessageRow): number {
   for (const [i, part] of present.entries()) {
     const other = former[i];
     if (other === undefined || (hasNewResult && part.kind === 'step-start')) return part.index;
-    if (other.text === part.text || readingOf(other, isVerbatim) === readingOf(part, isVerbatim)) continue;
+    if (other.text === part.text || readingOf(other, isVerbatim) === readingOf(part, isVerbatim))
+      continue;
     // The results in a UI message of the AI SDK are sent behind their step.
-    if (present[0]?.kind !== 'step-start' || callOf(part) === null || callOf(part) !== callOf(other)) return part.index;
+    if (
+      present[0]?.kind !== 'step-start' ||
+      callOf(part) === null ||
+      callOf(part) !== callOf(other)
+    )
+      return part.index;
     hasNewResult = true;
   }
-  return hasNewResult || former.length > present.length ? rowParts(now).length : Number.POSITIVE_INFINITY;
+  return hasNewResult || former.length > present.length
+    ? rowParts(now).length
+    : Number.POSITIVE_INFINITY;
 }
 
 function callOf(part: MessagePart): string | null {
-  return part.role === PartRole.call || part.role === PartRole.both ? JSON.stringify({ ...readCall(part), id: part.callId, decision: null }) : null;
+  return part.role === PartRole.call || part.role === PartRole.both
+    ? JSON.stringify({ ...readCall(part), id: part.callId, decision: null })
+    : null;
 }
 
 function sentParts(row: MessageRow): MessagePart[] {
@@ -157,6 +210,11 @@ function readingOf(part: MessagePart, isVerbatim: boolean): string {
   if (part.role === PartRole.result) return part.text;
   const read = part.role === PartRole.none ? readContent(part) : [readCall(part), readOutput(part)];
   const isPlainText = part.kind === 'text' && !isVerbatim && part.value['citations'] === undefined;
-  const fields = isPlainText ? [] : Object.entries(part.value).toSorted(([a], [b]) => (a < b ? -1 : 1));
-  return JSON.stringify(read, (name, value: unknown) => (name === 'part' ? undefined : value)) + JSON.stringify(fields);
+  const fields = isPlainText
+    ? []
+    : Object.entries(part.value).toSorted(([a], [b]) => (a < b ? -1 : 1));
+  return (
+    JSON.stringify(read, (name, value: unknown) => (name === 'part' ? undefined : value)) +
+    JSON.stringify(fields)
+  );
 }

@@ -22,9 +22,12 @@ export function fromPydantic(part: StoredPart): StoredPart {
       return toolReturn(value, outputText(part), (value['outcome'] ?? 'success') !== 'success');
     case 'retry-prompt':
     case 'retry-feedback': {
-      const errors = typeof content === 'string' ? content : (memberText(part.text, 'content') ?? '');
+      const errors =
+        typeof content === 'string' ? content : (memberText(part.text, 'content') ?? '');
       const text = `${errors}\n\nFix the errors and try again.`;
-      return typeof value['tool_name'] === 'string' ? toolReturn(value, JSON.stringify(text), true) : message('user', text);
+      return typeof value['tool_name'] === 'string'
+        ? toolReturn(value, JSON.stringify(text), true)
+        : message('user', text);
     }
     case 'system-prompt':
     case 'instruction-delta':
@@ -33,7 +36,10 @@ export function fromPydantic(part: StoredPart): StoredPart {
     case 'file':
       return message('assistant', content);
     case 'speech':
-      return message(value['speaker'] === 'assistant' ? 'assistant' : 'user', value['transcript'] ?? value['audio']);
+      return message(
+        value['speaker'] === 'assistant' ? 'assistant' : 'user',
+        value['transcript'] ?? value['audio'],
+      );
     case 'thinking':
       return partOf(thinking(value));
     case 'compaction':
@@ -71,17 +77,26 @@ function thinking(value: JsonObject): JsonObject {
   const signature = stringOf(value, 'signature');
   const id = stringOf(value, 'id');
   if (value['provider_name'] === 'anthropic' && signature !== '') {
-    return id === 'redacted_thinking' ? { type: id, data: signature } : { type: 'thinking', thinking: text, signature };
+    return id === 'redacted_thinking'
+      ? { type: id, data: signature }
+      : { type: 'thinking', thinking: text, signature };
   }
-  if (value['provider_name'] !== 'openai' || !id.startsWith('rs_')) return { type: 'reasoning', text };
+  if (value['provider_name'] !== 'openai' || !id.startsWith('rs_'))
+    return { type: 'reasoning', text };
   const summary = text === '' ? [] : [{ type: 'summary_text', text }];
-  return { type: 'reasoning', id, summary, ...(signature === '' ? {} : { encrypted_content: signature }) };
+  return {
+    type: 'reasoning',
+    id,
+    summary,
+    ...(signature === '' ? {} : { encrypted_content: signature }),
+  };
 }
 
 function compaction(value: JsonObject): StoredPart {
   const { id, content, provider_name: provider } = value;
   const encrypted = stringOf(value, 'encrypted_content');
-  if (provider === 'openai' && encrypted !== '') return partOf({ type: 'compaction', id, encrypted_content: encrypted });
+  if (provider === 'openai' && encrypted !== '')
+    return partOf({ type: 'compaction', id, encrypted_content: encrypted });
   return message(typeof provider === 'string' ? 'assistant' : 'user', content);
 }
 
@@ -99,7 +114,11 @@ function fileBlock(file: JsonObject): JsonObject {
   if (file['kind'] === 'uploaded-file') return uploadedBlock(file, isImage);
   const data = stringOf(file, 'data') || stringOf(file, 'url');
   if (!isImage) return { type: 'file', data, mediaType };
-  return { type: 'image', image: { data, mediaType }, detail: stringOf(objectOf(file, 'vendor_metadata') ?? {}, 'detail') };
+  return {
+    type: 'image',
+    image: { data, mediaType },
+    detail: stringOf(objectOf(file, 'vendor_metadata') ?? {}, 'detail'),
+  };
 }
 
 function uploadedBlock(file: JsonObject, isImage: boolean): JsonObject {
@@ -108,7 +127,9 @@ function uploadedBlock(file: JsonObject, isImage: boolean): JsonObject {
     case 'anthropic':
       return { type: isImage ? 'image' : 'document', source: { type: 'file', file_id: id } };
     case 'openai':
-      return isImage ? { type: 'input_image', file_id: id, detail: 'auto' } : { type: 'input_file', file_id: id };
+      return isImage
+        ? { type: 'input_image', file_id: id, detail: 'auto' }
+        : { type: 'input_file', file_id: id };
     default:
       return { type: 'text', text: `[file not shown: ${id}]` };
   }

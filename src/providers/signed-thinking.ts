@@ -9,7 +9,14 @@
 import { PartRole, isReasoning } from '../contexts/index.ts';
 import { fileText, optionsOf, readContent } from './content.ts';
 import { isBlank, isClientCall, isSigned } from './conversation.ts';
-import type { Answered, AssistantItem, AssistantTurn, ProviderFormat, ReasoningContent, Turn } from './conversation.ts';
+import type {
+  Answered,
+  AssistantItem,
+  AssistantTurn,
+  ProviderFormat,
+  ReasoningContent,
+  Turn,
+} from './conversation.ts';
 import { toolName } from './ids.ts';
 import { objectOf, stringOf } from './json.ts';
 import type { MessagePart, Speaker } from './stored-parts.ts';
@@ -47,7 +54,13 @@ export class SignedThinking {
 
   /** Claude does not think after a prefill ("Thinking"), so an answer directly after plain text of the assistant had another request. */
   beginAnswer(before: Turn | undefined): void {
-    if (before?.role === 'assistant' && !before.isOfClaude && before.items.length > 0 && before.items.every(({ type }) => type === 'text')) this.alter();
+    if (
+      before?.role === 'assistant' &&
+      !before.isOfClaude &&
+      before.items.length > 0 &&
+      before.items.every(({ type }) => type === 'text')
+    )
+      this.alter();
   }
 
   /** Takes each part that is shown. */
@@ -67,15 +80,22 @@ export class SignedThinking {
   add(item: AssistantItem, turn: AssistantTurn, isUnchanged: boolean): void {
     const before = turn.items.at(-1);
     if (item.type === 'call') {
-      if (item.id !== item.storedId || (!item.isServed && (item.part.value['providerExecuted'] === true || item.part.kind.endsWith('_tool_use')))) this.alter();
+      if (
+        item.id !== item.storedId ||
+        (!item.isServed &&
+          (item.part.value['providerExecuted'] === true || item.part.kind.endsWith('_tool_use')))
+      )
+        this.alter();
       this.#isPortable &&= !item.isServed && toolName(item.name, 64) === item.name;
     } else if (item.type !== 'reasoning') {
       // Text moves before the calls.
       if (item.type !== 'verbatim' && before !== undefined && isClientCall(before)) this.alter();
     } else if (isSigned(item) && this.#layout !== undefined) {
-      if (this.#unchecked.splice(0).some(([part, author]) => !this.#isSentAsStored(part, author))) this.alter();
+      if (this.#unchecked.splice(0).some(([part, author]) => !this.#isSentAsStored(part, author)))
+        this.alter();
       const isOwn = item.part.kind.endsWith('thinking') === (this.#layout === 'blocks');
-      if (isUnchanged && !this.#isAltered && (isOwn || this.#isPortable)) this.#valid.push({ thought: item, turn: turn.number });
+      if (isUnchanged && !this.#isAltered && (isOwn || this.#isPortable))
+        this.#valid.push({ thought: item, turn: turn.number });
       else item.isOutdated = true;
     }
   }
@@ -89,7 +109,11 @@ export class SignedThinking {
 
   /** The rendering has changed before the turn `turn`, or within it before the item with the number `item`. */
   outdate({ turn = 0, item = 0 } = {}): void {
-    for (let last = this.#valid.at(-1); last !== undefined && last.turn >= turn && last.thought.origin.number >= item; last = this.#valid.at(-1)) {
+    for (
+      let last = this.#valid.at(-1);
+      last !== undefined && last.turn >= turn && last.thought.origin.number >= item;
+      last = this.#valid.at(-1)
+    ) {
       last.thought.isOutdated = true;
       this.#firstChanged = Math.min(this.#firstChanged, last.turn);
       this.#valid.pop();
@@ -108,19 +132,38 @@ export class SignedThinking {
       // The page is shown another text than the model if the application masks errors.
       if (part.value['state'] === 'output-error') return false;
       const content = contentOf(readOutput(part));
-      return content.length > 0 && content.every((item) => item.type === 'text' || fileText(item) === null) && !('status' in part.value);
+      return (
+        content.length > 0 &&
+        content.every((item) => item.type === 'text' || fileText(item) === null) &&
+        !('status' in part.value)
+      );
     }
     if (part.kind === 'text') {
       const text = stringOf(part.value, 'text');
       if (optionsOf(part).includes('"citations"')) return false;
       // The AI SDK leaves out empty text too.
       if (isBlank(text)) return text === '' && this.#layout === 'parts';
-      return isOfClaude || speaker !== 'assistant' || this.#layout === 'parts' || !isBlank(text.slice(-1));
+      return (
+        isOfClaude ||
+        speaker !== 'assistant' ||
+        this.#layout === 'parts' ||
+        !isBlank(text.slice(-1))
+      );
     }
     const [item] = readContent(part);
-    if (item?.type === 'media') return speaker === 'user' && (fileText(item) === null || item.options.includes('"citations"') || 'citations' in part.value);
+    if (item?.type === 'media')
+      return (
+        speaker === 'user' &&
+        (fileText(item) === null ||
+          item.options.includes('"citations"') ||
+          'citations' in part.value)
+      );
     // Unknown blocks become text.
-    return item?.type !== 'text' || speaker !== 'assistant' || ['compaction', 'container_upload', 'connector_text', 'message'].includes(part.kind);
+    return (
+      item?.type !== 'text' ||
+      speaker !== 'assistant' ||
+      ['compaction', 'container_upload', 'connector_text', 'message'].includes(part.kind)
+    );
   }
 }
 
@@ -128,8 +171,19 @@ export class SignedThinking {
 function isPortable(part: MessagePart): boolean {
   const { kind, role, value } = part;
   if (isReasoning(kind) || kind === 'step-start') return true;
-  const options = objectOf(value, 'providerOptions') ?? objectOf(value, 'providerMetadata') ?? objectOf(value, 'callProviderMetadata') ?? {};
-  if ('anthropic' in options || value['citations'] != null || value['caller'] != null || value['toolset_name'] != null) return false;
-  if (role === PartRole.none) return kind.endsWith('text') && !isBlank(stringOf(value, 'text').slice(-1));
+  const options =
+    objectOf(value, 'providerOptions') ??
+    objectOf(value, 'providerMetadata') ??
+    objectOf(value, 'callProviderMetadata') ??
+    {};
+  if (
+    'anthropic' in options ||
+    value['citations'] != null ||
+    value['caller'] != null ||
+    value['toolset_name'] != null
+  )
+    return false;
+  if (role === PartRole.none)
+    return kind.endsWith('text') && !isBlank(stringOf(value, 'text').slice(-1));
   return role === PartRole.call || readOutput(part).form === 'text';
 }

@@ -1,5 +1,12 @@
 /** Parses the parts, the speaker and the metadata of a stored message. */
-import { RoleKind, pairType, rowParts, type MessageRow, type PartInfo, type PartRole } from '../contexts/index.ts';
+import {
+  RoleKind,
+  pairType,
+  rowParts,
+  type MessageRow,
+  type PartInfo,
+  type PartRole,
+} from '../contexts/index.ts';
 import { isObject } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 import { fromPydantic } from './pydantic.ts';
@@ -23,11 +30,19 @@ export function partsOf(row: MessageRow): MessagePart[] {
   return rowParts(row).map((info, index) => partAt(row, info, index));
 }
 
-export function partAt(row: MessageRow, { start, end, role, callId }: PartInfo, index: number): MessagePart {
+export function partAt(
+  row: MessageRow,
+  { start, end, role, callId }: PartInfo,
+  index: number,
+): MessagePart {
   const stored = textOf(row.bytes, row.partsStart + start, row.partsStart + end);
   const parsed: unknown = JSON.parse(stored);
   if (!isObject(parsed)) throw new Error('a stored part is not an object');
-  const { kind, value, text } = fromPydantic({ kind: String(pairType(parsed)), value: parsed, text: stored });
+  const { kind, value, text } = fromPydantic({
+    kind: String(pairType(parsed)),
+    value: parsed,
+    text: stored,
+  });
   return { kind, value, text, index, role, callId };
 }
 

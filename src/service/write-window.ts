@@ -4,15 +4,31 @@ import { PROVIDERS } from '../providers/index.ts';
 
 /** Parameters that a window takes both in a query and in the body of a write. */
 export const WINDOW_OPTIONS = {
-  for: { type: 'string', enum: PROVIDERS, description: "Messages in this provider's request shape; absent: as stored." },
-  budget_tokens: { type: 'integer', minimum: 1, maximum: 100_000_000, description: 'Replaces token_budget for this answer.' },
-  full: { type: 'boolean', default: false, description: 'The whole stored window, regardless of the budget.' },
+  for: {
+    type: 'string',
+    enum: PROVIDERS,
+    description: "Messages in this provider's request shape; absent: as stored.",
+  },
+  budget_tokens: {
+    type: 'integer',
+    minimum: 1,
+    maximum: 100_000_000,
+    description: 'Replaces token_budget for this answer.',
+  },
+  full: {
+    type: 'boolean',
+    default: false,
+    description: 'The whole stored window, regardless of the budget.',
+  },
 } as const;
 
-export const WINDOW_REQUEST = closed({
-  ...WINDOW_OPTIONS,
-  attachments: { type: 'string', enum: ['inline', 'links'] },
-}, []);
+export const WINDOW_REQUEST = closed(
+  {
+    ...WINDOW_OPTIONS,
+    attachments: { type: 'string', enum: ['inline', 'links'] },
+  },
+  [],
+);
 
 export type WindowRequest = ValueOf<typeof WINDOW_REQUEST>;
 

@@ -39,7 +39,9 @@ function findFunction(library: string | null, name: string): ((value: bigint) =>
   process.emitWarning = () => undefined;
   try {
     const { dlopen } = process.getBuiltinModule('node:ffi');
-    return dlopen(library, { [name]: { arguments: ['uint64'], return: 'void' } }).functions[name] ?? null;
+    return (
+      dlopen(library, { [name]: { arguments: ['uint64'], return: 'void' } }).functions[name] ?? null
+    );
   } catch {
     return null;
   } finally {

@@ -6,7 +6,10 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import type { onSendHookHandler } from 'fastify';
 
-export const EMPTY_STREAM_HEADERS = { 'content-type': 'text/event-stream', 'cache-control': 'no-store' };
+export const EMPTY_STREAM_HEADERS = {
+  'content-type': 'text/event-stream',
+  'cache-control': 'no-store',
+};
 
 /**
  * The clients send no Cache-Control. Server frameworks add it to `fetch`, hence the User-Agent.
@@ -14,12 +17,15 @@ export const EMPTY_STREAM_HEADERS = { 'content-type': 'text/event-stream', 'cach
  */
 export function isEventSource(headers: IncomingHttpHeaders): boolean {
   const isBrowser = headers['user-agent']?.startsWith('Mozilla/') === true;
-  return isBrowser && headers.accept === 'text/event-stream' && headers['cache-control'] === 'no-cache';
+  return (
+    isBrowser && headers.accept === 'text/event-stream' && headers['cache-control'] === 'no-cache'
+  );
 }
 
 /** Hook of the stream routes: turns a 429 or 503 into a stream whose only line is the error, as a comment. */
 export const keepEventSource: onSendHookHandler = (request, reply, payload, done) => {
-  if (![429, 503].includes(reply.statusCode) || !isEventSource(request.headers)) return done(null, payload);
+  if (![429, 503].includes(reply.statusCode) || !isEventSource(request.headers))
+    return done(null, payload);
   reply.code(200).headers(EMPTY_STREAM_HEADERS);
   // No empty line follows: it may reset the id of the last event.
   done(null, `: ${String(payload).trim()}\n`);

@@ -20,14 +20,16 @@ export async function deploy(cleanup: AsyncDisposableStack) {
     await app.ready();
     ready.add(app);
   };
-  const apps = await Promise.all(['app-1', 'app-2'].map(async (name) => {
-    const port = await freePort();
-    const env = { CHAT_PORT: String(port), FASTPACA_URL: urls.join(), MOCK_WORD_MS: '10' };
-    const app = new NodeProcess(name, port, join(cluster.dir, name), env);
-    cleanup.defer(async () => void (app.running && (await app.kill('SIGKILL'))));
-    await start(app);
-    return app;
-  }));
+  const apps = await Promise.all(
+    ['app-1', 'app-2'].map(async (name) => {
+      const port = await freePort();
+      const env = { CHAT_PORT: String(port), FASTPACA_URL: urls.join(), MOCK_WORD_MS: '10' };
+      const app = new NodeProcess(name, port, join(cluster.dir, name), env);
+      cleanup.defer(async () => void (app.running && (await app.kill('SIGKILL'))));
+      await start(app);
+      return app;
+    }),
+  );
   const port = await freePort();
   const proxy = (await createProxy(ready)).listen(port, '127.0.0.1');
   cleanup.defer(() => proxy.close().closeAllConnections());
@@ -35,7 +37,8 @@ export async function deploy(cleanup: AsyncDisposableStack) {
 
   /** Kills a node or an application server, and starts it again. */
   async function crash(victim: NodeProcess): Promise<void> {
-    if (!victim.running) throw new Error(`${victim.name} ended by itself: ${await victim.logTail()}`);
+    if (!victim.running)
+      throw new Error(`${victim.name} ended by itself: ${await victim.logTail()}`);
     await victim.kill('SIGKILL');
     if (ready.delete(victim)) return start(victim);
     victim.start();
@@ -48,12 +51,16 @@ export async function deploy(cleanup: AsyncDisposableStack) {
 async function createProxy(ready: ReadonlySet<NodeProcess>): Promise<Server> {
   let calls = 0;
   const next = (): string => [...ready][calls++ % ready.size]?.url ?? '';
-  const [page, script] = await Promise.all(['/', '/page.js'].map(async (path) => (await fetch(next() + path)).text()));
+  const [page, script] = await Promise.all(
+    ['/', '/page.js'].map(async (path) => (await fetch(next() + path)).text()),
+  );
   return createServer((from, to) => {
     const { url = '', method, headers } = from;
     if (!url.startsWith('/api/')) {
       const [type, body] = url === '/page.js' ? ['text/javascript', script] : ['text/html', page];
-      return void to.writeHead(200, { 'content-type': type, 'cache-control': 'max-age=3600' }).end(body);
+      return void to
+        .writeHead(200, { 'content-type': type, 'cache-control': 'max-age=3600' })
+        .end(body);
     }
     const call = request(next() + url, { method, headers }, (answer) => {
       pipeline(answer, to.writeHead(answer.statusCode ?? 502, answer.headers), () => undefined);

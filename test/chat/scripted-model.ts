@@ -8,12 +8,19 @@ export type Script = readonly object[];
 export const NEVER = new Promise<void>(() => undefined);
 
 export const says = (delta: string): Script => [
-  { type: 'text-start', id: 't' }, { type: 'text-delta', id: 't', delta }, { type: 'text-end', id: 't' },
+  { type: 'text-start', id: 't' },
+  { type: 'text-delta', id: 't', delta },
+  { type: 'text-end', id: 't' },
 ];
 
 export const thinks = (signature: string): Script => [
   { type: 'reasoning-start', id: 'r' },
-  { type: 'reasoning-delta', id: 'r', delta: 'Hm.', providerMetadata: { anthropic: { signature } } },
+  {
+    type: 'reasoning-delta',
+    id: 'r',
+    delta: 'Hm.',
+    providerMetadata: { anthropic: { signature } },
+  },
   { type: 'reasoning-end', id: 'r' },
 ];
 
@@ -28,8 +35,13 @@ export function scripted(...scripts: Script[]): MockLanguageModelV4 {
       else yield step;
     }
     const unified = script.some((step) => 'toolName' in step) ? 'tool-calls' : 'stop';
-    yield { type: 'finish', finishReason: { unified }, usage: { inputTokens: {}, outputTokens: {} } };
+    yield {
+      type: 'finish',
+      finishReason: { unified },
+      usage: { inputTokens: {}, outputTokens: {} },
+    };
   }
-  const doStream = async () => ({ stream: ReadableStream.from(play(scripts.shift() ?? [])) }) as Result;
+  const doStream = async () =>
+    ({ stream: ReadableStream.from(play(scripts.shift() ?? [])) }) as Result;
   return new MockLanguageModelV4({ doStream });
 }

@@ -19,12 +19,16 @@ const inputSchema = z.object({ n: z.number() });
 
 /** Ids that begin with q are questions. */
 const ui = (id: string, text = id): UIMessage<object> => ({
-  id, role: id.startsWith('q') ? 'user' : 'assistant', parts: [{ type: 'text', text }],
+  id,
+  role: id.startsWith('q') ? 'user' : 'assistant',
+  parts: [{ type: 'text', text }],
 });
-const textOf = ({ parts }: UIMessage) => parts.map((part) => (part.type === 'text' ? part.text : '')).join('');
+const textOf = ({ parts }: UIMessage) =>
+  parts.map((part) => (part.type === 'text' ? part.text : '')).join('');
 const texts = async (id: string) => (await store.loadChat(id)).map(textOf).join(' ');
 const plain = (value: unknown): unknown => JSON.parse(JSON.stringify(value));
-const shows = (page: Chat<UIMessage>, text: string) => until(text, () => page.messages.some((each) => textOf(each) === text));
+const shows = (page: Chat<UIMessage>, text: string) =>
+  until(text, () => page.messages.some((each) => textOf(each) === text));
 const draftsOf = async (id: string) => {
   const path = `/contexts/${id}/drafts`;
   return (await client.request<{ drafts: { draft: string; offset: number }[] }>({ path })).drafts;
@@ -32,7 +36,10 @@ const draftsOf = async (id: string) => {
 
 async function open(id: string, options = {}, server = store): Promise<Chat<UIMessage>> {
   const transport = new DefaultChatTransport({
-    fetch: (_, init) => (init?.body ? server.answer({ ...JSON.parse(String(init.body)), ...options }) : server.resume(id)),
+    fetch: (_, init) =>
+      init?.body
+        ? server.answer({ ...JSON.parse(String(init.body)), ...options })
+        : server.resume(id),
   });
   return new Chat({ id, transport, messages: await store.loadChat(id, { pendingCalls: true }) });
 }
@@ -47,8 +54,15 @@ function mortal() {
 async function crashInAnswer(id: string): Promise<void> {
   const { death, server } = mortal();
   const model = scripted([...says('half'), NEVER]);
-  const response = await server.answer({ id, message: ui('q1'), model, abortSignal: death.signal, onError() {} });
-  for await (const chunk of client.context(id).draft('latest').stream()) if (JSON.stringify(chunk).includes('half')) break;
+  const response = await server.answer({
+    id,
+    message: ui('q1'),
+    model,
+    abortSignal: death.signal,
+    onError() {},
+  });
+  for await (const chunk of client.context(id).draft('latest').stream())
+    if (JSON.stringify(chunk).includes('half')) break;
   death.abort();
   assert.match(await response.text(), /could not be saved/);
 }
@@ -100,17 +114,28 @@ describe('answer', { concurrency: true }, () => {
     const aged: typeof fetch = async (url, init) => {
       const response = await fetch(url, init);
       if (!String(url).endsWith('/drafts')) return response;
-      return new Response((await response.text()).replace(/("updated_at":")\d{4}/, '$12000'), response);
+      return new Response(
+        (await response.text()).replace(/("updated_at":")\d{4}/, '$12000'),
+        response,
+      );
     };
-    const [, kept] = await createChatStore(createClient({ baseUrl, fetch: aged })).loadChat('later');
-    assert.partialDeepStrictEqual(kept, { parts: [{ text: 'half' }], metadata: { unfinished: 'interrupted' } });
+    const [, kept] = await createChatStore(createClient({ baseUrl, fetch: aged })).loadChat(
+      'later',
+    );
+    assert.partialDeepStrictEqual(kept, {
+      parts: [{ text: 'half' }],
+      metadata: { unfinished: 'interrupted' },
+    });
   });
 
   test('keeps the text of a model that fails', async () => {
     const model = scripted([...says('half'), { type: 'error', error: new Error('overloaded') }]);
     const page = await open('failed', { model, onError() {} });
     await page.sendMessage(ui('q1'));
-    assert.deepEqual([page.status, (await store.loadChat('failed'))[1]?.metadata], ['error', { unfinished: 'failed' }]);
+    assert.deepEqual(
+      [page.status, (await store.loadChat('failed'))[1]?.metadata],
+      ['error', { unfinished: 'failed' }],
+    );
   });
 
   test('puts the answers of two tabs behind their questions, and removes no unseen one', async () => {
@@ -123,7 +148,10 @@ describe('answer', { concurrency: true }, () => {
     gate.resolve();
     await sent;
     await one.regenerate();
-    assert.partialDeepStrictEqual({ ...one.error }, { code: 'conflict', details: { unseen: ['q2'] } });
+    assert.partialDeepStrictEqual(
+      { ...one.error },
+      { code: 'conflict', details: { unseen: ['q2'] } },
+    );
     assert.equal(await texts('tabs'), 'q1 a1 q2 a2');
     await two.regenerate();
     assert.equal(await texts('tabs'), 'q1 a1 q2 again');
@@ -132,15 +160,26 @@ describe('answer', { concurrency: true }, () => {
   });
 
   test('ends the answer to a question that is edited meanwhile', async () => {
-    const old = await store.answer({ id: 'edit', message: ui('q1'), model: scripted([...says('old'), NEVER]) });
-    await (await store.answer({ id: 'edit', message: ui('q1', 'new'), model: scripted(says('a1')) })).text();
+    const old = await store.answer({
+      id: 'edit',
+      message: ui('q1'),
+      model: scripted([...says('old'), NEVER]),
+    });
+    await (
+      await store.answer({ id: 'edit', message: ui('q1', 'new'), model: scripted(says('a1')) })
+    ).text();
     assert.match(await old.text(), /broke off/);
     assert.equal(await texts('edit'), 'new a1');
   });
 
   test('calls the model once for a repeated request, and saves a question whose request was lost', async () => {
     const model = scripted(says('a1'));
-    const request = { id: 'twice', messages: [ui('q0'), ui('q1')], trigger: 'submit-message', model } as const;
+    const request = {
+      id: 'twice',
+      messages: [ui('q0'), ui('q1')],
+      trigger: 'submit-message',
+      model,
+    } as const;
     for (let i = 0; i < 2; i++) assert.match(await (await store.answer(request)).text(), /"a1"/);
     assert.deepEqual([await texts('twice'), model.doStreamCalls.length], ['q0 q1 a1', 1]);
   });
@@ -152,8 +191,13 @@ describe('answer', { concurrency: true }, () => {
       if (String(url).includes('/tail')) await chat.append(ui('q1'), { upsert: true });
       return fetch(url, init);
     };
-    const [model, server] = [scripted(says('a1')), createChatStore(createClient({ baseUrl, fetch: overtaken }))];
-    await (await server.answer({ id: chat.id, message: ui('q1'), trigger: 'submit-message', model })).text();
+    const [model, server] = [
+      scripted(says('a1')),
+      createChatStore(createClient({ baseUrl, fetch: overtaken })),
+    ];
+    await (
+      await server.answer({ id: chat.id, message: ui('q1'), trigger: 'submit-message', model })
+    ).text();
     assert.match(JSON.stringify(model.doStreamCalls[0]?.prompt), /q1/);
   });
 
@@ -171,16 +215,26 @@ describe('answer', { concurrency: true }, () => {
   test('grows one message by a client tool and an approval, which runs once', async () => {
     const gate = Promise.withResolvers<void>();
     let paid = 0;
-    const tools = { ask: tool({ inputSchema }), pay: tool({ inputSchema, needsApproval: true, execute: () => ++paid }) };
-    const model = scripted([...thinks('sig-1'), ...calls('ask')], [...thinks('sig-2'), ...calls('pay')], [...thinks('sig-3'), ...says('a1'), gate.promise]);
+    const tools = {
+      ask: tool({ inputSchema }),
+      pay: tool({ inputSchema, needsApproval: true, execute: () => ++paid }),
+    };
+    const model = scripted(
+      [...thinks('sig-1'), ...calls('ask')],
+      [...thinks('sig-2'), ...calls('pay')],
+      [...thinks('sig-3'), ...says('a1'), gate.promise],
+    );
     const reload = () => open('tools', { model, tools });
     await (await reload()).sendMessage(ui('q1'));
     const page = await reload();
     await page.addToolOutput({ tool: 'ask', toolCallId: 'call-ask', output: 'Paris' });
     await page.sendMessage();
     const other = await reload();
-    const { approval } = (page.lastMessage ?? assert.fail()).parts.at(-1) as { approval: { id: string } };
-    for (const tab of [page, other]) await tab.addToolApprovalResponse({ id: approval.id, approved: true });
+    const { approval } = (page.lastMessage ?? assert.fail()).parts.at(-1) as {
+      approval: { id: string };
+    };
+    for (const tab of [page, other])
+      await tab.addToolApprovalResponse({ id: approval.id, approved: true });
     const sent = page.sendMessage();
     await shows(page, 'a1');
     await other.sendMessage();
@@ -192,7 +246,10 @@ describe('answer', { concurrency: true }, () => {
     const stored = await store.loadChat('tools');
     assert.deepEqual([paid, stored.length, stored[1]?.metadata], [1, 2, undefined]);
     for (const tab of [page, reloaded]) assert.deepEqual(plain(tab.messages), stored);
-    assert.match(JSON.stringify(await client.context('tools').window({ for: 'ai-sdk' })), /sig-1.*Paris.*sig-2.*sig-3/);
+    assert.match(
+      JSON.stringify(await client.context('tools').window({ for: 'ai-sdk' })),
+      /sig-1.*Paris.*sig-2.*sig-3/,
+    );
   });
 
   for (const raced of [0, 1]) {
@@ -200,7 +257,10 @@ describe('answer', { concurrency: true }, () => {
       const chat = client.context(`window-${raced}`);
       await chat.append([ui('q0'), ui('a0')]);
       const gates = [Promise.withResolvers<void>(), Promise.withResolvers<void>()] as const;
-      const model = scripted([gates[0].promise, ...thinks('sig-1'), ...calls('ask')], [gates[1].promise, ...thinks('sig-2'), ...says('a1')]);
+      const model = scripted(
+        [gates[0].promise, ...thinks('sig-1'), ...calls('ask')],
+        [gates[1].promise, ...thinks('sig-2'), ...says('a1')],
+      );
       const page = await open(chat.id, { model, tools: { ask: tool({ inputSchema }) } });
       for (const [i, gate] of gates.entries()) {
         const sent = page.sendMessage(i === 0 ? ui('q1') : undefined);
@@ -216,22 +276,45 @@ describe('answer', { concurrency: true }, () => {
   }
 
   test('creates chats with their settings, and sends only the window', async () => {
-    const own = createChatStore(client, { settings: (id) => ({ budget: 100, metadata: { user_id: 'ada', id } }) });
+    const own = createChatStore(client, {
+      settings: (id) => ({ budget: 100, metadata: { user_id: 'ada', id } }),
+    });
     const model = scripted(says('a1'), says('a2'));
     await own.saveChat({ chatId: 'ada-1', messages: [ui('q0', 'long '.repeat(200)), ui('a0')] });
     const saved = Promise.withResolvers<UIMessage>();
     for (const id of ['ada-1', 'ada-2']) {
-      await (await own.answer({ id, message: ui('q1'), model, instructions: 'Help.', onSaved: saved.resolve })).text();
+      await (
+        await own.answer({
+          id,
+          message: ui('q1'),
+          model,
+          instructions: 'Help.',
+          onSaved: saved.resolve,
+        })
+      ).text();
     }
     await own.streamFor('ada-3').consumeSseStream({ stream: ReadableStream.from<string>([]) });
     assert.equal(textOf(await saved.promise), 'a1');
     assert.match(JSON.stringify(model.doStreamCalls[0]?.prompt), /^(?!.*long).*Help\./);
-    assert.equal((await Array.fromAsync(client.contexts({ metadata: { user_id: 'ada' } }))).length, 3);
+    assert.equal(
+      (await Array.fromAsync(client.contexts({ metadata: { user_id: 'ada' } }))).length,
+      3,
+    );
   });
 
   test('refuses a bad request and stores nothing', async () => {
-    const messages = [undefined, 'Hi', { ...ui('q'), role: 'system' }, { ...ui('q'), parts: [{ type: 'text' }] }];
-    for (const bad of [...messages.map((message) => ({ message })), { messages: 7 }, { seen: 'q' }, { trigger: 'x' }]) {
+    const messages = [
+      undefined,
+      'Hi',
+      { ...ui('q'), role: 'system' },
+      { ...ui('q'), parts: [{ type: 'text' }] },
+    ];
+    for (const bad of [
+      ...messages.map((message) => ({ message })),
+      { messages: 7 },
+      { seen: 'q' },
+      { trigger: 'x' },
+    ]) {
       const request = { id: 'bad', model: scripted(), message: ui('q'), ...bad } as AnswerOptions;
       await assert.rejects(store.answer(request), { code: 'invalid_request' });
     }
@@ -240,11 +323,15 @@ describe('answer', { concurrency: true }, () => {
 
   test('of streamFor outlives its ttl in silence and hears a stop, unless its server is dead', async () => {
     const { death, server } = mortal();
-    const data = [{ type: 'start', messageId: 'a1' }, ...says('half')].map((each) => `data: ${JSON.stringify(each)}\n\n`);
+    const data = [{ type: 'start', messageId: 'a1' }, ...says('half')].map(
+      (each) => `data: ${JSON.stringify(each)}\n\n`,
+    );
     await store.saveChat({ chatId: 'silent', messages: [ui('q1')] });
     const writers = [store, server].map((each) => each.streamFor('silent', { ttl_seconds: 3 }));
     for (const [i, writer] of writers.entries()) {
-      void writer.consumeSseStream({ stream: new ReadableStream({ start: (to) => to.enqueue(data.join('')) }) });
+      void writer.consumeSseStream({
+        stream: new ReadableStream({ start: (to) => to.enqueue(data.join('')) }),
+      });
       await until('the chunks', async () => (await draftsOf('silent'))[i]?.offset === data.length);
     }
     const resumed = await store.resume('silent');
@@ -258,7 +345,8 @@ describe('answer', { concurrency: true }, () => {
 
 describe('saveChat', () => {
   /** A star marks changed content. */
-  const list = (words: string): UIMessage[] => words.split(' ').map((word) => ui(word.replace('*', ''), word));
+  const list = (words: string): UIMessage[] =>
+    words.split(' ').map((word) => ui(word.replace('*', ''), word));
   const cases = [
     ['keeps the turn of another tab', 'q1 a1 qA aA', 'q1 a1 qB', 'q1 a1 qA aA qB'],
     ['keeps the first turn of another tab', 'qA aA', 'qB aB', 'qA aA qB aB'],
@@ -283,13 +371,17 @@ describe('saveChat', () => {
 
   test('names the questions that it removes without knowing whether the page saw them', async (t) => {
     const { mock } = t.mock.method(console, 'warn', () => undefined);
-    const save = (words: string, seen?: string[]) => store.saveChat({ chatId: 'stale', messages: list(words), seen });
+    const save = (words: string, seen?: string[]) =>
+      store.saveChat({ chatId: 'stale', messages: list(words), seen });
     await save('q1 a1 q2 a2 q3 a3');
     await save('q1 a1 q2 a2 q3 a4');
     await save('q1 a1 q2 a5', ['a2', 'q3', 'a4']);
     assert.equal(mock.callCount(), 0);
     await save('q1 a6');
-    assert.match(String(mock.calls[0]?.arguments[0]), /questions \["q2"\] from "stale".*Pass "seen"/);
+    assert.match(
+      String(mock.calls[0]?.arguments[0]),
+      /questions \["q2"\] from "stale".*Pass "seen"/,
+    );
   });
 
   test('removes from a loaded list only what was loaded', async () => {
@@ -301,15 +393,28 @@ describe('saveChat', () => {
   });
 
   test('keeps all of eight saves at once', async () => {
-    await Promise.all([...'12345678'].map((n) => store.saveChat({ chatId: 'many', messages: list(`q a q${n} a${n}`) })));
+    await Promise.all(
+      [...'12345678'].map((n) =>
+        store.saveChat({ chatId: 'many', messages: list(`q a q${n} a${n}`) }),
+      ),
+    );
     assert.match(await texts('many'), /^q a( q(\d) a\2){8}$/);
   });
 
   test('leaves a chat that a model accepts after a call without a result', async () => {
-    const call: UIMessage = { ...ui('a1'), parts: [{ type: 'tool-ask', toolCallId: 'c', state: 'input-available', input: {} }] };
+    const call: UIMessage = {
+      ...ui('a1'),
+      parts: [{ type: 'tool-ask', toolCallId: 'c', state: 'input-available', input: {} }],
+    };
     await store.saveChat({ chatId: 'call', messages: [ui('q1'), call] });
     const messages = [...(await store.loadChat('call')), ui('q2')];
-    assert.equal(await streamText({ model: scripted(says('a2')), messages: await convertToModelMessages(messages) }).text, 'a2');
+    assert.equal(
+      await streamText({
+        model: scripted(says('a2')),
+        messages: await convertToModelMessages(messages),
+      }).text,
+      'a2',
+    );
     await store.saveChat({ chatId: 'call', messages });
     assert.deepEqual((await client.context('call').get('a1')).parts, call.parts);
   });

@@ -22,7 +22,10 @@ test('encodings, byte order marks and line ends change neither values nor lines'
       for (const end of ['\n', '\r\n', '\r']) {
         const text = `${mark}${LINE} \n${mark}${LINE}`.replaceAll('\n', end);
         const { records, places } = await read(encode(text));
-        assert.deepEqual(records.map(({ value }) => value), [MESSAGE, MESSAGE]);
+        assert.deepEqual(
+          records.map(({ value }) => value),
+          [MESSAGE, MESSAGE],
+        );
         assert.deepEqual(places, ['value chats, line 1', 'value chats, line 3']);
       }
     }
@@ -61,7 +64,10 @@ test('concatenated values and NaN are read', async () => {
 test('numbers keep their digits', async () => {
   const exact = ['9007199254740993', '-1234567890123456789', '0.12345678901234567890', '1e999'];
   const text = `[${exact.join()}]`;
-  assert.deepEqual(await values(text), exact.map((each) => new ExactNumber(each)));
+  assert.deepEqual(
+    await values(text),
+    exact.map((each) => new ExactNumber(each)),
+  );
   assert.equal(JSON.stringify(await values(text)), text);
   assert.deepEqual(await values('[9007199254740991,1.50,1E3,0.0]'), [2 ** 53 - 1, 1.5, 1000, 0]);
   const deep = `${'{"a":'.repeat(2000)}1e999${'}'.repeat(2000)}`;
@@ -69,7 +75,10 @@ test('numbers keep their digits', async () => {
 });
 
 test('broken JSON is refused with its line and cause', async () => {
-  await refused('{"id":"tc","messages":[\n {"role":"user","content":"Hi"},\n]}', /line 3 .*the comma before \]/);
+  await refused(
+    '{"id":"tc","messages":[\n {"role":"user","content":"Hi"},\n]}',
+    /line 3 .*the comma before \]/,
+  );
   await refused('[{},\n]', /line 2 .*the comma before \]/);
   await refused('{}\n{"a":1\n{}', /line 3 is not JSON: expected a comma.* starts in line 2/);
   await refused('{}\n{"a":"b\n{}', /line 2 is not JSON: it ends inside a string/);
@@ -91,7 +100,9 @@ test('edited JSON is read as JSON.parse reads it, or refused without a crash', a
     const at = position % json.length;
     const text = `{"a":${json.slice(0, at)}${insert}${json.slice(at + (position % 2))}}`;
     const found = await values(text).catch((error: Error) => assert.equal(error.name, 'CliError'));
-    const expected: unknown = await Promise.resolve(text).then(JSON.parse).catch(() => null);
+    const expected: unknown = await Promise.resolve(text)
+      .then(JSON.parse)
+      .catch(() => null);
     if (expected === null) return;
     assert.equal(JSON.stringify(JSON.parse(JSON.stringify(found))), JSON.stringify([expected]));
   });
@@ -112,14 +123,20 @@ test('a read may end at any byte of a record', async () => {
 test('a large object streams its largest list, with the fields around it', async () => {
   const data = Array.from({ length: 17 }, (_, id) => ({ id, text: 'x'.repeat(MIB) }));
   const { records } = await read(`${LINE}${JSON.stringify({ tags: [1], data, id: 'z' })}\n${LINE}`);
-  assert.deepEqual(records.map(({ value }) => value), [MESSAGE, ...data, MESSAGE]);
+  assert.deepEqual(
+    records.map(({ value }) => value),
+    [MESSAGE, ...data, MESSAGE],
+  );
   assert.deepEqual(records[1]?.within, { key: 'data', fields: { tags: [1], id: 'z' } });
   const nested = { tags: [1], mapping: { data } };
   assert.deepEqual(await values(JSON.stringify(nested)), [nested]);
 });
 
 test('CSV is read as spreadsheets save it', async () => {
-  const rows = [{ role: 'user', content: 'a,;\t"b"\nc' }, { role: 'tool', content: '5" disk' }];
+  const rows = [
+    { role: 'user', content: 'a,;\t"b"\nc' },
+    { role: 'tool', content: '5" disk' },
+  ];
   for (const delimiter of [',', ';', '\t', '|', ', ']) {
     for (const top of ['', `\ufeffsep=${delimiter.trimEnd() || '\t'}\n`, 'Chats~March\n~\n']) {
       const body = 'user~"a,;\t""b""\nc"\r\n~\r\n\r\n\ufeffrole~content\r\ntool~5" disk';
@@ -138,7 +155,10 @@ test('CSV whose cells are uncertain is refused', async () => {
   await refused('id,role,id\n1,user,2', /two columns "id"/);
 });
 
-for (const [ending, compress] of [['gz', gzipSync], ['zst', zstdCompressSync]] as const) {
+for (const [ending, compress] of [
+  ['gz', gzipSync],
+  ['zst', zstdCompressSync],
+] as const) {
   test(`${ending} files are read, also concatenated, and refused if truncated`, async () => {
     const packed = Buffer.concat([compress(LINE), compress(LINE)]);
     const { records, names } = await read(packed, `a.b.jsonl.${ending}`);

@@ -71,7 +71,11 @@ test('a list stays one conversation if only some of its messages name it', async
 
 test('a session of Claude Code without parents has no branches', async () => {
   const entry = { parentUuid: null, sessionId: 's' };
-  const records = ['user', 'assistant', 'user'].map((type) => ({ ...entry, type, message: user(type) }));
+  const records = ['user', 'assistant', 'user'].map((type) => ({
+    ...entry,
+    type,
+    message: user(type),
+  }));
   assert.deepEqual(await texts(records), { s: 'user assistant user' });
 });
 
@@ -95,7 +99,9 @@ test('a repeated conversation or row counts once, and a repeated id loses no mes
     ]),
     { c: 'a b' },
   );
-  const { c = [] } = await planned(['a', 'a', 'b'].map((text) => user(text, { id: 'm', chatId: 'c' })));
+  const { c = [] } = await planned(
+    ['a', 'a', 'b'].map((text) => user(text, { id: 'm', chatId: 'c' })),
+  );
   assert.deepEqual(
     c.map(({ id, metadata }) => [id, metadata?.['id']]),
     [
@@ -117,13 +123,18 @@ test('options settle what a file leaves open', async () => {
   assert.deepEqual(await texts('id,role,content\n1,user,yes\n1,user,yes\n', { groupBy: 'id' }), {
     1: 'yes yes',
   });
-  assert.deepEqual(await texts([{ prompt: 'q', chosen: 'a', rejected: 'b' }], { branches: false }), {
-    file: 'q a',
-  });
+  assert.deepEqual(
+    await texts([{ prompt: 'q', chosen: 'a', rejected: 'b' }], { branches: false }),
+    {
+      file: 'q a',
+    },
+  );
 });
 
 test('an object that is streamed gives the conversation of a small one', async () => {
-  const messages = ['a', 'b', 'c'].map((text) => user(text, { padding: ' '.repeat(6 * 1024 * 1024) }));
+  const messages = ['a', 'b', 'c'].map((text) =>
+    user(text, { padding: ' '.repeat(6 * 1024 * 1024) }),
+  );
   assert.deepEqual(await texts([{ messages, system: 's', output: 'z', id: 'late' }]), {
     late: 's a b c z',
   });
@@ -133,29 +144,74 @@ test('times are read in their common spellings, and never guessed', () => {
   const read = (value: unknown): unknown =>
     readTime(value, { options: {}, isCsv: true, note: () => {} });
   for (const value of [
-    '2025-03-14T10:30:00+01:00', '2025-03-14 09:30:00+00', '2025/3/14 9:30', '20250314T093000Z', '14.03.2025 09:30',
-    '3/14/2025, 9:30:00\u202fAM', '14/03/2025 09:30', '14-Mar-25 09:30', 'March 14th, 2025 at 3:00 PM UTC+5:30',
-    'Fri, 14 Mar 2025 09:30:00 GMT', 'Fri Mar 14 2025 02:30:00 GMT-0700 (Pacific Daylight Time)',
-    1741944600, '1741944600000', '1741944600000000000', '1,741,944,600', '1741944600,0', '/Date(1741944600000)/',
-    { $date: { $numberLong: '1741944600000' } }, { _seconds: 1741944600, _nanoseconds: 0 },
-  ]) assert.equal(read(value), Date.parse(TIME), JSON.stringify(value));
-  for (const value of ['01/02/2025', '25-03-14', '2025-02-30', '2025-03-14 25:00', '2025-03-14 09:30 CST', '1.74E+09', 45730.4, '09:30']) {
+    '2025-03-14T10:30:00+01:00',
+    '2025-03-14 09:30:00+00',
+    '2025/3/14 9:30',
+    '20250314T093000Z',
+    '14.03.2025 09:30',
+    '3/14/2025, 9:30:00\u202fAM',
+    '14/03/2025 09:30',
+    '14-Mar-25 09:30',
+    'March 14th, 2025 at 3:00 PM UTC+5:30',
+    'Fri, 14 Mar 2025 09:30:00 GMT',
+    'Fri Mar 14 2025 02:30:00 GMT-0700 (Pacific Daylight Time)',
+    1741944600,
+    '1741944600000',
+    '1741944600000000000',
+    '1,741,944,600',
+    '1741944600,0',
+    '/Date(1741944600000)/',
+    { $date: { $numberLong: '1741944600000' } },
+    { _seconds: 1741944600, _nanoseconds: 0 },
+  ])
+    assert.equal(read(value), Date.parse(TIME), JSON.stringify(value));
+  for (const value of [
+    '01/02/2025',
+    '25-03-14',
+    '2025-02-30',
+    '2025-03-14 25:00',
+    '2025-03-14 09:30 CST',
+    '1.74E+09',
+    45730.4,
+    '09:30',
+  ]) {
     assert.throws(() => read(value), Refusal, String(value));
   }
 });
 
 test('a refusal has the place, what was found, and a remedy', async () => {
   const cases: readonly (readonly [Sample['records'], RegExp])[] = [
-    [[{ name: 'shop', version: '1.0.0', type: 'module' }], /line 1: found no conversation.*"name".*package manifest\. Leave/],
+    [
+      [{ name: 'shop', version: '1.0.0', type: 'module' }],
+      /line 1: found no conversation.*"name".*package manifest\. Leave/,
+    ],
     [[user('a'), { type: 'click', x: 1 }], /line 2: found no conversation.*"type", "x"/],
-    [[{ custom_id: 'a', response: { body: { choices: [] } } }], /result of an OpenAI batch.*Import the input file/],
-    [[{ id: 'o', traceId: 't', type: 'SPAN', input: null, output: null }], /export of Langfuse has no messages/],
-    [[{ messages: [user('a'), { role: 'user', content: [{ x: 1 }] }] }], /message 2: a part of its content is a record with "x"/],
-    [['a', 'b'].map((text) => ({ id: 'c', messages: [user(text)] })), /line 2: .*"c" has other messages at .*line 1/],
+    [
+      [{ custom_id: 'a', response: { body: { choices: [] } } }],
+      /result of an OpenAI batch.*Import the input file/,
+    ],
+    [
+      [{ id: 'o', traceId: 't', type: 'SPAN', input: null, output: null }],
+      /export of Langfuse has no messages/,
+    ],
+    [
+      [{ messages: [user('a'), { role: 'user', content: [{ x: 1 }] }] }],
+      /message 2: a part of its content is a record with "x"/,
+    ],
+    [
+      ['a', 'b'].map((text) => ({ id: 'c', messages: [user(text)] })),
+      /line 2: .*"c" has other messages at .*line 1/,
+    ],
     [[{ id: 'a\nb', messages: [] }], /cannot name a conversation/],
-    [[{ current_node: 'a', mapping: { a: { parent: 'b' }, b: { parent: 'a' } } }], /its own ancestor/],
+    [
+      [{ current_node: 'a', mapping: { a: { parent: 'b' }, b: { parent: 'a' } } }],
+      /its own ancestor/,
+    ],
     ['role,content\nuser,a\nagent,b\n', /3: the role "agent" is unknown\. Pass --role/],
-    ['role,content,date\nuser,a,01/02/2025\n', /2: the date "01\/02\/2025" is ambiguous\. Pass --dates/],
+    [
+      'role,content,date\nuser,a,01/02/2025\n',
+      /2: the date "01\/02\/2025" is ambiguous\. Pass --dates/,
+    ],
     ['chat,role,content\n1,user,a\n,user,b\n2,user,c\n', /line 3 names no conversation/],
     ['chat,role,content\n1.2E+17,user,a\n', /has rounded the id/],
     ['room,role,content\n1,user,a\n2,user,b\n', /several conversations\. Pass --group-by "room"/],
@@ -165,7 +221,9 @@ test('a refusal has the place, what was found, and a remedy', async () => {
 
 test('a sample with a wrong value is read or refused, but causes no crash', async () => {
   const samples = fc.constantFrom(...SAMPLES.map(({ records }) => records).filter(Array.isArray));
-  const wrong = fc.constantFrom<unknown>(undefined, null, '', 'x', 7, true, [], [null], [[]], {}, [{}]);
+  const wrong = fc.constantFrom<unknown>(undefined, null, '', 'x', 7, true, [], [null], [[]], {}, [
+    {},
+  ]);
   await fc.assert(
     fc.asyncProperty(samples, fc.nat(60), wrong, async (records, index, value) => {
       let count = -2;

@@ -25,10 +25,16 @@ let env: Record<string, string>;
 before(async () => {
   cluster = await ClusterProcesses.create(1, { FASTPACA_TLS_CLIENT_AUTH: 'require' });
   authority = await Authority.create(cluster.dir, 'authority');
-  const names = certificateNames().map((name) => `DNS:${name.replace('fastpaca', 'demo-fastpaca')}`);
+  const names = certificateNames().map(
+    (name) => `DNS:${name.replace('fastpaca', 'demo-fastpaca')}`,
+  );
   member = await authority.issue('member', { names: names.join() });
   scraper = await authority.issue('scraper', { names: 'DNS:prometheus', usage: 'clientAuth' });
-  env = { FASTPACA_TLS_CERT: member.cert, FASTPACA_TLS_KEY: member.key, FASTPACA_TLS_CA: authority.cert };
+  env = {
+    FASTPACA_TLS_CERT: member.cert,
+    FASTPACA_TLS_KEY: member.key,
+    FASTPACA_TLS_CA: authority.cert,
+  };
   cluster.node(0).start(env);
   await until('the node', async () => (await cluster.node(0).log()).includes('"ready"'));
 });
@@ -36,21 +42,29 @@ after(() => cluster.stop());
 
 /** The scrape of the ServiceMonitor, with files in place of Secrets. */
 async function monitorJob(helm: string, ...set: string[]): Promise<object> {
-  const manifests = await render(helm, { set: ['tls.existingSecret=member', 'metrics.serviceMonitor.enabled=true', ...set] });
-  const tls = the(manifests, 'ServiceMonitor').spec?.endpoints?.[0]?.tlsConfig ?? assert.fail('no TLS');
+  const manifests = await render(helm, {
+    set: ['tls.existingSecret=member', 'metrics.serviceMonitor.enabled=true', ...set],
+  });
+  const tls =
+    the(manifests, 'ServiceMonitor').spec?.endpoints?.[0]?.tlsConfig ?? assert.fail('no TLS');
   const secrets: Record<string, Record<string, string>> = {
     member: { 'tls.crt': member.cert, 'tls.key': member.key, 'ca.crt': authority.cert },
     scraper: { 'tls.crt': scraper.cert, 'tls.key': scraper.key },
   };
   const file = (from?: SecretKey) => from && secrets[from.name]?.[from.key];
-  const files = { ca_file: file(tls.ca.secret), cert_file: file(tls.cert?.secret), key_file: file(tls.keySecret) };
+  const files = {
+    ca_file: file(tls.ca.secret),
+    cert_file: file(tls.cert?.secret),
+    key_file: file(tls.keySecret),
+  };
   return { scheme: 'https', tls_config: { server_name: tls.serverName, ...files } };
 }
 
 /** The scrape of the example file, with its TLS lines uncommented. */
 function exampleJob(): object {
   const files = { 'ca.crt': authority.cert, 'client.crt': scraper.cert, 'client.key': scraper.key };
-  for (const [name, path] of Object.entries(files)) cpSync(path, join(cluster.dir, `fastpaca-${name}`));
+  for (const [name, path] of Object.entries(files))
+    cpSync(path, join(cluster.dir, `fastpaca-${name}`));
   const example = readFileSync(join(ROOT, 'deploy/prometheus/prometheus.yml'), 'utf8');
   const active = example.replace(/# (?=scheme:|tls_config:| +\w+_file:)/g, '');
   return parse(active.replaceAll('/etc/prometheus', cluster.dir)).scrape_configs[0];
@@ -68,7 +82,9 @@ test('the documented names cover the addresses at which members call each other'
 
 test('the command line reaches its node with the variables of the pod', async () => {
   const args = [join(ROOT, 'cli/fastpaca.js'), 'cluster', 'status'];
-  const { stdout } = await run(process.execPath, args, { env: { ...env, PORT: String(cluster.node(0).port) } });
+  const { stdout } = await run(process.execPath, args, {
+    env: { ...env, PORT: String(cluster.node(0).port) },
+  });
   assert.match(stdout, /257 groups/);
 });
 
@@ -81,21 +97,44 @@ test('Prometheus scrapes a node that requires client certificates', async (t) =>
     scraper: await monitorJob(tools.helm4, 'metrics.serviceMonitor.clientSecret=scraper'),
     example: exampleJob(),
   };
-  const common = { scrape_interval: '2s', static_configs: [{ targets: [`localhost:${cluster.node(0).port}`] }] };
-  const scrapes = Object.entries(jobs).map(([name, job]) => ({ ...job, ...common, job_name: name }));
+  const common = {
+    scrape_interval: '2s',
+    static_configs: [{ targets: [`localhost:${cluster.node(0).port}`] }],
+  };
+  const scrapes = Object.entries(jobs).map(([name, job]) => ({
+    ...job,
+    ...common,
+    job_name: name,
+  }));
   writeFileSync(join(cluster.dir, 'prometheus.yml'), JSON.stringify({ scrape_configs: scrapes }));
   const address = `127.0.0.1:${await freePort()}`;
-  const flags = ['--config.file=prometheus.yml', '--storage.tsdb.path=tsdb', `--web.listen-address=${address}`, '--log.level=error'];
+  const flags = [
+    '--config.file=prometheus.yml',
+    '--storage.tsdb.path=tsdb',
+    `--web.listen-address=${address}`,
+    '--log.level=error',
+  ];
   const prometheus = spawn(tools.prometheus, flags, { cwd: cluster.dir, stdio: 'inherit' });
   t.after(() => prometheus.kill() && once(prometheus, 'exit'));
 
   const states = async (): Promise<Record<string, string>> => {
     const answer = await call(`http://${address}/api/v1/targets`).catch(() => null);
     if (answer?.status !== 200) return {};
-    const targets: { scrapePool: string; health: string; lastError: string }[] = JSON.parse(answer.text).data.activeTargets;
-    return Object.fromEntries(targets.map(({ scrapePool, health, lastError }) => [scrapePool, lastError || health]));
+    const targets: { scrapePool: string; health: string; lastError: string }[] = JSON.parse(
+      answer.text,
+    ).data.activeTargets;
+    return Object.fromEntries(
+      targets.map(({ scrapePool, health, lastError }) => [scrapePool, lastError || health]),
+    );
   };
-  const expected = { anonymous: 'server returned HTTP status 401 Unauthorized', member: 'up', scraper: 'up', example: 'up' };
+  const expected = {
+    anonymous: 'server returned HTTP status 401 Unauthorized',
+    member: 'up',
+    scraper: 'up',
+    example: 'up',
+  };
   const isExpected = async (): Promise<boolean> => isDeepStrictEqual(await states(), expected);
-  await until('a scrape by each job', isExpected, 40_000, async () => JSON.stringify(await states()));
+  await until('a scrape by each job', isExpected, 40_000, async () =>
+    JSON.stringify(await states()),
+  );
 });

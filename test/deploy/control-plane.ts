@@ -21,7 +21,12 @@ const COMMAND_MS = 120_000;
 const POLL_MS = 250;
 const DRIVER = 'disk.example.com';
 const CONTROLLERS = [
-  'statefulset', 'garbagecollector', 'namespace', 'serviceaccount', 'persistentvolume-binder', 'pvc-protection',
+  'statefulset',
+  'garbagecollector',
+  'namespace',
+  'serviceaccount',
+  'persistentvolume-binder',
+  'pvc-protection',
 ];
 const RESTRICTED = {
   apiVersion: 'pod-security.admission.config.k8s.io/v1',
@@ -41,7 +46,11 @@ export interface Item {
 export class ControlPlane {
   /** Working directory and home of all commands. */
   readonly dir = mkdtempSync(join(tmpdir(), 'fastpaca-kubernetes-'));
-  private readonly env = { PATH: process.env['PATH'] ?? '', HOME: this.dir, KUBECONFIG: join(this.dir, 'kubeconfig') };
+  private readonly env = {
+    PATH: process.env['PATH'] ?? '',
+    HOME: this.dir,
+    KUBECONFIG: join(this.dir, 'kubeconfig'),
+  };
   private readonly token = randomUUID();
   private readonly children: ChildProcess[] = [];
   private dispatcher = new Agent();
@@ -55,7 +64,9 @@ export class ControlPlane {
     this.dispatcher = new Agent({ connect: { ca: readFileSync(authority.cert) } });
     await this.startApiServer(await authority.issue('api-server'));
     this.write('kubeconfig', {
-      clusters: [{ name: 'test', cluster: { server: this.url, 'certificate-authority': authority.cert } }],
+      clusters: [
+        { name: 'test', cluster: { server: this.url, 'certificate-authority': authority.cert } },
+      ],
       users: [{ name: 'test', user: { token: this.token } }],
       contexts: [{ name: 'test', context: { cluster: 'test', user: 'test' } }],
       'current-context': 'test',
@@ -68,7 +79,10 @@ export class ControlPlane {
       'pvclaimbinder-sync-period': '1s',
     });
     const classes = '/apis/storage.k8s.io/v1/storageclasses';
-    const metadata = { name: 'expandable', annotations: { 'storageclass.kubernetes.io/is-default-class': 'true' } };
+    const metadata = {
+      name: 'expandable',
+      annotations: { 'storageclass.kubernetes.io/is-default-class': 'true' },
+    };
     await this.call('POST', classes, { metadata, provisioner: DRIVER, allowVolumeExpansion: true });
     await this.call('POST', classes, { metadata: { name: 'fixed' }, provisioner: DRIVER });
     this.machines = this.actAsMachines();
@@ -87,7 +101,12 @@ export class ControlPlane {
   async call(method: string, path: string, body?: unknown): Promise<string> {
     const type = method === 'PATCH' ? 'application/merge-patch+json' : 'application/json';
     const headers = { authorization: `Bearer ${this.token}`, 'content-type': type };
-    const response = await fetch(this.url + path, { method, headers, body: JSON.stringify(body), dispatcher: this.dispatcher });
+    const response = await fetch(this.url + path, {
+      method,
+      headers,
+      body: JSON.stringify(body),
+      dispatcher: this.dispatcher,
+    });
     const text = await response.text();
     if (!response.ok) throw new Error(`${method} ${path}: ${text}`);
     return text;
@@ -97,7 +116,8 @@ export class ControlPlane {
     this.isClosed = true;
     await this.machines;
     await this.dispatcher.destroy();
-    for (const child of this.children.toReversed()) if (child.kill('SIGKILL')) await once(child, 'exit');
+    for (const child of this.children.toReversed())
+      if (child.kill('SIGKILL')) await once(child, 'exit');
     rmSync(this.dir, { recursive: true, force: true });
   }
 
@@ -134,7 +154,11 @@ export class ControlPlane {
       'service-account-key-file': cert,
       'service-account-signing-key-file': key,
     });
-    const isReady = (): Promise<boolean> => this.call('GET', '/readyz').then(() => true, () => sleep(POLL_MS, false));
+    const isReady = (): Promise<boolean> =>
+      this.call('GET', '/readyz').then(
+        () => true,
+        () => sleep(POLL_MS, false),
+      );
     await until('the API server', isReady, COMMAND_MS, async () => this.log);
   }
 
@@ -147,7 +171,11 @@ export class ControlPlane {
   }
 
   private async provideVolumes(): Promise<void> {
-    for (const { metadata: { name, namespace, uid }, spec, status } of await this.list('persistentvolumeclaims')) {
+    for (const {
+      metadata: { name, namespace, uid },
+      spec,
+      status,
+    } of await this.list('persistentvolumeclaims')) {
       if (status.phase !== 'Pending') continue;
       await this.call('POST', '/api/v1/persistentvolumes', {
         metadata: { name: uid },
@@ -164,10 +192,17 @@ export class ControlPlane {
 
   private async markPodsReady(): Promise<void> {
     // Ready for a long time, so that no rollout waits for minReadySeconds.
-    const conditions = [{ type: 'Ready', status: 'True', lastTransitionTime: '2020-01-01T00:00:00Z' }];
-    for (const { metadata: { name, namespace }, status } of await this.list('pods')) {
+    const conditions = [
+      { type: 'Ready', status: 'True', lastTransitionTime: '2020-01-01T00:00:00Z' },
+    ];
+    for (const {
+      metadata: { name, namespace },
+      status,
+    } of await this.list('pods')) {
       if (status.phase !== 'Pending') continue;
-      await this.call('PATCH', `/api/v1/namespaces/${namespace}/pods/${name}/status`, { status: { phase: 'Running', conditions } });
+      await this.call('PATCH', `/api/v1/namespaces/${namespace}/pods/${name}/status`, {
+        status: { phase: 'Running', conditions },
+      });
     }
   }
 
@@ -177,8 +212,15 @@ export class ControlPlane {
 
   private spawn(program: string, flags: Readonly<Record<string, string | number | boolean>>): void {
     const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
-    const child = spawn(program, args, { cwd: this.dir, env: this.env, stdio: ['ignore', 'ignore', 'pipe'] });
-    child.stderr.on('data', (data: Buffer) => (this.log = (this.log + data.toString()).slice(-4000)));
+    const child = spawn(program, args, {
+      cwd: this.dir,
+      env: this.env,
+      stdio: ['ignore', 'ignore', 'pipe'],
+    });
+    child.stderr.on(
+      'data',
+      (data: Buffer) => (this.log = (this.log + data.toString()).slice(-4000)),
+    );
     this.children.push(child);
   }
 }

@@ -28,7 +28,9 @@ function commands(text: string): string[] {
 }
 
 function documented(page: string, heading: string): string[] {
-  const section = read(page).split(/^##+ /m).find((text) => text.startsWith(`${heading}\n`));
+  const section = read(page)
+    .split(/^##+ /m)
+    .find((text) => text.startsWith(`${heading}\n`));
   return commands(section ?? assert.fail(`${page} has no section ${heading}`));
 }
 
@@ -70,7 +72,9 @@ describe('Kubernetes', { skip: missing.length > 0 && `not on PATH: ${missing.joi
     // Without schemas: helm.long.ts holds these objects to the models of the Operator.
     for (const kind of ['ServiceMonitor', 'PrometheusRule']) {
       const [group, plural] = ['monitoring.coreos.com', `${kind.toLowerCase()}s`];
-      const schema = { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } };
+      const schema = {
+        openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true },
+      };
       const versions = [{ name: 'v1', served: true, storage: true, schema }];
       await plane.call('POST', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions', {
         metadata: { name: `${plural}.${group}` },
@@ -83,19 +87,33 @@ describe('Kubernetes', { skip: missing.length > 0 && `not on PATH: ${missing.joi
 
   test('the chart installs under the restricted policy, and an upgrade keeps the keys', async () => {
     const [install, upgrade, single] = documented(CHART_PAGE, '# Helm chart');
-    await type(single, 'kubectl rollout status statefulset/fastpaca', 'helm uninstall fastpaca', 'kubectl delete pvc --all');
+    await type(
+      single,
+      'kubectl rollout status statefulset/fastpaca',
+      'helm uninstall fastpaca',
+      'kubectl delete pvc --all',
+    );
     const notes = await type(install);
     await rolledOut();
-    await assert.rejects(type(`${KUBECTL} run plain --image none`), /violates PodSecurity "restricted/);
+    await assert.rejects(
+      type(`${KUBECTL} run plain --image none`),
+      /violates PodSecurity "restricted/,
+    );
     assert.match(await type(`${/export KEY=.*/.exec(notes)?.[0]}; echo $KEY`), /^\w{40}\n$/);
     const generated = await keys();
     await type(upgrade);
     await rolledOut();
-    assert.match(await type(...documented('docs/troubleshoot.md', 'Alerts')), /context-store:0\.2\.0/);
+    assert.match(
+      await type(...documented('docs/troubleshoot.md', 'Alerts')),
+      /context-store:0\.2\.0/,
+    );
     assert.equal(await keys(), generated);
   });
 
-  for (const [values, members] of [['default', 3], ['production', 5]] as const) {
+  for (const [values, members] of [
+    ['default', 3],
+    ['production', 5],
+  ] as const) {
     test(`an upgrade from the released chart keeps pods and keys: ${values} values`, async () => {
       const file = `--values released/ci/${values}-values.yaml`;
       await type(`${INSTALL.replace('./helm', './released')} ${file}`);
@@ -115,7 +133,13 @@ describe('Kubernetes', { skip: missing.length > 0 && `not on PATH: ${missing.joi
     await rolledOut();
     const pods = await podIds();
     await assert.rejects(type(upgrade), /updates to statefulset spec .* are forbidden/);
-    await type(patch, orphan, upgrade, show, 'helm upgrade fastpaca ./helm --namespace chat --reuse-values --set replicas=4');
+    await type(
+      patch,
+      orphan,
+      upgrade,
+      show,
+      'helm upgrade fastpaca ./helm --namespace chat --reuse-values --set replicas=4',
+    );
     await rolledOut(4);
     assert.deepEqual(await sizes(), ['50Gi', '50Gi', '50Gi', '50Gi']);
     assert.deepEqual((await podIds()).slice(0, 3), pods);
@@ -135,9 +159,15 @@ describe('Kubernetes', { skip: missing.length > 0 && `not on PATH: ${missing.joi
   test('the restore pod is admitted, and a new or existing release takes its claim', async () => {
     const [namespace, stop, erase, ...rest] = documented('docs/backup.md', 'Kubernetes');
     const [install, scale] = rest.splice(-2);
-    writeFileSync(join(plane.dir, 'restore.yml'), /```yaml\n(.*?)```/s.exec(read('docs/backup.md'))?.[1] ?? '');
+    writeFileSync(
+      join(plane.dir, 'restore.yml'),
+      /```yaml\n(.*?)```/s.exec(read('docs/backup.md'))?.[1] ?? '',
+    );
     const account = `${KUBECTL} wait --for=create serviceaccount/default`;
-    for (const [prepare, start] of [[[namespace, account], install], [[stop, erase], scale]] as const) {
+    for (const [prepare, start] of [
+      [[namespace, account], install],
+      [[stop, erase], scale],
+    ] as const) {
       await type(...prepare, ...rest);
       const filled = (await claims()).map(({ metadata }) => metadata.uid);
       await type(start);
@@ -150,20 +180,33 @@ describe('Kubernetes', { skip: missing.length > 0 && `not on PATH: ${missing.joi
   });
 
   test('pods with TLS and the authority of Postgres are admitted, with Secrets that exist', async () => {
-    for (const name of ['tls.crt', 'tls.key', 'ca.crt', 'postgres-ca.pem']) writeFileSync(join(plane.dir, name), name);
+    for (const name of ['tls.crt', 'tls.key', 'ca.crt', 'postgres-ca.pem'])
+      writeFileSync(join(plane.dir, name), name);
     const notes = await type(...documented(CHART_PAGE, 'TLS'));
-    assert.deepEqual(/needs these names:\s+(.*?)\n\n/s.exec(notes)?.[1]?.split(/\s+/), certificateNames());
-    await type('helm upgrade fastpaca ./helm --namespace chat --reuse-values --set archiver.enabled=true,archiver.databaseUrl=postgres://db/chat');
+    assert.deepEqual(
+      /needs these names:\s+(.*?)\n\n/s.exec(notes)?.[1]?.split(/\s+/),
+      certificateNames(),
+    );
+    await type(
+      'helm upgrade fastpaca ./helm --namespace chat --reuse-values --set archiver.enabled=true,archiver.databaseUrl=postgres://db/chat',
+    );
     await type(...documented(CHART_PAGE, 'Postgres with its own authority'));
     await rolledOut();
     const secrets = await type(`${KUBECTL} get pod fastpaca-0 --output jsonpath={..secretName}`);
-    const authorities = await type(`${KUBECTL} get secret ${secrets} --output 'jsonpath={..data.ca\\.crt}'`);
+    const authorities = await type(
+      `${KUBECTL} get secret ${secrets} --output 'jsonpath={..data.ca\\.crt}'`,
+    );
     assert.deepEqual(authorities.split(' ').map(atob), ['ca.crt', 'postgres-ca.pem']);
   });
 
   test('the tests above ran every documented line that needs no kubelet', () => {
-    const lines = globSync(['README.md', CHART_PAGE, 'docs/*.md'], { cwd: ROOT }).flatMap((page) => commands(read(page)));
+    const lines = globSync(['README.md', CHART_PAGE, 'docs/*.md'], { cwd: ROOT }).flatMap((page) =>
+      commands(read(page)),
+    );
     assert.ok(lines.length > 20);
-    assert.deepEqual(lines.filter((line) => !succeeded.has(line)), []);
+    assert.deepEqual(
+      lines.filter((line) => !succeeded.has(line)),
+      [],
+    );
   });
 });

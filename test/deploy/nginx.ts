@@ -19,7 +19,11 @@ interface Site {
 }
 
 /** Returns the port. nginx stops with the test. */
-export async function startNginx(t: TestContext, program: string, { nodes, edit = (site) => site }: Site): Promise<number> {
+export async function startNginx(
+  t: TestContext,
+  program: string,
+  { nodes, edit = (site) => site }: Site,
+): Promise<number> {
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-nginx-'));
   t.after(() => rmSync(dir, { recursive: true, force: true }));
   // nginx' workers are another user; large bodies wait in files.
@@ -27,14 +31,22 @@ export async function startNginx(t: TestContext, program: string, { nodes, edit 
   const { cert, key } = await (await Authority.create(dir, 'ca')).issue('site');
   const port = await freePort();
   const site = readFileSync(join(ROOT, 'deploy/nginx/fastpaca.conf'), 'utf8')
-    .replaceAll(/fastpaca-(\d)\.internal:4000/g, (_, number: string) => `127.0.0.1:${nodes[Number(number) - 1]}`)
+    .replaceAll(
+      /fastpaca-(\d)\.internal:4000/g,
+      (_, number: string) => `127.0.0.1:${nodes[Number(number) - 1]}`,
+    )
     .replace('listen 443 ssl', `listen 127.0.0.1:${port} ssl`)
     .replace('/etc/nginx/tls/conversations.crt', cert)
     .replace('/etc/nginx/tls/conversations.key', key);
-  const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${dir}/${name};`);
+  const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
+    (name) => `${name}_temp_path ${dir}/${name};`,
+  );
   // The node asks nginx not to buffer events, too; this one does not listen, so that the file has to say it by itself.
-  writeFileSync(join(dir, 'nginx.conf'), `pid ${dir}/pid; error_log ${dir}/error.log; events {}
-    http { access_log off; proxy_ignore_headers X-Accel-Buffering; ${temporary.join(' ')} ${edit(site)} }`);
+  writeFileSync(
+    join(dir, 'nginx.conf'),
+    `pid ${dir}/pid; error_log ${dir}/error.log; events {}
+    http { access_log off; proxy_ignore_headers X-Accel-Buffering; ${temporary.join(' ')} ${edit(site)} }`,
+  );
   const flags = ['-p', dir, '-e', join(dir, 'error.log'), '-c', join(dir, 'nginx.conf')];
   await promisify(execFile)(program, ['-t', '-q', ...flags]);
   const nginx = spawn(program, [...flags, '-g', 'daemon off;'], { stdio: 'inherit' });

@@ -10,8 +10,13 @@ import type { TestContext } from 'node:test';
 
 /** The folder of the programs; null if the test was skipped for lack of them. */
 export function needPostgres(t: TestContext, version: number): string | null {
-  const roots = [process.env['POSTGRES_VERSIONS'], '/usr/lib/postgresql'].filter((root) => root !== undefined);
-  const bin = roots.map((root) => join(root, String(version), 'bin')).find((folder) => existsSync(join(folder, 'postgres')));
-  if (bin === undefined) t.skip(`Postgres ${version} not found: see test/deploy/postgres-versions.ts`);
+  const roots = [process.env['POSTGRES_VERSIONS'], '/usr/lib/postgresql'].filter(
+    (root) => root !== undefined,
+  );
+  const bin = roots
+    .map((root) => join(root, String(version), 'bin'))
+    .find((folder) => existsSync(join(folder, 'postgres')));
+  if (bin === undefined)
+    t.skip(`Postgres ${version} not found: see test/deploy/postgres-versions.ts`);
   return bin ?? null;
 }

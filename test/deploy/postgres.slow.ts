@@ -11,7 +11,12 @@ import { test, type TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { freePort } from '../e2e/ports.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../e2e/processes.ts';
-import { PASSWORD, SERVER_USER, startTlsPostgres, type TlsPostgres } from '../unit/archiver-tls-server.ts';
+import {
+  PASSWORD,
+  SERVER_USER,
+  startTlsPostgres,
+  type TlsPostgres,
+} from '../unit/archiver-tls-server.ts';
 import { listens } from './listens.ts';
 import { needPostgres } from './postgres-versions.ts';
 import { findTool, ROOT } from './tools.ts';
@@ -25,17 +30,26 @@ const SCHEMA_OPTION = '&options=-csearch_path%3Darchive';
 async function startPostgres(t: TestContext, options: { bin?: string } = {}): Promise<TlsPostgres> {
   const postgres = await startTlsPostgres(options);
   t.after(() => postgres.remove());
-  await postgres.server.query(`CREATE ROLE fastpaca LOGIN PASSWORD '${PASSWORD}'; GRANT ALL ON SCHEMA public TO fastpaca`);
-  for (const [, sql = ''] of PAGE.matchAll(/run `((?:CREATE|ALTER) [^`]+)`/g)) await postgres.server.query(sql);
+  await postgres.server.query(
+    `CREATE ROLE fastpaca LOGIN PASSWORD '${PASSWORD}'; GRANT ALL ON SCHEMA public TO fastpaca`,
+  );
+  for (const [, sql = ''] of PAGE.matchAll(/run `((?:CREATE|ALTER) [^`]+)`/g))
+    await postgres.server.query(sql);
   return postgres;
 }
 
 /** Returns the port. */
-async function startPgBouncer(t: TestContext, { dir, server, pair }: TlsPostgres, settings: string): Promise<number> {
+async function startPgBouncer(
+  t: TestContext,
+  { dir, server, pair }: TlsPostgres,
+  settings: string,
+): Promise<number> {
   const port = await freePort();
   const file = join(dir, `pgbouncer-${port}.ini`);
   writeFileSync(join(dir, 'users'), `"fastpaca" "${PASSWORD}"\n"fastpaca.PROJECT" "${PASSWORD}"\n`);
-  writeFileSync(file, `[databases]
+  writeFileSync(
+    file,
+    `[databases]
 postgres = host=127.0.0.1 port=${server.port} user=fastpaca password=${PASSWORD}
 [pgbouncer]
 listen_addr = 127.0.0.1
@@ -49,7 +63,8 @@ client_tls_key_file = ${pair.key}
 server_tls_sslmode = require
 server_round_robin = 1
 ${settings}
-`);
+`,
+  );
   const child = spawn(PGBOUNCER ?? '', [file], { ...SERVER_USER, stdio: 'ignore' });
   t.after(async () => {
     if (child.kill('SIGKILL')) await once(child, 'exit');
@@ -58,42 +73,81 @@ ${settings}
   return port;
 }
 
-function documentedUrl(service: string, { server, bundle, sockets }: TlsPostgres, port = server.port): string {
+function documentedUrl(
+  service: string,
+  { server, bundle, sockets }: TlsPostgres,
+  port = server.port,
+): string {
   const line = new RegExp(`^\\| ${service} \\| \`(.+?)\``, 'm').exec(PAGE)?.[1] ?? '';
-  assert.match(line, /@HOST[:/]|@\/DATABASE\?host=\/cloudsql\//, `${service} needs a placeholder for its address`);
+  assert.match(
+    line,
+    /@HOST[:/]|@\/DATABASE\?host=\/cloudsql\//,
+    `${service} needs a placeholder for its address`,
+  );
   return line
-    .replace('USER', 'fastpaca').replace('PASSWORD', PASSWORD).replace('DATABASE', 'postgres')
+    .replace('USER', 'fastpaca')
+    .replace('PASSWORD', PASSWORD)
+    .replace('DATABASE', 'postgres')
     .replace(/HOST(:\d+)?/, `localhost:${port}`)
     .replace(/\/cloudsql\/[^&]+/, `${sockets}&port=${port}`)
     .replace(/\/etc\/fastpaca\/[^&]+/, bundle);
 }
 
-async function startNode(t: TestContext, url: string, env: Record<string, string> = {}): Promise<NodeProcess> {
-  const archive = { FASTPACA_ARCHIVER_ENABLED: 'true', FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50', FASTPACA_TAIL_KEEP: '5' };
+async function startNode(
+  t: TestContext,
+  url: string,
+  env: Record<string, string> = {},
+): Promise<NodeProcess> {
+  const archive = {
+    FASTPACA_ARCHIVER_ENABLED: 'true',
+    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+    FASTPACA_TAIL_KEEP: '5',
+  };
   const cluster = await ClusterProcesses.start(1, { ...archive, DATABASE_URL: url, ...env });
   t.after(() => cluster.stop());
   return cluster.node(0);
 }
 
 async function schemasOfTables({ server }: TlsPostgres): Promise<string[]> {
-  const rows = await server.query<{ schemaname: string }>(`SELECT schemaname FROM pg_tables WHERE tablename = 'messages'`);
+  const rows = await server.query<{ schemaname: string }>(
+    `SELECT schemaname FROM pg_tables WHERE tablename = 'messages'`,
+  );
   return rows.map(({ schemaname }) => schemaname);
 }
 
 /** Flushes, trims, reads trimmed messages, searches and erases. */
-async function useArchive(node: NodeProcess, postgres: TlsPostgres, schema = 'archive'): Promise<void> {
+async function useArchive(
+  node: NodeProcess,
+  postgres: TlsPostgres,
+  schema = 'archive',
+): Promise<void> {
   const context = `${node.url}/v1/contexts/c`;
-  const wait = (what: string, condition: () => Promise<boolean>): Promise<void> => until(what, condition, 30_000, () => node.logTail());
+  const wait = (what: string, condition: () => Promise<boolean>): Promise<void> =>
+    until(what, condition, 30_000, () => node.logTail());
   const words = Array.from({ length: 60 }, (_, i) => `word${i}`);
-  await call(context, 'PUT', { token_budget: 100, policy: { strategy: 'last_n', config: { limit: 4 } } });
-  for (const text of words) await call(`${context}/messages`, 'POST', { message: { role: 'user', parts: [{ type: 'text', text }] } });
+  await call(context, 'PUT', {
+    token_budget: 100,
+    policy: { strategy: 'last_n', config: { limit: 4 } },
+  });
+  for (const text of words)
+    await call(`${context}/messages`, 'POST', {
+      message: { role: 'user', parts: [{ type: 'text', text }] },
+    });
   await wait('trimming', async () => Number((await call(context)).json['trimmed_seq']) > 30);
   assert.deepEqual((await call(`${context}/messages?from_seq=1`)).text.match(/word\d+/g), words);
-  await wait('a search hit', async () => /"seq":8\b/.test((await call(`${node.url}/v1/search?q=word7`)).text));
+  await wait('a search hit', async () =>
+    /"seq":8\b/.test((await call(`${node.url}/v1/search?q=word7`)).text),
+  );
   assert.deepEqual(await schemasOfTables(postgres), [schema]);
   assert.equal((await call(`${context}?purge=true`, 'DELETE')).status, 202);
-  await wait('erasure', async () => (await postgres.server.query(`SELECT FROM ${schema}.messages`)).length === 0);
-  assert.doesNotMatch(await node.log(), new RegExp(`archive_(failed|unusable|read_failed)|${PASSWORD}`));
+  await wait(
+    'erasure',
+    async () => (await postgres.server.query(`SELECT FROM ${schema}.messages`)).length === 0,
+  );
+  assert.doesNotMatch(
+    await node.log(),
+    new RegExp(`archive_(failed|unusable|read_failed)|${PASSWORD}`),
+  );
 }
 
 for (const version of [14, 15, 16, 17, 18]) {
@@ -101,15 +155,25 @@ for (const version of [14, 15, 16, 17, 18]) {
     const bin = needPostgres(t, version);
     if (bin === null) return;
     const postgres = await startPostgres(t, { bin });
-    assert.match(JSON.stringify(await postgres.server.query('SELECT version()')), new RegExp(`PostgreSQL ${version}\\.`));
-    const node = await startNode(t, postgres.url('sslmode=verify-full', 'fastpaca'), { PGSSLROOTCERT: postgres.authority.cert });
+    assert.match(
+      JSON.stringify(await postgres.server.query('SELECT version()')),
+      new RegExp(`PostgreSQL ${version}\\.`),
+    );
+    const node = await startNode(t, postgres.url('sslmode=verify-full', 'fastpaca'), {
+      PGSSLROOTCERT: postgres.authority.cert,
+    });
     await useArchive(node, postgres);
     await node.kill('SIGTERM');
     await postgres.server.query('DROP SCHEMA archive CASCADE');
-    const files = ['write', 'edits', 'search', 'analytics', 'migration'].map((name) => `test/unit/archiver-${name}.test.ts`);
+    const files = ['write', 'edits', 'search', 'analytics', 'migration'].map(
+      (name) => `test/unit/archiver-${name}.test.ts`,
+    );
     const env = { PATH: process.env['PATH'], DATABASE_URL: postgres.server.url };
-    await promisify(execFile)(process.execPath, ['--test', '--test-reporter=./test/reporter.ts', ...files], { cwd: ROOT, env })
-      .catch((error: { stdout: string }) => assert.fail(error.stdout));
+    await promisify(execFile)(
+      process.execPath,
+      ['--test', '--test-reporter=./test/reporter.ts', ...files],
+      { cwd: ROOT, env },
+    ).catch((error: { stdout: string }) => assert.fail(error.stdout));
   });
 }
 
@@ -121,7 +185,10 @@ for (const service of ['Amazon RDS', 'Cloud SQL', 'Neon']) {
   });
 }
 
-for (const [service, mode] of [['Supabase', 'session'], ['PgBouncer', 'transaction']] as const) {
+for (const [service, mode] of [
+  ['Supabase', 'session'],
+  ['PgBouncer', 'transaction'],
+] as const) {
   test(`the line for ${service} works with ${mode} pooling`, POOLED, async (t) => {
     const postgres = await startPostgres(t);
     const port = await startPgBouncer(t, postgres, `pool_mode = ${mode}`);
@@ -129,26 +196,44 @@ for (const [service, mode] of [['Supabase', 'session'], ['PgBouncer', 'transacti
   });
 }
 
-test('no table is created if PgBouncer refuses or drops the schema of the URL', POOLED, async (t) => {
-  const postgres = await startPostgres(t);
-  await postgres.server.query('ALTER ROLE fastpaca RESET search_path');
-  for (const settings of ['', 'ignore_startup_parameters = options']) {
-    const node = await startNode(t, documentedUrl('PgBouncer', postgres, await startPgBouncer(t, postgres, settings)) + SCHEMA_OPTION);
-    await until('the remedy in the log', async () => /archive_unusable.*ALTER ROLE/.test(await node.log()));
-    assert.deepEqual(await schemasOfTables(postgres), []);
-  }
-});
+test(
+  'no table is created if PgBouncer refuses or drops the schema of the URL',
+  POOLED,
+  async (t) => {
+    const postgres = await startPostgres(t);
+    await postgres.server.query('ALTER ROLE fastpaca RESET search_path');
+    for (const settings of ['', 'ignore_startup_parameters = options']) {
+      const node = await startNode(
+        t,
+        documentedUrl('PgBouncer', postgres, await startPgBouncer(t, postgres, settings)) +
+          SCHEMA_OPTION,
+      );
+      await until('the remedy in the log', async () =>
+        /archive_unusable.*ALTER ROLE/.test(await node.log()),
+      );
+      assert.deepEqual(await schemasOfTables(postgres), []);
+    }
+  },
+);
 
-test('an archive in the wrong schema and sslmode=require keep working, with warnings', POOLED, async (t) => {
-  const postgres = await startPostgres(t);
-  await postgres.server.query('ALTER ROLE fastpaca RESET search_path');
-  const port = await startPgBouncer(t, postgres, 'ignore_startup_parameters = options,statement_timeout');
-  const url = documentedUrl('PgBouncer', postgres, port).replace(/\?.*/, '?sslmode=require');
-  const node = await startNode(t, url);
-  await until('the tables', async () => (await schemasOfTables(postgres)).length > 0);
-  await node.kill('SIGTERM');
-  node.start({ DATABASE_URL: url + SCHEMA_OPTION });
-  await node.ready();
-  await useArchive(node, postgres, 'public');
-  assert.match(await node.log(), /archive_tls_unverified.*archive_setting_ignored/s);
-});
+test(
+  'an archive in the wrong schema and sslmode=require keep working, with warnings',
+  POOLED,
+  async (t) => {
+    const postgres = await startPostgres(t);
+    await postgres.server.query('ALTER ROLE fastpaca RESET search_path');
+    const port = await startPgBouncer(
+      t,
+      postgres,
+      'ignore_startup_parameters = options,statement_timeout',
+    );
+    const url = documentedUrl('PgBouncer', postgres, port).replace(/\?.*/, '?sslmode=require');
+    const node = await startNode(t, url);
+    await until('the tables', async () => (await schemasOfTables(postgres)).length > 0);
+    await node.kill('SIGTERM');
+    node.start({ DATABASE_URL: url + SCHEMA_OPTION });
+    await node.ready();
+    await useArchive(node, postgres, 'public');
+    assert.match(await node.log(), /archive_tls_unverified.*archive_setting_ignored/s);
+  },
+);

@@ -23,7 +23,11 @@ for (const [name, [command = '', ...args]] of Object.entries(STARTS)) {
     const port = await freePort();
     const settings = `FASTPACA_HOST=127.0.0.1\nPORT=${port}\nFASTPACA_RAFT_DATA_DIR=data-${port}\n`;
     writeFileSync(join(cwd, '.env'), `\ufeffFASTPACA_API_KEY=${KEY}\n${settings}`);
-    const env = { PATH: process.env['PATH'], FASTPACA_BALLAST_BYTES: '0', NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] };
+    const env = {
+      PATH: process.env['PATH'],
+      FASTPACA_BALLAST_BYTES: '0',
+      NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'],
+    };
     const child = spawn(command, args, { cwd, env, stdio: ['ignore', 'pipe', 'inherit'] });
     t.after(() => child.kill('SIGKILL'));
     let log = '';
@@ -31,7 +35,10 @@ for (const [name, [command = '', ...args]] of Object.entries(STARTS)) {
     await until('the start', () => log.includes('"status":"ready"') || child.exitCode !== null);
     const url = `http://127.0.0.1:${port}/v1/contexts`;
     assert.equal((await call(url)).status, 401);
-    assert.equal((await call(url, 'GET', undefined, { authorization: `Bearer ${KEY}` })).status, 200);
+    assert.equal(
+      (await call(url, 'GET', undefined, { authorization: `Bearer ${KEY}` })).status,
+      200,
+    );
     assert.match(log, /"type":"env_file","file":"[^"]+\.env"/);
     assert.ok(existsSync(join(cwd, `data-${port}`)));
     child.kill('SIGTERM');
@@ -41,7 +48,10 @@ for (const [name, [command = '', ...args]] of Object.entries(STARTS)) {
 
 test('a bad .env stops a start that reads it, and no other', async () => {
   writeFileSync(join(cwd, '.env'), `FASTPACA_API_KEY: ${KEY}`);
-  const { code, err } = await execute('src/main.ts', ['--dotenv'], { cwd, env: { FASTPACA_HOST: '127.0.0.1' } });
+  const { code, err } = await execute('src/main.ts', ['--dotenv'], {
+    cwd,
+    env: { FASTPACA_HOST: '127.0.0.1' },
+  });
   assert.equal(code, 2);
   assert.match(err, /\.env, line 1: FASTPACA_API_KEY is not understood/);
   // `fastpaca start` always reads it.

@@ -14,7 +14,12 @@ before(async () => {
 after(() => cluster.stop());
 
 const url = (path: string): string => `${cluster.node(0).url}/v1/contexts/${path}`;
-const at = (time: unknown, more = {}): object => ({ role: 'user', content: 'hi', inserted_at: time, ...more });
+const at = (time: unknown, more = {}): object => ({
+  role: 'user',
+  content: 'hi',
+  inserted_at: time,
+  ...more,
+});
 
 /** 'now' for a time of the server's clock. */
 function shown(time: unknown): unknown {
@@ -29,7 +34,9 @@ async function write(path: string, body: object, method = 'POST'): Promise<void>
 
 async function times(path: string): Promise<unknown[]> {
   const { json } = await call(url(path));
-  return (json['messages'] as { inserted_at: string }[]).map((message) => shown(message.inserted_at));
+  return (json['messages'] as { inserted_at: string }[]).map((message) =>
+    shown(message.inserted_at),
+  );
 }
 
 test('a node stores given times as soon as it is ready, in the order of the request', async () => {
@@ -42,19 +49,41 @@ test('a node stores given times as soon as it is ready, in the order of the requ
     ['2016-12-31t23:59:60z', '2016-12-31T23:59:59.999Z'],
   ];
   await write('order/messages', { create: true, messages: spellings.map(([given]) => at(given)) });
-  assert.deepEqual(await times('order/messages'), spellings.map(([, stored]) => stored));
+  assert.deepEqual(
+    await times('order/messages'),
+    spellings.map(([, stored]) => stored),
+  );
 });
 
 test('other values, and the times of messages that were read, are ignored', async () => {
-  const values = [null, 5, 'x', '2024-03-01T09:30:00', '2023-02-29T00:00:00Z', '0000-01-01T00:00:00Z'];
-  const messages = [...values.map((value) => at(value)), at(OLD, { seq: 1 }), at(OLD, { version: 1 })];
+  const values = [
+    null,
+    5,
+    'x',
+    '2024-03-01T09:30:00',
+    '2023-02-29T00:00:00Z',
+    '0000-01-01T00:00:00Z',
+  ];
+  const messages = [
+    ...values.map((value) => at(value)),
+    at(OLD, { seq: 1 }),
+    at(OLD, { version: 1 }),
+  ];
   await write('ignored/messages', { create: true, messages });
-  assert.deepEqual(await times('ignored/messages'), messages.map(() => 'now'));
+  assert.deepEqual(
+    await times('ignored/messages'),
+    messages.map(() => 'now'),
+  );
 });
 
 test('given times move neither the clock of a context nor its idempotency keys', async () => {
   const keyed = (time: string) =>
-    call(url('clock/messages'), 'POST', { create: true, message: at(time) }, { 'idempotency-key': time });
+    call(
+      url('clock/messages'),
+      'POST',
+      { create: true, message: at(time) },
+      { 'idempotency-key': time },
+    );
   await keyed(OLD);
   await keyed(FUTURE);
   assert.equal((await keyed(OLD)).headers.get('idempotent-replayed'), 'true');

@@ -149,9 +149,15 @@ async function survive(
   const lost = disks.filter(({ dir }) => victims.some((node) => node.dir === dir));
   const stop = new AbortController();
   const writing = writers.map((writer, i) =>
-    writer.write(cluster.node(i % cluster.nodes.length).url, characters, stop.signal));
+    writer.write(cluster.node(i % cluster.nodes.length).url, characters, stop.signal),
+  );
   const cutting = untilCut(round, victims, writers)
-    .then(() => SmallDisk.cutPower(lost, victims.map(({ pid }) => pid)))
+    .then(() =>
+      SmallDisk.cutPower(
+        lost,
+        victims.map(({ pid }) => pid),
+      ),
+    )
     .finally(() => stop.abort());
   await Promise.all([cutting, ...writing]);
   for (const node of victims) await node.exited();
@@ -167,7 +173,10 @@ async function assertCompacted(node: NodeProcess, ids: readonly string[]): Promi
   await node.kill('SIGKILL');
   const storage = await Storage.open(node.dir);
   try {
-    assert.ok(ids.some((id) => storage.log(groupOf(id)).firstIndex() > 100), 'no log was compacted');
+    assert.ok(
+      ids.some((id) => storage.log(groupOf(id)).firstIndex() > 100),
+      'no log was compacted',
+    );
   } finally {
     await storage.close();
   }

@@ -8,7 +8,10 @@ const EVENT_SOURCE = { ...CLIENT, 'cache-control': 'no-cache' };
 
 test('an EventSource gets an empty stream in place of 503 and 429, and other clients get the status', async (t) => {
   // One node of three has no quorum.
-  const cluster = await ClusterProcesses.create(3, { FASTPACA_REQUEST_TIMEOUT_MS: '200', FASTPACA_RATE_LIMIT: '20' });
+  const cluster = await ClusterProcesses.create(3, {
+    FASTPACA_REQUEST_TIMEOUT_MS: '200',
+    FASTPACA_RATE_LIMIT: '20',
+  });
   t.after(() => cluster.stop());
   const node = cluster.node(0);
   node.start();
@@ -18,11 +21,19 @@ test('an EventSource gets an empty stream in place of 503 and 429, and other cli
     return `${answer.status} ${answer.headers.get('content-type')} ${await answer.text()}`;
   };
   for (const path of ['/stream', '/drafts/d/stream']) {
-    assert.match(await ask(path, EVENT_SOURCE), /^200 text\/event-stream : \{"error":"raft_unavailable".*\n$/);
+    assert.match(
+      await ask(path, EVENT_SOURCE),
+      /^200 text\/event-stream : \{"error":"raft_unavailable".*\n$/,
+    );
     assert.match(await ask(path, CLIENT), /^503 application\/json/);
     assert.match(await ask(path, { ...EVENT_SOURCE, 'user-agent': 'node' }), /^503 /);
     assert.match(await ask(`${path}?wrong=1`, EVENT_SOURCE), /^400 /);
   }
-  await until('the rate limit', async () => (await ask('/stream?wrong=1', CLIENT)).startsWith('429'));
-  assert.match(await ask('/stream', EVENT_SOURCE), /^200 text\/event-stream : \{"error":"rate_limited"/);
+  await until('the rate limit', async () =>
+    (await ask('/stream?wrong=1', CLIENT)).startsWith('429'),
+  );
+  assert.match(
+    await ask('/stream', EVENT_SOURCE),
+    /^200 text\/event-stream : \{"error":"rate_limited"/,
+  );
 });

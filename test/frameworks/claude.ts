@@ -18,7 +18,9 @@ Object.assign(process.env, { ANTHROPIC_BASE_URL: model, ANTHROPIC_API_KEY: 'none
 Object.assign(process.env, { HTTPS_PROXY: model, HTTP_PROXY: model, NO_PROXY: '127.0.0.1' });
 
 let stores = 0;
-runSessionStoreConformance(() => new FastpacaSessionStore({ prefix: `suite-${stores++}:` }), { test });
+runSessionStoreConformance(() => new FastpacaSessionStore({ prefix: `suite-${stores++}:` }), {
+  test,
+});
 
 test('the documented agent resumes on another server, and only for its user', async () => {
   process.env['CLAUDE_CONFIG_DIR'] = join(homedir(), 'first');
@@ -39,7 +41,10 @@ test('the documented agent resumes on another server, and only for its user', as
   const fork = await claude.forkSession(sessionId, options);
   await claude.renameSession(fork.sessionId, 'Names', options);
   await claude.deleteSession(sessionId, options);
-  assert.deepEqual((await claude.listSessions(options)).map(({ summary }) => summary), ['Names']);
+  assert.deepEqual(
+    (await claude.listSessions(options)).map(({ summary }) => summary),
+    ['Names'],
+  );
   assert.equal((await claude.getSessionMessages(fork.sessionId, options)).length, 6);
   await eraseUser('ada');
   assert.deepEqual(await claude.listSessions(options), []);

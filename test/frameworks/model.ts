@@ -21,7 +21,9 @@ export async function startModel(call: ToolCall): Promise<string> {
     const isCalling = !isAsked && body.includes(`"${call.name}"`) && !body.includes(CALL_ID);
     const text = isAsked ? `Your name is ${name}.` : `Hello ${name}!`;
     const isOpenAi = request.url?.endsWith('/chat/completions');
-    response.writeHead(200, { 'content-type': isOpenAi ? 'application/json' : 'text/event-stream' });
+    response.writeHead(200, {
+      'content-type': isOpenAi ? 'application/json' : 'text/event-stream',
+    });
     response.end((isOpenAi ? completion : events)(isCalling ? call : text));
   });
   await once(server.listen(0, '127.0.0.1').unref(), 'listening');
@@ -35,7 +37,9 @@ function completion(answer: string | ToolCall): string {
   const message = isText
     ? { role: 'assistant', content: answer }
     : { role: 'assistant', tool_calls: [{ id: CALL_ID, type: 'function', function: called }] };
-  return JSON.stringify({ choices: [{ index: 0, message, finish_reason: isText ? 'stop' : 'tool_calls' }] });
+  return JSON.stringify({
+    choices: [{ index: 0, message, finish_reason: isText ? 'stop' : 'tool_calls' }],
+  });
 }
 
 function events(answer: string | ToolCall): string {
@@ -56,5 +60,7 @@ function events(answer: string | ToolCall): string {
     { type: 'content_block_stop', index: 0 },
     { type: 'message_delta', delta: { stop_reason: isText ? 'end_turn' : 'tool_use' }, usage },
     { type: 'message_stop' },
-  ].map((event) => `event: ${event.type}\ndata: ${JSON.stringify(event)}\n\n`).join('');
+  ]
+    .map((event) => `event: ${event.type}\ndata: ${JSON.stringify(event)}\n\n`)
+    .join('');
 }

@@ -8,19 +8,29 @@
 import { parseArgs } from 'node:util';
 import { simulate, type Tally } from '../providers/simulation/conversation.ts';
 
-const { values } = parseArgs({ options: { conversations: { type: 'string', default: '100000' }, seed: { type: 'string' }, trace: { type: 'boolean' } } });
+const { values } = parseArgs({
+  options: {
+    conversations: { type: 'string', default: '100000' },
+    seed: { type: 'string' },
+    trace: { type: 'boolean' },
+  },
+});
 const count = Number(values.conversations);
 const first = Number(values.seed ?? Date.now() % 0x3fffffff);
-if (!Number.isSafeInteger(count) || count < 1 || !Number.isSafeInteger(first)) throw new Error('--conversations and --seed must be whole numbers');
+if (!Number.isSafeInteger(count) || count < 1 || !Number.isSafeInteger(first))
+  throw new Error('--conversations and --seed must be whole numbers');
 
 const tally: Tally = {};
 let failures = 0;
 for (let seed = first; seed < first + count; seed++) {
-  await simulate(seed, tally, values.trace === true ? console.log : undefined).catch((error: Error) => {
-    failures += 1;
-    console.error(error.message);
-  });
+  await simulate(seed, tally, values.trace === true ? console.log : undefined).catch(
+    (error: Error) => {
+      failures += 1;
+      console.error(error.message);
+    },
+  );
 }
-for (const event of Object.keys(tally).sort()) console.log(`${String(tally[event]).padStart(9)}  ${event}`);
+for (const event of Object.keys(tally).sort())
+  console.log(`${String(tally[event]).padStart(9)}  ${event}`);
 console.log(`${count} conversations from seed ${first}: ${failures} failed`);
 process.exitCode = failures === 0 ? 0 : 1;

@@ -56,8 +56,11 @@ describe('Anthropic Messages', () => {
   const inHit = { type: 'search_result_location', search_result_index: 0, source: url, ...range };
   const inWeb = { type: 'web_search_result_location', url, encrypted_index: 'e' };
   const cite = (at: Fields): Fields => ({ ...text, citations: [{ ...at, cited_text: 'S' }] });
-  const round = (ofResult: Fields, ofCall: Fields = {}): Fields[] =>
-    [ask, bot({ ...call, ...ofCall }), user({ ...result, ...ofResult })];
+  const round = (ofResult: Fields, ofCall: Fields = {}): Fields[] => [
+    ask,
+    bot({ ...call, ...ofCall }),
+    user({ ...result, ...ofResult }),
+  ];
 
   table('anthropic', {
     accepts: [
@@ -66,9 +69,16 @@ describe('Anthropic Messages', () => {
       ['a mixed turn', ask, bot(search, call), user(result), bot(found, thinking, text), ask],
       ['a programmatic call', ask, bot(code, nested), user(result), bot(exit, text), ask],
       ['an MCP call', ask, bot(mcp, { ...result, type: 'mcp_tool_result' }), ask],
-      ['interleaved thinking', ask, bot(thinking, call, thinking, text, { ...call, id: 't2' }),
-        user(result, { ...result, tool_use_id: 't2' })],
-      ['long ids and names', ...round({ tool_use_id: long(99) }, { id: long(99), name: long(200) })],
+      [
+        'interleaved thinking',
+        ask,
+        bot(thinking, call, thinking, text, { ...call, id: 't2' }),
+        user(result, { ...result, tool_use_id: 't2' }),
+      ],
+      [
+        'long ids and names',
+        ...round({ tool_use_id: long(99) }, { id: long(99), name: long(200) }),
+      ],
       ['a cited document', user({ ...doc, title: '🌞'.repeat(500) }), bot(cite(inDoc))],
       ['a cited search result', ...round({ content: [hit] }), bot(cite(inHit))],
       ['tool references', ...round({ content: [reference] })],
@@ -141,8 +151,10 @@ describe('Anthropic Messages', () => {
 
 describe('OpenAI Chat Completions', () => {
   const call = { type: 'function', id: 'c1', function: { name: 'weather', arguments: '{}' } };
-  const calls = (more: Fields = {}): Fields =>
-    ({ role: 'assistant', tool_calls: [{ ...call, ...more }] });
+  const calls = (more: Fields = {}): Fields => ({
+    role: 'assistant',
+    tool_calls: [{ ...call, ...more }],
+  });
   const result = { role: 'tool', tool_call_id: 'c1', content: '7' };
   const refusal = { type: 'refusal', refusal: 'No.' };
   const signature = { extra_content: { google: { thought_signature: 's' } } };
@@ -240,8 +252,10 @@ describe('OpenAI Responses', () => {
 describe('AI SDK', () => {
   const tool = (...content: Fields[]): Fields => ({ role: 'tool', content });
   const file = (data: Json, type = 'file'): Fields => ({ type, mediaType: 'image/png', data });
-  const stored = (part: Fields, itemId: string): Fields =>
-    ({ ...part, providerOptions: { openai: { itemId } } });
+  const stored = (part: Fields, itemId: string): Fields => ({
+    ...part,
+    providerOptions: { openai: { itemId } },
+  });
   const upload = { type: 'reference', reference: { openai: 'file-1' } };
   const names = { toolCallId: 'c1', toolName: 'weather' };
   const call = { type: 'tool-call', ...names, input: {} };

@@ -11,8 +11,18 @@ import { Dice } from './simulation/dice.ts';
 it('no request is refused, and valid reasoning stays', async () => {
   const tally: Tally = {};
   for (let seed = SEED; seed < SEED + 600; seed++) await simulate(seed, tally);
-  const events = ['cuts', 'edits', 'rewinds', 'forks', 'compactions', 'late results', 'paused turns', 'reasoning kept'];
-  for (const event of [...events, ...PROVIDERS.map((provider) => `requests for=${provider}`)]) assert.ok((tally[event] ?? 0) > 100, event);
+  const events = [
+    'cuts',
+    'edits',
+    'rewinds',
+    'forks',
+    'compactions',
+    'late results',
+    'paused turns',
+    'reasoning kept',
+  ];
+  for (const event of [...events, ...PROVIDERS.map((provider) => `requests for=${provider}`)])
+    assert.ok((tally[event] ?? 0) > 100, event);
 });
 
 it('the stand-in for Claude notices a changed prefix, a gap, and thinking that could have stayed', () => {
@@ -27,9 +37,15 @@ it('the stand-in for Claude notices a changed prefix, a gap, and thinking that c
     messages.push(question, { role: 'assistant', content });
   }
   messages.push({ role: 'user', content: 'And?' });
-  const without = (answer: number): Fields[] => messages.with(2 * answer + 1, { role: 'assistant', content: answers[answer]?.slice(1) ?? [] });
+  const without = (answer: number): Fields[] =>
+    messages.with(2 * answer + 1, { role: 'assistant', content: answers[answer]?.slice(1) ?? [] });
   assert.equal(claude.accept({ system: undefined, messages }).kept.length, 3);
-  assert.throws(() => claude.accept({ system: 'Be brief.', messages }), /bound to its conversation/);
+  assert.throws(
+    () => claude.accept({ system: 'Be brief.', messages }),
+    /bound to its conversation/,
+  );
   assert.throws(() => claude.accept({ system: undefined, messages: without(1) }), /unbroken run/);
-  assert.deepEqual(claude.accept({ system: undefined, messages: without(0) }).missing, [answers[0]?.[0]?.['signature']]);
+  assert.deepEqual(claude.accept({ system: undefined, messages: without(0) }).missing, [
+    answers[0]?.[0]?.['signature'],
+  ]);
 });

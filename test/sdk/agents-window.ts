@@ -2,8 +2,15 @@
 import assert from 'node:assert/strict';
 import { describe, test, type TestContext } from 'node:test';
 import {
-  Agent, OpenAIResponsesModel, OutputGuardrailTripwireTriggered, Runner, RunState, tool, withTrace,
-  setTracingDisabled, type AgentInputItem,
+  Agent,
+  OpenAIResponsesModel,
+  OutputGuardrailTripwireTriggered,
+  Runner,
+  RunState,
+  tool,
+  withTrace,
+  setTracingDisabled,
+  type AgentInputItem,
 } from '@openai/agents';
 import OpenAI from 'openai';
 import { z } from 'zod';
@@ -15,10 +22,15 @@ import { app, client, sdk, url as baseUrl } from './setup.ts';
 const { FastpacaSession } = (await importAdapters(app)).openaiAgents;
 setTracingDisabled(true);
 const runner = new Runner({ tracingDisabled: true });
-const tools = ['weather', 'pay'].map((name) => tool({
-  name, description: name, parameters: z.object({}), needsApproval: name === 'pay',
-  execute: () => `${name} done`,
-}));
+const tools = ['weather', 'pay'].map((name) =>
+  tool({
+    name,
+    description: name,
+    parameters: z.object({}),
+    needsApproval: name === 'pay',
+    execute: () => `${name} done`,
+  }),
+);
 const outputsOf = (input: Fields[]): unknown[] => input.flatMap(({ output }) => output ?? []);
 
 async function start(t: TestContext) {
@@ -46,18 +58,74 @@ const caller = { type: 'program', caller_id: 'p' };
 const TOOL_ITEMS: Fields[] = [
   { type: 'web_search_call', id: 'ws_1', status, action: { type: 'search', query: 'Rome' } },
   { type: 'image_generation_call', id: 'ig_1', status, result: 'AAAA' },
-  { type: 'mcp_list_tools', id: 'mcpl_1', server_label: 'shop', tools: [{ name: 'find', input_schema: { maxItems: 1 } }] },
+  {
+    type: 'mcp_list_tools',
+    id: 'mcpl_1',
+    server_label: 'shop',
+    tools: [{ name: 'find', input_schema: { maxItems: 1 } }],
+  },
   { type: 'mcp_call', id: 'mcp_1', ...mcp, output: 'found' },
-  { type: 'tool_search_call', id: 'tsc_1', call_id: 't', execution: 'client', status, arguments: { toolName: 'a' } },
-  { type: 'tool_search_output', id: 'tso_1', call_id: 't', execution: 'client', status, tools: [{ type: 'function', name: 'a', defer_loading: true }] },
-  { type: 'shell_call', id: 'sh_1', call_id: 's', status, action: { commands: ['ls'], timeout_ms: 5, max_output_length: 9 } },
-  { type: 'shell_call_output', id: 'sho_1', call_id: 's', max_output_length: 9, output: [{ stdout: '', stderr: 'no', outcome: { type: 'exit', exit_code: 2 } }] },
-  { type: 'apply_patch_call', id: 'apc_1', call_id: 'a', status, operation: { type: 'delete_file', path: 'a' } },
+  {
+    type: 'tool_search_call',
+    id: 'tsc_1',
+    call_id: 't',
+    execution: 'client',
+    status,
+    arguments: { toolName: 'a' },
+  },
+  {
+    type: 'tool_search_output',
+    id: 'tso_1',
+    call_id: 't',
+    execution: 'client',
+    status,
+    tools: [{ type: 'function', name: 'a', defer_loading: true }],
+  },
+  {
+    type: 'shell_call',
+    id: 'sh_1',
+    call_id: 's',
+    status,
+    action: { commands: ['ls'], timeout_ms: 5, max_output_length: 9 },
+  },
+  {
+    type: 'shell_call_output',
+    id: 'sho_1',
+    call_id: 's',
+    max_output_length: 9,
+    output: [{ stdout: '', stderr: 'no', outcome: { type: 'exit', exit_code: 2 } }],
+  },
+  {
+    type: 'apply_patch_call',
+    id: 'apc_1',
+    call_id: 'a',
+    status,
+    operation: { type: 'delete_file', path: 'a' },
+  },
   { type: 'apply_patch_call_output', id: 'apo_1', call_id: 'a', status },
-  { type: 'computer_call', id: 'cu_1', call_id: 'c', status, action: { type: 'scroll', x: 1, y: 1, scroll_x: 0, scroll_y: 9 } },
-  { type: 'computer_call_output', call_id: 'c', output: { type: 'computer_screenshot', image_url: 'data:image/png;base64,AAAA' } },
+  {
+    type: 'computer_call',
+    id: 'cu_1',
+    call_id: 'c',
+    status,
+    action: { type: 'scroll', x: 1, y: 1, scroll_x: 0, scroll_y: 9 },
+  },
+  {
+    type: 'computer_call_output',
+    call_id: 'c',
+    output: { type: 'computer_screenshot', image_url: 'data:image/png;base64,AAAA' },
+  },
   { type: 'program', id: 'prog_1', call_id: 'p', code: 'a()', fingerprint: 'f' },
-  { type: 'function_call', id: 'fc_1', call_id: 'f', name: 'a', namespace: 'n', arguments: '{}', status, caller },
+  {
+    type: 'function_call',
+    id: 'fc_1',
+    call_id: 'f',
+    name: 'a',
+    namespace: 'n',
+    arguments: '{}',
+    status,
+    caller,
+  },
   { type: 'function_call_output', id: 'fco_1', call_id: 'f', output: 'ok', status, caller },
   { type: 'program_output', id: 'progo_1', call_id: 'p', result: 'ok', status },
 ];
@@ -73,10 +141,16 @@ describe('a session that sends the window', () => {
         const { input } = await chat.window({ for: 'openai-responses' });
         const sent = await ask('Thanks');
         assert.deepEqual(sent[0], { role: 'system', content: 'Be brief.' });
-        assert.deepEqual(sent.slice(1, -1).map(({ id }) => id), input.map(({ id }) => id));
+        assert.deepEqual(
+          sent.slice(1, -1).map(({ id }) => id),
+          input.map(({ id }) => id),
+        );
         assert.ok(sent.length < 60);
         // The runner removes the item id of a function call before it stores the call.
-        assert.deepEqual(mock.inputs[2]?.flatMap(({ id }) => id ?? []), ['rs_1', 'rs_2', 'msg_2']);
+        assert.deepEqual(
+          mock.inputs[2]?.flatMap(({ id }) => id ?? []),
+          ['rs_1', 'rs_2', 'msg_2'],
+        );
         if (strategy === 'last_n') assert.deepEqual(sent.slice(-3, -1), outputOf([], 24));
         assert.equal((await session.getItems(Infinity)).length, 76);
       }
@@ -86,9 +160,16 @@ describe('a session that sends the window', () => {
   test('returns items of built-in tools as the model wrote them', async (t) => {
     const { ask, chat, session, mock, model } = await start(t);
     mock.next = TOOL_ITEMS.filter(({ id }) => id !== undefined);
-    const { output } = await withTrace('test', () => model.getResponse({
-      input: 'Hi', modelSettings: {}, tools: [], handoffs: [], outputType: 'text', tracing: false,
-    }));
+    const { output } = await withTrace('test', () =>
+      model.getResponse({
+        input: 'Hi',
+        modelSettings: {},
+        tools: [],
+        handoffs: [],
+        outputType: 'text',
+        tracing: false,
+      }),
+    );
     const screenshot = { type: 'computer_screenshot', data: 'data:image/png;base64,AAAA' } as const;
     output.splice(11, 0, { type: 'computer_call_result', callId: 'c', output: screenshot });
     await session.addItems([{ role: 'user', content: 'Hi' }, ...output]);
@@ -99,8 +180,14 @@ describe('a session that sends the window', () => {
   test('continues a conversation of another framework, with its image', async (t) => {
     const { ask, chat } = await start(t);
     const url = 'https://example.com/a.png';
-    await chat.append([{ role: 'user', parts: [{ type: 'image', image: url }] }, { role: 'assistant', content: 'A cat.' }]);
-    assert.partialDeepStrictEqual(await ask('Thanks'), [{ content: [{ image_url: url }] }, { content: [{ text: 'A cat.' }] }]);
+    await chat.append([
+      { role: 'user', parts: [{ type: 'image', image: url }] },
+      { role: 'assistant', content: 'A cat.' },
+    ]);
+    assert.partialDeepStrictEqual(await ask('Thanks'), [
+      { content: [{ image_url: url }] },
+      { content: [{ text: 'A cat.' }] },
+    ]);
   });
 
   test('sends one output for an approved call', async (t) => {
@@ -126,13 +213,17 @@ describe('a session that sends the window', () => {
     const losing = new FastpacaSession({ context, history: 'window' });
     await assert.rejects(runner.run(agent, state, { session: losing }), /connection broke/);
     await runner.run(agent, state, { session });
-    assert.deepEqual(outputsOf((await chat.window({ for: 'openai-responses' })).input), ['pay done']);
+    assert.deepEqual(outputsOf((await chat.window({ for: 'openai-responses' })).input), [
+      'pay done',
+    ]);
   });
 
   test('sends one output for an interrupted call that the next input answers', async (t) => {
     const { ask } = await start(t);
     await ask('Call pay');
-    const sent = await ask([{ type: 'function_call_result', callId: 'pay1', name: 'pay', status, output: 'cash' }]);
+    const sent = await ask([
+      { type: 'function_call_result', callId: 'pay1', name: 'pay', status, output: 'cash' },
+    ]);
     assert.deepEqual(outputsOf(sent), ['cash']);
   });
 
@@ -147,21 +238,33 @@ describe('a session that sends the window', () => {
     const { ask, session } = await start(t);
     await ask('Hi');
     await session.runCompaction({ force: true });
-    assert.deepEqual((await ask('Thanks')).map(({ id }) => id), ['cmp_2', undefined]);
+    assert.deepEqual(
+      (await ask('Thanks')).map(({ id }) => id),
+      ['cmp_2', undefined],
+    );
   });
 
   test('stores a blocked output once when its run is repeated', async (t) => {
     const { ask, agent, session, mock } = await start(t);
     const guarded = agent.clone({
       toolUseBehavior: 'stop_on_first_tool',
-      outputGuardrails: [{ name: 'all', execute: async () => ({ tripwireTriggered: true, outputInfo: {} }) }],
+      outputGuardrails: [
+        { name: 'all', execute: async () => ({ tripwireTriggered: true, outputInfo: {} }) },
+      ],
     });
     await ask('Hi');
     // The runner stores nothing of a blocked step that has reasoning.
-    mock.next = outputOf([{ content: 'Call weather' }], 2).slice(1).map(({ id: _id, ...call }) => call);
-    const blocked: unknown = await runner.run(guarded, 'Call weather', { session }).catch((error: unknown) => error);
+    mock.next = outputOf([{ content: 'Call weather' }], 2)
+      .slice(1)
+      .map(({ id: _id, ...call }) => call);
+    const blocked: unknown = await runner
+      .run(guarded, 'Call weather', { session })
+      .catch((error: unknown) => error);
     assert.ok(blocked instanceof OutputGuardrailTripwireTriggered && blocked.state !== undefined);
-    await assert.rejects(runner.run(guarded, blocked.state, { session }), OutputGuardrailTripwireTriggered);
+    await assert.rejects(
+      runner.run(guarded, blocked.state, { session }),
+      OutputGuardrailTripwireTriggered,
+    );
     assert.equal(outputsOf(await ask('Thanks')).length, 1);
   });
 });

@@ -15,7 +15,10 @@ const { openaiAgents, langchain, langgraph } = await importAdapters(app);
 const { FastpacaSession: Session } = openaiAgents;
 const { FastpacaChatMessageHistory: History } = langchain;
 const LONG = 'word '.repeat(200);
-const MESSAGES = Array.from({ length: 60 }, (_, i) => ({ role: i % 2 ? 'assistant' : 'user', content: LONG }));
+const MESSAGES = Array.from({ length: 60 }, (_, i) => ({
+  role: i % 2 ? 'assistant' : 'user',
+  content: LONG,
+}));
 
 async function sizes(options: ConversationById | ConversationByContext): Promise<number[]> {
   const lists = [await new Session(options).getItems(), await new History(options).getMessages()];
@@ -27,7 +30,13 @@ describe('settings of adapters', () => {
     const context = client.context('budgeted');
     const byId = { client, sessionId: context.id };
     const window = async () => Array(2).fill((await context.window()).messages.length);
-    assert.deepEqual([await sizes(byId), await sizes({ context, history: 'window' })], [[0, 0], [0, 0]]);
+    assert.deepEqual(
+      [await sizes(byId), await sizes({ context, history: 'window' })],
+      [
+        [0, 0],
+        [0, 0],
+      ],
+    );
     await context.append(MESSAGES);
     assert.deepEqual(await sizes(byId), [60, 60]);
     assert.deepEqual(await sizes({ context, history: 'window' }), await window());
@@ -49,11 +58,21 @@ describe('settings of adapters', () => {
     const context = client.context('lc-summary', { budget: 200, policy: { strategy: 'manual' } });
     const history = new History({ context });
     const prompt = new SystemMessage({ content: 'rules', name: 'shop' });
-    await history.addMessages([prompt, new HumanMessage(LONG), new AIMessage('a'), new HumanMessage('q')]);
-    await context.compactWith(() => 'short');
-    assert.deepEqual((await history.getMessages()).map(({ type, name, text }) => [type, name, text.slice(-5)]), [
-      ['system', 'shop', 'rules'], ['human', undefined, 'short'], ['human', undefined, 'q'],
+    await history.addMessages([
+      prompt,
+      new HumanMessage(LONG),
+      new AIMessage('a'),
+      new HumanMessage('q'),
     ]);
+    await context.compactWith(() => 'short');
+    assert.deepEqual(
+      (await history.getMessages()).map(({ type, name, text }) => [type, name, text.slice(-5)]),
+      [
+        ['system', 'shop', 'rules'],
+        ['human', undefined, 'short'],
+        ['human', undefined, 'q'],
+      ],
+    );
   });
 
   test('LangChain gets no call that skip_parts has removed', async () => {
@@ -62,7 +81,10 @@ describe('settings of adapters', () => {
     const history = new History({ context });
     const text = { type: 'text', text: 'looking' };
     const use = (id: string) => [text, { type: 'tool_use', id, name: 'find', input: {} }];
-    for (const [id, content] of [['call_a', 'looking'], ['call_b', use('call_b')]] as const) {
+    for (const [id, content] of [
+      ['call_a', 'looking'],
+      ['call_b', use('call_b')],
+    ] as const) {
       const raw = { id, type: 'function', function: { name: 'find', arguments: '{}' } } as const;
       const tool_calls = [{ id, name: 'find', args: {} }];
       const additional_kwargs = { tool_calls: [raw] };
@@ -70,11 +92,17 @@ describe('settings of adapters', () => {
     }
     await context.append([
       { role: 'assistant', parts: use('call_c') },
-      { role: 'user', parts: [{ type: 'tool_result', tool_use_id: 'call_c', content: LONG.repeat(4) }] },
+      {
+        role: 'user',
+        parts: [{ type: 'tool_result', tool_use_id: 'call_c', content: LONG.repeat(4) }],
+      },
       user('next'),
     ]);
     const messages = await history.getMessages();
-    assert.deepEqual(messages.map((message) => message.text), ['looking', 'looking', 'looking', 'next']);
+    assert.deepEqual(
+      messages.map((message) => message.text),
+      ['looking', 'looking', 'looking', 'next'],
+    );
     assert.doesNotMatch(JSON.stringify(messages), /call_[abc]/);
   });
 
@@ -82,7 +110,10 @@ describe('settings of adapters', () => {
     const { server, baseUrl } = await startModel();
     t.after(() => void server.close());
     const openai = new OpenAI({ apiKey: 'none', baseURL: baseUrl }) as never;
-    const agent = new Agent({ name: 'shop', model: new OpenAIChatCompletionsModel(openai, 'fake') });
+    const agent = new Agent({
+      name: 'shop',
+      model: new OpenAIChatCompletionsModel(openai, 'fake'),
+    });
     const session = new Session({ context: client.context('forgetful', { budget: 200 }) });
     const runner = new Runner({ tracingDisabled: true });
     const ask = async (text: string) => (await runner.run(agent, text, { session })).finalOutput;
@@ -92,7 +123,9 @@ describe('settings of adapters', () => {
 
   test("a user's conversations are found by their metadata", async () => {
     const settings = { metadata: { user_id: 'owner' } };
-    await new Session({ client, sessionId: 'own-1', settings }).addItems([{ role: 'user', content: 'Hi' }]);
+    await new Session({ client, sessionId: 'own-1', settings }).addItems([
+      { role: 'user', content: 'Hi' },
+    ]);
     await new History({ context: client.context('own-2', settings) }).addUserMessage('Hi');
     const checkpointer = new langgraph.FastpacaSaver({
       client,
@@ -102,8 +135,15 @@ describe('settings of adapters', () => {
     const graph = new StateGraph(MessagesAnnotation).addNode('a', () => ({})).addEdge(START, 'a');
     const configurable = { thread_id: '3', user_id: 'owner' };
     await graph.compile({ checkpointer }).invoke({ messages: ['Hi'] }, { configurable });
-    const found = (await all(client.contexts(settings))).map(({ id, policy }) => [id, policy.strategy]);
-    assert.deepEqual(found, [['own-1', 'last_n'], ['own-2', 'last_n'], ['own-3', 'manual']]);
+    const found = (await all(client.contexts(settings))).map(({ id, policy }) => [
+      id,
+      policy.strategy,
+    ]);
+    assert.deepEqual(found, [
+      ['own-1', 'last_n'],
+      ['own-2', 'last_n'],
+      ['own-3', 'manual'],
+    ]);
   });
 
   test('options name one conversation', () => {

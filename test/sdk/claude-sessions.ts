@@ -44,8 +44,20 @@ describe('the session store of the Claude Agent SDK', () => {
 
   test('returns entries of any shape', async () => {
     const deep = range(100).reduce<object>((inner) => ({ inner }), {});
-    const contents = ['', '\0\ud800', [], null, [null], [{ type: '' }], [{ type: 'text' }], [{ type: 'x', deep }]];
-    const entries = [...contents.map((each, i) => said('.'.repeat(i), each)), { type: 'user', message: 'x' }];
+    const contents = [
+      '',
+      '\0\ud800',
+      [],
+      null,
+      [null],
+      [{ type: '' }],
+      [{ type: 'text' }],
+      [{ type: 'x', deep }],
+    ];
+    const entries = [
+      ...contents.map((each, i) => said('.'.repeat(i), each)),
+      { type: 'user', message: 'x' },
+    ];
     await store.append(keyOf('shapes'), entries);
     assert.deepEqual(await store.load(keyOf('shapes')), entries);
   });
@@ -55,30 +67,46 @@ describe('the session store of the Claude Agent SDK', () => {
     const key = { projectKey: long, sessionId: long };
     await store.append(key, [said(long)]);
     await store.append({ ...key, subpath: long }, [said('sub')]);
-    assert.deepEqual((await store.listSessions(long)).map(({ sessionId }) => sessionId), [long]);
+    assert.deepEqual(
+      (await store.listSessions(long)).map(({ sessionId }) => sessionId),
+      [long],
+    );
     assert.deepEqual([await store.listSubkeys(key), await store.load(key)], [[long], [said(long)]]);
     await assert.rejects(store.append({ ...key, subpath: '' }, [said('a')]), /subpath is empty/);
   });
 
   test('keeps all entries of concurrent writers, each in its order', async () => {
     const writers = range(4).map(() => new FastpacaSessionStore({ client }));
-    await Promise.all(writers.flatMap((writer, w) =>
-      range(10).map((i) => writer.append(keyOf('race'), [{ type: `w${w}`, i }]))));
+    await Promise.all(
+      writers.flatMap((writer, w) =>
+        range(10).map((i) => writer.append(keyOf('race'), [{ type: `w${w}`, i }])),
+      ),
+    );
     const entries = (await store.load(keyOf('race'))) ?? [];
     for (const w of range(4)) {
-      assert.deepEqual(entries.filter(({ type }) => type === `w${w}`).map(({ i }) => i), range(10));
+      assert.deepEqual(
+        entries.filter(({ type }) => type === `w${w}`).map(({ i }) => i),
+        range(10),
+      );
     }
   });
 
   test('erases a session with its subagents, and another user can take its id', async () => {
-    const storeOf = (owner: string) => new FastpacaSessionStore({ client, settings: { metadata: { owner } } });
-    const first = async (owner: string) => (await client.contexts({ metadata: { owner } }).next()).value?.id;
+    const storeOf = (owner: string) =>
+      new FastpacaSessionStore({ client, settings: { metadata: { owner } } });
+    const first = async (owner: string) =>
+      (await client.contexts({ metadata: { owner } }).next()).value?.id;
     const key = keyOf('erased');
-    for (const each of [key, { ...key, subpath: 's' }]) await storeOf('old').append(each, [said('u', 'secret')]);
+    for (const each of [key, { ...key, subpath: 's' }])
+      await storeOf('old').append(each, [said('u', 'secret')]);
     await store.delete(key);
     for (const id of ['claude:p:main:erased', 'claude:p:sub:erased:s']) {
-      const read = () => client.request({ path: `/contexts/${id}/messages`, query: { include: 'all' } });
-      await until('the content is erased', async () => !JSON.stringify(await read()).includes('secret'));
+      const read = () =>
+        client.request({ path: `/contexts/${id}/messages`, query: { include: 'all' } });
+      await until(
+        'the content is erased',
+        async () => !JSON.stringify(await read()).includes('secret'),
+      );
     }
     await storeOf('new').append(key, [said('u')]);
     assert.deepEqual(await store.load(key), [said('u')]);

@@ -37,13 +37,16 @@ void (async () => {
 })();`;
 
 async function node(...args: string[]): Promise<string> {
-  const fail = (error: { stdout: string; stderr: string }): never => assert.fail(error.stdout + error.stderr);
+  const fail = (error: { stdout: string; stderr: string }): never =>
+    assert.fail(error.stdout + error.stderr);
   return (await promisify(execFile)(process.execPath, args, { cwd: app }).catch(fail)).stdout;
 }
 
 /** `folder` selects the compiler: sdk/ has TypeScript 5, which still knows the old resolution. */
 export async function compileCommonJs(folder: string, module: string): Promise<void> {
-  const manifest = createRequire(join(import.meta.dirname, '../..', folder, '/')).resolve('typescript/package.json');
+  const manifest = createRequire(join(import.meta.dirname, '../..', folder, '/')).resolve(
+    'typescript/package.json',
+  );
   writeFileSync(join(app, 'commonjs.cts'), PROGRAM);
   const options = ['--strict', '--skipLibCheck', '--target', 'es2022', '--module', module];
   await node(join(manifest, '../bin/tsc'), ...options, 'commonjs.cts');

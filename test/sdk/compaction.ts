@@ -15,11 +15,18 @@ const SUMMARY = 'Summary of the conversation so far: ';
 const never = (): string => assert.fail('summarised');
 const shown = async (chat: Context) => (await chat.window({ full: true })).messages.map(textOf);
 
-async function longChat(id: string, texts = ['q1', 'a1', 'q2', 'a2', 'q3', 'a3']): Promise<Context> {
+async function longChat(
+  id: string,
+  texts = ['q1', 'a1', 'q2', 'a2', 'q3', 'a3'],
+): Promise<Context> {
   const chat = client.context(`summary ${id}`, { budget: 1000, policy: { strategy: 'manual' } });
   await chat.append([
     { role: 'system', content: 'rules' },
-    ...texts.map((content, i) => ({ role: i % 2 ? 'assistant' : 'user', content, token_count: 400 })),
+    ...texts.map((content, i) => ({
+      role: i % 2 ? 'assistant' : 'user',
+      content,
+      token_count: 400,
+    })),
   ]);
   return chat;
 }
@@ -27,11 +34,14 @@ async function longChat(id: string, texts = ['q1', 'a1', 'q2', 'a2', 'q3', 'a3']
 describe('compactWith', () => {
   test('keeps the prompt, the last turn and new messages, with one worker at a time', async () => {
     const chat = await longChat('plain');
-    assert.equal(await chat.compactWith(async (messages) => {
-      assert.equal(await chat.compactWith(never), false);
-      await chat.append(user('q4'));
-      return messages.map(textOf).join();
-    }), true);
+    assert.equal(
+      await chat.compactWith(async (messages) => {
+        assert.equal(await chat.compactWith(never), false);
+        await chat.append(user('q4'));
+        return messages.map(textOf).join();
+      }),
+      true,
+    );
     assert.deepEqual(await shown(chat), ['rules', `${SUMMARY}q1,a1,q2,a2`, 'q3', 'a3', 'q4']);
     await chat.compactWith((messages) => `${messages.length} messages`);
     assert.deepEqual(await shown(chat), ['rules', `${SUMMARY}3 messages`, 'q4']);
@@ -43,18 +53,27 @@ describe('compactWith', () => {
     const chat = await longChat('failing');
     const before = await shown(chat);
     await assert.rejects(chat.compactWith(never), /summarised/);
-    await assert.rejects(chat.compactWith(() => ' '), /an empty text/);
+    await assert.rejects(
+      chat.compactWith(() => ' '),
+      /an empty text/,
+    );
     await assert.rejects(chat.compactWith(never, { keep_ratio: 30 }), /keep_ratio is 30/);
     const caller = new AbortController();
-    const aborting = chat.compactWith(async () => {
-      caller.abort();
-      return 'half';
-    }, { signal: caller.signal });
+    const aborting = chat.compactWith(
+      async () => {
+        caller.abort();
+        return 'half';
+      },
+      { signal: caller.signal },
+    );
     await assert.rejects(aborting, { name: 'AbortError' });
-    const slow = chat.compactWith(async (_, signal) => {
-      if (!signal.aborted) await once(signal, 'abort');
-      return 'half';
-    }, { ttl_seconds: 1 });
+    const slow = chat.compactWith(
+      async (_, signal) => {
+        if (!signal.aborted) await once(signal, 'abort');
+        return 'half';
+      },
+      { ttl_seconds: 1 },
+    );
     await assert.rejects(slow, { name: 'TimeoutError' });
     assert.deepEqual(await shown(chat), before);
     assert.equal(await chat.compactWith(() => 'whole'), true);
@@ -79,7 +98,9 @@ describe('compactWith', () => {
 
   test('runs the code of docs/windows.md', async (t) => {
     const page = readFileSync(join(import.meta.dirname, '../../docs/windows.md'), 'utf8');
-    await compile(app, 'windows', /^```ts\n([\s\S]*?)^```/m.exec(page)?.[1] ?? '', ['--skipLibCheck']);
+    await compile(app, 'windows', /^```ts\n([\s\S]*?)^```/m.exec(page)?.[1] ?? '', [
+      '--skipLibCheck',
+    ]);
     const { compact } = await import(join(app, 'windows.mjs'));
     const { server, baseUrl } = await startModel();
     t.after(() => void server.close());

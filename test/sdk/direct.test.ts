@@ -12,14 +12,18 @@ const LONG = '€'.repeat(100_000);
 const server = createServer(({ url, headers }, response) => {
   if (url === '/v1/silent') return;
   if (url === '/v1/moved') response.writeHead(308, { location: '/v1/echo' }).end();
-  else if (url === '/v1/torn') response.writeHead(200, JSON_TYPE).write('1', () => response.destroy());
+  else if (url === '/v1/torn')
+    response.writeHead(200, JSON_TYPE).write('1', () => response.destroy());
   else response.writeHead(200, JSON_TYPE).end(JSON.stringify({ ...headers, long: LONG }));
 }).listen(0, '127.0.0.1');
 await once(server, 'listening');
 after(() => server.close().closeAllConnections());
 const baseUrl = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 const get = (path: string, options: ClientOptions = {}, signal?: AbortSignal) =>
-  createClient({ baseUrl, retries: 0, ...options }).request<Record<string, string>>({ path, signal });
+  createClient({ baseUrl, retries: 0, ...options }).request<Record<string, string>>({
+    path,
+    signal,
+  });
 
 test('a call skips fetch, unless the application has replaced it', async (t) => {
   const direct = await get('/echo', { apiKey: 'key\n' });
@@ -34,7 +38,10 @@ test('the global dispatcher gets the call', async (t) => {
   const [before, agent] = [getGlobalDispatcher(), new MockAgent()];
   t.after(() => setGlobalDispatcher(before));
   setGlobalDispatcher(agent);
-  agent.get(baseUrl).intercept({ path: '/v1/echo' }).reply(200, { mocked: 1 }, { headers: JSON_TYPE });
+  agent
+    .get(baseUrl)
+    .intercept({ path: '/v1/echo' })
+    .reply(200, { mocked: 1 }, { headers: JSON_TYPE });
   assert.deepEqual(await get('/echo'), { mocked: 1 });
 });
 

@@ -29,21 +29,23 @@ describe('users of one client', () => {
     };
     const shared = sdk.createClient({ baseUrl: url, fetch: halving });
     const module = join(app, 'node_modules/@fastpaca/client/dist/index.js');
-    await Promise.all(Array.from({ length: 12 }, async (_, i) => {
-      const chat = shared.context(`isolated-${i}`);
-      const text = `${chat.id} `.repeat(20_000);
-      await chat.append({ ...user(text), token_count: 1 });
-      const workerData = { module, baseUrl: url, id: chat.id };
-      const exit = i < 2 ? once(new Worker(WORKER, { eval: true, workerData }), 'exit') : [0];
-      for (let round = 0; round < 3; round++) {
-        await chat.window({ signal: AbortSignal.timeout(round) }).catch(() => undefined);
-        await using frames = chat.stream({ cursor: 0 });
-        const { value } = await frames.next();
-        assert.ok(value?.type === 'message' && textOf(value.message) === text);
-        assert.ok(textOf(await chat.get(1)) === text);
-      }
-      assert.deepEqual(await exit, [0]);
-    }));
+    await Promise.all(
+      Array.from({ length: 12 }, async (_, i) => {
+        const chat = shared.context(`isolated-${i}`);
+        const text = `${chat.id} `.repeat(20_000);
+        await chat.append({ ...user(text), token_count: 1 });
+        const workerData = { module, baseUrl: url, id: chat.id };
+        const exit = i < 2 ? once(new Worker(WORKER, { eval: true, workerData }), 'exit') : [0];
+        for (let round = 0; round < 3; round++) {
+          await chat.window({ signal: AbortSignal.timeout(round) }).catch(() => undefined);
+          await using frames = chat.stream({ cursor: 0 });
+          const { value } = await frames.next();
+          assert.ok(value?.type === 'message' && textOf(value.message) === text);
+          assert.ok(textOf(await chat.get(1)) === text);
+        }
+        assert.deepEqual(await exit, [0]);
+      }),
+    );
   });
 
   test('free the connection of a stream that is aborted while nobody reads it', async () => {

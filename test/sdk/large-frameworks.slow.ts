@@ -25,21 +25,31 @@ const ENVIRONMENT = {
   MASTRA_OFFLINE: '1',
 };
 
-async function run(file: string, args: string[], env: NodeJS.ProcessEnv = ENVIRONMENT): Promise<string> {
-  const fail = (error: { stdout: string; stderr: string }): never => assert.fail(error.stdout + error.stderr);
+async function run(
+  file: string,
+  args: string[],
+  env: NodeJS.ProcessEnv = ENVIRONMENT,
+): Promise<string> {
+  const fail = (error: { stdout: string; stderr: string }): never =>
+    assert.fail(error.stdout + error.stderr);
   return (await promisify(execFile)(file, args, { cwd: dir, env }).catch(fail)).stdout;
 }
 
 before(async () => {
   const copy = (from: string, to: string): void => cpSync(from, join(dir, to), { recursive: true });
   copy(join(ROOT, 'test/frameworks'), '.');
-  await run('npm', [KEPT === undefined ? 'ci' : 'install', '--no-audit', '--ignore-scripts'], process.env);
+  await run(
+    'npm',
+    [KEPT === undefined ? 'ci' : 'install', '--no-audit', '--ignore-scripts'],
+    process.env,
+  );
   copy(join(app, 'node_modules/@fastpaca'), 'node_modules/@fastpaca');
   for (const path of ['sdk/src', 'sdk/tsconfig.json']) copy(join(ROOT, path), path);
   const page = readFileSync(join(ROOT, 'sdk/frameworks.md'), 'utf8');
   const samples = [...page.matchAll(/^```ts\n([\s\S]*?)^```/gm)].map(([, code = '']) => code);
   assert.equal(samples.length, SAMPLES.length);
-  const model = "model: { id: 'mock/model', url: String(process.env['MODEL_URL']), apiKey: 'none' },";
+  const model =
+    "model: { id: 'mock/model', url: String(process.env['MODEL_URL']), apiKey: 'none' },";
   for (const [i, code] of samples.entries()) {
     writeFileSync(join(dir, `${SAMPLES[i]}-sample.ts`), code.replace(/model: .*/, model));
   }

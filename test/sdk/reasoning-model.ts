@@ -11,8 +11,11 @@ import { assertOpenAIResponses } from '../providers/rules/index.ts';
 import type { Fields } from '../providers/rules/json.ts';
 
 const USAGE = {
-  input_tokens: 1, output_tokens: 1, total_tokens: 2,
-  input_tokens_details: { cached_tokens: 0 }, output_tokens_details: { reasoning_tokens: 0 },
+  input_tokens: 1,
+  output_tokens: 1,
+  total_tokens: 2,
+  input_tokens_details: { cached_tokens: 0 },
+  output_tokens_details: { reasoning_tokens: 0 },
 };
 
 /** Calls the tools that a question names, as in "Call pay weather". GET lists all inputs. */
@@ -43,7 +46,10 @@ export class ReasoningModel {
       const written = this.#written.get(item['id']);
       if (written === undefined || item['id'] === undefined) continue;
       assert.deepEqual(item, written.item);
-      assert.ok(input.some(({ id }) => id === written.first?.['id']), 'an id needs its reasoning');
+      assert.ok(
+        input.some(({ id }) => id === written.first?.['id']),
+        'an id needs its reasoning',
+      );
     }
     const n = this.inputs.push(input);
     const compaction = { type: 'compaction', id: `cmp_${n}`, encrypted_content: 'short' };
@@ -60,7 +66,12 @@ export function outputOf(input: readonly Fields[], n: number): Fields[] {
   const status = 'completed';
   const names = /Call ([a-z ]+)/.exec(JSON.stringify(input.slice(-1)))?.[1]?.split(' ');
   const calls = names?.map((name) => ({
-    type: 'function_call', id: `fc_${n}${name}`, call_id: `${name}${n}`, name, arguments: '{}', status,
+    type: 'function_call',
+    id: `fc_${n}${name}`,
+    call_id: `${name}${n}`,
+    name,
+    arguments: '{}',
+    status,
   }));
   const annotations = [
     { type: 'url_citation', url: 'https://example.com', title: 'A', start_index: 0, end_index: 1 },

@@ -15,7 +15,10 @@ async function load(dir: string) {
   return { client, ...(await importAdapters(dir)) };
 }
 type Version = Awaited<ReturnType<typeof load>>;
-type Adapter = (version: Version, id: string) => {
+type Adapter = (
+  version: Version,
+  id: string,
+) => {
   write(text: string, key: string): Promise<unknown>;
   read(): Promise<unknown>;
 };
@@ -48,7 +51,11 @@ const ADAPTERS: Readonly<Record<string, Adapter>> = {
         { type: 'function_call_result', ...call, output: 'ok' },
       ];
       await session.addItems([question]);
-      const transaction = { type: 'replace_suffix' as const, expectedSuffix: [question], replacement };
+      const transaction = {
+        type: 'replace_suffix' as const,
+        expectedSuffix: [question],
+        replacement,
+      };
       await session.applyHistoryTransaction({ operationId: callId, transaction });
     };
     return { write, read: () => session.getItems() };
@@ -56,11 +63,12 @@ const ADAPTERS: Readonly<Record<string, Adapter>> = {
   LangChain: ({ client, langchain }, sessionId) => {
     const history = new langchain.FastpacaChatMessageHistory({ client, sessionId });
     return {
-      write: (text, id) => history.addMessages([
-        new HumanMessage(text),
-        new AIMessage({ content: '', tool_calls: [{ id, name: 'find', args: { a: 1 } }] }),
-        new ToolMessage({ content: 'ok', tool_call_id: id }),
-      ]),
+      write: (text, id) =>
+        history.addMessages([
+          new HumanMessage(text),
+          new AIMessage({ content: '', tool_calls: [{ id, name: 'find', args: { a: 1 } }] }),
+          new ToolMessage({ content: 'ok', tool_call_id: id }),
+        ]),
       read: async () => (await history.getMessages()).map((message) => message.toDict()),
     };
   },
@@ -80,7 +88,10 @@ const ADAPTERS: Readonly<Record<string, Adapter>> = {
 describe('the released client and this one', { skip }, () => {
   let versions: Version[] = [];
   before(async () => {
-    versions = [await load(await packClient(checkOutRelease(['sdk', 'docs/sdk.md']))), await load(app)];
+    versions = [
+      await load(await packClient(checkOutRelease(['sdk', 'docs/sdk.md']))),
+      await load(app),
+    ];
   });
 
   for (const [name, open] of Object.entries(ADAPTERS)) {

@@ -55,7 +55,9 @@ test('calls go only to configured addresses', async () => {
 });
 
 test('the client stays with one address if nodes name no leader', async () => {
-  const { round } = watch(urls, async (to, init) => Response.json(await (await fetch(to, init)).json()));
+  const { round } = watch(urls, async (to, init) =>
+    Response.json(await (await fetch(to, init)).json()),
+  );
   await round();
   assert.equal(new Set((await round()).map(({ origin }) => origin)).size, 1);
 });
@@ -79,11 +81,15 @@ test('a leader that only this client cannot reach is tried once, and again later
 
 test('calls follow new leaders when a node is killed, and each is applied once', async () => {
   const { client, round, settle } = watch(urls);
-  const counts = () => Promise.all(IDS.map(async (id) => (await client.context(id).info()).last_seq));
+  const counts = () =>
+    Promise.all(IDS.map(async (id) => (await client.context(id).info()).last_seq));
   await settle();
   const before = await counts();
   await cluster.node(0).kill('SIGKILL');
   await round();
-  assert.deepEqual(await counts(), before.map((count) => count + 1));
+  assert.deepEqual(
+    await counts(),
+    before.map((count) => count + 1),
+  );
   await settle();
 });

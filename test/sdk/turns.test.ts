@@ -15,22 +15,33 @@ const everywhere = (id: string) =>
   cluster.nodes.map((node) => createClient({ baseUrl: node.url }).context(id, { budget: 60 }));
 
 test('every node answers a write with the window that a read then returns', async () => {
-  const options = [{}, { for: 'openai' }, { for: 'openai-responses' }, { for: 'anthropic', budget_tokens: 9 }] as const;
+  const options = [
+    {},
+    { for: 'openai' },
+    { for: 'openai-responses' },
+    { for: 'anthropic', budget_tokens: 9 },
+  ] as const;
   for (const chat of everywhere('same')) {
     for (const window of options) {
       const read = () => client.request({ path: '/contexts/same/context', query: window });
       const appended = await chat.append(user('Where is my order?'), { window });
       assert.deepEqual(appended.window, await read());
       const draft = await chat.draft().open();
-      assert.deepEqual((await draft.finish([user('a'), user('b')], { window })).window, await read());
+      assert.deepEqual(
+        (await draft.finish([user('a'), user('b')], { window })).window,
+        await read(),
+      );
       assert.deepEqual((await chat.rewind(appended.seq, [], { window })).window, await read());
     }
   }
 });
 
 test('concurrent and repeated writes each get the window that ends with their message', async () => {
-  const writes = everywhere('busy').flatMap((chat, node) => [...'abcdefgh'].map((letter) => () =>
-    chat.append(user(letter), { window: true, idempotency_key: letter + node })));
+  const writes = everywhere('busy').flatMap((chat, node) =>
+    [...'abcdefgh'].map(
+      (letter) => () => chat.append(user(letter), { window: true, idempotency_key: letter + node }),
+    ),
+  );
   const first = await Promise.all(writes.map((write) => write()));
   for (const { seq, version, window } of first) {
     assert.deepEqual([window.messages.at(-1)?.seq, window.version], [seq, version]);
@@ -41,7 +52,10 @@ test('concurrent and repeated writes each get the window that ends with their me
 test('files come inline or as links', async () => {
   const chat = client.context('files');
   const data = Buffer.from(noise(1_000_000)).toString('base64');
-  const message = { role: 'user', parts: [{ type: 'image', image: `data:image/png;base64,${data}` }] };
+  const message = {
+    role: 'user',
+    parts: [{ type: 'image', image: `data:image/png;base64,${data}` }],
+  };
   for (const attachments of ['inline', 'links'] as const) {
     const { window } = await chat.append(message, { window: { attachments } });
     assert.equal(JSON.stringify(window).includes(data), attachments === 'inline');
@@ -49,7 +63,11 @@ test('files come inline or as links', async () => {
 });
 
 test('a wrong window is refused before anything is written', async () => {
-  const wrong = [['yes', 'window'], [{ for: 'gpt' }, 'window.for'], [{ at_version: 1 }, 'window.at_version']];
+  const wrong = [
+    ['yes', 'window'],
+    [{ for: 'gpt' }, 'window.for'],
+    [{ at_version: 1 }, 'window.at_version'],
+  ];
   for (const [window, path] of wrong) {
     const body = { message: user('Hi'), create: true, window };
     const { status, json } = await call(`${url}/v1/contexts/wrong/messages`, 'POST', body);
@@ -66,10 +84,13 @@ test('a window that is too large does not fail its write', async () => {
   const { status, json } = await call(`${url}/v1/contexts/large/messages`, 'POST', body);
   assert.equal(status, 201);
   assert.partialDeepStrictEqual(json, { seq: 81, window_error: { error: 'payload_too_large' } });
-  await assert.rejects(chat.append(user('Hi'), { window: true }), ({ details, outcome }: FastpacaError) => {
-    assert.partialDeepStrictEqual(details, { written: { seq: 82 } });
-    return outcome === 'unknown';
-  });
+  await assert.rejects(
+    chat.append(user('Hi'), { window: true }),
+    ({ details, outcome }: FastpacaError) => {
+      assert.partialDeepStrictEqual(details, { written: { seq: 82 } });
+      return outcome === 'unknown';
+    },
+  );
 });
 
 test('after_version returns the write on every node, and refuses a version that does not exist', async () => {
@@ -81,23 +102,34 @@ test('after_version returns the write on every node, and refuses a version that 
     }
     await assert.rejects(chat.getTail({ after_version: 99 }), { code: 'conflict' });
   }
-  await assert.rejects(client.context('none').window({ after_version: 0 }), { code: 'context_not_found' });
+  await assert.rejects(client.context('none').window({ after_version: 0 }), {
+    code: 'context_not_found',
+  });
 });
 
 test('a replica that has the version needs no other node', async () => {
   const { version } = await client.context('alone').append(user('Hi'));
-  const leader = (await fetch(`${url}/v1/contexts/alone`, { method: 'HEAD' })).headers.get('fastpaca-leader');
+  const leader = (await fetch(`${url}/v1/contexts/alone`, { method: 'HEAD' })).headers.get(
+    'fastpaca-leader',
+  );
   const left = cluster.nodes.find(({ name }) => name === leader);
-  await Promise.all(cluster.nodes.filter((node) => node !== left).map((node) => node.kill('SIGKILL')));
+  await Promise.all(
+    cluster.nodes.filter((node) => node !== left).map((node) => node.kill('SIGKILL')),
+  );
   for (const path of ['', '/context', '/tail', '/messages/1']) {
-    assert.equal((await call(`${left?.url}/v1/contexts/alone${path}?after_version=${version}`)).status, 200);
+    assert.equal(
+      (await call(`${left?.url}/v1/contexts/alone${path}?after_version=${version}`)).status,
+      200,
+    );
   }
 });
 
 test('the client reads the window itself from a released node', { skip }, async (t) => {
   const old = await ClusterProcesses.create(1);
   t.after(() => old.stop());
-  old.node(0).start({}, `${checkOutRelease(['src', 'raft', 'archiver', 'console', 'sdk'])}/src/main.ts`);
+  old
+    .node(0)
+    .start({}, `${checkOutRelease(['src', 'raft', 'archiver', 'console', 'sdk'])}/src/main.ts`);
   await old.ready();
   const chat = createClient({ baseUrl: old.node(0).url }).context('old');
   const { window } = await chat.append(user('Hi'), { window: { for: 'openai' } });

@@ -3,13 +3,21 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { HumanMessage } from '@langchain/core/messages';
 import { MessagesAnnotation, START, StateGraph } from '@langchain/langgraph';
-import { MemorySession, type AgentInputItem, type SessionHistoryTransactionArgs } from '@openai/agents';
+import {
+  MemorySession,
+  type AgentInputItem,
+  type SessionHistoryTransactionArgs,
+} from '@openai/agents';
 import { all, textOf, user } from './cases.ts';
 import { importAdapters } from './package.ts';
 import { app, client, sdk, url } from './setup.ts';
 
 type Items = AgentInputItem[];
-const { openaiAgents: { FastpacaSession }, langchain, langgraph } = await importAdapters(app);
+const {
+  openaiAgents: { FastpacaSession },
+  langchain,
+  langgraph,
+} = await importAdapters(app);
 const said = (content: string): AgentInputItem => ({ role: 'user', content });
 const CALLS = ['a', 'b', 'c'].map((id) => ({ type: 'tool_use', id, name: 'find', input: {} }));
 
@@ -64,7 +72,10 @@ describe('two writers of a conversation', () => {
 
   test('an operation id is free again after clearSession, for every process', async () => {
     const memory = new MemorySession();
-    for (const open of [() => memory, () => new FastpacaSession({ client, sessionId: 'cleared' })]) {
+    for (const open of [
+      () => memory,
+      () => new FastpacaSession({ client, sessionId: 'cleared' }),
+    ]) {
       for (const text of ['a', 'a', 'b']) {
         const items = [said(text)];
         const append = { operationId: 'a', transaction: { type: 'append_items' as const, items } };
@@ -90,11 +101,19 @@ describe('two writers of a conversation', () => {
   for (const durability of ['async', 'sync', 'exit'] as const) {
     test(`without branching, the later run gets a conflict: ${durability}`, async () => {
       const config = { configurable: { thread_id: `linear ${durability}` }, durability };
-      const ask = (text: string, by = client) => (
-        chatGraph({ client: by, branching: false }).invoke({ messages: [text] }, config)
-      );
-      for (const [first, second] of [['a', 'b'], ['c', 'd']] as const) {
-        await assert.rejects(ask(second, overtaken(() => ask(first))), { code: 'conflict' });
+      const ask = (text: string, by = client) =>
+        chatGraph({ client: by, branching: false }).invoke({ messages: [text] }, config);
+      for (const [first, second] of [
+        ['a', 'b'],
+        ['c', 'd'],
+      ] as const) {
+        await assert.rejects(
+          ask(
+            second,
+            overtaken(() => ask(first)),
+          ),
+          { code: 'conflict' },
+        );
         await ask(second);
       }
       assert.equal((await ask('e')).messages.map(({ text }) => text).join(''), 'abcde');

@@ -11,18 +11,29 @@ import { checkOutRelease, skip } from '../released.ts';
 import { KeptLog, MemoryBacklog } from './archiver-memory.ts';
 import { openDatabase, type TestDatabase } from './archiver-postgres.ts';
 
-type Archiver = typeof import('../../archiver/migrations.ts')
-  & typeof import('../../archiver/search.ts') & typeof import('../../archiver/writer.ts');
+type Archiver = typeof import('../../archiver/migrations.ts') &
+  typeof import('../../archiver/search.ts') &
+  typeof import('../../archiver/writer.ts');
 
 const OPTIONS = { migrate: true, clusterId: 'c' };
 const RELATIONS = [
-  'contexts', 'messages', 'message_words', 'current_messages', 'usage_daily', 'conversations',
-  'tool_parts', 'tool_calls', 'tool_call_stats',
+  'contexts',
+  'messages',
+  'message_words',
+  'current_messages',
+  'usage_daily',
+  'conversations',
+  'tool_parts',
+  'tool_calls',
+  'tool_call_stats',
 ];
 
 function sampleBatch(prefix: string): Parameters<Archiver['writeBatch']>[1] {
   const source = new MemoryBacklog();
-  const sample = readFileSync(join(import.meta.dirname, '../../samples/conversations.jsonl'), 'utf8');
+  const sample = readFileSync(
+    join(import.meta.dirname, '../../samples/conversations.jsonl'),
+    'utf8',
+  );
   for (const line of sample.trim().split('\n')) {
     const { id, messages } = JSON.parse(line);
     source.create(prefix + id);
@@ -30,9 +41,14 @@ function sampleBatch(prefix: string): Parameters<Archiver['writeBatch']>[1] {
       source.append(prefix + id, { role, partsText: JSON.stringify(parts) });
     }
   }
-  return [...source.contexts].map(([context, { state, messages, compactions }]) => (
-    { context, state, messages, compactions, removed: [], next: null }
-  ));
+  return [...source.contexts].map(([context, { state, messages, compactions }]) => ({
+    context,
+    state,
+    messages,
+    compactions,
+    removed: [],
+    next: null,
+  }));
 }
 
 /** All rows of the tables and views, and the answer of a search. */
@@ -53,7 +69,9 @@ async function resultsOf(database: TestDatabase, Search: typeof ArchiveSearch) {
 
 test('an archive of schema 1 is migrated with the same results', { skip }, async (t) => {
   const dir = checkOutRelease(['archiver', 'src', 'raft']);
-  const modules = ['migrations', 'search', 'writer'].map((name) => import(`${dir}/archiver/${name}.ts`));
+  const modules = ['migrations', 'search', 'writer'].map(
+    (name) => import(`${dir}/archiver/${name}.ts`),
+  );
   const released: Archiver = Object.assign({}, ...(await Promise.all(modules)));
   const database = await openDatabase();
   const client = new pg.Client({ connectionString: database.url });

@@ -28,25 +28,63 @@ hostssl   all all            127.0.0.1/32 scram-sha-256
 
 export type TlsPostgres = Awaited<ReturnType<typeof startTlsPostgres>>;
 
-export async function startTlsPostgres({ bin, ssl = true }: { readonly bin?: string; readonly ssl?: boolean } = {}) {
+export async function startTlsPostgres({
+  bin,
+  ssl = true,
+}: { readonly bin?: string; readonly ssl?: boolean } = {}) {
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-tls-'));
-  const [authority, other] = await Promise.all([Authority.create(dir, 'ca'), Authority.create(dir, 'other')]);
-  const [pair, client] = await Promise.all([authority.issue('server', { names: 'DNS:localhost' }), authority.issue('by_certificate')]);
-  const [sockets, bundle, lockedKey] = [join(dir, 'project:region:instance'), join(dir, 'bundle.pem'), join(dir, 'locked.key')];
+  const [authority, other] = await Promise.all([
+    Authority.create(dir, 'ca'),
+    Authority.create(dir, 'other'),
+  ]);
+  const [pair, client] = await Promise.all([
+    authority.issue('server', { names: 'DNS:localhost' }),
+    authority.issue('by_certificate'),
+  ]);
+  const [sockets, bundle, lockedKey] = [
+    join(dir, 'project:region:instance'),
+    join(dir, 'bundle.pem'),
+    join(dir, 'locked.key'),
+  ];
   mkdirSync(sockets);
   writeFileSync(bundle, Buffer.concat([readFileSync(other.cert), readFileSync(authority.cert)]));
   writeFileSync(join(dir, 'hba'), HBA);
-  execFileSync('openssl', ['pkey', '-in', client.key, '-aes256', '-passout', `pass:${PASSWORD}`, '-out', lockedKey]);
-  if (SERVER_USER !== undefined) for (const path of [dir, sockets, pair.key]) chownSync(path, SERVER_USER.uid, SERVER_USER.gid);
+  execFileSync('openssl', [
+    'pkey',
+    '-in',
+    client.key,
+    '-aes256',
+    '-passout',
+    `pass:${PASSWORD}`,
+    '-out',
+    lockedKey,
+  ]);
+  if (SERVER_USER !== undefined)
+    for (const path of [dir, sockets, pair.key]) chownSync(path, SERVER_USER.uid, SERVER_USER.gid);
   const settings = [
-    `ssl=${ssl}`, `ssl_cert_file=${pair.cert}`, `ssl_key_file=${pair.key}`, `ssl_ca_file=${authority.cert}`,
-    `hba_file=${dir}/hba`, `unix_socket_directories=${sockets}`,
+    `ssl=${ssl}`,
+    `ssl_cert_file=${pair.cert}`,
+    `ssl_key_file=${pair.key}`,
+    `ssl_ca_file=${authority.cert}`,
+    `hba_file=${dir}/hba`,
+    `unix_socket_directories=${sockets}`,
   ];
   const server = await PostgresServer.start({ bin, settings });
-  await server.query(ROLES.map((role) => `CREATE ROLE ${role} LOGIN PASSWORD '${PASSWORD}'`).join(';'));
+  await server.query(
+    ROLES.map((role) => `CREATE ROLE ${role} LOGIN PASSWORD '${PASSWORD}'`).join(';'),
+  );
   return {
-    server, dir, sockets, authority, other, bundle, pair, client, lockedKey,
-    url: (query: string, role = 'either', host = 'localhost') => `postgres://${role}:${PASSWORD}@${host}:${server.port}/postgres?${query}`,
+    server,
+    dir,
+    sockets,
+    authority,
+    other,
+    bundle,
+    pair,
+    client,
+    lockedKey,
+    url: (query: string, role = 'either', host = 'localhost') =>
+      `postgres://${role}:${PASSWORD}@${host}:${server.port}/postgres?${query}`,
     remove: async () => {
       await server.remove();
       rmSync(dir, { recursive: true, force: true });
@@ -55,9 +93,15 @@ export async function startTlsPostgres({ bin, ssl = true }: { readonly bin?: str
 }
 
 /** Connects as the archive does: `tls`, `clear`, or `refused: ` and the reason. */
-export async function transportOf(postgresUrl: string, env: Record<string, string> = {}): Promise<string> {
+export async function transportOf(
+  postgresUrl: string,
+  env: Record<string, string> = {},
+): Promise<string> {
   try {
-    const pool = new Connector({ postgresUrl, postgresEnv: postgresVariables(env) }, { role: 'reader', statementMs: 4000 }).pool(1);
+    const pool = new Connector(
+      { postgresUrl, postgresEnv: postgresVariables(env) },
+      { role: 'reader', statementMs: 4000 },
+    ).pool(1);
     const { rows } = await pool.query<{ transport: string }>(TRANSPORT).finally(() => pool.end());
     return rows[0]?.transport ?? 'no row';
   } catch (error) {

@@ -24,7 +24,7 @@ const UNDERSTOOD = {
   'UTF-16': Buffer.from(`\ufeff${PLAIN}`, 'utf16le'),
   'big-endian UTF-16 without a mark': Buffer.from(PLAIN, 'utf16le').swap16(),
   'CR LF': PLAIN.replaceAll('\n', '\r\n'),
-  'CR': PLAIN.replaceAll('\n', '\r'),
+  CR: PLAIN.replaceAll('\n', '\r'),
   'export, quotes and comments': `; a\n export ${NAME} = "${KEY}" # b\nPORT=4100 # c`,
   'a continued line': PLAIN.replace('j0', 'j\\\n0'),
   'variables of an application': `PEM="a\nb c\n"\nDATABASE_URL=\${DB}#1\nFASTAPI_HOST=x\n${PLAIN}`,
@@ -56,7 +56,9 @@ const REFUSED: readonly (readonly [string | Buffer, RegExp])[] = [
 ];
 test('a line that is not understood fails the check by its number, without its secret', async () => {
   for (const [line, cause] of REFUSED) {
-    const { code, err } = await checkCommand(load(Buffer.concat([Buffer.from('# a\n'), Buffer.from(line)])));
+    const { code, err } = await checkCommand(
+      load(Buffer.concat([Buffer.from('# a\n'), Buffer.from(line)])),
+    );
     assert.equal(code, 1, String(line));
     assert.ok(err.startsWith(`fastpaca: ${file}, line 2: `) && !err.includes(KEY), err);
     assert.match(err, cause);
@@ -79,16 +81,25 @@ test('real variables and later lines win, with a warning', () => {
 
 test('a line that systemd dropped is read from its credential', () => {
   writeFileSync(file, `export ${PLAIN}`);
-  const { variables } = loadEnvironment({ CREDENTIALS_DIRECTORY: dir }, { execArgv: [], dotenv: false });
+  const { variables } = loadEnvironment(
+    { CREDENTIALS_DIRECTORY: dir },
+    { execArgv: [], dotenv: false },
+  );
   assert.equal(variables[NAME], KEY);
 });
 
 test('misspelt names are refused without a file too, and foreign ones are not', () => {
   for (const name of [`\ufeff${NAME}`, NAME.toLowerCase(), `export ${NAME}`, `${NAME}: ${KEY}`]) {
-    assert.throws(() => loadConfig({ [name]: KEY }), ({ message }: Error) => message.includes(NAME) && !message.includes(KEY));
+    assert.throws(
+      () => loadConfig({ [name]: KEY }),
+      ({ message }: Error) => message.includes(NAME) && !message.includes(KEY),
+    );
   }
   assert.throws(() => loadConfig({ '\ufeffPORT': '1' }), /<byte order mark>PORT/);
-  assert.equal(loadConfig({ port: '1', 'database.url': 'x', fastpaca_version: '1', FASTPACA_URL: 'x' }).port, 4000);
+  assert.equal(
+    loadConfig({ port: '1', 'database.url': 'x', fastpaca_version: '1', FASTPACA_URL: 'x' }).port,
+    4000,
+  );
 });
 
 test('quotes, comments and CR that a loader keeps work or are named', () => {

@@ -29,7 +29,10 @@ it('knows keys that were written behind a scan of several pages', async () => {
     stored.unshift(`a${99 - i}`);
     filter.add(`a${99 - i}`);
     await turn();
-    assert.deepEqual(stored.filter((key) => filter.lacks(key)), []);
+    assert.deepEqual(
+      stored.filter((key) => filter.lacks(key)),
+      [],
+    );
   }
   assert.equal(filter.lacks('new'), true);
 });

@@ -17,13 +17,25 @@ test('parts of Pydantic AI are stored unchanged, under their part_kind', () => {
   const sent = Object.values(PARTS);
   const { partsText, parts } = ingest(...sent);
   assert.equal(Buffer.from(partsText).toString(), JSON.stringify(sent));
-  assert.deepEqual(parts.map(({ kind }) => kind), sent.map((part) => part.part_kind));
+  assert.deepEqual(
+    parts.map(({ kind }) => kind),
+    sent.map((part) => part.part_kind),
+  );
 });
 
 test('only calls and results of Pydantic AI are paired, though other parts have a call id', () => {
-  const named = (role: PartRole): string[] => Object.entries(PARTS).filter(([, part]) => ingest(part).parts[0]?.role === role).map(([name]) => name);
+  const named = (role: PartRole): string[] =>
+    Object.entries(PARTS)
+      .filter(([, part]) => ingest(part).parts[0]?.role === role)
+      .map(([name]) => name);
   assert.deepEqual(named(PartRole.call), ['call', 'builtinCall']);
-  assert.deepEqual(named(PartRole.result), ['result', 'resultWithFile', 'failed', 'retry', 'builtinResult']);
+  assert.deepEqual(named(PartRole.result), [
+    'result',
+    'resultWithFile',
+    'failed',
+    'retry',
+    'builtinResult',
+  ]);
 });
 
 test('parts of Pydantic AI count what a model reads', () => {
@@ -36,7 +48,8 @@ test('parts of Pydantic AI count what a model reads', () => {
     [PARTS.file, '', 1],
     [PARTS.baseline, '', 0],
   ];
-  for (const [part, text, files] of cases) assert.equal(ingest(part).tokens, text.length + files * MEDIA_PART_TOKENS, text);
+  for (const [part, text, files] of cases)
+    assert.equal(ingest(part).tokens, text.length + files * MEDIA_PART_TOKENS, text);
 });
 
 test('calls and results of Gemini and Bedrock are known by their member', () => {
@@ -46,16 +59,25 @@ test('calls and results of Gemini and Bedrock are known by their member', () => 
     { toolUse: { toolUseId: 'a', name: 'f', input: {} } },
     { toolResult: { toolUseId: 'a', content: [] } },
   );
-  assert.deepEqual(parts.map(({ kind, role, callId }) => [kind, role, callId]), [
-    ['functionCall', PartRole.call, 'f'],
-    ['functionResponse', PartRole.result, 'f'],
-    ['toolUse', PartRole.call, 'a'],
-    ['toolResult', PartRole.result, 'a'],
-  ]);
+  assert.deepEqual(
+    parts.map(({ kind, role, callId }) => [kind, role, callId]),
+    [
+      ['functionCall', PartRole.call, 'f'],
+      ['functionResponse', PartRole.result, 'f'],
+      ['toolUse', PartRole.call, 'a'],
+      ['toolResult', PartRole.result, 'a'],
+    ],
+  );
 });
 
 test('other parts still need a type', () => {
-  for (const part of [{ part_kind: 5 }, { part_kind: 'x'.repeat(129) }, { type: null, part_kind: 'text' }, { toolUse: [] }, { text: 'a' }]) {
+  for (const part of [
+    { part_kind: 5 },
+    { part_kind: 'x'.repeat(129) },
+    { type: null, part_kind: 'text' },
+    { toolUse: [] },
+    { text: 'a' },
+  ]) {
     assert.throws(() => ingest(part), { code: 'invalid_request' });
   }
 });

@@ -50,7 +50,7 @@ export function findTable(head: Buffer): Table | null {
 
 function headerCandidates(head: Buffer, from: number, delimiter: number): Table[] {
   const tables: Table[] = [];
-  for (let start = from, titles = 0; start < head.length && titles < HEADER_ROWS; ) {
+  for (let start = from, titles = 0; start < head.length && titles < HEADER_ROWS;) {
     const row = scanRow(head.subarray(start), true, delimiter);
     if (row === null || row.fault !== undefined) break;
     start += row.end;

@@ -44,7 +44,7 @@ export class Cursor {
     if (this.bytes.length >= length || this.ended) return;
     this.#chunks ??= this.file.chunks()[Symbol.asyncIterator]();
     const parts = [this.bytes];
-    for (let size = this.bytes.length; size < length && !this.ended; ) {
+    for (let size = this.bytes.length; size < length && !this.ended;) {
       const next = await this.#chunks.next();
       if (next.done === true) this.ended = true;
       else {

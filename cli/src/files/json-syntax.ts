@@ -87,7 +87,7 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
   const repairs: Repair[] = [];
   let expected: 'a value' | 'a name' | 'a colon' | 'a comma' = 'a value';
   let previous = 0;
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const start = at++;
     const byte = bytes[start];
     if (isSpace(byte)) continue;

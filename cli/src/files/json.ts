@@ -4,7 +4,15 @@
  */
 import type { CliError } from '../errors.ts';
 import { Cursor, startsWithByteOrderMark } from './cursor.ts';
-import { isSpace, JsonFault, parseValue, scanValue, trailingComma, unexpected, type Scan } from './json-syntax.ts';
+import {
+  isSpace,
+  JsonFault,
+  parseValue,
+  scanValue,
+  trailingComma,
+  unexpected,
+  type Scan,
+} from './json-syntax.ts';
 import { MAX_RECORD_BYTES, MIB, refusal, tooLarge } from './records.ts';
 import type { FileRecord, TextFile } from './records.ts';
 

@@ -4,8 +4,20 @@
  */
 import { isKnownRole, speakerNamed } from '../../../src/providers/index.ts';
 import {
-  described, Fields, filtered, idOf, isFilled, isJson, isScalar, isText, listIn, objectIn,
-  plainName, quoted, unpacked, type Json,
+  described,
+  Fields,
+  filtered,
+  idOf,
+  isFilled,
+  isJson,
+  isScalar,
+  isText,
+  listIn,
+  objectIn,
+  plainName,
+  quoted,
+  unpacked,
+  type Json,
 } from './fields.ts';
 import { Refusal, type Entry, type Position, type Reading } from './format.ts';
 import { callPart, filePart, readParts, textPart } from './parts.ts';
@@ -30,20 +42,49 @@ export const CHAT_FIELDS = [
   'session',
 ];
 const ROLE_FIELDS = [
-  'role', 'from', 'sender', 'speaker', 'author', 'sendertype', 'authorrole', 'messagerole',
+  'role',
+  'from',
+  'sender',
+  'speaker',
+  'author',
+  'sendertype',
+  'authorrole',
+  'messagerole',
 ];
 /** They name a role only if their value is one. */
 const KIND_FIELDS = ['type', 'messagetype'];
 const CONTENT_FIELDS = [
-  'parts', 'content', 'blocks', 'text', 'value', 'message', 'body', 'messagetext', 'messagecontent',
+  'parts',
+  'content',
+  'blocks',
+  'text',
+  'value',
+  'message',
+  'body',
+  'messagetext',
+  'messagecontent',
 ];
 const CALL_FIELDS = ['toolcalls', 'functioncall', 'toolinvocations', 'refusal'];
 const TIME_FIELDS = [
-  'insertedat', 'createdat', 'timestamp', 'createtime', 'created', 'sentat', 'datetime', 'date',
-  'time', 'ts',
+  'insertedat',
+  'createdat',
+  'timestamp',
+  'createtime',
+  'created',
+  'sentat',
+  'datetime',
+  'date',
+  'time',
+  'ts',
 ];
 const SEQ_FIELDS = [
-  'seq', 'sequence', 'sequencenumber', 'position', 'messageindex', 'turn', 'turnindex',
+  'seq',
+  'sequence',
+  'sequencenumber',
+  'position',
+  'messageindex',
+  'turn',
+  'turnindex',
 ];
 const PARENT_FIELDS = ['parentid', 'parentmessageid'];
 
@@ -70,7 +111,9 @@ export function readChatMessage(record: Json, reading: Reading): Entry {
   const said =
     given === 'function_call' ? [unpacked(content)].flat().map(callPart) : readParts(content);
   const isVerbatim =
-    fields.has('parts') && Array.isArray(content) && content.every((part) => 'type' in objectIn(part));
+    fields.has('parts') &&
+    Array.isArray(content) &&
+    content.every((part) => 'type' in objectIn(part));
   const parts = withOtherParts(said, fields);
   if (reading.isCsv && content === '' && parts.length === 1) {
     reading.note('rows without content are stored as empty messages');
@@ -87,7 +130,10 @@ export function readChatMessage(record: Json, reading: Reading): Entry {
   const own = isJson(unpacked(fields.get('metadata')))
     ? objectIn(unpacked(fields.take('metadata')))
     : {};
-  const metadata = { ...own, ...(reading.isCsv ? filtered(fields.rest(), isFilled) : fields.rest()) };
+  const metadata = {
+    ...own,
+    ...(reading.isCsv ? filtered(fields.rest(), isFilled) : fields.rest()),
+  };
   // A count beside `inserted_at` is this store's own, and it counts again.
   const message = {
     id,
@@ -113,7 +159,9 @@ export function readRole(
     throw new Refusal(
       `the role ${quoted(given)} is unknown. Pass ${remedy}, or =user, =system or =tool.`,
     );
-  reading.note(`windows show the unknown role ${quoted(given)} as the user; ${remedy} changes that`);
+  reading.note(
+    `windows show the unknown role ${quoted(given)} as the user; ${remedy} changes that`,
+  );
   return given;
 }
 
@@ -127,7 +175,9 @@ export function readPosition(fields: Fields, reading: Reading): Position {
   return {
     time: timeIn(fields, reading),
     seq: /^\d+([.,]00?)?$/.test(number) ? Number.parseInt(number, 10) : undefined,
-    parent: fields.has(...PARENT_FIELDS) ? (idOf(fields.first(...PARENT_FIELDS)) ?? null) : undefined,
+    parent: fields.has(...PARENT_FIELDS)
+      ? (idOf(fields.first(...PARENT_FIELDS)) ?? null)
+      : undefined,
   };
 }
 
@@ -208,7 +258,9 @@ function withOtherParts(said: readonly Json[], fields: Fields): Json[] {
   return [
     ...(hasCalls
       ? []
-      : readParts(invocations.map((toolInvocation) => ({ type: 'tool-invocation', toolInvocation })))),
+      : readParts(
+          invocations.map((toolInvocation) => ({ type: 'tool-invocation', toolInvocation })),
+        )),
     ...(callId === undefined ? said : answer.map((part) => ({ ...part, tool_call_id: callId }))),
     ...takeFiles(fields),
     ...(isText(refusal) ? [{ type: 'refusal', refusal }] : []),

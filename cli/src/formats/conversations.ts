@@ -2,25 +2,72 @@
 import type { Settings } from '../../../sdk/src/index.ts';
 import { CHAT_FIELDS } from './chat-messages.ts';
 import {
-  described, Fields, filtered, idOf, isFilled, isJson, isScalar, isText, listIn, objectIn,
-  plainName, quoted, unpacked, type Json,
+  described,
+  Fields,
+  filtered,
+  idOf,
+  isFilled,
+  isJson,
+  isScalar,
+  isText,
+  listIn,
+  objectIn,
+  plainName,
+  quoted,
+  unpacked,
+  type Json,
 } from './fields.ts';
 import {
-  at, Refusal, type Entry, type Format, type Piece, type Reading, type Result,
+  at,
+  Refusal,
+  type Entry,
+  type Format,
+  type Piece,
+  type Reading,
+  type Result,
 } from './format.ts';
 import { isMessage, isPydantic, readMessage, readMessages } from './messages.ts';
 import { readParts } from './parts.ts';
 
 const ID_FIELDS = [
-  'id', 'context', 'chatid', 'threadid', 'sessionid', ...CHAT_FIELDS, 'uuid', 'customid',
+  'id',
+  'context',
+  'chatid',
+  'threadid',
+  'sessionid',
+  ...CHAT_FIELDS,
+  'uuid',
+  'customid',
 ];
 const LIST_FIELDS = [
-  'messages', 'items', 'input', 'data', 'contents', 'conversations', 'conversation', 'history',
-  'chathistory', 'chatmessages', 'turns', 'prompt',
+  'messages',
+  'items',
+  'input',
+  'data',
+  'contents',
+  'conversations',
+  'conversation',
+  'history',
+  'chathistory',
+  'chatmessages',
+  'turns',
+  'prompt',
 ];
 const WRAPPER_FIELDS = [
-  'conversations', 'chats', 'threads', 'sessions', 'history', 'data', 'items', 'rows', 'results',
-  'records', 'requests', 'runs', 'observations', 'traces',
+  'conversations',
+  'chats',
+  'threads',
+  'sessions',
+  'history',
+  'data',
+  'items',
+  'rows',
+  'results',
+  'records',
+  'requests',
+  'runs',
+  'observations',
+  'traces',
 ];
 const SYSTEM_FIELDS = ['system', 'systemprompt', 'systeminstruction', 'instructions'];
 const ANSWER_FIELDS = ['output', 'response', 'completion', 'choices', 'candidates'];
@@ -104,8 +151,11 @@ export function answerIn(value: unknown): readonly unknown[] | null {
     if (message === undefined && value.every(isMessage)) return value;
     // Choices, candidates or generations.
     if (Array.isArray(value[0])) return answerIn(value[0]);
-    const isBlocks = message === undefined && value.every((block) => isText(objectIn(block)['type']));
-    return isBlocks ? [{ role: 'assistant', content: value }] : answerIn(message ?? content ?? text);
+    const isBlocks =
+      message === undefined && value.every((block) => isText(objectIn(block)['type']));
+    return isBlocks
+      ? [{ role: 'assistant', content: value }]
+      : answerIn(message ?? content ?? text);
   }
   if (!isJson(value)) return null;
   if (isMessage(value)) return [value];
@@ -164,7 +214,9 @@ function listField(fields: Fields): string {
 
 /** Text comes before a number, which may only count the rows of a table. */
 function idField(record: Json, fields: Fields): string {
-  const names = ID_FIELDS.filter((name) => !Array.isArray(unpacked(fields.get(name))) || name === 'id');
+  const names = ID_FIELDS.filter(
+    (name) => !Array.isArray(unpacked(fields.get(name))) || name === 'id',
+  );
   // The `_id` of MongoDB comes after the application's own id.
   const ranked = '_id' in record && !('id' in record) ? [...names.slice(1), 'id'] : names;
   return fields.find(ranked, isText) || fields.find(ranked, (value) => idOf(value) !== undefined);
@@ -197,8 +249,11 @@ function takeSystem(fields: Fields, [first]: readonly Entry[]): Entry[] {
     readParts(fields.take(fields.find(SYSTEM_FIELDS, isPrompt)) ?? configured),
   );
   const isListed =
-    first?.message?.role === 'system' && JSON.stringify(first.message.parts) === JSON.stringify(parts);
-  return parts.length === 0 || isListed ? [] : [{ message: { role: 'system', parts }, edge: 'first' }];
+    first?.message?.role === 'system' &&
+    JSON.stringify(first.message.parts) === JSON.stringify(parts);
+  return parts.length === 0 || isListed
+    ? []
+    : [{ message: { role: 'system', parts }, edge: 'first' }];
 }
 
 function takeAnswer(fields: Fields, entries: readonly Entry[], reading: Reading): Entry[] {

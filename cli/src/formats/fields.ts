@@ -117,14 +117,17 @@ export function parseExactly(text: string): unknown {
 /** A short value for an error. */
 export function quoted(value: unknown): string {
   const text = isScalar(value) ? String(value) : (JSON.stringify(value) ?? '');
-  return JSON.stringify(text.length > SHOWN_CHARACTERS ? `${text.slice(0, SHOWN_CHARACTERS)}…` : text);
+  return JSON.stringify(
+    text.length > SHOWN_CHARACTERS ? `${text.slice(0, SHOWN_CHARACTERS)}…` : text,
+  );
 }
 
 /** The shape of a value without its content, which may be private. */
 export function described(value: unknown): string {
   if (Array.isArray(value)) return 'a list';
   if (typeof value === 'string') return 'a text';
-  if (!isJson(value)) return isScalar(value) && typeof value !== 'boolean' ? 'a number' : String(value);
+  if (!isJson(value))
+    return isScalar(value) && typeof value !== 'boolean' ? 'a number' : String(value);
   const keys = Object.keys(value);
   if (keys.length === 0) return 'an empty object';
   const more = keys.length > SHOWN_FIELDS ? ', …' : '';

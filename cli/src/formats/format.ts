@@ -70,7 +70,9 @@ export interface Reading {
 
 /** A reader of a wrapper returns the records inside. Null: a record without messages. */
 export type Result =
-  Piece | { readonly records: readonly unknown[]; readonly settings?: Settings } | null;
+  | Piece
+  | { readonly records: readonly unknown[]; readonly settings?: Settings }
+  | null;
 
 export interface Format {
   readonly name: string;

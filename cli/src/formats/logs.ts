@@ -1,7 +1,17 @@
 /** Records of single model calls: traces, request logs, batch files and preference data. */
 import { answerIn, CONVERSATION, readAnswer, readConversation } from './conversations.ts';
 import {
-  Fields, filtered, idOf, isFilled, isJson, isScalar, isText, listIn, objectIn, unpacked, type Json,
+  Fields,
+  filtered,
+  idOf,
+  isFilled,
+  isJson,
+  isScalar,
+  isText,
+  listIn,
+  objectIn,
+  unpacked,
+  type Json,
 } from './fields.ts';
 import { Refusal, type Entry, type Format, type Piece, type Reading } from './format.ts';
 import { isMessage } from './messages.ts';
@@ -84,7 +94,8 @@ export const BEDROCK_LOG: Format = {
 /** Batch input of OpenAI, Anthropic, Gemini and Bedrock, and logs of a request with its response. */
 export const REQUEST: Format = {
   name: 'batch or request log',
-  recognises: (record) => !('role' in record || 'messages' in record) && requestField(record) !== '',
+  recognises: (record) =>
+    !('role' in record || 'messages' in record) && requestField(record) !== '',
   read(record, reading) {
     const fields = new Fields(record);
     const body = objectIn(unpacked(fields.take(requestField(record))));
@@ -122,7 +133,10 @@ export const PREFERENCE: Format = {
     };
     const { entries: asked, ...piece } = readConversation(request, reading);
     const branch = (name: string, given: unknown): Entry[] => {
-      const answer = readAnswer(answerIn(unpacked(given)) === null ? given : unpacked(given), reading);
+      const answer = readAnswer(
+        answerIn(unpacked(given)) === null ? given : unpacked(given),
+        reading,
+      );
       if (asked.length === 0 && answer.length < 2) {
         throw new Refusal(
           'this preference pair has no prompt. Add "prompt", or write both answers as lists of messages.',
@@ -153,7 +167,8 @@ function requestField(record: Json): string {
 
 /** Langfuse writes text as a JSON string in some exports. */
 function decoded(value: unknown): unknown {
-  const [text = value] = isText(value) && value.startsWith('"') ? listIn(unpacked(`[${value}]`)) : [];
+  const [text = value] =
+    isText(value) && value.startsWith('"') ? listIn(unpacked(`[${value}]`)) : [];
   return unpacked(text);
 }
 
@@ -191,7 +206,10 @@ function readCall({ id, request, response, time, metadata }: Call, reading: Read
   return {
     id: idOf(id) ?? piece.id,
     arrangement: 'list',
-    entries: joined(piece.entries, answer).map((entry) => ({ ...entry, time: entry.time ?? logged })),
+    entries: joined(piece.entries, answer).map((entry) => ({
+      ...entry,
+      time: entry.time ?? logged,
+    })),
     settings: { metadata: { ...filtered(metadata, isScalar), ...piece.settings?.metadata } },
   };
 }

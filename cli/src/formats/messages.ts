@@ -8,7 +8,16 @@ import { LAYOUT } from '../../../sdk/src/history.ts';
 import { fromStored } from '../../../sdk/src/langchain-messages.ts';
 import { isChatMessage, readChatMessage, readPosition, readRole } from './chat-messages.ts';
 import {
-  described, Fields, filtered, idOf, isFilled, isJson, isText, listIn, objectIn, unpacked,
+  described,
+  Fields,
+  filtered,
+  idOf,
+  isFilled,
+  isJson,
+  isText,
+  listIn,
+  objectIn,
+  unpacked,
   type Json,
 } from './fields.ts';
 import { at, Refusal, type Entry, type ForeignMessage, type Reading } from './format.ts';

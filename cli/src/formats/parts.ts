@@ -5,7 +5,15 @@
 import { partType } from '../../../src/contexts/index.ts';
 import { fromVersion4, isOfVersion4 } from '../../../sdk/src/stores/ai-sdk-4.ts';
 import {
-  described, Fields, isJson, isScalar, isText, listIn, objectIn, unpacked, type Json,
+  described,
+  Fields,
+  isJson,
+  isScalar,
+  isText,
+  listIn,
+  objectIn,
+  unpacked,
+  type Json,
 } from './fields.ts';
 import { Refusal } from './format.ts';
 
@@ -63,7 +71,9 @@ function readPart(part: unknown): Json {
   if (isScalar(part)) return textPart(String(part));
   const read = isJson(part) ? (isText(part['type']) ? typedPart(part) : untypedPart(part)) : null;
   if (read !== null) return read;
-  throw new Refusal(`a part of its content is ${described(part)}. Make it text, or give it a "type".`);
+  throw new Refusal(
+    `a part of its content is ${described(part)}. Make it text, or give it a "type".`,
+  );
 }
 
 function typedPart(part: Json): Json {
@@ -114,14 +124,18 @@ function untypedPart(part: Json): Json | null {
     if (isJson(value)) return { [name]: value, ...fields.rest() };
   }
   const text = fields.take('text');
-  if (typeof text !== 'string') return geminiPart(fields) ?? bedrockPart(part) ?? llamaIndexPart(part);
+  if (typeof text !== 'string')
+    return geminiPart(fields) ?? bedrockPart(part) ?? llamaIndexPart(part);
   fields.take('type');
   fields.take('blocktype');
   return { type: fields.take('thought') === true ? 'reasoning' : 'text', text, ...fields.rest() };
 }
 
 function geminiPart(fields: Fields): Json | null {
-  const name = fields.find(['inlinedata', 'filedata', 'executablecode', 'codeexecutionresult'], isJson);
+  const name = fields.find(
+    ['inlinedata', 'filedata', 'executablecode', 'codeexecutionresult'],
+    isJson,
+  );
   if (name === '') return null;
   const inner = new Fields(objectIn(fields.get(name)));
   if (name === 'inlinedata') return inlineFile(inner.get('data'), inner.get('mimetype'));
@@ -153,11 +167,18 @@ function bedrockPart(part: Json): Json | null {
 function llamaIndexPart({ block_type: type, ...block }: Json): Json | null {
   if (type === 'thinking') return { type: 'reasoning', text: block['content'] ?? '' };
   if (type === 'tool_call') {
-    return { type, id: block['tool_call_id'], name: block['tool_name'], args: block['tool_kwargs'] };
+    return {
+      type,
+      id: block['tool_call_id'],
+      name: block['tool_name'],
+      args: block['tool_kwargs'],
+    };
   }
   if (type !== 'image') return null;
   const { image, url, path, image_mimetype: mediaType } = block;
-  return isText(image) ? inlineFile(image, mediaType) : filePart(url ?? path, mediaType ?? 'image/*');
+  return isText(image)
+    ? inlineFile(image, mediaType)
+    : filePart(url ?? path, mediaType ?? 'image/*');
 }
 
 function inlineFile(data: unknown, type: unknown, name?: unknown): Json {

@@ -2,7 +2,16 @@
 import { readChatMessage } from './chat-messages.ts';
 import { scalarsOf } from './conversations.ts';
 import {
-  filtered, idOf, isFilled, isJson, isText, listIn, objectIn, quoted, unpacked, type Json,
+  filtered,
+  idOf,
+  isFilled,
+  isJson,
+  isText,
+  listIn,
+  objectIn,
+  quoted,
+  unpacked,
+  type Json,
 } from './fields.ts';
 import { at, type Entry, type ForeignMessage, type Format, type Reading } from './format.ts';
 import { callPart, filePart, missingFile, readParts, textPart } from './parts.ts';
@@ -41,7 +50,13 @@ export const CLAUDE_AI: Format = {
   read({ uuid, chat_messages: messages, current_leaf_message_uuid: current, ...rest }, reading) {
     const entries = readEach(listIn(messages), (message) => claudeEntry(message, reading));
     const arrangement = entries.some(({ parent }) => parent !== undefined) ? 'tree' : 'list';
-    return { id: idOf(uuid), arrangement, entries, current: idOf(current), settings: scalarsOf(rest) };
+    return {
+      id: idOf(uuid),
+      arrangement,
+      entries,
+      current: idOf(current),
+      settings: scalarsOf(rest),
+    };
   },
 };
 
@@ -72,7 +87,8 @@ export const LIBRECHAT: Format = {
   name: 'LibreChat',
   recognises: (record) =>
     'conversationId' in record &&
-    'isCreatedByUser' in objectIn(listIn(record['messagesTree'] ?? record['messages'])[0] ?? record),
+    'isCreatedByUser' in
+      objectIn(listIn(record['messagesTree'] ?? record['messages'])[0] ?? record),
   read(record, reading) {
     const { conversationId, messages, messagesTree, options, ...rest } = record;
     const piece = { id: idOf(conversationId), arrangement: 'tree' } as const;
@@ -100,7 +116,9 @@ function readEach(list: readonly unknown[], read: (message: Json) => Entry): Ent
 }
 
 function systemEntry(text: unknown): Entry[] {
-  return isText(text) ? [{ message: { role: 'system', parts: [textPart(text)] }, edge: 'first' }] : [];
+  return isText(text)
+    ? [{ message: { role: 'system', parts: [textPart(text)] }, edge: 'first' }]
+    : [];
 }
 
 function namedFile(name: unknown, { note }: Reading): Json {
@@ -126,7 +144,8 @@ function chatGptMessage(
   const isCall = role === 'assistant' && isText(recipient) && recipient !== 'all';
   return {
     id: idOf(id),
-    role: objectIn(content)['content_type'] === 'user_editable_context' ? 'system' : (idOf(role) ?? ''),
+    role:
+      objectIn(content)['content_type'] === 'user_editable_context' ? 'system' : (idOf(role) ?? ''),
     parts: isCall
       ? [callPart({ name: recipient, arguments: said.map(({ text }) => text).join('\n') })]
       : said,
@@ -214,7 +233,8 @@ function webUiEntry(
         : namedFile(name ?? url, reading);
     });
   const items = listIn(output).map(objectIn).flatMap(webUiItem);
-  if (items.length > 0) return readChatMessage({ ...rest, content: [...items, ...attached] }, reading);
+  if (items.length > 0)
+    return readChatMessage({ ...rest, content: [...items, ...attached] }, reading);
   const said =
     isText(content) && rest['role'] === 'assistant'
       ? webUiAnswer(content, reading)

@@ -6,8 +6,18 @@ import { isFilled, isJson, quoted } from './fields.ts';
 import { Refusal, type Reading } from './format.ts';
 
 const MONTHS = [
-  'january', 'february', 'march', 'april', 'may', 'june',
-  'july', 'august', 'september', 'october', 'november', 'december',
+  'january',
+  'february',
+  'march',
+  'april',
+  'may',
+  'june',
+  'july',
+  'august',
+  'september',
+  'october',
+  'november',
+  'december',
 ];
 const TEXT_CHARACTERS_MAX = 100;
 /** Seconds from 1973 to 2286. The same span in smaller units does not overlap it. */
@@ -54,7 +64,9 @@ function epochTime(text: string): number | undefined {
   const count = Number((plain ?? dotNet)?.replace(',', '.'));
   // Twelve digits may also be a date with hour and minute.
   if (/^20\d{10}$/.test(digits)) return undefined;
-  const unit = UNITS_PER_SECOND.find((each) => count / each >= EPOCH.min && count / each < EPOCH.max);
+  const unit = UNITS_PER_SECOND.find(
+    (each) => count / each >= EPOCH.min && count / each < EPOCH.max,
+  );
   return unit === undefined ? undefined : Math.round(count * (1e6 / unit)) / 1000;
 }
 
@@ -74,14 +86,16 @@ function calendarTime(given: string, reading: Reading): number {
   }
   if (zone === '') reading.note('times without a zone are read as UTC');
   const hour = half === undefined ? Number(hours) : (Number(hours) % 12) + (half === 'p' ? 12 : 0);
-  const east = (offset[1] === '-' ? -1 : 1) * (Number(offset[2] ?? 0) * 60 + Number(offset[3] ?? 0));
+  const east =
+    (offset[1] === '-' ? -1 : 1) * (Number(offset[2] ?? 0) * 60 + Number(offset[3] ?? 0));
   return (
     date.getTime() + (hour * 60 + Number(minutes) - east) * 60_000 + Math.round(second * 1e6) / 1000
   );
 }
 
 function dayOf(text: string, { options: { dates } }: Reading): Day | null {
-  const sorted = /^(\d{4})[-/.](\d\d?)[-/.](\d\d?)$/.exec(text) ?? /^(\d{4})(\d\d)(\d\d)$/.exec(text);
+  const sorted =
+    /^(\d{4})[-/.](\d\d?)[-/.](\d\d?)$/.exec(text) ?? /^(\d{4})(\d\d)(\d\d)$/.exec(text);
   if (sorted !== null) return [Number(sorted[1]), Number(sorted[2]), Number(sorted[3])];
   const local = /^(\d\d?)([-/.]) ?(\d\d?)\2 ?(\d{4}|\d\d)$/.exec(text);
   if (local === null) return namedDay(text);

@@ -63,7 +63,8 @@ export class CallIds {
   #answer(name: unknown): string | undefined {
     const index = this.#open.findIndex((call) => call.name === name);
     // ChatGPT's browser answers one call with several messages.
-    if (index === -1 && name !== undefined && this.#answered?.name === name) return this.#answered.id;
+    if (index === -1 && name !== undefined && this.#answered?.name === name)
+      return this.#answered.id;
     [this.#answered] = this.#open.splice(Math.max(0, index), 1);
     return this.#answered?.id;
   }

@@ -91,7 +91,8 @@ async function storeAll(plan: Plan, store: Store, progress: Progress): Promise<T
 }
 
 function printTotal(total: Total, { isJson }: Job): void {
-  const present = total.present > 0 ? `, ${total.present.toLocaleString('en')} were there already` : '';
+  const present =
+    total.present > 0 ? `, ${total.present.toLocaleString('en')} were there already` : '';
   if (isJson) printJson(total);
   else
     print(

@@ -53,14 +53,17 @@ function ordered(slots: readonly Slot[], { arrangement, order, note }: Ordering)
   if (order !== undefined) return order === 'oldest-first' ? slots : slots.toReversed();
   if (slots.every(({ seq }) => seq !== undefined)) {
     const rising = falls(slots.map(({ seq = 0 }) => seq)) ? slots.toReversed() : slots;
-    return arrangement === 'rows' ? rising.toSorted((a, b) => Number(a.seq) - Number(b.seq)) : rising;
+    return arrangement === 'rows'
+      ? rising.toSorted((a, b) => Number(a.seq) - Number(b.seq))
+      : rising;
   }
   // A system prompt that an application puts in front has no time, or that of the last request.
   const opening = slots[0]?.role === 'system' ? slots.slice(0, 1) : [];
   const rest = slots.slice(opening.length);
   const times = rest.flatMap(({ time }) => time ?? []);
   const isOpen = times.every((time) => time === times[0]) && looksReversed(slots);
-  const isReversed = falls(times) || (isOpen && (arrangement === 'page' || arrangement === 'thread'));
+  const isReversed =
+    falls(times) || (isOpen && (arrangement === 'page' || arrangement === 'thread'));
   if (isReversed) note('messages that are listed newest first are stored oldest first');
   const rising = isReversed ? opening.concat(rest.toReversed()) : slots;
   const sorted = isRows(arrangement) ? sortedRows(rising, note) : rising;
@@ -87,12 +90,14 @@ function sortedRows(slots: readonly Slot[], note: Ordering['note']): readonly Sl
 
 function falls(values: readonly number[]): boolean {
   return (
-    values[0] !== values.at(-1) && values.every((value, index) => value <= (values[index - 1] ?? value))
+    values[0] !== values.at(-1) &&
+    values.every((value, index) => value <= (values[index - 1] ?? value))
   );
 }
 
 function looksReversed(slots: readonly Slot[]): boolean {
-  const isAnswer = (slot?: Slot): boolean => /^(assistant|tool)$/.test(speakerNamed(slot?.role ?? ''));
+  const isAnswer = (slot?: Slot): boolean =>
+    /^(assistant|tool)$/.test(speakerNamed(slot?.role ?? ''));
   return isAnswer(slots[0]) && !isAnswer(slots.at(-1));
 }
 
@@ -144,7 +149,9 @@ function* treeBranches(slots: readonly Slot[], ordering: Ordering): Generator<Br
       `the conversation has ${others.length} branches; the limit is ${BRANCHES_MAX}. Pass --no-branches.`,
     );
   }
-  note('other branches are stored as conversations named ID~MESSAGE; --no-branches leaves them out');
+  note(
+    'other branches are stored as conversations named ID~MESSAGE; --no-branches leaves them out',
+  );
   for (const [index, leaf] of others.entries()) {
     yield { name: leaf.node ?? String(index + 1), slots: pathTo(leaf) };
   }
@@ -174,9 +181,12 @@ function refuseCycles(parents: ReadonlyMap<Slot, Slot | undefined>): void {
   const starts = new Map<Slot, Slot>();
   for (const start of parents.keys()) {
     let slot: Slot | undefined = start;
-    for (; slot !== undefined && !starts.has(slot); slot = parents.get(slot)) starts.set(slot, start);
+    for (; slot !== undefined && !starts.has(slot); slot = parents.get(slot))
+      starts.set(slot, start);
     if (slot !== undefined && starts.get(slot) === start) {
-      throw new Refusal(`the message ${quoted(slot.node)} is its own ancestor. Correct its parent.`);
+      throw new Refusal(
+        `the message ${quoted(slot.node)} is its own ancestor. Correct its parent.`,
+      );
     }
   }
 }

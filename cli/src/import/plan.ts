@@ -5,7 +5,13 @@
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import {
-  at, parseExactly, quoted, Refusal, type Entry, type ForeignMessage, type Piece,
+  at,
+  parseExactly,
+  quoted,
+  Refusal,
+  type Entry,
+  type ForeignMessage,
+  type Piece,
 } from '../formats/index.ts';
 import { CallIds } from './call-ids.ts';
 import { checkConversation, checkMessage, depthOf, fileBytesOf, isMessageId } from './limits.ts';
@@ -134,7 +140,9 @@ export class Plan {
 
   /** The largest and the deepest messages: a node that takes them takes all. */
   extremes(): { readonly place: string; readonly message: ForeignMessage }[] {
-    const places = new Map([...this.#extremes.values()].map(({ offset, place }) => [offset, place]));
+    const places = new Map(
+      [...this.#extremes.values()].map(({ offset, place }) => [offset, place]),
+    );
     return [...places].map(([offset, place]) => ({ place, message: this.#messageAt({ offset }) }));
   }
 
@@ -171,7 +179,9 @@ export class Plan {
       this.#spool.add(JSON.stringify(head === undefined ? [before] : [before, head])),
     );
     if (this.#links.size > CONVERSATIONS_MAX) {
-      throw new Refusal(`an import takes ${CONVERSATIONS_MAX} conversations at most. Split the files.`);
+      throw new Refusal(
+        `an import takes ${CONVERSATIONS_MAX} conversations at most. Split the files.`,
+      );
     }
   }
 
@@ -219,7 +229,9 @@ export class Plan {
       at(head.place, () => this.#branchesOf(head).next().value?.slots),
     );
     if (
-      first.slice(0, second.length).every((slot, index) => this.#isSame(slot, second[index] ?? slot))
+      first
+        .slice(0, second.length)
+        .every((slot, index) => this.#isSame(slot, second[index] ?? slot))
     ) {
       return second.length > first.length ? b : a;
     }

@@ -3,8 +3,21 @@ import type { Settings } from '../../../sdk/src/index.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { openSources, type FileRecord, type Source } from '../files/index.ts';
 import {
-  at, createFormats, idOf, isFilled, isJson, isMessage, isStreamable, objectIn, quoted, Refusal,
-  UnknownFormat, unpacked, type Json, type Piece, type ReadOptions,
+  at,
+  createFormats,
+  idOf,
+  isFilled,
+  isJson,
+  isMessage,
+  isStreamable,
+  objectIn,
+  quoted,
+  Refusal,
+  UnknownFormat,
+  unpacked,
+  type Json,
+  type Piece,
+  type ReadOptions,
 } from '../formats/index.ts';
 import { depthOf } from './limits.ts';
 import { UNNAMED, type Plan } from './plan.ts';
@@ -78,8 +91,11 @@ class SourceReader {
   #count = 0;
   #large: LargeObject | null = null;
   /** The first row of the file, to which the others are compared. */
-  #firstRow: { readonly id: string | undefined; readonly record: Json; readonly copy: number } | null =
-    null;
+  #firstRow: {
+    readonly id: string | undefined;
+    readonly record: Json;
+    readonly copy: number;
+  } | null = null;
   readonly #owners = new Map<string, string>();
   #firstChat: string | undefined;
   #hasSeveralChats = false;
@@ -127,7 +143,8 @@ class SourceReader {
       bytes: 0,
       gathered: this.#streams(within, value) ? null : [],
     });
-    if (large.isWrapper === true) return this.#readValue(value, place, { settings: large.settings });
+    if (large.isWrapper === true)
+      return this.#readValue(value, place, { settings: large.settings });
     if (large.gathered === null) {
       return this.#readValue({ ...fields, [key]: [value] }, place, { large });
     }
@@ -147,13 +164,15 @@ class SourceReader {
   #endLargeObject(): void {
     const large = this.#large;
     this.#large = null;
-    if (large?.gathered) this.#readValue({ ...large.fields, [large.key]: large.gathered }, large.place);
+    if (large?.gathered)
+      this.#readValue({ ...large.fields, [large.key]: large.gathered }, large.place);
   }
 
   #readValue(given: unknown, place: string, { large, settings }: Enclosure = {}): void {
     const value = unpacked(given);
     if (Array.isArray(value)) {
-      if (value.length === 0 || isMessage(value[0])) return this.#readValue({ messages: value }, place);
+      if (value.length === 0 || isMessage(value[0]))
+        return this.#readValue({ messages: value }, place);
       return this.#readEach(value, place);
     }
     if (isEmptyRow(value)) return;
@@ -173,7 +192,9 @@ class SourceReader {
       this.#skippedFormat = format.name;
     } else if ('records' in result) {
       if (large?.target !== undefined) {
-        throw new Refusal(`${place}: only some messages name a conversation. Give the object an "id".`);
+        throw new Refusal(
+          `${place}: only some messages name a conversation. Give the object an "id".`,
+        );
       }
       if (large !== undefined) [large.isWrapper, large.settings] = [true, result.settings];
       this.isRecognised = wasRecognised;
@@ -213,7 +234,8 @@ class SourceReader {
       );
     }
     const { id: given } = this.#options;
-    if ((isFirst && id !== undefined) || (given !== undefined && this.#hasSeveralChats)) this.#name(id);
+    if ((isFirst && id !== undefined) || (given !== undefined && this.#hasSeveralChats))
+      this.#name(id);
     if (first.id !== undefined) return { id: given ?? id ?? first.id, copy: SHARED_COPY };
     if (given === undefined) this.#checkOwner(record, place);
     return { id: UNNAMED, copy: first.copy };
@@ -269,7 +291,9 @@ function withWholeIds(row: Json): Json {
 }
 
 function isEmptyRow(value: unknown): boolean {
-  return isJson(value) ? Object.values(value).every((field) => (field ?? '') === '') : value === null;
+  return isJson(value)
+    ? Object.values(value).every((field) => (field ?? '') === '')
+    : value === null;
 }
 
 /** The first element of a large object has brought the fields around the list. */

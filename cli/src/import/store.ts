@@ -90,7 +90,11 @@ export class Store {
     if (formerId === id || !isContextId(formerId)) return id;
     const former = this.#client.context(formerId);
     const info = await ifFound(former.info());
-    if (info?.status !== 'active' || info.message_count === 0 || info.message_count > slots.length) {
+    if (
+      info?.status !== 'active' ||
+      info.message_count === 0 ||
+      info.message_count > slots.length
+    ) {
       return id;
     }
     if ((await ifFound(this.#client.context(id).info())) !== null) return id;
@@ -176,7 +180,8 @@ function* batchesOf(messages: Iterable<PlannedMessage>): Generator<PlannedMessag
   let parts = 0;
   for (const message of messages) {
     const { length } = JSON.stringify(message);
-    const isFull = characters + length > BATCH_CHARACTERS || parts + message.parts.length > CALLS_MAX;
+    const isFull =
+      characters + length > BATCH_CHARACTERS || parts + message.parts.length > CALLS_MAX;
     if (batch.length === BATCH_MESSAGES || (isFull && batch.length > 0)) {
       yield batch;
       [batch, characters, parts] = [[], 0, 0];

@@ -22,15 +22,20 @@ export interface AnswerSettings<M extends UIMessage = UIMessage> extends ChatReq
   /** Used instead of the store's settings if this call creates the chat. */
   readonly settings?: Settings | undefined;
   /** Options of `toUIMessageStream`. */
-  readonly ui?: Pick<UIMessageStreamOptions<M>, 'messageMetadata' | 'sendSources' | 'onError' | 'generateMessageId'>;
+  readonly ui?: Pick<
+    UIMessageStreamOptions<M>,
+    'messageMetadata' | 'sendSources' | 'onError' | 'generateMessageId'
+  >;
   /** Runs after the answer is saved, for example to compact. The page does not wait for it. */
   readonly onSaved?: ((answer: M) => unknown) | undefined;
   /** Gets the work that goes on after the page has left, on platforms that would end it. */
   readonly waitUntil?: ((work: Promise<void>) => void) | undefined;
 }
 
-export type AnswerOptions<M extends UIMessage = UIMessage, T extends ToolSet = ToolSet> =
-  AnswerSettings<M> & Omit<Parameters<typeof streamText<T>>[0], 'messages' | 'prompt' | 'system'>;
+export type AnswerOptions<
+  M extends UIMessage = UIMessage,
+  T extends ToolSet = ToolSet,
+> = AnswerSettings<M> & Omit<Parameters<typeof streamText<T>>[0], 'messages' | 'prompt' | 'system'>;
 
 interface Writing {
   readonly chat: Context;
@@ -42,37 +47,55 @@ interface Writing {
 }
 
 /** Errors of a draft after which nobody wants the answer. After others it only cannot be resumed. */
-const FENCED = ['draft_ended', 'draft_not_found', 'context_tombstoned', 'context_purged', 'context_not_found'];
+const FENCED = [
+  'draft_ended',
+  'draft_not_found',
+  'context_tombstoned',
+  'context_purged',
+  'context_not_found',
+];
 
-export async function answer(chat: Context, drafts: AnswerDrafts, options: AnswerOptions): Promise<Response> {
+export async function answer(
+  chat: Context,
+  drafts: AnswerDrafts,
+  options: AnswerOptions,
+): Promise<Response> {
   if (options.model == null) throw new TypeError('answer needs a model, as streamText does.');
   await drafts.recoverAbandoned();
   const turn = await saveRequest(chat, options.messages ?? [options.message], options);
   const { anchor, version, answer: stored } = turn;
   if (stored !== undefined) {
-    if (anchor.role === 'assistant') throw conflict(`The answer ${anchor.id} was continued already.`);
+    if (anchor.role === 'assistant')
+      throw conflict(`The answer ${anchor.id} was continued already.`);
     return respond(async (send) => toChunks(stored).forEach(send));
   }
   const join = (open: OpenDraft): Response => {
-    if (anchor.role === 'assistant') throw conflict(`The answer ${anchor.id} is being continued already.`);
+    if (anchor.role === 'assistant')
+      throw conflict(`The answer ${anchor.id} is being continued already.`);
     return respond((send, signal) => drafts.follow(open, send, signal));
   };
   for (const open of turn.kind === 'new' ? [] : await drafts.list()) {
     const other = open.metadata.fastpaca_answer;
     if (other === undefined) continue;
-    if (turn.outdated?.includes(other.anchor) && other.version < version) await chat.draft(open.draft).delete();
+    if (turn.outdated?.includes(other.anchor) && other.version < version)
+      await chat.draft(open.draft).delete();
     if (turn.kind === 'repeated' && other.anchor === anchor.id) return join(open);
   }
   // Only the request that stored an approval runs its tool.
-  if (turn.kind === 'repeated' && callsOf(anchor).some(({ state }) => state === 'approval-responded')) {
+  if (
+    turn.kind === 'repeated' &&
+    callsOf(anchor).some(({ state }) => state === 'approval-responded')
+  ) {
     throw conflict(`The approval in ${anchor.id} was sent before, and its tool may have run.`);
   }
   let window = turn.window ?? (await chat.window({ for: 'ai-sdk' }));
   // Another tab's question may have come since.
-  if (window['version'] !== version) window = await chat.window({ for: 'ai-sdk', at_version: version });
+  if (window['version'] !== version)
+    window = await chat.window({ for: 'ai-sdk', at_version: version });
   const placement = await placementOf(anchor, version);
   const draft = await drafts.open(placement);
-  if (draft === null) return join({ draft: idOf(placement), offset: 0, metadata: { fastpaca_answer: placement } });
+  if (draft === null)
+    return join({ draft: idOf(placement), offset: 0, metadata: { fastpaca_answer: placement } });
   return respond(async (send) => {
     const saving = write({ chat, draft, turn, window, placement, options }, send);
     const work = saving
@@ -88,9 +111,10 @@ async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
   const { chat, draft, placement, options } = writing;
   const fence = new AbortController();
   const signal = AbortSignal.any([draft.signal, fence.signal, options.abortSignal ?? []].flat());
-  const store = (...added: UIMessageChunk[]): Promise<void> => draft.add(...added).catch((error: unknown) => {
-    if (error instanceof FastpacaError && FENCED.includes(error.code)) fence.abort();
-  });
+  const store = (...added: UIMessageChunk[]): Promise<void> =>
+    draft.add(...added).catch((error: unknown) => {
+      if (error instanceof FastpacaError && FENCED.includes(error.code)) fence.abort();
+    });
   // Pages get it too, so that proxies keep the connection.
   const heartbeat = setInterval(() => {
     send(HEARTBEAT);
@@ -130,14 +154,37 @@ async function generate(
   abortSignal: AbortSignal,
 ): Promise<UIMessageChunk> {
   const ai = await import('ai');
-  const { id, message, messages, trigger, messageId, seen, settings, ui, onSaved, waitUntil, ...call } = options;
+  const {
+    id,
+    message,
+    messages,
+    trigger,
+    messageId,
+    seen,
+    settings,
+    ui,
+    onSaved,
+    waitUntil,
+    ...call
+  } = options;
   const instructions = [call.instructions ?? [], window.system ?? []]
     .flat()
     .map((content) => (typeof content === 'string' ? { role: 'system', content } : content));
-  const { stream } = ai.streamText({ ...call, instructions, messages: window.messages, abortSignal });
-  const reader = ai.toUIMessageStream({
-    generateMessageId: ai.generateId, ...ui, stream, tools: call.tools ?? {}, originalMessages: [turn.anchor],
-  }).getReader();
+  const { stream } = ai.streamText({
+    ...call,
+    instructions,
+    messages: window.messages,
+    abortSignal,
+  });
+  const reader = ai
+    .toUIMessageStream({
+      generateMessageId: ai.generateId,
+      ...ui,
+      stream,
+      tools: call.tools ?? {},
+      originalMessages: [turn.anchor],
+    })
+    .getReader();
   // A tool or a model that ignores the signal must not delay the stop.
   const cancel = (): void => void reader.cancel().catch(() => undefined);
   abortSignal.addEventListener('abort', cancel);

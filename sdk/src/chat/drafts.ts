@@ -56,7 +56,8 @@ export class AnswerDrafts {
   async open(placement: Placement): Promise<Draft | null> {
     // An open draft refuses other metadata, so only one writer gets this id.
     const metadata = { fastpaca_answer: placement, writer: crypto.randomUUID() };
-    const open = (id?: string) => this.#chat.draft(id, { ttl_seconds: TTL_SECONDS, metadata }).open();
+    const open = (id?: string) =>
+      this.#chat.draft(id, { ttl_seconds: TTL_SECONDS, metadata }).open();
     return open(idOf(placement)).catch((error: unknown) => {
       if (hasCode(error, 'conflict')) return null;
       if (hasCode(error, 'draft_ended')) return open();
@@ -65,7 +66,8 @@ export class AnswerDrafts {
   }
 
   async list(signal?: AbortSignal): Promise<readonly ListedDraft[]> {
-    const read = () => this.#client.request<{ drafts: ListedDraft[] }>({ path: this.#path, signal });
+    const read = () =>
+      this.#client.request<{ drafts: ListedDraft[] }>({ path: this.#path, signal });
     return (await ifExists(read, { drafts: [] })).drafts;
   }
 
@@ -97,7 +99,9 @@ export class AnswerDrafts {
     if (isSaved) return this.#chat.draft(open.draft).delete();
     const ended = new AbortController();
     const signal = AbortSignal.any([left, ended.signal]);
-    const watching = this.#watch(open, placement, signal).catch((error: unknown) => ended.abort(error));
+    const watching = this.#watch(open, placement, signal).catch((error: unknown) =>
+      ended.abort(error),
+    );
     const chunks = await this.#relay(open, send, signal).finally(() => ended.abort());
     await watching;
     if (chunks.length === 0) await this.#sendStored(placement, send, isContinued);
@@ -110,7 +114,8 @@ export class AnswerDrafts {
     const at = indexOf(log, anchor);
     const answer = at === -1 ? undefined : log.entries[isContinued ? at : at + 1]?.message;
     if (answer?.role !== 'assistant') send(BROKE_OFF);
-    else if (isContinued) send({ type: 'error', errorText: 'The answer has just ended. Load the chat again.' });
+    else if (isContinued)
+      send({ type: 'error', errorText: 'The answer has just ended. Load the chat again.' });
     else toChunks(answer).forEach(send);
   }
 
@@ -126,7 +131,7 @@ export class AnswerDrafts {
   /** Counts reads, not time: while the store is unavailable, a living writer cannot write either. */
   async #watch(first: OpenDraft, placement: Placement, signal: AbortSignal): Promise<void> {
     let last = first;
-    for (let silentMs = 0; silentMs < this.#timeoutMs; ) {
+    for (let silentMs = 0; silentMs < this.#timeoutMs;) {
       await pause(HEARTBEAT_MS, signal);
       const now = (await this.list(signal)).find(({ draft }) => draft === first.draft);
       if (now === undefined) return;

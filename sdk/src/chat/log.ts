@@ -66,6 +66,7 @@ export function invalid(path: string, message: string): FastpacaError {
 }
 
 export function checkSeen(seen: unknown): void {
-  if (seen === undefined || (Array.isArray(seen) && seen.every((id) => typeof id === 'string'))) return;
+  if (seen === undefined || (Array.isArray(seen) && seen.every((id) => typeof id === 'string')))
+    return;
   throw invalid('seen', 'seen must be a list of message ids.');
 }

@@ -3,7 +3,15 @@ import type { DynamicToolUIPart, UIMessage } from 'ai';
 import type { Context } from '../context.ts';
 import { FastpacaError } from '../errors.ts';
 import type { ProviderWindow } from '../types.ts';
-import { checkSeen, conflict, indexOf, invalid, readLog, retryRaces, unseenConflict } from './log.ts';
+import {
+  checkSeen,
+  conflict,
+  indexOf,
+  invalid,
+  readLog,
+  retryRaces,
+  unseenConflict,
+} from './log.ts';
 import type { ChatLog } from './log.ts';
 import { callsOf, fromUi, jsonOf, type ChatEntry } from './messages.ts';
 
@@ -54,12 +62,16 @@ export async function saveRequest(
     if (turn.kind !== 'repeated') return turn;
     // No write has proved that the messages were those of this version.
     const { version: found } = await chat.info();
-    if (found !== log.version) throw conflict('The chat keeps changing.', { expected: log.version, found });
+    if (found !== log.version)
+      throw conflict('The chat keeps changing.', { expected: log.version, found });
     return turn;
   });
 }
 
-async function checkRequest(all: readonly (UIMessage | undefined)[], fields: ChatRequest): Promise<Request> {
+async function checkRequest(
+  all: readonly (UIMessage | undefined)[],
+  fields: ChatRequest,
+): Promise<Request> {
   const { trigger, messageId, seen } = fields;
   checkSeen(seen);
   if (![undefined, 'submit-message', 'regenerate-message'].includes(trigger)) {
@@ -70,15 +82,26 @@ async function checkRequest(all: readonly (UIMessage | undefined)[], fields: Cha
   }
   const message = Array.isArray(all) ? (all.at(-1) as UIMessage | undefined) : undefined;
   if (!message?.id || !['user', 'assistant'].includes(message.role)) {
-    throw invalid('message', 'Pass message or messages. The last needs an id, and the role user or assistant.');
+    throw invalid(
+      'message',
+      'Pass message or messages. The last needs an id, and the role user or assistant.',
+    );
   }
   const { safeValidateUIMessages } = await import('ai');
-  const isValid = async (each: unknown) => (await safeValidateUIMessages({ messages: [each] })).success;
+  const isValid = async (each: unknown) =>
+    (await safeValidateUIMessages({ messages: [each] })).success;
   if (!(await isValid(message))) {
-    throw invalid('message', 'The message is no UIMessage of the AI SDK: it needs one or more valid parts.');
+    throw invalid(
+      'message',
+      'The message is no UIMessage of the AI SDK: it needs one or more valid parts.',
+    );
   }
   // Only the last answer and the questions behind it can hold something new.
-  const from = Math.max(0, all.length - 1 - EARLIER_MAX, all.findLastIndex((each) => each?.role !== 'user'));
+  const from = Math.max(
+    0,
+    all.length - 1 - EARLIER_MAX,
+    all.findLastIndex((each) => each?.role !== 'user'),
+  );
   const earlier: UIMessage[] = [];
   // A page keeps a refused message in its list, which must not fail its later requests.
   for (const each of all.slice(from, -1)) if (await isValid(each)) earlier.push(each as UIMessage);
@@ -121,7 +144,10 @@ async function append(chat: Context, log: ChatLog, { message, earlier }: Request
   const options = { if_version: log.version, upsert: true, window: { for: 'ai-sdk' } } as const;
   const { version, window } = await chat.append(messages, options).catch((error: unknown) => {
     // The store may have refused an earlier message before, for example for its size.
-    const isRefused = error instanceof FastpacaError && error.outcome !== 'unknown' && [400, 413].includes(error.status);
+    const isRefused =
+      error instanceof FastpacaError &&
+      error.outcome !== 'unknown' &&
+      [400, 413].includes(error.status);
     if (!isRefused || unsaved.length === 0) throw error;
     return chat.append(messages.slice(-1), options);
   });
@@ -131,7 +157,12 @@ async function append(chat: Context, log: ChatLog, { message, earlier }: Request
 async function rewind(
   chat: Context,
   { entries, version: if_version }: ChatLog,
-  { entry, isEdit, message, seen = [] }: Request & { readonly entry: ChatEntry; readonly isEdit: boolean },
+  {
+    entry,
+    isEdit,
+    message,
+    seen = [],
+  }: Request & { readonly entry: ChatEntry; readonly isEdit: boolean },
 ): Promise<Turn> {
   if (entry.message.role !== 'user') {
     throw invalid('message', `The message ${entry.message.id} is not the user's. Use another id.`);
@@ -167,9 +198,10 @@ async function replaceEntry(
   { stored, version: if_version }: ChatLog,
   { entry, message }: { readonly entry: ChatEntry; readonly message: UIMessage },
 ): Promise<number> {
-  const { version } = !entry.isJoined && stored.some(({ id }) => id === message.id)
-    ? await chat.append([fromUi(message)], { if_version, upsert: true })
-    : await chat.rewind(entry.seq - 1, [fromUi(message)], { if_version });
+  const { version } =
+    !entry.isJoined && stored.some(({ id }) => id === message.id)
+      ? await chat.append([fromUi(message)], { if_version, upsert: true })
+      : await chat.rewind(entry.seq - 1, [fromUi(message)], { if_version });
   return version;
 }
 
@@ -181,11 +213,15 @@ function withResults(stored: UIMessage, given: UIMessage): UIMessage {
     const reply = replies.get(call.toolCallId);
     if (reply === undefined) return part;
     const { state, output, errorText, approval } = reply;
-    const result = state === 'output-available' || state === 'output-error' ? { state, output, errorText } : {};
+    const result =
+      state === 'output-available' || state === 'output-error' ? { state, output, errorText } : {};
     if (call.state === 'approval-requested' && approval?.id === call.approval.id) {
       const { approved, reason } = approval;
       if (approved === undefined) return part;
-      const decided = { state: 'approval-responded', approval: { ...call.approval, approved, reason } };
+      const decided = {
+        state: 'approval-responded',
+        approval: { ...call.approval, approved, reason },
+      };
       return { ...call, ...decided, ...(approved ? result : {}) };
     }
     const isApproved = call.state === 'approval-responded' && call.approval.approved;

@@ -30,14 +30,19 @@ export function respond(write: (send: Send, signal: AbortSignal) => Promise<void
 }
 
 /** The message that a page makes of the chunks. `anchor`: continued if it is an answer. */
-export async function toMessage(chunks: readonly UIMessageChunk[], anchor: UIMessage): Promise<UIMessage> {
+export async function toMessage(
+  chunks: readonly UIMessageChunk[],
+  anchor: UIMessage,
+): Promise<UIMessage> {
   const { createUIMessageStream } = await import('ai');
   return new Promise((resolve, reject) => {
     createUIMessageStream({
       originalMessages: [anchor],
       execute: ({ writer }) => chunks.forEach((chunk) => writer.write(chunk)),
       onEnd: ({ responseMessage }) => resolve(responseMessage),
-    }).pipeTo(new WritableStream()).catch(reject);
+    })
+      .pipeTo(new WritableStream())
+      .catch(reject);
   });
 }
 
@@ -54,15 +59,25 @@ export function toChunks({ id, parts, metadata }: UIMessage): UIMessageChunk[] {
       ...(state === 'streaming' ? [] : [{ ...fields, type: `${type}-end` }]),
     ];
   });
-  return [{ type: 'start', messageId: id, messageMetadata: metadata }, ...chunks] as UIMessageChunk[];
+  return [
+    { type: 'start', messageId: id, messageMetadata: metadata },
+    ...chunks,
+  ] as UIMessageChunk[];
 }
 
 function callChunks(part: DynamicToolUIPart): object[] {
   const { toolCallId, state, input, output, errorText, approval, providerExecuted, title } = part;
   const toolName = part.toolName ?? part.type.slice('tool-'.length);
   const dynamic = part.type === 'dynamic-tool';
-  const call = { toolName, dynamic, providerExecuted, title, providerMetadata: part.callProviderMetadata };
-  if (state === 'input-available') return [{ type: 'tool-input-available', toolCallId, input, ...call }];
+  const call = {
+    toolName,
+    dynamic,
+    providerExecuted,
+    title,
+    providerMetadata: part.callProviderMetadata,
+  };
+  if (state === 'input-available')
+    return [{ type: 'tool-input-available', toolCallId, input, ...call }];
   // tool-input-available would make the page run its tool again.
   const chunks: object[] = [
     { type: 'tool-input-start', toolCallId, ...call },
@@ -71,8 +86,10 @@ function callChunks(part: DynamicToolUIPart): object[] {
   if (approval !== undefined) {
     const { id: approvalId, approved, reason } = approval;
     chunks.push({ type: 'tool-approval-request', toolCallId, approvalId });
-    if (approved !== undefined) chunks.push({ type: 'tool-approval-response', approvalId, approved, reason });
+    if (approved !== undefined)
+      chunks.push({ type: 'tool-approval-response', approvalId, approved, reason });
   }
-  if (state.startsWith('output-')) chunks.push({ type: `tool-${state}`, toolCallId, output, errorText });
+  if (state.startsWith('output-'))
+    chunks.push({ type: `tool-${state}`, toolCallId, output, errorText });
   return chunks;
 }

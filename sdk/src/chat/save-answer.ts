@@ -43,7 +43,8 @@ export function saveAnswer(
       await chat.append(message, { if_version, upsert: true });
       return answer;
     }
-    const next = log.entries.slice(at + 1).find((each) => each.message.role === 'user')?.seq ?? Infinity;
+    const next =
+      log.entries.slice(at + 1).find((each) => each.message.role === 'user')?.seq ?? Infinity;
     // Messages without an id are notes of the application, not answers of this store.
     const between = log.stored.filter(({ seq }) => seq > entry.seq && seq < next);
     if (between.some(({ role, id }) => role === 'assistant' && id != null)) return null;

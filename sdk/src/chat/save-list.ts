@@ -24,8 +24,8 @@ export async function saveList(chat: Context, list: List, seen?: readonly string
   const questions = guessed?.filter(isQuestion).map(({ id }) => id) ?? [];
   if (questions.length === 0) return;
   console.warn(
-    `fastpaca: saveChat removed the questions ${JSON.stringify(questions)} from ${JSON.stringify(chat.id)}. `
-    + 'They stay in the log (include=all). Pass "seen" to keep the turns of other tabs.',
+    `fastpaca: saveChat removed the questions ${JSON.stringify(questions)} from ${JSON.stringify(chat.id)}. ` +
+      'They stay in the log (include=all). Pass "seen" to keep the turns of other tabs.',
   );
 }
 
@@ -80,7 +80,8 @@ async function write(
 ): Promise<void> {
   // A message that stands for several is replaced with all that follow.
   const differs = entries.findIndex(
-    ({ message, isJoined }, i) => message.id !== merged[i]?.id || (isJoined && message !== merged[i]),
+    ({ message, isJoined }, i) =>
+      message.id !== merged[i]?.id || (isJoined && message !== merged[i]),
   );
   const kept = differs === -1 ? entries.length : differs;
   const known = byId(entries.map(({ message }) => message));
@@ -103,7 +104,9 @@ async function write(
 /** Whether `given` is the stored message, as it is or as `loadChat` shows it. */
 function isSame(stored: UIMessage | undefined, given: UIMessage): boolean {
   const json = jsonOf(given);
-  return stored !== undefined && (jsonOf(stored) === json || jsonOf(withFailedCalls(stored)) === json);
+  return (
+    stored !== undefined && (jsonOf(stored) === json || jsonOf(withFailedCalls(stored)) === json)
+  );
 }
 
 function isQuestion({ role }: UIMessage): boolean {

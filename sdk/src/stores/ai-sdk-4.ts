@@ -12,7 +12,9 @@ const TOOL_STATES = new Map<unknown, string>([
 /** Whether windows would lose the content of a part that is not translated. */
 export function isOfVersion4({ type, toolInvocation, reasoning, text }: Fields): boolean {
   if (type === 'reasoning') return typeof reasoning === 'string' && text === undefined;
-  return type === 'tool-invocation' && typeof toolInvocation === 'object' && toolInvocation !== null;
+  return (
+    type === 'tool-invocation' && typeof toolInvocation === 'object' && toolInvocation !== null
+  );
 }
 
 /** Translates reasoning or a tool invocation. */

@@ -20,15 +20,22 @@ export function splitEntry(entry: Entry): { role: string; parts: NewPart[]; clau
     const { content, ...message } = (entry['message'] ?? {}) as { content?: unknown };
     const rest = { ...entry, message };
     if (typeof content === 'string') {
-      return { role, parts: [{ type: 'text', text: content }], claude: { entry: rest, content: 'text' } };
+      return {
+        role,
+        parts: [{ type: 'text', text: content }],
+        claude: { entry: rest, content: 'text' },
+      };
     }
-    if (isBlocks(content)) return { role, parts: content, claude: { entry: rest, content: 'blocks' } };
+    if (isBlocks(content))
+      return { role, parts: content, claude: { entry: rest, content: 'blocks' } };
   }
   return { role: 'entry', parts: [], claude: { entry } };
 }
 
 function isBlocks(content: unknown): content is NewPart[] {
-  return Array.isArray(content)
-    && content.length <= PARTS_MAX
-    && content.every((block) => typeof block?.type === 'string' && /^[\w-]{1,128}$/.test(block.type));
+  return (
+    Array.isArray(content) &&
+    content.length <= PARTS_MAX &&
+    content.every((block) => typeof block?.type === 'string' && /^[\w-]{1,128}$/.test(block.type))
+  );
 }

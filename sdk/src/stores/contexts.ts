@@ -52,9 +52,10 @@ export async function upsert(context: Context, messages: readonly NewMessage[]):
   let batch = { messages: [] as NewMessage[], parts: 0, bytes: 0 };
   for (const message of new Map(messages.map((each, i) => [each.id ?? i, each])).values()) {
     const [parts, bytes] = [message.parts?.length ?? 0, jsonBytes(message)];
-    const fits = batch.messages.length < BATCH.messages
-      && batch.parts + parts <= BATCH.parts
-      && batch.bytes + bytes <= BATCH.bytes;
+    const fits =
+      batch.messages.length < BATCH.messages &&
+      batch.parts + parts <= BATCH.parts &&
+      batch.bytes + bytes <= BATCH.bytes;
     if (!fits && batch.messages.length > 0) {
       await context.append(batch.messages, { upsert: true });
       batch = { messages: [], parts: 0, bytes: 0 };

@@ -1,15 +1,27 @@
 /** Mastra's memory domain. A thread is one context with its record and messages; a resource is another. */
 import type { MastraDBMessage, StorageThreadType as Thread } from '@mastra/core/memory';
 import {
-  filterByDateRange, jsonValueEquals, MemoryStorage, storageMessageMatchesMetadataFilter,
-  validateStorageMetadataFilter, type StorageResourceType as Resource,
+  filterByDateRange,
+  jsonValueEquals,
+  MemoryStorage,
+  storageMessageMatchesMetadataFilter,
+  validateStorageMetadataFilter,
+  type StorageResourceType as Resource,
 } from '@mastra/core/storage';
 import type { Client } from '../client.ts';
 import type { Context } from '../context.ts';
 import { ifExists } from '../history.ts';
 import type { ContextEntry, NewMessage, Settings } from '../types.ts';
 import {
-  collect, erase, gather, KeyedQueue, messageIdOf, nameOf, prepare, retryConflicts, upsert,
+  collect,
+  erase,
+  gather,
+  KeyedQueue,
+  messageIdOf,
+  nameOf,
+  prepare,
+  retryConflicts,
+  upsert,
 } from './contexts.ts';
 import { MessageIndex } from './mastra-index.ts';
 import { byCreation, encode, readMessage, readRows, type Row } from './mastra-messages.ts';
@@ -17,7 +29,9 @@ import { changeRecord, readRecord } from './mastra-records.ts';
 
 type Method = (...args: never[]) => unknown;
 type Input<Name extends keyof MemoryStorage> = Parameters<Extract<MemoryStorage[Name], Method>>[0];
-type Output<Name extends keyof MemoryStorage> = Awaited<ReturnType<Extract<MemoryStorage[Name], Method>>>;
+type Output<Name extends keyof MemoryStorage> = Awaited<
+  ReturnType<Extract<MemoryStorage[Name], Method>>
+>;
 type MessageQuery = Omit<Input<'listMessages'>, 'threadId'>;
 type SettingsOf = (key: { threadId?: string; resourceId: string }) => Settings;
 
@@ -78,11 +92,15 @@ export class FastpacaMemory extends MemoryStorage {
     this.validateMetadataKeys(filter?.metadata);
     const { field, direction } = this.parseOrderBy(input.orderBy);
     const contexts = await this.#threadsOf(filter?.resourceId);
-    const all = await gather(contexts, (info) => readRecord<Thread>(this.#client.context(info.id), info));
+    const all = await gather(contexts, (info) =>
+      readRecord<Thread>(this.#client.context(info.id), info),
+    );
     const wanted = Object.entries(filter?.metadata ?? {});
     const matches = all
       .filter((thread) => belongsTo(filter?.resourceId, thread))
-      .filter(({ metadata }) => wanted.every(([key, value]) => jsonValueEquals(metadata?.[key], value)))
+      .filter(({ metadata }) =>
+        wanted.every(([key, value]) => jsonValueEquals(metadata?.[key], value)),
+      )
       .sort((a, b) => a[field].getTime() - b[field].getTime());
     if (direction === 'DESC') matches.reverse();
     const { items: threads, ...paging } = pageOf(matches, page, perPage);
@@ -103,7 +121,11 @@ export class FastpacaMemory extends MemoryStorage {
     const thread = await this.#changeThread(threadId, (old) => {
       if (old !== null) throw new Error(`Thread with id ${threadId} already exists`);
       const now = new Date();
-      const clone = { sourceThreadId, clonedAt: now, ...defined({ lastMessageId: chosen.at(-1)?.id }) };
+      const clone = {
+        sourceThreadId,
+        clonedAt: now,
+        ...defined({ lastMessageId: chosen.at(-1)?.id }),
+      };
       return {
         id: threadId,
         resourceId: input.resourceId || source.resourceId,
@@ -130,7 +152,10 @@ export class FastpacaMemory extends MemoryStorage {
 
   async saveMessages({ messages }: Input<'saveMessages'>): Promise<Output<'saveMessages'>> {
     // All are encoded first, so that an invalid message fails the call before any write.
-    const all = await gather(messages, async (message) => ({ ...message, stored: await encode(message) }));
+    const all = await gather(messages, async (message) => ({
+      ...message,
+      stored: await encode(message),
+    }));
     for (const threadId of new Set(all.map((message) => message.threadId ?? ''))) {
       const own = all.filter((message) => message.threadId === threadId);
       await this.#writes.run(`thread:${threadId}`, () => this.#save(threadId, own));
@@ -159,7 +184,10 @@ export class FastpacaMemory extends MemoryStorage {
     return { messages: messages.sort(byCreation) };
   }
 
-  async listMessages({ threadId, ...query }: Input<'listMessages'>): Promise<Output<'listMessages'>> {
+  async listMessages({
+    threadId,
+    ...query
+  }: Input<'listMessages'>): Promise<Output<'listMessages'>> {
     const ids = [threadId].flat();
     if (ids.length === 0 || !ids.every((id) => id?.trim())) {
       throw new TypeError('threadId must be a non-empty string or array of non-empty strings');
@@ -172,10 +200,15 @@ export class FastpacaMemory extends MemoryStorage {
   ): Promise<Output<'listMessages'>> {
     if (!query.resourceId) throw new TypeError('resourceId must be a non-empty string');
     const threads = await this.#threadsOf(query.resourceId);
-    return this.#query(threads.map(({ id }) => this.#client.context(id)), query);
+    return this.#query(
+      threads.map(({ id }) => this.#client.context(id)),
+      query,
+    );
   }
 
-  override async getResourceById({ resourceId }: Input<'getResourceById'>): Promise<Resource | null> {
+  override async getResourceById({
+    resourceId,
+  }: Input<'getResourceById'>): Promise<Resource | null> {
     return readRecord(await this.#resource(resourceId));
   }
 
@@ -190,7 +223,9 @@ export class FastpacaMemory extends MemoryStorage {
     }));
   }
 
-  override mergeResourceWorkingMemory(input: Input<'mergeResourceWorkingMemory'>): Promise<Resource> {
+  override mergeResourceWorkingMemory(
+    input: Input<'mergeResourceWorkingMemory'>,
+  ): Promise<Resource> {
     return this.#changeResource(input.resourceId, (old) => ({
       ...withMetadata(old),
       workingMemory: input.merge(old.workingMemory),
@@ -205,19 +240,36 @@ export class FastpacaMemory extends MemoryStorage {
   }
 
   /** At every step the index leads to a copy of each stored message. */
-  async #save(threadId: string, messages: (MastraDBMessage & { stored: NewMessage })[]): Promise<void> {
+  async #save(
+    threadId: string,
+    messages: (MastraDBMessage & { stored: NewMessage })[],
+  ): Promise<void> {
     const context = await this.#thread(threadId);
-    const places = await gather(messages, async ({ id }) => ({ id, old: await this.#index.find(id) }));
+    const places = await gather(messages, async ({ id }) => ({
+      id,
+      old: await this.#index.find(id),
+    }));
     const added = places.filter(({ old }) => old === null);
     const moved = places.filter(({ old }) => old !== null && old.id !== context.id);
     await prepare(context, await this.#threadSettings(threadId, messages[0]?.resourceId ?? ''));
-    await this.#index.set(added.map(({ id }) => id), context);
-    await upsert(context, messages.map(({ stored }) => stored));
-    await this.#index.set(moved.map(({ id }) => id), context);
+    await this.#index.set(
+      added.map(({ id }) => id),
+      context,
+    );
+    await upsert(
+      context,
+      messages.map(({ stored }) => stored),
+    );
+    await this.#index.set(
+      moved.map(({ id }) => id),
+      context,
+    );
     await gather(moved, ({ id, old }) => eraseMessage(old, id));
   }
 
-  async #update(update: Input<'updateMessages'>['messages'][number]): Promise<MastraDBMessage | null> {
+  async #update(
+    update: Input<'updateMessages'>['messages'][number],
+  ): Promise<MastraDBMessage | null> {
     const context = await this.#index.find(update.id);
     if (context === null) return null;
     const info = await ifExists(() => context.info(), null);
@@ -245,7 +297,11 @@ export class FastpacaMemory extends MemoryStorage {
         return message && storageMessageMatchesMetadataFilter(message.content, wanted) ? row : null;
       });
     }
-    const { items, ...paging } = pageOf(isDescending ? matches.toReversed() : matches, page, perPage);
+    const { items, ...paging } = pageOf(
+      isDescending ? matches.toReversed() : matches,
+      page,
+      perPage,
+    );
     const included = await gather(query.include ?? [], async (target) => {
       const context = await this.#index.find(target.id);
       const rows = context === null ? [] : await rowsOf(context);
@@ -256,10 +312,17 @@ export class FastpacaMemory extends MemoryStorage {
     const shown = new Set([...items, ...included.flat()]);
     const messages = await gather(shown, (row) => row.load());
     messages.sort((a, b) => (isDescending ? byCreation(b, a) : byCreation(a, b)));
-    return { messages, ...paging, hasMore: paging.hasMore && matches.some((row) => !shown.has(row)) };
+    return {
+      messages,
+      ...paging,
+      hasMore: paging.hasMore && matches.some((row) => !shown.has(row)),
+    };
   }
 
-  #changeThread<R extends Thread | null>(id: string, change: (old: Thread | null) => R): Promise<R> {
+  #changeThread<R extends Thread | null>(
+    id: string,
+    change: (old: Thread | null) => R,
+  ): Promise<R> {
     return this.#writes.run(`thread:${id}`, async () => {
       const context = await this.#thread(id);
       return changeRecord<Thread, R>(context, async (old) => {
@@ -286,12 +349,19 @@ export class FastpacaMemory extends MemoryStorage {
 
   async #threadSettings(threadId: string, resourceId: string): Promise<Settings> {
     const settings = this.#settings({ threadId, resourceId });
-    return { ...settings, metadata: { mastra_resource: await nameOf(resourceId), ...settings.metadata } };
+    return {
+      ...settings,
+      metadata: { mastra_resource: await nameOf(resourceId), ...settings.metadata },
+    };
   }
 
   async #threadsOf(resourceId: string | undefined): Promise<ContextEntry[]> {
     const metadata = resourceId === undefined ? {} : { mastra_resource: await nameOf(resourceId) };
-    const all = this.#client.contexts({ prefix: `${this.#prefix}thread:`, status: 'active', metadata });
+    const all = this.#client.contexts({
+      prefix: `${this.#prefix}thread:`,
+      status: 'active',
+      metadata,
+    });
     return (await collect(all)).filter(({ message_count }) => message_count > 0);
   }
 
@@ -327,11 +397,19 @@ function withMetadata<T extends Thread | Resource>(old: T, metadata?: object): T
 }
 
 function defined<T extends object>(fields: T): { [K in keyof T]?: Exclude<T[K], undefined> } {
-  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined)) as object;
+  return Object.fromEntries(
+    Object.entries(fields).filter(([, value]) => value !== undefined),
+  ) as object;
 }
 
 function pageOf<T>(all: T[], page: number, perPage: number | false) {
   const size = perPage === false ? all.length : perPage;
   const end = (page + 1) * size;
-  return { items: all.slice(end - size, end), total: all.length, page, perPage, hasMore: end < all.length };
+  return {
+    items: all.slice(end - size, end),
+    total: all.length,
+    page,
+    perPage,
+    hasMore: end < all.length,
+  };
 }

@@ -22,7 +22,9 @@ export interface Row extends Head {
 
 export async function encode({ content, ...head }: MastraDBMessage): Promise<NewMessage> {
   if (!head.id || !head.threadId || !content || Number.isNaN(new Date(head.createdAt).getTime())) {
-    throw new TypeError(`Message ${head.id} needs an id, a threadId, content and a valid createdAt.`);
+    throw new TypeError(
+      `Message ${head.id} needs an id, a threadId, content and a valid createdAt.`,
+    );
   }
   const fields = { id: await messageIdOf(head.id), role: head.role };
   const parts = (content.parts ?? []).slice(0, PARTS_MAX).map(toPart);
@@ -39,13 +41,15 @@ export function readMessage(context: Context, id: string): Promise<MastraDBMessa
 /** All messages of a thread, oldest first. Mastra may write them in another order. */
 export async function readRows(context: Context): Promise<Row[]> {
   const all = await ifExists(() => collect(context.messages({ attachments: 'links' })), []);
-  return all.flatMap((stored) => {
-    const head = (layoutOf(stored)['mastra'] as Layout | undefined)?.head;
-    if (head === undefined) return [];
-    const hasLinks = (): boolean => JSON.stringify(stored.metadata).includes('/attachments/');
-    const load: Row['load'] = () => (hasLinks() ? readMessage(context, head.id) : decode(stored));
-    return [{ ...head, createdAt: new Date(head.createdAt), load }];
-  }).sort(byCreation);
+  return all
+    .flatMap((stored) => {
+      const head = (layoutOf(stored)['mastra'] as Layout | undefined)?.head;
+      if (head === undefined) return [];
+      const hasLinks = (): boolean => JSON.stringify(stored.metadata).includes('/attachments/');
+      const load: Row['load'] = () => (hasLinks() ? readMessage(context, head.id) : decode(stored));
+      return [{ ...head, createdAt: new Date(head.createdAt), load }];
+    })
+    .sort(byCreation);
 }
 
 export function byCreation(a: Head, b: Head): number {

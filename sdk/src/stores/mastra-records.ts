@@ -44,7 +44,10 @@ export async function changeRecord<T extends Dated, R extends T | null>(
     const if_version = info?.version ?? 0;
     const content = fitsMessage(value) ? { value } : { gzip: await pack(value) };
     const metadata = { [LAYOUT]: { mastra_record: { version: if_version + 1, ...content } } };
-    await context.append({ id: ID, role: 'record', parts: [], metadata }, { upsert: true, if_version });
+    await context.append(
+      { id: ID, role: 'record', parts: [], metadata },
+      { upsert: true, if_version },
+    );
     return value;
   });
 }

@@ -24,11 +24,15 @@ export function fitsMessage(value: unknown): boolean {
 }
 
 export async function pack(value: unknown): Promise<string> {
-  const stream = new Blob([JSON.stringify(value)]).stream().pipeThrough(new CompressionStream('gzip'));
+  const stream = new Blob([JSON.stringify(value)])
+    .stream()
+    .pipeThrough(new CompressionStream('gzip'));
   const bytes = new Uint8Array(await new Response(stream).arrayBuffer());
   if (bytes.length > FILE_BYTES_MAX) {
-    throw new RangeError(`An entry has ${bytes.length} bytes after compression, more than 32 MiB. `
-      + 'Store large files elsewhere, and refer to them.');
+    throw new RangeError(
+      `An entry has ${bytes.length} bytes after compression, more than 32 MiB. ` +
+        'Store large files elsewhere, and refer to them.',
+    );
   }
   let text = '';
   for (let at = 0; at < bytes.length; at += CHUNK) {
@@ -50,7 +54,8 @@ export function preview(parts: readonly NewPart[]): readonly NewPart[] {
     let fileBytes = 0;
     const cut = (value: unknown, depth: number, field = ''): unknown => {
       if (typeof value === 'string' && value.length > length) {
-        const isKept = fileBytes + value.length <= PREVIEW_BYTES_MAX - BYTES_MAX && isFile(field, value);
+        const isKept =
+          fileBytes + value.length <= PREVIEW_BYTES_MAX - BYTES_MAX && isFile(field, value);
         if (!isKept) return `${value.slice(0, length)} [${value.length - length} more characters]`;
         fileBytes += value.length;
       }

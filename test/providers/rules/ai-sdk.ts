@@ -3,8 +3,20 @@
  * The provider is unknown, so ids, order and blank text follow the strictest one.
  */
 import {
-  addUnique, check, fields, isFields, isSet, list, matching, nonBlank, objects, refuse, string,
-  type Fields, type Request, type Value,
+  addUnique,
+  check,
+  fields,
+  isFields,
+  isSet,
+  list,
+  matching,
+  nonBlank,
+  objects,
+  refuse,
+  string,
+  type Fields,
+  type Request,
+  type Value,
 } from './json.ts';
 
 const ID = /^[a-zA-Z0-9_-]{1,40}$/;

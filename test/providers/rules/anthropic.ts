@@ -3,8 +3,22 @@
  * Pages are at platform.claude.com/docs; types are those of `@anthropic-ai/sdk`.
  */
 import {
-  addUnique, BASE64, check, fields, isFields, isList, isSet, list, matching, nonBlank, objects,
-  string, union, type Fields, type Request, type Value,
+  addUnique,
+  BASE64,
+  check,
+  fields,
+  isFields,
+  isList,
+  isSet,
+  list,
+  matching,
+  nonBlank,
+  objects,
+  string,
+  union,
+  type Fields,
+  type Request,
+  type Value,
 } from './json.ts';
 
 // Page api/messages/create.
@@ -28,11 +42,15 @@ const SERVER_TOOLS = new Map<Value, string>([
 ]);
 
 // BetaMessageParam.
-const roleOf = union('a message', {
-  user: 'content',
-  assistant: 'content',
-  system: 'content? clear_at?? output_config??',
-}, 'role');
+const roleOf = union(
+  'a message',
+  {
+    user: 'content',
+    assistant: 'content',
+    system: 'content? clear_at?? output_config??',
+  },
+  'role',
+);
 
 // BetaContentBlockParam. Roles: BetaContentBlock, pages migration-2026-10-21 and search-results.
 const TEXT = { text: 'text citations?? cache_control??' };

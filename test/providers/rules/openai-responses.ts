@@ -5,8 +5,21 @@
  * One rule needs state and is not checked: an item with an id needs the reasoning it came with.
  */
 import {
-  addUnique, assertShape, check, fields, isSet, list, matching, nonBlank, objects, shape, string,
-  union, type Fields, type Request, type Value,
+  addUnique,
+  assertShape,
+  check,
+  fields,
+  isSet,
+  list,
+  matching,
+  nonBlank,
+  objects,
+  shape,
+  string,
+  union,
+  type Fields,
+  type Request,
+  type Value,
 } from './json.ts';
 import { DETAIL, IMAGE_URL } from './openai.ts';
 
@@ -45,13 +58,15 @@ const MODEL_ITEMS = {
   tool_search_call: 'arguments id?? call_id?? execution? status??',
   clock_call: 'id call_id',
   video_metadata_call: 'id call_id execution file_id?? video_id??',
-  video_read_call: 'id call_id execution start_seconds end_seconds modalities status ' +
+  video_read_call:
+    'id call_id execution start_seconds end_seconds modalities status ' +
     'compression?? file_id?? frames?? video_id??',
   program: 'id call_id code fingerprint',
   web_search_call: 'id status action? results??',
   file_search_call: 'id queries status results??',
   code_interpreter_call: 'id container_id status code?? outputs??',
-  image_generation_call: 'id status result?? action?? background?? error? output_format?? ' +
+  image_generation_call:
+    'id status result?? action?? background?? error? output_format?? ' +
     'quality?? revised_prompt?? size?? svg_usage?',
   mcp_list_tools: 'id server_label tools error??',
   mcp_approval_request: 'id arguments name server_label',
@@ -84,8 +99,9 @@ const itemType = union('an item', {
   current_time_reminder: 'id current_time',
   compaction_trigger: 'id??',
 });
-const CALL_TYPES = new Map(Object.keys(OUTPUTS).map((type) => [type, type.replace('_output', '')]))
-  .set('tool_search_output', 'tool_search_call');
+const CALL_TYPES = new Map(
+  Object.keys(OUTPUTS).map((type) => [type, type.replace('_output', '')]),
+).set('tool_search_output', 'tool_search_call');
 
 // ResponseUserInputContent, ResponseFunctionCallOutputItem.
 const inputType = union('an input part', {

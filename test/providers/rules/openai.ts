@@ -1,7 +1,20 @@
 /** Rules of OpenAI Chat Completions. Types are those of the package `openai`. */
 import {
-  addUnique, assertShape, BASE64, check, fields, isSet, list, matching, nonBlank, shape, string,
-  union, type Fields, type Request, type Value,
+  addUnique,
+  assertShape,
+  BASE64,
+  check,
+  fields,
+  isSet,
+  list,
+  matching,
+  nonBlank,
+  shape,
+  string,
+  union,
+  type Fields,
+  type Request,
+  type Value,
 } from './json.ts';
 
 // Reported: "Expected a string with maximum length 40". Precaution: the alphabet.
@@ -18,13 +31,17 @@ export const DETAIL = /^(auto|low|high|original)$/;
 const EXTENSIONS = 'extra_content?? reasoning?? reasoning_content?? reasoning_details??';
 
 // ChatCompletionMessageParam, without the deprecated function calls.
-const roleOf = union('a message', {
-  system: 'content name?',
-  developer: 'content name?',
-  user: 'content name?',
-  assistant: `content?? name? tool_calls? refusal?? audio?? ${EXTENSIONS}`,
-  tool: 'content tool_call_id',
-}, 'role');
+const roleOf = union(
+  'a message',
+  {
+    system: 'content name?',
+    developer: 'content name?',
+    user: 'content name?',
+    assistant: `content?? name? tool_calls? refusal?? audio?? ${EXTENSIONS}`,
+    tool: 'content tool_call_id',
+  },
+  'role',
+);
 
 // ChatCompletionContentPart, ChatCompletionContentPartRefusal.
 const partType = union('a part', {

@@ -33,7 +33,10 @@ export class Claude {
   }
 
   /** Throws where the API answers 400. Returns the signatures in the request, and those that it would have accepted as well. */
-  accept(request: Request): { readonly kept: readonly string[]; readonly missing: readonly string[] } {
+  accept(request: Request): {
+    readonly kept: readonly string[];
+    readonly missing: readonly string[];
+  } {
     assertAnthropic(request);
     const blocks = placed(request);
     const kept: string[] = [];
@@ -41,14 +44,23 @@ export class Claude {
       if (signature === null) continue;
       const binding = this.#bindings.get(signature);
       check(binding?.prefix === prefix, 'a thinking block is bound to its conversation', signature);
-      check(previous === null || previous === binding.previous, 'thinking blocks are an unbroken run', signature);
+      check(
+        previous === null || previous === binding.previous,
+        'thinking blocks are an unbroken run',
+        signature,
+      );
       kept.push(signature);
     }
     const missing = [...this.#bindings].filter(([signature, { prefix, previous }]) => {
-      const at = kept.includes(signature) ? undefined : blocks.find((one) => one.prefix === prefix && one.signature === null);
+      const at = kept.includes(signature)
+        ? undefined
+        : blocks.find((one) => one.prefix === prefix && one.signature === null);
       if (at === undefined || nameOf(at.block) !== this.#outputs.get(signature)) return false;
       const next = kept[at.previous === null ? 0 : kept.indexOf(at.previous) + 1];
-      return (at.previous === null || at.previous === previous) && (next === undefined || this.#bindings.get(next)?.previous === signature);
+      return (
+        (at.previous === null || at.previous === previous) &&
+        (next === undefined || this.#bindings.get(next)?.previous === signature)
+      );
     });
     return { kept, missing: missing.map(([signature]) => signature) };
   }
@@ -56,9 +68,15 @@ export class Claude {
   /** Content of an answer to a request that was accepted. */
   answer(request: Request): Fields[] {
     const before = placed(request).map(({ block }) => block);
-    const open = before.filter(({ type, id }) => type === 'server_tool_use' && !before.some((block) => block['tool_use_id'] === id));
+    const open = before.filter(
+      ({ type, id }) =>
+        type === 'server_tool_use' && !before.some((block) => block['tool_use_id'] === id),
+    );
     const content = this.#write(open);
-    const written = placed({ ...request, messages: [...request.messages, { role: 'assistant', content }] }).slice(before.length);
+    const written = placed({
+      ...request,
+      messages: [...request.messages, { role: 'assistant', content }],
+    }).slice(before.length);
     for (const [index, { signature, prefix, previous }] of written.entries()) {
       if (signature === null) continue;
       this.#bindings.set(signature, { prefix, previous });
@@ -72,10 +90,21 @@ export class Claude {
     const dice = this.#dice;
     const content = open.map(searchResult);
     const think = (probability: number): void => {
-      if (dice.chance(probability)) content.push({ type: 'thinking', thinking: dice.pick(['', 'Hm.']), signature: dice.name('sig') });
-      if (dice.chance(probability / 10)) content.push({ type: 'redacted_thinking', data: dice.name('sig') });
+      if (dice.chance(probability))
+        content.push({
+          type: 'thinking',
+          thinking: dice.pick(['', 'Hm.']),
+          signature: dice.name('sig'),
+        });
+      if (dice.chance(probability / 10))
+        content.push({ type: 'redacted_thinking', data: dice.name('sig') });
     };
-    const search = (): Fields => ({ type: 'server_tool_use', id: dice.name('srvtoolu'), name: 'web_search', input: { query: 'x' } });
+    const search = (): Fields => ({
+      type: 'server_tool_use',
+      id: dice.name('srvtoolu'),
+      name: 'web_search',
+      input: { query: 'x' },
+    });
     think(0.85);
     // max_tokens
     if (content.length > 0 && dice.chance(0.02)) return content;
@@ -85,22 +114,41 @@ export class Claude {
       if (dice.chance(0.3)) return [...content, call];
       content.push(call, searchResult(call));
       think(0.7);
-      const citation = { type: 'web_search_result_location', cited_text: 'x', encrypted_index: 'E', title: 't', url: `https://example.com/${call['id']}` };
+      const citation = {
+        type: 'web_search_result_location',
+        cited_text: 'x',
+        encrypted_index: 'E',
+        title: 't',
+        url: `https://example.com/${call['id']}`,
+      };
       content.push({ type: 'text', text: `${dice.name('Found')} `, citations: [citation] });
     }
     const calls = dice.pick([0, 0, 1, 1, 2]);
-    if (calls === 0 || dice.chance(0.4)) content.push({ type: 'text', text: dice.name('Text') + dice.pick(['', '', '', '\n\n']) });
+    if (calls === 0 || dice.chance(0.4))
+      content.push({ type: 'text', text: dice.name('Text') + dice.pick(['', '', '', '\n\n']) });
     if (calls > 0 && dice.chance(0.05)) content.push(search());
     for (let i = 0; i < calls; i++) {
       if (i > 0) think(0.5);
-      content.push({ type: 'tool_use', id: dice.name('toolu'), name: 'find', input: { n: i }, ...(dice.chance(0.3) ? { caller: { type: 'direct' } } : {}) });
+      content.push({
+        type: 'tool_use',
+        id: dice.name('toolu'),
+        name: 'find',
+        input: { n: i },
+        ...(dice.chance(0.3) ? { caller: { type: 'direct' } } : {}),
+      });
     }
     return content;
   }
 }
 
 function searchResult({ id = '' }: Fields): Fields {
-  const page = { type: 'web_search_result', url: `https://example.com/${id}`, title: 't', encrypted_content: 'E', page_age: null };
+  const page = {
+    type: 'web_search_result',
+    url: `https://example.com/${id}`,
+    title: 't',
+    encrypted_content: 'E',
+    page_age: null,
+  };
   return { type: 'web_search_tool_result', tool_use_id: id, content: [page] };
 }
 
@@ -109,7 +157,9 @@ function nameOf({ id, text }: Fields): string {
 }
 
 function blocksOf(content: Value): readonly Fields[] {
-  return typeof content === 'string' ? [{ type: 'text', text: content }] : objects(content ?? [], 'content');
+  return typeof content === 'string'
+    ? [{ type: 'text', text: content }]
+    : objects(content ?? [], 'content');
 }
 
 function placed({ system, messages }: Request): Placed[] {
@@ -118,10 +168,16 @@ function placed({ system, messages }: Request): Placed[] {
   let previous: string | null = null;
   for (const { role, content } of messages) {
     for (const block of blocksOf(content)) {
-      const signature = String(block['type']).endsWith('thinking') ? String(block['signature'] ?? block['data']) : null;
+      const signature = String(block['type']).endsWith('thinking')
+        ? String(block['signature'] ?? block['data'])
+        : null;
       blocks.push({ role, block, signature, prefix, previous });
       if (signature !== null) previous = signature;
-      else prefix = hash('sha1', `${prefix} ${role} ${canonical(block['type'] === 'tool_result' ? { ...block, content: blocksOf(block['content']) } : block)}`);
+      else
+        prefix = hash(
+          'sha1',
+          `${prefix} ${role} ${canonical(block['type'] === 'tool_result' ? { ...block, content: blocksOf(block['content']) } : block)}`,
+        );
     }
   }
   return blocks;
@@ -130,5 +186,10 @@ function placed({ system, messages }: Request): Placed[] {
 /** The API compares parsed JSON. */
 function canonical(value: Value): string {
   if (Array.isArray(value)) return `[${value.map(canonical).join()}]`;
-  return isFields(value) ? `{${Object.keys(value).sort().map((name) => `${name}:${canonical(value[name])}`).join()}}` : JSON.stringify(value);
+  return isFields(value)
+    ? `{${Object.keys(value)
+        .sort()
+        .map((name) => `${name}:${canonical(value[name])}`)
+        .join()}}`
+    : JSON.stringify(value);
 }

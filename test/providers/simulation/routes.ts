@@ -1,7 +1,14 @@
 /** The ways in which applications call a model with a window and store its answer. Those of the AI SDK run its real packages. */
 import { createAnthropic } from '@ai-sdk/anthropic';
 import { createOpenAI } from '@ai-sdk/openai';
-import { generateText, jsonSchema, tool, type LanguageModel, type ModelMessage, type ToolSet } from 'ai';
+import {
+  generateText,
+  jsonSchema,
+  tool,
+  type LanguageModel,
+  type ModelMessage,
+  type ToolSet,
+} from 'ai';
 import type { Provider } from '../../../src/providers/index.ts';
 import { assertAiSdk, assertOpenAI } from '../rules/index.ts';
 import { objects, type Fields, type Json, type Request } from '../rules/json.ts';
@@ -35,25 +42,42 @@ const USAGE = { input_tokens: 1, output_tokens: 1 };
 
 Object.assign(globalThis, { AI_SDK_LOG_WARNINGS: false });
 
-export function routesOf(dice: Dice): Record<'claude' | 'responses' | 'chat' | 'sdkClaude' | 'sdkGpt', Route> {
+export function routesOf(
+  dice: Dice,
+): Record<'claude' | 'responses' | 'chat' | 'sdkClaude' | 'sdkGpt', Route> {
   const claude = new Claude(dice);
   const gpt = new Gpt(dice);
-  return { claude: toClaude(claude, dice), responses: toResponses(gpt, dice), chat: toChat(dice), sdkClaude: sdkToClaude(claude, dice), sdkGpt: sdkToGpt(gpt, dice) };
+  return {
+    claude: toClaude(claude, dice),
+    responses: toResponses(gpt, dice),
+    chat: toChat(dice),
+    sdkClaude: sdkToClaude(claude, dice),
+    sdkGpt: sdkToGpt(gpt, dice),
+  };
 }
 
 function toClaude(claude: Claude, dice: Dice): Route {
   const call = (request: Request): Step => {
     const verdict = claude.accept(request);
     const content = claude.answer(request);
-    const results = content.filter(({ type }) => type === 'tool_use').map(({ id = '' }) => {
-      const text = dice.name('Result');
-      return { type: 'tool_result', tool_use_id: id, ...(dice.chance(0.05) ? {} : { content: dice.pick([text, [{ type: 'text', text }]]) }) };
-    });
+    const results = content
+      .filter(({ type }) => type === 'tool_use')
+      .map(({ id = '' }) => {
+        const text = dice.name('Result');
+        return {
+          type: 'tool_result',
+          tool_use_id: id,
+          ...(dice.chance(0.05) ? {} : { content: dice.pick([text, [{ type: 'text', text }]]) }),
+        };
+      });
     return {
       verdict,
       answer: [{ role: 'assistant', parts: content }],
       results: results.map((result) => ({ role: 'user', parts: [result] })),
-      sent: [{ role: 'assistant', content }, { role: 'user', content: results }],
+      sent: [
+        { role: 'assistant', content },
+        { role: 'user', content: results },
+      ],
       isPaused: content.at(-1)?.['type'] === 'server_tool_use',
     };
   };
@@ -64,15 +88,34 @@ function toResponses(gpt: Gpt, dice: Dice): Route {
   const isSession = dice.chance(0.7);
   const messageOf = (item: Fields): Message => {
     const { role: _, content, ...head } = item;
-    if (item['type'] === 'message') return { role: 'assistant', parts: objects(content, 'content'), metadata: { fastpaca: { openai: head } } };
-    return { role: 'output' in item ? 'tool' : 'assistant', parts: [item], metadata: { fastpaca: { openai: null } } };
+    if (item['type'] === 'message')
+      return {
+        role: 'assistant',
+        parts: objects(content, 'content'),
+        metadata: { fastpaca: { openai: head } },
+      };
+    return {
+      role: 'output' in item ? 'tool' : 'assistant',
+      parts: [item],
+      metadata: { fastpaca: { openai: null } },
+    };
   };
   const call = (request: Request): Step => {
     const verdict = gpt.accept(request);
     const output = gpt.answer();
-    const results = output.flatMap(({ call_id: id }) => (id === undefined ? [] : [{ type: 'function_call_output', call_id: id, output: dice.name('Result') }]));
+    const results = output.flatMap(({ call_id: id }) =>
+      id === undefined
+        ? []
+        : [{ type: 'function_call_output', call_id: id, output: dice.name('Result') }],
+    );
     const answer = isSession ? output.map(messageOf) : [{ role: 'assistant', parts: output }];
-    return { verdict, answer, results: results.map(messageOf), sent: [...output, ...results], isPaused: false };
+    return {
+      verdict,
+      answer,
+      results: results.map(messageOf),
+      sent: [...output, ...results],
+      isPaused: false,
+    };
   };
   return { name: 'responses', format: 'openai-responses', call };
 }
@@ -82,12 +125,27 @@ function toChat(dice: Dice): Route {
     assertOpenAI(request);
     const text = dice.name('Text');
     const extra = dice.chance(0.3) ? { extra_content: { google: { thought_signature: 'g' } } } : {};
-    const calls = dice.chance(0.5) ? [{ type: 'function', id: dice.name('call'), function: { name: 'find', arguments: '{}' }, ...extra }] : [];
+    const calls = dice.chance(0.5)
+      ? [
+          {
+            type: 'function',
+            id: dice.name('call'),
+            function: { name: 'find', arguments: '{}' },
+            ...extra,
+          },
+        ]
+      : [];
     return {
       verdict: NO_REASONING,
       answer: [{ role: 'assistant', parts: calls.length > 0 ? calls : [{ type: 'text', text }] }],
-      results: calls.map(({ id }) => ({ role: 'tool', parts: [{ type: 'text', tool_call_id: id, text }] })),
-      sent: [{ role: 'assistant', content: null, tool_calls: calls }, ...calls.map(({ id }) => ({ role: 'tool', tool_call_id: id, content: text }))],
+      results: calls.map(({ id }) => ({
+        role: 'tool',
+        parts: [{ type: 'text', tool_call_id: id, text }],
+      })),
+      sent: [
+        { role: 'assistant', content: null, tool_calls: calls },
+        ...calls.map(({ id }) => ({ role: 'tool', tool_call_id: id, content: text })),
+      ],
       isPaused: false,
     };
   };
@@ -103,10 +161,19 @@ function sdkToClaude(claude: Claude, dice: Dice): Route {
       verdict = claude.accept(wire);
       const content = claude.answer(wire);
       isPaused = content.at(-1)?.['type'] === 'server_tool_use';
-      return { type: 'message', id: 'msg_1', content, stop_reason: isPaused ? 'pause_turn' : 'end_turn', usage: USAGE };
+      return {
+        type: 'message',
+        id: 'msg_1',
+        content,
+        stop_reason: isPaused ? 'pause_turn' : 'end_turn',
+        usage: USAGE,
+      };
     });
     const anthropic = createAnthropic({ apiKey: 'none', fetch });
-    const step = await generate(request, dice, { model: anthropic('claude-opus-5-5'), tools: { find: FIND, web_search: anthropic.tools.webSearch_20250305() } });
+    const step = await generate(request, dice, {
+      model: anthropic('claude-opus-5-5'),
+      tools: { find: FIND, web_search: anthropic.tools.webSearch_20250305() },
+    });
     return { ...step, verdict, isPaused };
   };
   return { name: 'sdkClaude', format: 'ai-sdk', call };
@@ -120,7 +187,10 @@ function sdkToGpt(gpt: Gpt, dice: Dice): Route {
       return { id: 'resp_1', created_at: 1, model: 'gpt-5', output: gpt.answer(), usage: USAGE };
     });
     const openai = createOpenAI({ apiKey: 'none', fetch });
-    const step = await generate(request, dice, { model: openai('gpt-5'), tools: { find: FIND, web_search: openai.tools.webSearch() } });
+    const step = await generate(request, dice, {
+      model: openai('gpt-5'),
+      tools: { find: FIND, web_search: openai.tools.webSearch() },
+    });
     // The SDK's own next step would refer to stored items, which the stand-in does not keep.
     return { ...step, sent: [], verdict, isPaused: false };
   };
@@ -131,18 +201,37 @@ function answering(answer: (body: Fields) => Json): typeof fetch {
   return async (_, init) => Response.json(answer(JSON.parse(String(init?.body))));
 }
 
-async function generate(request: Request, dice: Dice, options: { readonly model: LanguageModel; readonly tools: object }): Promise<Pick<Step, 'answer' | 'results' | 'sent'>> {
+async function generate(
+  request: Request,
+  dice: Dice,
+  options: { readonly model: LanguageModel; readonly tools: object },
+): Promise<Pick<Step, 'answer' | 'results' | 'sent'>> {
   assertAiSdk(request);
-  const prompt = { messages: request.messages as unknown as ModelMessage[], ...(typeof request.system === 'string' ? { instructions: request.system } : {}) };
-  const { responseMessages } = await generateText({ model: options.model, tools: options.tools as ToolSet, ...prompt, maxRetries: 0 });
-  const content: Fields[] = JSON.parse(JSON.stringify(responseMessages[0]?.content ?? []));
-  const results = content.filter((part) => part['type'] === 'tool-call' && part['providerExecuted'] !== true).map(({ toolCallId = '' }) => {
-    const output = dice.chance(0.7) ? { type: 'text', value: dice.name('Result') } : { type: 'json', value: { found: dice.name('Result') } };
-    return { type: 'tool-result', toolCallId, toolName: 'find', output };
+  const prompt = {
+    messages: request.messages as unknown as ModelMessage[],
+    ...(typeof request.system === 'string' ? { instructions: request.system } : {}),
+  };
+  const { responseMessages } = await generateText({
+    model: options.model,
+    tools: options.tools as ToolSet,
+    ...prompt,
+    maxRetries: 0,
   });
+  const content: Fields[] = JSON.parse(JSON.stringify(responseMessages[0]?.content ?? []));
+  const results = content
+    .filter((part) => part['type'] === 'tool-call' && part['providerExecuted'] !== true)
+    .map(({ toolCallId = '' }) => {
+      const output = dice.chance(0.7)
+        ? { type: 'text', value: dice.name('Result') }
+        : { type: 'json', value: { found: dice.name('Result') } };
+      return { type: 'tool-result', toolCallId, toolName: 'find', output };
+    });
   return {
     answer: [{ role: 'assistant', parts: content }],
     results: results.map((result) => ({ role: 'tool', parts: [result] })),
-    sent: [{ role: 'assistant', content }, { role: 'tool', content: results }],
+    sent: [
+      { role: 'assistant', content },
+      { role: 'tool', content: results },
+    ],
   };
 }

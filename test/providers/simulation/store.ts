@@ -20,7 +20,14 @@ export interface StoredMessage extends Message {
   readonly seq?: number;
 }
 
-const WINDOW: WindowQuery = { budgetTokens: null, full: false, ifVersion: null, atVersion: null, provider: null, ifNoneMatch: null };
+const WINDOW: WindowQuery = {
+  budgetTokens: null,
+  full: false,
+  ifVersion: null,
+  atVersion: null,
+  provider: null,
+  ifNoneMatch: null,
+};
 
 /** Each part counts ten tokens. */
 export function newMessage({ role, parts, metadata = {} }: Message): NewMessage {
@@ -51,7 +58,16 @@ export class Store {
   /** Null removes the message. */
   edit(seq: number, content: Message | null): void {
     const replacement = content === null ? null : newMessage(content);
-    this.run({ type: 'edit', context: 'c', seq, idText: new Uint8Array(), message: replacement, ifVersion: -1, model: '', erase: false });
+    this.run({
+      type: 'edit',
+      context: 'c',
+      seq,
+      idText: new Uint8Array(),
+      message: replacement,
+      ifVersion: -1,
+      model: '',
+      erase: false,
+    });
   }
 
   rewind(toSeq: number): void {
@@ -60,7 +76,10 @@ export class Store {
 
   /** Goes on with the copy. */
   fork(atSeq: number | null = null): void {
-    const body = this.#read({ verb: 'copy', query: { to: 'c', atSeq, version: null, fromSeq: 1, metadata: null } });
+    const body = this.#read({
+      verb: 'copy',
+      query: { to: 'c', atSeq, version: null, fromSeq: 1, metadata: null },
+    });
     this.rows = new MemoryRows();
     this.run(decodeCommand(body) ?? assert.fail('no command'));
   }
@@ -80,11 +99,21 @@ export class Store {
   }
 
   log(): readonly Required<StoredMessage>[] {
-    return JSON.parse(this.#read({ verb: 'messages', query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1000 } }).toString()).messages;
+    return JSON.parse(
+      this.#read({
+        verb: 'messages',
+        query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1000 },
+      }).toString(),
+    ).messages;
   }
 
   omitted(provider: Provider): readonly Fields[] {
-    return JSON.parse(this.#read({ verb: 'explain', query: { ...WINDOW, provider, fromSeq: 1, limit: 1 } }).toString()).omitted;
+    return JSON.parse(
+      this.#read({
+        verb: 'explain',
+        query: { ...WINDOW, provider, fromSeq: 1, limit: 1 },
+      }).toString(),
+    ).omitted;
   }
 
   #read(verb: ReadVerb): Buffer {
