@@ -4,7 +4,7 @@ import { html } from 'htm/preact';
 import { useEffect } from 'preact/hooks';
 import { numberOf, Time, useLoaded, Waiting, type Html } from '../ui.ts';
 import { loadMessages } from './data.ts';
-import { reasonOf, ruleOf } from './list.ts';
+import { REASONS, reasonOf, ruleOf } from './list.ts';
 import type { Explained, Sent, Unsent } from './rows.ts';
 
 export interface WindowDetailProps {
@@ -50,6 +50,7 @@ function Stored({ id, version, explained }: { readonly id: string; readonly vers
 function sentenceOf({ state, rule, at_version: version, parts_taken: taken, tokens_shown: shown }: Explained): string {
   if (rule === null) return 'Sent as stored.';
   const by = ruleOf({ rule, version: version ?? 0 });
+  if (state === 'stripped' && taken.length === 0) return `Sent with ${numberOf(shown)} tokens: ${REASONS[rule]} (${by}).`;
   if (state === 'stripped') return `Sent with ${numberOf(shown)} tokens, without ${taken.length === 1 ? 'one part' : `${taken.length} parts`} (${by}).`;
   return `This message was ${reasonOf({ state, rule })} (${by}).`;
 }

@@ -10,16 +10,22 @@ const NARROW = matchMedia('(max-width: 640px)');
 /** Lines beyond the view, for the keyboard and fast scrolling. */
 const BEYOND = 20;
 
-const REASONS: Readonly<Record<Fold['rule'], string>> = {
+type Rule = NonNullable<Explained['rule']>;
+
+export const REASONS: Readonly<Record<Rule, string>> = {
   last_n: 'the window was full',
   skip_parts: 'only old tool calls, results or reasoning',
   late_result: 'the call of this result had left',
   bounds: 'the window reached a bound',
   compact: 'a compaction replaced the window',
   budget: 'no room in the budget',
+  cache_cost: 'a cut cost less than further growth',
+  cache_expired: 'the prompt cache had expired, so a cut was free',
+  mask: 'a note in place of the result',
+  max_result_tokens: 'head and tail of the result',
 };
 
-export function reasonOf({ state, rule }: { readonly state: Explained['state']; readonly rule: Fold['rule'] }): string {
+export function reasonOf({ state, rule }: { readonly state: Explained['state']; readonly rule: Rule }): string {
   return state === 'summarised' ? 'replaced by a summary' : `left out: ${REASONS[rule]}`;
 }
 
@@ -84,7 +90,9 @@ function Line({ row, edge, isSelected, onSelect, onOpen }: LineProps): Html {
 
 function sentCells({ seq, position, compaction, role, text, tokens, explained }: Sent): Html {
   const taken = explained?.parts_taken.length ?? 0;
-  const removed = taken === 0 ? '' : `${taken === 1 ? '1 part' : `${taken} parts`} removed: ${ruleOf({ rule: 'skip_parts', version: explained?.at_version ?? 0 })}`;
+  const rule = explained?.parts_shrunk?.[0]?.rule;
+  const shrunk = rule === undefined ? '' : `shortened: ${ruleOf({ rule, version: explained?.at_version ?? 0 })}`;
+  const removed = taken === 0 ? shrunk : `${taken === 1 ? '1 part' : `${taken} parts`} removed: ${ruleOf({ rule: 'skip_parts', version: explained?.at_version ?? 0 })}`;
   return html`
     <span class="place">${compaction === null ? numberOf(seq ?? position) : ''}</span>
     <span class="role">${role}</span>
@@ -102,6 +110,6 @@ function unsentCells({ explained: { seq, rule, at_version: version, token_count:
     <span class="tokens">${numberOf(tokens)}</span>`;
 }
 
-export function ruleOf({ rule, version }: { readonly rule: Fold['rule']; readonly version: number }): string {
+export function ruleOf({ rule, version }: { readonly rule: Rule; readonly version: number }): string {
   return rule === 'budget' ? rule : `${rule}, version ${numberOf(version)}`;
 }

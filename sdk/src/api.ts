@@ -58,6 +58,18 @@ export interface components {
                  * @default true
                  */
                 pin?: boolean;
+                /** The provider's prompt cache. The server then cuts when that costs least. */
+                cache?: ("anthropic" | "openai" | "gemini") | {
+                    /** Price of an uncached token, as a multiple of the input price. */
+                    write: number;
+                    /** Price of a cached token; at most `write`. */
+                    read: number;
+                    ttl_seconds: number;
+                    /** Longer prompts cost more for each token. */
+                    step_tokens?: number;
+                };
+                /** Longer tool results are shown by head and tail. */
+                max_result_tokens?: number;
             };
         } | {
             /** @enum {string} */
@@ -82,6 +94,22 @@ export interface components {
                  * @default true
                  */
                 pin?: boolean;
+                /** The provider's prompt cache. The server then cuts when that costs least. */
+                cache?: ("anthropic" | "openai" | "gemini") | {
+                    /** Price of an uncached token, as a multiple of the input price. */
+                    write: number;
+                    /** Price of a cached token; at most `write`. */
+                    read: number;
+                    ttl_seconds: number;
+                    /** Longer prompts cost more for each token. */
+                    step_tokens?: number;
+                };
+                /** Longer tool results are shown by head and tail. */
+                max_result_tokens?: number;
+                /** Old calls stay, and their results become a note. */
+                mask?: boolean;
+                /** Tools whose results are not masked. */
+                keep_tools?: string[];
             };
         } | {
             /** @enum {string} */
@@ -105,7 +133,7 @@ export interface components {
         Settings: {
             /** 8000 for a new context. */
             token_budget?: number;
-            /** 0.7 for a new context. */
+            /** 0.7 for a new context, 1 if its policy has `cache`. */
             trigger_ratio?: number;
             policy?: components["schemas"]["Policy"];
             metadata?: {
@@ -434,7 +462,7 @@ export interface components {
                 /** @enum {string} */
                 state: "in" | "stripped" | "dropped" | "summarised";
                 /** @enum {string|null} */
-                rule: "compact" | "last_n" | "skip_parts" | "late_result" | "bounds" | "budget" | null;
+                rule: "compact" | "last_n" | "skip_parts" | "late_result" | "bounds" | "budget" | "cache_cost" | "cache_expired" | "mask" | "max_result_tokens" | null;
                 /** Version at which the rule took effect. */
                 at_version: number | null;
                 token_count: number;
@@ -443,6 +471,14 @@ export interface components {
                     index: number;
                     type: string;
                     tokens: number;
+                }[];
+                /** Tool results that are shown shorter, with the tokens of their output. */
+                parts_shrunk?: {
+                    index: number;
+                    /** @enum {string} */
+                    rule: "mask" | "max_result_tokens";
+                    tokens: number;
+                    tokens_shown: number;
                 }[];
             }[];
             next_seq: number | null;
@@ -489,7 +525,7 @@ export interface components {
                 /** @enum {string} */
                 state: "dropped" | "summarised";
                 /** @enum {string} */
-                rule: "compact" | "last_n" | "skip_parts" | "late_result" | "bounds" | "budget";
+                rule: "compact" | "last_n" | "skip_parts" | "late_result" | "bounds" | "budget" | "cache_cost" | "cache_expired";
                 at_version: number;
             }[];
             /** With for=…: parts of the whole window that this format leaves out. `seq` is null in a replacement. */
@@ -504,7 +540,7 @@ export interface components {
         Compaction: {
             version: number;
             /** @enum {string} */
-            rule: "compact" | "last_n" | "skip_parts" | "late_result" | "bounds";
+            rule: "compact" | "last_n" | "skip_parts" | "late_result" | "bounds" | "cache_cost" | "cache_expired";
             config_revision: number;
             /**
              * RFC 3339, UTC, milliseconds.
@@ -887,7 +923,7 @@ export interface operations {
                     create?: boolean | {
                         /** 8000 for a new context. */
                         token_budget?: number;
-                        /** 0.7 for a new context. */
+                        /** 0.7 for a new context, 1 if its policy has `cache`. */
                         trigger_ratio?: number;
                         /**
                          * @example {
@@ -934,7 +970,7 @@ export interface operations {
                     create?: boolean | {
                         /** 8000 for a new context. */
                         token_budget?: number;
-                        /** 0.7 for a new context. */
+                        /** 0.7 for a new context, 1 if its policy has `cache`. */
                         trigger_ratio?: number;
                         /**
                          * @example {
@@ -1546,7 +1582,7 @@ export interface operations {
                     create?: boolean | {
                         /** 8000 for a new context. */
                         token_budget?: number;
-                        /** 0.7 for a new context. */
+                        /** 0.7 for a new context, 1 if its policy has `cache`. */
                         trigger_ratio?: number;
                         /**
                          * @example {
@@ -1593,7 +1629,7 @@ export interface operations {
                     create?: boolean | {
                         /** 8000 for a new context. */
                         token_budget?: number;
-                        /** 0.7 for a new context. */
+                        /** 0.7 for a new context, 1 if its policy has `cache`. */
                         trigger_ratio?: number;
                         /**
                          * @example {

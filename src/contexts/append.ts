@@ -3,9 +3,11 @@
  * policy runs once, after the whole append, and only when it is due.
  */
 import { compactionDue, needsCompaction } from './budget.ts';
+import { paceAfter } from './cache-cuts.ts';
+import type { EarlyCut } from './cache-cuts.ts';
 import { equalBytes, textOf } from './codec.ts';
 import type { CommandOf } from './commands.ts';
-import { cutWindow, isFull, removeLateResults } from './cut-window.ts';
+import { cutWindow, isFull, needsTexts, removeLateResults } from './cut-window.ts';
 import type { CutWindow } from './cut-window.ts';
 import type { ContextHeader } from './context-record.ts';
 import { afterStep, removeMessage, replaceMessage, rewind, versionWith } from './edit-messages.ts';
@@ -21,6 +23,7 @@ import { Removals } from './past-messages.ts';
 import { HotRows } from './restore-messages.ts';
 import { withRange } from './seq-ranges.ts';
 import type { SeqRanges } from './seq-ranges.ts';
+import { shrunkResults, tokensShownOf } from './shrink-results.ts';
 import type { Write } from './tables.ts';
 import { CallTracker } from './tool-calls.ts';
 import { encodeCut } from './window-history.ts';
@@ -174,7 +177,10 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   if (hasIds && indexedSeq(lastSeq) > indexedSeq(header.lastSeq)) writes.push(...idsOf(rows, context).added(rows, context, messages.map(({ idText }) => idText)));
 
   const grown = growth.window();
-  const cut = cutIfDue(target, { growth, grown, writes, version, lastSeq });
+  const paced = paceAfter(config, header, { messages: answered?.messages ?? messages, stampMs, tokensBefore: header.window.tokens, tokens: grown.tokens });
+  // An upsert that changes nothing makes no version, so it must not change the window.
+  const early = version === before.version ? null : (paced?.cut ?? null);
+  const cut = cutIfDue(target, { growth, grown, writes, version, lastSeq, early });
   const window = cut?.window ?? grown;
   if (cut !== null && !sameWindow(grown, window)) {
     const moved = window.firstSeq > grown.firstSeq;
@@ -200,6 +206,8 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   const result = { firstSeq: header.lastSeq + 1, firstVersion: answered?.firstVersion ?? header.version + 1, tokens: (answered?.messages ?? messages).map(({ tokens }) => tokens) };
   const ring = idempotency === null ? {} : rememberAnswer(target, idempotency.key, { digest: idempotency.digest, ...result, seqs, versions }, writes);
   const next = { ...header, version, lastSeq, hasIds, leadingSeq: growth.leadingSeq, updatedAt: stampMs, window, cutCount, ...ring };
+  if (paced !== null) next.pace = { ...paced.pace, pinnedTokens: cut?.pinnedTokens ?? paced.pace.pinnedTokens };
+  else if (next.pace !== undefined) delete next.pace;
   events.push(windowEvent(context, next, config, needsCompaction(config, before.window.tokens, before)));
   return { reply: { ok: true, type: 'append', ...result, replayed: false, ...(seqs.length === 0 ? {} : { seqs, versions }) }, events, writes, header: next, config: null };
 }
@@ -210,15 +218,17 @@ interface Grown {
   readonly writes: readonly Write[];
   readonly version: number;
   readonly lastSeq: number;
+  readonly early: EarlyCut | null;
 }
 
 /** Runs the policy and removes late results; null where the window only grows. */
-function cutIfDue({ rows, context, header, config }: Target, { growth, grown, writes, version, lastSeq }: Grown): CutWindow | null {
+function cutIfDue({ rows, context, header, config }: Target, { growth, grown, writes, version, lastSeq, early }: Grown): CutWindow | null {
   const { late, doubtful, leadingSeq } = growth;
-  const mustShorten = isFull(grown);
+  const hasNewLimit = (grown.shrink?.resultTokensMax ?? 0) !== (config.policy.savings?.resultTokensMax ?? 0);
+  const mustShorten = isFull(grown) || hasNewLimit || early !== null;
   if (late.length === 0 && doubtful.length === 0 && !mustShorten && !compactionDue(config, grown, header)) return null;
-  const source = new RowSource(withWrites(rows, writes), context, { heads: rows.heads?.(context) });
-  const input = { source, config, window: grown, lastSeq, leadingSeq, version, late, cost: header };
+  const source = new RowSource(withWrites(rows, writes), context, { heads: needsTexts(config, grown) ? undefined : rows.heads?.(context) });
+  const input = { source, config, window: grown, lastSeq, leadingSeq, version, late, cost: header, early };
   if (mustShorten || config.policy.strategy !== 'manual') return cutWindow(input);
   const cut = removeLateResults({ ...input, doubtful, lastSeqBefore: header.lastSeq });
   return isFull(cut.window) ? cutWindow(input) : cut;
@@ -259,7 +269,8 @@ class WindowGrowth {
       this.late.push(seq);
     }
     if (calls.some((call) => call > 0 && call < this.#strippedBefore)) this.doubtful.push(seq);
-    this.tokens += message.tokens;
+    const { shrink } = this.#window;
+    this.tokens += shrink === undefined ? message.tokens : tokensShownOf(message, shrunkResults(message, shrink.resultTokensMax));
     this.count++;
   }
 

@@ -2,7 +2,7 @@
  * Token budget of a window: what it costs at the provider, when compaction is due, and the size it is cut to. The few
  * operations on ratios are those of IEEE 754, so every replica computes the same.
  */
-import { BOOL, DOUBLE, list, oneOf, record, STRING, UINT } from './codec.ts';
+import { BOOL, DOUBLE, list, nullable, oneOf, record, STRING, UINT, withOptional } from './codec.ts';
 import type { ValueOf } from './codec.ts';
 import { KIND_UNITS_MAX } from './message.ts';
 
@@ -94,8 +94,32 @@ function median(values: readonly number[]): number {
 
 export type Strategy = 'last_n' | 'skip_parts' | 'manual';
 
-/** A complete policy; the edge fills in defaults. */
-export const POLICY = record({
+/** A provider's prompt cache (cache-cuts.ts). */
+const CACHE_PRICES = record({
+  /** Of the preset; '' for the client's own numbers. */
+  name: STRING,
+  /** Multiples of the input price. */
+  write: DOUBLE,
+  read: DOUBLE,
+  ttlSeconds: UINT,
+  /** Longer prompts have a higher price; 0: none do. */
+  stepTokens: UINT,
+});
+export interface CachePrices extends ValueOf<typeof CACHE_PRICES> {}
+
+const SAVINGS = record({
+  cache: nullable(CACHE_PRICES),
+  /** See shrink-results.ts. 0: no limit. */
+  resultTokensMax: UINT,
+  mask: BOOL,
+  keepTools: list(STRING),
+});
+export interface Savings extends ValueOf<typeof SAVINGS> {}
+/** The command format that a policy with savings needs. */
+export const SAVINGS_FORMAT = 3;
+export const KEEP_TOOLS_MAX = 64;
+
+const BASE_POLICY = record({
   strategy: oneOf<Strategy>('last_n', 'skip_parts', 'manual'),
   /** Messages beyond which compaction is due; ignored by manual. */
   limit: UINT,
@@ -106,6 +130,8 @@ export const POLICY = record({
   /** Keep leading system messages and a compaction's replacement until everything else is gone. */
   pin: BOOL,
 });
+/** A complete policy; the edge fills in defaults. */
+export const POLICY = withOptional(BASE_POLICY, 'savings', SAVINGS);
 export interface Policy extends ValueOf<typeof POLICY> {}
 
 /** A cut reads the whole window in one step, so its length is bounded. */
@@ -116,7 +142,8 @@ export const DEFAULT_POLICY: Policy = { strategy: 'last_n', limit: 400, skipKind
 /** For a `skip_parts` policy without `skip_kinds`. */
 export const DEFAULT_SKIP_KINDS: readonly string[] = ['tool', 'reasoning'];
 
-export function validPolicy({ strategy, limit, skipKinds, targetRatio }: Policy): boolean {
+export function validPolicy({ strategy, limit, skipKinds, targetRatio, savings }: Policy): boolean {
+  if (savings !== undefined && (strategy === 'manual' || savings.keepTools.length > KEEP_TOOLS_MAX)) return false;
   if (!isRatio(targetRatio) || skipKinds.length > SKIP_KINDS_MAX) return false;
   if (skipKinds.some((kind) => kind === '' || kind.length > KIND_UNITS_MAX)) return false;
   return strategy === 'manual' || isWithin(limit, 1, POLICY_LIMIT_MAX);
@@ -144,9 +171,16 @@ export interface Size {
   readonly count: number;
 }
 
+/** A price step bounds the window if it is at least this multiple of the target. */
+const STEP_ROOM_MIN = 1.1;
+
 /** Counted tokens above which compaction is due. */
 export function triggerTokens(limits: Limits, cost: Cost): number {
-  return countedBudget(limits.tokenBudget * limits.triggerRatio, cost);
+  const { tokenBudget, triggerRatio, policy } = limits;
+  const step = policy.savings?.cache?.stepTokens ?? 0;
+  // Close above the target, frequent cuts would cost more than the higher price.
+  const ceiling = step >= tokenBudget * policy.targetRatio * STEP_ROOM_MIN ? step : Number.POSITIVE_INFINITY;
+  return countedBudget(Math.min(tokenBudget * triggerRatio, ceiling), cost);
 }
 
 /** `needs_compaction` of a window of `tokens` counted tokens. */

@@ -163,6 +163,14 @@ export class Reader {
     return value;
   }
 
+  /** Reads `expected` if it comes next. */
+  skip(expected: Uint8Array): boolean {
+    if (this.at + expected.length > this.#end) return false;
+    for (let i = 0; i < expected.length; i++) if (this.#bytes[this.at + i] !== expected[i]) return false;
+    this.at += expected.length;
+    return true;
+  }
+
   uint(): number {
     const first = this.byte();
     if (first < 0x80) return first;
@@ -391,6 +399,30 @@ export function partial<F extends Fields>(fields: F): Codec<Partial<ValuesOf<F>>
     },
   };
 }
+
+/**
+ * `base` with an optional field, and the same bytes without it. The field stands in front, behind two bytes that no integer
+ * begins with: the first field of `base` must be a UINT or a oneOf.
+ */
+export function withOptional<T extends object, const Name extends string, V>(base: Codec<T>, name: Name, field: Codec<V>): Codec<T & { readonly [K in Name]?: V }> {
+  return {
+    write(writer, value) {
+      const optional = (value as { readonly [K in Name]?: V })[name];
+      if (optional !== undefined) {
+        writer.raw(OPTIONAL_MARK);
+        field.write(writer, optional);
+      }
+      base.write(writer, value);
+    },
+    read(reader) {
+      if (!reader.skip(OPTIONAL_MARK)) return base.read(reader);
+      const optional = field.read(reader);
+      return { ...base.read(reader), [name]: optional };
+    },
+  };
+}
+
+const OPTIONAL_MARK = new Uint8Array([0x80, 0]);
 
 const FORMAT = 1;
 /** Most rows are shorter; a longer one moves while it is written. */

@@ -4,7 +4,7 @@
  */
 import { heldByOther, isLost } from './claims.ts';
 import type { CommandOf } from './commands.ts';
-import { cutWindow } from './cut-window.ts';
+import { cutWindow, needsTexts } from './cut-window.ts';
 import type { CutWindow } from './cut-window.ts';
 import { encodeMessageRow, replacementKey, rowLinks, validMessages } from './message.ts';
 import type { NewMessage } from './message.ts';
@@ -41,7 +41,7 @@ function replaceWindow(target: Target, replacement: readonly NewMessage[], keepF
   const { window: before, configRevision, lastSeq } = header;
   const version = header.version + 1;
   const writes = replacementWrites(target, replacement);
-  const source = new RowSource(withWrites(rows, writes), context, { heads: rows.heads?.(context) });
+  const source = new RowSource(withWrites(rows, writes), context, { heads: needsTexts(config, before) ? undefined : rows.heads?.(context) });
   const { window, late } = replacedWindow(target, source, keepFrom, replacement.length);
 
   const toSeq = Math.min(window.firstSeq, window.pinned[0] ?? window.firstSeq) - 1;
@@ -84,6 +84,7 @@ function replacedWindow({ header, config }: Target, source: RowSource, keepFrom:
   const version = header.version + 1;
   const { from, torn } = wholeUnitsFrom(source, old, lastSeq, keepFrom);
   const window: WindowState = {
+    ...old,
     replacementVersion: replacementCount === 0 ? 0 : version,
     replacementCount,
     replacementFirst: 0,

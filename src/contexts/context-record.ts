@@ -3,8 +3,9 @@
  * new setting or header field is a field here, with its default and its bounds.
  */
 import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
+import { PACE } from './cache-cuts.ts';
 import { CLAIM } from './claims.ts';
-import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL } from './codec.ts';
+import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional } from './codec.ts';
 import type { ValueOf } from './codec.ts';
 import { EMPTY_WINDOW, WINDOW_STATE } from './window-state.ts';
 
@@ -62,7 +63,7 @@ const LISTED = {
   createdAt: UINT,
   updatedAt: UINT,
 };
-const HEADER = record({
+const BASE_HEADER = record({
   ...LISTED,
   version: UINT,
   configRevision: UINT,
@@ -108,10 +109,12 @@ const HEADER = record({
   clearedVersion: UINT,
   forkedFrom: nullable(FORKED_FROM),
 });
+/** `pace`: only under a policy with `cache`. */
+const HEADER = withOptional(BASE_HEADER, 'pace', PACE);
 export interface ContextHeader extends ValueOf<typeof HEADER> {}
 export const { encode: encodeHeader, decode: decodeHeader } = row(HEADER);
 export type ListedHeader = Pick<ContextHeader, keyof typeof LISTED>;
-export const decodeListedHeader = rowStart(record(LISTED));
+export const decodeListedHeader = rowStart<ListedHeader>(withOptional(record(LISTED), 'pace', PACE));
 
 /** Whether readers find the context. */
 export function isVisible(header: ContextHeader | undefined): header is ContextHeader & { readonly status: ContextStatus } {

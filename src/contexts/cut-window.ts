@@ -4,16 +4,19 @@
  */
 import { AS_COUNTED, compactionDue, cutTarget, keptMax } from './budget.ts';
 import type { Cost } from './budget.ts';
+import { dropAbove } from './cache-cuts.ts';
+import type { EarlyCut } from './cache-cuts.ts';
 import type { ContextConfig } from './context-record.ts';
 import { REPLACEMENT_SPAN } from './message.ts';
 import { PartialWindow } from './partial-window.ts';
 import { forEachSeq, gaps, lastOf, within, withRange } from './seq-ranges.ts';
 import type { SeqRanges } from './seq-ranges.ts';
-import { addRun, isHiddenAlone, strip } from './skip-parts.ts';
+import { maskBoundary, namesTools } from './shrink-results.ts';
+import { addRun, isHiddenAlone, show } from './skip-parts.ts';
 import type { CutKind } from './window-history.ts';
 import { readWindow, UnitSet } from './window-items.ts';
 import type { RowSource, WindowItem } from './window-items.ts';
-import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX } from './window-state.ts';
+import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withShrink } from './window-state.ts';
 import type { Stripped, WindowState } from './window-state.ts';
 
 /** Most messages and ranges that a WindowState lists one by one. */
@@ -22,6 +25,8 @@ export const LISTED_MAX = 2048;
 const PINNED_INSTEAD = 128;
 /** A longer unit is no longer kept whole when it is all that is left of a window over its limits. */
 const UNIT_MESSAGES_MAX = 1024;
+/** Shrunk results count few tokens, but every cut and answer reads all their bytes. */
+const SHRUNK_BYTES_MAX = 16 * 1024 * 1024;
 
 /** Whether the window lists too much: it must be cut shorter. */
 export function isFull({ pinned, excluded }: WindowState): boolean {
@@ -40,6 +45,13 @@ export interface CutInput {
   /** Late results joined to messages still in the window, which must leave with them. */
   readonly late: readonly number[];
   readonly cost: Cost;
+  /** Made even if the policy is not due. */
+  readonly early?: EarlyCut | null;
+}
+
+/** Whether a cut must read the texts of messages, not only their heads. */
+export function needsTexts({ policy: { savings } }: ContextConfig, window: WindowState): boolean {
+  return window.shrink !== undefined || (savings !== undefined && (savings.mask || savings.resultTokensMax > 0));
 }
 
 export interface CutWindow {
@@ -47,29 +59,33 @@ export interface CutWindow {
   readonly kind: CutKind;
   /** Seqs that left because of a late result, ascending. */
   readonly late: readonly number[];
+  readonly pinnedTokens?: number;
 }
 
 /** The window after the policy, if it is due. Reads every message of the window, and computes the sums from the rows. */
 export function cutWindow(input: CutInput): CutWindow {
-  const { config, version, lastSeq, leadingSeq, cost } = input;
+  const { config, version, lastSeq, leadingSeq, cost, early = null } = input;
   const { policy } = config;
-  const { items, window, clipped } = read(input);
-  strip(items, window.stripped, leadingSeq);
+  const { items, window: stored, clipped } = read(input);
+  show(items, stored, leadingSeq);
+  const shown = items.map(({ kept, shrunk }) => ({ kept, shrunk }));
+  let window = withShrink(stored, { resultTokensMax: policy.savings?.resultTokensMax ?? 0 });
+  if (window.shrink?.resultTokensMax !== stored.shrink?.resultTokensMax) show(items, window, leadingSeq);
   const late = removeJoined(items, input.late);
   const pinnedThrough = policy.pin ? leadingSeq : -1;
 
   let units = new UnitSet(items, pinnedThrough);
-  let runs = window.stripped;
-  let changed = late.length > 0 || clipped;
   const due = compactionDue(config, units, cost);
-  if (due && policy.strategy === 'skip_parts') {
-    const shown = items.map((item) => item.kept);
-    const before = units.turnStart > 0 ? units.turnStart : Math.max(0, items[units.newest]?.place ?? 0);
-    runs = addRun({ before, through: lastSeq, kinds: policy.skipKinds }, runs, items, leadingSeq);
-    if (items.some((item, index) => item.kept?.length !== shown[index]?.length)) changed = true;
+  if ((due || early !== null) && policy.strategy === 'skip_parts') {
+    window = skipParts(input, window, units);
     units = new UnitSet(items, pinnedThrough);
   }
-  if (due) {
+  const runs = window.stripped;
+  let changed = late.length > 0 || clipped || items.some((item, index) => !isShownAlike(item, shown[index] ?? item));
+  const hasCache = policy.savings?.cache != null;
+  // A window that changes anyway is cut at no further price.
+  if (hasCache && (due || early !== null)) dropAbove(units, cutTarget(config, cost).tokens, due || changed ? null : early);
+  if (hasCache ? compactionDue(config, units, cost) : due) {
     // Without `pin` the opening goes first, but not where the window is due only by what was reported.
     if (!policy.pin && !compactionDue(config, units, AS_COUNTED)) units = new UnitSet(items, leadingSeq);
     units.dropTo(cutTarget(config, cost), keptMax(config, cost));
@@ -79,11 +95,14 @@ export function cutWindow(input: CutInput): CutWindow {
   const describe = (): WindowState => describeWindow({ items, units, window, lastSeq, spanMax, runs });
   let bounded = clipped;
   let next = describe();
-  while (isFull(next) && units.dropOlderHalf()) {
+  while ((isFull(next) || shrunkBytes(units) > SHRUNK_BYTES_MAX) && units.dropOlderHalf()) {
     bounded = true;
     next = describe();
   }
   if (items.some((item) => !item.hidden && !units.keeps(item))) changed = true;
+  let otherKind: CutKind = late.length > 0 ? 'late_result' : 'recount';
+  if (early !== null && changed) otherKind = early.kind;
+  if (bounded) otherKind = 'bounds';
   const lowest = next.pinned[0] ?? next.firstSeq;
   return {
     window: {
@@ -91,9 +110,35 @@ export function cutWindow(input: CutInput): CutWindow {
       stripped: runs.some((run) => run.before <= lowest) ? runs.filter((run) => run.before > lowest) : runs,
       stableSinceVersion: changed ? version : window.stableSinceVersion,
     },
-    kind: due && policy.strategy !== 'manual' ? policy.strategy : bounded ? 'bounds' : late.length > 0 ? 'late_result' : 'recount',
+    kind: due && policy.strategy !== 'manual' ? policy.strategy : otherKind,
     late,
+    pinnedTokens: units.pinnedTokens,
   };
+}
+
+/** The window after one more run of skip_parts; the items are shown by it. */
+function skipParts({ config, cost, lastSeq, leadingSeq }: CutInput, window: WindowState, units: UnitSet): WindowState {
+  const { items } = units;
+  const { skipKinds, savings } = config.policy;
+  const before = units.turnStart > 0 ? units.turnStart : Math.max(0, items[units.newest]?.place ?? 0);
+  let next = window;
+  let kinds = skipKinds;
+  if (savings?.mask === true) {
+    const maskedBefore = Math.max(window.shrink?.maskedBefore ?? 0, maskBoundary(units, cutTarget(config, cost).tokens));
+    next = withShrink(window, { maskedBefore, keepTools: savings.keepTools });
+    kinds = skipKinds.filter((kind) => !namesTools(kind));
+  }
+  next = { ...next, stripped: addRun({ before, through: lastSeq, kinds }, window.stripped, items, leadingSeq) };
+  if (next.shrink !== undefined) show(items, next, leadingSeq);
+  return next;
+}
+
+function isShownAlike(a: WindowItem, b: Pick<WindowItem, 'kept' | 'shrunk'>): boolean {
+  return a.kept?.length === b.kept?.length && (a.shrunk === b.shrunk || JSON.stringify(a.shrunk) === JSON.stringify(b.shrunk));
+}
+
+function shrunkBytes(units: UnitSet): number {
+  return units.items.reduce((sum, item) => (item.shrunk.length > 0 && units.keeps(item) ? sum + item.row.bytes.length : sum), 0);
 }
 
 export interface LateResultsInput extends CutInput {
@@ -113,7 +158,7 @@ export function removeLateResults(input: LateResultsInput): CutWindow {
   for (const seq of [...late, ...doubtful]) partial.add(seq);
   partial.completeUnits();
   const items = partial.items();
-  strip(items, window.stripped, leadingSeq);
+  show(items, window, leadingSeq);
   const removed = removeJoined(items, late);
 
   const shown = new Set(items.filter((item) => !item.hidden && !item.gone).map(({ unit }) => unit));

@@ -11,6 +11,7 @@ import type { MessageRow } from './message.ts';
 import { unmarked } from './part-marks.ts';
 import { messageAt, Removals } from './past-messages.ts';
 import { countOf, holds, minus, rangesOf, within } from './seq-ranges.ts';
+import type { ShrunkResult } from './shrink-results.ts';
 import type { Rows } from './tables.ts';
 import { Cuts } from './window-history.ts';
 import type { CutKind, CutRecord, WindowView } from './window-history.ts';
@@ -27,11 +28,11 @@ export interface ExplainQuery extends ProjectionQuery {
   readonly fold?: boolean;
 }
 
-/** stripped: shown without some of its parts. summarised: not shown, and a replacement stands for it. */
+/** stripped: shown without some of its parts, or with shrunk results. summarised: not shown, and a replacement stands for it. */
 export type MessageState = 'in' | 'stripped' | 'dropped' | 'summarised';
 
 /** Reason why a message is not shown, or not whole. `budget`: this answer left it out; the stored window still holds it. */
-export type MessageRule = Exclude<CutKind, 'recount'> | 'budget';
+export type MessageRule = Exclude<CutKind, 'recount'> | 'budget' | ShrunkResult['rule'];
 
 export interface PartTaken {
   readonly index: number;
@@ -52,6 +53,7 @@ export interface ExplainedMessage {
   readonly tokensShown: number;
   /** Parts that skip_parts took out of it, while it is in the window. */
   readonly partsTaken: readonly PartTaken[];
+  readonly partsShrunk?: readonly ShrunkResult[];
 }
 
 /** Messages that are not shown, for the same reason. */
@@ -180,6 +182,11 @@ function explained({ seq, row, item, chosen, past, view }: MessageInput): Explai
   if (item === undefined || !chosen.units.keeps(item)) {
     return { ...base, state: 'dropped', rule: 'budget', atVersion: view.version, tokensShown: 0, partsTaken };
   }
+  const [shrunk] = item.shrunk;
+  if (shrunk !== undefined) {
+    const cause = kept === null ? { rule: shrunk.rule, atVersion: past.shrunkAt(seq, row, shrunk) } : { rule: 'skip_parts' as const, atVersion: strippedAt };
+    return { ...base, state: 'stripped', ...cause, tokensShown: item.tokens, partsTaken, partsShrunk: item.shrunk };
+  }
   if (kept !== null) return { ...base, state: 'stripped', rule: 'skip_parts', atVersion: strippedAt, tokensShown: item.tokens, partsTaken };
   return { ...base, state: 'in', rule: null, atVersion: 0, tokensShown: item.tokens, partsTaken };
 }
@@ -246,6 +253,17 @@ class PastCuts {
     const from = Math.min(seq, ...rowLinks(row).flatMap(({ target }) => (target > 0 ? [target] : [])));
     const number = this.#cuts.first((_, at) => this.#after(at).stripped.some((run) => run.before > from), last);
     return Math.max(row.version, number > last ? 0 : (this.#cuts.at(number)?.version ?? 0));
+  }
+
+  /** The version since which the rule has reached the message. Walks back over the cuts that the message has stayed through. */
+  shrunkAt(seq: number, row: MessageRow, { rule, tokens }: ShrunkResult): number {
+    const since = row.edit?.version ?? row.version;
+    for (let number = this.#last; ; number--) {
+      const cut = this.#cuts.at(number);
+      if (cut === null || cut.version <= since) return since;
+      const { maskedBefore = 0, resultTokensMax = 0 } = cut.before.shrink ?? {};
+      if (rule === 'mask' ? maskedBefore <= seq : resultTokensMax === 0 || resultTokensMax >= tokens) return cut.version;
+    }
   }
 
   /** The window after a cut. Its growth until the next one makes no difference to older messages. */

@@ -6,6 +6,7 @@ import { countedBudget, needsCompaction, usedTokens } from './budget.ts';
 import { REPLACEMENT_SPAN } from './message.ts';
 import type { MessageRow } from './message.ts';
 import { readWithin } from './partial-window.ts';
+import type { ShrunkResult } from './shrink-results.ts';
 import type { Rows } from './tables.ts';
 import { decodeCompaction } from './window-history.ts';
 import type { WindowView } from './window-history.ts';
@@ -29,6 +30,8 @@ export interface ProjectionElement {
   readonly row: MessageRow;
   /** Indices of the parts to show; null: all, verbatim. */
   readonly kept: readonly number[] | null;
+  /** Tool results to show shorter. */
+  readonly shrunk?: readonly ShrunkResult[];
   /** Counted tokens as shown. */
   readonly tokens: number;
 }
@@ -109,8 +112,8 @@ export function projectView(rows: Rows, context: string, view: WindowView, query
   };
 }
 
-function elementOf({ place, row, kept, tokens }: WindowItem): ProjectionElement {
-  if (place > 0) return { source: 'message', seq: place, position: 0, row, kept, tokens };
+function elementOf({ place, row, kept, shrunk, tokens }: WindowItem): ProjectionElement {
+  if (place > 0) return { source: 'message', seq: place, position: 0, row, kept, shrunk, tokens };
   return { source: 'replacement', seq: 0, position: -place % REPLACEMENT_SPAN, row, kept, tokens };
 }
 

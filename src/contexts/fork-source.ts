@@ -11,7 +11,7 @@ import type { SeqRanges } from './seq-ranges.ts';
 import type { Rows } from './tables.ts';
 import type { WindowRead } from './window-changes.ts';
 import { Cuts, windowNow } from './window-history.ts';
-import { EMPTY_WINDOW } from './window-state.ts';
+import { EMPTY_WINDOW, withShrink, withWholeParts } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
 
 /** Rows in one command: it ends before the message that would exceed it, but holds at least one. */
@@ -92,7 +92,7 @@ function windowsOfCopy({ rows, id, header, config }: ForkSource, { seq, current,
   };
   const window = windowUpTo({ rows, context: id, header, config, stampMs: header.updatedAt }, seq);
   const log = readOf({ ...EMPTY_WINDOW, excluded: gaps(current, 1, header.lastSeq + 1) }, true);
-  const live = readOf({ ...window, stripped: [] }, true);
+  const live = readOf(withWholeParts(window), true);
   const { firstSeq, stableSinceVersion } = renumbered(window, current, seq);
   const compactions = stableSinceVersion > 0 ? 1 : 0;
   const last = { read: readOf(window, false), version: countOf(current) + compactions };
@@ -131,8 +131,9 @@ function renumbered(window: WindowState, current: SeqRanges, lastSeq: number): W
   let excluded: SeqRanges = [];
   for (let i = 0; i < window.excluded.length; i += 2) excluded = withRange(excluded, first(window.excluded[i] ?? 0), first(window.excluded[i + 1] ?? 0));
   const hasReplacement = window.replacementVersion > 0;
+  const maskedBefore = window.shrink?.maskedBefore ?? 0;
   return {
-    ...window,
+    ...withShrink(window, { maskedBefore: maskedBefore === 0 ? 0 : first(maskedBefore) }),
     // The compaction follows the messages that are not in the window.
     replacementVersion: hasReplacement ? firstSeq : 0,
     replacementCount: hasReplacement ? window.replacementCount : 0,

@@ -21,7 +21,7 @@ import { CallTracker } from './tool-calls.ts';
 import { encodeCompaction, encodeCut } from './window-history.ts';
 import type { CutRecord } from './window-history.ts';
 import { readWindow, RowSource, withWrites } from './window-items.ts';
-import { EMPTY_WINDOW, inWindow, liveRanges, replacementPlaces, SPAN_MAX } from './window-state.ts';
+import { EMPTY_WINDOW, inWindow, liveRanges, replacementPlaces, SPAN_MAX, withWholeParts } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
 
 /** Whether anything has left the window, so that the copy begins with a compaction. */
@@ -172,14 +172,14 @@ class Copying {
   /** Computes the sums of a window that skip_parts has shortened: they depend on all its messages. */
   #strip(): void {
     const { window, lastSeq, leadingSeq, version } = this.#header;
-    if (window.stripped.length === 0) return;
-    const before = { ...window, stripped: [] };
+    if (window.stripped.length === 0 && window.shrink === undefined) return;
+    const before = withWholeParts(window);
     this.#header = { ...this.#header, window: before };
     // Only a manual window is longer. It keeps the parts that a former policy had removed.
     if (countOf(liveRanges(window, lastSeq)) > 2 * SPAN_MAX) return;
     const { tokens, count } = sumsOf(readWindow(this.#source, window, lastSeq), window, leadingSeq);
     this.#header = { ...this.#header, window: { ...window, tokens, count, stableSinceVersion: version } };
-    this.#addCut({ kind: 'skip_parts', version, stampMs: this.#target.stampMs, fromSeq: 0, toSeq: 0, replacementCount: 0, countAfter: count, tokensAfter: tokens, before });
+    this.#addCut({ kind: window.stripped.length === 0 ? 'recount' : 'skip_parts', version, stampMs: this.#target.stampMs, fromSeq: 0, toSeq: 0, replacementCount: 0, countAfter: count, tokensAfter: tokens, before });
   }
 
   #addCut(cut: Omit<CutRecord, 'configRevision' | 'lastSeq' | 'leadingSeq' | 'late'>): void {

@@ -4,7 +4,7 @@
  */
 import type { Place } from './message.ts';
 import { countOf, forEachSeq, gaps, startOf } from './seq-ranges.ts';
-import { strip } from './skip-parts.ts';
+import { show } from './skip-parts.ts';
 import { isDistant, NEAR_MESSAGES } from './tool-calls.ts';
 import { joinUnits, readWindow, UnitSet, WindowItem } from './window-items.ts';
 import type { RowSource } from './window-items.ts';
@@ -143,7 +143,7 @@ export function readWithin(input: BudgetInput): UnitSet {
 }
 
 function unitsOf({ window, leadingSeq, pin }: BudgetInput, items: readonly WindowItem[]): UnitSet {
-  strip(items, window.stripped, leadingSeq);
+  show(items, window, leadingSeq);
   return new UnitSet(items, pin ? leadingSeq : -1);
 }
 

@@ -5,6 +5,7 @@
  */
 import { PartRole, rowParts } from './message.ts';
 import type { PartInfo, Place } from './message.ts';
+import { NONE_SHRUNK, shrinkItems } from './shrink-results.ts';
 import type { WindowItem } from './window-items.ts';
 import type { Stripped, WindowState } from './window-state.ts';
 
@@ -28,14 +29,21 @@ interface Pair {
   readonly callPart: number;
 }
 
+/** Sets how the window shows each item: its parts, its shrunk results and its tokens. */
+export function show(items: readonly WindowItem[], { stripped, shrink }: Pick<WindowState, 'stripped' | 'shrink'>, leadingSeq: number): void {
+  strip(items, stripped, leadingSeq);
+  if (shrink !== undefined) shrinkItems(items, shrink);
+}
+
 /**
  * Applies `runs` in order: sets which parts of each item are shown, and its tokens. Leading system messages and a
  * replacement are never stripped.
  */
-export function strip(items: readonly WindowItem[], runs: readonly Stripped[], leadingSeq: number): void {
+function strip(items: readonly WindowItem[], runs: readonly Stripped[], leadingSeq: number): void {
   for (const item of items) {
     item.tokens = item.row.tokens;
     item.kept = null;
+    item.shrunk = NONE_SHRUNK;
     item.hidden = false;
   }
   if (runs.length === 0) return;
@@ -54,9 +62,9 @@ export function strip(items: readonly WindowItem[], runs: readonly Stripped[], l
   }
 }
 
-/** Sums of a window's items after `strip`. */
-export function sumsOf(items: readonly WindowItem[], { stripped }: Pick<WindowState, 'stripped'>, leadingSeq: number): Pick<WindowState, 'tokens' | 'count'> {
-  strip(items, stripped, leadingSeq);
+/** Sums of a window's items after `show`. */
+export function sumsOf(items: readonly WindowItem[], window: WindowState, leadingSeq: number): Pick<WindowState, 'tokens' | 'count'> {
+  show(items, window, leadingSeq);
   return { tokens: items.reduce((sum, { tokens }) => sum + tokens, 0), count: items.filter(({ hidden }) => !hidden).length };
 }
 

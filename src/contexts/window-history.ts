@@ -53,9 +53,9 @@ export function revisionAt(rows: Rows, context: string, version: number): Revisi
 /**
  * Cause of a cut: a client's `compact`; the policy, named by its strategy; a late result, which leaves with the messages it is
  * joined to; a bound of WindowState. `recount` took nothing out, but the sums had to be computed again. Changes to earlier
- * messages are cuts too, also of messages outside the window: replaced, removed, rewound.
+ * messages are cuts too, also of messages outside the window: replaced, removed, rewound. `cache_…`: see cache-cuts.ts.
  */
-export type CutKind = 'compact' | 'last_n' | 'skip_parts' | 'late_result' | 'bounds' | 'recount' | EditKind;
+export type CutKind = 'compact' | 'last_n' | 'skip_parts' | 'late_result' | 'bounds' | 'recount' | EditKind | 'cache_cost' | 'cache_expired';
 export type EditKind = 'replaced' | 'removed' | 'rewound';
 const EDIT_KINDS: readonly CutKind[] = ['replaced', 'removed', 'rewound'];
 
@@ -64,7 +64,7 @@ export function isEdit(kind: CutKind): kind is EditKind {
 }
 
 const CUT = record({
-  kind: oneOf<CutKind>('compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'recount', 'replaced', 'removed', 'rewound'),
+  kind: oneOf<CutKind>('compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'recount', 'replaced', 'removed', 'rewound', 'cache_cost', 'cache_expired'),
   /** Of the context after the command that cut. */
   version: UINT,
   stampMs: UINT,

@@ -8,6 +8,7 @@ import { decodeMessageHead, decodeMessageRow, rowLinks } from './message.ts';
 import type { Link, MessageRow, Place } from './message.ts';
 import { messageAt } from './past-messages.ts';
 import { forEachSeq } from './seq-ranges.ts';
+import { NONE_SHRUNK } from './shrink-results.ts';
 import type { RowKey, Rows, Table, Write } from './tables.ts';
 import { answersKey, decodeAnswers } from './tool-calls.ts';
 import { liveRanges, replacementPlaces } from './window-state.ts';
@@ -24,6 +25,8 @@ export class WindowItem {
   tokens: number;
   /** Indices of the parts that are shown; null: all of them. */
   kept: readonly number[] | null = null;
+  /** Tool results that are shown shorter. */
+  shrunk = NONE_SHRUNK;
   /** skip_parts left nothing of it. */
   hidden = false;
   /** It must leave the window whatever the limits are, e.g. with the late result of a call that left before. */
@@ -242,6 +245,24 @@ export class UnitSet {
     for (let unit = this.items.length - 1; unit >= 0 && this.#exceeds(keptMax); unit--) {
       if (this.#mayDrop(unit, true)) this.drop(unit);
     }
+  }
+
+  get pinnedTokens(): number {
+    return this.#tokens.reduce((sum, tokens, unit) => (this.isPinned(unit) && !this.isDropped(unit) ? sum + tokens : sum), 0);
+  }
+
+  /** The oldest unpinned units without which at least `tokensMin` stay. The newest turn keeps its first message, an agent's task. */
+  surplus(tokensMin: number): { readonly units: readonly number[]; readonly tokens: number } {
+    const task = this.items.find(({ place }) => place === this.turnStart)?.unit;
+    const units: number[] = [];
+    let tokens = 0;
+    for (const [unit, more] of this.#tokens.entries()) {
+      if (unit === task || !this.#mayDrop(unit, false)) continue;
+      if (this.tokens - tokens - more < tokensMin) break;
+      units.push(unit);
+      tokens += more;
+    }
+    return { units, tokens };
   }
 
   /** Drops the older half of the unpinned units that are left; false when there are none. */

@@ -1,5 +1,5 @@
 /** The stored window of a context: positions of its messages, not the messages themselves. */
-import { ASCENDING, STRING, UINT, list, record } from './codec.ts';
+import { ASCENDING, STRING, UINT, list, record, withOptional } from './codec.ts';
 import type { ValueOf } from './codec.ts';
 import { replacementKey } from './message.ts';
 import type { Place } from './message.ts';
@@ -18,7 +18,18 @@ const STRIPPED = record({
 });
 export interface Stripped extends ValueOf<typeof STRIPPED> {}
 
-export const WINDOW_STATE = record({
+/** Tool results that are shown shorter (shrink-results.ts). */
+const SHRINK = record({
+  /** 0: no limit. */
+  resultTokensMax: UINT,
+  /** Results in log messages below it are masked, except those of `keepTools`. */
+  maskedBefore: UINT,
+  keepTools: list(STRING),
+});
+export interface Shrink extends ValueOf<typeof SHRINK> {}
+const NO_SHRINK: Shrink = { resultTokensMax: 0, maskedBefore: 0, keepTools: [] };
+
+const BASE_STATE = record({
   /** Version of the compaction whose replacement leads the window; 0 for none. */
   replacementVersion: UINT,
   /** Messages of that replacement: positions 0 to replacementCount - 1. */
@@ -38,7 +49,19 @@ export const WINDOW_STATE = record({
   /** Version of the last change other than an append: the window's beginning is the same since. */
   stableSinceVersion: UINT,
 });
+export const WINDOW_STATE = withOptional(BASE_STATE, 'shrink', SHRINK);
 export interface WindowState extends ValueOf<typeof WINDOW_STATE> {}
+
+/** The window with other results shrunk. Its sums stay. */
+export function withShrink({ shrink: before = NO_SHRINK, ...window }: WindowState, change: Partial<Shrink>): WindowState {
+  const shrink = { ...before, ...change };
+  return shrink.resultTokensMax + shrink.maskedBefore === 0 ? window : { ...window, shrink };
+}
+
+/** The same messages with all their parts whole. Its sums stay. */
+export function withWholeParts(window: WindowState): WindowState {
+  return { ...withShrink(window, NO_SHRINK), stripped: [] };
+}
 
 /** Most log messages between the first of a window that has a policy and the newest one: a cut reads them all. */
 export const SPAN_MAX = 16_384;
@@ -100,10 +123,11 @@ function sameNumbers(a: readonly number[], b: readonly number[]): boolean {
   return a === b || (a.length === b.length && a.every((value, i) => value === b[i]));
 }
 
-/** Whether the two leave out the same messages. */
+/** Whether the two leave out the same messages, and shrink the same results. */
 export function sameSelection(a: WindowState, b: WindowState): boolean {
   return (
     a.firstSeq === b.firstSeq &&
+    (a.shrink === b.shrink || JSON.stringify(a.shrink) === JSON.stringify(b.shrink)) &&
     a.replacementCount === b.replacementCount &&
     a.replacementFirst === b.replacementFirst &&
     sameNumbers(a.replacementExcluded, b.replacementExcluded) &&

@@ -102,7 +102,8 @@ const windowRest = {
   stable_since_version: count,
 } as const;
 const sum = closed({ messages: count, tokens: count });
-const LEFT_BY = ['compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'budget'] as const;
+const SHRUNK_BY = ['mask', 'max_result_tokens'] as const;
+const LEFT_BY = ['compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'budget', 'cache_cost', 'cache_expired'] as const;
 
 const series = (description: string): object => ({ ...listOf({ type: ['number', 'null'] }), description });
 const NODE_HISTORY = closed({
@@ -261,15 +262,17 @@ export const COMPONENTS: readonly Component[] = [
       ...windowHead,
       messages: {
         type: 'array',
-        items: closed({
+        items: withOptional({
           seq: count,
           version: { ...count, description: 'Version that added the message.' },
           state: { type: 'string', enum: ['in', 'stripped', 'dropped', 'summarised'] },
-          rule: { type: ['string', 'null'], enum: [...LEFT_BY, null] },
+          rule: { type: ['string', 'null'], enum: [...LEFT_BY, ...SHRUNK_BY, null] },
           at_version: { type: ['integer', 'null'], description: 'Version at which the rule took effect.' },
           token_count: count,
           tokens_shown: count,
           parts_taken: { type: 'array', items: closed({ index: count, type: text, tokens: count }) },
+        }, {
+          parts_shrunk: { type: 'array', description: 'Tool results that are shown shorter, with the tokens of their output.', items: closed({ index: count, rule: { type: 'string', enum: SHRUNK_BY }, tokens: count, tokens_shown: count }) },
         }),
       },
       next_seq: { type: ['integer', 'null'] },
@@ -303,7 +306,7 @@ export const COMPONENTS: readonly Component[] = [
     $id: 'Compaction',
     ...closed({
       version: count,
-      rule: { type: 'string', enum: ['compact', 'last_n', 'skip_parts', 'late_result', 'bounds'] },
+      rule: { type: 'string', enum: ['compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'cache_cost', 'cache_expired'] },
       config_revision: count,
       made_at: instant,
       from_seq: count,

@@ -12,6 +12,7 @@ import { Encodings, estimate, type SharedTable } from './estimate.ts';
 import { FairQueue, type ClientName } from './fair-queue.ts';
 import { parseAppend, parseCompact, parseEdit, parseRewind, withoutTime, type IngestLimits, type MessageDraft } from './messages.ts';
 import { encodingOf, type EncodingName } from './models.ts';
+import { assertStorable } from './savings.ts';
 import { ServiceThread } from './threads.ts';
 
 /** Largest body for the main thread: 3 ms for the worst text (random characters of rare scripts) on a busy core. */
@@ -189,6 +190,7 @@ function encodeRequest({ body, sent, keepPlain }: RequestBody, request: CommandR
   if (kind === 'append' || kind === 'rewind') {
     const { messages, ifVersion, many, upsert, create, rewindTo, window } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
     if (keepPlain !== undefined) for (const text of [create?.metadataText ?? NO_TEXT, ...messages.map(({ idText }) => idText)]) keepPlain(text);
+    assertStorable(create?.policy, format);
     const storable = format < GIVEN_TIME_FORMAT ? messages.map(withoutTime) : messages;
     // The digest tells whether a repeated key comes with the same request.
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;

@@ -1,6 +1,7 @@
 /** Settings of a context: the bodies of PUT and PATCH metadata, and how a change merges with the settings in force. */
 import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, POLICY_LIMIT_MAX, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
 import { ApiError } from '../errors.ts';
+import { MASK_FIELDS, parseSavings, SAVINGS_FIELDS } from './savings.ts';
 import { isObject, type JsonObject } from './scanner.ts';
 import { closed, invalid, parseFields, shorten, validate, type Schema, type ValueOf } from './validation.ts';
 
@@ -35,15 +36,15 @@ const SKIP_KINDS = { skip_kinds: { type: 'array', minItems: 1, maxItems: SKIP_KI
 
 /** Schema of a policy by its strategy. */
 export const POLICIES = {
-  last_n: policySchema('last_n', { ...LIMIT, ...TARGET_RATIO, ...PIN }),
-  skip_parts: policySchema('skip_parts', { ...LIMIT, ...SKIP_KINDS, ...TARGET_RATIO, ...PIN }),
+  last_n: policySchema('last_n', { ...LIMIT, ...TARGET_RATIO, ...PIN, ...SAVINGS_FIELDS }),
+  skip_parts: policySchema('skip_parts', { ...LIMIT, ...SKIP_KINDS, ...TARGET_RATIO, ...PIN, ...SAVINGS_FIELDS, ...MASK_FIELDS }),
   manual: policySchema('manual', PIN),
 } as const satisfies Readonly<Record<Strategy, Schema>>;
 
 export const PUT_BODY = {
   ...closed({
     token_budget: { type: 'integer', minimum: 1, maximum: 100_000_000, description: `${DEFAULT_CONFIG.tokenBudget} for a new context.` },
-    trigger_ratio: { ...RATIO, description: `${DEFAULT_CONFIG.triggerRatio} for a new context.` },
+    trigger_ratio: { ...RATIO, description: `${DEFAULT_CONFIG.triggerRatio} for a new context, 1 if its policy has \`cache\`.` },
     policy: { type: 'object', examples: [{ strategy: 'last_n', config: { limit: DEFAULT_POLICY.limit, target_ratio: DEFAULT_POLICY.targetRatio, pin: true } }] },
     metadata: METADATA,
     model: { type: 'string', maxLength: 128, pattern: MODEL_NAME.source, description: "Model whose tokenizer counts; absent: the server's default." },
@@ -95,7 +96,9 @@ export function parseMetadataPatch(body: Buffer, limits: { readonly depthMax: nu
  */
 export function mergeSettings(current: ContextConfig | null, settings: PutSettings): ContextConfig {
   const before = current ?? DEFAULT_CONFIG;
-  const triggerRatio = settings.triggerRatio ?? before.triggerRatio;
+  // With `cache` the server chooses when to cut, anywhere within the budget.
+  const isFree = current === null && settings.policy?.savings?.cache != null;
+  const triggerRatio = settings.triggerRatio ?? (isFree ? 1 : before.triggerRatio);
   return {
     tokenBudget: settings.tokenBudget ?? before.tokenBudget,
     triggerRatio,
@@ -124,10 +127,11 @@ function parsePolicy(given: JsonObject, triggerRatio: number): { policy: Policy;
   const { config = {} } = value as ValueOf<typeof POLICIES.skip_parts>;
   const policy = {
     strategy: strategy as Strategy,
-    limit: config.limit ?? DEFAULT_POLICY.limit,
+    limit: config.limit ?? (config.cache == null ? DEFAULT_POLICY.limit : POLICY_LIMIT_MAX),
     skipKinds: strategy === 'skip_parts' ? (config.skip_kinds ?? DEFAULT_SKIP_KINDS) : [],
     targetRatio: config.target_ratio ?? DEFAULT_POLICY.targetRatio,
     pin: config.pin ?? true,
+    ...parseSavings(config),
   };
   const targetRatioGiven = config.target_ratio !== undefined;
   return { policy: fitTarget(policy, triggerRatio, targetRatioGiven), targetRatioGiven };

@@ -1,6 +1,6 @@
 /**
  * Validation of client values against JSON Schema. The same schemas type the values and make the OpenAPI document.
- * Supports the keywords of `Schema`; `pattern` is left to the code that decodes the value.
+ * Supports the keywords of `Schema`; `pattern` and `oneOf` are left to the code that decodes the value.
  */
 import { ApiError } from '../errors.ts';
 import { isObject, JsonScanner, parseJson, type JsonObject } from './scanner.ts';
@@ -88,7 +88,7 @@ export function validate(schema: Schema, value: unknown, path: string): void {
 /** Does not check items and properties. */
 export function matches(schema: Schema, value: unknown): boolean {
   const [type, nullable] = typeof schema.type === 'object' ? schema.type : [schema.type];
-  if (value === null) return nullable === 'null';
+  if (value === null) return nullable === 'null' || 'oneOf' in schema;
   switch (type) {
     case 'integer':
     case 'number':

@@ -8,6 +8,7 @@ import { omissionsOf, type Omission } from './omissions.ts';
 import { openai } from './openai.ts';
 import { openaiResponses } from './openai-responses.ts';
 import { signaturesOf, type Prompts } from './prompts.ts';
+import { withShrunk } from './shrunk-results.ts';
 
 const FORMATS = { openai, anthropic, 'ai-sdk': aiSdk, 'openai-responses': openaiResponses } satisfies Record<string, ProviderFormat>;
 
@@ -34,8 +35,15 @@ export function omittedFor(provider: Provider, elements: readonly WindowElement[
 
 function arranged(format: ProviderFormat, elements: readonly WindowElement[], history: History): TurnBuilder {
   const builder = new TurnBuilder(format);
-  for (const element of elements) builder.add(element, unchangedOf(element, format, history));
+  for (const element of elements) addTo(builder, element, unchangedOf(element, format, history));
   return builder;
+}
+
+function addTo(builder: TurnBuilder, element: WindowElement, unchanged: ReadonlySet<number>): void {
+  const first = element.shrunk?.[0];
+  if (first === undefined) return builder.add(element, unchanged);
+  // Thinking behind a result in its own message may have been written with all of that result.
+  builder.add({ ...element, row: withShrunk(element.row, element.shrunk) }, new Set([...unchanged].filter((index) => index < first.index)));
 }
 
 function unchangedOf({ seq, row }: WindowElement, format: ProviderFormat, history: History): ReadonlySet<number> {
@@ -61,7 +69,7 @@ export class ProviderWindow {
 
   /** Throws what reading rows throws, before anything is added. */
   add(element: WindowElement, history = APPENDED): void {
-    this.builder.add(element, unchangedOf(element, this.format, history));
+    addTo(this.builder, element, unchangedOf(element, this.format, history));
   }
 
   /**

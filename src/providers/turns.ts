@@ -23,7 +23,7 @@ import { partAt, roleOf, speakerNamed, speakerOf } from './stored-parts.ts';
 import type { MessagePart, Speaker } from './stored-parts.ts';
 import { decisionOf, readCall } from './tools.ts';
 
-export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept'>;
+export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept' | 'shrunk'>;
 
 /** The message that is being added. */
 interface Message {

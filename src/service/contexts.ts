@@ -3,7 +3,7 @@
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
 import { encodeCommand, type Command, type CommandOf, type ContextConfig, type Reply, type Usage } from '../contexts/index.ts';
-import { FairQueue, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type ClientName, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
+import { assertStorable, FairQueue, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type ClientName, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import type { Urgency } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
 import { groupOf } from '../constants.ts';
@@ -78,7 +78,13 @@ export class ContextService {
 
   /** Creates or updates a context. `body`: the context as `get` returns it. */
   async put(id: string, settings: PutSettings): Promise<{ created: boolean; body: Buffer }> {
-    return this.changeSettings(id, (current) => changedSettings(settings, mergeSettings(current, settings)));
+    assertStorable(settings.policy, this.options.router.commandFormat);
+    return this.changeSettings(id, (current) => {
+      const merged = mergeSettings(current, settings);
+      // The default of a new context's trigger depends on its policy.
+      const hasOwnDefault = current === null && merged.policy.savings !== undefined;
+      return changedSettings(hasOwnDefault ? { ...settings, triggerRatio: merged.triggerRatio } : settings, merged);
+    });
   }
 
   /** Applies a JSON merge patch (RFC 7396) to the metadata. `body`: the context. */

@@ -3,8 +3,8 @@
  * append extends a cached text, so a read renders only new messages. An edit, removal or rewind drops the context's entry.
  */
 import { createHash, type Hash } from 'node:crypto';
-import { decodeCompaction, inWindow, replacementKey, replacementPlaces, sameSelection, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
-import { Prompts, ProviderWindow, type Provider } from '../providers/index.ts';
+import { decodeCompaction, inWindow, messageOf, replacementKey, replacementPlaces, sameSelection, shrunkResults, tokensShownOf, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
+import { Prompts, ProviderWindow, withShrunk, type Provider } from '../providers/index.ts';
 import { messageRow, renderMessage, storedRow } from './render.ts';
 
 /** Limit of one text: a few larger ones would evict all others. */
@@ -63,8 +63,8 @@ class StoredWindow {
   readonly members = { system: 'system', messages: 'messages' };
   private messages: Buffer[] = [];
 
-  add({ source, seq, row, kept, tokens }: ProjectionElement, _prompts: Prompts): void {
-    this.messages.push(renderMessage(source === 'message' ? seq : null, row, kept, tokens));
+  add({ source, seq, row, kept, shrunk, tokens }: ProjectionElement, _prompts: Prompts): void {
+    this.messages.push(renderMessage(source === 'message' ? seq : null, withShrunk(row, shrunk), kept, tokens));
   }
 
   take(): { readonly system: null; readonly settled: readonly Buffer[]; readonly open: readonly Buffer[] } {
@@ -183,7 +183,10 @@ class WholeWindow extends RenderedWindow {
     const last = this.segments.at(-1);
     if (place > 0) {
       const row = messageRow(storedRow(rows, id, 'message', place));
-      this.add({ source: 'message', seq: place, position: 0, row, kept: null, tokens: row.tokens }, prompts);
+      const { shrink } = this.window;
+      const shrunk = shrink === undefined ? [] : shrunkResults(messageOf(row), shrink.resultTokensMax);
+      const tokens = shrunk.length === 0 ? row.tokens : tokensShownOf(messageOf(row), shrunk);
+      this.add({ source: 'message', seq: place, position: 0, row, kept: null, shrunk, tokens }, prompts);
       if (last?.type === 'live' && last.toSeq === place - 1) last.toSeq = place;
       else this.segments.push({ type: 'live', fromSeq: place, toSeq: place });
     } else {

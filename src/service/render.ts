@@ -1,6 +1,6 @@
 /** Stored rows as the JSON of the API. Text of clients is copied as it was sent, never parsed. */
 import { CALIBRATION_ONE, decodeMessageRow, rowParts, usedTokens, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
-import { tokenizerOf } from '../ingest/index.ts';
+import { savingsJson, tokenizerOf } from '../ingest/index.ts';
 
 /** RFC 3339 in UTC with milliseconds. */
 export function timestamp(ms: number): string {
@@ -54,6 +54,7 @@ export function policyText(policy: Policy): string {
     ...(policy.strategy === 'skip_parts' ? { skip_kinds: policy.skipKinds } : {}),
     ...(policy.strategy === 'manual' ? {} : { target_ratio: policy.targetRatio }),
     pin: policy.pin,
+    ...(policy.savings === undefined ? {} : savingsJson(policy.savings)),
   };
   return JSON.stringify({ strategy: policy.strategy, config });
 }

@@ -17,7 +17,7 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const cached = isPresent ? cache.answer(id, etag) : null;
   if (cached !== null) return { body: cached, etag, notModified: false };
   const { window } = view;
-  const isWhole = window.stripped.length === 0 && isWholeWindow(view, query);
+  const isWhole = window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
   const whole = isPresent && isWhole ? cache.window(rows, id, view, query.provider) : null;
   if (whole !== null) return { body: bodyOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false }), etag, notModified: false };
   const projection = projectView(rows, id, view, query);
@@ -123,7 +123,7 @@ function explanationJson({ version, configRevision, messages, leftOut, nextSeq, 
   };
 }
 
-function explainedJson({ seq, version, state, rule, atVersion, tokensCounted, tokensShown, partsTaken }: ExplainedMessage): object {
+function explainedJson({ seq, version, state, rule, atVersion, tokensCounted, tokensShown, partsTaken, partsShrunk }: ExplainedMessage): object {
   return {
     seq,
     version,
@@ -133,6 +133,7 @@ function explainedJson({ seq, version, state, rule, atVersion, tokensCounted, to
     token_count: tokensCounted,
     tokens_shown: tokensShown,
     parts_taken: partsTaken.map(({ index, kind, tokens }) => ({ index, type: kind, tokens })),
+    parts_shrunk: partsShrunk?.map((part) => ({ index: part.index, rule: part.rule, tokens: part.tokens, tokens_shown: part.tokensShown })),
   };
 }
 

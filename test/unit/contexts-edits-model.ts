@@ -5,7 +5,7 @@ import { append, codeOf, compact, textOf, type MemoryRows } from './contexts-fix
 import { anyMessage, anyPut } from './contexts-model.ts';
 import { PartRole, Removals, copyCommand, decodeCommand, decodeMessageRow, rowParts, type Command, type CommandOf, type NewMessage, type Outcome, type RowKey, type Table } from '../../src/contexts/index.ts';
 import { forEachSeq } from '../../src/contexts/seq-ranges.ts';
-import { strip } from '../../src/contexts/skip-parts.ts';
+import { show } from '../../src/contexts/skip-parts.ts';
 import { RowSource, readWindow, type WindowItem } from '../../src/contexts/window-items.ts';
 import { eraseMessages } from '../../src/jobs/message-erasure.ts';
 
@@ -248,7 +248,7 @@ function described(command: Command): string {
 export function checkSums(rows: MemoryRows, why: string): WindowItem[] {
   const { window, lastSeq, leadingSeq } = rows.head;
   const items = readWindow(new RowSource(rows, 'c'), window, lastSeq);
-  strip(items, window.stripped, leadingSeq);
+  show(items, window, leadingSeq);
   const shown = items.filter(({ hidden }) => !hidden);
   assert.equal(window.count, shown.length, `${why}: count`);
   for (const counted of [items, shown]) assert.equal(window.tokens, counted.reduce((sum, { tokens }) => sum + tokens, 0), `${why}: tokens`);

@@ -8,7 +8,7 @@ import fc from 'fast-check';
 import { AS_COUNTED, compactionDue } from '../../src/contexts/budget.ts';
 import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Projection, projectView, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../src/contexts/index.ts';
 import { REPLACEMENT_SPAN } from '../../src/contexts/message.ts';
-import { strip } from '../../src/contexts/skip-parts.ts';
+import { show } from '../../src/contexts/skip-parts.ts';
 import { readWindow, RowSource, UnitSet } from '../../src/contexts/window-items.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
 import { append, call, compact, MemoryRows, message, policy, put, reasoning, result, text } from './contexts-fixture.ts';
@@ -38,8 +38,8 @@ export class CachingRows extends MemoryRows {
 
 const id = fc.constantFrom('a', 'b', 'c', 'd');
 const layouts: ((id: string) => [Part, Part])[] = [
-  (i) => [call(i), result(i)],
-  (i) => [{ type: 'tool_use', id: i }, { type: 'tool_result', tool_use_id: i }],
+  (i) => [{ ...call(i), name: i }, { ...result(i), output: i }],
+  (i) => [{ type: 'tool_use', id: i }, { type: 'tool_result', tool_use_id: i, content: i }],
   (i) => [{ type: 'function_call', call_id: i }, { type: 'function_call_output', call_id: i }],
   (i) => [{ type: 'tool-call', toolCallId: i }, { type: 'tool-error', toolCallId: i }],
 ];
@@ -54,13 +54,19 @@ const messagesWith = (parts: fc.Arbitrary<Part>): fc.Arbitrary<NewMessage> =>
     .record({
       role: fc.constantFrom('user', 'assistant', 'tool', 'system'),
       parts: fc.array(parts, { maxLength: 3 }),
-      each: fc.nat(30),
+      each: fc.oneof({ weight: 3, arbitrary: fc.nat(30) }, { weight: 1, arbitrary: fc.constant(70) }),
       given: fc.option(fc.nat(120), { nil: undefined, freq: 3 }),
     })
     .map(({ role, parts, each, given }) => message(role, parts, given === undefined ? { each } : { each, given }));
 export const anyMessage = messagesWith(part);
 /** Without calls and results. */
 export const plainMessage = messagesWith(fc.constantFrom(text(), reasoning));
+const anySavings = fc.record({
+  cache: fc.constantFrom(null, { name: '', write: 1, read: 0.9, ttlSeconds: 1, stepTokens: 0 }),
+  resultTokensMax: fc.constantFrom(0, 20, 40),
+  mask: fc.boolean(),
+  keepTools: fc.constantFrom([], ['a', 'x']),
+}, { noNullPrototype: true });
 const anyPolicy = fc
   .record({
     strategy: fc.constantFrom('last_n', 'last_n', 'skip_parts', 'skip_parts', 'manual'),
@@ -68,8 +74,9 @@ const anyPolicy = fc
     skipKinds: fc.constantFrom(['tool', 'reasoning'], ['tool'], ['tool_result'], ['text', 'function']),
     targetRatio: fc.constantFrom(0.2, 0.5, 0.7, 1),
     pin: fc.boolean(),
+    savings: fc.option(anySavings, { freq: 2 }),
   })
-  .map((change) => policy(change));
+  .map(({ savings, ...change }) => policy(savings === null || change.strategy === 'manual' ? change : { ...change, savings }));
 export const anyPut = fc.record({ tokenBudget: fc.integer({ min: 1, max: 800 }), policy: anyPolicy, triggerRatio: fc.constantFrom(0.3, 0.7, 1) }).map((settings) => put(settings));
 export const anyUsage: fc.Arbitrary<CommandOf<'usage'>> = fc.record({ type: fc.constant('usage'), context: fc.constant('c'), version: fc.nat(120), inputTokens: fc.oneof(fc.integer({ min: 1, max: 900 }), fc.constantFrom(1, 50_000, 1_000_000_000)), outputTokens: fc.constantFrom(0, 7), cachedTokens: fc.constantFrom(0, 1), toolTokens: fc.constantFrom(0, 0, 1) });
 /** So many that calls, answers and cuts lie far apart. */
@@ -128,7 +135,7 @@ export function reference(rows: MemoryRows, budgetTokens: number | null): { show
   const view = windowNow(rows, 'c') ?? assert.fail();
   const { window, lastSeq, leadingSeq, settings } = view;
   const items = readWindow(new RowSource(rows, 'c'), window, lastSeq);
-  strip(items, window.stripped, leadingSeq);
+  show(items, window, leadingSeq);
   const budget = budgetTokens ?? settings.tokenBudget;
   const units = new UnitSet(items, settings.policy.pin || window.tokens <= budget ? leadingSeq : -1);
   const target = countedBudget(budget, settings);
@@ -224,7 +231,7 @@ export function assertNotDue(rows: MemoryRows, why: string): void {
   }
   // Due only by what was reported: the opening and the newest turn stay.
   const items = readWindow(new RowSource(rows, 'c'), window, lastSeq);
-  strip(items, window.stripped, leadingSeq);
+  show(items, window, leadingSeq);
   const units = new UnitSet(items, leadingSeq);
   for (const item of items) {
     if (units.keeps(item)) assert.ok(units.isPinned(item.unit) || units.isOfNewestTurn(item.unit) || item.unit === units.newest, `${why}: ${item.place} is left`);
@@ -300,8 +307,8 @@ function checkExplained(rows: MemoryRows, lived: ReadonlyMap<number, Lived>, at:
     const element = shown.get(m.seq);
     assert.equal(m.state === 'in' || m.state === 'stripped', element !== undefined, why);
     assert.equal(m.tokensShown, element?.tokens ?? 0, why);
-    assert.equal(m.state === 'stripped', element !== undefined && element.kept !== null, why);
-    if (m.state === 'in' || m.rule === 'budget') continue;
+    assert.equal(m.state === 'stripped', element !== undefined && (element.kept !== null || element.shrunk?.length !== 0), why);
+    if (m.state === 'in' || m.rule === 'budget' || m.rule === 'mask' || m.rule === 'max_result_tokens') continue;
     const known = versions.filter((version) => (lived.get(version)?.lastSeq ?? 0) >= m.seq);
     const gone = known.find((version) => {
       const then = lived.get(version);

@@ -75,6 +75,10 @@ const REASONS = {
   bounds: 'too many messages',
   compact: 'compacted',
   budget: 'over budget',
+  cache_cost: 'cut to save cost',
+  cache_expired: 'cut after a pause',
+  mask: 'old result masked',
+  max_result_tokens: 'long result shortened',
 } as const;
 
 async function explain(client: Client, id: string, { atVersion, budget, for: provider }: Options, asJson: boolean): Promise<void> {

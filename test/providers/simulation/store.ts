@@ -1,7 +1,7 @@
 /** One context on the state machine and the read path of a node, with its render cache, without a network or a disk. */
 import assert from 'node:assert/strict';
 import { ColdPages } from '../../../archiver/index.ts';
-import { decodeCommand, type Command, type NewMessage } from '../../../src/contexts/index.ts';
+import { decodeCommand, PartRole, type Command, type NewMessage } from '../../../src/contexts/index.ts';
 import type { Provider } from '../../../src/providers/index.ts';
 import type { ReadVerb, WindowQuery } from '../../../src/service/queries.ts';
 import { RenderCache } from '../../../src/service/render-cache.ts';
@@ -20,14 +20,7 @@ export interface StoredMessage extends Message {
   readonly seq?: number;
 }
 
-const WINDOW: WindowQuery = {
-  budgetTokens: null,
-  full: false,
-  ifVersion: null,
-  atVersion: null,
-  provider: null,
-  ifNoneMatch: null,
-};
+const WINDOW: WindowQuery = { budgetTokens: null, full: false, ifVersion: null, atVersion: null, provider: null, ifNoneMatch: null };
 
 /** Each part counts ten tokens. */
 export function newMessage({ role, parts, metadata = {} }: Message): NewMessage {
@@ -36,6 +29,8 @@ export function newMessage({ role, parts, metadata = {} }: Message): NewMessage 
 
 export class Store {
   rows = new MemoryRows();
+  /** Tokens of each tool result from now on. */
+  resultTokens = 10;
   #stampMs = 1_700_000_000_000;
   readonly #entry: { rendered: { readonly size: number } | null } = { rendered: null };
   readonly #cache = new RenderCache({ entry: () => this.#entry, keep: () => undefined });
@@ -52,22 +47,19 @@ export class Store {
   }
 
   append(...messages: readonly Message[]): void {
-    this.run(append(messages.map(newMessage)));
+    this.run(append(messages.map((one) => this.#counted(one))));
+  }
+
+  #counted(given: Message): NewMessage {
+    const plain = newMessage(given);
+    const parts = plain.parts.map((part) => (part.role === PartRole.result || part.role === PartRole.both ? { ...part, tokens: this.resultTokens } : part));
+    return { ...plain, parts, tokens: parts.reduce((sum, { tokens }) => sum + tokens, 0) };
   }
 
   /** Null removes the message. */
   edit(seq: number, content: Message | null): void {
-    const replacement = content === null ? null : newMessage(content);
-    this.run({
-      type: 'edit',
-      context: 'c',
-      seq,
-      idText: new Uint8Array(),
-      message: replacement,
-      ifVersion: -1,
-      model: '',
-      erase: false,
-    });
+    const replacement = content === null ? null : this.#counted(content);
+    this.run({ type: 'edit', context: 'c', seq, idText: new Uint8Array(), message: replacement, ifVersion: -1, model: '', erase: false });
   }
 
   rewind(toSeq: number): void {
@@ -76,10 +68,7 @@ export class Store {
 
   /** Goes on with the copy. */
   fork(atSeq: number | null = null): void {
-    const body = this.#read({
-      verb: 'copy',
-      query: { to: 'c', atSeq, version: null, fromSeq: 1, metadata: null },
-    });
+    const body = this.#read({ verb: 'copy', query: { to: 'c', atSeq, version: null, fromSeq: 1, metadata: null } });
     this.rows = new MemoryRows();
     this.run(decodeCommand(body) ?? assert.fail('no command'));
   }
@@ -99,21 +88,11 @@ export class Store {
   }
 
   log(): readonly Required<StoredMessage>[] {
-    return JSON.parse(
-      this.#read({
-        verb: 'messages',
-        query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1000 },
-      }).toString(),
-    ).messages;
+    return JSON.parse(this.#read({ verb: 'messages', query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1000 } }).toString()).messages;
   }
 
   omitted(provider: Provider): readonly Fields[] {
-    return JSON.parse(
-      this.#read({
-        verb: 'explain',
-        query: { ...WINDOW, provider, fromSeq: 1, limit: 1 },
-      }).toString(),
-    ).omitted;
+    return JSON.parse(this.#read({ verb: 'explain', query: { ...WINDOW, provider, fromSeq: 1, limit: 1 } }).toString()).omitted;
   }
 
   #read(verb: ReadVerb): Buffer {

@@ -1,0 +1,154 @@
+/**
+ * Decides which tool results a window shows as a note (`mask`) or by head and tail
+ * (`max_result_tokens`), and what they then count. src/providers/shrunk-results.ts writes the texts.
+ */
+import { membersOf, nameIn, type Span } from './json-members.ts';
+import { messageOf, PartRole, type NewMessage, type PartInfo } from './message.ts';
+import { unmarked } from './part-marks.ts';
+import type { UnitSet, WindowItem } from './window-items.ts';
+import type { Shrink } from './window-state.ts';
+
+/** Counted tokens of a note. */
+export const NOTE_TOKENS = 16;
+/** Estimate for the bytes of a part besides its output: ids and JSON are dense. */
+const BYTES_PER_TOKEN = 3;
+
+/** Besides the kinds `tool-…`. Providers require other results in their own structure. */
+const TEXT_RESULTS: ReadonlySet<string> = new Set([
+  'tool_result',
+  'function_call_output',
+  'function_call_result',
+  'custom_tool_call_output',
+  'functionResponse',
+  'toolResult',
+  'dynamic-tool',
+  'tool',
+  'text',
+]);
+/** Kinds whose fields are in a member of the same name. */
+const NESTING = ['function', 'custom', 'functionCall', 'functionResponse', 'toolUse', 'toolResult'];
+const OUTPUT_FIELDS = ['output', 'errorText', 'result', 'content', 'response', 'value', 'error', 'text'];
+const NAME_FIELDS = ['toolName', 'name', 'tool_name'];
+const UI_PREFIX = 'tool-';
+
+export interface ShrunkResult {
+  readonly index: number;
+  readonly rule: 'mask' | 'max_result_tokens';
+  /** The member with the output, and its value within the text of all parts. */
+  readonly field: string;
+  readonly output: Span;
+  /** Counted tokens of the output as stored, and as shown. */
+  readonly tokens: number;
+  readonly tokensShown: number;
+}
+
+export const NONE_SHRUNK: readonly ShrunkResult[] = [];
+
+/** The results of a message that shrink. `tokensMax` 0: only the masked ones. */
+export function shrunkResults(
+  { parts, partsText }: NewMessage,
+  tokensMax: number,
+  isMasked: (index: number) => boolean = () => false,
+): readonly ShrunkResult[] {
+  const shrunk: ShrunkResult[] = [];
+  for (const [index, part] of parts.entries()) {
+    if (part.tokens <= NOTE_TOKENS || !hasTextResult(part)) continue;
+    const rule = isMasked(index) ? 'mask' : 'max_result_tokens';
+    const tokensShown = Math.max(NOTE_TOKENS, rule === 'mask' ? 0 : tokensMax || Infinity);
+    if (part.tokens <= tokensShown) continue;
+    const fields = fieldsOf(partsText, part);
+    const field = OUTPUT_FIELDS.find((name) => fields.has(name)) ?? '';
+    const output = fields.get(field);
+    if (field === '' || output === undefined) continue;
+    const otherBytes = part.end - part.start - (output.end - output.start);
+    const tokens = part.tokens - Math.ceil(otherBytes / BYTES_PER_TOKEN);
+    if (tokens > tokensShown) shrunk.push({ index, rule, field, output, tokens, tokensShown });
+  }
+  return shrunk;
+}
+
+/** Counted tokens of the `kept` parts (null: all). A client's own count shrinks by the same share. */
+export function tokensShownOf(
+  { parts, tokens, tokensGiven }: NewMessage,
+  shrunk: readonly ShrunkResult[],
+  kept: readonly number[] | null = null,
+): number {
+  if (shrunk.length === 0) return tokens;
+  const all = parts.reduce((sum, part) => sum + part.tokens, 0);
+  const whole = kept?.reduce((sum, index) => sum + (parts[index]?.tokens ?? 0), 0) ?? all;
+  const shown = shrunk.reduce((sum, result) => sum - result.tokens + result.tokensShown, whole);
+  return tokensGiven ? Math.min(tokens, Math.ceil((tokens * shown) / all)) : shown;
+}
+
+/** Sets the shrunk results and the tokens of log messages, after skip_parts. Needs their texts. */
+export function shrinkItems(items: readonly WindowItem[], shrink: Shrink): void {
+  const { resultTokensMax, maskedBefore, keepTools } = shrink;
+  const messages = new Map(items.map(({ place, row }) => [place, messageOf(row)]));
+  for (const item of items) {
+    const message = messages.get(item.place);
+    if (message === undefined || item.place < 0 || item.hidden) continue;
+    const links = new Map(item.links.map((link) => [link.part, link]));
+    const isKept = (index: number): boolean => {
+      const result = message.parts[index];
+      const link = links.get(index);
+      const caller = messages.get(link?.target ?? 0);
+      const call = caller === undefined ? undefined : callIn(caller, link?.targetPart ?? 0, result);
+      return keepTools.includes(toolName(caller, call) || toolName(message, result));
+    };
+    const isMasked = (index: number): boolean =>
+      item.place < maskedBefore && (keepTools.length === 0 || !isKept(index));
+    const shown = item.kept === null ? null : new Set(item.kept);
+    const shrunk = shrunkResults(message, resultTokensMax, isMasked);
+    item.shrunk = shrunk.filter(({ index }) => shown?.has(index) !== false);
+    if (item.shrunk.length > 0) item.tokens = tokensShownOf(message, item.shrunk, item.kept);
+  }
+}
+
+/**
+ * The seq before which a cut masks results: the start of the newest turn. An agent's turn may be
+ * longer than the target. Then its newest units stay whole, up to half the target.
+ */
+export function maskBoundary(units: UnitSet, target: number): number {
+  const shown = units.items.filter((item) => item.place > 0 && units.keeps(item));
+  const turn = shown.filter(({ place }) => place >= units.turnStart);
+  const turnTokens = turn.reduce((sum, { tokens }) => sum + tokens, 0);
+  if (units.turnStart > 0 && turnTokens <= target) return units.turnStart;
+  let sum = 0;
+  const beyond = turn.findLast(({ tokens }) => (sum += tokens) > target / 2);
+  // The model has not seen the results that follow its last call.
+  const lastCall = turn.findLast(({ row }) => row.calls) ?? turn.at(-1);
+  return Math.min((beyond?.place ?? 0) + 1, lastCall?.place ?? 0);
+}
+
+/** Whether a prefix of `skip_kinds` names calls or results, which `mask` keeps. */
+export function namesTools(prefix: string): boolean {
+  return /tool|function|custom/.test(prefix);
+}
+
+function hasTextResult({ kind, role }: PartInfo): boolean {
+  if (role !== PartRole.result && role !== PartRole.both) return false;
+  return kind.startsWith(UI_PREFIX) || TEXT_RESULTS.has(unmarked(kind));
+}
+
+function fieldsOf(partsText: Uint8Array, part: PartInfo): Map<string, Span> {
+  const fields = membersOf(partsText, part);
+  const kind = unmarked(part.kind);
+  const nested = NESTING.includes(kind) ? fields.get(kind) : undefined;
+  return nested === undefined ? fields : membersOf(partsText, nested);
+}
+
+/** An edit may have moved the call from the index that its link names. */
+function callIn({ parts }: NewMessage, linked: number, result?: PartInfo): PartInfo | undefined {
+  const isCall = (part?: PartInfo): boolean =>
+    part?.role === PartRole.call && part.callId === result?.callId;
+  return isCall(parts[linked]) ? parts[linked] : parts.find(isCall);
+}
+
+/** '' if the part names no tool. */
+function toolName(message?: NewMessage, part?: PartInfo): string {
+  if (message === undefined || part === undefined) return '';
+  const fields = fieldsOf(message.partsText, part);
+  const span = NAME_FIELDS.map((name) => fields.get(name)).find((one) => one !== undefined);
+  if (span !== undefined) return nameIn(message.partsText, span) ?? '';
+  return part.kind.startsWith(UI_PREFIX) ? unmarked(part.kind).slice(UI_PREFIX.length) : '';
+}
