@@ -1,0 +1,82 @@
+/** The store's policies as subjects, on its state machine, and the usual hand-written window. */
+import { RoleKind, type ProjectionElement } from '../../src/contexts/index.ts';
+import { mergeSettings, parsePut } from '../../src/ingest/index.ts';
+import { withShrunk } from '../../src/providers/index.ts';
+import { renderMessage } from '../../src/service/render.ts';
+import { append, MemoryRows, put } from '../../test/unit/contexts-fixture.ts';
+import type { Setting, Subject } from './bill.ts';
+import { tokensOf, type Entry, type Shown } from './conversation.ts';
+
+const TTL_SECONDS = 300;
+const MESSAGE_MS = 5000;
+const PAUSE_MS = 86_400_000;
+
+/** `settingsOf`: the body of PUT, without the budget. */
+function store(name: string, settingsOf: (setting: Setting) => object): Subject {
+  return {
+    name: `Fastpaca, ${name}`,
+    *calls(setting) {
+      const { log, calls } = setting.conversation;
+      const body = JSON.stringify({ token_budget: setting.budget, ...settingsOf(setting) });
+      const rows = new MemoryRows();
+      rows.run(put(mergeSettings(null, parsePut(Buffer.from(body), { depthMax: 8 }))), 0);
+      const answers = new Set(calls);
+      for (const [at, { message, visit }] of log.entries()) {
+        if (answers.has(at)) yield { prompt: rows.window().elements.map((one) => shown(one, log)) };
+        rows.run(append([message]), at * MESSAGE_MS + (setting.isCold ? visit * PAUSE_MS : 0));
+      }
+    },
+  };
+}
+
+function shown(element: ProjectionElement, log: readonly Entry[]): Shown {
+  const { seq, row, kept, shrunk = [], tokens } = element;
+  const whole = kept === null && shrunk.length === 0 ? log[seq - 1] : undefined;
+  return (
+    whole ?? {
+      key: `${seq} ${kept?.join()} ${tokens}`,
+      tokens,
+      get text() {
+        return renderMessage(seq, withShrunk(row, shrunk), kept).toString();
+      },
+    }
+  );
+}
+
+function cached(strategy: string, config: object = {}): (setting: Setting) => object {
+  return ({ prices: { write, read }, kept, budget }) => {
+    const cache = { write, read, ttl_seconds: TTL_SECONDS };
+    return { policy: { strategy, config: { cache, target_ratio: kept / budget, ...config } } };
+  };
+}
+
+export const STORE_SUBJECTS: readonly Subject[] = [
+  store('`cache`', cached('last_n')),
+  store('`cache` and `mask`', cached('skip_parts', { mask: true })),
+  store('cuts at the budget', ({ kept, budget }) => {
+    const config = { limit: 10_000, target_ratio: kept / budget };
+    return { trigger_ratio: 1, policy: { strategy: 'last_n', config } };
+  }),
+  store('no settings', () => ({})),
+];
+
+export const BY_HAND: readonly Subject[] = [
+  {
+    name: 'The newest that fit',
+    *calls({ conversation: { log, calls }, budget }) {
+      const opening = log.findIndex(({ message }) => message.roleKind !== RoleKind.system);
+      const system = log.slice(0, opening);
+      for (const end of calls) {
+        const rest = log.slice(opening, end);
+        let left = budget - tokensOf(system);
+        const beyond = rest.findLastIndex(({ tokens }) => (left -= tokens) < 0);
+        yield { prompt: [...system, ...rest.slice(beyond + 1)] };
+      }
+    },
+  },
+  {
+    name: 'Only the guaranteed messages',
+    calls: ({ conversation, ...limits }) =>
+      conversation.calls.map((end) => ({ prompt: conversation.guaranteed(end, limits) })),
+  },
+];
