@@ -27,7 +27,16 @@ const TEXT_RESULTS: ReadonlySet<string> = new Set([
 ]);
 /** Kinds whose fields are in a member of the same name. */
 const NESTING = ['function', 'custom', 'functionCall', 'functionResponse', 'toolUse', 'toolResult'];
-const OUTPUT_FIELDS = ['output', 'errorText', 'result', 'content', 'response', 'value', 'error', 'text'];
+const OUTPUT_FIELDS = [
+  'output',
+  'errorText',
+  'result',
+  'content',
+  'response',
+  'value',
+  'error',
+  'text',
+];
 const NAME_FIELDS = ['toolName', 'name', 'tool_name'];
 const UI_PREFIX = 'tool-';
 

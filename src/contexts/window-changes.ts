@@ -93,10 +93,16 @@ export class WindowChanges {
     // Settings that changed at the version of the read did so before or after it.
     const settings = [this.#revisionAt(prompt.readAt - 1), this.#revisionAt(prompt.readAt)];
     const isSelected = settings.every((revision) => this.#showsSame(seq, prompt, revision));
-    if (!isSelected || this.#firstEdit(prompt.readAt) < seq || this.#shortensUnread(seq, prompt)) return false;
+    if (!isSelected || this.#firstEdit(prompt.readAt) < seq || this.#shortensUnread(seq, prompt))
+      return false;
     // A client that asks for a larger budget now may have done so then.
-    const isLarger = !isWholeWindow(view, query) && (query.budgetTokens ?? 0) > view.settings.tokenBudget && prompt.budgetTokens === null;
-    return !isLarger || this.isUnchangedBefore(seq, { ...prompt, budgetTokens: query.budgetTokens });
+    const isLarger =
+      !isWholeWindow(view, query) &&
+      (query.budgetTokens ?? 0) > view.settings.tokenBudget &&
+      prompt.budgetTokens === null;
+    return (
+      !isLarger || this.isUnchangedBefore(seq, { ...prompt, budgetTokens: query.budgetTokens })
+    );
   }
 
   /** Whether a result that was stored after the read is shortened: the model got it whole, from the application. */
@@ -105,7 +111,8 @@ export class WindowChanges {
     for (let at = seq - 1; tokensMax > 0; at--) {
       const row = this.message(at);
       if (row === null || row.version <= readAt) break;
-      if (cached(this.#shortened, at, () => shrunkResults(messageOf(row), tokensMax).length > 0)) return true;
+      if (cached(this.#shortened, at, () => shrunkResults(messageOf(row), tokensMax).length > 0))
+        return true;
     }
     return false;
   }
@@ -114,8 +121,13 @@ export class WindowChanges {
   #shrinksAlike(before: MessageRow, now: MessageRow, seq: number): boolean {
     const { shrink } = this.#read.view.window;
     if (shrink === undefined) return true;
-    const sizes = (row: MessageRow, isMasked: boolean): string => shrunkResults(messageOf(row), shrink.resultTokensMax, () => isMasked).map(sizeOf).join();
-    return [false, seq < shrink.maskedBefore].every((isMasked) => sizes(before, isMasked) === sizes(now, isMasked));
+    const sizes = (row: MessageRow, isMasked: boolean): string =>
+      shrunkResults(messageOf(row), shrink.resultTokensMax, () => isMasked)
+        .map(sizeOf)
+        .join();
+    return [false, seq < shrink.maskedBefore].every(
+      (isMasked) => sizes(before, isMasked) === sizes(now, isMasked),
+    );
   }
 
   #showsSame(seq: number, prompt: Prompt, settings: Revision): boolean {
@@ -123,32 +135,51 @@ export class WindowChanges {
     if (!isWholeWindow({ window: { tokens: prompt.tokensMax }, settings }, prompt)) {
       const then = windowAt(rows, context, prompt.readAt);
       if (then === null || 'code' in then) return false;
-      if (!isWholeWindow({ ...then, settings }, prompt)) return this.#showsTruncated(seq, prompt, { ...then, settings });
+      if (!isWholeWindow({ ...then, settings }, prompt))
+        return this.#showsTruncated(seq, prompt, { ...then, settings });
     }
     if (this.#firstChange(prompt.storedAfter) < seq) return false;
     // A message that came after the read and has left again was never seen.
     const changed = this.#firstChange(prompt.readAt);
-    if (changed < seq && (changed <= 0 || versionOfSeq(rows, context, changed) <= prompt.readAt)) return false;
+    if (changed < seq && (changed <= 0 || versionOfSeq(rows, context, changed) <= prompt.readAt))
+      return false;
     return isWholeWindow(view, query) || this.#firstDropped() >= seq;
   }
 
   #showsTruncated(seq: number, prompt: Prompt, then: WindowView): boolean {
     const isOld = this.#read.view.version - then.version > TRUNCATED_AGE_MAX;
-    const read = isOld || (seq > then.lastSeq && this.#hadRoom(prompt, then)) ? null : this.#answer(then, prompt);
+    const read =
+      isOld || (seq > then.lastSeq && this.#hadRoom(prompt, then))
+        ? null
+        : this.#answer(then, prompt);
     if (read === null) return false;
     const sent = [...read];
     const { window } = this.#grownAfter(prompt.storedAfter);
-    forEachSeq(within(logRanges(window, seq), then.lastSeq + 1, seq), (place) => void sent.push({ place, parts: '' }));
+    forEachSeq(
+      within(logRanges(window, seq), then.lastSeq + 1, seq),
+      (place) => void sent.push({ place, parts: '' }),
+    );
     return firstDifference(sent, keptOf(this.#units)) >= seq;
   }
 
   /** Whether the sums tell that a prompt had room for messages that no longer fit. Saves fitting most prompts again. */
   #hadRoom(prompt: Prompt, then: WindowView): boolean {
     const { view, query } = this.#read;
-    const hasOnlyGrown = then.version >= view.window.stableSinceVersion && then.settings.revision === view.settings.revision;
+    const hasOnlyGrown =
+      then.version >= view.window.stableSinceVersion &&
+      then.settings.revision === view.settings.revision;
     if (!hasOnlyGrown || query.full || prompt.budgetTokens !== query.budgetTokens) return false;
     const tokens = this.#units.items.reduce((sum, item) => sum + item.tokens, 0);
-    return tokens > this.#units.tokens && isWholeWindow({ window: { tokens: tokens - (view.window.tokens - then.window.tokens) }, settings: then.settings }, prompt);
+    return (
+      tokens > this.#units.tokens &&
+      isWholeWindow(
+        {
+          window: { tokens: tokens - (view.window.tokens - then.window.tokens) },
+          settings: then.settings,
+        },
+        prompt,
+      )
+    );
   }
 
   /** The units of the present answer, and the nearest that do not fit. */
@@ -173,18 +204,27 @@ export class WindowChanges {
       if (!replacementPlaces(view.window).every((place) => this.#isShown(place))) return 0;
       const ranges = logRanges(view.window, view.lastSeq);
       for (let i = 0; i < ranges.length; i += 2) {
-        for (let seq = ranges[i] ?? 0; seq < (ranges[i + 1] ?? 0); seq++) if (!this.#isShown(seq)) return seq;
+        for (let seq = ranges[i] ?? 0; seq < (ranges[i + 1] ?? 0); seq++)
+          if (!this.#isShown(seq)) return seq;
       }
       return NOWHERE;
     });
   }
 
   /** The stored window of `version`, as far as it grew, and the number of the cut that ended it. */
-  #grownAfter(version: number): { readonly number: number; readonly window: WindowState; readonly lastSeq: number } {
+  #grownAfter(version: number): {
+    readonly number: number;
+    readonly window: WindowState;
+    readonly lastSeq: number;
+  } {
     const { rows, context, view } = this.#read;
     const number = this.#cuts.first((cut) => cut.version > version);
     const cut = this.#cuts.at(number);
-    return { number, window: cut?.before ?? (rows.header(context) ?? view).window, lastSeq: cut?.lastSeq ?? view.lastSeq };
+    return {
+      number,
+      window: cut?.before ?? (rows.header(context) ?? view).window,
+      lastSeq: cut?.lastSeq ?? view.lastSeq,
+    };
   }
 
   /** The first place where the stored window of `version` had another message, or other parts of it. */
@@ -195,7 +235,11 @@ export class WindowChanges {
     return cached(this.#selections, number, () => {
       if (replacementPlaces(window).join() !== replacementPlaces(now).join()) return 0;
       const [before, after] = [logRanges(window, lastSeq), logRanges(now, lastSeq)];
-      return Math.min(minus(before, after)[0] ?? NOWHERE, minus(after, before)[0] ?? NOWHERE, this.#firstStripped(window));
+      return Math.min(
+        minus(before, after)[0] ?? NOWHERE,
+        minus(after, before)[0] ?? NOWHERE,
+        this.#firstStripped(window),
+      );
     });
   }
 
@@ -204,7 +248,11 @@ export class WindowChanges {
     const key = JSON.stringify([window.stripped, window.shrink]);
     if (key === JSON.stringify([view.window.stripped, view.window.shrink])) return NOWHERE;
     return cached(this.#strippings, key, () => {
-      const items = readWindow(new RowSource(rows, context, { version: view.version }), view.window, view.lastSeq);
+      const items = readWindow(
+        new RowSource(rows, context, { version: view.version }),
+        view.window,
+        view.lastSeq,
+      );
       show(items, window, view.leadingSeq);
       const before = shownOf(items);
       show(items, view.window, view.leadingSeq);
@@ -221,10 +269,15 @@ export class WindowChanges {
     while (this.#firstEdits.length < count) {
       let first = this.#firstEdits.at(-1) ?? NOWHERE;
       const cut = this.#cuts.at(end - 1 - this.#firstEdits.length);
-      const now = cut?.kind === 'replaced' && this.#isShown(cut.fromSeq) ? this.message(cut.fromSeq) : null;
+      const now =
+        cut?.kind === 'replaced' && this.#isShown(cut.fromSeq) ? this.message(cut.fromSeq) : null;
       if (cut !== null && now !== null) {
         const before = messageAt(rows, context, cut.fromSeq, cut.version - 1);
-        if (before === null || !this.#isAlike(before, now, cut.fromSeq) || !this.#shrinksAlike(before, now, cut.fromSeq)) {
+        if (
+          before === null ||
+          !this.#isAlike(before, now, cut.fromSeq) ||
+          !this.#shrinksAlike(before, now, cut.fromSeq)
+        ) {
           this.#edited.add(cut.fromSeq);
           first = Math.min(first, cut.fromSeq);
         } else if (this.#edited.delete(cut.fromSeq) && first === cut.fromSeq) {
@@ -238,18 +291,34 @@ export class WindowChanges {
 
   #isShown(at: Place): boolean {
     const { view, query } = this.#read;
-    return isWholeWindow(view, query) || (this.#kept ??= new Set(keptOf(this.#units).map(({ place }) => place))).has(at);
+    return (
+      isWholeWindow(view, query) ||
+      (this.#kept ??= new Set(keptOf(this.#units).map(({ place }) => place))).has(at)
+    );
   }
 
   #revisionAt(version: number): Revision {
     const { rows, context, view } = this.#read;
-    return cached(this.#revisions, version, () => revisionAt(rows, context, Math.max(0, version)) ?? view.settings);
+    return cached(
+      this.#revisions,
+      version,
+      () => revisionAt(rows, context, Math.max(0, version)) ?? view.settings,
+    );
   }
 }
 
 /** Whether a read leaves out no message of the stored window. */
-export function isWholeWindow({ window, settings }: { readonly window: Pick<WindowState, 'tokens'>; readonly settings: Revision }, query: ProjectionQuery): boolean {
-  return query.full || window.tokens <= countedBudget(query.budgetTokens ?? settings.tokenBudget, settings);
+export function isWholeWindow(
+  {
+    window,
+    settings,
+  }: { readonly window: Pick<WindowState, 'tokens'>; readonly settings: Revision },
+  query: ProjectionQuery,
+): boolean {
+  return (
+    query.full ||
+    window.tokens <= countedBudget(query.budgetTokens ?? settings.tokenBudget, settings)
+  );
 }
 
 /** The rows without the messages that have left the view's window. Each is read once. */
@@ -259,8 +328,12 @@ function heldRows({ rows, view: { window } }: WindowRead): Rows {
     config: (context) => rows.config(context),
     header: (context) => rows.header(context),
     get(table, context, key) {
-      const hasLeft = (table === 'message' && !inWindow(window, Number(key))) || (table === 'replacement' && !inWindow(window, -Number(key)));
-      return hasLeft ? undefined : cached(known, `${table} ${key}`, () => rows.get(table, context, key));
+      const hasLeft =
+        (table === 'message' && !inWindow(window, Number(key))) ||
+        (table === 'replacement' && !inWindow(window, -Number(key)));
+      return hasLeft
+        ? undefined
+        : cached(known, `${table} ${key}`, () => rows.get(table, context, key));
     },
   };
 }
@@ -269,7 +342,12 @@ function heldRows({ rows, view: { window } }: WindowRead): Rows {
 function shownOf(items: readonly WindowItem[]): Shown[] {
   return items.map(({ place, row, kept, hidden, shrunk }) => {
     const shown = new Set(kept);
-    const taken = kept === null ? [] : rowParts(row).flatMap(({ kind }, index) => (shown.has(index) || (isReasoning(kind) && !hidden) ? [] : [index]));
+    const taken =
+      kept === null
+        ? []
+        : rowParts(row).flatMap(({ kind }, index) =>
+            shown.has(index) || (isReasoning(kind) && !hidden) ? [] : [index],
+          );
     return { place, parts: [...taken, ...shrunk.map(sizeOf)].join() };
   });
 }

@@ -20,7 +20,10 @@ const PRICE = { type: 'number', exclusiveMinimum: 0, maximum: 100 } as const;
 const TOKENS = { type: 'integer', minimum: 1, maximum: 100_000_000 } as const;
 const PRICES = closed(
   {
-    write: { ...PRICE, description: 'Price of an uncached token, as a multiple of the input price.' },
+    write: {
+      ...PRICE,
+      description: 'Price of an uncached token, as a multiple of the input price.',
+    },
     read: { ...PRICE, description: 'Price of a cached token; at most `write`.' },
     ttl_seconds: { type: 'integer', minimum: 1, maximum: 31_536_000 },
     step_tokens: { ...TOKENS, description: 'Longer prompts cost more for each token.' },
@@ -55,7 +58,11 @@ interface Given {
 
 /** Empty if none is set. Throws ApiError invalid_request. */
 export function parseSavings(given: Given): Pick<Policy, 'savings'> {
-  const { max_result_tokens: resultTokensMax = 0, mask = false, keep_tools: keepTools = [] } = given;
+  const {
+    max_result_tokens: resultTokensMax = 0,
+    mask = false,
+    keep_tools: keepTools = [],
+  } = given;
   if (!mask && keepTools.length > 0) {
     throw invalid('policy.config.keep_tools', 'policy.config.keep_tools needs "mask": true.');
   }

@@ -11,7 +11,8 @@ const urlOf = (id: string): string => `${cluster.node(0).url}/v1/contexts/${id}`
 const read = async (path: string): Promise<string> => (await fetch(urlOf(path))).text();
 
 const FILLER = 'größer 語 🚲 "word" '.repeat(100);
-const long = (tool: string): string => `HEAD_${tool} ${FILLER} MIDDLE_${tool} ${FILLER} TAIL_${tool}`;
+const long = (tool: string): string =>
+  `HEAD_${tool} ${FILLER} MIDDLE_${tool} ${FILLER} TAIL_${tool}`;
 const user = (text: string) => ({ role: 'user', parts: [{ type: 'text', text }] });
 
 /** A call and its result; the tool's name is the id too. */
@@ -38,7 +39,12 @@ const LAYOUTS: Record<string, (name: string, text: string) => readonly object[]>
   ],
   model: (toolName, value) => [
     { type: 'tool-call', toolCallId: toolName, toolName, input: {} },
-    { type: 'tool-result', toolCallId: toolName, toolName, output: { type: 'json', value: [value] } },
+    {
+      type: 'tool-result',
+      toolCallId: toolName,
+      toolName,
+      output: { type: 'json', value: [value] },
+    },
   ],
   ui: (name, output) => [
     { type: `tool-${name}`, toolCallId: name, state: 'output-available', input: {}, output },

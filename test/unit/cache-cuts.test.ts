@@ -2,7 +2,16 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { explain, listCuts, windowNow, type CachePrices } from '../../src/contexts/index.ts';
-import { append, call, MemoryRows, message, policy, put, result, text } from './contexts-fixture.ts';
+import {
+  append,
+  call,
+  MemoryRows,
+  message,
+  policy,
+  put,
+  result,
+  text,
+} from './contexts-fixture.ts';
 
 const START = 1_700_000_000_000;
 const TTL_MS = 300_000;

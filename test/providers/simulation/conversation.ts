@@ -25,11 +25,17 @@ interface Circumstances {
 }
 
 /** Throws if a provider refuses a request, or if valid reasoning is left out. `trace` gets a line for each event. */
-export async function simulate(seed: number, tally: Tally, trace?: (line: string) => void): Promise<void> {
+export async function simulate(
+  seed: number,
+  tally: Tally,
+  trace?: (line: string) => void,
+): Promise<void> {
   try {
     await new Conversation(new Dice(seed), tally, trace).run();
   } catch (error) {
-    throw new Error(`seed ${seed}: ${error instanceof Error ? error.message : String(error)}`, { cause: error });
+    throw new Error(`seed ${seed}: ${error instanceof Error ? error.message : String(error)}`, {
+      cause: error,
+    });
   }
 }
 
@@ -54,7 +60,17 @@ class Conversation {
     this.#hasSavings = dice.chance(0.3);
     const { claude, responses, chat, sdkClaude, sdkGpt } = routesOf(dice);
     const direct = [claude, claude, responses, chat];
-    this.#routes = dice.pick([[claude], [claude], [claude], [responses], direct, direct, direct, [sdkClaude, sdkClaude, sdkGpt], [...direct, sdkClaude, sdkGpt]]);
+    this.#routes = dice.pick([
+      [claude],
+      [claude],
+      [claude],
+      [responses],
+      direct,
+      direct,
+      direct,
+      [sdkClaude, sdkClaude, sdkGpt],
+      [...direct, sdkClaude, sdkGpt],
+    ]);
     this.#route = dice.pick(this.#routes);
   }
 
@@ -71,7 +87,11 @@ class Conversation {
     }
     for (const provider of PROVIDERS) {
       RULES[provider](this.#store.request(provider));
-      assert.equal(this.#store.text({ provider }), this.#store.text({ provider, atVersion: this.#store.version }), 'the cache has what the rows render to');
+      assert.equal(
+        this.#store.text({ provider }),
+        this.#store.text({ provider, atVersion: this.#store.version }),
+        'the cache has what the rows render to',
+      );
     }
   }
 
@@ -87,13 +107,23 @@ class Conversation {
       this.#judge(step.verdict, budgetTokens);
       const written = [...step.answer];
       // An agent loop that stores its steps at the end.
-      if (step.results.length > 0 && step.sent.length > 0 && request.messages.at(-1)?.['role'] !== 'assistant' && dice.chance(0.25)) {
+      if (
+        step.results.length > 0 &&
+        step.sent.length > 0 &&
+        request.messages.at(-1)?.['role'] !== 'assistant' &&
+        dice.chance(0.25)
+      ) {
         written.push(...step.results);
         step = await this.#call({ ...request, messages: [...request.messages, ...step.sent] });
         written.push(...step.answer);
       }
       const isRaced = dice.chance(0.03);
-      if (isRaced) dice.pick([() => this.#compact(), () => this.#append(this.#said('user')), () => this.#edit()])();
+      if (isRaced)
+        dice.pick([
+          () => this.#compact(),
+          () => this.#append(this.#said('user')),
+          () => this.#edit(),
+        ])();
       const signatures = JSON.stringify(written).match(/(sig|enc)_\d+/g) ?? [];
       const circumstances = this.#circumstances(budgetTokens);
       for (const signature of signatures) this.#written.set(signature, circumstances);
@@ -124,19 +154,30 @@ class Conversation {
       if (signature.startsWith('enc')) assert.fail(`valid reasoning was left out: ${signature}`);
       else if (then.format !== now.format) this.#note('valid, left out: other format');
       else if (then.budget !== now.budget) this.#note('valid, left out: other budget');
-      else if (then.messages.some((names, i) => now.messages[i]?.startsWith(names) !== true)) this.#note('valid, left out: an unsent message changed');
-      else if (this.#invalidAtFork.has(signature)) this.#note('valid, left out: invalid when it was forked');
+      else if (then.messages.some((names, i) => now.messages[i]?.startsWith(names) !== true))
+        this.#note('valid, left out: an unsent message changed');
+      else if (this.#invalidAtFork.has(signature))
+        this.#note('valid, left out: invalid when it was forked');
       else assert.fail(`valid thinking was left out: ${signature}`);
     }
   }
 
   #circumstances(budgetTokens: number | null): Circumstances {
     const store = this.#store;
-    const namesOf = (messages: readonly Message[]): string => messages.map(({ parts }) => `${JSON.stringify(parts).match(/\b(?!sig|enc|rs)[a-zA-Z]+_\d+/g)};`).join('');
+    const namesOf = (messages: readonly Message[]): string =>
+      messages
+        .map(({ parts }) => `${JSON.stringify(parts).match(/\b(?!sig|enc|rs)[a-zA-Z]+_\d+/g)};`)
+        .join('');
     const held = store.log().filter(({ seq }) => inWindow(store.rows.head.window, seq));
-    const messages = [held, store.window({ full: true }), store.window({ budgetTokens })].map(namesOf);
+    const messages = [held, store.window({ full: true }), store.window({ budgetTokens })].map(
+      namesOf,
+    );
     const budget = budgetTokens ?? store.rows.config('c')?.tokenBudget ?? 0;
-    return { format: this.#route.format, budget: store.rows.head.window.tokens > budget ? budget : null, messages };
+    return {
+      format: this.#route.format,
+      budget: store.rows.head.window.tokens > budget ? budget : null,
+      messages,
+    };
   }
 
   #disturb(): void {
@@ -154,7 +195,8 @@ class Conversation {
       rewinds: () => store.rewind(seq),
       forks: () => {
         const sent = store.text({ provider: 'anthropic' }) + store.text({ provider: 'ai-sdk' });
-        for (const signature of this.#written.keys()) if (!sent.includes(`"${signature}"`)) this.#invalidAtFork.add(signature);
+        for (const signature of this.#written.keys())
+          if (!sent.includes(`"${signature}"`)) this.#invalidAtFork.add(signature);
         store.fork(dice.chance(0.5) ? null : seq);
         this.#undo = [];
       },
@@ -163,7 +205,9 @@ class Conversation {
       'system messages': () => this.#append(this.#said('system')),
       'new settings': () => this.#configure(),
     };
-    const [name, change] = dice.pick(Object.entries(changes).slice(0, dice.chance(0.1) ? 1 : undefined));
+    const [name, change] = dice.pick(
+      Object.entries(changes).slice(0, dice.chance(0.1) ? 1 : undefined),
+    );
     this.#note(name, seq);
     change();
   }
@@ -176,7 +220,11 @@ class Conversation {
     const text = { type: 'text', text: this.#dice.name('Edited') };
     const content = this.#dice.pick<Message>([
       { role, parts: [text] },
-      { role, parts: parts.map((part) => (part['type'] === 'text' ? { ...part, ...text } : part)), metadata },
+      {
+        role,
+        parts: parts.map((part) => (part['type'] === 'text' ? { ...part, ...text } : part)),
+        metadata,
+      },
       { role, parts: [...parts, text], metadata },
       { role, parts, metadata: { ...metadata, liked: true } },
       { role, parts: [...parts, { type: 'data-note', data: 1 }], metadata },
@@ -187,7 +235,10 @@ class Conversation {
   }
 
   #compact(): void {
-    const replacement = [...(this.#dice.chance(0.5) ? [this.#said('system')] : []), this.#said('user')];
+    const replacement = [
+      ...(this.#dice.chance(0.5) ? [this.#said('system')] : []),
+      this.#said('user'),
+    ];
     const keepFromSeq = this.#dice.chance(0.8) ? (this.#anyMessage()?.seq ?? 0) : 0;
     this.#trace?.(`compact, keeping from ${keepFromSeq}`);
     this.#store.run(compact(replacement.map(newMessage), { keepFromSeq }));
@@ -196,18 +247,41 @@ class Conversation {
   #configure(): void {
     const dice = this.#dice;
     const strategy = dice.pick(['last_n', 'last_n', 'skip_parts', 'manual'] as const);
-    const skipKinds = dice.pick([['tool', 'reasoning'], ['tool', 'function'], ['thinking', 'redacted', 'reasoning'], ['thinking']]);
-    const cache = dice.pick([null, { name: '', write: 1, read: 0.8, ttlSeconds: 2, stepTokens: 0 }]);
-    const savings = { cache, resultTokensMax: dice.pick([0, 20, 40]), mask: dice.chance(0.7), keepTools: [] };
+    const skipKinds = dice.pick([
+      ['tool', 'reasoning'],
+      ['tool', 'function'],
+      ['thinking', 'redacted', 'reasoning'],
+      ['thinking'],
+    ]);
+    const cache = dice.pick([
+      null,
+      { name: '', write: 1, read: 0.8, ttlSeconds: 2, stepTokens: 0 },
+    ]);
+    const savings = {
+      cache,
+      resultTokensMax: dice.pick([0, 20, 40]),
+      mask: dice.chance(0.7),
+      keepTools: [],
+    };
     const tokenBudget = dice.pick([150, 250, 400, 10_000]) * (this.#hasSavings ? 2 : 1);
-    const settings = { tokenBudget, policy: policy({ strategy, skipKinds, pin: dice.chance(0.8), ...(this.#hasSavings && strategy !== 'manual' ? { savings } : {}) }) };
+    const settings = {
+      tokenBudget,
+      policy: policy({
+        strategy,
+        skipKinds,
+        pin: dice.chance(0.8),
+        ...(this.#hasSavings && strategy !== 'manual' ? { savings } : {}),
+      }),
+    };
     this.#trace?.(`settings ${JSON.stringify(settings)}`);
     this.#store.run(put(settings));
   }
 
   #anyMessage(): ReturnType<Store['log']>[number] | undefined {
     const log = this.#store.log();
-    return log.length === 0 ? undefined : this.#dice.pick(this.#dice.chance(0.6) ? log.slice(-6) : log);
+    return log.length === 0
+      ? undefined
+      : this.#dice.pick(this.#dice.chance(0.6) ? log.slice(-6) : log);
   }
 
   #said(role: string): Message {

@@ -1,7 +1,12 @@
 /** One context on the state machine and the read path of a node, with its render cache, without a network or a disk. */
 import assert from 'node:assert/strict';
 import { ColdPages } from '../../../archiver/index.ts';
-import { decodeCommand, PartRole, type Command, type NewMessage } from '../../../src/contexts/index.ts';
+import {
+  decodeCommand,
+  PartRole,
+  type Command,
+  type NewMessage,
+} from '../../../src/contexts/index.ts';
 import type { Provider } from '../../../src/providers/index.ts';
 import type { ReadVerb, WindowQuery } from '../../../src/service/queries.ts';
 import { RenderCache } from '../../../src/service/render-cache.ts';
@@ -20,7 +25,14 @@ export interface StoredMessage extends Message {
   readonly seq?: number;
 }
 
-const WINDOW: WindowQuery = { budgetTokens: null, full: false, ifVersion: null, atVersion: null, provider: null, ifNoneMatch: null };
+const WINDOW: WindowQuery = {
+  budgetTokens: null,
+  full: false,
+  ifVersion: null,
+  atVersion: null,
+  provider: null,
+  ifNoneMatch: null,
+};
 
 /** Each part counts ten tokens. */
 export function newMessage({ role, parts, metadata = {} }: Message): NewMessage {
@@ -52,14 +64,27 @@ export class Store {
 
   #counted(given: Message): NewMessage {
     const plain = newMessage(given);
-    const parts = plain.parts.map((part) => (part.role === PartRole.result || part.role === PartRole.both ? { ...part, tokens: this.resultTokens } : part));
+    const parts = plain.parts.map((part) =>
+      part.role === PartRole.result || part.role === PartRole.both
+        ? { ...part, tokens: this.resultTokens }
+        : part,
+    );
     return { ...plain, parts, tokens: parts.reduce((sum, { tokens }) => sum + tokens, 0) };
   }
 
   /** Null removes the message. */
   edit(seq: number, content: Message | null): void {
     const replacement = content === null ? null : this.#counted(content);
-    this.run({ type: 'edit', context: 'c', seq, idText: new Uint8Array(), message: replacement, ifVersion: -1, model: '', erase: false });
+    this.run({
+      type: 'edit',
+      context: 'c',
+      seq,
+      idText: new Uint8Array(),
+      message: replacement,
+      ifVersion: -1,
+      model: '',
+      erase: false,
+    });
   }
 
   rewind(toSeq: number): void {
@@ -68,7 +93,10 @@ export class Store {
 
   /** Goes on with the copy. */
   fork(atSeq: number | null = null): void {
-    const body = this.#read({ verb: 'copy', query: { to: 'c', atSeq, version: null, fromSeq: 1, metadata: null } });
+    const body = this.#read({
+      verb: 'copy',
+      query: { to: 'c', atSeq, version: null, fromSeq: 1, metadata: null },
+    });
     this.rows = new MemoryRows();
     this.run(decodeCommand(body) ?? assert.fail('no command'));
   }
@@ -88,11 +116,21 @@ export class Store {
   }
 
   log(): readonly Required<StoredMessage>[] {
-    return JSON.parse(this.#read({ verb: 'messages', query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1000 } }).toString()).messages;
+    return JSON.parse(
+      this.#read({
+        verb: 'messages',
+        query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1000 },
+      }).toString(),
+    ).messages;
   }
 
   omitted(provider: Provider): readonly Fields[] {
-    return JSON.parse(this.#read({ verb: 'explain', query: { ...WINDOW, provider, fromSeq: 1, limit: 1 } }).toString()).omitted;
+    return JSON.parse(
+      this.#read({
+        verb: 'explain',
+        query: { ...WINDOW, provider, fromSeq: 1, limit: 1 },
+      }).toString(),
+    ).omitted;
   }
 
   #read(verb: ReadVerb): Buffer {
