@@ -1,6 +1,6 @@
 /** Calls for the LLM window: read it, explain it, compact it, calibrate its token counts. */
 import { CLAIM_BODY, CLAIM_PATTERN, closed, invalid, MESSAGES_MAX, parseClaim, parseUsage, USAGE_BODY } from '../ingest/index.ts';
-import { WINDOW_OPTIONS } from '../service/index.ts';
+import { cacheTtlOf, WINDOW_OPTIONS } from '../service/index.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from './operation.ts';
 import { calibration, CONSISTENCY, CONTEXT, count, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, pageOf, pageSize, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 
@@ -31,10 +31,12 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     const { id } = request.params;
     const { for: provider, budget_tokens: budgetTokens, full, if_version: ifVersion, at_version: atVersion, explain, from_seq: fromSeq, fold, limit, attachments } = request.query;
     const consistency = freshnessOf(request.query);
+    const cacheTtl = cacheTtlOf(request.query);
     const selection = { budgetTokens, full, ifVersion, atVersion };
     // An answer that ignored a parameter would be mistaken for the requested one.
     if (atVersion !== null && ifVersion !== null) throw invalid('if_version', 'if_version refers to the newest window, at_version to an older one: send one of them.');
     if (explain) {
+      if (cacheTtl !== undefined) throw invalid('cache', 'explain=true returns no messages to mark: leave out cache.');
       if (fold && (fromSeq !== null || limit !== null)) throw invalid('fold', 'fold=true explains the whole log: leave out from_seq and limit.');
       const query = { ...selection, fromSeq: fromSeq ?? 1, limit: pageSize(limit), fold, ...(provider === null ? {} : { provider }) };
       return sender.sendRead(reply, await answers.hold(request, reply, (client) => store.explain(id, query, consistency, client)));
@@ -42,7 +44,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     if (fold) throw invalid('fold', 'fold requires explain=true.');
     if (fromSeq !== null) throw invalid('from_seq', 'from_seq requires explain=true; a window has no pages.');
     if (limit !== null) throw invalid('limit', 'limit requires explain=true; a window has no pages.');
-    const query = { ...selection, provider, ifNoneMatch: request.headers['if-none-match'] ?? null };
+    const query = { ...selection, provider, cacheTtl, ifNoneMatch: request.headers['if-none-match'] ?? null };
     const answer = await answers.hold(request, reply, (client) => store.window(id, query, consistency, client));
     // Caches may keep the window but must revalidate it.
     reply.header('etag', answer.etag).header('cache-control', 'private, no-cache');

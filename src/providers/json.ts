@@ -79,6 +79,19 @@ export function withMembers(text: string, change: (name: string, value: string) 
   return wellFormed(`{${members.join(',')}}`);
 }
 
+/** Texts of the elements of the JSON array `text`. */
+export function elementTexts(text: string): string[] {
+  const elements: string[] = [];
+  let at = afterSpace(text, afterSpace(text, 0) + 1);
+  while (at < text.length && text.charCodeAt(at) !== CLOSE_ARRAY) {
+    const end = valueEnd(text, at);
+    elements.push(text.slice(at, end));
+    // Past the comma or the closing bracket.
+    at = afterSpace(text, afterSpace(text, end) + 1);
+  }
+  return elements;
+}
+
 /** Calls `visit` with the bounds of each key, quotes included, and of its value. */
 function forEachMember(text: string, visit: (keyStart: number, keyEnd: number, start: number, end: number) => void): void {
   let at = afterSpace(text, afterSpace(text, 0) + 1);

@@ -3,8 +3,8 @@
  * append extends a cached text, so a read renders only new messages. An edit, removal or rewind drops the context's entry.
  */
 import { createHash, type Hash } from 'node:crypto';
-import { decodeCompaction, inWindow, messageOf, replacementKey, replacementPlaces, sameSelection, shrunkResults, tokensShownOf, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
-import { Prompts, ProviderWindow, withShrunk, type Provider } from '../providers/index.ts';
+import { decodeCompaction, firstWhere, inWindow, messageOf, replacementKey, replacementPlaces, sameSelection, shrunkResults, tokensShownOf, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
+import { marksFor, Prompts, ProviderWindow, withShrunk, type MarkRequest, type Marks, type Provider, type UnmarkedWindow } from '../providers/index.ts';
 import { messageRow, renderMessage, storedRow } from './render.ts';
 
 /** Limit of one text: a few larger ones would evict all others. */
@@ -52,6 +52,18 @@ class JsonList {
     }
   }
 
+  /** Indexes of the values that contain `text`, which has no comma. */
+  containing(text: string): number[] {
+    const all = this.slice(0, this.count - 1);
+    const found: number[] = [];
+    for (let at = all.indexOf(text); at !== -1; ) {
+      const index = firstWhere(0, this.count, (i) => (this.ends[i] ?? 0) > at);
+      found.push(index);
+      at = all.indexOf(text, this.ends[index]);
+    }
+    return found;
+  }
+
   /** Values `from` to `to`, both included, as a view. */
   slice(from: number, to: number): Buffer {
     return this.bytes.subarray(from === 0 ? 0 : (this.ends[from - 1] ?? 0) + 1, this.ends[to] ?? 0);
@@ -82,7 +94,7 @@ class StoredWindow {
 export interface WindowText {
   /** `"messages":[…]`, and `"system":…` before it where the format has that. */
   readonly members: readonly Uint8Array[];
-  /** SHA-256 over the system text and all messages but the newest. */
+  /** SHA-256 over the system text and all messages but the newest, without cache marks. */
   readonly prefixHash: string;
   readonly overheadTokens: number | null;
 }
@@ -115,7 +127,7 @@ export class RenderedWindow {
   }
 
   /** Null: an element that was added changes settled messages, so the window must be rendered from its first element. */
-  text(): WindowText | null {
+  text(request: MarkRequest | null = null): WindowText | null {
     const taken = this.format.take();
     if (taken === null) return null;
     const { system, settled, open } = taken;
@@ -129,19 +141,44 @@ export class RenderedWindow {
     if (settled.length > 0) this.openBytes = 0;
     const prefix = this.prefix.copy();
     for (const message of open.slice(0, -1)) prefix.update(message);
+    const marks = request === null ? { system, messages: UNCHANGED } : marksFor(this.unmarked(open), request);
+    return { members: this.membersOf(open, marks), prefixHash: prefix.digest('hex'), overheadTokens: this.format.overheadTokens(this.settled.count + open.length) };
+  }
+
+  private unmarked(open: readonly (Buffer | string)[]): UnmarkedWindow {
+    const { system, settled } = this;
+    return {
+      system,
+      count: settled.count + open.length,
+      message: (index) => String(index < settled.count ? settled.slice(index, index) : open[index - settled.count]),
+      containing: (text) => [...settled.containing(text), ...open.flatMap((message, i) => (message.includes(text) ? settled.count + i : []))],
+    };
+  }
+
+  /** Marked messages go between slices of the cached text, which never has marks. */
+  private membersOf(open: readonly (Buffer | string)[], { system, messages }: Marks): Uint8Array[] {
     const names = this.format.members;
     const members: Uint8Array[] = [Buffer.from(`${system === null ? '' : `"${names.system}":${system},`}"${names.messages}":[`)];
-    const count = this.settled.count;
-    if (count > 0) members.push(this.settled.slice(0, count - 1));
-    for (const message of open) {
+    const push = (text: Uint8Array): void => {
       if (members.length > 1) members.push(COMMA);
-      members.push(Buffer.from(message));
+      members.push(text);
+    };
+    const count = this.settled.count;
+    let next = 0;
+    for (const [index, message] of [...messages].sort(([a], [b]) => a - b)) {
+      if (index >= count) break;
+      if (next < index) push(this.settled.slice(next, index - 1));
+      push(Buffer.from(message));
+      next = index + 1;
     }
+    if (next < count) push(this.settled.slice(next, count - 1));
+    for (const [i, message] of open.entries()) push(Buffer.from(messages.get(count + i) ?? message));
     members.push(CLOSE);
-    return { members, prefixHash: prefix.digest('hex'), overheadTokens: this.format.overheadTokens(count + open.length) };
+    return members;
   }
 }
 
+const UNCHANGED: Marks['messages'] = new Map();
 const COMMA = Buffer.from(',');
 const CLOSE = Buffer.from(']');
 
@@ -251,7 +288,7 @@ export class RenderCache {
   }
 
   /** The window of `view`, which leaves nothing out; null if it is too large to cache. Throws what reading rows throws. */
-  window(rows: Rows, id: string, view: WindowView, provider: Provider | null): (WindowText & { readonly segments: readonly Segment[] }) | null {
+  window(rows: Rows, id: string, view: WindowView, provider: Provider | null, marks: MarkRequest | null = null): (WindowText & { readonly segments: readonly Segment[] }) | null {
     const context = this.contextOf(id);
     try {
       for (;;) {
@@ -261,7 +298,7 @@ export class RenderCache {
           context.windows.set(provider, whole);
         }
         const isSmall = whole.extend(rows, id, view);
-        const text = isSmall ? whole.text() : null;
+        const text = isSmall ? whole.text(marks) : null;
         if (text !== null) return { ...text, segments: whole.segments };
         context.windows.delete(provider);
         if (!isSmall) return null;

@@ -1,7 +1,7 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
 import { ANSWER_BYTES_MAX, explain, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../errors.ts';
-import { omittedFor, Prompts } from '../providers/index.ts';
+import { omittedFor, promptCacheKey, Prompts, type CacheTtl } from '../providers/index.ts';
 import { calibrationRatio, timestamp } from './render.ts';
 import { RenderedWindow, type RenderCache, type WindowText } from './render-cache.ts';
 import type { CompactionsQuery, ExplainQuery, ReadResult, WindowQuery, WindowSelection } from './queries.ts';
@@ -17,23 +17,26 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const cached = isPresent ? cache.answer(id, etag) : null;
   if (cached !== null) return { body: cached, etag, notModified: false };
   const { window } = view;
+  const { provider, cacheTtl: ttl } = query;
+  const marks = provider === null || ttl === undefined ? null : { provider, ttl, context: id, model: view.settings.model };
+  const cacheKey = marks === null ? null : promptCacheKey(marks);
   const isWhole = window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
-  const whole = isPresent && isWhole ? cache.window(rows, id, view, query.provider) : null;
-  if (whole !== null) return { body: bodyOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false }), etag, notModified: false };
+  const whole = isPresent && isWhole ? cache.window(rows, id, view, provider, marks) : null;
+  if (whole !== null) return { body: bodyOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, cacheKey }), etag, notModified: false };
   const projection = projectView(rows, id, view, query);
   if (projection.tooLarge) throw windowTooLarge();
   if (projection.missing > 0) throw notWhole(id, query, projection.missing);
   const rendered = new RenderedWindow(query.provider);
   const prompts = new Prompts({ rows, context: id, view, query });
   for (const element of projection.elements) rendered.add(element, prompts);
-  const text = rendered.text();
+  const text = rendered.text(marks);
   if (text === null) throw new Error('a window rendered in one go is stale');
-  const body = bodyOf(view, query, { ...text, ...projection });
+  const body = bodyOf(view, query, { ...text, ...projection, cacheKey });
   if (isPresent) cache.keepAnswer(id, { etag, body });
   return { body, etag, notModified: false };
 }
 
-type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'>;
+type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly cacheKey: string | null };
 
 function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, shown: ShownWindow): Buffer {
   const used = usedTokens(shown.countedTokens, settings);
@@ -43,6 +46,7 @@ function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, s
     `,"used_tokens":${used},"needs_compaction":${needsCompaction(settings, window.tokens, settings)},"token_budget":${settings.tokenBudget},` +
     `"segments":${JSON.stringify(segments)},"truncated":${shown.truncated},"over_budget":${used > (query.budgetTokens ?? settings.tokenBudget)},` +
     `"prefix_hash":"${shown.prefixHash}","stable_since_version":${window.stableSinceVersion}` +
+    (shown.cacheKey === null ? '' : `,"prompt_cache_key":"${shown.cacheKey}"`) +
     `${shown.overheadTokens === null ? '' : `,"overhead_tokens":${shown.overheadTokens}`}}\n`;
   return Buffer.concat([Buffer.from(head), ...shown.members, Buffer.from(rest)]);
 }
@@ -84,7 +88,14 @@ function selected(rows: Rows, id: string, header: ContextHeader, query: WindowSe
 /** Covers all that the answer depends on. A version read by at_version has the tag that it had as the newest one. */
 function etagOf(view: WindowView, query: WindowQuery): string {
   const shape = query.provider === null ? '' : `-${query.provider}`;
-  return `"${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${shape}"`;
+  const marks = query.cacheTtl === undefined ? '' : `-${query.cacheTtl}`;
+  return `"${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${shape}${marks}"`;
+}
+
+/** An older node ignores `cacheTtl` in a forwarded read, which its ETag shows. Throws ApiError raft_unavailable. */
+export function assertMarked(etag: string, ttl: CacheTtl | undefined): void {
+  if (ttl === undefined || etag.endsWith(`-${ttl}"`)) return;
+  throw new ApiError('raft_unavailable', `The node that has this context is too old for cache=${ttl}. Finish the upgrade, or leave out cache.`);
 }
 
 /** RFC 9110 If-None-Match: `*` or a list; the comparison is weak. */

@@ -1,6 +1,6 @@
 /** The window that a write asks for with its answer, which saves the read after every question. */
 import { closed, invalid, validate, type ValueOf } from '../ingest/index.ts';
-import { PROVIDERS } from '../providers/index.ts';
+import { PROVIDERS, type CacheTtl } from '../providers/index.ts';
 
 /** Parameters that a window takes both in a query and in the body of a write. */
 export const WINDOW_OPTIONS = {
@@ -8,6 +8,11 @@ export const WINDOW_OPTIONS = {
     type: 'string',
     enum: PROVIDERS,
     description: "Messages in this provider's request shape; absent: as stored.",
+  },
+  cache: {
+    type: 'string',
+    enum: ['5m', '1h', 'off'],
+    description: "With for: adds marks for the provider's prompt cache; absent: off.",
   },
   budget_tokens: {
     type: 'integer',
@@ -49,5 +54,21 @@ export function windowRequest(value: unknown): WindowRequest | null {
     throw invalid('window', 'window must be true or an object such as {"for":"openai"}.');
   }
   validate(WINDOW_REQUEST, value, 'window');
+  cacheTtlOf(value as WindowRequest, 'window.cache');
   return value as WindowRequest;
+}
+
+interface CacheOptions {
+  readonly for?: string | null;
+  readonly cache?: CacheTtl | 'off' | null;
+}
+
+/** Undefined if no marks are wanted. Throws ApiError invalid_request. */
+export function cacheTtlOf(
+  { for: provider, cache }: CacheOptions,
+  path = 'cache',
+): CacheTtl | undefined {
+  if (cache == null || cache === 'off') return undefined;
+  if (provider != null) return cache;
+  throw invalid(path, `${path}=${cache} requires for: pass one of ${PROVIDERS.join(', ')}.`);
 }

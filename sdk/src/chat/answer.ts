@@ -21,6 +21,8 @@ export interface AnswerSettings<M extends UIMessage = UIMessage> extends ChatReq
   readonly messages?: readonly M[] | undefined;
   /** Used instead of the store's settings if this call creates the chat. */
   readonly settings?: Settings | undefined;
+  /** Adds marks for the provider's prompt cache, with this lifetime. Default: `off`. */
+  readonly cache?: '5m' | '1h' | 'off' | undefined;
   /** Options of `toUIMessageStream`. */
   readonly ui?: Pick<
     UIMessageStreamOptions<M>,
@@ -88,10 +90,10 @@ export async function answer(
   ) {
     throw conflict(`The approval in ${anchor.id} was sent before, and its tool may have run.`);
   }
-  let window = turn.window ?? (await chat.window({ for: 'ai-sdk' }));
+  const format = { for: 'ai-sdk', cache: options.cache } as const;
+  let window = turn.window ?? (await chat.window(format));
   // Another tab's question may have come since.
-  if (window['version'] !== version)
-    window = await chat.window({ for: 'ai-sdk', at_version: version });
+  if (window['version'] !== version) window = await chat.window({ ...format, at_version: version });
   const placement = await placementOf(anchor, version);
   const draft = await drafts.open(placement);
   if (draft === null)
@@ -162,6 +164,7 @@ async function generate(
     messageId,
     seen,
     settings,
+    cache = 'off',
     ui,
     onSaved,
     waitUntil,
@@ -170,6 +173,11 @@ async function generate(
   const instructions = [call.instructions ?? [], window.system ?? []]
     .flat()
     .map((content) => (typeof content === 'string' ? { role: 'system', content } : content));
+  // The store marks only its own system text. Options of the caller have priority.
+  if (cache !== 'off' && instructions.length > 0) {
+    const providerOptions = { anthropic: { cacheControl: { type: 'ephemeral', ttl: cache } } };
+    instructions.push({ providerOptions, ...instructions.pop() });
+  }
   const { stream } = ai.streamText({
     ...call,
     instructions,

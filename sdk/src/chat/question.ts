@@ -2,7 +2,7 @@
 import type { DynamicToolUIPart, UIMessage } from 'ai';
 import type { Context } from '../context.ts';
 import { FastpacaError } from '../errors.ts';
-import type { ProviderWindow } from '../types.ts';
+import type { ProviderWindow, WindowOptions } from '../types.ts';
 import {
   checkSeen,
   conflict,
@@ -42,7 +42,9 @@ export interface Turn {
   readonly window?: ProviderWindow;
 }
 
-interface Request extends ChatRequest {
+type RequestFields = ChatRequest & Pick<WindowOptions, 'cache'>;
+
+interface Request extends RequestFields {
   readonly message: UIMessage;
   readonly earlier: readonly UIMessage[];
 }
@@ -51,7 +53,7 @@ interface Request extends ChatRequest {
 export async function saveRequest(
   chat: Context,
   messages: readonly (UIMessage | undefined)[],
-  fields: ChatRequest,
+  fields: RequestFields,
 ): Promise<Turn> {
   const request = await checkRequest(messages, fields);
   const { message, earlier, messageId } = request;
@@ -70,12 +72,15 @@ export async function saveRequest(
 
 async function checkRequest(
   all: readonly (UIMessage | undefined)[],
-  fields: ChatRequest,
+  fields: RequestFields,
 ): Promise<Request> {
-  const { trigger, messageId, seen } = fields;
+  const { trigger, messageId, seen, cache } = fields;
   checkSeen(seen);
   if (![undefined, 'submit-message', 'regenerate-message'].includes(trigger)) {
     throw invalid('trigger', `trigger is ${trigger}. Pass submit-message or regenerate-message.`);
+  }
+  if (![undefined, '5m', '1h', 'off'].includes(cache)) {
+    throw invalid('cache', `cache is ${cache}. Pass 5m, 1h or off.`);
   }
   if (messageId != null && typeof messageId !== 'string') {
     throw invalid('messageId', 'messageId must be the id of a message.');
@@ -105,7 +110,7 @@ async function checkRequest(
   const earlier: UIMessage[] = [];
   // A page keeps a refused message in its list, which must not fail its later requests.
   for (const each of all.slice(from, -1)) if (await isValid(each)) earlier.push(each as UIMessage);
-  return { trigger, messageId: messageId ?? undefined, seen, message, earlier };
+  return { trigger, messageId: messageId ?? undefined, seen, cache, message, earlier };
 }
 
 async function saveQuestion(chat: Context, log: ChatLog, request: Request): Promise<Turn> {
@@ -132,7 +137,11 @@ async function saveQuestion(chat: Context, log: ChatLog, request: Request): Prom
 }
 
 /** Appends the question, with results and questions whose own requests never arrived. */
-async function append(chat: Context, log: ChatLog, { message, earlier }: Request): Promise<Turn> {
+async function append(
+  chat: Context,
+  log: ChatLog,
+  { message, earlier, cache }: Request,
+): Promise<Turn> {
   const unsaved = earlier.flatMap((given) => {
     const entry = log.entries[indexOf(log, given.id)];
     if (entry === undefined) return given.role === 'user' ? [given] : [];
@@ -141,7 +150,11 @@ async function append(chat: Context, log: ChatLog, { message, earlier }: Request
     return isWhole && jsonOf(merged) !== jsonOf(entry.message) ? [merged] : [];
   });
   const messages = [...unsaved, message].map((each) => fromUi(each));
-  const options = { if_version: log.version, upsert: true, window: { for: 'ai-sdk' } } as const;
+  const options = {
+    if_version: log.version,
+    upsert: true,
+    window: { for: 'ai-sdk', cache },
+  } as const;
   const { version, window } = await chat.append(messages, options).catch((error: unknown) => {
     // The store may have refused an earlier message before, for example for its size.
     const isRefused =
@@ -161,6 +174,7 @@ async function rewind(
     entry,
     isEdit,
     message,
+    cache,
     seen = [],
   }: Request & { readonly entry: ChatEntry; readonly isEdit: boolean },
 ): Promise<Turn> {
@@ -170,7 +184,7 @@ async function rewind(
   const later = entries.slice(entries.indexOf(entry) + 1).map((each) => each.message);
   const unseen = later.filter(({ id, role }) => role === 'user' && !seen.includes(id));
   if (unseen.length > 0) throw unseenConflict(unseen);
-  const options = { if_version, window: { for: 'ai-sdk' } } as const;
+  const options = { if_version, window: { for: 'ai-sdk', cache } } as const;
   const { version, window } = isEdit
     ? await chat.rewind(entry.seq - 1, [fromUi(message)], options)
     : await chat.rewind(entry.seq, [], options);

@@ -37,7 +37,12 @@ class Scan {
 }
 
 export function assertAiSdk({ system, messages }: Request): void {
-  if (system !== undefined) nonBlank(system, 'system');
+  if (isFields(system)) {
+    // systemModelMessageSchema.
+    matching(system['role'], /^system$/, 'role');
+    assertOptions(system);
+  }
+  if (system !== undefined) nonBlank(isFields(system) ? system['content'] : system, 'system');
   check(messages.length === 0 || messages[0]?.['role'] === 'user', 'the user is first');
   const scan = new Scan();
   for (const message of messages) {

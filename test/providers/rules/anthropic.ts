@@ -2,6 +2,7 @@
  * Rules of Anthropic Messages, version 2026-10-21, without the prefix check on thinking.
  * Pages are at platform.claude.com/docs; types are those of `@anthropic-ai/sdk`.
  */
+import { assertCacheControls } from './cache-marks.ts';
 import {
   addUnique,
   BASE64,
@@ -130,6 +131,7 @@ class Scan {
 
 export function assertAnthropic({ system, messages }: Request): void {
   if (system !== undefined) blocksOf(system).forEach(assertPlainText);
+  assertCacheControls({ system, messages });
   const scan = new Scan();
   let previous: Fields | undefined;
   for (const message of messages) {

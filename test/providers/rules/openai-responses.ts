@@ -4,6 +4,7 @@
  *
  * One rule needs state and is not checked: an item with an id needs the reasoning it came with.
  */
+import { assertBreakpoints } from './cache-marks.ts';
 import {
   addUnique,
   assertShape,
@@ -125,6 +126,7 @@ const SHELL_CHUNK = shape('outcome stderr stdout');
 
 export function assertOpenAIResponses({ system, messages: items }: Request): void {
   if (system !== undefined) nonBlank(system, 'instructions');
+  assertBreakpoints(items);
   const ids = new Set<string>();
   items.forEach((item, index) => {
     const type = (item['type'] ?? 'message') === 'message' ? 'message' : itemType(item);

@@ -1,4 +1,5 @@
 /** Rules of OpenAI Chat Completions. Types are those of the package `openai`. */
+import { assertBreakpoints } from './cache-marks.ts';
 import {
   addUnique,
   assertShape,
@@ -63,6 +64,7 @@ const CUSTOM = shape('name input');
 
 export function assertOpenAI({ system, messages }: Request): void {
   check(system === undefined, 'system text is a message');
+  assertBreakpoints(messages);
   const ids = new Set<string>();
   const due = new Set<Value>();
   for (const message of messages) {

@@ -1,0 +1,204 @@
+/**
+ * Marks for the providers' prompt caches. They move with every request, so they are added to a
+ * rendered window, as text: all else keeps its bytes. The rules are in docs/providers.md.
+ */
+import { hash } from 'node:crypto';
+import { elementTexts, memberText, withMembers } from './json.ts';
+import type { Provider } from './provider-formats.ts';
+
+export type CacheTtl = '5m' | '1h';
+
+export interface MarkRequest {
+  readonly provider: Provider;
+  readonly ttl: CacheTtl;
+  readonly context: string;
+  /** The context's `model`, or ''. */
+  readonly model: string;
+}
+
+/** A rendered window, as JSON texts. */
+export interface UnmarkedWindow {
+  readonly system: string | null;
+  readonly count: number;
+  message(index: number): string;
+  /** Indexes of the messages that contain `text`. */
+  containing(text: string): readonly number[];
+}
+
+export interface Marks {
+  readonly system: string | null;
+  /** The messages that change, by index. */
+  readonly messages: ReadonlyMap<number, string>;
+}
+
+/** With the system prompt's, three of Anthropic's four marks. The fourth is the caller's. */
+const REQUEST_ENDS = 2;
+/** Newest messages that are searched for a block to mark. Older ones stay unmarked. */
+const SEARCHED_MAX = 256;
+
+const BREAKPOINT = '{"mode":"explicit"}';
+/** Types of Anthropic's blocks and the AI SDK's parts that take a mark. */
+const MARKABLE = /^"(text|image|file|document|search_result|container_upload|tool[_-]result)"$/;
+/** @ai-sdk/anthropic reads both. */
+const SDK_MARKS = ['cacheControl', 'cache_control'];
+
+export function marksFor(window: UnmarkedWindow, { provider, ttl, model }: MarkRequest): Marks {
+  const control = ttl === '5m' ? '{"type":"ephemeral"}' : `{"type":"ephemeral","ttl":"${ttl}"}`;
+  switch (provider) {
+    case 'anthropic':
+      return anthropicMarks(window, control);
+    case 'ai-sdk':
+      return aiSdkMarks(window, control, model);
+    case 'openai':
+      return openaiMarks(window, 'text', model);
+    case 'openai-responses':
+      return openaiMarks(window, 'input_text', model);
+  }
+}
+
+/** OpenAI's `prompt_cache_key`. A hash, since ids can be too long for it, and can name people. */
+export function promptCacheKey({ provider, context }: MarkRequest): string | null {
+  return provider === 'anthropic' ? null : hash('sha256', context).slice(0, 32);
+}
+
+function anthropicMarks(window: UnmarkedWindow, control: string): Marks {
+  const mark = (block: string): string => withMember(block, ['cache_control'], control);
+  return {
+    system: window.system === null ? null : withMarkAt(elementTexts(window.system), -1, mark),
+    messages: markRequestEnds(window, mark),
+  };
+}
+
+function aiSdkMarks(window: UnmarkedWindow, control: string, model: string): Marks {
+  const mark = (part: string): string =>
+    withMember(part, ['providerOptions', 'anthropic', 'cacheControl'], control);
+  // The SDK sends only the first four marks, so stored ones would displace these.
+  const stored = SDK_MARKS.flatMap((name) => window.containing(`"${name}"`));
+  const cleared = new Map(stored.map((index) => [index, withoutSdkMarks(window.message(index))]));
+  const message = (index: number): string => cleared.get(index) ?? window.message(index);
+  const messages = new Map([...cleared, ...markRequestEnds({ ...window, message }, mark)]);
+  if (window.system === null) return { system: null, messages };
+  const system = mark(`{"role":"system","content":${window.system}}`);
+  const path = ['providerOptions', 'openai', 'promptCacheBreakpoint'];
+  return {
+    system: hasBreakpoints(model) ? withMember(system, path, BREAKPOINT) : system,
+    messages,
+  };
+}
+
+/** Marks only the system prompt: OpenAI itself marks the end, and finds those of earlier requests. */
+function openaiMarks(window: UnmarkedWindow, textType: string, model: string): Marks {
+  const { system, count } = window;
+  if (!hasBreakpoints(model)) return { system, messages: new Map() };
+  let end = 0;
+  while (end < count && isSystemText(window.message(end))) end++;
+  if (end === 0) return { system, messages: new Map() };
+  const message = window.message(end - 1);
+  const content = withMarkAt(blocksOf(message, textType), -1, (part) =>
+    withMember(part, ['prompt_cache_breakpoint'], BREAKPOINT),
+  );
+  return { system, messages: new Map([[end - 1, withMember(message, ['content'], content)]]) };
+}
+
+/** An `additional_tools` item has such a role too, but takes no breakpoint. */
+function isSystemText(message: string): boolean {
+  return ['system', 'developer'].includes(roleOf(message)) && blocksOf(message).length > 0;
+}
+
+/** Models before GPT-5.6 answer 400 to a breakpoint, as do many compatible servers. */
+function hasBreakpoints(model: string): boolean {
+  // One digit: Azure calls GPT-3.5 gpt-35.
+  const [, major = 0, minor = 0] = /(?:^|\/)gpt-(\d)(?:\.(\d+))?(?:-|$)/i.exec(model) ?? [];
+  return Number(major) > 5 || (Number(major) === 5 && Number(minor) >= 6);
+}
+
+/**
+ * Marks the end of this request and of the one before, which Anthropic would not find from more
+ * than 20 blocks away. A request ends before an answer, so no block of the assistant changes.
+ */
+function markRequestEnds(
+  window: UnmarkedWindow,
+  mark: (block: string) => string,
+): Map<number, string> {
+  const marked = new Map<number, string>();
+  const oldest = Math.max(0, window.count - SEARCHED_MAX);
+  let isEnd = true;
+  for (let index = window.count - 1; index >= oldest && marked.size < REQUEST_ENDS; index--) {
+    const message = window.message(index);
+    if (roleOf(message) === 'assistant') {
+      isEnd = true;
+    } else if (isEnd) {
+      const blocks = blocksOf(message);
+      const hidden = index === 0 ? [] : programmaticCalls(window.message(index - 1));
+      const at = blocks.findLastIndex((block) => isMarkable(block, hidden));
+      if (at === -1) continue;
+      marked.set(index, withMember(message, ['content'], withMarkAt(blocks, at, mark)));
+      isEnd = false;
+    }
+  }
+  return marked;
+}
+
+function isMarkable(block: string, hiddenCalls: readonly string[]): boolean {
+  const call = memberText(block, 'tool_use_id') ?? memberText(block, 'toolCallId') ?? '';
+  return MARKABLE.test(memberText(block, 'type') ?? '') && !hiddenCalls.includes(call);
+}
+
+/** Ids of the calls that Claude's code made. Their results are not in the prompt and take no mark. */
+function programmaticCalls(message: string): string[] {
+  if (!message.includes('"caller"')) return [];
+  return blocksOf(message).flatMap((block) => {
+    const caller =
+      memberAt(block, ['caller', 'tool_id']) ??
+      memberAt(block, ['providerOptions', 'anthropic', 'caller', 'toolId']);
+    return caller === null
+      ? []
+      : (memberText(block, 'id') ?? memberText(block, 'toolCallId') ?? []);
+  });
+}
+
+/** Takes a message, a part or an output. Tool inputs and JSON results are data, and stay. */
+function withoutSdkMarks(object: string): string {
+  const list = memberText(object, 'type') === '"content"' ? 'value' : 'content';
+  return withMembers(object, (name, value) => {
+    if (name === list && value.startsWith('['))
+      return `[${elementTexts(value).map(withoutSdkMarks).join(',')}]`;
+    if (name === 'output') return withoutSdkMarks(value);
+    const options = name === 'providerOptions' ? memberText(value, 'anthropic') : null;
+    if (options === null) return value;
+    const rest = withMembers(options, (option, text) => (SDK_MARKS.includes(option) ? null : text));
+    return withMember(value, ['anthropic'], rest);
+  });
+}
+
+function roleOf(message: string): string {
+  return memberText(message, 'role')?.slice(1, -1) ?? '';
+}
+
+/** A string stands for one text block. */
+function blocksOf(message: string, textType = 'text'): string[] {
+  const content = memberText(message, 'content') ?? '[]';
+  if (content.startsWith('"')) return [`{"type":"${textType}","text":${content}}`];
+  return elementTexts(content);
+}
+
+function withMarkAt(blocks: string[], at: number, mark: (block: string) => string): string {
+  const block = blocks.at(at);
+  return `[${(block === undefined ? blocks : blocks.with(at, mark(block))).join(',')}]`;
+}
+
+function memberAt(object: string, path: readonly string[]): string | null {
+  let text: string | null = object;
+  for (const name of path) text = text?.startsWith('{') ? memberText(text, name) : null;
+  return text;
+}
+
+/** Sets the member at a path, and creates the objects on the way. */
+function withMember(object: string, [name, ...rest]: readonly string[], value: string): string {
+  if (name === undefined) return value;
+  const old = memberText(object, name);
+  const member = withMember(old ?? '{}', rest, value);
+  const changed = withMembers(object, (each, text) => (each === name ? member : text));
+  if (old !== null) return changed;
+  return `${changed.slice(0, -1)}${changed === '{}' ? '' : ','}"${name}":${member}}`;
+}
