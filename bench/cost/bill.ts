@@ -22,6 +22,8 @@ export interface Call {
 
 export interface Subject {
   readonly name: string;
+  /** Its prompts depend on `isCold`. */
+  readonly seesPauses?: boolean;
   /** One for each call of the conversation. */
   calls(setting: Setting): Iterable<Call> | AsyncIterable<Call>;
 }

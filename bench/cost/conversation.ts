@@ -34,7 +34,8 @@ export class Conversation {
   readonly log: readonly Entry[];
   /** Positions of the answers. Each follows a model call. */
   readonly calls: readonly number[];
-  readonly #opening: readonly Entry[];
+  /** The system messages that open the log. */
+  readonly opening: readonly Entry[];
 
   constructor(chats: readonly Chat[]) {
     this.log = chats
@@ -47,7 +48,7 @@ export class Conversation {
     const isAnswer = (at: number): boolean => this.log[at]?.message.roleKind === RoleKind.assistant;
     this.calls = [...this.log.keys()].filter((at) => at > 0 && isAnswer(at) && !isAnswer(at - 1));
     const end = this.log.findIndex(({ message }) => message.roleKind !== RoleKind.system);
-    this.#opening = this.log.slice(0, end);
+    this.opening = this.log.slice(0, end);
   }
 
   /** Whether call `number` is the first of its visit. */
@@ -66,9 +67,9 @@ export class Conversation {
     const task = this.log.findLastIndex(
       (entry, at) => at < end && entry.message.roleKind === RoleKind.user && !answers(entry),
     );
-    let tokens = tokensOf(this.#opening) + (this.log[task]?.tokens ?? 0);
+    let tokens = tokensOf(this.opening) + (this.log[task]?.tokens ?? 0);
     let from = end;
-    for (let at = end - 1; at >= this.#opening.length; at--) {
+    for (let at = end - 1; at >= this.opening.length; at--) {
       const entry = this.log[at];
       if (entry === undefined) break;
       if (at !== task) tokens += entry.tokens;
@@ -78,7 +79,7 @@ export class Conversation {
       if (tokens >= kept) break;
     }
     const before = task < from ? this.log.slice(task, task + 1) : [];
-    return [...this.#opening, ...before, ...this.log.slice(from, end)];
+    return [...this.opening, ...before, ...this.log.slice(from, end)];
   }
 
   /** Ids in the tool calls at `at` that an earlier message of the same visit has. */

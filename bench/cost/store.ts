@@ -51,8 +51,8 @@ function cached(strategy: string, config: object = {}): (setting: Setting) => ob
 }
 
 export const STORE_SUBJECTS: readonly Subject[] = [
-  store('`cache`', cached('last_n')),
-  store('`cache` and `mask`', cached('skip_parts', { mask: true })),
+  { ...store('`cache`', cached('last_n')), seesPauses: true },
+  { ...store('`cache` and `mask`', cached('skip_parts', { mask: true })), seesPauses: true },
   store('cuts at the budget', ({ kept, budget }) => {
     const config = { limit: 10_000, target_ratio: kept / budget };
     return { trigger_ratio: 1, policy: { strategy: 'last_n', config } };

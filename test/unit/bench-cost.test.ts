@@ -1,0 +1,75 @@
+/** The minimum of `npm run bench:cost`, against the bills of all ways to cut. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { message } from '../../bench/chats.ts';
+import { billOf, minimumOf, type Call, type Setting } from '../../bench/cost/bill.ts';
+import { Conversation, tokensOf } from '../../bench/cost/conversation.ts';
+import { seeded } from '../property/texts.ts';
+
+/** Two visits of three calls each. */
+function conversationOf(seed: number): Conversation {
+  const pick = seeded(seed);
+  const words = (): string => ' word'.repeat(1 + pick(40));
+  const said = (role: string) => message(role, [{ type: 'text', text: words() }]);
+  const step = (toolCallId: string) =>
+    pick(2) === 0
+      ? [said('assistant'), said('user')]
+      : [
+          message('assistant', [{ type: 'tool_call', toolCallId, name: 'look', input: {} }]),
+          message('tool', [{ type: 'tool_result', toolCallId, name: 'look', output: words() }]),
+        ];
+  return new Conversation(
+    ['a', 'b'].map((name) => ({
+      name,
+      messages: [
+        said('system'),
+        said('user'),
+        ...step(`${name}1`),
+        ...step(`${name}2`),
+        said('assistant'),
+      ],
+    })),
+  );
+}
+
+/** Before each call, any number of the oldest messages outside the guarantee may leave. */
+function* ways(setting: Setting, before: readonly Call[] = []): Iterable<readonly Call[]> {
+  const { conversation, budget } = setting;
+  const end = conversation.calls[before.length];
+  if (end === undefined) {
+    yield before;
+    return;
+  }
+  const needed = new Set(conversation.guaranteed(end, setting).map(({ key }) => key));
+  const added = conversation.log.slice(conversation.calls[before.length - 1] ?? 0, end);
+  const prompt = [...(before.at(-1)?.prompt ?? []), ...added];
+  for (;;) {
+    if (tokensOf(prompt) <= budget) yield* ways(setting, [...before, { prompt: [...prompt] }]);
+    const oldest = prompt.findIndex(({ key }) => !needed.has(key));
+    if (oldest === -1) return;
+    prompt.splice(oldest, 1);
+  }
+}
+
+for (const isCold of [false, true]) {
+  test(`the minimum is the lowest bill of all ways to cut, ${isCold ? 'cold' : 'warm'}`, async () => {
+    for (let seed = 1; seed <= 12; seed++) {
+      // Binary fractions keep the sums exact.
+      const prices = { write: 1.25, read: seed % 2 === 0 ? 0.125 : 0.5 };
+      const setting = {
+        conversation: conversationOf(seed),
+        budget: 220,
+        kept: 100,
+        prices,
+        isCold,
+      };
+      const costs = [];
+      for (const calls of ways(setting)) {
+        const bill = await billOf({ name: 'one way', calls: () => calls }, setting);
+        assert.equal(bill.guaranteeKept, 1);
+        costs.push(bill.cost);
+      }
+      assert.equal(minimumOf(setting), Math.min(...costs), `seed ${seed}`);
+    }
+  });
+}
