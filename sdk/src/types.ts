@@ -56,6 +56,8 @@ export interface Window extends Schema<'Window'> {
 export interface ProviderWindow extends Omit<Window, 'messages'> {
   readonly messages: any[];
   readonly system?: any;
+  /** With `cache`, for OpenAI's parameter of this name. */
+  readonly prompt_cache_key?: string;
   readonly overhead_tokens: number;
 }
 /** `Omit` would lose all named fields, as `Window` has an index signature. */
@@ -64,6 +66,8 @@ type WindowFacts = { [K in keyof Window as string extends K ? never : Exclude<K,
 export interface ResponsesWindow extends WindowFacts {
   readonly input: any[];
   readonly instructions?: string;
+  /** With `cache`, for OpenAI's parameter of this name. */
+  readonly prompt_cache_key?: string;
   readonly overhead_tokens: number;
 }
 type Found = AnswerOf<'searchMessages', 200>['results'][number];
@@ -91,7 +95,7 @@ export interface RewindOptions extends Omit<AppendOptions, 'upsert'> {
   readonly erase?: boolean | undefined;
 }
 /** `true`, or options as those of `window()`. */
-export type WindowRequest = true | (Pick<WindowOptions, 'budget_tokens' | 'full' | 'attachments'> & { readonly for?: Provider | 'openai-responses' | undefined });
+export type WindowRequest = true | (Pick<WindowOptions, 'cache' | 'budget_tokens' | 'full' | 'attachments'> & { readonly for?: Provider | 'openai-responses' | undefined });
 export interface AskWindow<W extends WindowRequest = WindowRequest> {
   /** Also returns the window as it is right after this write, in the same call. */
   readonly window: W;

@@ -107,6 +107,18 @@ const CACHE_PRICES = record({
 });
 export interface CachePrices extends ValueOf<typeof CACHE_PRICES> {}
 
+/** Statistics of a context's model calls. Each stored answer stands for one call. */
+export const PACE = record({
+  /** Time of the last call, in milliseconds since the epoch. */
+  calledAt: UINT,
+  /** Recent calls, and the counted tokens that the window gained with them. */
+  calls: UINT,
+  tokens: UINT,
+  /** Pinned tokens at the last cut. They stay cached, so a cut does not pay for them. */
+  pinnedTokens: UINT,
+});
+export interface Pace extends ValueOf<typeof PACE> {}
+
 const SAVINGS = record({
   cache: nullable(CACHE_PRICES),
   /** See shrink-results.ts. 0: no limit. */

@@ -5,22 +5,9 @@
  * place of R, once, for the F tokens that stay. With g new tokens a call, the sum is least if the
  * window is cut after it has grown by √(2·g·F·(W−R)/R). A cut of an expired cache is free.
  */
-import { cutTarget, type CachePrices, type Cost, type Limits } from './budget.ts';
-import { record, UINT, type ValueOf } from './codec.ts';
+import { cutTarget, type CachePrices, type Cost, type Limits, type Pace } from './budget.ts';
 import { RoleKind, type NewMessage } from './message.ts';
 import type { UnitSet } from './window-items.ts';
-
-/** Statistics of a context's model calls. Each stored answer stands for one call. */
-export const PACE = record({
-  /** Time of the last call, in milliseconds since the epoch. */
-  calledAt: UINT,
-  /** Recent calls, and the counted tokens that the window gained with them. */
-  calls: UINT,
-  tokens: UINT,
-  /** Pinned tokens at the last cut. They stay cached, so a cut does not pay for them. */
-  pinnedTokens: UINT,
-});
-export interface Pace extends ValueOf<typeof PACE> {}
 
 /** Above it both sums are halved, so that their ratio follows the conversation. */
 const CALLS_MAX = 64;

@@ -2,8 +2,7 @@
  * Stored records of a context: its settings, and its header with the counters and the window, which every change rewrites. A
  * new setting or header field is a field here, with its default and its bounds.
  */
-import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
-import { PACE } from './cache-cuts.ts';
+import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
 import { CLAIM } from './claims.ts';
 import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional } from './codec.ts';
 import type { ValueOf } from './codec.ts';

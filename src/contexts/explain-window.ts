@@ -11,11 +11,10 @@ import type { MessageRow } from './message.ts';
 import { unmarked } from './part-marks.ts';
 import { messageAt, Removals } from './past-messages.ts';
 import { countOf, holds, minus, rangesOf, within } from './seq-ranges.ts';
-import type { ShrunkResult } from './shrink-results.ts';
 import type { Rows } from './tables.ts';
 import { Cuts } from './window-history.ts';
 import type { CutKind, CutRecord, WindowView } from './window-history.ts';
-import type { WindowItem } from './window-items.ts';
+import type { ShrunkResult, WindowItem } from './window-items.ts';
 import { inWindow, logRanges } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
 

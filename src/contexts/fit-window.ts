@@ -6,12 +6,11 @@ import { countedBudget, needsCompaction, usedTokens } from './budget.ts';
 import { REPLACEMENT_SPAN } from './message.ts';
 import type { MessageRow } from './message.ts';
 import { readWithin } from './partial-window.ts';
-import type { ShrunkResult } from './shrink-results.ts';
 import type { Rows } from './tables.ts';
 import { decodeCompaction } from './window-history.ts';
 import type { WindowView } from './window-history.ts';
 import { RowSource } from './window-items.ts';
-import type { UnitSet, WindowItem } from './window-items.ts';
+import type { ShrunkResult, UnitSet, WindowItem } from './window-items.ts';
 
 export interface ProjectionQuery {
   /** null: the context's token_budget. */

@@ -41,7 +41,7 @@ export { expiresAt, PURGE_STEP_ROWS_MAX } from './purge.ts';
 export { decodeTerm, metadataTerm, TERM_LENGTH_MAX, TERMS_MAX } from './metadata-index.ts';
 export type { TermRow } from './metadata-index.ts';
 export { NOTE_TOKENS, shrunkResults, tokensShownOf } from './shrink-results.ts';
-export type { ShrunkResult } from './shrink-results.ts';
+export type { ShrunkResult } from './window-items.ts';
 export { ERASED_TABLES } from './tables.ts';
 export type { RowKey, Rows, Table, Write } from './tables.ts';
 export { buildRankTable, RankTable } from './tokens-table.ts';

@@ -5,7 +5,7 @@
 import { membersOf, nameIn, type Span } from './json-members.ts';
 import { messageOf, PartRole, type NewMessage, type PartInfo } from './message.ts';
 import { unmarked } from './part-marks.ts';
-import type { UnitSet, WindowItem } from './window-items.ts';
+import type { ShrunkResult, UnitSet, WindowItem } from './window-items.ts';
 import type { Shrink } from './window-state.ts';
 
 /** Counted tokens of a note. */
@@ -39,19 +39,6 @@ const OUTPUT_FIELDS = [
 ];
 const NAME_FIELDS = ['toolName', 'name', 'tool_name'];
 const UI_PREFIX = 'tool-';
-
-export interface ShrunkResult {
-  readonly index: number;
-  readonly rule: 'mask' | 'max_result_tokens';
-  /** The member with the output, and its value within the text of all parts. */
-  readonly field: string;
-  readonly output: Span;
-  /** Counted tokens of the output as stored, and as shown. */
-  readonly tokens: number;
-  readonly tokensShown: number;
-}
-
-export const NONE_SHRUNK: readonly ShrunkResult[] = [];
 
 /** The results of a message that shrink. `tokensMax` 0: only the masked ones. */
 export function shrunkResults(

@@ -5,7 +5,8 @@
  */
 import { PartRole, rowParts } from './message.ts';
 import type { PartInfo, Place } from './message.ts';
-import { NONE_SHRUNK, shrinkItems } from './shrink-results.ts';
+import { shrinkItems } from './shrink-results.ts';
+import { NONE_SHRUNK } from './window-items.ts';
 import type { WindowItem } from './window-items.ts';
 import type { Stripped, WindowState } from './window-state.ts';
 

@@ -13,13 +13,12 @@ import { isReasoning } from './part-marks.ts';
 import { messageAt } from './past-messages.ts';
 import { forEachSeq, minus, within } from './seq-ranges.ts';
 import { shrunkResults } from './shrink-results.ts';
-import type { ShrunkResult } from './shrink-results.ts';
 import { show } from './skip-parts.ts';
 import type { Rows } from './tables.ts';
 import { Cuts, revisionAt, versionOfSeq, windowAt } from './window-history.ts';
 import type { Revision, WindowView } from './window-history.ts';
 import { readWindow, RowSource } from './window-items.ts';
-import type { UnitSet, WindowItem } from './window-items.ts';
+import type { ShrunkResult, UnitSet, WindowItem } from './window-items.ts';
 import { inWindow, logRanges, replacementPlaces } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
 

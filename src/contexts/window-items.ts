@@ -4,15 +4,29 @@
  */
 import type { MessageHeads } from './apply-caches.ts';
 import type { Size } from './budget.ts';
+import type { Span } from './json-members.ts';
 import { decodeMessageHead, decodeMessageRow, rowLinks } from './message.ts';
 import type { Link, MessageRow, Place } from './message.ts';
 import { messageAt } from './past-messages.ts';
 import { forEachSeq } from './seq-ranges.ts';
-import { NONE_SHRUNK } from './shrink-results.ts';
 import type { RowKey, Rows, Table, Write } from './tables.ts';
 import { answersKey, decodeAnswers } from './tool-calls.ts';
 import { liveRanges, replacementPlaces } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
+
+/** A tool result that is shown shorter (shrink-results.ts). */
+export interface ShrunkResult {
+  readonly index: number;
+  readonly rule: 'mask' | 'max_result_tokens';
+  /** The member with the output, and its value within the text of all parts. */
+  readonly field: string;
+  readonly output: Span;
+  /** Counted tokens of the output as stored, and as shown. */
+  readonly tokens: number;
+  readonly tokensShown: number;
+}
+
+export const NONE_SHRUNK: readonly ShrunkResult[] = [];
 
 /** One message of the window. */
 export class WindowItem {

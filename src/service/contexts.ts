@@ -18,7 +18,8 @@ import { decodeSettings } from './replica-reads.ts';
 import type { CompactionsQuery, Consistency, ExplainQuery, Freshness, MessagesQuery, ReadAnswer, SliceQuery, TailQuery, WindowAnswer, WindowQuery } from './queries.ts';
 import { accepted, contextNotFound, notApplied, replyError } from './reply-errors.ts';
 import { proposeRestoring } from './restored-messages.ts';
-import { windowRequest, type WindowRequest, type Written } from './write-window.ts';
+import { assertMarked } from './windows.ts';
+import { cacheTtlOf, windowRequest, type WindowRequest, type Written } from './write-window.ts';
 
 /** Attempts to write messages for the model and with the files that the context has when the command is applied. */
 const WRITE_ATTEMPTS = 6;
@@ -179,13 +180,15 @@ export class ContextService {
     return this.reads.read(id, { verb: 'messages', query }, consistency, client);
   }
 
-  window(id: string, query: WindowQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<WindowAnswer> {
-    return this.reads.read(id, { verb: 'window', query }, consistency, client);
+  async window(id: string, query: WindowQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<WindowAnswer> {
+    const answer = await this.reads.read(id, { verb: 'window', query }, consistency, client);
+    assertMarked(answer.etag, query.cacheTtl);
+    return answer;
   }
 
   /** The window right after the write that made `version`. */
   async windowAfter(id: string, { request, version }: NonNullable<Written['window']>, client: ClientName): Promise<WindowAnswer> {
-    const query = { provider: request.for ?? null, budgetTokens: request.budget_tokens ?? null, full: request.full ?? false, ifNoneMatch: null, ifVersion: version, atVersion: null };
+    const query = { provider: request.for ?? null, cacheTtl: cacheTtlOf(request), budgetTokens: request.budget_tokens ?? null, full: request.full ?? false, ifNoneMatch: null, ifVersion: version, atVersion: null };
     try {
       // Only the present window is cached, and nearly always it is the one.
       return await this.window(id, query, { afterVersion: version }, client);

@@ -25,5 +25,5 @@ export { Search } from './search.ts';
 export type { Consistency, ExplainQuery, Freshness, MessageExport, MessagesQuery, ReadAnswer, WindowQuery } from './queries.ts';
 export { policyText, renderMessage } from './render.ts';
 export { contextNotFound, draftNotFound } from './reply-errors.ts';
-export { WINDOW_OPTIONS, WINDOW_REQUEST } from './write-window.ts';
+export { cacheTtlOf, WINDOW_OPTIONS, WINDOW_REQUEST } from './write-window.ts';
 export type { Written } from './write-window.ts';

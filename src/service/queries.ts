@@ -1,6 +1,6 @@
 /** Queries of the API and their answers. Bodies are JSON with stored bytes copied into it, and end with a line break. */
 import type { ContextStatus, ForkQuery } from '../contexts/index.ts';
-import type { Provider } from '../providers/index.ts';
+import type { CacheTtl, Provider } from '../providers/index.ts';
 
 export type Consistency = 'linearizable' | 'stale';
 /** With `afterVersion`, any state of the context that has at least this version. */
@@ -24,6 +24,8 @@ export interface WindowSelection {
 export interface WindowQuery extends WindowSelection {
   /** Format of the messages; null: as stored. */
   readonly provider: Provider | null;
+  /** Lifetime of the marks for the provider's prompt cache; absent: no marks. */
+  readonly cacheTtl?: CacheTtl | undefined;
   /** If-None-Match values as sent, or null. */
   readonly ifNoneMatch: string | null;
 }

@@ -20,6 +20,7 @@ it('no request is refused, and valid reasoning stays', async () => {
     'late results',
     'paused turns',
     'reasoning kept',
+    'marked requests',
   ];
   for (const event of [...events, ...PROVIDERS.map((provider) => `requests for=${provider}`)])
     assert.ok((tally[event] ?? 0) > 100, event);

@@ -35,6 +35,12 @@ class CallsTest(unittest.TestCase):
         self.chat.append({"role": "user", "content": "Next", "metadata": {"edit": 40}})
         self.assertEqual([m["metadata"].get("edit") for m in self.chat.messages(include="all")], [None, *range(41)])
 
+    def test_windows_carry_cache_marks(self) -> None:
+        written = self.chat.append({"role": "user", "content": "Hi"}, window={"for": "anthropic", "cache": "1h"})
+        window = self.chat.window(for_="anthropic", cache="1h")
+        self.assertEqual(window["messages"][0]["content"][0]["cache_control"], {"type": "ephemeral", "ttl": "1h"})
+        self.assertEqual(written["window"], window)
+
     def test_writes_return_their_window(self) -> None:
         chat, message = self.chat, {"role": "user", "content": "Hi"}
         self.assertEqual(chat.append(message, window={"for_": "openai"})["window"]["messages"], [message])

@@ -156,10 +156,11 @@ function nameOf({ id, text }: Fields): string {
   return String(id ?? text).trim();
 }
 
+/** Cache marks are no part of the prompt. */
 function blocksOf(content: Value): readonly Fields[] {
   return typeof content === 'string'
     ? [{ type: 'text', text: content }]
-    : objects(content ?? [], 'content');
+    : objects(content ?? [], 'content').map(({ cache_control: _, ...block }) => block);
 }
 
 function placed({ system, messages }: Request): Placed[] {

@@ -9,6 +9,7 @@ import { compact, policy, put } from '../../unit/contexts-fixture.ts';
 import { RULES } from '../rules/index.ts';
 import type { Request } from '../rules/json.ts';
 import { Dice } from './dice.ts';
+import { assertOnlyMarksDiffer } from './marks.ts';
 import { routesOf, type Route, type Step, type Verdict } from './routes.ts';
 import { newMessage, Store, type Message } from './store.ts';
 
@@ -100,7 +101,7 @@ class Conversation {
     const dice = this.#dice;
     for (let steps = 0; steps < 3; steps++) {
       const budgetTokens = dice.chance(0.03) ? dice.between(40, 400) : null;
-      const request = this.#store.request(this.#route.format, { budgetTokens });
+      const request = this.#read(budgetTokens);
       const window = { version: this.#store.version, budget_tokens: budgetTokens };
       if (request.messages.length === 0) return;
       let step = await this.#call(request);
@@ -136,6 +137,16 @@ class Conversation {
       if (step.isPaused) this.#note('paused turns');
       if ((step.results.length === 0 && !step.isPaused) || dice.chance(0.15)) return;
     }
+  }
+
+  /** One request in four has cache marks. */
+  #read(budgetTokens: number | null): Request {
+    const provider = this.#route.format;
+    const cacheTtl = (['5m', '1h'] as const)[this.#store.version % 8];
+    const query = { provider, budgetTokens, cacheTtl };
+    if (cacheTtl !== undefined && assertOnlyMarksDiffer(this.#store, query) > 0)
+      this.#note('marked requests');
+    return this.#store.request(provider, query);
   }
 
   #call(request: Request): Step | Promise<Step> {
@@ -266,6 +277,7 @@ class Conversation {
     const tokenBudget = dice.pick([150, 250, 400, 10_000]) * (this.#hasSavings ? 2 : 1);
     const settings = {
       tokenBudget,
+      model: 'gpt-6',
       policy: policy({
         strategy,
         skipKinds,

@@ -20,7 +20,8 @@ export class Dice {
   }
 
   pick<T>(choices: readonly T[]): T {
-    return choices[this.between(0, choices.length - 1)] ?? assert.fail('nothing to pick');
+    const picked = choices[this.between(0, choices.length - 1)];
+    return picked === undefined ? assert.fail('nothing to pick') : picked;
   }
 
   name(prefix: string): string {

@@ -5,6 +5,7 @@ import {
   generateText,
   jsonSchema,
   tool,
+  type Instructions,
   type LanguageModel,
   type ModelMessage,
   type ToolSet,
@@ -209,7 +210,7 @@ async function generate(
   assertAiSdk(request);
   const prompt = {
     messages: request.messages as unknown as ModelMessage[],
-    ...(typeof request.system === 'string' ? { instructions: request.system } : {}),
+    ...(request.system === undefined ? {} : { instructions: request.system as Instructions }),
   };
   const { responseMessages } = await generateText({
     model: options.model,

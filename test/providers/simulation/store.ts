@@ -53,7 +53,9 @@ export class Store {
 
   run(command: Command): void {
     const edited = this.rows.header('c')?.editedVersion;
-    const { reply } = this.rows.run(command, (this.#stampMs += 1000));
+    const model = this.rows.config('c')?.model ?? '';
+    const counted = 'model' in command ? { ...command, model } : command;
+    const { reply } = this.rows.run(counted, (this.#stampMs += 1000));
     if (!reply.ok) assert.fail(`${command.type}: ${reply.code}`);
     if (this.rows.head.editedVersion !== edited) this.#entry.rendered = null;
   }

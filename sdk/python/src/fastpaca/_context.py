@@ -89,6 +89,7 @@ class AsyncContext:
         self,
         *,
         for_: Provider | None = None,
+        cache: Literal["5m", "1h", "off"] | None = None,
         budget_tokens: int | None = None,
         full: bool | None = None,
         if_version: int | None = None,
@@ -102,6 +103,7 @@ class AsyncContext:
             "/context",
             {
                 "for": for_,
+                "cache": cache,
                 "budget_tokens": budget_tokens,
                 "full": full,
                 "if_version": if_version,

@@ -11,7 +11,7 @@ NewMessages = Sequence[NewMessage]
 Provider = Literal["openai", "anthropic", "ai-sdk", "openai-responses"]
 Attachments = Literal["links"]
 WindowRequest = bool | Mapping[str, Any]
-"""``True``, or ``for``, ``budget_tokens``, ``full`` and ``attachments`` as for a window."""
+"""``True``, or ``for``, ``cache``, ``budget_tokens``, ``full`` and ``attachments`` as for a window."""
 
 
 class _Stored(TypedDict):
@@ -68,6 +68,8 @@ class Window(_Window, total=False):
     """Instead of ``messages``, with ``for_="openai-responses"``."""
     instructions: str
     """System text that opens the window, with ``for_="openai-responses"``."""
+    prompt_cache_key: str
+    """With ``cache``, for OpenAI's parameter of this name."""
     overhead_tokens: int
 
 
