@@ -78,7 +78,7 @@ function headAndTail(text: string, { tokens, tokensShown }: ShrunkResult): strin
   const bytes = Buffer.from(text);
   const room = tokensShown - NOTE_TOKENS;
   // Its files made the result long.
-  if (bytes.length <= room) return text;
+  if (bytes.length <= room && text.includes(FILE)) return text;
   const each = Math.floor((bytes.length * room) / tokens / 2);
   const isInside = (at: number): boolean => ((bytes[at] ?? 0) & 0xc0) === 0x80;
   let [headEnd, tailStart] = [each, bytes.length - each];

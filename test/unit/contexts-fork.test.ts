@@ -52,7 +52,7 @@ describe('a fork', () => {
           const rewound = new MemoryRows();
           for (const [name, row] of source.stored) rewound.stored.set(name, row);
           // Without a policy, which would cut the window again.
-          const { policy: settings } = source.config('c') ?? assert.fail();
+          const { savings: _, ...settings } = source.config('c')?.policy ?? assert.fail();
           rewound.run(put({ policy: { ...settings, strategy: 'manual' } }));
           if (log(source).length > log(source, atSeq).length) rewound.run(append([], { rewindTo: atSeq }));
           assert.deepEqual(shown(copy), shown(rewound));

@@ -19,6 +19,7 @@ export type Tally = Record<string, number>;
 /** The state of the store when an answer is stored, or a window read. */
 interface Circumstances {
   readonly format: string;
+  readonly resultTokensMax: number;
   /** Null if the whole window fits. */
   readonly budget: number | null;
   /** Names in each message of the stored window: before skip_parts, after it, and within the budget. */
@@ -164,6 +165,7 @@ class Conversation {
       // The limits in docs/windows.md: the two requests are equal, but the store cannot know.
       if (signature.startsWith('enc')) assert.fail(`valid reasoning was left out: ${signature}`);
       else if (then.format !== now.format) this.#note('valid, left out: other format');
+      else if (then.resultTokensMax !== now.resultTokensMax) this.#note('valid, left out: other max_result_tokens');
       else if (then.budget !== now.budget) this.#note('valid, left out: other budget');
       else if (then.messages.some((names, i) => now.messages[i]?.startsWith(names) !== true))
         this.#note('valid, left out: an unsent message changed');
@@ -186,6 +188,7 @@ class Conversation {
     const budget = budgetTokens ?? store.rows.config('c')?.tokenBudget ?? 0;
     return {
       format: this.#route.format,
+      resultTokensMax: store.rows.head.window.shrink?.resultTokensMax ?? 0,
       budget: store.rows.head.window.tokens > budget ? budget : null,
       messages,
     };
