@@ -53,8 +53,9 @@ export async function usesWindow(context: Context, history: HistoryOptions['hist
     ]);
     if (messages.some(({ seq }) => seq === undefined)) return true;
     // While the window leaves nothing out, the log has the same messages, verbatim.
-    if (messages.length === info.message_count && info.policy.strategy !== 'skip_parts')
-      return false;
+    const { strategy, config } = info.policy;
+    const changesParts = strategy === 'skip_parts' || 'max_result_tokens' in { ...config };
+    if (messages.length === info.message_count && !changesParts) return false;
     const { budget, token_budget, trigger, trigger_ratio, policy } = context.settings ?? {};
     return (
       (budget ?? token_budget ?? trigger ?? trigger_ratio ?? policy) !== undefined ||
@@ -64,7 +65,10 @@ export async function usesWindow(context: Context, history: HistoryOptions['hist
 }
 
 function hasDefaults({ token_budget, trigger_ratio, policy }: ContextInfo): boolean {
-  const { limit, target_ratio, pin }: Readonly<Record<string, unknown>> = { ...policy.config };
+  const { limit, target_ratio, pin, ...others }: Readonly<Record<string, unknown>> = {
+    ...policy.config,
+  };
+  if ('max_result_tokens' in others || 'cache' in others) return false;
   const isDefaultPolicy = policy.strategy === 'last_n' && limit === 400 && target_ratio === 0.5;
   return token_budget === 8000 && trigger_ratio === 0.7 && isDefaultPolicy && pin === true;
 }

@@ -1,7 +1,7 @@
 /** The window for an adapter: its own messages as stored, all others as OpenAI items. */
 import type { Context } from './context.ts';
 import { ifExists, type Item } from './history.ts';
-import type { Message, WindowMessage } from './types.ts';
+import type { Message, Part, WindowMessage } from './types.ts';
 
 /** `items` is present if the message is not in the adapter's own layout. */
 export type WindowEntry = WindowMessage & { readonly items?: readonly Item[] };
@@ -42,14 +42,44 @@ function rangesOf(seqs: readonly number[]): { from_seq: number; to_seq: number }
   return ranges;
 }
 
-/** The log still has the calls and results that `skip_parts` took from the window. */
+/** The log still has the calls and results that the window left out, masked or shortened. */
 function shownItems(shown: WindowMessage, logged: Message | undefined): readonly Item[] {
   const items = (logged?.parts ?? []) as unknown as readonly Item[];
   if (shown.token_count === logged?.token_count) return items;
   const parts = JSON.stringify(shown.parts);
-  return items.filter(
-    (item) => !('call_id' in item) || parts.includes(JSON.stringify(item.call_id)),
-  );
+  return items
+    .filter((item) => !('call_id' in item) || parts.includes(JSON.stringify(item.call_id)))
+    .map((item) =>
+      'output' in item ? { ...item, output: shrunkText(shown, item.call_id) ?? item.output } : item,
+    );
+}
+
+const OUTPUT_FIELDS = 'output errorText result content response value error text'.split(' ');
+/** Notes in shrunk results. The server never changes them, as signed thinking depends on them. */
+const NOTE =
+  /\[(This older tool result is no longer shown\.|… \d+ characters not shown …|file not shown)\]/;
+
+/** Undefined if the window shows the call's result whole. A result may have several parts. */
+function shrunkText({ parts }: WindowMessage, callId: string): string | undefined {
+  // Without an id, the name of the tool pairs a result with its call.
+  const isLink = ([name, value]: [string, unknown]) => value === callId && /id$|name$/i.test(name);
+  const outputs = parts
+    .map((part) => (part['functionResponse'] ?? part['toolResult'] ?? part) as Part)
+    .filter((fields) => Object.entries(fields).some(isLink))
+    .map((fields) => OUTPUT_FIELDS.map((name) => fields[name]).find((one) => one !== undefined))
+    .filter((output) => output !== undefined);
+  if (noteIn(outputs) === undefined) return undefined;
+  return outputs
+    .map((one) => noteIn(one) ?? (typeof one === 'string' ? one : JSON.stringify(one)))
+    .join('\n');
+}
+
+/** The text of a shrunk result, in the wrapping of any layout. */
+function noteIn(output: unknown): string | undefined {
+  if (typeof output === 'string') return NOTE.test(output) ? output : undefined;
+  return Object.values(output ?? {})
+    .map(noteIn)
+    .find((text) => text !== undefined);
 }
 
 /** A compaction's replacement is not in the log, so the server makes no items of it. */

@@ -57,6 +57,15 @@ class WindowTest(unittest.IsolatedAsyncioTestCase):
         self.assertLess(len(sent), 60)
         self.assertEqual(len(await self.session.get_items(100)), 76)
 
+    async def test_only_the_model_gets_a_shortened_result(self) -> None:
+        await self.chat.update(policy={"strategy": "last_n", "config": {"max_result_tokens": 200}})
+        self.session = FastpacaSession(context=self.chat)
+        await self.ask("Call pay")
+        whole = "cash " * 900
+        await self.ask([{"type": "function_call_output", "call_id": "pay1", "output": whole}])
+        self.assertIn("characters not shown", values(await self.ask("Thanks"), "output")[0])
+        self.assertEqual(values(await self.session.get_items(100), "output"), [whole])
+
     async def test_an_approved_call_has_one_output(self) -> None:
         await self.ask("Hi")
         await self.ask("Call pay weather")

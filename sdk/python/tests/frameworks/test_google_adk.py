@@ -137,6 +137,20 @@ class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
         await self.ask("Hi")
         self.assertIn("My name is Ada", self.model.last)
 
+    async def test_only_the_model_gets_shrunk_results(self) -> None:
+        def weather() -> str:
+            return "rain " * 900
+
+        policy = {"strategy": "skip_parts", "config": {"mask": True, "max_result_tokens": 200}}
+        self.use(settings={"budget": 1500, "policy": policy})
+        self.runner.agent.tools = [weather]
+        for text in ["Weather?"] * 6 + ["Hi"]:
+            await self.ask(text)
+        self.assertRegex(self.model.last, "no longer shown.*characters not shown")
+        events = (await self.service.get_session(**KEY, config=GetSessionConfig())).events
+        results = [result.response for event in events for result in event.get_function_responses()]
+        self.assertEqual(results, [{"result": weather()}] * 6)
+
     async def test_a_summary_reaches_the_model_and_makes_no_session_stale(self) -> None:
         await self.ask("My name is Ada")
         session = await self.service.get_session(**KEY)

@@ -72,6 +72,26 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(window[0], {"role": "system", "content": "Be brief."})
         self.assertEqual([message["content"] for message in window if message["role"] == "tool"], ["rain"])
 
+    async def test_only_the_model_gets_shrunk_results(self) -> None:
+        config = {"mask": True, "max_result_tokens": 200}
+        await self.context.update(budget=1500, policy={"strategy": "skip_parts", "config": config})
+        whole = {"days": ["rain"] * 900}
+        for _ in range(6):
+            await self.ask(self.agent(lambda: whole), "Weather?")
+        self.assertRegex(self.model.last, "no longer shown.*characters not shown")
+        parts = [part for message in await self.history.messages() for part in message.parts]
+        self.assertEqual([part.content for part in parts if isinstance(part, ToolReturnPart)], [whole] * 6)
+
+    async def test_results_of_typed_tools_stay_whole(self) -> None:
+        await self.context.update(policy={"strategy": "last_n", "config": {"max_result_tokens": 200}})
+        await self.ask(self.agent(), "Hi")
+        link = {"tool_name": "load_capability", "tool_call_id": "c", "tool_kind": "capability-load"}
+        call = ToolCallPart(args={"id": "shop"}, **link)
+        result = ToolReturnPart(content={"message": "word " * 900}, **link)
+        await self.history.add_messages([ModelResponse([call]), ModelRequest([result])])
+        await self.ask(self.agent(), "Hi")
+        self.assertIn("word " * 900, self.model.last)
+
     async def test_every_way_to_run_saves(self) -> None:
         agent = self.agent(capabilities=[self.history])
         async with agent.run_stream("Weather?") as stream:
