@@ -6,7 +6,7 @@ import { FastpacaError } from './errors.ts';
 import { Subscription } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
 import type {
-  Appended, AppendedList, AppendOptions, AskWindow, Calibration, CallOptions, CompactOptions, CompactWithOptions, ContextInfo, DraftOptions, ForkOptions, Frame, Message, MessagesOptions,
+  Appended, AppendedList, AppendOptions, AskWindow, Calibration, CallOptions, CompactOptions, CompactWithOptions, ContextInfo, DraftOptions, FindOptions, ForkOptions, FoundMessage, Frame, Message, MessagesOptions,
   MessageInput, Provider, ProviderWindow, ResponsesWindow, RewindOptions, Settings, StreamOptions, Summarise, TailOptions, Usage, Window, WindowOptions, WindowRequest, WithWindow,
 } from './types.ts';
 import { write } from './write.ts';
@@ -88,6 +88,16 @@ export class Context {
   /** The newest messages, oldest first. */
   async getTail({ signal, ...query }: TailOptions = {}): Promise<readonly Message[]> {
     return (await this.#send<{ messages: Message[] }>({ path: '/tail', query, signal })).messages;
+  }
+
+  /** The newest messages that contain a text, in the window or not. Case is ignored. */
+  async find(q: string, { signal, limit = 10, ...query }: FindOptions = {}): Promise<readonly FoundMessage[]> {
+    const found: FoundMessage[] = [];
+    for (;;) {
+      const page = await this.#send<{ messages: FoundMessage[]; next_to_seq: number | null }>({ path: '/find', query: { ...query, q, limit: limit - found.length }, signal });
+      if (found.push(...page.messages) >= limit || page.next_to_seq === null) return found;
+      query.to_seq = page.next_to_seq;
+    }
   }
 
   /** One message, by its seq or by your own id. */

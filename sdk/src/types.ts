@@ -38,6 +38,12 @@ export interface Message extends Schema<'Message'> {
   readonly seq: number;
   readonly version: number;
 }
+export interface FindOptions extends CallOptions, Omit<QueryOf<'findMessages'>, 'q'> {}
+export interface FoundMessage extends Pick<Message, 'seq' | 'role'> {
+  /** The text around the first match. */
+  readonly snippet: string;
+  readonly inserted_at: string;
+}
 export interface Appended extends Schema<'Appended'> {}
 export interface AppendedList {
   readonly messages: readonly Appended[];

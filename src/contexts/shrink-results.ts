@@ -53,6 +53,9 @@ export function shrunkResults(
     const tokensShown = Math.max(NOTE_TOKENS, rule === 'mask' ? 0 : tokensMax || Infinity);
     if (part.tokens <= tokensShown) continue;
     const fields = fieldsOf(partsText, part);
+    // Pydantic AI validates the results of typed tools, and reads its own state from them.
+    const toolKind = fields.get('tool_kind');
+    if (toolKind !== undefined && nameIn(partsText, toolKind)) continue;
     const field = OUTPUT_FIELDS.find((name) => fields.has(name)) ?? '';
     const output = fields.get(field);
     if (field === '' || output === undefined) continue;

@@ -15,6 +15,7 @@ import { mountContextRoutes } from './context-routes.ts';
 import { mountDraftRoutes } from './draft-routes.ts';
 import { answerClientError, JSON_TYPE, sendError } from './error-answers.ts';
 import { acceptOnlyJson, LargeAnswers, limitBodies } from './memory-limits.ts';
+import { mountFindRoutes } from './find-routes.ts';
 import { mountForkRoutes } from './fork-routes.ts';
 import { nameLeaders, type Leaders } from './leader-headers.ts';
 import { mountMessageRoutes } from './message-routes.ts';
@@ -98,7 +99,7 @@ async function mountApi(api: FastifyInstance, deps: AppDeps, access: Access): Pr
   limitBodies(api, limits);
   const routeDeps: ApiRouteDeps = { ...deps, clientOf, sender: new Sender(deps.metrics), answers: new LargeAnswers(limits) };
   const typed = api.withTypeProvider<SchemaTypes>();
-  for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountConversationRoutes, mountClusterRoutes]) mount(typed, routeDeps);
+  for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountConversationRoutes, mountClusterRoutes]) mount(typed, routeDeps);
   deps.mountApi?.(api);
 }
 

@@ -11,6 +11,7 @@ import { ApiError } from '../errors.ts';
 import type { Metrics } from '../metrics.ts';
 import { Attachments } from './attachments.ts';
 import { DraftService } from './drafts.ts';
+import { Finder, type FindQuery } from './find.ts';
 import { fork } from './fork.ts';
 import { ContextReads, type ContextReadsOptions } from './reads.ts';
 import { calibrationRatio, timestamp } from './render.ts';
@@ -59,11 +60,13 @@ export class ContextService {
   readonly drafts: DraftService;
   readonly attachments: Attachments;
   private readonly options: ContextServiceOptions;
+  private readonly finder: Finder;
   private readonly groupQueues = new Map<number, FairQueue>();
 
   constructor(options: ContextServiceOptions) {
     this.options = options;
     this.reads = new ContextReads(options);
+    this.finder = new Finder(this.reads, options.timeoutMs);
     this.attachments = new Attachments({
       propose: (id, command) => this.proposeInTurn(id, command, NO_CLIENT),
       read: (id, verb) => this.reads.read(id, verb, 'linearizable', NO_CLIENT),
@@ -174,6 +177,10 @@ export class ContextService {
 
   tail(id: string, query: TailQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
     return this.reads.read(id, { verb: 'tail', ...query }, consistency, client);
+  }
+
+  find(id: string, query: FindQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
+    return this.finder.find(id, query, consistency, client);
   }
 
   messages(id: string, query: MessagesQuery, consistency: Consistency, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {

@@ -23,7 +23,7 @@ import type { PutSettings } from '../../src/ingest/settings.ts';
 
 export type Call =
   | { verb: 'put'; id: string; settings: PutSettings }
-  | { verb: 'get' | 'remove' | 'purge' | 'clear'; id: string; consistency?: string }
+  | { verb: 'get' | 'find' | 'remove' | 'purge' | 'clear'; id: string; consistency?: string }
   | { verb: 'append'; id: string; body: Buffer; idempotencyKey: string | null }
   | { verb: 'tail'; id: string; query: TailQuery; consistency: string }
   | { verb: 'messages'; id: string; query: MessagesQuery; consistency: string }
@@ -136,6 +136,11 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
   async removeMessage(id: string, message: MessageName): Promise<{ body: string }> {
     this.#called({ verb: 'removeMessage', id, message });
     return { body: ANSWER.toString() };
+  }
+
+  async find(id: string, _query: unknown, consistency: 'linearizable' | 'stale'): Promise<ReadAnswer> {
+    this.#called({ verb: 'find', id, consistency });
+    return read(consistency);
   }
 
   async tail(id: string, query: TailQuery, consistency: 'linearizable' | 'stale'): Promise<ReadAnswer> {

@@ -46,7 +46,7 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
   assert.equal(new Set(ids).size, ids.length);
   assert.deepEqual([...ids].sort(), [
     'addToDraft', 'appendMessages', 'backupGroup', 'claimCompaction', 'compact', 'createConversation', 'createItems', 'deleteContext',
-    'deleteConversation', 'deleteDraft', 'deleteItem', 'drainNode', 'finishDraft', 'forkContext', 'getAttachment', 'getCluster',
+    'deleteConversation', 'deleteDraft', 'deleteItem', 'drainNode', 'findMessages', 'finishDraft', 'forkContext', 'getAttachment', 'getCluster',
     'getClusterHistory', 'getContext', 'getConversation', 'getItem', 'getMessage', 'getMessageById', 'getMessages', 'getTail', 'getWindow', 'listCompactions',
     'listContexts', 'listDrafts', 'listItems', 'live', 'metrics', 'openDraft', 'patchMetadata', 'ping', 'putContext', 'ready',
     'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'rewindMessages',

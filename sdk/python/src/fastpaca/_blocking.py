@@ -117,6 +117,7 @@ class Context:
     window = blocking(AsyncContext.window)
     messages = iterating(AsyncContext.messages)
     get_tail = blocking(AsyncContext.get_tail)
+    find = blocking(AsyncContext.find)
     get = blocking(AsyncContext.get)
     replace = blocking(AsyncContext.replace)
     remove = blocking(AsyncContext.remove)

@@ -20,6 +20,7 @@ from ._types import (
     Calibration,
     Claim,
     ContextInfo,
+    FoundMessage,
     Frame,
     Message,
     NewMessage,
@@ -173,6 +174,25 @@ class AsyncContext:
             },
         )
         return page["messages"]
+
+    async def find(
+        self,
+        q: str,
+        *,
+        limit: int = 10,
+        to_seq: int | None = None,
+        after_version: int | None = None,
+        consistency: str | None = None,
+    ) -> list[FoundMessage]:
+        """The newest messages that contain a text, in the window or not. Case is ignored."""
+        query = {"q": q, "after_version": after_version, "consistency": consistency}
+        found: list[FoundMessage] = []
+        while True:
+            page = await self._get("/find", {**query, "limit": limit - len(found), "to_seq": to_seq})
+            found += page["messages"]
+            to_seq = page["next_to_seq"]
+            if to_seq is None or len(found) >= limit:
+                return found
 
     async def get(
         self, message: int | str, *, attachments: Attachments | None = None, consistency: str | None = None

@@ -30,6 +30,13 @@ class Message(_Stored, total=False):
     replaced_at_version: int
 
 
+class FoundMessage(TypedDict):
+    seq: int
+    role: str
+    snippet: str
+    inserted_at: str
+
+
 class Appended(TypedDict):
     seq: int
     version: int
