@@ -14,12 +14,13 @@ const PAGES = {
   conversations: async () => (await import('./conversations/list-page.ts')).ConversationsPage,
   conversation: async () => (await import('./conversations/page.ts')).ConversationPage,
   window: async () => (await import('./window/page.ts')).WindowPage,
+  costs: async () => (await import('./window/costs.ts')).CostsPage,
   reference: async () => (await import('./reference/page.ts')).ReferencePage,
 };
 
 function Page(): Html {
   const { path: [section = '', id = '', view = ''], query } = route.value;
-  const conversation = id === '' ? 'conversations' : view === 'window' ? 'window' : 'conversation';
+  const conversation = id === '' ? 'conversations' : view === 'window' || view === 'costs' ? view : 'conversation';
   const name = section === 'conversations' ? conversation : section === 'api' ? 'reference' : 'cluster';
   return html`<${LoadedPage} key=${name} name=${name} id=${id} query=${query} />`;
 }

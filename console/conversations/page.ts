@@ -39,7 +39,7 @@ function Conversation({ info, query, reload }: { readonly info: ContextInfo; rea
   const removed = removedCount === 0 ? null : html`${numberOf(removedCount)} <button class="link" onClick=${() => go(linkOf({ all: isAll ? undefined : 1 }), true)}>${isAll ? 'Hide' : 'Show'}</button>`;
   return html`
     <div class="talk">
-      <div class="talk-head"><h1>${id}</h1><a href=${linkTo(['conversations', id, 'window'])}>What the model saw</a></div>
+      <div class="talk-head"><h1>${id}</h1><span class="steps"><a href=${linkTo(['conversations', id, 'window'])}>What the model saw</a><a href=${linkTo(['conversations', id, 'costs'])}>Costs</a></span></div>
       <${ContextFacts} info=${info} reload=${reload} toggleRemoved=${removed} />
       <section aria-label="Messages">
         <${Log} log=${log} info=${info} cuts=${cuts.data ?? []} selected=${Math.min(Number(query.get('seq') ?? 0), log.lastSeq)} isAll=${isAll} linkOf=${linkOf}>

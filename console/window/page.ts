@@ -7,6 +7,7 @@ import { Copy, curlOf } from '../copy.ts';
 import { go, linkTo } from '../route.ts';
 import { Timeline, type Span } from './timeline.ts';
 import { numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
+import { CostsLine } from './costs.ts';
 import { loadUnsent, loadView, type Format, type View } from './data.ts';
 import { WindowDetail } from './detail.ts';
 import { keyOf, WindowList } from './list.ts';
@@ -101,6 +102,7 @@ function WindowOf({ id, view, onSince }: WindowOfProps): Html {
   const row = rows.find((one) => keyOf(one) === selected);
   return html`
     <${Figures} view=${view} reusedTokens=${reusedTokens} onSince=${onSince} />
+    <${CostsLine} id=${id} version=${version} />
     ${explanation.omitted?.length ? html`<${OmittedParts} omitted=${explanation.omitted} />` : null}
     ${rows.length === 0 ? html`<p class="quiet">The log has no message at this version.</p>` : null}
     ${opened.error === null ? null : html`<p class="notice bad" role="alert">${opened.error}</p>`}

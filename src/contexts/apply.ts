@@ -93,6 +93,7 @@ function decide(rows: Rows, stampMs: number, command: Command, header: ContextHe
     case 'claim':
       return claim(target, command);
     case 'usage':
+    case 'model_call':
       return reportUsage(target, command);
     case 'edit':
       return edit(target, command);

@@ -41,6 +41,10 @@ export const USAGE = record({
 });
 export interface Usage extends ValueOf<typeof USAGE> {}
 
+export function sameUsage(a: Usage, b: Usage): boolean {
+  return a.version === b.version && a.inputTokens === b.inputTokens && a.outputTokens === b.outputTokens && a.cachedTokens === b.cachedTokens && a.toolTokens === b.toolTokens;
+}
+
 /** One usage report: counted tokens of a window, and the tokens that the provider charged, tool definitions aside. */
 export const USAGE_SAMPLE = record({ counted: UINT, charged: UINT });
 export interface UsageSample extends ValueOf<typeof USAGE_SAMPLE> {}
@@ -127,7 +131,7 @@ const SAVINGS = record({
   keepTools: list(STRING),
 });
 export interface Savings extends ValueOf<typeof SAVINGS> {}
-/** The command format that a policy with savings needs. */
+/** The command format that a policy with savings and `model_call` need. */
 export const SAVINGS_FORMAT = 3;
 export const KEEP_TOOLS_MAX = 64;
 

@@ -422,6 +422,21 @@ export function withOptional<T extends object, const Name extends string, V>(bas
   };
 }
 
+/** As withOptional, with the field at the end. Only for the whole value of a row. */
+export function withTrailing<T extends object, const Name extends string, V>(base: Codec<T>, name: Name, field: Codec<V>): Codec<T & { readonly [K in Name]?: V }> {
+  return {
+    write(writer, value) {
+      base.write(writer, value);
+      const optional = (value as { readonly [K in Name]?: V })[name];
+      if (optional !== undefined) field.write(writer, optional);
+    },
+    read(reader) {
+      const value = base.read(reader);
+      return reader.atEnd ? value : { ...value, [name]: field.read(reader) };
+    },
+  };
+}
+
 const OPTIONAL_MARK = new Uint8Array([0x80, 0]);
 
 const FORMAT = 1;

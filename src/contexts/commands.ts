@@ -154,6 +154,8 @@ const COMMANDS = {
   draft_finish: record({ draft: STRING, append: APPEND }),
   /** Adds a piece of an attachment; see attachments.ts. `bytes`: of all its content. */
   attach: record({ sha: STRING, bytes: UINT, piece: UINT, content: BYTES }),
+  /** As `usage`, and stores the call (costs.ts). Needs SAVINGS_FORMAT. */
+  model_call: USAGE,
 } as const;
 
 type CommandType = keyof typeof COMMANDS;

@@ -4,7 +4,7 @@
  */
 import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
 import { CLAIM } from './claims.ts';
-import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional } from './codec.ts';
+import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional, withTrailing } from './codec.ts';
 import type { ValueOf } from './codec.ts';
 import { EMPTY_WINDOW, WINDOW_STATE } from './window-state.ts';
 
@@ -108,8 +108,8 @@ const BASE_HEADER = record({
   clearedVersion: UINT,
   forkedFrom: nullable(FORKED_FROM),
 });
-/** `pace`: only under a policy with `cache`. */
-const HEADER = withOptional(BASE_HEADER, 'pace', PACE);
+/** `pace`: only under a policy with `cache`. `costKeys`: only after a `model_call` (costs.ts). */
+const HEADER = withTrailing(withOptional(BASE_HEADER, 'pace', PACE), 'costKeys', record({ from: UINT, end: UINT }));
 export interface ContextHeader extends ValueOf<typeof HEADER> {}
 export const { encode: encodeHeader, decode: decodeHeader } = row(HEADER);
 export type ListedHeader = Pick<ContextHeader, keyof typeof LISTED>;

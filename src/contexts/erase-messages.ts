@@ -81,14 +81,16 @@ export function eraseAfter(target: Target, toSeq: number): Step {
   return eraseRange(target, { fromSeq: toSeq + 1, endSeq: header.lastSeq + 1 }, { sinceVersion: versionOfSeq(rows, context, toSeq + 1) });
 }
 
-/** Takes back and erases all messages, and forgets all keys and drafts. The context goes on with its settings. */
+/** Takes back and erases all messages, and forgets all keys, drafts and costs. The context goes on with its settings. */
 export function clear(target: Target): Outcome {
   const { context, header: before, config } = target;
-  if (before.clearedVersion === before.version) return answer({ ok: true, type: 'purge', complete: !before.erasing });
+  const { from = 0, end = 0 } = before.costKeys ?? {};
+  if (before.clearedVersion === before.version && from === end) return answer({ ok: true, type: 'purge', complete: !before.erasing });
   if (!canErase(target)) return refuse('erasures_pending');
   const taken = rewind(target, 0);
   const { header: after, writes, events } = eraseRange(afterStep(target, taken), { fromSeq: 1, endSeq: before.lastSeq + 1 }, { sinceVersion: 0 });
-  const header = { ...after, keyedOldest: before.keyedNewest + 1, clearedVersion: after.version, forkedFrom: null };
+  const costs = from === end ? {} : { costKeys: { from: end, end } };
+  const header = { ...after, ...costs, keyedOldest: before.keyedNewest + 1, clearedVersion: after.version, forkedFrom: null };
   return {
     reply: { ok: true, type: 'purge', complete: false },
     events: [...taken.events, ...events, windowEvent(context, header, config, needsCompaction(config, before.window.tokens, before))],
@@ -126,6 +128,8 @@ function numberedRow(table: Table, key: number, { header, value, isRemoved }: Ro
       return isRemoved(Math.floor(key / EDITS_MAX)) ? value : undefined;
     case 'replacement':
       return Math.floor(key / REPLACEMENT_SPAN) === header.window.replacementVersion ? undefined : null;
+    case 'cost':
+      return key < (header.costKeys?.from ?? 0) ? null : undefined;
     case 'keyedRing':
       return key < header.keyedOldest ? null : undefined;
     default:

@@ -120,6 +120,8 @@ export class Cuts {
 
   /** null for a number outside 1 … count. */
   at(number: number): CutRecord | null {
+    // Negative lookups in LevelDB are expensive.
+    if (number < 1 || number > this.count) return null;
     let cut = this.#decoded.get(number);
     if (cut === undefined) {
       const value = this.#rows.get('cut', this.#context, number);

@@ -121,6 +121,7 @@ const TABLE: Record<Table, { readonly code: number; readonly isNumeric: boolean 
   metadata: { code: 20, isNumeric: false },
   attachment: { code: 21, isNumeric: false },
   attachmentPiece: { code: 22, isNumeric: false },
+  cost: { code: 23, isNumeric: true },
 };
 
 export const TABLES: readonly Table[] = Object.keys(TABLE).filter((name): name is Table => name in TABLE);
