@@ -6,7 +6,7 @@ import { FastpacaError } from './errors.ts';
 import { Subscription } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
 import type {
-  Appended, AppendedList, AppendOptions, AskWindow, Calibration, CallOptions, CompactOptions, CompactWithOptions, ContextInfo, DraftOptions, FindOptions, ForkOptions, FoundMessage, Frame, Message, MessagesOptions,
+  Appended, AppendedList, AppendOptions, AskWindow, Calibration, CallOptions, CompactOptions, CompactWithOptions, ContextInfo, Costs, CostsOptions, DraftOptions, FindOptions, ForkOptions, FoundMessage, Frame, Message, MessagesOptions,
   MessageInput, Provider, ProviderWindow, ResponsesWindow, RewindOptions, Settings, StreamOptions, Summarise, TailOptions, Usage, Window, WindowOptions, WindowRequest, WithWindow,
 } from './types.ts';
 import { write } from './write.ts';
@@ -157,6 +157,11 @@ export class Context {
   /** Reports the tokens that the provider counted for a window, so that budgets use its tokens. */
   usage(usage: Usage, { signal }: CallOptions = {}): Promise<Calibration> {
     return this.#send({ method: 'POST', path: '/usage', body: usage, signal });
+  }
+
+  /** A page of the calls reported with `usage`: what the prompt cache missed and why. The sums cover all pages. */
+  costs({ signal, ...query }: CostsOptions = {}): Promise<Costs> {
+    return this.#send({ path: '/costs', query, signal });
   }
 
   /** A draft: an answer that is stored while it is written. Without an id a new one; `latest` is the newest open one, to read. */

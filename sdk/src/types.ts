@@ -80,6 +80,8 @@ type Found = AnswerOf<'searchMessages', 200>['results'][number];
 export interface SearchResult extends Found {}
 export interface Usage extends BodyOf<'reportUsage'> {}
 export interface Calibration extends AnswerOf<'reportUsage', 200> {}
+export interface CostsOptions extends QueryOf<'listCosts'>, CallOptions {}
+export interface Costs extends AnswerOf<'listCosts', 200> {}
 
 export interface Settings extends Optional<Schemas['Settings']> {
   /** Short for `token_budget`. */

@@ -12,6 +12,7 @@ import { Connections } from './connections.ts';
 import { mountConsole } from './console-routes.ts';
 import { mountConversationRoutes } from './conversation-routes.ts';
 import { mountContextRoutes } from './context-routes.ts';
+import { mountCostRoutes } from './cost-routes.ts';
 import { mountDraftRoutes } from './draft-routes.ts';
 import { answerClientError, JSON_TYPE, sendError } from './error-answers.ts';
 import { acceptOnlyJson, LargeAnswers, limitBodies } from './memory-limits.ts';
@@ -99,7 +100,7 @@ async function mountApi(api: FastifyInstance, deps: AppDeps, access: Access): Pr
   limitBodies(api, limits);
   const routeDeps: ApiRouteDeps = { ...deps, clientOf, sender: new Sender(deps.metrics), answers: new LargeAnswers(limits) };
   const typed = api.withTypeProvider<SchemaTypes>();
-  for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountConversationRoutes, mountClusterRoutes]) mount(typed, routeDeps);
+  for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountConversationRoutes, mountClusterRoutes]) mount(typed, routeDeps);
   deps.mountApi?.(api);
 }
 

@@ -109,6 +109,10 @@ class GroupRows implements Rows {
 
   /** Windows skip messages that are gone. If a disk lost a row, this replica would silently cut another window than the others. */
   private mustExist(table: Table, context: string, key: RowKey): boolean {
+    if (table === 'cost') {
+      const { from = 0, end = 0 } = this.header(context)?.costKeys ?? {};
+      return Number(key) >= from && Number(key) < end;
+    }
     if (typeof key !== 'number' || (table !== 'message' && table !== 'replacement')) return false;
     const header = this.header(context);
     if (header === undefined) return false;

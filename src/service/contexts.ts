@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { encodeCommand, type Command, type CommandOf, type ContextConfig, type Reply, type Usage } from '../contexts/index.ts';
+import { encodeCommand, SAVINGS_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, FairQueue, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type ClientName, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import type { Urgency } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
@@ -10,6 +10,7 @@ import { groupOf } from '../constants.ts';
 import { ApiError } from '../errors.ts';
 import type { Metrics } from '../metrics.ts';
 import { Attachments } from './attachments.ts';
+import { assertCostsStored } from './costs.ts';
 import { DraftService } from './drafts.ts';
 import { Finder, type FindQuery } from './find.ts';
 import { fork } from './fork.ts';
@@ -161,10 +162,17 @@ export class ContextService {
     return { body: Buffer.from(`{"claim":"${encodeClaimToken(token)}","expires_at":${expiresAt === 0 ? 'null' : `"${timestamp(expiresAt)}"`}}\n`) };
   }
 
-  /** Calibrates the context's token estimate. */
+  /** Calibrates the context's token estimate, and stores the call once all nodes can. */
   async usage(id: string, report: Usage): Promise<{ body: Buffer }> {
-    const { calibration, fixedTokens, changed } = accepted(id, 'usage', await this.propose({ type: 'usage', context: id, ...report }));
+    const type = this.options.router.commandFormat >= SAVINGS_FORMAT ? 'model_call' : 'usage';
+    const { calibration, fixedTokens, changed } = accepted(id, 'usage', await this.propose({ type, context: id, ...report }));
     return { body: Buffer.from(`{"calibration":${calibrationRatio(calibration)},"fixed_tokens":${fixedTokens},"changed":${changed}}\n`) };
+  }
+
+  /** The reported model calls, oldest first, and their sums. */
+  async costs(id: string, query: CostsQuery, consistency: Consistency, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
+    assertCostsStored(this.options.router.commandFormat);
+    return this.reads.read(id, { verb: 'costs', query }, consistency, client);
   }
 
   message(id: string, message: MessageName, consistency: Freshness): Promise<ReadAnswer> {

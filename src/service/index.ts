@@ -15,6 +15,7 @@ export type ExportApi = Pick<MessageExporter, 'open'>;
 export { withLinks } from './attachments.ts';
 export type { AttachmentForm } from './attachments.ts';
 export { ContextService } from './contexts.ts';
+export { parseCostsCursor } from './costs.ts';
 export { MessageExporter } from './export.ts';
 export type { ExportQuery } from './export.ts';
 export { Listing } from './listing.ts';

@@ -1,5 +1,5 @@
 /** Queries of the API and their answers. Bodies are JSON with stored bytes copied into it, and end with a line break. */
-import type { ContextStatus, ForkQuery } from '../contexts/index.ts';
+import type { ContextStatus, CostsQuery, ForkQuery } from '../contexts/index.ts';
 import type { CacheTtl, Provider } from '../providers/index.ts';
 
 export type Consistency = 'linearizable' | 'stale';
@@ -111,6 +111,7 @@ export type ReadVerb =
   | { readonly verb: 'window'; readonly query: WindowQuery }
   | { readonly verb: 'explain'; readonly query: ExplainQuery }
   | { readonly verb: 'compactions'; readonly query: CompactionsQuery }
+  | { readonly verb: 'costs'; readonly query: CostsQuery }
   /** The next command of a fork. */
   | { readonly verb: 'copy'; readonly query: CopyQuery }
   | { readonly verb: 'drafts' }

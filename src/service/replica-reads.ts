@@ -4,6 +4,7 @@ import { countOf, currentMessage, decodeConfig, encodeConfig, firstOf, firstWher
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../errors.ts';
 import { forkMarker, itemsOfMessage, type ItemMessage } from '../providers/index.ts';
+import { costsAnswer } from './costs.ts';
 import { renderDrafts } from './drafts.ts';
 import { messageRow, renderContext, renderMessage, storedRow } from './render.ts';
 import type { RenderCache } from './render-cache.ts';
@@ -53,6 +54,8 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
       return plain(explainAnswer(new TieredRows(rows, fetched), id, header, verb.query));
     case 'compactions':
       return plain(compactionsAnswer(rows, id, verb.query));
+    case 'costs':
+      return plain(costsAnswer(rows, id, verb.query));
     case 'copy':
       return plain(copyAnswer({ rows: new TieredRows(rows, fetched), id, header, config }, verb.query));
     case 'drafts':

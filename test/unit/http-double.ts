@@ -163,6 +163,10 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
     return read(consistency);
   }
 
+  async costs(): Promise<ReadAnswer> {
+    throw new Error('costs are tested with the real service');
+  }
+
   async compactions(id: string, query: CompactionsQuery, consistency: 'linearizable' | 'stale'): Promise<ReadAnswer> {
     this.#called({ verb: 'compactions', id, query, consistency });
     return read(consistency);

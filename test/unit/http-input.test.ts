@@ -61,6 +61,7 @@ const BAD: readonly [string, Request, number, string, string?][] = [
   ['a page of a window', get('c/context?limit=5'), 400, 'invalid_request', 'limit'],
   ['a page of a window from a seq', get('c/context?from_seq=5&explain=false'), 400, 'invalid_request', 'from_seq'],
   ['a cursor that is none', get('c/compactions?cursor=abc'), 400, 'invalid_request', 'cursor'],
+  ['a cursor of costs that is none', get('c/costs?cursor=12'), 400, 'invalid_request', 'cursor'],
   ['a cursor past all versions', get('c/compactions?cursor=99999999999999999999'), 400, 'invalid_request', 'cursor'],
   ...['-1', '1.0', '1e3', '0x10', ' 1', '+1', '', 'NaN', '99999999999999999999', '%31%00'].map(
     (value): [string, Request, number, string, string] => [`offset=${value}`, get(`c/tail?offset=${value}`), 400, 'invalid_request', 'offset'],

@@ -48,7 +48,7 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
     'addToDraft', 'appendMessages', 'backupGroup', 'claimCompaction', 'compact', 'createConversation', 'createItems', 'deleteContext',
     'deleteConversation', 'deleteDraft', 'deleteItem', 'drainNode', 'findMessages', 'finishDraft', 'forkContext', 'getAttachment', 'getCluster',
     'getClusterHistory', 'getContext', 'getConversation', 'getItem', 'getMessage', 'getMessageById', 'getMessages', 'getTail', 'getWindow', 'listCompactions',
-    'listContexts', 'listDrafts', 'listItems', 'live', 'metrics', 'openDraft', 'patchMetadata', 'ping', 'putContext', 'ready',
+    'listContexts', 'listCosts', 'listDrafts', 'listItems', 'live', 'metrics', 'openDraft', 'patchMetadata', 'ping', 'putContext', 'ready',
     'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'rewindMessages',
     'searchMessages', 'stopDraft', 'transferGroup', 'undrainNode', 'updateConversation',
   ]);

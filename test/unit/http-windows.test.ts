@@ -4,6 +4,7 @@ import { after, before, describe, test } from 'node:test';
 import fastify from 'fastify';
 import type { FastifyInstance } from 'fastify';
 import { parseClaim, parseUsage } from '../../src/ingest/claims-and-usage.ts';
+import { OWN_FORMATS } from '../../src/cluster/formats.ts';
 import { COMPONENTS } from '../../src/http/schemas.ts';
 import { operationsOf, startApp } from './http-double.ts';
 import { Mesh } from './mesh.ts';
@@ -18,6 +19,7 @@ describe('windows over HTTP', () => {
   let operations: Awaited<ReturnType<typeof operationsOf>>;
   before(async () => {
     mesh = await Mesh.start(1, { groups: Array.from({ length: 256 }, (_, group) => group) });
+    mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
     ({ app } = await startApp({}, { store: mesh.node('node-1').store }));
     operations = await operationsOf(app);
     validators = fastify({ ajv: { customOptions: { coerceTypes: false, removeAdditional: false, useDefaults: false, allowUnionTypes: true } } });
@@ -55,6 +57,7 @@ describe('windows over HTTP', () => {
       [(operations['listCompactions']?.success ?? assert.fail()), (await ask('c/compactions')).json],
       [(operations['claimCompaction']?.success ?? assert.fail()), claimed.json],
       [(operations['reportUsage']?.success ?? assert.fail()), (await ask('c/usage', 'POST', { version: 7, input_tokens: 1000 })).json],
+      [(operations['listCosts']?.success ?? assert.fail()), (await ask('c/costs')).json],
     ];
     for (const [schema, answer] of cases) {
       assert.ok(!('error' in answer) && accepts(schema, answer), `${JSON.stringify(schema)}: ${JSON.stringify(answer)}`);

@@ -79,6 +79,8 @@ class CallsTest(unittest.TestCase):
         self.chat.compact([{"role": "system", "content": "a story"}], if_version=window["version"], claim=claim)
         self.assertEqual([text(m) for m in self.chat.window()["messages"]], ["a story"])
         self.chat.usage(version=self.chat.window()["version"], input_tokens=100)
+        self.assertEqual([(c["cause"], c["missed_tokens"]) for c in self.chat.costs()["calls"]], [("first", 100)])
+        self.assertEqual(self.chat.costs(from_version=1000)["calls"], [])
 
     def test_contexts_are_found_and_deleted(self) -> None:
         user = str(uuid.uuid4())

@@ -126,6 +126,7 @@ class Context:
     compact_with = blocking(AsyncContext.compact_with)
     claim = blocking(AsyncContext.claim)
     usage = blocking(AsyncContext.usage)
+    costs = blocking(AsyncContext.costs)
     info = blocking(AsyncContext.info)
     update = blocking(AsyncContext.update)
 

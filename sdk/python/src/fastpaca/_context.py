@@ -20,6 +20,7 @@ from ._types import (
     Calibration,
     Claim,
     ContextInfo,
+    Costs,
     FoundMessage,
     Frame,
     Message,
@@ -311,6 +312,14 @@ class AsyncContext:
             tool_tokens=tool_tokens,
         )
         return await self._transport.send("POST", f"{self._path}/usage", body=body)
+
+    async def costs(
+        self, *, from_version: int | None = None, limit: int | None = None, cursor: str | None = None
+    ) -> Costs:
+        """A page of the calls reported with ``usage``: what the prompt cache missed and why. The sums cover all
+        pages."""
+        query = given(from_version=from_version, limit=limit, cursor=cursor)
+        return await self._transport.send("GET", f"{self._path}/costs", query=query)
 
     def draft(
         self,

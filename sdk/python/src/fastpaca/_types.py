@@ -131,5 +131,30 @@ class Calibration(TypedDict):
     changed: bool
 
 
+class _CostTokens(TypedDict):
+    input_tokens: int
+    cached_tokens: int
+    missed_tokens: int
+    extra_tokens: int
+    output_tokens: int
+
+
+class CallCost(_CostTokens):
+    version: int
+    at: str
+    cause: Literal["first", "expired", "compact", "cut", "edit"] | None
+
+
+class CostSum(_CostTokens):
+    calls: int
+
+
+class Costs(TypedDict):
+    calls: list[CallCost]
+    total: CostSum
+    by_cause: dict[str, CostSum]
+    next_cursor: str | None
+
+
 Frame = dict[str, Any]
 """A change of a context, see docs/streams.md#frames."""
