@@ -332,6 +332,7 @@ export interface components {
             over_budget?: boolean;
             prefix_hash?: string;
             stable_since_version?: number;
+            prompt_cache_key?: string;
             overhead_tokens: number;
         } & {
             [key: string]: unknown;
@@ -358,6 +359,7 @@ export interface components {
             over_budget?: boolean;
             prefix_hash?: string;
             stable_since_version?: number;
+            prompt_cache_key?: string;
             overhead_tokens: number;
         } & {
             [key: string]: unknown;
@@ -951,6 +953,11 @@ export interface operations {
                          * @enum {string}
                          */
                         for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses";
+                        /**
+                         * With for: adds marks for the provider's prompt cache; absent: off.
+                         * @enum {string}
+                         */
+                        cache?: "5m" | "1h" | "off";
                         /** Replaces token_budget for this answer. */
                         budget_tokens?: number;
                         /**
@@ -998,6 +1005,11 @@ export interface operations {
                          * @enum {string}
                          */
                         for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses";
+                        /**
+                         * With for: adds marks for the provider's prompt cache; absent: off.
+                         * @enum {string}
+                         */
+                        cache?: "5m" | "1h" | "off";
                         /** Replaces token_budget for this answer. */
                         budget_tokens?: number;
                         /**
@@ -1080,6 +1092,11 @@ export interface operations {
                          * @enum {string}
                          */
                         for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses";
+                        /**
+                         * With for: adds marks for the provider's prompt cache; absent: off.
+                         * @enum {string}
+                         */
+                        cache?: "5m" | "1h" | "off";
                         /** Replaces token_budget for this answer. */
                         budget_tokens?: number;
                         /**
@@ -1364,6 +1381,52 @@ export interface operations {
             };
         };
     };
+    findMessages: {
+        parameters: {
+            query?: {
+                /** Literal text; case is ignored. */
+                q?: string;
+                /** Messages of the answer; a limit above 100 counts as 100. */
+                limit?: number;
+                /** Ignores later messages. */
+                to_seq?: number;
+                /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
+                consistency?: "linearizable" | "stale";
+                /** Accept any state with at least this version. A replica that has it answers without asking the leader. */
+                after_version?: number;
+            };
+            header?: never;
+            path: {
+                /** Context id: 1 to 256 bytes of UTF-8 without control characters, percent-encoded. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** Done. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        messages: {
+                            seq: number;
+                            role: string;
+                            snippet: string;
+                            /**
+                             * RFC 3339, UTC, milliseconds.
+                             */
+                            inserted_at: string;
+                        }[];
+                        /** to_seq for the older messages; null if all were searched. */
+                        next_to_seq: number | null;
+                    };
+                };
+            };
+        };
+    };
     getAttachment: {
         parameters: {
             query?: {
@@ -1610,6 +1673,11 @@ export interface operations {
                          * @enum {string}
                          */
                         for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses";
+                        /**
+                         * With for: adds marks for the provider's prompt cache; absent: off.
+                         * @enum {string}
+                         */
+                        cache?: "5m" | "1h" | "off";
                         /** Replaces token_budget for this answer. */
                         budget_tokens?: number;
                         /**
@@ -1657,6 +1725,11 @@ export interface operations {
                          * @enum {string}
                          */
                         for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses";
+                        /**
+                         * With for: adds marks for the provider's prompt cache; absent: off.
+                         * @enum {string}
+                         */
+                        cache?: "5m" | "1h" | "off";
                         /** Replaces token_budget for this answer. */
                         budget_tokens?: number;
                         /**
@@ -1726,6 +1799,8 @@ export interface operations {
             query?: {
                 /** Messages in this provider's request shape; absent: as stored. */
                 for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses";
+                /** With for: adds marks for the provider's prompt cache; absent: off. */
+                cache?: "5m" | "1h" | "off";
                 /** Replaces token_budget for this answer. */
                 budget_tokens?: number;
                 /** The whole stored window, regardless of the budget. */
@@ -1946,6 +2021,121 @@ export interface operations {
                         /** Tokens that the provider adds to every window: tool definitions, templates. */
                         fixed_tokens: number;
                         changed: boolean;
+                    };
+                };
+            };
+        };
+    };
+    listCosts: {
+        parameters: {
+            query?: {
+                /** Lowest version of the first page; absent: 0. */
+                from_version?: number;
+                /** Entries of a page: 100 if absent, 1000 at most; a larger limit counts as 1000. */
+                limit?: number;
+                /** next_cursor of the previous page; absent: the first page. */
+                cursor?: string;
+                /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: never;
+            path: {
+                /** Context id: 1 to 256 bytes of UTF-8 without control characters, percent-encoded. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** Done. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        calls: {
+                            version: number;
+                            /**
+                             * RFC 3339, UTC, milliseconds.
+                             */
+                            at: string;
+                            input_tokens: number;
+                            cached_tokens: number;
+                            /** input_tokens less cached_tokens. */
+                            missed_tokens: number;
+                            /** Missed tokens beyond those of new messages. */
+                            extra_tokens: number;
+                            output_tokens: number;
+                            /**
+                             * Cause of the miss; null if only new messages were paid.
+                             * @enum {string|null}
+                             */
+                            cause: "first" | "expired" | "compact" | "cut" | "edit" | null;
+                        }[];
+                        total: {
+                            calls: number;
+                            input_tokens: number;
+                            cached_tokens: number;
+                            /** input_tokens less cached_tokens. */
+                            missed_tokens: number;
+                            /** Missed tokens beyond those of new messages. */
+                            extra_tokens: number;
+                            output_tokens: number;
+                        };
+                        by_cause: {
+                            first: {
+                                calls: number;
+                                input_tokens: number;
+                                cached_tokens: number;
+                                /** input_tokens less cached_tokens. */
+                                missed_tokens: number;
+                                /** Missed tokens beyond those of new messages. */
+                                extra_tokens: number;
+                                output_tokens: number;
+                            };
+                            expired: {
+                                calls: number;
+                                input_tokens: number;
+                                cached_tokens: number;
+                                /** input_tokens less cached_tokens. */
+                                missed_tokens: number;
+                                /** Missed tokens beyond those of new messages. */
+                                extra_tokens: number;
+                                output_tokens: number;
+                            };
+                            compact: {
+                                calls: number;
+                                input_tokens: number;
+                                cached_tokens: number;
+                                /** input_tokens less cached_tokens. */
+                                missed_tokens: number;
+                                /** Missed tokens beyond those of new messages. */
+                                extra_tokens: number;
+                                output_tokens: number;
+                            };
+                            cut: {
+                                calls: number;
+                                input_tokens: number;
+                                cached_tokens: number;
+                                /** input_tokens less cached_tokens. */
+                                missed_tokens: number;
+                                /** Missed tokens beyond those of new messages. */
+                                extra_tokens: number;
+                                output_tokens: number;
+                            };
+                            edit: {
+                                calls: number;
+                                input_tokens: number;
+                                cached_tokens: number;
+                                /** input_tokens less cached_tokens. */
+                                missed_tokens: number;
+                                /** Missed tokens beyond those of new messages. */
+                                extra_tokens: number;
+                                output_tokens: number;
+                            };
+                        };
+                        next_cursor: string | null;
                     };
                 };
             };

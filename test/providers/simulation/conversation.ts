@@ -165,7 +165,8 @@ class Conversation {
       // The limits in docs/windows.md: the two requests are equal, but the store cannot know.
       if (signature.startsWith('enc')) assert.fail(`valid reasoning was left out: ${signature}`);
       else if (then.format !== now.format) this.#note('valid, left out: other format');
-      else if (then.resultTokensMax !== now.resultTokensMax) this.#note('valid, left out: other max_result_tokens');
+      else if (then.resultTokensMax !== now.resultTokensMax)
+        this.#note('valid, left out: other max_result_tokens');
       else if (then.budget !== now.budget) this.#note('valid, left out: other budget');
       else if (then.messages.some((names, i) => now.messages[i]?.startsWith(names) !== true))
         this.#note('valid, left out: an unsent message changed');
