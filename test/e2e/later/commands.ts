@@ -1,10 +1,10 @@
-/** Command format 3: a new last field, which a reader of format 2 refuses. */
+/** Command format 4: a new last field, which a reader of format 3 refuses. */
 import { decodeCommand as decodeFormat2, encodeCommand as encodeFormat2, formatOf } from '../../../src/contexts/commands.ts';
 import type { Command } from '../../../src/contexts/index.ts';
 
 export * from '../../../src/contexts/commands.ts';
-export const COMMAND_FORMAT = 3;
-const FIELD = Buffer.from('field of format 3');
+export const COMMAND_FORMAT = 4;
+const FIELD = Buffer.from('field of format 4');
 
 export function encodeCommand(command: Command, format = 1): Uint8Array {
   const bytes = encodeFormat2(command, format);
