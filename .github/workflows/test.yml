@@ -26,7 +26,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: chown -R root:root . "$HOME"
-      - run: .ci/run
+      - run: CI_MINUTES=45 .ci/run
 
   workflows:
     runs-on: ubuntu-24.04

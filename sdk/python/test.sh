@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks format and types, and runs the tests of the Python client: test.sh, or test.sh test_client for one file.
-# Needs python3 >= 3.11 and `npm ci`. Packages are installed into .venv here.
+# Needs python3 >= 3.11 and `npm ci`. Packages are installed into .venv here; --install does only that.
 set -euo pipefail
 cd "$(dirname "$0")"
 if ! cmp -s requirements.txt .venv/installed.txt; then
@@ -8,6 +8,7 @@ if ! cmp -s requirements.txt .venv/installed.txt; then
   .venv/bin/pip install --quiet --disable-pip-version-check -r requirements.txt -e .
   cp requirements.txt .venv/installed.txt
 fi
+if [[ ${1:-} == --install ]]; then exit; fi
 .venv/bin/ruff check --quiet
 .venv/bin/ruff format --check --quiet
 .venv/bin/mypy
