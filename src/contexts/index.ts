@@ -49,7 +49,7 @@ export { ERASED_TABLES } from './tables.ts';
 export type { RowKey, Rows, Table, Write } from './tables.ts';
 export { buildRankTable, RankTable } from './tokens-table.ts';
 export { Encoding } from './tokens.ts';
-export { isPydanticFile, isPydanticPart, partType, pydanticText, TOOL_MEMBERS } from './part-types.ts';
+export { isPydanticFile, isPydanticPart, NAME_FIELDS, NESTING, partType, pydanticText, TOOL_MEMBERS } from './part-types.ts';
 export { classifyPart, pairType } from './tool-calls.ts';
 export { USAGE_TOKENS_MAX } from './usage-reports.ts';
 export { Cuts, decodeCompaction, editAt, isEdit, listCuts, windowAt, windowNow } from './window-history.ts';

@@ -10,6 +10,13 @@ export const TOOL_MEMBERS: readonly string[] = [
   'toolUse',
   'toolResult',
 ];
+/**
+ * Part types whose fields are in a member named like the type.
+ * Apply reads it, so a change needs a new command format.
+ */
+export const NESTING: ReadonlySet<string> = new Set(['function', 'custom', ...TOOL_MEMBERS]);
+/** Fields that name a tool. Apply reads these too. */
+export const NAME_FIELDS: readonly string[] = ['toolName', 'name', 'tool_name'];
 const FILE_KINDS: ReadonlySet<unknown> = new Set([
   'binary',
   'image-url',

@@ -5,6 +5,7 @@
 import { membersOf, nameIn, type Span } from './json-members.ts';
 import { messageOf, PartRole, type NewMessage, type PartInfo } from './message.ts';
 import { unmarked } from './part-marks.ts';
+import { NAME_FIELDS, NESTING } from './part-types.ts';
 import type { ShrunkResult, UnitSet, WindowItem } from './window-items.ts';
 import type { Shrink } from './window-state.ts';
 
@@ -25,8 +26,6 @@ const TEXT_RESULTS: ReadonlySet<string> = new Set([
   'tool',
   'text',
 ]);
-/** Kinds whose fields are in a member of the same name. */
-const NESTING = ['function', 'custom', 'functionCall', 'functionResponse', 'toolUse', 'toolResult'];
 const OUTPUT_FIELDS = [
   'output',
   'errorText',
@@ -37,7 +36,6 @@ const OUTPUT_FIELDS = [
   'error',
   'text',
 ];
-const NAME_FIELDS = ['toolName', 'name', 'tool_name'];
 const UI_PREFIX = 'tool-';
 
 /** The results of a message that shrink. `tokensMax` 0: only the masked ones. */
@@ -132,7 +130,7 @@ function hasTextResult({ kind, role }: PartInfo): boolean {
 function fieldsOf(partsText: Uint8Array, part: PartInfo): Map<string, Span> {
   const fields = membersOf(partsText, part);
   const kind = unmarked(part.kind);
-  const nested = NESTING.includes(kind) ? fields.get(kind) : undefined;
+  const nested = NESTING.has(kind) ? fields.get(kind) : undefined;
   return nested === undefined ? fields : membersOf(partsText, nested);
 }
 

@@ -2,6 +2,7 @@
  * Reads name, input and output of calls and results from stored parts. Which part is a call or a result, and its id, is
  * decided when it is appended (classifyPart in src/contexts).
  */
+import { NAME_FIELDS, NESTING } from '../contexts/index.ts';
 import { isBlank, textContent } from './conversation.ts';
 import type { Call, Content, Decision, Output } from './conversation.ts';
 import { optionsOf, readContent } from './content.ts';
@@ -10,15 +11,11 @@ import type { JsonObject, StoredPart } from './json.ts';
 
 const NAMELESS = 'unknown_tool';
 
-const NAME_FIELDS: readonly string[] = ['toolName', 'name', 'tool_name'];
 const INPUT_FIELDS: readonly string[] = ['input', 'args', 'arguments', 'parameters', 'action', 'operation', 'code'];
 const OUTPUT_FIELDS: readonly string[] = ['output', 'result', 'content', 'response', 'value', 'tools', 'error'];
 
 /** Calls with text instead of JSON as input. */
 const FREEFORM: ReadonlySet<string> = new Set(['custom', 'custom_tool_call']);
-
-/** Part types of OpenAI chat, Gemini and Bedrock whose fields are in a member named like the type. */
-const NESTING: ReadonlySet<string> = new Set(['function', 'custom', 'functionCall', 'functionResponse', 'toolUse', 'toolResult']);
 
 function unwrapped(part: StoredPart): StoredPart {
   const { kind } = part;
