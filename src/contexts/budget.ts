@@ -112,7 +112,7 @@ const CACHE_PRICES = record({
 export interface CachePrices extends ValueOf<typeof CACHE_PRICES> {}
 
 /** Statistics of a context's model calls. Each stored answer stands for one call. */
-export const PACE = record({
+const BASE_PACE = record({
   /** Time of the last call, in milliseconds since the epoch. */
   calledAt: UINT,
   /** Recent calls, and the counted tokens that the window gained with them. */
@@ -121,6 +121,8 @@ export const PACE = record({
   /** Pinned tokens at the last cut. They stay cached, so a cut does not pay for them. */
   pinnedTokens: UINT,
 });
+/** `answerTokens`: of the answer that ends the log. No prompt has held it yet. */
+export const PACE = withOptional(BASE_PACE, 'answerTokens', UINT);
 export interface Pace extends ValueOf<typeof PACE> {}
 
 const SAVINGS = record({

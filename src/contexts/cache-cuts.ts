@@ -2,8 +2,11 @@
  * Cuts that a policy with `cache` makes before its trigger, because they lower the bill.
  *
  * Each call pays the read price R for the tokens above the target. A cut pays the write price W in
- * place of R, once, for the F tokens that stay. With g new tokens a call, the sum is least if the
- * window is cut after it has grown by √(2·g·F·(W−R)/R). A cut of an expired cache is free.
+ * place of R, once, for the cached tokens that stay. With g new tokens a call and a target of F,
+ * the sum is least if the window is cut after it has grown by √(2·g·F·(W−R)/R).
+ *
+ * Messages differ in size, so each cut is priced by itself: the dropped tokens save R in this call
+ * and in half the calls of such a cycle. A cut of an expired cache is free.
  */
 import { cutTarget, type CachePrices, type Cost, type Limits, type Pace } from './budget.ts';
 import { RoleKind, type NewMessage } from './message.ts';
@@ -16,6 +19,16 @@ export interface EarlyCut {
   readonly kind: 'cache_cost' | 'cache_expired';
   readonly prices: CachePrices;
   readonly pace: Pace;
+  /** Counted tokens that no prompt has held yet. They cost the write price with or without a cut. */
+  readonly unsent: number;
+}
+
+/** Counted tokens. `target` and `kept` include the pinned ones. */
+interface CutSizes {
+  readonly target: number;
+  readonly pinned: number;
+  readonly kept: number;
+  readonly dropped: number;
 }
 
 interface Growth {
@@ -34,22 +47,30 @@ export function paceAfter(
 ): { readonly pace: Pace; readonly cut: EarlyCut | null } | null {
   const prices = limits.policy.savings?.cache ?? null;
   if (prices === null) return null;
-  const before = header.pace ?? { calledAt: stampMs, calls: 0, tokens: 0, pinnedTokens: 0 };
-  const answers = messages.filter((one, i) => isAnswer(one) && !isAnswer(messages[i - 1])).length;
+  const before: Pace = header.pace ?? { calledAt: stampMs, calls: 0, tokens: 0, pinnedTokens: 0 };
+  const answers = messages.filter(beginsAnswer).length;
   const asks = messages.some((one) => !isAnswer(one));
   // An answer shows that the cache was just written, however long the pause before it was.
   const isExpired = asks && answers === 0 && stampMs - before.calledAt > prices.ttlSeconds * 1000;
   const divisor = before.calls > CALLS_MAX ? 2 : 1;
+  const added = tokens - tokensBefore;
+  const lastAnswer = messages.findLastIndex(beginsAnswer);
+  const unsent =
+    lastAnswer === -1
+      ? (before.answerTokens ?? 0) + added
+      : Math.min(added, sumOf(messages.slice(lastAnswer)));
   const pace = {
     calledAt: answers > 0 || isExpired ? stampMs : before.calledAt,
     calls: Math.floor(before.calls / divisor) + answers,
-    tokens: Math.floor(before.tokens / divisor) + tokens - tokensBefore,
+    tokens: Math.floor(before.tokens / divisor) + added,
     pinnedTokens: before.pinnedTokens,
+    answerTokens: isAnswer(messages.at(-1)) ? unsent : 0,
   };
-  const cut: EarlyCut = { kind: isExpired ? 'cache_expired' : 'cache_cost', prices, pace };
+  const cut: EarlyCut = { kind: isExpired ? 'cache_expired' : 'cache_cost', prices, pace, unsent };
   const target = cutTarget(limits, header).tokens;
+  const best = { target, pinned: pace.pinnedTokens, kept: target, dropped: tokens - target };
   // No call follows an answer alone, and the next append can cut more for the same price.
-  return { pace, cut: asks && pays(cut, tokens - target, target - pace.pinnedTokens) ? cut : null };
+  return { pace, cut: asks && pays(cut, best) ? cut : null };
 }
 
 /**
@@ -58,17 +79,29 @@ export function paceAfter(
  */
 export function dropAbove(units: UnitSet, target: number, early: EarlyCut | null): void {
   const surplus = units.surplus(target);
-  const rewritten = units.tokens - surplus.tokens - units.pinnedTokens;
-  if (early !== null && !pays(early, surplus.tokens, rewritten)) return;
+  const dropped = surplus.tokens;
+  const sizes = { target, pinned: units.pinnedTokens, kept: units.tokens - dropped, dropped };
+  if (early !== null && !pays(early, sizes)) return;
   for (const unit of surplus.units) units.drop(unit);
 }
 
 /** Compares squares: engines may round a root differently, and replicas must agree. */
-function pays({ kind, prices, pace }: EarlyCut, dropped: number, rewritten: number): boolean {
+function pays({ kind, prices, pace, unsent }: EarlyCut, sizes: CutSizes): boolean {
+  const { target, pinned, kept, dropped } = sizes;
   if (dropped <= 0) return false;
   if (kind === 'cache_expired') return true;
+  const surcharge = (prices.write - prices.read) / prices.read;
+  const laterCalls = (surcharge * (kept - pinned - unsent)) / dropped - 1;
   const growth = pace.tokens / Math.max(1, pace.calls);
-  return dropped * dropped * prices.read >= 2 * growth * rewritten * (prices.write - prices.read);
+  return laterCalls <= 0 || 2 * growth * laterCalls * laterCalls <= surcharge * (target - pinned);
+}
+
+function sumOf(messages: readonly NewMessage[]): number {
+  return messages.reduce((sum, { tokens }) => sum + tokens, 0);
+}
+
+function beginsAnswer(message: NewMessage, i: number, messages: readonly NewMessage[]): boolean {
+  return isAnswer(message) && !isAnswer(messages[i - 1]);
 }
 
 /** An unknown role may be the model's. To miss an expiry costs less than to cut a warm cache. */

@@ -40,10 +40,23 @@ function cutsOf(rows: MemoryRows): [kind: string, before: number, after: number]
 }
 
 it('cuts once the growth costs more than a cut', () => {
-  // √(2 · 100 · 4000 · 11.5) = 3033, and √(2 · 100 · 4000 · 1) = 894.
-  assert.deepEqual(cutsOf(talk(context(), 75)), [['cache_cost', 7150, 4000]]);
+  // Half a cycle is √(4000 · 11.5 / 200) = 15.2 calls, and 11.5 · 3900 / (15.2 + 1) = 2774.
+  assert.deepEqual(cutsOf(talk(context(), 75)), [['cache_cost', 6850, 4000]]);
   const dearerReads = context({ write: 1, read: 0.5 });
-  assert.deepEqual(cutsOf(talk(dearerReads, 55)), [['cache_cost', 4950, 4000]]);
+  assert.deepEqual(cutsOf(talk(dearerReads, 55)), [['cache_cost', 4750, 4000]]);
+});
+
+it('cuts with a large result or answer, which the cache does not hold yet', () => {
+  const step = (answer: number, output: number): MemoryRows => {
+    const rows = talk(context(), 40);
+    rows.run(append([message('assistant', [call('c')], { each: answer })]));
+    rows.run(append([message('tool', [result('c')], { each: output })]));
+    return rows;
+  };
+  assert.deepEqual(cutsOf(step(50, 2450)), [['cache_cost', 6500, 4000]]);
+  assert.deepEqual(cutsOf(step(2450, 50)), [['cache_cost', 6500, 4000]]);
+  // The same size in messages that earlier calls have cached.
+  assert.deepEqual(cutsOf(talk(context(), 65)), []);
 });
 
 it('keeps at least the target, and stays within budget and price step', () => {
