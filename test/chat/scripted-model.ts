@@ -28,17 +28,23 @@ export const calls = (toolName: string): Script => [
   { type: 'tool-call', toolCallId: `call-${toolName}`, toolName, input: '{"n":1}' },
 ];
 
+/** Token counts of the call. */
+export const counts = (total: number, cacheRead: number): Script => [
+  { usage: { inputTokens: { total, cacheRead }, outputTokens: { total: 7 } } },
+];
+
 export function scripted(...scripts: Script[]): MockLanguageModelV4 {
   async function* play(script: Script): AsyncGenerator<object> {
     for (const step of script) {
       if (step instanceof Promise) await step;
-      else yield step;
+      else if (!('usage' in step)) yield step;
     }
     const unified = script.some((step) => 'toolName' in step) ? 'tool-calls' : 'stop';
     yield {
       type: 'finish',
       finishReason: { unified },
       usage: { inputTokens: {}, outputTokens: {} },
+      ...script.find((step) => 'usage' in step),
     };
   }
   const doStream = async () =>

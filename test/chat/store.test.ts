@@ -3,12 +3,19 @@
 import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
 import { Chat } from '@ai-sdk/react';
-import { convertToModelMessages, DefaultChatTransport, streamText, tool, type UIMessage } from 'ai';
+import {
+  convertToModelMessages,
+  DefaultChatTransport,
+  stepCountIs,
+  streamText,
+  tool,
+  type UIMessage,
+} from 'ai';
 import { z } from 'zod';
 import { createChatStore, type AnswerOptions } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
 import { ClusterProcesses, until } from '../e2e/processes.ts';
-import { calls, NEVER, says, scripted, thinks } from './scripted-model.ts';
+import { calls, counts, NEVER, says, scripted, thinks } from './scripted-model.ts';
 
 const cluster = await ClusterProcesses.start(1);
 after(() => cluster.stop());
@@ -80,6 +87,26 @@ describe('answer', { concurrency: true }, () => {
     await resumed;
     assert.deepEqual([page.error, await texts('reload')], [undefined, 'q1 a1']);
     assert.deepEqual(plain(page.messages), await store.loadChat('reload'));
+  });
+
+  test('reports the tokens of the call that got the window, unless told not to', async () => {
+    const reported = async (id: string, reportUsage?: boolean) => {
+      const work = Promise.withResolvers<void>();
+      const response = await store.answer({
+        id,
+        message: ui('q1'),
+        model: scripted([...calls('add'), ...counts(40, 30)], [...says('a1'), ...counts(90, 40)]),
+        tools: { add: tool({ inputSchema, execute: () => 2 }) },
+        stopWhen: stepCountIs(2),
+        reportUsage,
+        waitUntil: work.resolve,
+      });
+      await Promise.all([response.text(), work.promise]);
+      const costs = await client.context(id).costs();
+      return costs.calls.map((one) => [one.version, one.input_tokens, one.cached_tokens]);
+    };
+    assert.deepEqual(await reported('usage'), [[1, 40, 30]]);
+    assert.deepEqual(await reported('no-usage', false), []);
   });
 
   test('stops while a tool runs, and the chat goes on without its result', async () => {

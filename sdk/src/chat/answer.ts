@@ -10,6 +10,7 @@ import { conflict } from './log.ts';
 import { callsOf } from './messages.ts';
 import { saveRequest, type ChatRequest, type Turn } from './question.ts';
 import { respond, toChunks, type Send } from './response.ts';
+import { UsageReport } from './usage-report.ts';
 import { placementOf, saveAnswer, type Placement } from './save-answer.ts';
 
 export interface AnswerSettings<M extends UIMessage = UIMessage> extends ChatRequest {
@@ -23,6 +24,8 @@ export interface AnswerSettings<M extends UIMessage = UIMessage> extends ChatReq
   readonly settings?: Settings | undefined;
   /** Adds marks for the provider's prompt cache, with this lifetime. Default: `off`. */
   readonly cache?: '5m' | '1h' | 'off' | undefined;
+  /** Reports the provider's token counts, for `costs` and the budget. Default: true. */
+  readonly reportUsage?: boolean | undefined;
   /** Options of `toUIMessageStream`. */
   readonly ui?: Pick<
     UIMessageStreamOptions<M>,
@@ -45,6 +48,7 @@ interface Writing {
   readonly turn: Turn;
   readonly window: ProviderWindow;
   readonly placement: Placement;
+  readonly usage: UsageReport;
   readonly options: AnswerOptions;
 }
 
@@ -99,9 +103,16 @@ export async function answer(
   if (draft === null)
     return join({ draft: idOf(placement), offset: 0, metadata: { fastpaca_answer: placement } });
   return respond(async (send) => {
-    const saving = write({ chat, draft, turn, window, placement, options }, send);
+    const usage = new UsageReport(chat, version);
+    const saving = write({ chat, draft, turn, window, placement, usage, options }, send);
     const work = saving
-      .then(async (saved) => void (saved !== null && (await options.onSaved?.(saved))))
+      .then(async (saved) => {
+        if (saved === null) return;
+        await Promise.all([
+          options.reportUsage !== false && usage.send(),
+          options.onSaved?.(saved),
+        ]);
+      })
       .catch((error: unknown) => report(options, error));
     options.waitUntil?.(work);
     await saving.catch(() => send({ type: 'error', errorText: 'The answer could not be saved.' }));
@@ -151,7 +162,7 @@ async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
 
 /** Emits the model's chunks, and returns the one that ends the answer. */
 async function generate(
-  { turn, window, options }: Writing,
+  { turn, window, usage, options }: Writing,
   emit: (chunk: UIMessageChunk) => Promise<void>,
   abortSignal: AbortSignal,
 ): Promise<UIMessageChunk> {
@@ -165,6 +176,7 @@ async function generate(
     seen,
     settings,
     cache = 'off',
+    reportUsage,
     ui,
     onSaved,
     waitUntil,
@@ -188,7 +200,7 @@ async function generate(
     .toUIMessageStream({
       generateMessageId: ai.generateId,
       ...ui,
-      stream,
+      stream: usage.watch(stream),
       tools: call.tools ?? {},
       originalMessages: [turn.anchor],
     })
