@@ -1,13 +1,14 @@
 /**
  * CPU time of an append with a feature, as a multiple of that without. Single nodes take turns in
- * short bursts, so that a change of the machine's speed hits all alike. Each run starts new nodes.
- * `npm run bench:append-cpu -- [--against ../before] [--only TEXT] [--runs 5] [--bursts 40]`
+ * short bursts, so that a change of the machine's speed hits all alike. Each run starts new nodes,
+ * and counts the median burst, which has no flush or compilation. Linux only.
+ * `npm run bench:append-cpu -- [--against ../before] [--only TEXT] [--runs 5] [--bursts 60]`
  */
+import { readdirSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Pool } from 'undici';
 import { ClusterProcesses } from '../test/e2e/processes.ts';
-import { sampleProcesses } from './measure/proc.ts';
 
 interface Variant {
   readonly name: string;
@@ -16,14 +17,15 @@ interface Variant {
 }
 
 const CLIENTS = 32;
-const TURNS_OF_BURST = 8;
-const WARM_BURSTS = 20;
+const STEPS_OF_BURST = 8;
+const WARM_BURSTS = 40;
 const TEXT = 'The flight to Lisbon on the twelfth is full, so I moved your booking. '.repeat(6);
 const BODIES = ['user', 'assistant'].map((role) =>
   JSON.stringify({ message: { role, parts: [{ type: 'text', text: TEXT }] } }),
 );
 const VARIANTS: readonly Variant[] = [
   { name: 'no settings' },
+  { name: 'no settings, again' },
   { name: '`cache`', settings: { policy: { strategy: 'last_n', config: { cache: 'openai' } } } },
 ];
 
@@ -46,22 +48,26 @@ class Subject {
     return subject;
   }
 
-  get cpuSeconds(): number {
-    return sampleProcesses([this.#cluster.node(0).pid])?.cpuSeconds ?? Number.NaN;
-  }
-
-  async burst(): Promise<void> {
-    const talk = async (client: number): Promise<void> => {
-      for (let turn = 0; turn < TURNS_OF_BURST; turn++) {
-        for (const body of BODIES) await this.#send('POST', `${client}/messages`, body);
-      }
-    };
-    await Promise.all(Array.from({ length: CLIENTS }, (_, client) => talk(client)));
+  /** CPU microseconds of an append. Clients go in step, so that all nodes sync equal batches. */
+  async burst(): Promise<number> {
+    const before = this.#cpuMicros();
+    for (let step = 0; step < STEPS_OF_BURST; step++) {
+      const body = BODIES[step % BODIES.length] ?? '';
+      const append = (_: unknown, client: number) => this.#send('POST', `${client}/messages`, body);
+      await Promise.all(Array.from({ length: CLIENTS }, append));
+    }
+    return (this.#cpuMicros() - before) / (STEPS_OF_BURST * CLIENTS);
   }
 
   async stop(): Promise<void> {
     await this.#pool.destroy();
     await this.#cluster.stop();
+  }
+
+  #cpuMicros(): number {
+    const threads = `/proc/${this.#cluster.node(0).pid}/task`;
+    const nanos = (id: string) => parseInt(readFileSync(`${threads}/${id}/schedstat`, 'latin1'));
+    return readdirSync(threads).reduce((sum, id) => sum + nanos(id), 0) / 1000;
   }
 
   async #send(method: 'PUT' | 'POST', path: string, body: string): Promise<void> {
@@ -80,19 +86,14 @@ class Subject {
 /** Microseconds of an append, for each variant. */
 async function measure(variants: readonly Variant[], bursts: number): Promise<number[]> {
   const subjects: Subject[] = [];
-  const play = async (count: number): Promise<void> => {
-    for (let burst = 0; burst < count; burst++) {
-      for (const subject of burst % 2 === 0 ? subjects : subjects.toReversed())
-        await subject.burst();
-    }
-  };
+  const costs = variants.map((): number[] => []);
   try {
     for (const variant of variants) subjects.push(await Subject.start(variant));
-    await play(WARM_BURSTS);
-    const before = subjects.map((subject) => subject.cpuSeconds);
-    await play(bursts);
-    const appends = bursts * CLIENTS * TURNS_OF_BURST * BODIES.length;
-    return subjects.map((subject, i) => ((subject.cpuSeconds - (before[i] ?? 0)) * 1e6) / appends);
+    for (let turn = 0; turn < (WARM_BURSTS + bursts) * subjects.length; turn++) {
+      const at = turn % subjects.length;
+      costs[at]?.push((await subjects[at]?.burst()) ?? 0);
+    }
+    return costs.map((all) => all.slice(WARM_BURSTS).sort((a, b) => a - b)[bursts >> 1] ?? 0);
   } finally {
     await Promise.all(subjects.map((subject) => subject.stop()));
   }
@@ -103,7 +104,7 @@ const { values } = parseArgs({
     against: { type: 'string' },
     only: { type: 'string', default: '' },
     runs: { type: 'string', default: '5' },
-    bursts: { type: 'string', default: '40' },
+    bursts: { type: 'string', default: '60' },
   },
 });
 const { against } = values;
