@@ -5,6 +5,7 @@
  * At most two batches are in memory: Postgres writes one while the next is read.
  */
 import type pg from 'pg';
+import { plainId, tenantOf } from '../src/contexts/index.ts';
 import { Connector } from './connection.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { ContextSlice, PendingContext, SliceStart } from './backlog.ts';
@@ -175,7 +176,7 @@ export class FlushLoop {
     for (const gauge of [metrics.lag, metrics.tailSize, metrics.llmTokenCount]) gauge.reset();
     for (const pending of lagging) {
       if (lagOf(pending) === 0) continue;
-      const labels = { context_id: pending.context };
+      const labels = { tenant: tenantOf(pending.context), context_id: plainId(pending.context) };
       metrics.lag.set(labels, lagOf(pending));
       metrics.tailSize.set(labels, pending.tailSize);
       metrics.llmTokenCount.set(labels, pending.windowTokens);

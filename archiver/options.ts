@@ -4,7 +4,7 @@ import type { DatabaseConfig } from './database-url.ts';
 
 type Gauges<Name extends string> = Record<Name, { set(value: number): void }>;
 type Counters<Name extends string> = Record<Name, { inc(count: number): void }>;
-type ContextGauges<Name extends string> = Record<Name, { reset(): void; set(labels: { context_id: string }, value: number): void }>;
+type ContextGauges<Name extends string> = Record<Name, { reset(): void; set(labels: { tenant: string; context_id: string }, value: number): void }>;
 
 export interface ArchiveOptions {
   readonly config: DatabaseConfig & {

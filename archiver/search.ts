@@ -104,6 +104,7 @@ FROM (
     SELECT m.context_id, m.seq, m.inserted_at, m.parts, ts_rank(w.words, fastpaca_query($1))::float8 AS score
     FROM message_words w JOIN messages m ON m.context_id = w.context_id AND m.seq = w.seq JOIN contexts c ON c.id = m.context_id
     WHERE w.words @@ fastpaca_query($1) AND m.replaced_at_version IS NULL AND c.status <> 'purged'
+      AND starts_with(w.context_id, $9) AND w.context_id >= coalesce(nullif($9, ''), ' ')
       AND NOT EXISTS (SELECT FROM unnest($2::text[], $3::text[]) AS f(key, value)
         WHERE (jsonb_typeof(c.metadata->f.key) IN ('string', 'number', 'boolean') AND c.metadata->>f.key = f.value) IS NOT TRUE)
   ) AS page
@@ -127,6 +128,8 @@ export interface SearchHit {
 export interface SearchQuery {
   /** Each must occur. */
   readonly phrases: readonly string[];
+  /** Of stored ids; '': the contexts without a tenant, whose ids begin at a space or above. */
+  readonly prefix: string;
   /** Top-level metadata of the context. */
   readonly metadata: readonly (readonly [key: string, value: string])[];
   /** Results continue after this one; null: from the first. */
@@ -154,11 +157,11 @@ export class ArchiveSearch {
   }
 
   /** Best matches first, the newest of equal ones. */
-  async find({ phrases, metadata, after, limit }: SearchQuery): Promise<SearchAnswer> {
+  async find({ phrases, prefix, metadata, after, limit }: SearchQuery): Promise<SearchAnswer> {
     if (!this.breaker.enter()) return 'unavailable';
     try {
       const position = after === null ? [null, null, null, null] : [after.score, after.insertedAt, after.context, after.seq];
-      const { rows } = await this.pool.query<SearchHit>(FIND, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit]);
+      const { rows } = await this.pool.query<SearchHit>(FIND, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, prefix]);
       this.breaker.succeeded();
       return rows;
     } catch (error) {

@@ -4,6 +4,7 @@
  */
 import { ArchiveSetupError, parseDatabase, postgresVariables, type DatabaseConfig } from '../archiver/index.ts';
 import { KNOWN_MODELS, tokenizerOf } from './ingest/index.ts';
+import { AUDIT_ALLOWED, parseAuditTarget, parseTenantLimits, TENANT_LIMITS_ALLOWED } from './access-settings.ts';
 import { readTraceSettings } from './trace-settings.ts';
 
 /** An invalid variable. The message is one line: its name, the value, what is allowed. */
@@ -67,7 +68,14 @@ export const VARIABLES = {
   FASTPACA_CLUSTER_SEED: { defaultText: '', meaning: 'Comma-separated host:port of nodes of the cluster. Unset: a single-node cluster.' },
   FASTPACA_CLUSTER_SIZE: { defaultText: '', meaning: 'Number of founding members. Unset: 1 without seeds, else the larger of 3 and the number of seeds.' },
   FASTPACA_CLUSTER_SECRET: { defaultText: '', meaning: 'Comma-separated cluster secrets, 16 characters or more each. Nodes connect if they share one. Unset: the founding members generate a key, and no node can join later.', isSecret: true, refuseEmpty: true },
-  FASTPACA_API_KEY: { defaultText: '', meaning: 'Comma-separated API keys, 16 characters or more each; clients send Authorization: Bearer KEY. Unset: no authentication.', isSecret: true, refuseEmpty: true },
+  FASTPACA_API_KEY: { defaultText: '', meaning: 'Comma-separated API keys, 16 characters or more each; clients send Authorization: Bearer KEY. Each has all rights. Without keys and JWT settings, the API is open.', isSecret: true, refuseEmpty: true },
+  FASTPACA_KEYS_FILE: { defaultText: '', meaning: 'JSON file of named keys with their rights. It is read again when it changes.', refuseEmpty: true },
+  FASTPACA_JWT_SECRET: { defaultText: '', meaning: 'Comma-separated secrets, 16 characters or more each, that verify JWTs with HMAC.', isSecret: true, refuseEmpty: true },
+  FASTPACA_JWT_JWKS: { defaultText: '', meaning: 'File or URL of the JSON Web Key Set that verifies JWTs with RSA, EC or Ed25519.', refuseEmpty: true },
+  FASTPACA_JWT_ISSUER: { defaultText: '', meaning: 'Value that the claim iss of a JWT must have. Unset: any.' },
+  FASTPACA_JWT_AUDIENCE: { defaultText: '', meaning: 'Value that the claim aud of a JWT must have or contain. Unset: any.' },
+  FASTPACA_TENANT_LIMITS: { defaultText: '', meaning: 'Limits of each tenant, and of named ones: requests=6000,bytes=100000000,contexts=10000,streams=50,acme.streams=200.' },
+  FASTPACA_AUDIT: { defaultText: 'off', meaning: 'Destination of the audit trail: off, stdout, a path, or file for audit.jsonl in the data directory.' },
   FASTPACA_METRICS_TOKEN: { defaultText: '', meaning: 'Bearer token for GET /metrics, 16 characters or more. Unset: no authentication.', isSecret: true, refuseEmpty: true },
   FASTPACA_LOG_LEVEL: { defaultText: 'info', meaning: 'trace, debug, info, warn, error or silent.' },
   FASTPACA_STREAM_MAX_CONNECTIONS: { defaultText: '512', meaning: 'Maximum number of open streams.' },
@@ -78,8 +86,8 @@ export const VARIABLES = {
   FASTPACA_MAX_DRAFTS: { defaultText: '16', meaning: 'Maximum number of open drafts of a context.' },
   FASTPACA_MAX_DEPTH: { defaultText: '64', meaning: 'Maximum nesting of objects and arrays in a body.' },
   FASTPACA_REQUEST_TIMEOUT_MS: { defaultText: '5000', meaning: 'Time that a request waits for a quorum before it answers 503.' },
-  FASTPACA_RATE_LIMIT: { defaultText: '0', meaning: 'Requests per minute under /v1 for each API key or, without a valid key, each IP address. 0: no limit.' },
-  FASTPACA_CORS_ORIGINS: { defaultText: '', meaning: 'Comma-separated origins whose pages may read from a browser, or *. Unset: none.' },
+  FASTPACA_RATE_LIMIT: { defaultText: '0', meaning: 'Requests per minute under /v1 for each tenant, else each key or subject, else each IP address. 0: no limit.' },
+  FASTPACA_CORS_ORIGINS: { defaultText: '', meaning: 'Comma-separated origins whose pages may call the API, or *. Unset: pages of any origin, with a token or JWT only.' },
   FASTPACA_ALLOWED_HOSTS: { defaultText: '', meaning: 'Comma-separated host names at which a node without an API key is served. .example.com includes subdomains, * is any name. Unset: IP addresses and names that nobody can register, such as localhost.' },
   OTEL_EXPORTER_OTLP_ENDPOINT: { defaultText: '', meaning: 'Base URL of an OpenTelemetry collector (OTLP over HTTP). Unset: no traces.', isSecret: true },
   FASTPACA_TAIL_KEEP: { defaultText: '1000', meaning: 'Archived messages that stay in hot storage, per context.' },
@@ -121,6 +129,7 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
   if (bodyBytesMax < messageBytesMax) {
     throw from.bad('FASTPACA_MAX_BODY_BYTES', `at least FASTPACA_MAX_MESSAGE_BYTES (${messageBytesMax})`);
   }
+  const dataDir = from.path('FASTPACA_RAFT_DATA_DIR');
   return Object.freeze({
     /** null: random. */
     nodeName: from.optional('FASTPACA_NODE_NAME', NODE_NAME, 'a name of 1 to 64 letters, digits, ".", "_" or "-", starting with a letter or digit'),
@@ -129,13 +138,17 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     /** host:port; null: derived from the listening address. */
     advertise: from.optional('FASTPACA_ADVERTISE', ADDRESS, 'host:port'),
     zone: from.optional('FASTPACA_ZONE', ZONE, 'a name of 1 to 128 letters, digits, ".", "_", ":" or "-"'),
-    dataDir: from.path('FASTPACA_RAFT_DATA_DIR'),
+    dataDir,
     clusterSeeds: Object.freeze(clusterSeeds),
     clusterSize: clusterSize(from, clusterSeeds),
     /** Empty: the cluster generates a key. */
     clusterSecrets: Object.freeze(from.secrets('FASTPACA_CLUSTER_SECRET')),
-    /** Empty: no authentication. */
     apiKeys: Object.freeze(from.secrets('FASTPACA_API_KEY')),
+    keysFile: from.place('FASTPACA_KEYS_FILE'),
+    /** null: JWTs are refused. */
+    jwt: jwtConfig(from),
+    tenantLimits: from.parsed('FASTPACA_TENANT_LIMITS', parseTenantLimits, TENANT_LIMITS_ALLOWED),
+    audit: from.parsed('FASTPACA_AUDIT', (text) => parseAuditTarget(text, dataDir), AUDIT_ALLOWED),
     metricsToken: from.secrets('FASTPACA_METRICS_TOKEN', 1)[0] ?? null,
     /** null: plain TCP. */
     tls: tlsConfig(from),
@@ -166,6 +179,11 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     archiver: archiverConfig(from, env),
     webhook: webhookConfig(from),
   });
+}
+
+/** Whether the API asks for no credential. */
+export function isOpen({ apiKeys, keysFile, jwt }: Pick<Config, 'apiKeys' | 'keysFile' | 'jwt'>): boolean {
+  return apiKeys.length === 0 && keysFile === null && jwt === null;
 }
 
 function tokenModel(from: Reader): string {
@@ -203,6 +221,19 @@ function tlsConfig(from: Reader): TlsConfig | null {
   if (cert === null) throw missing('FASTPACA_TLS_CERT', key === null ? 'FASTPACA_TLS_CA' : 'FASTPACA_TLS_KEY');
   if (key === null) throw missing('FASTPACA_TLS_KEY', 'FASTPACA_TLS_CERT');
   return Object.freeze({ cert, key, ca, clientAuth });
+}
+
+function jwtConfig(from: Reader) {
+  const secrets = from.secrets('FASTPACA_JWT_SECRET');
+  const jwks = from.place('FASTPACA_JWT_JWKS');
+  const issuer = from.place('FASTPACA_JWT_ISSUER');
+  const audience = from.place('FASTPACA_JWT_AUDIENCE');
+  if (jwks?.includes('://') === true && !(/^https?:\/\/[^@/]+(\/|$)/i.test(jwks) && URL.canParse(jwks))) {
+    throw from.bad('FASTPACA_JWT_JWKS', 'a path, or a URL that starts with https:// or http://, without a user name');
+  }
+  if (secrets.length > 0 || jwks !== null) return Object.freeze({ secrets, jwks, issuer, audience });
+  if ((issuer ?? audience) !== null) throw missing('FASTPACA_JWT_JWKS', issuer === null ? 'FASTPACA_JWT_AUDIENCE' : 'FASTPACA_JWT_ISSUER');
+  return null;
 }
 
 function otlpEndpoint(from: Reader): string | null {
@@ -272,7 +303,7 @@ class Reader {
     this.#env = env;
     for (const [name, variable] of Object.entries<Variable>(VARIABLES)) {
       const value = env[name];
-      if (value === '' && variable.refuseEmpty === true) {
+      if (value?.trim() === '' && variable.refuseEmpty === true) {
         throw new ConfigError(name, `${name} is set but empty; give a value or leave it unset.`);
       }
     }
@@ -292,6 +323,19 @@ class Reader {
     const value = this.text(name);
     if (QUOTED.test(value) || COMMENTED.test(value)) throw this.bad(name, 'a plain path. If a node has run with this value, move its directory to that path');
     return value;
+  }
+
+  /** `parse` returns null for a value that is not allowed. */
+  parsed<T>(name: VariableName, parse: (text: string) => T | null, allowed: string): T {
+    const text = this.text(name);
+    const value = QUOTED.test(text) || COMMENTED.test(text) ? null : parse(text);
+    if (value === null) throw this.bad(name, allowed);
+    return value;
+  }
+
+  /** A path, URL or name; null if unset. */
+  place(name: VariableName): string | null {
+    return this.parsed(name, (text) => text, 'a plain value') || null;
   }
 
   matching(name: VariableName, pattern: RegExp, allowed: string): string {

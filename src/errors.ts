@@ -5,6 +5,7 @@ export const ERROR_STATUS = {
   invalid_context_id: 400,
   invalid_json: 400,
   unauthorized: 401,
+  forbidden: 403,
   context_not_found: 404,
   draft_not_found: 404,
   not_found: 404,
@@ -26,6 +27,7 @@ export const ERROR_STATUS = {
   raft_unavailable: 503,
   timeout: 503,
   archive_unavailable: 503,
+  issuer_unavailable: 503,
   read_only: 503,
   internal: 500,
 } as const;

@@ -3,7 +3,7 @@
  * of --check or --restore; 2 if the command line, the configuration or the data prevent the start.
  */
 import { checkCommand, createTerminalLogger, loadEnvironment, localUrl, placedMessage, readArguments, restoreCommand, type CommandResult, type Environment, type Settings } from './admin/index.ts';
-import { ConfigError, loadConfig } from './config.ts';
+import { ConfigError, isOpen, loadConfig } from './config.ts';
 import type { Config } from './config.ts';
 import { PROGRAM_VERSION } from './constants.ts';
 import { StartError } from './errors.ts';
@@ -74,7 +74,7 @@ async function start(environment: Environment, pretty: boolean): Promise<void> {
 
 /** An error in production, so that every log level shows it. */
 function warnIfOpen(config: Config, logger: Logger, isProduction: boolean): void {
-  if (config.apiKeys.length > 0) return;
+  if (!isOpen(config)) return;
   const fields = { type: 'no_api_key', host: config.host, port: config.port };
   if (isProduction) logger.error(fields, 'FASTPACA_API_KEY is not set in production: anyone who can reach this port can read, change and delete every conversation');
   else logger.warn(fields, 'FASTPACA_API_KEY is not set: the API is open');

@@ -36,6 +36,11 @@ export interface NodeLogger extends Logger {
   setNode(name: string): void;
 }
 
+/** A URL for the log, without the value of any parameter that could be `access_token`. */
+export function loggedUrl(url = ''): string {
+  return url.replace(/([?&][^=&]*(?:token|%)[^=&]*=)[^&]*/gi, '$1…');
+}
+
 /** `destination` replaces standard output. */
 export function createLogger(options: { level: Config['logLevel']; node: string | null }, destination?: DestinationStream): NodeLogger {
   let node: { node?: string } = options.node === null ? {} : { node: options.node };

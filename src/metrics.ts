@@ -1,10 +1,11 @@
 /**
- * Metrics of a node: names, labels and buckets. Labels have fixed values, so clients cannot grow the number of series.
+ * Metrics of a node: names, labels and buckets. Labels have fixed or few values, so clients cannot grow the number of series.
  * Frequent events are counted as they happen; states such as sizes are sampled at each scrape.
  */
 import { createHistogram } from 'node:perf_hooks';
 import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from 'prom-client';
 import { ERROR_STATUS } from './errors.ts';
+import { createTenantMetrics } from './tenant-metrics.ts';
 
 /** Values of the label `reason` of fastpaca_peer_refused_total. */
 export const PEER_REFUSALS = [
@@ -67,6 +68,8 @@ export function createMetrics() {
     /** Called once per request. */
     requestAnswered: answered,
     peerRefused: createRefusalCounter(registry),
+    ofTenant: createTenantMetrics(registry),
+    auditLost: new Counter({ name: 'fastpaca_audit_lost_total', help: 'Audit lines that could not be written. Alert on any.', registers }),
     /** Sets the source of the sampled metrics. */
     sampleFrom: sampled,
     archive: createArchiveMetrics(registry),
@@ -163,6 +166,7 @@ const SAMPLED = {
   peerBytesSentTotal: { name: 'fastpaca_peer_bytes_sent_total', help: 'Bytes sent over peer links.', type: 'total' },
   peerBytesReceivedTotal: { name: 'fastpaca_peer_bytes_received_total', help: 'Bytes received over peer links.', type: 'total' },
   certificateExpiresAt: { name: 'fastpaca_tls_certificate_expires_seconds', help: 'Expiry of the certificate of FASTPACA_TLS_CERT, in seconds since 1970; 0 without TLS.', type: 'gauge' },
+  keysStale: { name: 'fastpaca_keys_stale', help: '1 while the keys file or the key set cannot be read, and the former keys stay in force.', type: 'gauge' },
   streamsOpen: { name: 'fastpaca_streams_open', help: 'Open streams.', type: 'gauge' },
   streamsEvictedTotal: { name: 'fastpaca_streams_evicted_total', help: 'Streams closed because the client read too slowly.', type: 'total' },
   levelZeroFiles: { name: 'fastpaca_storage_level0_files', help: 'LevelDB files at level 0. Writes slow down from 8 files on.', type: 'gauge' },
@@ -196,7 +200,7 @@ function createArchiveMetrics(registry: Registry) {
   const registers = [registry];
   const gauge = (name: string, help: string): Gauge => new Gauge({ name, help, registers });
   const counter = (name: string, help: string): Counter => new Counter({ name, help, registers });
-  const byContext = (name: string, help: string): Gauge<'context_id'> => new Gauge({ name, help, labelNames: ['context_id'], registers });
+  const byContext = (name: string, help: string): Gauge<'tenant' | 'context_id'> => new Gauge({ name, help, labelNames: ['tenant', 'context_id'], registers });
   return {
     pendingRows: gauge('fastpaca_archive_pending_rows', 'Messages that are not archived yet.'),
     pendingContexts: gauge('fastpaca_archive_pending_contexts', 'Contexts with messages that are not archived yet.'),

@@ -8,7 +8,8 @@ import { Storage, type StorageOptions } from './storage/index.ts';
 import { IdentityError, LINK_PATH, NodeTls, PEER_PATH, TlsError, openIdentity, ownAddress, type NodeIdentity } from './transport/index.ts';
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, openStore, stopServing } from './cluster/index.ts';
-import { ContextService, Listing, LongReads, MessageExporter, RecentContexts, Search } from './service/index.ts';
+import { AuditLog, Authenticator } from './access/index.ts';
+import { ContextService, Listing, LongReads, MessageExporter, RecentContexts, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
 import { CompactionWebhook, Erasure, Expiry, openNodeArchive } from './jobs/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
@@ -76,7 +77,8 @@ export class Node {
       const base: Base = { config, logger, metrics, storage, identity, tls, traces };
       cluster = new ClusterNode({ ...base, address, fatal, restart });
       cluster.checkFormats();
-      const services = buildServices(base, cluster, await openNodeArchive(base, cluster));
+      const access = await openAccess(base, cluster);
+      const services = { ...access, ...buildServices(base, cluster, await openNodeArchive(base, cluster)) };
       metrics.sampleFrom(() => sample(base, cluster as ClusterNode, services));
       await services.ingest.warmUp();
       const app = await serve(base, cluster, services);
@@ -103,7 +105,7 @@ export class Node {
 
   private async stopAll(): Promise<void> {
     const { app, cluster } = this;
-    const { streams, connections, ingest, longReads, backups, webhook, erasure, expiry, archive } = this.services;
+    const { streams, connections, ingest, longReads, backups, webhook, erasure, expiry, archive, authenticator, audit } = this.services;
     const { storage, tls, traces } = this.base;
     // Clients reconnect to other nodes while this node transfers its leaderships.
     const streamsClosed = streams.close();
@@ -137,6 +139,8 @@ export class Node {
     await archive?.close();
     cluster.host.stop();
     await threadsClosed;
+    authenticator.close();
+    audit?.close();
     await traces?.close();
     tls?.close();
     await storage.close();
@@ -165,7 +169,15 @@ async function openStorage(config: Config, logger: Logger, events: Pick<StorageO
   }
 }
 
-type Services = ReturnType<typeof buildServices>;
+type Services = ReturnType<typeof buildServices> & Awaited<ReturnType<typeof openAccess>>;
+
+/** Throws StartError. */
+async function openAccess({ config, logger, metrics, identity }: Base, { keys }: ClusterNode) {
+  return {
+    authenticator: await Authenticator.open({ config, logger, clusterKeys: () => keys.secrets }),
+    audit: AuditLog.open(config.audit, { node: identity.name, logger, onLost: () => metrics.auditLost.inc() }),
+  };
+}
 
 /** Step 3: the service room, streams and background jobs. */
 function buildServices({ config, logger, metrics, storage, identity }: Base, cluster: ClusterNode, archive: Archive | null) {
@@ -181,6 +193,7 @@ function buildServices({ config, logger, metrics, storage, identity }: Base, clu
   const store = new ContextService({ machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex: (group) => host.status(group)?.applied ?? 0 });
   const recent = new RecentContexts(storage);
   const listing = new Listing({ rows: storage, recent, router, network, timeoutMs });
+  const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), timeoutMs });
   const search = new Search(archive?.search ?? null);
   const streams = new StreamServer({
     rows: (context) => machine.rowsOf(context),
@@ -241,15 +254,16 @@ function buildServices({ config, logger, metrics, storage, identity }: Base, clu
     // Nothing is applied here any more, and clients would not notice.
     halted: () => streams.disconnect('the disk of this node is full'),
   });
-  return { connections, ingest, longReads, archive, store, listing, search, streams, backups, webhook, erasure, expiry };
+  return { connections, ingest, longReads, archive, store, listing, tenants, search, streams, backups, webhook, erasure, expiry };
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */
 async function serve({ config, logger, metrics, tls, traces, identity }: Base, cluster: ClusterNode, services: Services): Promise<FastifyInstance> {
-  const { store, listing, search, streams, backups, connections } = services;
+  const { store, listing, tenants, search, streams, backups, connections, authenticator, audit } = services;
   const app = await buildApp({
     store,
     listing,
+    tenants,
     search,
     exports: new MessageExporter((id, query, consistency) => store.slice(id, query, consistency), store.attachments),
     backups,
@@ -262,7 +276,9 @@ async function serve({ config, logger, metrics, tls, traces, identity }: Base, c
     connections,
     config,
     logger,
-    mountApi: (api) => streams.mount(api),
+    streams,
+    authenticator,
+    audit,
   });
   const peers = await buildPeerApp({
     serverFactory: (handler) => cluster.door.createServer(handler),
@@ -290,7 +306,7 @@ async function serve({ config, logger, metrics, tls, traces, identity }: Base, c
 }
 
 /** Values for a scrape of the metrics. */
-function sample({ config, storage, tls }: Base, { host, sender, links, membership, view }: ClusterNode, { streams }: Services): NodeSample {
+function sample({ config, storage, tls }: Base, { host, sender, links, membership, view }: ClusterNode, { streams, authenticator }: Services): NodeSample {
   const groups = host.groups();
   const statuses = groups.map((group) => host.status(group));
   const { stats } = host;
@@ -311,6 +327,7 @@ function sample({ config, storage, tls }: Base, { host, sender, links, membershi
     peerBytesSentTotal: stats.bytesOut,
     peerBytesReceivedTotal: stats.bytesIn,
     certificateExpiresAt: tls === null ? 0 : tls.certificate.validToDate.getTime() / 1000,
+    keysStale: Number(authenticator.isStale),
     streamsOpen: streams.open,
     streamsEvictedTotal: streams.evicted,
     levelZeroFiles: level0Files,

@@ -11,7 +11,7 @@ export interface components {
          */
         Error: {
             /** @enum {string} */
-            error: "invalid_request" | "invalid_context_id" | "invalid_json" | "unauthorized" | "context_not_found" | "draft_not_found" | "not_found" | "message_not_found" | "conflict" | "message_exists" | "context_exists" | "context_tombstoned" | "context_purged" | "idempotency_conflict" | "claim_held" | "draft_ended" | "archive_off" | "would_lose_quorum" | "payload_too_large" | "unsupported_media_type" | "rate_limited" | "overloaded" | "raft_unavailable" | "timeout" | "archive_unavailable" | "read_only" | "internal";
+            error: "invalid_request" | "invalid_context_id" | "invalid_json" | "unauthorized" | "forbidden" | "context_not_found" | "draft_not_found" | "not_found" | "message_not_found" | "conflict" | "message_exists" | "context_exists" | "context_tombstoned" | "context_purged" | "idempotency_conflict" | "claim_held" | "draft_ended" | "archive_off" | "would_lose_quorum" | "payload_too_large" | "unsupported_media_type" | "rate_limited" | "overloaded" | "raft_unavailable" | "timeout" | "archive_unavailable" | "issuer_unavailable" | "read_only" | "internal";
             /** The problem, and what to do. */
             message: string;
             /** The field, parameter or header at fault. */
@@ -631,6 +631,8 @@ export interface operations {
             query?: {
                 /** Words, or "phrases" in quotes, all of which must occur. Each also stands for words that begin with it. */
                 q?: string;
+                /** Only contexts whose id starts with it. */
+                prefix?: string;
                 /** Only contexts with this metadata, as in a listing. */
                 "metadata.KEY"?: string;
                 /** Entries of a page: 100 if absent, 1000 at most; a larger limit counts as 1000. */
@@ -1432,6 +1434,8 @@ export interface operations {
             query?: {
                 /** Media type of the answer, as links have it; absent: that of the content. Types that browsers cannot show safely count as application/octet-stream. */
                 type?: string;
+                /** A token or JWT, for pages that cannot send a header. */
+                access_token?: string;
                 /** Part of links to files that were sent as plain base64. Changes nothing here. */
                 base64?: string;
             };

@@ -8,6 +8,8 @@ export interface ClientOptions {
   readonly baseUrl?: string | readonly string[] | undefined;
   /** A key, or a function that returns the current one. Default: `FASTPACA_API_KEY`. */
   readonly apiKey?: string | (() => string | Promise<string>) | undefined;
+  /** The tenant in which an operator's key acts. Other keys and tokens have their own. */
+  readonly tenant?: string | undefined;
   /** Replaces the global `fetch`. */
   readonly fetch?: typeof globalThis.fetch | undefined;
   /** An attempt without a complete answer is given up after this time. Default: 30,000. */
@@ -56,17 +58,19 @@ interface Way<A, T> {
 export class Transport {
   readonly urls: readonly string[];
   readonly #key: () => string | Promise<string>;
+  readonly #headers: Readonly<Record<string, string>>;
   readonly #fetch: Way<Response, unknown>['request'];
   #dispatcher: ReturnType<typeof dispatcherOf>;
   readonly #timeoutMs: number;
   readonly #retries: number;
   readonly #routes: Routes;
 
-  constructor({ baseUrl = environment('FASTPACA_URL')?.split(','), apiKey = environment('FASTPACA_API_KEY')?.split(',')[0] ?? '', fetch = globalThis.fetch, timeoutMs = 30_000, retries = 20 }: ClientOptions) {
+  constructor({ baseUrl = environment('FASTPACA_URL')?.split(','), apiKey = environment('FASTPACA_API_KEY')?.split(',')[0] ?? '', tenant, fetch = globalThis.fetch, timeoutMs = 30_000, retries = 20 }: ClientOptions) {
     this.urls = [baseUrl ?? []].flat().map((url) => url.trim().replace(/\/+(v1\/*)?$/, ''));
     for (const url of this.urls) if (!URL.canParse(url)) throw new TypeError(`baseUrl must be the address of a node, such as http://localhost:4000, not ${JSON.stringify(url)}.`);
     if (this.urls.length === 0) throw new TypeError('The address of the store is missing: pass baseUrl to createClient, or set FASTPACA_URL, for example to http://localhost:4000.');
     this.#key = typeof apiKey === 'function' ? apiKey : () => apiKey;
+    this.#headers = tenant === undefined ? {} : { 'fastpaca-tenant': tenant };
     // Browsers refuse a fetch that is called as a method.
     this.#fetch = (url, request, { signal }) => fetch(url, { ...request, signal });
     this.#dispatcher = dispatcherOf(fetch);
@@ -118,7 +122,7 @@ export class Transport {
       const index = (first + attempt) % urls.length;
       const url = urls[index] ?? '';
       if (attempt > 0) await pause((readyAt.get(url) ?? 0) - performance.now(), signal);
-      const headers: Record<string, string> = Object.assign({}, call.headers);
+      const headers: Record<string, string> = Object.assign({}, this.#headers, call.headers);
       const key = await this.#key();
       if (key !== '') headers['authorization'] = `Bearer ${key}`;
       if (body !== null) headers['content-type'] = 'application/json';

@@ -1,9 +1,11 @@
 /** `--check`: finds the problems that would prevent a start, as many as possible at once. */
 import { connectionWarnings } from '../../archiver/index.ts';
+import { Authenticator } from '../access/index.ts';
 import { OfflineStore } from '../storage/index.ts';
 import { IdentityError, TlsError, checkStoredName, nameProblem, readCertificate } from '../transport/index.ts';
-import { ConfigError, loadConfig } from '../config.ts';
+import { ConfigError, isOpen, loadConfig } from '../config.ts';
 import type { Config } from '../config.ts';
+import { messageOf } from '../errors.ts';
 import { placedMessage, type Environment } from './environment.ts';
 
 interface Findings {
@@ -19,11 +21,12 @@ export async function checkStart(environment: Environment): Promise<Findings> {
   if (config === null) return { problems, notes };
   notes.push(...config.traces.warnings);
   await checkTls(config, problems, notes);
+  await checkKeys(config, problems);
   await checkDirectory(config, problems, notes);
   for (const { type, message } of config.archiver === null ? [] : connectionWarnings(config.archiver)) {
     (type === 'archive_unusable' ? problems : notes).push(message);
   }
-  if (config.apiKeys.length === 0) notes.push('FASTPACA_API_KEY is not set: the API is open');
+  if (isOpen(config)) notes.push('FASTPACA_API_KEY is not set: the API is open');
   if (config.clusterSeeds.length > 0 && config.clusterSecrets.length === 0) notes.push('FASTPACA_CLUSTER_SECRET is not set: any node can be a founding member of the cluster, and none can join later');
   return { problems, notes };
 }
@@ -47,6 +50,11 @@ function checkVariables(environment: Environment): { config: Config | null; prob
       delete rest[culprit];
     }
   }
+}
+
+async function checkKeys(config: Config, problems: string[]): Promise<void> {
+  const logger = { info: () => undefined, error: () => undefined };
+  await Authenticator.open({ config, logger, clusterKeys: () => [] }).then((opened) => opened.close(), (error: unknown) => problems.push(messageOf(error)));
 }
 
 async function checkTls({ tls, advertise, clusterSeeds }: Config, problems: string[], notes: string[]): Promise<void> {

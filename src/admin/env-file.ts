@@ -2,6 +2,7 @@
  * Parser of environment files. It accepts what Node, Docker, systemd and shells agree on, and
  * reports the rest by line. `util.parseEnv` and dotenv skip such lines without a word.
  */
+import { decodeText } from '../text-files.ts';
 
 export interface Assignment {
   readonly line: number;
@@ -32,7 +33,7 @@ const VALUE_LINES_MAX = 1000;
 /** `isSetting`: names that an unclosed quote above them must not hide. */
 export function parseEnvFile(bytes: Uint8Array, isSetting: (name: string) => boolean): EnvFile {
   // trim() also removes the byte order marks of files that were joined.
-  const lines = decode(bytes)
+  const lines = decodeText(bytes)
     .split(/\r\n?|\n/)
     .map((line) => line.trim());
   const assignments: Assignment[] = [];
@@ -53,13 +54,6 @@ export function parseEnvFile(bytes: Uint8Array, isSetting: (name: string) => boo
     at += moreLines;
   }
   return { assignments, others };
-}
-
-/** Without a byte order mark, the first character tells UTF-16: it is ASCII. */
-function decode(bytes: Uint8Array): string {
-  if (bytes[0] === 0xff || bytes[1] === 0) return new TextDecoder('utf-16le').decode(bytes);
-  if (bytes[0] === 0xfe || bytes[0] === 0) return new TextDecoder('utf-16be').decode(bytes);
-  return new TextDecoder().decode(bytes);
 }
 
 function quotedValue(lines: readonly string[], isSetting: (name: string) => boolean): Value {

@@ -1,6 +1,6 @@
 /** The log for a person at a terminal: the addresses of the node, then problems as plain lines. */
 import { resolve } from 'node:path';
-import type { Config } from '../config.ts';
+import { isOpen, type Config } from '../config.ts';
 import { PROGRAM_VERSION } from '../constants.ts';
 import { createLogger, type NodeLogger } from '../log.ts';
 
@@ -54,8 +54,9 @@ function greeting(config: Config): string {
 `;
 }
 
-function accessOf({ apiKeys, host, tls }: Config): string {
-  if (apiKeys.length > 0) return 'with an API key';
+function accessOf(config: Config): string {
+  const { host, tls, jwt } = config;
+  if (!isOpen(config)) return jwt === null ? 'with an API key' : 'with an API key or a JWT';
   if (tls?.clientAuth === 'require') return 'with a client certificate';
   if (/^(127\.[\d.]+|::1|localhost)$/.test(host)) return 'this machine only, without an API key';
   return 'open to your network: set FASTPACA_API_KEY or --host 127.0.0.1';

@@ -73,6 +73,7 @@ export class ClusterNode {
   readonly health: Health;
   readonly history: History;
   readonly host: RaftHost;
+  readonly keys: PeerKeys;
   readonly links: PeerLinks;
   readonly machine: Machine;
   readonly membership: Membership;
@@ -102,6 +103,7 @@ export class ClusterNode {
     this.view = new TopologyView(identity.name);
     this.ticker = new Ticker({ tickMs: TICK_MS, isIdle: () => this.host.isIdle, onLate: (ms) => metrics.loopLate(ms) });
     const keys = new PeerKeys(config.clusterSecrets);
+    this.keys = keys;
     this.dialer = new PeerDialer(keys, tls === null ? null : () => tls.peer());
     this.door = new PeerDoor(keys, () => metrics.peerRefused('unauthorized'));
     this.clock = new ClusterClock({ ...MACHINE_TIME, self: identity.name, members: () => [...this.view.members().keys()], logger });

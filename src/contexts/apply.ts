@@ -20,6 +20,7 @@ import { changeSettings, create } from './put.ts';
 import { restoreMessages } from './restore-messages.ts';
 import { listing } from './tables.ts';
 import type { Rows } from './tables.ts';
+import { plainId } from './tenants.ts';
 import { reportUsage } from './usage-reports.ts';
 import { withWrites } from './window-items.ts';
 
@@ -33,7 +34,7 @@ const STAMP_MAX = 8_640_000_000_000_000;
  */
 export function apply(rows: Rows, stampMs: number, command: Command): Outcome {
   const { context } = command;
-  if (context === '' || context.length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
+  if (context === '' || plainId(context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
   const header = rows.header(context);
   const stamp = Number.isSafeInteger(stampMs) && stampMs <= STAMP_MAX ? stampMs : 0;
   const outcome = decide(rows, Math.max(stamp, header?.updatedAt ?? 0), command, header);

@@ -1,10 +1,12 @@
 /**
  * Index of contexts by their metadata, so that the contexts of one user are found without reading all others. A term is a
  * top-level field with its value. Only changed settings and purges write here: an append pays nothing.
+ * Each tenant has terms of its own, and one that all its contexts have.
  */
 import { list, nullable, readUtf8, record, row, STRING, UINT } from './codec.ts';
 import type { ValueOf } from './codec.ts';
 import type { Rows, Write } from './tables.ts';
+import { storedId, tenantOf, tenantTerm } from './tenants.ts';
 
 /** Fields of one context that are indexed, the first ones, so that no entry takes long to apply. */
 export const TERMS_MAX = 64;
@@ -31,10 +33,16 @@ export function metadataTerm(key: string, value: string): string | null {
 
 /** Rows to write when the metadata of a context changes; null: it has none before its creation, or after its purge. */
 export function indexWrites(rows: Rows, context: string, before: Uint8Array | null, after: Uint8Array | null): Write[] {
-  const old = termsOf(before);
-  const next = termsOf(after);
+  const tenant = tenantOf(context);
+  const old = storedTerms(tenant, before);
+  const next = storedTerms(tenant, after);
   const removed = [...old].filter((term) => !next.has(term)).flatMap((term) => removal(rows, term, context));
   return [...removed, ...[...next].filter((term) => !old.has(term)).flatMap((term) => addition(rows, term, context))];
+}
+
+function storedTerms(tenant: string, metadata: Uint8Array | null): ReadonlySet<string> {
+  const terms = termsOf(metadata);
+  return tenant === '' || metadata === null ? terms : new Set([tenantTerm(tenant), ...[...terms].map((term) => storedId(tenant, term))]);
 }
 
 function termsOf(metadata: Uint8Array | null): ReadonlySet<string> {

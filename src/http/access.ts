@@ -1,5 +1,5 @@
 /**
- * Access to the API: bearer tokens, client certificates, web pages in browsers, and rate limits.
+ * Guards beside the rights of callers.ts: the metrics token, client certificates, web pages in browsers, and rate limits.
  *
  * Without an API key, a page that somebody inside the network opens could call the node through the browser. Browsers send
  * the name of the node (Host) and the origin of the page (Origin), and a page can forge neither.
@@ -9,9 +9,8 @@
  */
 import { createHash, timingSafeEqual } from 'node:crypto';
 import { isIP } from 'node:net';
-import cors from '@fastify/cors';
-import rateLimit, { normalizeIP, type FastifyRateLimitStore } from '@fastify/rate-limit';
-import type { FastifyInstance, FastifyRequest, onRequestHookHandler } from 'fastify';
+import rateLimit, { type FastifyRateLimitStore } from '@fastify/rate-limit';
+import type { FastifyInstance, FastifyReply, FastifyRequest, onRequestHookHandler } from 'fastify';
 import type { ServerTls } from '../transport/index.ts';
 import type { Config } from '../config.ts';
 import { ApiError } from '../errors.ts';
@@ -21,8 +20,6 @@ const PRIVATE_DOMAINS = ['localhost', 'local', 'internal', 'home.arpa', 'test', 
 const HOST = /^(\[[^\]]*\]|[^:]*)(?::\d*)?$/;
 const READING: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS']);
 const STREAM_ROUTE = /\/stream$/;
-/** How long browsers cache the answer to a preflight. */
-const PREFLIGHT_SECONDS = 600;
 const RATE_WINDOW_MS = 60_000;
 /** Beyond it, the rate limit forgets the client that has been silent for longest. */
 const CLIENTS_MAX = 10_000;
@@ -47,29 +44,12 @@ export class Access {
     this.names = isAnyServed ? null : [...PRIVATE_DOMAINS.map((domain) => `.${domain}`), ...allowedHosts, ...own];
   }
 
-  /** Checks every route registered on `api` afterwards. */
-  protect(api: FastifyInstance): void {
-    api.addHook('onRequest', checking((request) => this.check(request)));
-  }
-
   /** Throws ApiError unauthorized or invalid_request. */
   check(request: FastifyRequest): void {
     if (this.digests.length === 0) return this.checkPage(request);
-    if (this.acceptedToken(request.headers.authorization) === null) throw new ApiError('unauthorized', 'Send one of the configured keys as Authorization: Bearer KEY.');
-  }
-
-  /** Names the client: by the digest of its accepted token, else by its address, so that guesses at keys count too. */
-  clientOf({ headers, ip }: Pick<FastifyRequest, 'headers' | 'ip'>): string {
-    return this.acceptedToken(headers.authorization)?.toString('base64') ?? normalizeIP(ip);
-  }
-
-  private acceptedToken(authorization: string | undefined): Buffer | null {
-    if (this.digests.length === 0) return null;
-    const given = digest(/^Bearer +(\S+)$/i.exec(authorization ?? '')?.[1] ?? '');
-    // Digests have one length, and all are compared, so the time reveals neither length nor position.
-    let found = false;
-    for (const candidate of this.digests) found = timingSafeEqual(given, candidate) || found;
-    return found ? given : null;
+    // Digests have one length, so the time does not reveal that of the token.
+    const given = digest(bearerOf(request));
+    if (!this.digests.some((candidate) => timingSafeEqual(given, candidate))) throw new ApiError('unauthorized', 'Send one of the configured keys as Authorization: Bearer KEY.');
   }
 
   private checkPage(request: FastifyRequest): void {
@@ -97,11 +77,16 @@ export class Access {
   }
 }
 
+/** '' if there is none. */
+export function bearerOf({ headers }: Pick<FastifyRequest, 'headers'>): string {
+  return /^Bearer +(\S+)$/i.exec(headers.authorization ?? '')?.[1] ?? '';
+}
+
 /** A hook that refuses the requests for which `check` throws. It has no promise, because it runs for each request. */
-export function checking(check: (request: FastifyRequest) => void): onRequestHookHandler {
-  return (request, _reply, done) => {
+export function checking(check: (request: FastifyRequest, reply: FastifyReply) => void): onRequestHookHandler {
+  return (request, reply, done) => {
     try {
-      check(request);
+      check(request, reply);
     } catch (error) {
       return done(error instanceof Error ? error : new Error(String(error)));
     }
@@ -128,22 +113,8 @@ function nameIn(address: string): string {
   return name.toLowerCase().replace(/^\[|\]$|\.$/g, '');
 }
 
-/** CORS: lets pages of `origins` read. Writing needs a key, which no page should have. */
-export async function allowOrigins(app: FastifyInstance, origins: readonly string[]): Promise<void> {
-  if (origins.length === 0) return;
-  await app.register(cors, {
-    origin: origins.includes('*') ? '*' : [...origins],
-    methods: ['GET', 'HEAD', 'OPTIONS'],
-    allowedHeaders: ['Authorization', 'If-None-Match', 'Last-Event-ID'],
-    exposedHeaders: ['ETag', 'X-Applied-Index', 'Retry-After', 'X-Request-Id', 'Fastpaca-Node', 'Fastpaca-Leader'],
-    maxAge: PREFLIGHT_SECONDS,
-    // Answers every OPTIONS request as a preflight.
-    strictPreflight: false,
-  });
-}
-
 /** Limits every route registered on `api` afterwards to `max` requests a minute per client. */
-export async function limitRate(api: FastifyInstance, max: number, clientOf: (request: FastifyRequest) => string): Promise<void> {
+export async function limitRate(api: FastifyInstance, max: number, { clientOf, isExempt }: { clientOf: (request: FastifyRequest) => string; isExempt: (request: FastifyRequest) => boolean }): Promise<void> {
   // Not `global`: that would count after the hooks of `api`, so refused keys would not count.
   await api.register(rateLimit, {
     global: false,
@@ -151,6 +122,7 @@ export async function limitRate(api: FastifyInstance, max: number, clientOf: (re
     max,
     timeWindow: RATE_WINDOW_MS,
     keyGenerator: clientOf,
+    allowList: isExempt,
     errorResponseBuilder: (_request, { ttl }) => {
       const seconds = Math.max(1, Math.ceil(ttl / 1000));
       return new ApiError('rate_limited', `This client has used its ${max} requests of this minute. Retry in ${seconds} s.`, {}, seconds);

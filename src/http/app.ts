@@ -1,17 +1,24 @@
 /** The HTTP application: fastify with the routes of the API, access checks and limits. node.ts listens and closes. */
 import { createServer, type ServerOptions } from 'node:http';
+import type { Duplex } from 'node:stream';
 import swagger, { type FastifyDynamicSwaggerOptions } from '@fastify/swagger';
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
+import type { AuditLog } from '../access/index.ts';
 import type { ServerTls } from '../transport/index.ts';
+import { limitsOf } from '../access-settings.ts';
 import { PEER_PROTOCOL } from '../constants.ts';
 import { ApiError } from '../errors.ts';
 import type { RequestSpan, RequestTraces } from '../tracing.ts';
-import { Access, allowOrigins, checking, limitRate, requireCertificates } from './access.ts';
+import { mountAccessRoutes } from './access-routes.ts';
+import { Access, checking, limitRate, requireCertificates } from './access.ts';
 import { mountAttachmentRoutes } from './attachment-routes.ts';
+import { auditCalls } from './audit-hook.ts';
+import { authorizeCallers, clientOf, identifyCallers } from './callers.ts';
 import { Connections } from './connections.ts';
 import { mountConsole } from './console-routes.ts';
 import { mountConversationRoutes } from './conversation-routes.ts';
 import { mountContextRoutes } from './context-routes.ts';
+import { allowOrigins } from './cors.ts';
 import { mountCostRoutes } from './cost-routes.ts';
 import { mountDraftRoutes } from './draft-routes.ts';
 import { answerClientError, JSON_TYPE, sendError } from './error-answers.ts';
@@ -23,11 +30,12 @@ import { mountMessageRoutes } from './message-routes.ts';
 import { compileValidator, Sender, toJson, type ApiRouteDeps, type RouteDeps, type SchemaTypes } from './operation.ts';
 import { mountClusterRoutes, mountNodeRoutes } from './operator-routes.ts';
 import { COMPONENTS } from './schemas.ts';
+import { limitTenants } from './tenant-limits.ts';
 import { mountWindowRoutes } from './window-routes.ts';
 
 export interface AppDeps extends RouteDeps {
-  /** Mounts more routes under /v1 (streams). */
-  readonly mountApi?: (api: FastifyInstance) => void;
+  readonly streams?: Streams;
+  readonly audit?: AuditLog | null;
   readonly leaders?: Leaders;
   readonly traces?: RequestTraces | null;
   /** null: plain TCP. */
@@ -35,6 +43,15 @@ export interface AppDeps extends RouteDeps {
   /** Default: unbounded. */
   readonly connections?: Connections;
   readonly timeouts?: ReceiveTimeouts;
+}
+
+interface Streams {
+  /** Open ones on this node. */
+  readonly max: number;
+  /** Mounts their routes under /v1. */
+  mount(api: FastifyInstance): void;
+  /** Closes the stream on a socket; false if there is none. */
+  revoke(socket: Duplex): boolean;
 }
 
 /** Time for a client to send, and the interval of the checks. */
@@ -61,7 +78,7 @@ export async function buildApp(deps: AppDeps): Promise<FastifyInstance> {
   if (deps.tls != null) requireCertificates(app, deps.tls);
   await app.register(swagger, OPENAPI);
   // Answers preflights, which carry no key, before the hooks that check keys.
-  await allowOrigins(app, config.corsOrigins);
+  await allowOrigins(app, config.corsOrigins, deps.authenticator);
   app.register(async (unknown) => {
     // As a hook too, so that the body is not read.
     const notFound = (request: FastifyRequest): void => {
@@ -71,8 +88,7 @@ export async function buildApp(deps: AppDeps): Promise<FastifyInstance> {
     unknown.setNotFoundHandler(notFound);
   });
   for (const component of COMPONENTS) app.addSchema(component);
-  const access = new Access(config.apiKeys, config);
-  app.register(async (api) => mountApi(api, deps, access), { prefix: '/v1' });
+  app.register(async (api) => mountApi(api, deps), { prefix: '/v1' });
   const metricsAccess = new Access(config.metricsToken === null ? [] : [config.metricsToken], config);
   app.register(async (node) => mountNodeRoutes(node.withTypeProvider<SchemaTypes>(), deps, (request) => metricsAccess.check(request)));
   mountConsole(app);
@@ -87,21 +103,27 @@ export async function buildApp(deps: AppDeps): Promise<FastifyInstance> {
 }
 
 /** Everything under /v1. Hooks run in the order of their registration. */
-async function mountApi(api: FastifyInstance, deps: AppDeps, access: Access): Promise<void> {
-  const { config } = deps;
-  const clientOf: ApiRouteDeps['clientOf'] = (request) => access.clientOf(request);
+async function mountApi(api: FastifyInstance, deps: AppDeps): Promise<void> {
+  const { config, streams } = deps;
+  const pages = new Access([], config);
+  const callers = { ...deps, checkPage: (request: FastifyRequest) => pages.check(request), endStream: (socket: Duplex) => streams?.revoke(socket) ?? false };
   if (deps.traces != null) traceRequests(api, deps.traces);
-  // Before keys are checked, so that guesses count.
-  if (config.rateLimit !== null) await limitRate(api, config.rateLimit, clientOf);
-  access.protect(api);
+  if (deps.audit != null) auditCalls(api, deps.audit);
+  identifyCallers(api, callers);
+  // Before refusals, so that guesses count. A tenant's own limit replaces this one.
+  const isExempt = ({ grant: { tenant }, failure }: FastifyRequest): boolean => tenant !== '' && failure === null && limitsOf(config.tenantLimits, tenant).requests !== undefined;
+  if (config.rateLimit !== null) await limitRate(api, config.rateLimit, { clientOf, isExempt });
+  authorizeCallers(api, callers);
+  // No tenant can take all streams.
+  limitTenants(api, { ...deps, streamsMax: Math.ceil((streams?.max ?? 0) / 2) });
   // After keys are checked: names of nodes are not public.
   if (deps.leaders !== undefined) nameLeaders(api, deps.leaders);
   const limits = { bodyBytesMax: config.bodyBytesMax, waitMs: config.requestTimeoutMs, clientOf };
   limitBodies(api, limits);
   const routeDeps: ApiRouteDeps = { ...deps, clientOf, sender: new Sender(deps.metrics), answers: new LargeAnswers(limits) };
   const typed = api.withTypeProvider<SchemaTypes>();
-  for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountConversationRoutes, mountClusterRoutes]) mount(typed, routeDeps);
-  deps.mountApi?.(api);
+  for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountConversationRoutes, mountAccessRoutes, mountClusterRoutes]) mount(typed, routeDeps);
+  streams?.mount(api);
 }
 
 function createApp({ config, logger, metrics, tls, timeouts = TIMEOUTS, connections = new Connections() }: AppDeps): FastifyInstance {
@@ -162,7 +184,7 @@ function traceRequests(api: FastifyInstance, traces: RequestTraces): void {
 
 /** Added when the document is served, because the types of @fastify/swagger are those of OpenAPI 3.0, without mutualTLS. */
 const SECURITY_SCHEMES = {
-  apiKey: { type: 'http', scheme: 'bearer', description: 'A key of FASTPACA_API_KEY, if that is set.' },
+  apiKey: { type: 'http', scheme: 'bearer', description: 'A key, a JWT of your issuer, or a token of POST /v1/tokens, unless the API is open.' },
   clientCertificate: { type: 'mutualTLS', description: 'A certificate of FASTPACA_TLS_CA for all calls but /health, if FASTPACA_TLS_CLIENT_AUTH is require.' },
 };
 /** The configuration of a node decides which of them it requires. */
@@ -179,6 +201,7 @@ const OPENAPI: FastifyDynamicSwaggerOptions = {
     },
     tags: [
       { name: 'contexts', description: 'Conversations and their windows.' },
+      { name: 'access', description: 'Rights, tokens and tenants.' },
       { name: 'cluster', description: 'Nodes and groups.' },
       { name: 'node', description: 'Probes and metrics of one node; outside /v1.' },
     ],

@@ -18,6 +18,7 @@ export function mountAttachmentRoutes(api: Api, { store: { attachments }, metric
     params: { ...CONTEXT, sha256: { type: 'string', description: 'SHA-256 of the content, in lower-case hex.' } },
     query: {
       type: { type: 'string', description: 'Media type of the answer, as links have it; absent: that of the content. Types that browsers cannot show safely count as application/octet-stream.' },
+      access_token: { type: 'string', description: 'A token or JWT, for pages that cannot send a header.' },
       base64: { type: 'string', description: 'Part of links to files that were sent as plain base64. Changes nothing here.' },
     },
     success: { 200: { type: 'string', format: 'binary' } },

@@ -1,14 +1,17 @@
 /** Calls for contexts: list, search, create, update, read, delete. */
+import type { Grant } from '../access/index.ts';
 import { invalid, parseMetadataPatch, parsePut, PATCH_BODY } from '../ingest/index.ts';
-import { metadataTerm, TERM_LENGTH_MAX } from '../contexts/index.ts';
+import { metadataTerm, TERM_LENGTH_MAX, storedId } from '../contexts/index.ts';
 import { LIST_ORDERS } from '../service/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../constants.ts';
+import { listedPrefix } from './calls.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from './operation.ts';
 import { CONSISTENCY, CONTEXT, CURSOR, FRESHNESS, freshnessOf, LIMIT, pageOf, pageSize, READ_ERRORS, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
 
 /** Metadata filters of one call. */
 const FILTERS_MAX = 8;
 const QUERY_BYTES_MAX = 1024;
+const PREFIX = { prefix: { type: 'string', default: '', description: 'Only contexts whose id starts with it.' } } as const;
 
 export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store, listing, search, answers, sender, config } = deps;
@@ -20,7 +23,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     query: {
       ...LIMIT,
       ...CURSOR,
-      prefix: { type: 'string', default: '', description: 'Only contexts whose id starts with it.' },
+      ...PREFIX,
       status: { type: 'string', enum: ['active', 'tombstoned'], description: 'Only contexts of this status; absent: all.' },
       'metadata.KEY': { type: 'string', description: `Only contexts whose metadata has the top-level field KEY with this value: a string, number or boolean. All filters must hold, ${FILTERS_MAX} at most.` },
       order: { type: 'string', enum: LIST_ORDERS, default: 'id', description: 'Without a metadata filter, an order by time shows the contexts that changed last, at least 10,000.' },
@@ -33,9 +36,10 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.get('/contexts', { schema: listContexts }, async (request, reply) => {
     const { limit, cursor, prefix, status, order, direction, include, consistency } = request.query;
-    const terms = metadataTerms(request.query['metadata.KEY']);
+    const { grant } = request;
+    const terms = metadataTerms(request.query['metadata.KEY']).map((term) => storedId(grant.tenant, term));
     const descending = direction === null ? order !== 'id' : direction === 'desc';
-    const query = { limit: pageSize(limit), cursor, prefix: checkPrefix(prefix), status, terms, order, descending, lastMessage: include !== null };
+    const query = { limit: pageSize(limit), cursor, prefix: storedPrefix(grant, prefix), status, terms, order, descending, lastMessage: include !== null };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await listing.page(query, consistency, client), appliedIndex: null })));
   });
 
@@ -45,6 +49,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     description: 'Best matches first, the newest of equal ones. Messages are found once they are archived and indexed, some seconds after the append.',
     query: {
       q: { type: 'string', minLength: 1, maxLength: QUERY_BYTES_MAX, description: 'Words, or "phrases" in quotes, all of which must occur. Each also stands for words that begin with it.' },
+      ...PREFIX,
       'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing.' },
       ...LIMIT,
       ...CURSOR,
@@ -53,9 +58,9 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     errors: ['invalid_request', 'unauthorized', 'archive_off', 'rate_limited', 'overloaded', 'archive_unavailable', 'internal'],
   });
   api.get('/search', { schema: searchMessages }, async (request, reply) => {
-    const { q, limit, cursor } = request.query;
+    const { q, prefix, limit, cursor } = request.query;
     if (q === null) throw invalid('q', 'The query parameter q is missing: the words to search for.');
-    const query = { text: q, metadata: checkFilters(request.query['metadata.KEY']), limit: pageSize(limit), cursor };
+    const query = { text: q, prefix: storedPrefix(request.grant, prefix), metadata: checkFilters(request.query['metadata.KEY']), limit: pageSize(limit), cursor };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await search.page(query, client), appliedIndex: null })));
   });
 
@@ -128,9 +133,9 @@ function metadataTerms(filters: ReadonlyMap<string, string>): string[] {
   });
 }
 
-function checkPrefix(prefix: string): string {
+function storedPrefix(grant: Grant, prefix: string): string {
   if (prefix !== '' && (/\p{Cc}/u.test(prefix) || Buffer.byteLength(prefix) > CONTEXT_ID_BYTES_MAX)) {
     throw invalid('prefix', `The query parameter prefix must be the start of a context id: at most ${CONTEXT_ID_BYTES_MAX} bytes without control characters.`);
   }
-  return prefix;
+  return storedId(grant.tenant, listedPrefix(grant, prefix));
 }

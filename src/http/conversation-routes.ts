@@ -4,9 +4,11 @@
  */
 import { hash, randomUUID } from 'node:crypto';
 import type { FastifyReply } from 'fastify';
+import { plainId, quotedId, storedId } from '../contexts/index.ts';
 import { closed, ID_BYTES_MAX, invalid, parseFields, parsePut, type JsonObject, type MessageName } from '../ingest/index.ts';
 import { itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage } from '../providers/index.ts';
 import { ApiError } from '../errors.ts';
+import { assertPrefix } from './calls.ts';
 import { sendError } from './error-answers.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { bodyOf, operation, refuseBody, toJson, type Api, type ApiRouteDeps, type SchemaTypes } from './operation.ts';
@@ -58,8 +60,8 @@ async function readConversation({ store }: Pick<ApiRouteDeps, 'store'>, id: stri
 /** The conversation as answers have it. `context`: the answer of the store. A deleted context is none. */
 function conversationOf(id: string, context: Buffer): Buffer {
   const { status, created_at: createdAt, metadata } = JSON.parse(context.toString()) as { status: string; created_at: string; metadata: JsonObject };
-  if (status !== 'active') throw new ApiError('context_not_found', `Conversation ${JSON.stringify(id)} was deleted. Create another one.`);
-  return toJson({ id, object: 'conversation', created_at: Math.floor(Date.parse(createdAt) / 1000), metadata });
+  if (status !== 'active') throw new ApiError('context_not_found', `Conversation ${quotedId(id)} was deleted. Create another one.`);
+  return toJson({ id: plainId(id), object: 'conversation', created_at: Math.floor(Date.parse(createdAt) / 1000), metadata });
 }
 
 function mountConversations(api: Api, deps: ApiRouteDeps): void {
@@ -75,7 +77,9 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
   });
   api.post('/conversations', { schema: createConversation }, async (request, reply) => {
     const { items: given, metadata } = parseFields(bodyOf(request), CREATE_BODY, config.depthMax).fields as { items?: readonly unknown[] | null; metadata?: JsonObject | null };
-    const id = `conv_${randomUUID().replaceAll('-', '')}`;
+    assertPrefix(request.grant, 'conv_');
+    const id = storedId(request.grant.tenant, `conv_${randomUUID().replaceAll('-', '')}`);
+    request.audited = { to: plainId(id) };
     const settings = { metadata: metadata ?? {} };
     if (given == null || given.length === 0) return sender.send(reply, 200, conversationOf(id, (await store.put(id, parsePut(toJson(settings), config))).body));
     await store.append(id, toJson({ messages: messagesOf(given, null), create: settings }), null, () => clientOf(request));
@@ -116,7 +120,7 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     refuseBody(request);
     await readConversation(deps, id);
     await store.remove(id);
-    return sender.sendValue(reply, 200, { id, object: 'conversation.deleted', deleted: true });
+    return sender.sendValue(reply, 200, { id: plainId(id), object: 'conversation.deleted', deleted: true });
   });
 }
 

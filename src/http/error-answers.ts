@@ -7,7 +7,7 @@ import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyError, FastifyReply, FastifyRequest } from 'fastify';
 import { ApiError } from '../errors.ts';
-import type { Logger } from '../log.ts';
+import { loggedUrl, type Logger } from '../log.ts';
 import type { Metrics } from '../metrics.ts';
 import { EMPTY_STREAM_HEADERS, isEventSource } from '../streams/index.ts';
 
@@ -20,8 +20,9 @@ export function sendError(error: unknown, request: FastifyRequest, reply: Fastif
   const known = error instanceof ApiError ? error : fromFramework(error, request, deps.bodyBytesMax);
   const answer = known ?? new ApiError('internal', 'Internal error; the details are in the log of this node. The call may have had an effect.');
   const id = requestId(request);
+  request.failure = answer;
   if (known === null || known.status === 500) {
-    deps.logger.error({ type: 'request_failed', err: error, request_id: id, method: request.method, url: request.url }, 'unexpected error in a request');
+    deps.logger.error({ type: 'request_failed', err: error, request_id: id, method: request.method, url: loggedUrl(request.url) }, 'unexpected error in a request');
   }
   deps.metrics.requestAnswered(answer.status);
   reply.header('x-request-id', id);

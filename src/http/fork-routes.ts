@@ -1,5 +1,7 @@
 /** The call that copies a context into a new one. */
+import { storedId } from '../contexts/index.ts';
 import { FORK_BODY, parseFork } from '../ingest/index.ts';
+import { assertContext } from './calls.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from './operation.ts';
 import { CONTEXT, ref, WRITE_ERRORS } from './schemas.ts';
 
@@ -15,7 +17,10 @@ export function mountForkRoutes(api: Api, deps: ApiRouteDeps): void {
     errors: [...WRITE_ERRORS.filter((code) => code !== 'context_tombstoned'), 'context_exists', 'message_not_found', 'archive_unavailable'],
   });
   api.post('/contexts/:id/fork', { schema: forkContext, ...smallBody(deps) }, async (request, reply) => {
-    const { body } = await store.fork(request.params.id, parseFork(bodyOf(request), config), () => clientOf(request));
+    const fork = parseFork(bodyOf(request), config);
+    request.audited = { to: fork.id };
+    assertContext(request.grant, fork.id);
+    const { body } = await store.fork(request.params.id, { ...fork, id: storedId(request.grant.tenant, fork.id) }, () => clientOf(request));
     return sender.send(reply, 201, body);
   });
 }

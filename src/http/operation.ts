@@ -5,10 +5,10 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest, FastifySchemaCompiler, FastifyTypeProvider, RawServerDefault } from 'fastify';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { Readable } from 'node:stream';
+import type { Authenticator } from '../access/index.ts';
 import { closed, expected, invalid, matches, SETTINGS_BODY_BYTES_MAX, shorten, type JsonObject, type Schema, type ValueOf } from '../ingest/index.ts';
-import type { ExportApi, ListingApi, ReadAnswer, SearchApi, StoreApi } from '../service/index.ts';
+import type { ExportApi, ListingApi, ReadAnswer, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
 import type { Config } from '../config.ts';
-import { checkContextId } from '../constants.ts';
 import { ERROR_STATUS, type ErrorCode } from '../errors.ts';
 import type { Logger } from '../log.ts';
 import type { Metrics } from '../metrics.ts';
@@ -21,10 +21,10 @@ type Properties = Readonly<Record<string, Schema>>;
 
 interface OperationOptions<P, Q> {
   readonly id: string;
-  readonly tag?: 'contexts' | 'cluster' | 'node';
+  readonly tag?: 'contexts' | 'access' | 'cluster' | 'node';
   readonly summary: string;
   readonly description?: string;
-  /** Path parameters. `id` is validated as a context id. */
+  /** Path parameters. Handlers get `id` as a stored id (callers.ts). */
   readonly params?: P;
   /** Query parameters; others are refused. A name that ends in `.KEY` stands for all with any key in its place. Lists may be repeated. */
   readonly query?: Q;
@@ -50,7 +50,7 @@ export function operation<const P extends Properties = {}, const Q extends Prope
     querystring: closed(query ?? ({} as Q), []),
     ...(headers === undefined ? {} : { headers: { type: 'object', properties: headers } as unknown }),
     ...(body === undefined ? {} : { body: body as unknown }),
-    response: { ...successResponses(success, lines), ...errorResponses(errors) },
+    response: { ...successResponses(success, lines), ...errorResponses(errors.includes('unauthorized') ? [...errors, 'forbidden', 'issuer_unavailable'] : errors) },
   };
 }
 
@@ -87,7 +87,6 @@ export type Api = FastifyInstance<RawServerDefault, IncomingMessage, ServerRespo
 /** Makes fastify's validators from the schemas of `operation`. */
 export const compileValidator: FastifySchemaCompiler<Schema> = ({ schema, httpPart }) => {
   if (httpPart === 'querystring') return queryReader(schema.properties ?? {});
-  if (httpPart === 'params' && schema.properties?.['id'] !== undefined) return (params: { id: string }) => caught(() => ({ ...params, id: checkContextId(params.id) }));
   return () => true;
 };
 
@@ -154,6 +153,8 @@ export interface RouteDeps {
   readonly listing: ListingApi;
   readonly search: SearchApi;
   readonly exports: ExportApi;
+  readonly tenants: TenantApi;
+  readonly authenticator: Authenticator;
   readonly cluster: ClusterApi;
   readonly backups: BackupApi;
   readonly health: HealthApi;
@@ -167,7 +168,7 @@ export interface ApiRouteDeps extends RouteDeps {
   readonly sender: Sender;
   readonly answers: LargeAnswers;
   /** Name of the client that sent a request. */
-  readonly clientOf: (request: Pick<FastifyRequest, 'headers' | 'ip'>) => string;
+  readonly clientOf: (request: Pick<FastifyRequest, 'grant' | 'failure' | 'ip'>) => string;
 }
 
 /** status and reason go into the answer of GET /health/ready. */

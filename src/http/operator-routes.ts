@@ -78,6 +78,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
   api.post('/cluster/groups/:group/transfer', { schema: transferGroup }, async (request, reply) => {
     const group = groupIn(request.params);
     const { to } = parseFields(bodyOf(request), TRANSFER_BODY, config.depthMax).fields;
+    request.audited = { to };
     await cluster.transfer(group, to);
     return sender.sendValue(reply, 202, { group, to });
   });

@@ -3,6 +3,7 @@ import { Readable } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { WINDOW_REQUEST, type Written } from '../service/index.ts';
 import { ApiError } from '../errors.ts';
+import { assertRight } from './calls.ts';
 import type { ApiRouteDeps } from './operation.ts';
 import { ref } from './schemas.ts';
 
@@ -33,6 +34,7 @@ export async function sendWritten(
   const { id } = request.params;
   const members = body.slice(0, -END.length);
   try {
+    assertRight(request.grant, 'read');
     const answer = await answers.hold(request, reply, (client) =>
       store.windowAfter(id, window, client),
     );

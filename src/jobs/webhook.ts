@@ -8,7 +8,7 @@ import { createHmac } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import type { GroupId } from '../../raft/types.ts';
-import { decodeConfig, decodeHeader, needsCompaction, usedTokens } from '../contexts/index.ts';
+import { decodeConfig, decodeHeader, needsCompaction, usedTokens, plainId, tenantOf } from '../contexts/index.ts';
 import type { Logger } from '../log.ts';
 
 export const SIGNATURE_HEADER = 'x-fastpaca-signature';
@@ -114,7 +114,7 @@ export class CompactionWebhook {
   notify(group: GroupId, due: DueContext): void {
     if (this.closed) return;
     const { context } = due;
-    const body = JSON.stringify({ type: 'needs_compaction', context_id: context, version: due.version, used_tokens: due.usedTokens, token_budget: due.tokenBudget });
+    const body = JSON.stringify({ type: 'needs_compaction', tenant: tenantOf(context) || undefined, context_id: plainId(context), version: due.version, used_tokens: due.usedTokens, token_budget: due.tokenBudget });
     const expiresAt = this.options.now() + this.bounds.ageMs;
     const known = this.pending.get(context);
     if (known !== undefined) {

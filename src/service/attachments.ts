@@ -3,7 +3,7 @@
  * while the client reads, or as links.
  */
 import { Readable } from 'node:stream';
-import { decodeCommand, decodePiece, decodeStoredAttachments, encodeCommand, findReferences, INLINE_BYTES, PIECE_BYTES, mediaTypeOf, type Reply } from '../contexts/index.ts';
+import { decodeCommand, decodePiece, decodeStoredAttachments, encodeCommand, findReferences, INLINE_BYTES, PIECE_BYTES, mediaTypeOf, plainId, type Reply } from '../contexts/index.ts';
 import { packCommand, unpackCommand, type LinkedAttachments, type MadeCommand } from '../ingest/index.ts';
 import { ApiError } from '../errors.ts';
 import type { ReadAnswer, ReadVerb } from './queries.ts';
@@ -149,7 +149,7 @@ export function withLinks(id: string, text: Buffer): Buffer {
 }
 
 function attachmentPath(id: string, sha: string): string {
-  return `/v1/contexts/${encodeURIComponent(id)}/attachments/${sha}`;
+  return `/v1/contexts/${encodeURIComponent(plainId(id))}/attachments/${sha}`;
 }
 
 function base64(content: Uint8Array): string {

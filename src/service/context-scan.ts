@@ -131,7 +131,7 @@ async function findByTime(rows: ListedRows, groups: readonly number[], query: Sc
 }
 
 /** Contexts of one group that have all terms of a query, by the rarest of them. */
-class GroupTerms {
+export class GroupTerms {
   readonly group: number;
   private readonly rows: ListedRows;
   private readonly rarest: TermRow & { readonly term: string };

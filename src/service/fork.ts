@@ -2,7 +2,7 @@
  * Forks: reads the source in slices, all as of one version, and proposes each slice to the group of the new context. Readers find
  * that context after the last slice. A fork that was interrupted is continued by the next call with the same id.
  */
-import { decodeCommand, encodeCommand, findReferences, type CommandOf, type Reply } from '../contexts/index.ts';
+import { decodeCommand, encodeCommand, findReferences, quotedId, type CommandOf, type Reply } from '../contexts/index.ts';
 import { packCommand, type ClientName, type ForkRequest } from '../ingest/index.ts';
 import { ApiError } from '../errors.ts';
 import type { Attachments } from './attachments.ts';
@@ -22,7 +22,7 @@ export async function fork({ reads, propose, attachments }: ForkAccess, source: 
     const code = error instanceof ApiError ? error.code : null;
     if (code !== 'conflict' && code !== 'context_not_found') throw error;
     await propose(id, packCommand(encodeCommand({ type: 'cancel_copy', context: id })));
-    throw new ApiError(code, `Messages of context ${JSON.stringify(source)} were erased during the copy. Nothing was copied. Fork again with another id.`);
+    throw new ApiError(code, `Messages of context ${quotedId(source)} were erased during the copy. Nothing was copied. Fork again with another id.`);
   };
   const start: CopyQuery = { to: id, atSeq, version: null, fromSeq: 1, metadata };
   for (let query = start; ; ) {
@@ -41,7 +41,7 @@ export async function fork({ reads, propose, attachments }: ForkAccess, source: 
     }
     const { forkedFrom, lastSeq, complete } = accepted(id, 'copy', reply);
     if (forkedFrom.id !== source || (atSeq !== null && forkedFrom.seq !== atSeq)) {
-      throw new ApiError('context_exists', `Context ${JSON.stringify(id)} is another fork: of ${JSON.stringify(forkedFrom.id)} at seq ${forkedFrom.seq}. Use another id.`);
+      throw new ApiError('context_exists', `Context ${quotedId(id)} is another fork: of ${quotedId(forkedFrom.id)} at seq ${forkedFrom.seq}. Use another id.`);
     }
     // An earlier call began the copy, maybe from another version. It may have copied messages, but not their attachments.
     const isResumed = slice !== null && slice.plan !== null && slice.plan.forkedFrom.version !== forkedFrom.version;

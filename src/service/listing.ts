@@ -4,10 +4,9 @@
  */
 import { decodeConfig, decodeHeader, needsCompaction, Removals, type ContextConfig, type ContextHeader, type ContextStatus, type Rows } from '../contexts/index.ts';
 import { FairQueue, type ClientName } from '../ingest/index.ts';
-import { DamageError } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
-import { GROUP_COUNT, groupOf } from '../constants.ts';
-import { ApiError } from '../errors.ts';
+import { groupOf } from '../constants.ts';
+import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
 import { decoded, findContexts, SORTED_MAX, tooManyToSort, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, isPosition, readCursor, writeCursor, type Position } from './cursor.ts';
 import { withLinks } from './attachments.ts';
@@ -29,7 +28,7 @@ const RENDER_ROWS = 64;
 export interface ListingOptions {
   readonly rows: ListedRows;
   readonly recent: Pick<RecentContexts, 'find'>;
-  readonly router: { hosts(group: number): boolean; hostsOf(group: number): readonly string[]; barrier(group: number, waitMs: number): Promise<boolean> };
+  readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly timeoutMs: number;
 }
@@ -59,8 +58,6 @@ interface EncodedPage extends Pick<Page, 'through' | 'sorted'> {
   readonly body: Buffer;
 }
 
-const ALL_GROUPS: readonly number[] = Array.from({ length: GROUP_COUNT }, (_, group) => group);
-
 export class Listing {
   private readonly options: ListingOptions;
   private readonly requests: PeerRequests<PageRequest, EncodedPage>;
@@ -81,82 +78,25 @@ export class Listing {
   async page({ cursor, limit, lastMessage, ...selection }: ListQuery, consistency: Consistency, client: ClientName = () => ''): Promise<Buffer> {
     const after = cursor === null ? null : readCursor(cursor, queryOf(selection), isPosition);
     const query: PageQuery = { ...selection, after, limit, lastMessage, consistency, client: client() };
-    const { contexts, through } = merged(await this.pagesOf(ALL_GROUPS, query, performance.now() + this.options.timeoutMs), query);
+    const deadline = performance.now() + this.options.timeoutMs;
+    const pages = await readAllGroups(this.options.router, deadline, {
+      here: (groups) => this.pageHere(groups, query, deadline),
+      there: async (node, groups, timeoutMs) => decodePage(await this.requests.send(node, { ...query, groups }, timeoutMs)),
+    });
+    const { contexts, through } = merged(pages, query);
     const next = through === null ? 'null' : JSON.stringify(writeCursor(through, queryOf(selection)));
     return Buffer.concat([Buffer.from('{"contexts":['), ...contexts.flatMap(({ json }, i) => (i === 0 ? [json] : [COMMA, json])), Buffer.from(`],"next_cursor":${next}}\n`)]);
   }
 
-  /** Pages that together cover the groups: one of this node, and one of each node that hosts others. */
-  private async pagesOf(groups: readonly number[], query: PageQuery, deadline: number): Promise<readonly Page[]> {
-    const { router } = this.options;
-    const pages: Page[] = [];
-    const failed = new Set<string>();
-    for (let left = groups; left.length > 0; ) {
-      // Half of the time left, so that a node that does not answer leaves time for the next one.
-      const timeoutMs = Math.floor((deadline - performance.now()) / 2);
-      const here = left.filter((group) => router.hosts(group));
-      const byNode = Map.groupBy(left.filter((group) => !router.hosts(group)), (group) => {
-        const node = router.hostsOf(group).find((host) => !failed.has(host));
-        if (node === undefined || timeoutMs <= 0) throw unreachable(group);
-        return node;
-      });
-      left = [];
-      const retry = (error: unknown, again: readonly number[]): void => {
-        if (!(error instanceof ApiError) || error.code !== 'raft_unavailable') throw error;
-        left = left.concat(again);
-      };
-      const reads = [...byNode].map(async ([node, list]) => {
-        try {
-          pages.push(decodePage(await this.requests.send(node, { ...query, groups: list }, timeoutMs)));
-        } catch (error) {
-          failed.add(node);
-          retry(error, list);
-        }
-      });
-      if (here.length > 0) {
-        reads.push(this.pageHere(here, query, deadline).then((page) => void pages.push(page), (error: unknown) => {
-          // A replica that was removed or found damaged during the read is on other nodes too.
-          if (here.every((group) => router.hosts(group))) throw error;
-          retry(error, here);
-        }));
-      }
-      await Promise.all(reads);
-    }
-    return pages;
-  }
-
   /** A page of groups on this node. Throws ApiError overloaded, and raft_unavailable if one of them cannot be read. */
   private pageHere(groups: readonly number[], query: PageQuery, deadline: number): Promise<Page> {
-    const { router } = this.options;
-    return this.queue.run(() => query.client, async () => {
-      try {
-        if (query.consistency === 'linearizable') {
-          // All in one turn of the event loop, so that they share one round of messages.
-          const waitMs = Math.max(1, deadline - performance.now());
-          await Promise.all(groups.map(async (group) => {
-            if (!(await router.barrier(group, waitMs))) throw unreachable(group);
-          }));
-        }
-        this.assertHosted(groups);
-        const isRecent = query.order !== 'id' && query.terms.length === 0;
-        const { positions, ...found } = await (isRecent ? this.options.recent.find(groups, query) : findContexts(this.options.rows, groups, query));
-        const page = { ...found, ...(await this.rendered(positions, found.through, query)) };
-        // A replica that left meanwhile may have been followed by an empty one.
-        this.assertHosted(groups);
-        return page;
-      } catch (error) {
-        // This read found the damage, and the replica is removed already.
-        if (error instanceof DamageError) throw unreachable(error.group);
-        // Its rows could not be read any more.
-        this.assertHosted(groups);
-        throw error;
-      }
-    });
-  }
-
-  /** Throws ApiError raft_unavailable. */
-  private assertHosted(groups: readonly number[]): void {
-    for (const group of groups) if (!this.options.router.hosts(group)) throw unreachable(group);
+    const { router, rows, recent } = this.options;
+    const read = async (): Promise<Page> => {
+      const isRecent = query.order !== 'id' && query.terms.length === 0;
+      const { positions, ...found } = await (isRecent ? recent.find(groups, query) : findContexts(rows, groups, query));
+      return { ...found, ...(await this.rendered(positions, found.through, query)) };
+    };
+    return this.queue.run(() => query.client, () => readHostedGroups(router, { groups, deadline: query.consistency === 'linearizable' ? deadline : null }, read));
   }
 
   private async rendered(positions: readonly Position[], through: Position | null, query: PageQuery): Promise<Omit<Page, 'sorted'>> {
@@ -226,8 +166,4 @@ function merged(pages: readonly Page[], query: PageQuery): Omit<Page, 'sorted'> 
   let bytes = 0;
   const end = all.findIndex(({ json }, i) => i === query.limit || ((bytes += json.length) > PAGE_BYTES_MAX && i > 0));
   return end === -1 ? { contexts: all, through: known } : { contexts: all.slice(0, end), through: all[end - 1]?.position ?? null };
-}
-
-function unreachable(group: number | null): ApiError {
-  return new ApiError('raft_unavailable', `Raft group ${group ?? 'unknown'} cannot be read from this node. Retry.`);
 }

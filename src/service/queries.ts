@@ -73,7 +73,7 @@ export const LIST_ORDERS = ['id', 'created_at', 'updated_at'] as const;
 
 /** Which contexts a listing has, and in which order. */
 export interface ListSelection {
-  /** '' for all. */
+  /** Of stored ids, so it names the tenant too; '' for all without a tenant. */
   readonly prefix: string;
   readonly status: ContextStatus | null;
   /** Metadata terms (metadataTerm), all of which a context must have. */

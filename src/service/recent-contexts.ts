@@ -1,9 +1,10 @@
 /**
  * Listing by time without a filter. The contexts of each group that changed last are kept in memory from the first such listing on,
- * which reads the headers of all contexts. Before it, appends pay nothing.
+ * which reads the headers of all contexts. Before it, appends pay nothing. Each tenant has lists of its own.
  */
 import { setImmediate } from 'node:timers/promises';
-import { decodeListedHeader, isVisible, type ContextHeader, type ListedHeader } from '../contexts/index.ts';
+import { decodeListedHeader, isVisible, storedId, tenantOf, type ContextHeader, type ListedHeader } from '../contexts/index.ts';
+import { LruCache } from '../replication/index.ts';
 import { ApiError } from '../errors.ts';
 import { decoded, hasStatus, inTurns, type Found, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, type Position } from './cursor.ts';
@@ -14,6 +15,8 @@ const KEPT_MIN = 80;
 /** Headers of one read of one group, and groups read at a time. */
 const READ_ROWS = 500;
 const GROUPS_AT_ONCE = 4;
+/** Tenants with lists, the most recent ones. Others read their headers again. */
+const TENANTS_MAX = 16;
 
 /** All contexts of a group that changed after `floor`. */
 class NewestContexts {
@@ -37,9 +40,13 @@ class NewestContexts {
   }
 }
 
+type Lists = Map<number, NewestContexts>;
+
 export class RecentContexts {
   private readonly rows: Pick<ListedRows, 'contexts'>;
-  private readonly groups = new Map<number, NewestContexts>();
+  /** Lists of the contexts without a tenant. */
+  private readonly plain: Lists = new Map();
+  private readonly tenants = new LruCache<Lists>(TENANTS_MAX, () => 1);
 
   constructor(rows: Pick<ListedRows, 'contexts'>) {
     this.rows = rows;
@@ -47,7 +54,8 @@ export class RecentContexts {
 
   /** A command changed the header of a context. */
   applied(group: number, context: string, header: ContextHeader): void {
-    const newest = this.groups.get(group);
+    const tenant = tenantOf(context);
+    const newest = (tenant === '' ? this.plain : this.tenants.get(tenant))?.get(group);
     if (newest === undefined) return;
     if (isVisible(header)) newest.set(context, header);
     else newest.headers.delete(context);
@@ -55,7 +63,8 @@ export class RecentContexts {
 
   /** The rows of a group were replaced or removed. */
   forget(group: number): void {
-    this.groups.delete(group);
+    this.plain.delete(group);
+    this.tenants.clear();
   }
 
   /**
@@ -65,7 +74,7 @@ export class RecentContexts {
   async find(groups: readonly number[], query: ScanQuery): Promise<Found> {
     const { after, limit, status, prefix, order, descending } = query;
     const lists: NewestContexts[] = [];
-    await inTurns(groups, GROUPS_AT_ONCE, async (group) => void lists.push(await this.newest(group)));
+    await inTurns(groups, GROUPS_AT_ONCE, async (group) => void lists.push(await this.newestWith(prefix, group)));
     const floor = lists.reduce((highest, list) => Math.max(highest, list.floor), 0);
     const end = floor === 0 ? null : { time: floor + 1, id: '' };
     if (end !== null && (!descending || (after !== null && comparePositions(after, end, query) >= 0))) throw tooOld(floor);
@@ -85,29 +94,43 @@ export class RecentContexts {
     return { positions, through: first.length > limit ? (positions.at(-1) ?? null) : end, sorted: 0 };
   }
 
-  private async newest(group: number): Promise<NewestContexts> {
+  /** A prefix with few contexts in the group is read whole, so that the chats of a quiet user are found among many newer ones. */
+  private async newestWith(prefix: string, group: number): Promise<NewestContexts> {
+    const tenant = tenantOf(prefix);
+    const newest = await this.newest(tenant, group);
+    if (newest.floor === 0 || prefix === storedId(tenant, '')) return newest;
+    const rows = await this.rows.contexts(group, { prefix, descending: false, limit: KEPT });
+    if (rows.length === KEPT) return newest;
+    const whole = new NewestContexts();
+    for (const { context, header } of rows) whole.set(context, decoded(decodeListedHeader(header)));
+    return whole;
+  }
+
+  private async newest(tenant: string, group: number): Promise<NewestContexts> {
+    const lists: Lists = tenant === '' ? this.plain : (this.tenants.get(tenant) ?? new Map());
+    if (tenant !== '') this.tenants.keep(tenant, lists);
     for (;;) {
-      const known = this.groups.get(group);
-      const newest = known === undefined || known.isThin ? this.read(group) : known;
+      const known = lists.get(group);
+      const newest = known === undefined || known.isThin ? this.read(lists, tenant, group) : known;
       await newest.isRead;
       // Otherwise the rows were replaced meanwhile.
-      if (this.groups.get(group) === newest) return newest;
+      if (lists.get(group) === newest) return newest;
     }
   }
 
-  private read(group: number): NewestContexts {
+  private read(lists: Lists, tenant: string, group: number): NewestContexts {
     const newest = new NewestContexts();
-    this.groups.set(group, newest);
-    newest.isRead = this.fill(group, newest).catch((error: unknown) => {
-      if (this.groups.get(group) === newest) this.groups.delete(group);
+    lists.set(group, newest);
+    newest.isRead = this.fill(group, storedId(tenant, ''), newest).catch((error: unknown) => {
+      if (lists.get(group) === newest) lists.delete(group);
       throw error;
     });
     return newest;
   }
 
-  private async fill(group: number, newest: NewestContexts): Promise<void> {
+  private async fill(group: number, prefix: string, newest: NewestContexts): Promise<void> {
     for (let after: string | undefined; ; ) {
-      const rows = await this.rows.contexts(group, { ...(after === undefined ? {} : { after }), prefix: '', descending: false, limit: READ_ROWS });
+      const rows = await this.rows.contexts(group, { ...(after === undefined ? {} : { after }), prefix, descending: false, limit: READ_ROWS });
       for (const { context, header } of rows) {
         const listed = decoded(decodeListedHeader(header));
         // A context that changed during the read has a newer header.

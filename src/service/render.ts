@@ -1,5 +1,5 @@
 /** Stored rows as the JSON of the API. Text of clients is copied as it was sent, never parsed. */
-import { CALIBRATION_ONE, decodeMessageRow, rowParts, usedTokens, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
+import { CALIBRATION_ONE, decodeMessageRow, rowParts, usedTokens, plainId, quotedId, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
 import { savingsJson, tokenizerOf } from '../ingest/index.ts';
 
 /** RFC 3339 in UTC with milliseconds. */
@@ -82,7 +82,7 @@ export function renderContext(id: string, config: ContextConfig, header: Context
   const { forkedFrom } = header;
   return Buffer.concat([
     Buffer.from(
-      `{"id":${text(id)},"status":"${header.status}","token_budget":${config.tokenBudget},"trigger_ratio":${config.triggerRatio},` +
+      `{"id":${quotedId(id)},"status":"${header.status}","token_budget":${config.tokenBudget},"trigger_ratio":${config.triggerRatio},` +
         `"policy":${policyText(config.policy)},"model":${config.model === '' ? 'null' : text(config.model) + tokenizerField(config.model)},"metadata":`,
     ),
     config.metadataText,
@@ -90,7 +90,7 @@ export function renderContext(id: string, config: ContextConfig, header: Context
       `,"ttl_seconds":${config.ttlSeconds === 0 ? 'null' : config.ttlSeconds},"version":${header.version},"config_revision":${header.configRevision},"last_seq":${header.lastSeq},"message_count":${header.lastSeq - header.removedCount},"archived_seq":${header.archivedSeq},"trimmed_seq":${header.trimmedSeq},` +
         `"used_tokens":${usedTokens(header.window.tokens, header)},"needs_compaction":${needsCompaction},` +
         `"calibration":${calibrationRatio(header.calibration)},"fixed_tokens":${header.fixedTokens},"last_usage":${usageText(header.lastUsage)},` +
-        `"created_at":"${timestamp(header.createdAt)}","updated_at":"${timestamp(header.updatedAt)}"${header.erasing ? ',"erasing":true' : ''}${forkedFrom === null ? '' : `,"forked_from":${text(forkedFrom)}`}}`,
+        `"created_at":"${timestamp(header.createdAt)}","updated_at":"${timestamp(header.updatedAt)}"${header.erasing ? ',"erasing":true' : ''}${forkedFrom === null ? '' : `,"forked_from":${text({ ...forkedFrom, id: plainId(forkedFrom.id) })}`}}`,
     ),
   ]);
 }

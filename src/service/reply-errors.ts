@@ -1,5 +1,5 @@
 /** Refusals of the state machine as the documented API errors. */
-import { ERASURES_MAX, KEPT_MAX, type DraftEnd, type Reply } from '../contexts/index.ts';
+import { ERASURES_MAX, KEPT_MAX, quotedId, type DraftEnd, type Reply } from '../contexts/index.ts';
 import { ApiError } from '../errors.ts';
 import { timestamp } from './render.ts';
 
@@ -16,7 +16,7 @@ export function accepted<Type extends Accepted<unknown>['type']>(id: string, typ
 }
 
 export function contextNotFound(id: string): ApiError {
-  return new ApiError('context_not_found', `There is no context ${JSON.stringify(id)}. Create it with PUT /v1/contexts/:id first.`);
+  return new ApiError('context_not_found', `There is no context ${quotedId(id)}. Create it with PUT /v1/contexts/:id first.`);
 }
 
 export function messageNotFound(lastSeq: number): ApiError {
@@ -28,7 +28,7 @@ export function versionConflict(expected: number, found: number): ApiError {
 }
 
 export function draftNotFound(id: string): ApiError {
-  return new ApiError('draft_not_found', `Context ${JSON.stringify(id)} has no such draft. It was never opened, or ended more than a minute ago. GET …/drafts lists the open ones.`);
+  return new ApiError('draft_not_found', `Context ${quotedId(id)} has no such draft. It was never opened, or ended more than a minute ago. GET …/drafts lists the open ones.`);
 }
 
 const ENDED: Readonly<Record<DraftEnd, string>> = {
@@ -43,11 +43,11 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
     case 'context_not_found':
       return contextNotFound(id);
     case 'context_exists':
-      return new ApiError('context_exists', `There is a context ${JSON.stringify(id)} already. Use another id.`);
+      return new ApiError('context_exists', `There is a context ${quotedId(id)} already. Use another id.`);
     case 'context_tombstoned':
-      return new ApiError('context_tombstoned', `Context ${JSON.stringify(id)} was deleted. It can be read but not changed.`);
+      return new ApiError('context_tombstoned', `Context ${quotedId(id)} was deleted. It can be read but not changed.`);
     case 'context_purged':
-      return new ApiError('context_purged', `Context ${JSON.stringify(id)} was erased, and its id cannot be used again. Use another id.`);
+      return new ApiError('context_purged', `Context ${quotedId(id)} was erased, and its id cannot be used again. Use another id.`);
     case 'erasures_pending':
       return new ApiError('overloaded', `${ERASURES_MAX} erasures in this context are under way. Nothing was applied; retry when they are complete.`, { outcome: 'not_applied' }, ERASURES_RETRY_SECONDS);
     case 'idempotency_conflict':

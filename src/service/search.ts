@@ -1,5 +1,6 @@
 /** GET /v1/search: full text of the archive, as pages of JSON. */
 import type { SearchAnswer, SearchHit, SearchQuery } from '../../archiver/index.ts';
+import { plainId } from '../contexts/index.ts';
 import { FairQueue, type ClientName } from '../ingest/index.ts';
 import { ApiError } from '../errors.ts';
 import { readCursor, writeCursor } from './cursor.ts';
@@ -12,7 +13,7 @@ const SEARCHES_WAITING_MAX = 64;
 const SEARCHES_WAITING_PER_CLIENT_MAX = 16;
 const PHRASES_MAX = 16;
 
-interface SearchRequest extends Pick<SearchQuery, 'metadata' | 'limit'> {
+interface SearchRequest extends Pick<SearchQuery, 'prefix' | 'metadata' | 'limit'> {
   /** Words and "phrases" as the client sent them. */
   readonly text: string;
   readonly cursor: string | null;
@@ -36,19 +37,19 @@ export class Search {
   }
 
   /** The answer's body. Throws ApiError archive_off, archive_unavailable, overloaded, and invalid_request for a wrong query. */
-  async page({ text, metadata, limit, cursor }: SearchRequest, client: ClientName = () => ''): Promise<Buffer> {
+  async page({ text, prefix, metadata, limit, cursor }: SearchRequest, client: ClientName = () => ''): Promise<Buffer> {
     const { archive } = this;
     if (archive === null) throw new ApiError('archive_off', 'Searches read the archive, which is off. Set FASTPACA_ARCHIVER_ENABLED and DATABASE_URL on every node.');
     const phrases = phrasesOf(text);
-    const query = [text, metadata];
+    const query = prefix === '' ? [text, metadata] : [text, metadata, prefix];
     const after = cursor === null ? null : readCursor(cursor, query, isPlace);
     // One more tells whether there is a next page.
-    const answer = await this.queue.run(client, () => archive.find({ phrases, metadata, after, limit: limit + 1 }));
+    const answer = await this.queue.run(client, () => archive.find({ phrases, prefix, metadata, after, limit: limit + 1 }));
     if (typeof answer === 'string') throw failure(answer);
     const results = answer.slice(0, limit);
     const last = answer.length > limit ? results.at(-1) : undefined;
     return Buffer.from(`${JSON.stringify({
-      results: results.map(({ context, seq, snippet, insertedAt, score }) => ({ context, seq, snippet, inserted_at: timestamp(insertedAt), score })),
+      results: results.map(({ context, seq, snippet, insertedAt, score }) => ({ context: plainId(context), seq, snippet, inserted_at: timestamp(insertedAt), score })),
       next_cursor: last === undefined ? null : writeCursor({ context: last.context, seq: last.seq, score: last.score, insertedAt: last.insertedAt }, query),
     })}\n`);
   }

@@ -1,5 +1,5 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
-import { ANSWER_BYTES_MAX, explain, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
+import { ANSWER_BYTES_MAX, explain, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, tenantOf, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../errors.ts';
 import { omittedFor, promptCacheKey, Prompts, type CacheTtl } from '../providers/index.ts';
 import { calibrationRatio, timestamp } from './render.ts';
@@ -10,7 +10,7 @@ import { versionConflict } from './reply-errors.ts';
 /** The LLM window. Throws ApiError conflict, invalid_request (at_version), payload_too_large. */
 export function windowAnswer(rows: Rows, id: string, header: ContextHeader, query: WindowQuery, cache: RenderCache): ReadResult {
   const view = selected(rows, id, header, query);
-  const etag = etagOf(view, query);
+  const etag = etagOf(id, view, query);
   if (query.ifNoneMatch !== null && matches(query.ifNoneMatch, etag)) return { body: Buffer.alloc(0), etag, notModified: true };
   // Windows of the past may need archived messages, and are read too seldom to be cached.
   const isPresent = query.atVersion === null;
@@ -86,10 +86,12 @@ function selected(rows: Rows, id: string, header: ContextHeader, query: WindowSe
 }
 
 /** Covers all that the answer depends on. A version read by at_version has the tag that it had as the newest one. */
-function etagOf(view: WindowView, query: WindowQuery): string {
+function etagOf(id: string, view: WindowView, query: WindowQuery): string {
   const shape = query.provider === null ? '' : `-${query.provider}`;
   const marks = query.cacheTtl === undefined ? '' : `-${query.cacheTtl}`;
-  return `"${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${shape}${marks}"`;
+  // Tenants share URLs, and a browser's cache may serve several of them.
+  const tenant = tenantOf(id);
+  return `"${tenant === '' ? '' : `${tenant}/`}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${shape}${marks}"`;
 }
 
 /** An older node ignores `cacheTtl` in a forwarded read, which its ETag shows. Throws ApiError raft_unavailable. */

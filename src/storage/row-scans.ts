@@ -21,6 +21,7 @@ export interface ContextRow {
 export interface IdRange {
   /** In the order of the scan. */
   readonly after?: string;
+  /** '': the contexts without a tenant. Absent: all. */
   readonly prefix?: string;
   readonly descending?: boolean;
   readonly limit: number;
@@ -64,10 +65,10 @@ export async function scanTerm(db: Database, group: GroupStore, term: string, ra
   return pairs.map(([key]) => Buffer.from(key.subarray(start.length)).toString('utf8'));
 }
 
-/** Bounds of the rows whose keys continue `start` with the id of a context. Ids have no control characters, and UTF-8 no FF. */
-function idBounds(start: Uint8Array, { after, prefix = '', descending = false, limit }: IdRange): Omit<Range, 'table' | 'context'> {
+/** Bounds of the rows whose keys continue `start` with the id of a context. Ids of tenants begin below a space, and UTF-8 has no FF. */
+function idBounds(start: Uint8Array, { after, prefix, descending = false, limit }: IdRange): Omit<Range, 'table' | 'context'> {
   const key = (id: string, ...rest: number[]): Buffer => Buffer.concat([start, Buffer.from(id), Uint8Array.from(rest)]);
-  const [gte, lt] = [key(prefix, ...(prefix === '' ? [1] : [])), key(prefix, 0xff)];
+  const [gte, lt] = [prefix === undefined ? key('', 1) : key(prefix || ' '), key(prefix ?? '', 0xff)];
   if (after === undefined) return { gte, lt, descending, limit };
   const [at, next] = [key(after), key(after, 1)];
   if (descending) return { gte, lt: Buffer.compare(at, lt) < 0 ? at : lt, descending, limit };

@@ -1,5 +1,6 @@
 /** Parses requests for streams, of clients and of other nodes. Both transports send the same path, query and headers. */
 import type { IncomingHttpHeaders } from 'node:http';
+import { plainId } from '../contexts/index.ts';
 import { checkDraftId, invalid, LATEST_DRAFT, shorten } from '../ingest/index.ts';
 import { checkContextId } from '../constants.ts';
 import { ApiError } from '../errors.ts';
@@ -44,9 +45,9 @@ export function parseStreamRequest(url: string, headers: IncomingHttpHeaders): S
   return { context, cursor, withMessages: flag(query, 'include_messages', true), withDrafts: flag(query, 'drafts', false), draft: null };
 }
 
-/** A draft's own stream. Throws ApiError invalid_context_id, invalid_request. */
+/** A draft's own stream. `path.id` is a stored id. Throws ApiError invalid_request. */
 export function parseDraftStreamRequest(path: { readonly id: string; readonly draft: string }, url: string, headers: IncomingHttpHeaders): StreamRequest {
-  const context = checkContextId(path.id);
+  const context = path.id;
   const id = path.draft === LATEST_DRAFT ? path.draft : checkDraftId(path.draft, 'draft');
   const text = checkedQuery(url, ['offset']).get('offset') ?? '0';
   const lastEventId = headers['last-event-id'];
@@ -61,6 +62,8 @@ export function parseDraftStreamRequest(path: { readonly id: string; readonly dr
 /** Refuses other parameters, and repeated ones. */
 function checkedQuery(url: string, known: readonly string[]): URLSearchParams {
   const query = queryOf(url);
+  // Read by the check of rights.
+  query.delete('access_token');
   for (const name of new Set(query.keys())) {
     if (!known.includes(name)) throw invalid(name, `The query parameter ${JSON.stringify(shorten(name))} is not known. This stream takes: ${known.join(', ')}.`);
     if (query.getAll(name).length > 1) throw invalid(name, `The query parameter ${name} is given twice.`);
@@ -94,8 +97,10 @@ export function peerStreamTarget(request: StreamRequest, isEvents: boolean): str
 /** Parses a URL made by peerStreamTarget. Throws ApiError. */
 export function parsePeerStreamTarget(url: string): StreamRequest & { readonly isEvents: boolean } {
   const query = queryOf(url);
+  const context = query.get('context') ?? '';
+  checkContextId(plainId(context));
   return {
-    context: checkContextId(query.get('context') ?? ''),
+    context,
     cursor: parseCursor('cursor', query.get('cursor')),
     withMessages: query.get('include_messages') === 'true',
     withDrafts: query.get('drafts') === 'true',

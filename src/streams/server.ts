@@ -12,7 +12,7 @@ import { isVisible, type ContextHeader } from '../contexts/index.ts';
 import { contextNotFound } from '../service/index.ts';
 import { groupOf } from '../constants.ts';
 import { ApiError, stopping } from '../errors.ts';
-import type { Logger } from '../log.ts';
+import { loggedUrl, type Logger } from '../log.ts';
 import { selectDraft } from './draft-feed.ts';
 import { keepEventSource } from './event-source.ts';
 import { StreamHub, type HubSource } from './hub.ts';
@@ -69,6 +69,7 @@ export class StreamServer {
   private readonly peers = new Set<Duplex>();
   /** Upgrades in the router, with the bytes that followed each. */
   private readonly upgrades = new WeakMap<IncomingMessage, Buffer>();
+  private readonly sinks = new WeakMap<Duplex, Sink>();
   /** fastify's router; set by `mount`. */
   private route: ((request: IncomingMessage, response: ServerResponse) => void) | null = null;
   private relaysEvicted = 0;
@@ -86,6 +87,10 @@ export class StreamServer {
 
   get open(): number {
     return this.clients.size;
+  }
+
+  get max(): number {
+    return this.options.connectionsMax;
   }
 
   get evicted(): number {
@@ -109,6 +114,13 @@ export class StreamServer {
     for (const relay of this.relays) relay.end(CloseCode.restart, reason);
   }
 
+  /** Closes the stream of a client with 1008; false if the socket has none. */
+  revoke(socket: Duplex): boolean {
+    const sink = this.sinks.get(socket);
+    sink?.close(CloseCode.revoked, 'the key or token has ended');
+    return sink !== undefined;
+  }
+
   /** Handles an upgrade by another node: a relayed stream. */
   handlePeerUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
     socket.on('error', () => socket.destroy());
@@ -129,11 +141,13 @@ export class StreamServer {
   /** Mounts the route of both transports. */
   mount(api: FastifyInstance): void {
     this.route = (request, response) => api.routing(request, response);
-    api.get('/contexts/:id/stream', { schema: { hide: true }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
+    api.get<{ Params: { id: string } }>('/contexts/:id/stream', { schema: { hide: true, operationId: 'streamContext' }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
       const head = this.upgrades.get(request.raw);
-      return head === undefined ? this.openEvents(request, reply, parseEventsRequest(request)) : this.openSocket(reply, head);
+      // The parameter is the stored id, with the caller's tenant.
+      const stream = { ...(head === undefined ? parseEventsRequest(request) : parseStreamRequest(request.url, request.headers)), context: request.params.id };
+      return head === undefined ? this.openEvents(request, reply, stream) : this.openSocket(reply, stream, head);
     });
-    api.get<{ Params: { id: string; draft: string } }>('/contexts/:id/drafts/:draft/stream', { schema: { hide: true }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
+    api.get<{ Params: { id: string; draft: string } }>('/contexts/:id/drafts/:draft/stream', { schema: { hide: true, operationId: 'streamDraft' }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
       return this.openEvents(request, reply, parseDraftStreamRequest(request.params, request.raw.url ?? '', request.headers));
     });
   }
@@ -154,7 +168,7 @@ export class StreamServer {
     for (const [name, value] of Object.entries(reply.getHeaders())) if (value !== undefined) response.setHeader(name, value);
     response.once('close', () => this.clients.delete(socket));
     if (!response.destroyed && !socket.destroyed) {
-      this.start(new SseSink(response), stream, origin);
+      this.start(this.sinkOf(socket, new SseSink(response)), stream, origin);
     } else {
       this.clients.delete(socket);
       if (origin.at === 'peer') origin.ws.terminate();
@@ -163,10 +177,9 @@ export class StreamServer {
   }
 
   /** A WebSocket. Throws ApiError. */
-  private async openSocket(reply: FastifyReply, head: Buffer): Promise<FastifyReply> {
+  private async openSocket(reply: FastifyReply, stream: StreamRequest, head: Buffer): Promise<FastifyReply> {
     const response = reply.raw;
     const request = response.req;
-    const stream = parseStreamRequest(request.url ?? '', request.headers);
     const { socket } = request;
     socket.once('close', () => this.clients.delete(socket));
     const origin = await this.admit(socket, stream, false);
@@ -178,7 +191,7 @@ export class StreamServer {
     this.server.handleUpgrade(request, socket, head, (ws) => {
       isOpen = true;
       this.options.requestAnswered(101);
-      this.start(new SocketSink(ws, socket, 'client'), stream, origin);
+      this.start(this.sinkOf(socket, new SocketSink(ws, socket, 'client')), stream, origin);
     });
     // The handshake was refused, or the client has disconnected.
     if (!isOpen && origin.at === 'peer') origin.ws.terminate();
@@ -207,6 +220,11 @@ export class StreamServer {
   /** Whether the client already has the tombstone, or there is no such draft. Throws ApiError conflict. */
   private hasEnded({ status, version }: ContextHeader, { context, cursor, draft }: StreamRequest): boolean {
     return draft === null ? status === 'tombstoned' && (cursor ?? -1) >= version : selectDraft(this.options.rows(context), context, draft) === null;
+  }
+
+  private sinkOf(socket: Duplex, sink: Sink): Sink {
+    this.sinks.set(socket, sink);
+    return sink;
   }
 
   private start(sink: Sink, stream: StreamRequest, origin: Origin): void {
@@ -275,7 +293,7 @@ export class StreamServer {
 
   private refuseUpgrade(request: IncomingMessage, socket: Duplex, error: unknown): void {
     const known = error instanceof ApiError ? error : new ApiError('internal', 'Internal error; the details are in the log of this node.');
-    if (known !== error) this.options.logger.error({ type: 'request_failed', err: error, method: request.method, url: request.url }, 'unexpected error while opening a stream');
+    if (known !== error) this.options.logger.error({ type: 'request_failed', err: error, method: request.method, url: loggedUrl(request.url) }, 'unexpected error while opening a stream');
     this.options.requestAnswered(known.status);
     refuse(socket, known);
   }

@@ -10,6 +10,8 @@ export const CloseCode = {
   normal: 1000,
   /** The client was silent for too long. */
   silent: 1001,
+  /** The key or token has expired or was revoked. */
+  revoked: 1008,
   /** This node cannot serve the stream; another node can, or this one later. */
   restart: 1012,
   /** The client reads too slowly, or the archive is unavailable. */

@@ -63,6 +63,11 @@ export class PeerKeys {
     return [...this.#configured, ...(this.#minted === null ? [] : [this.#minted]), ...(this.isOpen ? [PUBLIC_KEY] : [])];
   }
 
+  /** Secrets that only members know, the preferred one first. */
+  get secrets(): readonly Uint8Array[] {
+    return this.all.flatMap((key) => (key === PUBLIC_KEY ? [] : [key.secret]));
+  }
+
   /** True while anyone is accepted: no secret is configured and the cluster is not founded. */
   get isOpen(): boolean {
     return this.#configured.length === 0 && !this.#isFounded;

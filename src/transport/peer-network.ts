@@ -18,6 +18,8 @@ export const RequestKind = {
   compare: 7,
   /** Metrics of the last hour that a node has sampled. */
   history: 8,
+  /** The contexts of a tenant in some groups. */
+  census: 9,
 } as const;
 export type RequestKind = (typeof RequestKind)[keyof typeof RequestKind];
 

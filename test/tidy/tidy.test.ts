@@ -65,10 +65,10 @@ describe('imports run one way', () => {
   }
 
   /** Rooms of src/, each of which may import those before it. */
-  const ROOMS = ['contexts', 'ingest', 'providers', 'storage', 'transport', 'replication', 'cluster', 'service', 'streams', 'jobs', 'http', 'admin'];
+  const ROOMS = ['contexts', 'ingest', 'providers', 'storage', 'transport', 'replication', 'cluster', 'access', 'service', 'streams', 'jobs', 'http', 'admin'];
   /** Files beside the rooms. The first three may import every room, the others none but the table of models. */
   const COMPOSITION = ['main.ts', 'lifecycle.ts', 'node.ts'];
-  const LOOSE = [...COMPOSITION, 'config.ts', 'errors.ts', 'constants.ts', 'log.ts', 'metrics.ts', 'tracing.ts', 'trace-settings.ts', 'package.json'];
+  const LOOSE = [...COMPOSITION, 'config.ts', 'errors.ts', 'constants.ts', 'log.ts', 'metrics.ts', 'tracing.ts', 'trace-settings.ts', 'access-settings.ts', 'tenant-metrics.ts', 'text-files.ts', 'package.json'];
   const UNAWARE: Record<string, { readonly of: readonly string[]; readonly why: string }> = {
     'src/http': { of: ['src/storage', 'src/replication', 'src/cluster', 'src/jobs', 'raft'], why: 'routes know the API, not how it is stored' },
     'src/jobs': { of: ['src/streams'], why: 'background work and streams are independent of each other' },

@@ -59,7 +59,13 @@ async function resultsOf(database: TestDatabase, Search: typeof ArchiveSearch) {
     search.index();
     const unindexed = () => database.query('SELECT FROM fastpaca_unindexed');
     await until('the index', async () => (await unindexed()).length === 0);
-    const found = await search.find({ phrases: ['wheel'], metadata: [], after: null, limit: 100 });
+    const found = await search.find({
+      phrases: ['wheel'],
+      prefix: '',
+      metadata: [],
+      after: null,
+      limit: 100,
+    });
     const rowsOf = (name: string) => database.query(`SELECT * FROM ${name} r ORDER BY r::text`);
     return { found, rows: await Promise.all(RELATIONS.map(rowsOf)) };
   } finally {

@@ -32,7 +32,7 @@ async function archive(context: string, messages: readonly (readonly object[])[]
 }
 
 async function find(query: Partial<SearchQuery> & Pick<SearchQuery, 'phrases'>): Promise<readonly SearchHit[]> {
-  const answer = await search.find({ metadata: [], after: null, limit: 100, ...query });
+  const answer = await search.find({ prefix: '', metadata: [], after: null, limit: 100, ...query });
   assert.ok(typeof answer !== 'string', String(answer));
   return answer;
 }
@@ -124,7 +124,7 @@ describe('a search', () => {
   test('is answered in pages, whose cursors belong to their query', async () => {
     const service = new Search(search);
     const page = async (text: string, cursor: string | null): Promise<{ results: { context: string; seq: number; inserted_at: string }[]; next_cursor: string | null }> =>
-      JSON.parse((await service.page({ text, metadata: [], limit: 9, cursor })).toString());
+      JSON.parse((await service.page({ text, prefix: '', metadata: [], limit: 9, cursor })).toString());
     const seen: number[] = [];
     for (let cursor: string | null = null; ; ) {
       const { results, next_cursor } = await page('plover', cursor);
@@ -138,7 +138,7 @@ describe('a search', () => {
   });
 
   test('without words, with too many, or without an archive is refused', async () => {
-    const ask = (text: string, archive: ArchiveSearch | null = search): Promise<Buffer> => new Search(archive).page({ text, metadata: [], limit: 9, cursor: null });
+    const ask = (text: string, archive: ArchiveSearch | null = search): Promise<Buffer> => new Search(archive).page({ text, prefix: '', metadata: [], limit: 9, cursor: null });
     for (const text of [' ', '""', '?!', 'a '.repeat(17), 'a\0b']) await assert.rejects(ask(text), refusal('invalid_request', 'q'), text);
     await assert.rejects(ask('plover', null), refusal('archive_off'));
   });
@@ -162,7 +162,7 @@ describe('a search', () => {
   });
 
   test('that Postgres cannot take is refused, and later ones are answered', async () => {
-    assert.equal(await search.find({ phrases: ['a\0b'], metadata: [], after: null, limit: 1 }), 'refused');
-    assert.ok(Array.isArray(await search.find({ phrases: ['kestrel'], metadata: [], after: null, limit: 1 })));
+    assert.equal(await search.find({ phrases: ['a\0b'], prefix: '', metadata: [], after: null, limit: 1 }), 'refused');
+    assert.ok(Array.isArray(await search.find({ phrases: ['kestrel'], prefix: '', metadata: [], after: null, limit: 1 })));
   });
 });

@@ -4,6 +4,7 @@
  */
 import { Readable } from 'node:stream';
 import type { FastifyInstance } from 'fastify';
+import { Authenticator } from '../../src/access/index.ts';
 import type { Usage } from '../../src/contexts/index.ts';
 import { loadConfig } from '../../src/config.ts';
 import type { Config } from '../../src/config.ts';
@@ -279,7 +280,10 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
     remove: async () => undefined,
     transfer: async () => undefined,
   };
-  const app = await buildApp({ config, store, listing: store, search: { page: (query) => store.search(query) }, exports: store, logger, metrics, health, cluster, backups: { open: async () => Readable.from([]) }, ...extra });
+  const authenticator = await Authenticator.open({ config, logger, clusterKeys: () => [Buffer.from('the key of the cluster')] });
+  const tenants = { assertSupported: () => undefined, count: async () => 0, erase: async () => ({ complete: true, contexts: 0 }) };
+  const app = await buildApp({ authenticator, tenants, config, store, listing: store, search: { page: (query) => store.search(query) }, exports: store, logger, metrics, health, cluster, backups: { open: async () => Readable.from([]) }, ...extra });
+  app.server.once('close', () => authenticator.close());
   return { app, store, logger, metrics, health, config };
 }
 

@@ -208,7 +208,7 @@ test('metadata filters and searches that cannot be answered are refused with the
 
 test('a search arrives with its words, filters and page', async () => {
   assert.equal((await started.app.inject('/v1/search?q=bike%20%22new%20brakes%22&metadata.user_id=u-1&limit=7&cursor=abc')).statusCode, 200);
-  assert.deepEqual(started.store.calls.at(-1), { verb: 'search', query: { text: 'bike "new brakes"', metadata: [['user_id', 'u-1']], limit: 7, cursor: 'abc' } });
+  assert.deepEqual(started.store.calls.at(-1), { verb: 'search', query: { text: 'bike "new brakes"', prefix: '', metadata: [['user_id', 'u-1']], limit: 7, cursor: 'abc' } });
 });
 
 test('queries arrive typed, with defaults, and limit clamped', async () => {

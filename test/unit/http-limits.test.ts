@@ -66,7 +66,7 @@ test('without configured origins no answer carries a CORS header', async (t) => 
   assert.deepEqual([preflight.statusCode, preflight.json().error], [404, 'not_found']);
 });
 
-test('pages of a configured origin may read, and only read; preflights need no key', async (t) => {
+test('pages of a configured origin may read; preflights need no key', async (t) => {
   const { app, store } = await startApp({ FASTPACA_CORS_ORIGINS: 'https://a.example,https://b.example', FASTPACA_API_KEY: ONE });
   t.after(() => app.close());
   const preflight = async (origin: string, method: string) =>
@@ -75,10 +75,13 @@ test('pages of a configured origin may read, and only read; preflights need no k
     const answer = await preflight('https://b.example', method);
     assert.deepEqual([answer.statusCode, answer.body], [204, '']);
     assert.equal(answer.headers['access-control-allow-origin'], 'https://b.example');
-    assert.equal(answer.headers['access-control-allow-methods'], 'GET, HEAD, OPTIONS');
-    assert.match(String(answer.headers['access-control-allow-headers']), /Authorization/);
+    // The header may hold a token, with which a page may write.
+    assert.equal(answer.headers['access-control-allow-methods'], 'GET, HEAD, OPTIONS, POST, PUT, PATCH, DELETE');
+    assert.match(String(answer.headers['access-control-allow-headers']), /authorization/i);
     assert.match(String(answer.headers['vary']), /origin/i);
   }
+  const plain = await app.inject({ method: 'OPTIONS', url: '/v1/contexts/c', headers: { origin: 'https://b.example', 'access-control-request-method': 'PUT' } });
+  assert.equal(plain.headers['access-control-allow-methods'], 'GET, HEAD, OPTIONS');
   assert.equal((await preflight('https://evil.example', 'GET')).headers['access-control-allow-origin'], undefined);
   const read = await app.inject({ url: '/v1/contexts/c', headers: { origin: 'https://a.example', ...bearer(ONE) } });
   assert.deepEqual([read.statusCode, read.headers['access-control-allow-origin']], [200, 'https://a.example']);

@@ -45,8 +45,8 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
   const ids = operations.map(({ operation }) => operation.operationId);
   assert.equal(new Set(ids).size, ids.length);
   assert.deepEqual([...ids].sort(), [
-    'addToDraft', 'appendMessages', 'backupGroup', 'claimCompaction', 'compact', 'createConversation', 'createItems', 'deleteContext',
-    'deleteConversation', 'deleteDraft', 'deleteItem', 'drainNode', 'findMessages', 'finishDraft', 'forkContext', 'getAttachment', 'getCluster',
+    'addToDraft', 'appendMessages', 'backupGroup', 'claimCompaction', 'compact', 'createConversation', 'createItems', 'createToken', 'deleteContext',
+    'deleteConversation', 'deleteDraft', 'deleteItem', 'drainNode', 'eraseTenant', 'findMessages', 'finishDraft', 'forkContext', 'getAccess', 'getAttachment', 'getCluster',
     'getClusterHistory', 'getContext', 'getConversation', 'getItem', 'getMessage', 'getMessageById', 'getMessages', 'getTail', 'getWindow', 'listCompactions',
     'listContexts', 'listCosts', 'listDrafts', 'listItems', 'live', 'metrics', 'openDraft', 'patchMetadata', 'ping', 'putContext', 'ready',
     'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'rewindMessages',

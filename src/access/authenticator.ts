@@ -1,0 +1,227 @@
+/**
+ * Finds the grant of a credential, and ends long calls whose grant has ended. A known credential
+ * costs one hash and one lookup. Only a new JWT or token is verified, off the event loop.
+ */
+import { FairQueue } from '../ingest/index.ts';
+import { LruCache } from '../replication/index.ts';
+import { isOpen, type Config } from '../config.ts';
+import { ApiError, StartError } from '../errors.ts';
+import type { Logger } from '../log.ts';
+import { covers, OPEN, type Grant, type Key } from './grant.ts';
+import { looksLikeJwt, parseKeySet, verifyJwt, type KeySet } from './jwt.ts';
+import { apiKey, digestOf, parseKeys } from './keys.ts';
+import { Source } from './sources.ts';
+import { isToken, signToken, verifyToken, type TokenRequest } from './tokens.ts';
+
+/** Interval at which files are examined, and the grants of long calls. */
+const TICK_MS = 1000;
+/** A key set at a URL is fetched at this interval, and for an unknown key after the shorter one. */
+const FETCH_INTERVAL_MS = 60_000;
+const FETCH_PAUSE_MS = 1000;
+/** Characters of the verified credentials that are cached. */
+const VERIFIED_SIZE_MAX = 16 * 1024 * 1024;
+
+interface AuthenticatorOptions {
+  readonly config: Pick<Config, 'apiKeys' | 'keysFile' | 'jwt'>;
+  readonly logger: Pick<Logger, 'info' | 'error'>;
+  /** Keys that all nodes share, the preferred one first; none before the cluster is founded. */
+  readonly clusterKeys: () => readonly Uint8Array[];
+}
+
+interface Watch {
+  readonly credential: string;
+  readonly grant: Grant;
+  readonly end: () => void;
+  /** The revision at which the credential was last found valid, and its expiry then. */
+  revision: number;
+  expiresAt: number;
+}
+
+export class Authenticator {
+  readonly #options: AuthenticatorOptions;
+  readonly #keysFile: Source<Key[]> | null;
+  readonly #keySet: Source<KeySet> | null;
+  readonly #verified = new LruCache<[Grant, number]>(VERIFIED_SIZE_MAX, ([, size]) => size);
+  readonly #watches = new Set<Watch>();
+  /** Verifications share the threads of the storage. */
+  readonly #verifications = new FairQueue({
+    what: 'checks of new tokens',
+    running: 2,
+    runningPerClient: 1,
+    waiting: 4096,
+    waitingPerClient: 1024,
+  });
+  #byDigest = new Map<string, Key>();
+  #byName = new Map<string, Key[]>();
+  /** Rises when a key changes. */
+  #revision = 0;
+  #fetch = { endedMs: -Infinity, done: Promise.resolve() };
+  #timer: NodeJS.Timeout | undefined;
+
+  private constructor(options: AuthenticatorOptions) {
+    const { keysFile, jwt } = options.config;
+    this.#options = options;
+    this.#keysFile =
+      keysFile === null ? null : new Source('FASTPACA_KEYS_FILE', keysFile, parseKeys);
+    this.#keySet =
+      jwt?.jwks == null ? null : new Source('FASTPACA_JWT_JWKS', jwt.jwks, parseKeySet);
+  }
+
+  /** Throws StartError for a file that cannot be used. An issuer that is down stops no node. */
+  static async open(options: AuthenticatorOptions): Promise<Authenticator> {
+    const authenticator = new Authenticator(options);
+    for (const file of authenticator.#files()) {
+      await file.refresh();
+      if (file.problem !== null) throw new StartError(`${file.problem}.`);
+    }
+    authenticator.#index();
+    authenticator.#schedule();
+    return authenticator;
+  }
+
+  close(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+  }
+
+  /** Whether the last read of the keys file or key set failed. */
+  get isStale(): boolean {
+    return this.#keysFile?.problem != null || this.#keySet?.problem != null;
+  }
+
+  /** Whether the credential is of a kind that pages may hold. It need not be valid. */
+  isForPages(credential: string): boolean {
+    return isToken(credential) || (this.#options.config.jwt !== null && looksLikeJwt(credential));
+  }
+
+  /** The grant, which may have expired. `credential` '': none. Throws or rejects with ApiError. */
+  identify(credential: string, address: () => string): Grant | Promise<Grant> {
+    const known = this.#known(credential);
+    return known ?? this.#verifyFetching(credential, address);
+  }
+
+  /** `grant`: of the caller, in the tenant that it acts in. Rejects with ApiError. */
+  async issue(grant: Grant, request: TokenRequest): ReturnType<typeof signToken> {
+    if (!('sha256' in grant)) throw new ApiError('forbidden', 'Only a key can ask for tokens.');
+    return signToken(request, grant as Key, this.#clusterKeys()[0]);
+  }
+
+  /** Calls `end` once the credential no longer has the grant. Returns a function that stops it. */
+  watch(credential: string, grant: Grant, end: () => void): () => void {
+    const watch = { credential, grant, end, revision: -1, expiresAt: grant.expiresAt };
+    this.#watches.add(watch);
+    return () => void this.#watches.delete(watch);
+  }
+
+  /** null: it must be verified. Throws ApiError unauthorized. */
+  #known(credential: string): Grant | null {
+    if (isOpen(this.#options.config) && !isToken(credential)) return OPEN;
+    // The time of a lookup by digest tells nothing about any key.
+    const digest = digestOf(credential);
+    const grant = this.#byDigest.get(digest) ?? this.#verified.get(digest)?.[0];
+    if (grant !== undefined) return grant;
+    if (this.isForPages(credential)) return null;
+    throw new ApiError(
+      'unauthorized',
+      'Send one of the configured keys as Authorization: Bearer KEY.',
+    );
+  }
+
+  async #verifyFetching(credential: string, address: () => string): Promise<Grant> {
+    const verify = () => this.#verifications.run(address, () => this.#verify(credential));
+    const grant = (await verify()) ?? (await this.#fetchKeySet(FETCH_PAUSE_MS).then(verify));
+    if (grant !== null) return grant;
+    if (this.#keySet?.isRemote === true && this.#keySet.problem !== null) {
+      throw new ApiError('issuer_unavailable', "The issuer's keys could not be fetched. Retry.");
+    }
+    throw new ApiError('unauthorized', 'The JWT is not valid: the key set lacks its key.');
+  }
+
+  /** null: the key set lacks the key. Rejects with ApiError. */
+  async #verify(credential: string): Promise<Grant | null> {
+    const revision = this.#revision;
+    const grant = this.#known(credential) ?? (await this.#verifySignature(credential));
+    if (revision !== this.#revision) return this.#verify(credential);
+    if (grant !== null && grant.via !== 'key') {
+      this.#verified.keep(digestOf(credential), [grant, credential.length]);
+    }
+    return grant;
+  }
+
+  async #verifySignature(credential: string): Promise<Grant | null> {
+    const { jwt } = this.#options.config;
+    if (jwt === null || isToken(credential)) {
+      return verifyToken(credential, (name) => this.#byName.get(name) ?? [], this.#clusterKeys());
+    }
+    const keySet = this.#keySet === null ? null : (this.#keySet.value ?? parseKeySet({ keys: [] }));
+    return verifyJwt(credential, { ...jwt, keySet });
+  }
+
+  #clusterKeys(): readonly [Uint8Array, ...Uint8Array[]] {
+    const [first, ...others] = this.#options.clusterKeys();
+    if (first !== undefined) return [first, ...others];
+    throw new ApiError(
+      'raft_unavailable',
+      'Tokens need the key of the cluster. Retry once this node has joined, or set FASTPACA_CLUSTER_SECRET.',
+    );
+  }
+
+  #files(): Source<unknown>[] {
+    return [this.#keysFile ?? [], this.#keySet ?? []].flat().filter(({ isRemote }) => !isRemote);
+  }
+
+  #index(): void {
+    const { config } = this.#options;
+    // The file comes last, so that it can narrow a key of FASTPACA_API_KEY.
+    const keys = [...config.apiKeys.map(apiKey), ...(this.#keysFile?.value ?? [])];
+    this.#byDigest = new Map(keys.map((key) => [key.sha256, key]));
+    this.#byName = Map.groupBy(
+      isOpen(config) ? [OPEN] : this.#byDigest.values(),
+      (key) => key.name,
+    );
+    this.#verified.clear();
+    this.#revision++;
+  }
+
+  async #refresh(source: Source<unknown>): Promise<void> {
+    const { logger } = this.#options;
+    const { problem, label } = source;
+    if (await source.refresh()) {
+      this.#index();
+      logger.info({ type: 'keys_loaded', source: label }, 'keys loaded');
+    } else if (source.problem !== null && source.problem !== problem) {
+      const fields = { type: 'keys_refused', reason: source.problem };
+      logger.error(fields, 'keys not loaded; the former ones stay in force');
+    }
+  }
+
+  /** Joins the last fetch if that is running, or ended within `pauseMs`. */
+  #fetchKeySet(pauseMs: number): Promise<void> {
+    const keySet = this.#keySet;
+    if (keySet?.isRemote === true && performance.now() - this.#fetch.endedMs >= pauseMs) {
+      const fetch = { endedMs: Infinity, done: this.#refresh(keySet) };
+      this.#fetch = fetch;
+      void fetch.done.then(() => (fetch.endedMs = performance.now()));
+    }
+    return this.#fetch.done;
+  }
+
+  #schedule(): void {
+    const tick = async (): Promise<void> => {
+      void this.#fetchKeySet(FETCH_INTERVAL_MS);
+      for (const file of this.#files()) await this.#refresh(file);
+      for (const watch of this.#watches) {
+        if (watch.revision !== this.#revision) await this.#renew(watch);
+        if (Date.now() >= watch.expiresAt && this.#watches.delete(watch)) watch.end();
+      }
+      this.#timer?.refresh();
+    };
+    this.#timer = setTimeout(() => void tick(), TICK_MS).unref();
+  }
+
+  async #renew(watch: Watch): Promise<void> {
+    watch.revision = this.#revision;
+    const grant = await this.#verify(watch.credential).catch(() => null);
+    watch.expiresAt = grant !== null && covers(grant, watch.grant) ? grant.expiresAt : 0;
+  }
+}

@@ -1,0 +1,84 @@
+/** Grants: the holder of a credential, its rights, and the contexts that they apply to. */
+import { CONTEXT_ID_BYTES_MAX } from '../constants.ts';
+
+/** None includes another. */
+export const RIGHTS = ['read', 'write', 'admin'] as const;
+export type Right = (typeof RIGHTS)[number];
+
+export interface Grant {
+  /** `open`: the node asks for no credential. `none`: the credential is missing or invalid. */
+  readonly via: 'key' | 'jwt' | 'token' | 'open' | 'none';
+  /** Name of the key, or subject of the JWT or token; '' if there is none. */
+  readonly name: string;
+  /** Name of the key that asked for the token. */
+  readonly issuer?: string;
+  /** '': none. */
+  readonly tenant: string;
+  /** Ids, and prefixes that end in `*`. */
+  readonly contexts: readonly string[];
+  readonly rights: readonly Right[];
+  /** Milliseconds since the epoch; infinite if it does not expire. */
+  readonly expiresAt: number;
+  /** Name in queues and rate limits, without a tenant; '': the network address. */
+  readonly client: string;
+}
+
+export interface Key extends Grant {
+  /** Of the secret, in lower-case hex. */
+  readonly sha256: string;
+}
+
+export const ALL_CONTEXTS: readonly string[] = ['*'];
+export const ALL_RIGHTS = {
+  tenant: '',
+  contexts: ALL_CONTEXTS,
+  rights: RIGHTS,
+  expiresAt: Infinity,
+} as const;
+export const OPEN: Key = { ...ALL_RIGHTS, via: 'open', name: '', client: '', sha256: '' };
+export const NOBODY: Grant = { ...ALL_RIGHTS, via: 'none', name: '', client: '', rights: [] };
+
+const PATTERN = { type: 'string', minLength: 1, maxLength: CONTEXT_ID_BYTES_MAX } as const;
+export const CONTEXTS = {
+  type: 'array',
+  minItems: 1,
+  maxItems: 100,
+  items: PATTERN,
+  description: 'Context ids, and prefixes that end in *.',
+} as const;
+
+export function coversContext({ contexts }: Grant, id: string): boolean {
+  return contexts.some((own) => (own.endsWith('*') ? id.startsWith(own.slice(0, -1)) : own === id));
+}
+
+/** Whether the grant has every context of an id, or of a prefix that ends in `*`. */
+export function coversPattern(grant: Grant, pattern: string): boolean {
+  if (!pattern.endsWith('*')) return coversContext(grant, pattern);
+  const prefix = pattern.slice(0, -1);
+  return grant.contexts.some((own) => own.endsWith('*') && prefix.startsWith(own.slice(0, -1)));
+}
+
+/** An operator runs the cluster, and may act in any tenant. */
+export function isOperator(grant: Grant): boolean {
+  return grant.tenant === '' && grant.rights.includes('admin') && coversPattern(grant, '*');
+}
+
+/** The grant within a tenant; null if it may not act there. */
+export function inTenant<G extends Grant>(grant: G, tenant: string): G | null {
+  if (grant.tenant === tenant) return grant;
+  return isOperator(grant) ? { ...grant, tenant } : null;
+}
+
+/** Whether `outer` allows all that `inner` does. */
+export function covers(outer: Grant, inner: Grant): boolean {
+  return (
+    inTenant(outer, inner.tenant) !== null &&
+    inner.rights.every((right) => outer.rights.includes(right)) &&
+    inner.contexts.every((pattern) => coversPattern(outer, pattern))
+  );
+}
+
+/** A single pattern may stand without its list. */
+export function asList(value: unknown): unknown {
+  return typeof value === 'string' ? [value] : value;
+}

@@ -1,0 +1,48 @@
+/**
+ * Stored ids. A context of a tenant is stored as U+001F, the tenant, U+001F and its id; one without
+ * a tenant under its id alone. Clients' ids have no control characters, so no id can name a context
+ * of another tenant, and each tenant is one range of keys, before all contexts without a tenant.
+ */
+
+const MARK = '\x1f';
+
+/** The command format that contexts of tenants need. */
+export const TENANT_FORMAT = 4;
+export const TENANT_LENGTH_MAX = 64;
+const TENANT_NAME = new RegExp(`^[A-Za-z0-9][\\w.:@-]{0,${TENANT_LENGTH_MAX - 1}}$`);
+/** The names that `isTenantName` accepts, to follow "must be" in a message. */
+export const TENANT_NAMES = `1 to ${TENANT_LENGTH_MAX} letters, digits or "._:@-", starting with a letter or digit`;
+
+export function isTenantName(name: string): boolean {
+  return TENANT_NAME.test(name);
+}
+
+/** Also for prefixes of ids, and for metadata terms. `tenant` '': none. */
+export function storedId(tenant: string, id: string): string {
+  return tenant === '' ? id : `${MARK}${tenant}${MARK}${id}`;
+}
+
+/** '': none. */
+export function tenantOf(stored: string): string {
+  return stored.startsWith(MARK) ? stored.slice(1, stored.indexOf(MARK, 1)) : '';
+}
+
+/** The id as clients know it. */
+export function plainId(stored: string): string {
+  return stored.startsWith(MARK) ? stored.slice(stored.indexOf(MARK, 1) + 1) : stored;
+}
+
+/** The id as JSON text, for answers and their error messages. */
+export function quotedId(stored: string): string {
+  return JSON.stringify(plainId(stored));
+}
+
+/** As `startsWith`, but the empty prefix covers only the contexts without a tenant. */
+export function hasPrefix(stored: string, prefix: string): boolean {
+  return prefix === '' ? !stored.startsWith(MARK) : stored.startsWith(prefix);
+}
+
+/** The metadata term that all contexts of a tenant have. */
+export function tenantTerm(tenant: string): string {
+  return storedId(tenant, '');
+}

@@ -1,0 +1,140 @@
+/**
+ * Hooks that find the caller of a request under /v1 and check its rights. After them
+ * `request.params.id` is the stored id, with the caller's tenant, so no handler can leave it.
+ */
+import type { Duplex } from 'node:stream';
+import { normalizeIP } from '@fastify/rate-limit';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { inTenant, NOBODY, type Authenticator, type Grant } from '../access/index.ts';
+import { isTenantName, storedId, TENANT_NAMES } from '../contexts/index.ts';
+import { invalid } from '../ingest/index.ts';
+import type { TenantApi } from '../service/index.ts';
+import { checkContextId } from '../constants.ts';
+import { ApiError } from '../errors.ts';
+import { bearerOf, checking } from './access.ts';
+import { assertContext, assertMayCall, describeCall, forbidden, lastingOf } from './calls.ts';
+import type { Call } from './calls.ts';
+
+declare module 'fastify' {
+  interface FastifyRequest {
+    call: Call;
+    /** In the tenant that the request acts in. */
+    grant: Grant;
+    /** Why the request fails: first a fault of its credential, then the error that is sent. */
+    failure: Error | null;
+    /** Facts that a handler adds to the audit line. */
+    audited: object | null;
+  }
+  interface FastifyContextConfig {
+    call?: Call;
+  }
+}
+
+interface CallerDeps {
+  readonly authenticator: Authenticator;
+  readonly tenants: Pick<TenantApi, 'assertSupported'>;
+  /** Guards a node that asks for no credential. Throws ApiError. */
+  readonly checkPage: (request: FastifyRequest) => void;
+  /** Closes the stream on a socket; false if there is none. */
+  readonly endStream: (socket: Duplex) => boolean;
+}
+
+/** Name of the caller in queues and rate limits. All callers of a tenant are one client. */
+export function clientOf(request: Pick<FastifyRequest, 'grant' | 'failure' | 'ip'>): string {
+  const { tenant, client } = request.grant;
+  // An expired credential must not use up the share of its tenant.
+  if (request.failure !== null) return normalizeIP(request.ip);
+  return tenant === '' ? client || normalizeIP(request.ip) : `tenant ${tenant}`;
+}
+
+/** '' if there is none. */
+export function credentialOf(request: FastifyRequest): string {
+  return bearerOf(request) || queryTokenOf(request);
+}
+
+function queryTokenOf({ query }: FastifyRequest): string {
+  const token = (query as { readonly access_token?: unknown } | undefined)?.access_token;
+  return typeof token === 'string' ? token : '';
+}
+
+/** Sets `request.grant`. It refuses nothing yet, so that a rate limit can count guesses. */
+export function identifyCallers(api: FastifyInstance, { authenticator }: CallerDeps): void {
+  for (const field of ['call', 'grant', 'failure', 'audited']) api.decorateRequest(field, null);
+  api.addHook('onRoute', (route) => {
+    route.config = { ...route.config, call: describeCall(route) };
+  });
+  api.addHook('onRequest', (request, _reply, done) => {
+    request.call = request.routeOptions.config.call as Call;
+    request.grant = NOBODY;
+    const refuse = (error: unknown): void => void (request.failure = error as Error);
+    try {
+      const found = authenticator.identify(credentialOf(request), () => normalizeIP(request.ip));
+      if (found instanceof Promise) {
+        const accepted = found.then((grant) => accept(request, grant));
+        return void accepted.catch(refuse).then(() => done());
+      }
+      accept(request, found);
+    } catch (error) {
+      refuse(error);
+    }
+    done();
+  });
+}
+
+/** Throws ApiError. */
+function accept(request: FastifyRequest, grant: Grant): void {
+  request.grant = grant;
+  if (grant.expiresAt !== Infinity && Date.now() >= grant.expiresAt) {
+    const at = new Date(Math.max(0, grant.expiresAt)).toISOString();
+    const kind = grant.via === 'key' ? 'key' : 'token';
+    throw new ApiError('unauthorized', `This ${kind} expired at ${at}. Get a new one.`);
+  }
+  const isInQuery = grant.via !== 'open' && request.headers.authorization === undefined;
+  if (isInQuery && (grant.via === 'key' || request.call.takesQueryToken !== true)) {
+    throw new ApiError(
+      'unauthorized',
+      'URLs end up in logs, so access_token is only for tokens, on streams and attachments. Send Authorization: Bearer.',
+    );
+  }
+  const tenant = request.headers['fastpaca-tenant'];
+  if (tenant !== undefined) request.grant = actingIn(grant, String(tenant), 'Fastpaca-Tenant');
+}
+
+/** Throws ApiError invalid_request, forbidden. */
+export function actingIn(grant: Grant, tenant: string, path: string): Grant {
+  if (!isTenantName(tenant)) throw invalid(path, `${path} must be ${TENANT_NAMES}.`);
+  const acting = inTenant(grant, tenant);
+  if (acting === null) throw forbidden(grant, `cannot act in the tenant "${tenant}"`);
+  return acting;
+}
+
+/** Refuses what the caller may not do. */
+export function authorizeCallers(api: FastifyInstance, deps: CallerDeps): void {
+  const authorize = (request: FastifyRequest, reply: FastifyReply): void => {
+    const { grant, call, failure } = request;
+    if (grant.via === 'open') deps.checkPage(request);
+    if (failure !== null) throw failure;
+    assertMayCall(grant, call);
+    if (grant.tenant !== '') deps.tenants.assertSupported();
+    if (call.on === 'context') {
+      const params = request.params as { id: string };
+      assertContext(grant, checkContextId(params.id));
+      params.id = storedId(grant.tenant, params.id);
+    }
+    if (grant.via === 'open' || lastingOf(request) === undefined) return;
+    const { socket } = request.raw;
+    const end = (): void => void (deps.endStream(socket) || socket.destroy());
+    onceEnded(reply, deps.authenticator.watch(credentialOf(request), grant, end));
+  };
+  api.addHook('onRequest', checking(authorize));
+}
+
+/** Calls `ended` once the answer is sent or abandoned, or its WebSocket has closed. */
+export function onceEnded({ raw }: FastifyReply, ended: () => void): void {
+  const { socket } = raw.req;
+  if (raw.closed || socket.destroyed) return ended();
+  raw.once('close', () => {
+    if (raw.statusCode === 101 && !socket.destroyed) socket.once('close', ended);
+    else ended();
+  });
+}
