@@ -1,7 +1,7 @@
 /** Values of FASTPACA_TENANT_LIMITS and FASTPACA_AUDIT. Each parser returns null for an invalid one. */
 import { join } from 'node:path';
 
-const LIMIT_NAMES = ['requests', 'bytes', 'contexts', 'streams'] as const;
+const LIMIT_NAMES = ['requests', 'bytes', 'contexts', 'streams', 'share'] as const;
 const EVERY_TENANT = '*';
 
 /** An absent one does not apply. */

@@ -8,7 +8,7 @@ import { Storage, type StorageOptions } from './storage/index.ts';
 import { IdentityError, LINK_PATH, NodeTls, PEER_PATH, TlsError, openIdentity, ownAddress, type NodeIdentity } from './transport/index.ts';
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, openStore, stopServing } from './cluster/index.ts';
-import { AuditLog, Authenticator } from './access/index.ts';
+import { AuditLog, Authenticator, Shares } from './access/index.ts';
 import { ContextService, Listing, LongReads, MessageExporter, RecentContexts, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
 import { CompactionWebhook, Erasure, Expiry, openNodeArchive } from './jobs/index.ts';
@@ -195,7 +195,9 @@ function buildServices({ config, logger, metrics, storage, identity }: Base, clu
   const listing = new Listing({ rows: storage, recent, router, network, timeoutMs });
   const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), timeoutMs });
   const search = new Search(archive?.search ?? null);
+  const shares = new Shares(config.tenantLimits);
   const streams = new StreamServer({
+    shares,
     rows: (context) => machine.rowsOf(context),
     hosts: (group) => router.hosts(group),
     isLed: (group) => (host.status(group)?.leader ?? 0) !== 0,
@@ -254,16 +256,17 @@ function buildServices({ config, logger, metrics, storage, identity }: Base, clu
     // Nothing is applied here any more, and clients would not notice.
     halted: () => streams.disconnect('the disk of this node is full'),
   });
-  return { connections, ingest, longReads, archive, store, listing, tenants, search, streams, backups, webhook, erasure, expiry };
+  return { connections, ingest, longReads, archive, store, listing, tenants, shares, search, streams, backups, webhook, erasure, expiry };
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */
 async function serve({ config, logger, metrics, tls, traces, identity }: Base, cluster: ClusterNode, services: Services): Promise<FastifyInstance> {
-  const { store, listing, tenants, search, streams, backups, connections, authenticator, audit } = services;
+  const { store, listing, tenants, shares, search, streams, backups, connections, authenticator, audit } = services;
   const app = await buildApp({
     store,
     listing,
     tenants,
+    shares,
     search,
     exports: new MessageExporter((id, query, consistency) => store.slice(id, query, consistency), store.attachments),
     backups,

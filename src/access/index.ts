@@ -1,10 +1,11 @@
 /**
- * Credentials and rights: keys, JWTs, tokens of the cluster, and the audit trail. Knows neither
- * HTTP nor storage.
+ * Credentials and rights: keys, JWTs, tokens of the cluster, shares of tenants, and the audit
+ * trail. Knows neither HTTP nor storage.
  */
 export { AuditLog } from './audit.ts';
 export type { AuditLine } from './audit.ts';
 export { Authenticator } from './authenticator.ts';
 export { coversContext, coversPattern, inTenant, isOperator, NOBODY, RIGHTS } from './grant.ts';
 export type { Grant, Right } from './grant.ts';
+export { Shares } from './shares.ts';
 export { TOKEN_BODY } from './tokens.ts';

@@ -25,7 +25,10 @@ const ACCESS = closed({
   rights: listOf({ type: 'string', enum: RIGHTS }),
   operator: { type: 'boolean', description: 'May see and run the cluster, and act in any tenant.' },
   expires_at: { ...instant, type: ['string', 'null'] },
-  limits: closed({ requests: count, bytes: count, contexts: count, streams: count }, []),
+  limits: closed(
+    { requests: count, bytes: count, contexts: count, streams: count, share: count },
+    [],
+  ),
 });
 
 export function mountAccessRoutes(api: Api, deps: ApiRouteDeps): void {

@@ -31,6 +31,7 @@ import { compileValidator, Sender, toJson, type ApiRouteDeps, type RouteDeps, ty
 import { mountClusterRoutes, mountNodeRoutes } from './operator-routes.ts';
 import { COMPONENTS } from './schemas.ts';
 import { limitTenants } from './tenant-limits.ts';
+import { shareTime } from './tenant-shares.ts';
 import { mountWindowRoutes } from './window-routes.ts';
 
 export interface AppDeps extends RouteDeps {
@@ -116,6 +117,7 @@ async function mountApi(api: FastifyInstance, deps: AppDeps): Promise<void> {
   authorizeCallers(api, callers);
   // No tenant can take all streams.
   limitTenants(api, { ...deps, streamsMax: Math.ceil((streams?.max ?? 0) / 2) });
+  shareTime(api, deps.shares, config.requestTimeoutMs);
   // After keys are checked: names of nodes are not public.
   if (deps.leaders !== undefined) nameLeaders(api, deps.leaders);
   const limits = { bodyBytesMax: config.bodyBytesMax, waitMs: config.requestTimeoutMs, clientOf };

@@ -7,7 +7,6 @@ import { coversContext, coversPattern, isOperator } from '../access/index.ts';
 import type { Grant, Right } from '../access/index.ts';
 import { shorten } from '../ingest/index.ts';
 import { ApiError } from '../errors.ts';
-import { acceptsLines } from './line-exports.ts';
 
 export interface Call {
   /** Its operation id. */
@@ -58,6 +57,15 @@ export function describeCall({ method, url, schema }: RouteOptions): Call {
 
 export function isReading(method: string): boolean {
   return method === 'GET' || method === 'HEAD';
+}
+
+/** True if the client accepts lines and not plain JSON. */
+export function acceptsLines(accept: string | undefined): boolean {
+  const types = (accept ?? '')
+    .toLowerCase()
+    .split(',')
+    .map((type) => type.split(';', 1)[0]?.trim());
+  return types.includes('application/x-ndjson') && !types.includes('application/json');
 }
 
 export function lastingOf({ call, headers }: FastifyRequest): Call['lasting'] {

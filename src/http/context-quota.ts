@@ -22,7 +22,7 @@ interface QuotaOptions {
 export class ContextQuota {
   readonly #options: QuotaOptions;
   /** Admitted creations that have not ended, by context; a count may miss them. */
-  readonly #pending = new Set<string | symbol>();
+  readonly #pending = new Map<string | symbol, Promise<void>>();
   #share = 0;
   #shareEndsMs = 0;
   #counting: Promise<boolean> | null = null;
@@ -42,16 +42,18 @@ export class ContextQuota {
     while (!this.#pending.has(name)) {
       if (this.#share > 0 && performance.now() < this.#shareEndsMs) {
         this.#share--;
-        this.#pending.add(name);
-        return () => void this.#pending.delete(name);
+        const { promise, resolve } = Promise.withResolvers<void>();
+        this.#pending.set(name, promise);
+        return () => {
+          this.#pending.delete(name);
+          resolve();
+        };
       }
       this.#counting ??= this.#count().finally(() => (this.#counting = null));
       if (await this.#counting) continue;
       if (id !== null && (await this.#exists(id, 'linearizable'))) return free;
       const message = `This tenant has ${this.#options.max} contexts, its limit. Purge some first.`;
-      // A pending creation may fail, or have been counted twice.
-      const seconds = this.#pending.size > 0 ? 1 : RETRY_SECONDS;
-      throw new ApiError('rate_limited', message, { limit: 'contexts' }, seconds);
+      throw new ApiError('rate_limited', message, { limit: 'contexts' }, RETRY_SECONDS);
     }
     return free;
   }
@@ -60,8 +62,10 @@ export class ContextQuota {
   async #count(): Promise<boolean> {
     const { tenants, tenant, max } = this.#options;
     this.#share = 0;
-    const pending = this.#pending.size;
-    const room = max - pending - (await tenants.count(tenant));
+    const pending = [...this.#pending.values()];
+    const room = max - pending.length - (await tenants.count(tenant));
+    // A pending creation may fail, or have been counted twice.
+    if (room <= 0 && pending.length > 0) return Promise.all(pending).then(() => this.#count());
     this.#share = Math.ceil(room / SHARES);
     this.#shareEndsMs = performance.now() + SHARE_MS;
     return room > 0;

@@ -48,7 +48,8 @@ export async function allowOrigins(
     const { method, headers, routeOptions } = request;
     // A preflight names the header, but does not carry its value.
     if (method === 'OPTIONS') {
-      return /\bauthorization\b/i.test(headers['access-control-request-headers'] ?? '');
+      const names = headers['access-control-request-headers'] ?? '';
+      return /\bauthorization\b/i.test(names) || authenticator.isForPages(credentialOf(request));
     }
     // Other routes ignore tokens, so a forged one must not open them.
     return (

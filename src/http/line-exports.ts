@@ -8,6 +8,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { FairQueue } from '../ingest/index.ts';
 import type { Consistency, ExportQuery, MessageExport } from '../service/index.ts';
 import type { ApiRouteDeps } from './operation.ts';
+import { inTurn } from './tenant-shares.ts';
 
 const LINES_TYPE = 'application/x-ndjson';
 /** Running exports. Each holds a slice of some 256 KiB. None waits, because their duration depends on clients. */
@@ -17,12 +18,6 @@ export const EXPORTS_PER_CLIENT_MAX = 4;
 const STALLED_MS = 60_000;
 /** Exports that are still running this long after a stop began are cut off; clients resume at another node. */
 const CLOSING_GRACE_MS = 2_000;
-
-/** True if the client accepts lines and not plain JSON. */
-export function acceptsLines(accept: string | undefined): boolean {
-  const types = (accept ?? '').toLowerCase().split(',').map((type) => type.split(';', 1)[0]?.trim());
-  return types.includes(LINES_TYPE) && !types.includes('application/json');
-}
 
 export class LineExports {
   private readonly deps: ApiRouteDeps;
@@ -61,7 +56,7 @@ export class LineExports {
       leave();
       return reply.send(Buffer.alloc(0));
     }
-    const body = Readable.from(slices, { objectMode: false });
+    const body = Readable.from(inTurn(slices, this.deps.shares, request.grant.tenant), { objectMode: false });
     this.open.add(body);
     body.once('close', () => {
       this.open.delete(body);

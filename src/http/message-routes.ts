@@ -1,6 +1,7 @@
 /** Calls for the message log: append, read, replace, remove, rewind. */
 import { closed, ID_BYTES_MAX, invalid, MESSAGES_MAX, PUT_BODY, type MessageName } from '../ingest/index.ts';
-import { acceptsLines, LineExports } from './line-exports.ts';
+import { acceptsLines } from './calls.ts';
+import { LineExports } from './line-exports.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from './operation.ts';
 import { CONSISTENCY, CONTEXT, count, EXAMPLE_MESSAGE, ATTACHMENTS, FRESHNESS, freshnessOf, LIMIT, listOf, pageSize, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 import { sendWritten, WINDOW_ANSWER, WINDOW_FIELD } from './write-answers.ts';

@@ -5,7 +5,7 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest, FastifySchemaCompiler, FastifyTypeProvider, RawServerDefault } from 'fastify';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { Readable } from 'node:stream';
-import type { Authenticator } from '../access/index.ts';
+import type { Authenticator, Shares } from '../access/index.ts';
 import { closed, expected, invalid, matches, SETTINGS_BODY_BYTES_MAX, shorten, type JsonObject, type Schema, type ValueOf } from '../ingest/index.ts';
 import type { ExportApi, ListingApi, ReadAnswer, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
 import type { Config } from '../config.ts';
@@ -155,6 +155,7 @@ export interface RouteDeps {
   readonly exports: ExportApi;
   readonly tenants: TenantApi;
   readonly authenticator: Authenticator;
+  readonly shares: Shares;
   readonly cluster: ClusterApi;
   readonly backups: BackupApi;
   readonly health: HealthApi;

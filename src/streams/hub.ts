@@ -6,7 +6,8 @@
  * A follower whose connection has more than BUFFERED_BYTES_MAX unsent bytes goes back to filling, so its backlog stays in
  * storage. If more than BEHIND_BYTES_MAX of changes accumulate and BEHIND_MS_MAX pass, it is closed with 1013.
  */
-import { listDrafts, messageAt, type ContextEvent, type Rows } from '../contexts/index.ts';
+import type { Shares } from '../access/index.ts';
+import { listDrafts, messageAt, tenantOf, type ContextEvent, type Rows } from '../contexts/index.ts';
 import type { ColdReads } from '../../archiver/index.ts';
 import { DraftFeed } from './draft-feed.ts';
 import { Batch, compactionFrame, contextFrame, messageFrame, purgedFrame, removedFrame, replacedFrame, resetFrame, rewoundFrame, tombstonedFrame, type Frame } from './frames.ts';
@@ -38,6 +39,8 @@ export interface HubSource {
   /** Whether the server accepted a connection since the last call; more may be waiting. */
   readonly takeAccepted: () => boolean;
   readonly archive: ColdReads;
+  /** Paces the replays of tenants. */
+  readonly shares?: Pick<Shares, 'leave' | 'nextStep'>;
   /** Called if a context cannot be read; its streams are closed. */
   readonly readFailed: (context: string, error: unknown) => void;
 }
@@ -70,6 +73,8 @@ interface Stream {
   replay: LogReplay | null;
   /** It has followed before, so it is behind only because the client is slow. */
   wasCurrent: boolean;
+  /** Its replay waits for its tenant's turn. */
+  isPaused: boolean;
   behindSinceMs: number;
   behindBytes: number;
   /** Data that it waits for from the archive. */
@@ -183,7 +188,7 @@ export class StreamHub {
   private add({ context, group, sink }: Pick<Subscription, 'context' | 'group' | 'sink'>, fields: Pick<Stream, 'withMessages' | 'cursor' | 'state' | 'feeds'>): Stream {
     const topic = this.topics.get(context) ?? { context, group, streams: new Set(), pending: [], changedDrafts: new Set(), deliveries: 0 };
     this.topics.set(context, topic);
-    const stream: Stream = { topic, sink, ...fields, followsFrom: 0, replay: null, wasCurrent: false, behindSinceMs: 0, behindBytes: 0, miss: null };
+    const stream: Stream = { topic, sink, ...fields, followsFrom: 0, replay: null, wasCurrent: false, isPaused: false, behindSinceMs: 0, behindBytes: 0, miss: null };
     topic.streams.add(stream);
     this.streams.add(stream);
     const drained = (): void => {
@@ -213,9 +218,25 @@ export class StreamHub {
       const [stream] = this.fills;
       if (stream === undefined) break;
       this.fills.delete(stream);
-      this.readChunk(stream);
+      this.readPaced(stream);
     } while (performance.now() < until);
     if (this.fills.size > 0 || this.feeds.size > 0 || this.deliveries.length > 0 || this.changedTopics.size > 0) this.schedule();
+  }
+
+  private readPaced(stream: Stream): void {
+    const start = performance.now();
+    this.readChunk(stream);
+    const tenant = tenantOf(stream.topic.context);
+    this.source.shares?.leave(tenant, performance.now() - start);
+    // A stream that was current is closed if it stays behind.
+    const turn = stream.state === 'filling' && !stream.wasCurrent ? this.source.shares?.nextStep(tenant) : null;
+    if (turn == null) return;
+    this.fills.delete(stream);
+    stream.isPaused = true;
+    void turn.then(() => {
+      stream.isPaused = false;
+      this.fill(stream);
+    });
   }
 
   // ---- Following
@@ -334,6 +355,7 @@ export class StreamHub {
   // ---- Filling
 
   private fill(stream: Stream): void {
+    if (stream.isPaused) return;
     // A full connection calls this again once it has drained.
     if (stream.state !== 'filling' || stream.sink.bufferedBytes > BUFFERED_BYTES_MAX) return;
     this.fills.add(stream);
