@@ -1,0 +1,119 @@
+/** Every call under /v1, with a valid request and the rights that docs/security.md gives it. */
+import { hash } from 'node:crypto';
+import { said, type Ask } from './setup.ts';
+
+export interface Example {
+  /** Operation id. */
+  readonly name: string;
+  readonly method: string;
+  /** `{id}` stands for a context that `fill` has made. */
+  readonly path: string;
+  readonly body?: object | undefined;
+  /** With the rights; on one node, changes of the cluster are refused for other reasons. */
+  readonly status: number;
+  readonly needs: readonly ('read' | 'write' | 'admin' | 'operator' | 'key' | 'all contexts')[];
+}
+
+const FILE = Buffer.alloc(50_000, '%PDF-1.4 a file\0');
+const FILE_SHA = hash('sha256', FILE);
+const message = said('new');
+
+/** Makes a context with a message `msg_1`, a file and an open draft `d`. `text` is in all. */
+export async function fill(ask: Ask, id: string, text = 'hello'): Promise<void> {
+  const path = `/contexts/${encodeURIComponent(id)}`;
+  const file = { type: 'file', url: `data:application/pdf;base64,${FILE.toString('base64')}` };
+  const messages = [said(text, { id: 'msg_1' }), { role: 'user', parts: [file] }];
+  const create = { metadata: { user: 'u-1', text } };
+  const answers = [
+    await ask('POST', `${path}/messages`, { messages, create }),
+    await ask('POST', `${path}/drafts`, { id: 'd', metadata: { text }, ttl_seconds: 3600 }),
+  ];
+  for (const answer of answers) if (answer.status !== 201) throw new Error(answer.text);
+}
+
+type Row = [name: string, request: string, status: number, body?: object];
+
+const needing = (needs: Example['needs'], rows: readonly Row[]): Example[] =>
+  rows.map(([name, request, status, body]) => {
+    const [method = '', path = ''] = request.replace('~', '/contexts/{id}').split(' ');
+    return { name, method, path, body, status, needs };
+  });
+
+export const CALLS: readonly Example[] = [
+  ...needing([], [['getAccess', 'GET /access', 200]]),
+  ...needing(
+    ['read'],
+    [
+      ['listContexts', 'GET /contexts', 200],
+      ['searchMessages', 'GET /search?q=hello', 409],
+      ['getContext', 'GET ~', 200],
+      ['getMessages', 'GET ~/messages', 200],
+      ['getTail', 'GET ~/tail', 200],
+      ['findMessages', 'GET ~/find?q=e', 200],
+      ['getMessage', 'GET ~/messages/1', 200],
+      ['getMessageById', 'GET ~/messages/by-id/msg_1', 200],
+      ['getAttachment', `GET ~/attachments/${FILE_SHA}`, 200],
+      ['getWindow', 'GET ~/context', 200],
+      ['listCompactions', 'GET ~/compactions', 200],
+      ['listCosts', 'GET ~/costs', 200],
+      ['listDrafts', 'GET ~/drafts', 200],
+      ['getConversation', 'GET /conversations/{id}', 200],
+      ['listItems', 'GET /conversations/{id}/items', 200],
+      ['getItem', 'GET /conversations/{id}/items/msg_1', 200],
+    ],
+  ),
+  ...needing(
+    ['write'],
+    [
+      ['putContext', 'PUT ~', 200, { token_budget: 9000 }],
+      ['patchMetadata', 'PATCH ~/metadata', 200, { metadata: { a: 1 } }],
+      ['deleteContext', 'DELETE ~', 204],
+      ['deleteContext', 'DELETE ~?purge=true', 202],
+      ['appendMessages', 'POST ~/messages', 201, { message }],
+      ['rewindMessages', 'POST ~/rewind', 200, { to_seq: 1 }],
+      ['replaceMessage', 'PUT ~/messages/1', 200, { message }],
+      ['replaceMessageById', 'PUT ~/messages/by-id/msg_1', 200, { message }],
+      ['removeMessage', 'DELETE ~/messages/1?erase=true', 200],
+      ['removeMessageById', 'DELETE ~/messages/by-id/msg_1', 200],
+      ['compact', 'POST ~/compact', 200, { replacement: [] }],
+      ['claimCompaction', 'POST ~/compact/claim', 200, { ttl_seconds: 1 }],
+      ['reportUsage', 'POST ~/usage', 200, { version: 1, input_tokens: 9 }],
+      ['openDraft', 'POST ~/drafts', 201, { id: 'e' }],
+      ['addToDraft', 'POST ~/drafts/d', 200, { offset: 0, chunks: ['a'] }],
+      ['finishDraft', 'POST ~/drafts/d/finish', 201, { message }],
+      ['stopDraft', 'POST ~/drafts/d/stop', 202],
+      ['deleteDraft', 'DELETE ~/drafts/d', 204],
+      ['updateConversation', 'POST /conversations/{id}', 200, { metadata: {} }],
+      ['deleteConversation', 'DELETE /conversations/{id}', 200],
+      ['createItems', 'POST /conversations/{id}/items', 200, { items: [message] }],
+      ['deleteItem', 'DELETE /conversations/{id}/items/msg_1', 200],
+    ],
+  ),
+  ...needing(['read', 'write'], [['forkContext', 'POST ~/fork', 201, { id: '{id}-fork' }]]),
+  ...needing(['write', 'all contexts'], [['createConversation', 'POST /conversations', 200, {}]]),
+  ...needing(['key', 'read'], [['createToken', 'POST /tokens', 201, { contexts: ['own-1'] }]]),
+  ...needing(['admin', 'all contexts'], [['eraseTenant', 'DELETE /tenants/acme', 202]]),
+  ...needing(
+    ['operator'],
+    [
+      ['getCluster', 'GET /cluster', 200],
+      ['getClusterHistory', 'GET /cluster/history', 200],
+      ['drainNode', 'POST /cluster/nodes/node-1/drain', 409],
+      ['undrainNode', 'DELETE /cluster/nodes/node-1/drain', 200],
+      ['removeNode', 'DELETE /cluster/nodes/node-9', 404],
+      ['transferGroup', 'POST /cluster/groups/1/transfer', 202, { to: 'node-1' }],
+    ],
+  ),
+  ...needing(['operator', 'read'], [['backupGroup', 'GET /cluster/groups/1/backup', 200]]),
+];
+
+/** `id` goes into the path as it is. */
+export function send(ask: Ask, { method, path, body }: Example, id: string, headers = {}) {
+  const text = JSON.stringify(body)?.replace('{id}', () => JSON.stringify(id).slice(1, -1));
+  return ask(
+    method,
+    path.replace('{id}', () => id),
+    text,
+    headers,
+  );
+}

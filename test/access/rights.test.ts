@@ -1,0 +1,302 @@
+/** Every call and stream against every kind of caller, on a real node. */
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { base64url, exportJWK, exportSPKI, generateKeyPair } from 'jose';
+import { call, until } from '../e2e/processes.ts';
+import { refusal, SseClient, StreamClient, streamUrl } from '../e2e/stream-client.ts';
+import { CALLS, fill, send, type Example } from './calls.ts';
+import { bearer, GuardedCluster, jwt, keyOf, OPERATOR, said, SECRET } from './setup.ts';
+
+const ALL = ['read', 'write', 'admin'];
+const tenant = 'acme';
+const rsa = await generateKeyPair('RS256');
+const cluster = await GuardedCluster.start(
+  1,
+  {
+    read: { tenant, rights: ['read'] },
+    write: { tenant, rights: ['write'] },
+    admin: { tenant, rights: ['admin'] },
+    owner: { tenant, rights: ALL },
+    scoped: { tenant, rights: ALL, contexts: 'own-*' },
+    other: { tenant: 'other', rights: ALL },
+    plain: { rights: ['read', 'write'] },
+    onCall: { rights: ['admin'] },
+    expired: { tenant, rights: ALL, expires_at: '2020-01-01' },
+    revoked: { tenant, rights: ALL },
+  },
+  {
+    env: { FASTPACA_JWT_SECRET: SECRET, FASTPACA_JWT_JWKS: '{folder}/jwks.json' },
+    files: { 'jwks.json': JSON.stringify({ keys: [await exportJWK(rsa.publicKey)] }) },
+  },
+);
+after(() => cluster.stop());
+const owner = cluster.as(keyOf('owner'));
+const everything = { contexts: ['*'], rights: ['read', 'write'] };
+const claims = { tenant, scope: ALL.join(' ') };
+const token = await cluster.token(keyOf('owner'), everything);
+const orphan = await cluster.token(keyOf('revoked'), everything);
+await cluster.as(orphan)('GET', '/access');
+await cluster.change({ revoked: null });
+
+const encoded = (value: object): string => base64url.encode(JSON.stringify(value));
+const [tokenHeader, tokenClaims = '', tokenSignature] = token.split('.');
+const widened = {
+  ...JSON.parse(atob(tokenClaims.replace(/-/g, '+').replace(/_/g, '/'))),
+  ...claims,
+};
+
+interface Caller {
+  readonly credential: string | null;
+  /** Absent: it gets 401. */
+  readonly has?: readonly Example['needs'][number][];
+  /** The status for a context of acme that is not its own. */
+  readonly foreign?: 403 | 404;
+  readonly headers?: object;
+}
+
+const WHOLE = ['read', 'write', 'admin', 'all contexts'] as const;
+const CALLERS: Readonly<Record<string, Caller>> = {
+  'no key': { credential: null },
+  'unknown key': { credential: keyOf('nobody') },
+  'expired key': { credential: keyOf('expired') },
+  'revoked key': { credential: keyOf('revoked') },
+  'token of a revoked key': { credential: orphan },
+  'token with changed claims': {
+    credential: `${tokenHeader}.${encoded(widened)}.${tokenSignature}`,
+  },
+  'token without its signature': { credential: `${tokenHeader}.${tokenClaims}.` },
+  'expired JWT': { credential: await jwt({ ...claims, exp: Date.now() / 1000 - 1 }) },
+  'JWT without exp': { credential: await jwt({ ...claims, exp: undefined }) },
+  'wrong signature': { credential: await jwt(claims, undefined, Buffer.from(`${SECRET}!`)) },
+  'alg: none': { credential: `${encoded({ alg: 'none' })}.${encoded({ ...claims, exp: 4e9 })}.` },
+  'public key as HMAC secret': {
+    credential: await jwt(claims, undefined, Buffer.from(await exportSPKI(rsa.publicKey))),
+  },
+  "token signed with the issuer's secret": {
+    credential: await jwt(widened, { alg: 'HS256', typ: 'fastpaca+jwt' }),
+  },
+  'JWT that brings its own key': {
+    credential: await generateKeyPair('RS256').then(async ({ publicKey, privateKey }) =>
+      jwt(claims, { alg: 'RS256', jwk: await exportJWK(publicKey) }, privateKey),
+    ),
+  },
+  read: { credential: keyOf('read'), has: ['key', 'read', 'all contexts'] },
+  write: { credential: keyOf('write'), has: ['key', 'write', 'all contexts'] },
+  admin: { credential: keyOf('admin'), has: ['key', 'admin', 'all contexts'] },
+  'all rights in the tenant': { credential: keyOf('owner'), has: ['key', ...WHOLE] },
+  'other contexts': {
+    credential: keyOf('scoped'),
+    has: ['key', ...WHOLE.slice(0, 3)],
+    foreign: 403,
+  },
+  'other tenant': { credential: keyOf('other'), has: ['key', ...WHOLE], foreign: 404 },
+  'no tenant': {
+    credential: keyOf('plain'),
+    has: ['key', 'read', 'write', 'all contexts'],
+    foreign: 404,
+  },
+  'operator without read': {
+    credential: keyOf('onCall'),
+    has: ['key', 'admin', 'all contexts', 'operator'],
+  },
+  operator: { credential: OPERATOR, has: ['key', ...WHOLE, 'operator'], foreign: 404 },
+  'operator in the tenant': {
+    credential: OPERATOR,
+    has: ['key', ...WHOLE],
+    headers: { 'fastpaca-tenant': tenant },
+  },
+  JWT: { credential: await jwt(claims, { alg: 'RS256' }, rsa.privateKey), has: WHOLE },
+  'JWT without scope': { credential: await jwt({ tenant }), has: [] },
+  token: { credential: token, has: ['read', 'write', 'all contexts'] },
+};
+
+function expected({ has, foreign }: Caller, { name, path, status, needs }: Example): number {
+  if (has === undefined) return 401;
+  if (!needs.every((need) => has.includes(need))) return 403;
+  if (foreign === undefined) return status;
+  if (name === 'eraseTenant') return has.includes('operator') ? status : 403;
+  // It creates a context of the caller's own tenant.
+  if (name === 'putContext' && foreign === 404) return 201;
+  return path.includes('{id}') ? foreign : status;
+}
+
+let contexts = 0;
+async function filled(): Promise<string> {
+  const id = `c${++contexts}`;
+  await fill(owner, id);
+  return id;
+}
+
+test('the table has every call of the OpenAPI document', async () => {
+  const { json } = await call(`${cluster.url()}/openapi.json`);
+  const paths = Object.entries(
+    json['paths'] as Record<string, Record<string, { operationId: string }>>,
+  );
+  const documented = paths
+    .filter(([path]) => path.startsWith('/v1'))
+    .flatMap(([, methods]) => Object.values(methods).map(({ operationId }) => operationId));
+  assert.deepEqual(new Set(CALLS.map(({ name }) => name)), new Set(documented));
+});
+
+for (const example of CALLS) {
+  test(`${example.method} ${example.path.slice(0, 50)}`, async () => {
+    const [found, wanted]: Record<string, number>[] = [{}, {}];
+    const untouched = await filled();
+    const before = (await owner('GET', `/contexts/${untouched}`)).text;
+    const cells = Object.entries(CALLERS).map(([name, caller]) => ({
+      name,
+      caller,
+      status: expected(caller, example),
+    }));
+    const isAllowed = ({ status }: { status: number }): boolean => status === example.status;
+    const run = async ({ name, caller, status }: (typeof cells)[number], id: string) => {
+      const ask = cluster.as(caller.credential);
+      Object.assign(found ?? {}, { [name]: (await send(ask, example, id, caller.headers)).status });
+      Object.assign(wanted ?? {}, { [name]: status });
+    };
+    for (const cell of cells.filter((one) => !isAllowed(one))) {
+      await run(cell, cell.status === 201 ? await filled() : untouched);
+    }
+    assert.equal((await owner('GET', `/contexts/${untouched}`)).text, before);
+    for (const cell of cells.filter(isAllowed)) {
+      await run(cell, example.method === 'GET' ? untouched : await filled());
+    }
+    assert.deepEqual(found, wanted);
+  });
+}
+
+const STREAM: Example = { name: '', method: 'GET', path: '{id}', status: 200, needs: ['read'] };
+
+type Open = (url: string, headers: Record<string, string>) => Promise<number>;
+const openEvents: Open = async (url, headers) => {
+  const client = await SseClient.open(url, headers);
+  client.close();
+  return client.status;
+};
+const openSocket: Open = (url, headers) =>
+  StreamClient.open(url.replace('http', 'ws'), headers).then(
+    (client) => (client.close(), 200),
+    async () => (await refusal(url, headers)).status,
+  );
+const openExport: Open = async (url, headers) =>
+  (await call(url, 'GET', undefined, { ...headers, accept: 'application/x-ndjson' })).status;
+
+for (const [kind, path, open] of [
+  ['WebSocket', 'stream', openSocket],
+  ['server-sent events', 'stream', openEvents],
+  ['stream of a draft', 'drafts/d/stream', openEvents],
+  ['export', 'messages', openExport],
+] as const) {
+  test(`${kind}, with the credential in a header and in the URL`, async () => {
+    const url = `${cluster.url()}/v1/contexts/${await filled()}/${path}`;
+    for (const [name, caller] of Object.entries(CALLERS)) {
+      const { credential, headers } = caller;
+      const status = expected(caller, STREAM);
+      assert.equal(await open(url, { ...bearer(credential), ...headers }), status, name);
+      const isForPages = credential?.startsWith('ey') === true && kind !== 'export';
+      const inUrl = await open(`${url}?access_token=${credential}`, { ...headers });
+      assert.equal(inUrl, isForPages ? status : 401, `${name}, in the URL`);
+    }
+  });
+}
+
+test('streams end with their credential, and others go on', async () => {
+  const entry = { tenant, rights: ['read', 'write'] };
+  const names = ['removed', 'narrowed', 'moved', 'dated', 'kept'];
+  await cluster.change(Object.fromEntries(names.map((name) => [name, entry])));
+  const id = await filled();
+  const url = `${cluster.url()}/v1/contexts/${id}`;
+  const connect = async (credential: string) => ({
+    socket: await StreamClient.open(streamUrl(cluster.url(), id), bearer(credential)),
+    events: await SseClient.open(`${url}/stream`, bearer(credential)),
+    draft: await SseClient.open(`${url}/drafts/d/stream`, bearer(credential)),
+  });
+  const ending = [];
+  for (const name of names.slice(0, -1)) {
+    ending.push(await connect(keyOf(name)));
+    ending.push(await connect(await cluster.token(keyOf(name), { contexts: [id] })));
+  }
+  ending.push(
+    await connect(await cluster.token(keyOf('kept'), { contexts: [id], ttl_seconds: 3 })),
+  );
+  ending.push(await connect(await jwt({ ...claims, exp: Date.now() / 1000 + 3 })));
+  const staying = [await connect(keyOf('kept')), await connect(token)];
+  await cluster.change({
+    removed: null,
+    narrowed: { ...entry, rights: ['write'] },
+    moved: { ...entry, tenant: 'other' },
+    dated: { ...entry, expires_at: new Date().toISOString() },
+  });
+  for (const { socket, events, draft } of ending) {
+    assert.equal((await socket.end()).code, 1008);
+    await until('the end of the events', () => events.isOver && draft.isOver);
+  }
+  await owner('POST', `/contexts/${id}/messages`, { message: said('after') });
+  for (const { socket, events, draft } of staying) {
+    await until('the message', () => socket.of('message').length > 0 && events.events.length > 0);
+    assert.equal(draft.isOver, false);
+    for (const stream of [socket, events, draft]) stream.close();
+  }
+  assert.ok(ending.every(({ socket }) => socket.of('message').length === 0));
+});
+
+test('an export is cut off when its key is removed', async () => {
+  await cluster.change({ exporter: { tenant, rights: ['read'] } });
+  const messages = Array.from({ length: 40 }, () => said('a '.repeat(400_000), { token_count: 1 }));
+  await owner('POST', '/contexts/large/messages', { messages, create: true });
+  const headers = { ...bearer(keyOf('exporter')), accept: 'application/x-ndjson' };
+  const unread = await fetch(`${cluster.url()}/v1/contexts/large/messages`, { headers });
+  const witness = await StreamClient.open(
+    streamUrl(cluster.url(), 'large'),
+    bearer(keyOf('exporter')),
+  );
+  await cluster.change({ exporter: null });
+  await witness.end();
+  await assert.rejects(unread.text(), /terminated/);
+});
+
+test('a key without read gets no window with its write', async () => {
+  const path = `/contexts/${await filled()}/messages`;
+  const body = { message: said('a'), window: true };
+  const { status, json } = await cluster.as(keyOf('write'))('POST', path, body);
+  assert.deepEqual([status, json['window']], [201, undefined]);
+  assert.match(JSON.stringify(json['window_error']), /forbidden.*read/);
+});
+
+test('a prefix limits forks, listings and tokens', async () => {
+  const scoped = cluster.as(keyOf('scoped'));
+  for (const id of ['own-1', 'own-2', 'owner']) await fill(owner, id);
+  assert.equal((await scoped('POST', '/contexts/own-1/fork', { id: 'theirs' })).status, 403);
+  assert.equal((await scoped('POST', '/contexts/own-1/fork', { id: 'own-3' })).status, 201);
+  const listed = async (credential: string, query: string) => {
+    const { status, json } = await cluster.as(credential)('GET', `/contexts?${query}`);
+    const ids = (json['contexts'] as { id: string }[] | undefined)?.map(({ id }) => id);
+    return ids?.sort().join() ?? status;
+  };
+  for (const query of ['', 'prefix=ow', 'order=updated_at', 'metadata.user=u-1']) {
+    assert.equal(await listed(keyOf('scoped'), query), 'own-1,own-2,own-3', query);
+  }
+  assert.equal(await listed(keyOf('scoped'), 'prefix=c'), 403);
+  const two = await cluster.token(keyOf('scoped'), { contexts: ['own-1*', 'own-2'] });
+  const queries = ['', 'prefix=own-1', 'prefix=own-2'];
+  assert.deepEqual(await Promise.all(queries.map((one) => listed(two, one))), [403, 'own-1', 403]);
+  for (const contexts of [['own*'], ['*'], ['own-1', 'owner']]) {
+    assert.equal((await scoped('POST', '/tokens', { contexts })).status, 403);
+  }
+  assert.equal((await scoped('POST', '/tokens', { contexts: ['own-1'], rights: ALL })).status, 400);
+});
+
+test('only an operator chooses a tenant', async () => {
+  for (const name of ['other', 'plain']) {
+    const ask = cluster.as(keyOf(name));
+    assert.equal(
+      (await ask('GET', '/contexts', undefined, { 'fastpaca-tenant': tenant })).status,
+      403,
+    );
+  }
+  const asked = (name: string) =>
+    cluster.as(OPERATOR)('POST', '/tokens', everything, { 'fastpaca-tenant': name });
+  assert.equal((await asked('')).status, 400);
+  const { json } = await cluster.as(String((await asked(tenant)).json['token']))('GET', '/access');
+  assert.deepEqual([json['via'], json['tenant'], json['operator']], ['token', tenant, false]);
+});

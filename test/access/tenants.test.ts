@@ -1,0 +1,219 @@
+/** Tenants on four nodes, so that reads and streams also cross nodes: ids, limits, erasure, audit. */
+import assert from 'node:assert/strict';
+import { readFile, rename } from 'node:fs/promises';
+import { after, test } from 'node:test';
+import { call, until } from '../e2e/processes.ts';
+import { refusal, StreamClient, streamUrl } from '../e2e/stream-client.ts';
+import { SEED } from '../seed.ts';
+import { openDatabase } from '../unit/archiver-postgres.ts';
+import { fill } from './calls.ts';
+import { INTRUDERS, probeIsolation, VICTIMS } from './isolation.ts';
+import { bearer, GuardedCluster, keyOf, OPERATOR, said, type Ask } from './setup.ts';
+
+const NODES = [0, 1, 2, 3];
+const rights = ['read', 'write', 'admin'];
+const names = ['a', 'b', 'gone', 'few', 'slow', 'small', 'quiet', ...VICTIMS, ...INTRUDERS];
+const postgres = await openDatabase();
+const cluster = await GuardedCluster.start(
+  NODES.length,
+  Object.fromEntries(
+    names.map((name) => [
+      name,
+      name === 'plain' ? { rights: ['read', 'write'] } : { tenant: name, rights },
+    ]),
+  ),
+  {
+    env: {
+      FASTPACA_AUDIT: 'file',
+      FASTPACA_TENANT_LIMITS: 'few.contexts=3,slow.requests=2,small.bytes=200,quiet.streams=1',
+      FASTPACA_ARCHIVER_ENABLED: 'true',
+      FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '100',
+      DATABASE_URL: postgres.url,
+    },
+  },
+);
+after(async () => {
+  await cluster.stop();
+  await postgres.close();
+});
+const as = (name: string, node = 0): Ask => cluster.as(keyOf(name), node);
+
+async function listed(ask: Ask, query = ''): Promise<string[]> {
+  const ids: string[] = [];
+  for (let cursor = ''; ;) {
+    const { json, text } = await ask('GET', `/contexts?${query}${cursor}`);
+    assert.ok('contexts' in json, text);
+    ids.push(...(json['contexts'] as { id: string }[]).map(({ id }) => id));
+    if (json['next_cursor'] === null) return ids;
+    cursor = `&cursor=${json['next_cursor']}`;
+  }
+}
+
+test('the same id in two tenants is two contexts, on every node', async () => {
+  const id = 'ü'.repeat(128);
+  const path = `/contexts/${encodeURIComponent(id)}`;
+  for (const name of ['a', 'b', 'plain']) await fill(as(name), id, `words of-${name}`);
+  const tags = new Set<string | null>();
+  for (const name of ['a', 'b', 'plain']) {
+    for (const node of NODES) {
+      const ask = as(name, node);
+      const stream = await StreamClient.open(
+        streamUrl(cluster.url(node), id, '?cursor=0'),
+        bearer(keyOf(name)),
+      );
+      await stream.count(2);
+      stream.close();
+      const window = await ask('GET', `${path}/context?attachments=links`);
+      tags.add(window.headers.get('etag'));
+      const listing = await ask(
+        'GET',
+        '/contexts?order=updated_at&metadata.user=u-1&include=last_message',
+      );
+      for (const text of [window.text, stream.texts.join(), listing.text]) {
+        assert.deepEqual([...new Set(text.match(/of-\w+/g))], [`of-${name}`]);
+        assert.ok(text.includes(`"/v1${path}/attachments/`) && !/u001f|%1F/i.test(text), text);
+      }
+      for (const query of ['', 'direction=desc', 'order=created_at']) {
+        assert.deepEqual(await listed(ask, query), [id]);
+      }
+    }
+    const search = async () =>
+      (await as(name)('GET', '/search?q=words')).json['results'] as object[];
+    await until('the index', async () => (await search()).length > 0);
+    const found = (await search()).map((hit) => ({ ...hit, score: 0, inserted_at: '' }));
+    assert.deepEqual(found, [
+      { context: id, seq: 1, snippet: `words of-${name}`, score: 0, inserted_at: '' },
+    ]);
+  }
+  assert.equal(tags.size, 3);
+  const { json } = await as('a')('POST', `${path}/fork`, { id: 'copy' });
+  assert.deepEqual([json['id'], (json['forked_from'] as { id: string }).id], ['copy', id]);
+  assert.equal((await as('b')('GET', '/contexts/copy')).status, 404);
+  const created = String((await as('a')('POST', '/conversations', {})).json['id']);
+  assert.equal((await as('a')('GET', `/conversations/${created}`)).json['id'], created);
+  assert.equal((await as('b')('GET', `/conversations/${created}`)).status, 404);
+});
+
+test('a token is valid on every node', async () => {
+  const token = await cluster.token(keyOf('a'), { contexts: ['copy'] }, 1);
+  for (const node of NODES) {
+    assert.equal((await cluster.as(token, node)('GET', '/contexts/copy')).status, 200);
+  }
+});
+
+test('generated requests for the data of other tenants find nothing', async () => {
+  await probeIsolation(cluster, { requests: 1000, seed: SEED });
+});
+
+test('a tenant is erased, and no other', async () => {
+  await Promise.all(Array.from({ length: 20 }, (_, i) => fill(as('gone'), `c${i}`, 'forgotten')));
+  await fill(as('b'), 'c1');
+  await as('gone')('DELETE', '/contexts/c1');
+  const rows = async () =>
+    (await postgres.query(`SELECT 1 FROM messages WHERE parts::text LIKE '%forgotten%'`)).length;
+  await until('the archive', async () => (await rows()) === 20);
+  await until(
+    'the erasure',
+    async () => (await as('gone', 2)('DELETE', '/tenants/gone')).status === 204,
+  );
+  assert.deepEqual([await listed(as('gone')), await rows()], [[], 0]);
+  assert.equal((await as('b')('GET', '/contexts/c1/messages/1')).status, 200);
+});
+
+test('a tenant at its limit of contexts can use them, and creates no more', async () => {
+  const few = as('few');
+  const create = { message: said('a'), create: true };
+  const first = await Promise.all([1, 2, 3, 4, 5].map((i) => few('PUT', `/contexts/c${i}`, {})));
+  assert.deepEqual(first.map(({ status }) => status).sort(), [201, 201, 201, 429, 429]);
+  const [id] = await listed(few);
+  for (const refused of [
+    await as('few', 1)('PUT', '/contexts/new', {}),
+    await few('POST', '/contexts/new/messages', create),
+    await few('POST', `/contexts/${id}/fork`, { id: 'new' }),
+    await few('POST', '/conversations', {}),
+  ]) {
+    assert.deepEqual([refused.status, refused.headers.get('retry-after')], [429, '60']);
+  }
+  assert.equal((await few('POST', `/contexts/${id}/messages`, create)).status, 201);
+  await few('DELETE', `/contexts/${id}?purge=true`);
+  assert.equal((await few('PUT', '/contexts/new', {})).status, 201);
+});
+
+test('requests, bytes and streams are limited for all callers of a tenant together', async () => {
+  const token = await cluster.token(keyOf('slow'), { contexts: ['*'] });
+  assert.equal((await as('slow')('GET', '/contexts')).status, 200);
+  const refused = await cluster.as(token)('GET', '/contexts');
+  assert.deepEqual([refused.status, refused.json['limit']], [429, 'requests']);
+  assert.ok(Number(refused.headers.get('retry-after')) >= 1);
+
+  const put = (bytes: number) => as('small')('PUT', '/contexts/c', '{}'.padEnd(bytes));
+  const answers = [await put(201), await put(150), await put(51), await put(50)];
+  assert.deepEqual(
+    answers.map(({ status }) => status),
+    [413, 201, 429, 200],
+  );
+
+  await fill(as('quiet'), 'c');
+  const [url, headers] = [streamUrl(cluster.url(), 'c'), bearer(keyOf('quiet'))];
+  assert.equal((await refusal(streamUrl(cluster.url(), 'none'), headers)).status, 404);
+  const scraped = async () => (await call(`${cluster.url()}/metrics`)).text;
+  const closed = async () => (await scraped()).includes('streams_open{tenant="quiet"} 0');
+  await until('the refused stream to end', closed);
+  const stream = await StreamClient.open(url, headers);
+  assert.equal((await refusal(url, headers)).json['limit'], 'streams');
+  assert.match(await scraped(), /tenant_requests_total\{tenant="slow",status="429"\} 1/);
+  stream.close();
+  await until('the stream to end', closed);
+  (await StreamClient.open(url, headers)).close();
+});
+
+test('the audit trail has changes, exports, cluster commands and refusals, and follows a rotation', async () => {
+  const path = `${cluster.processes.node(3).dir}/audit.jsonl`;
+  const read = () => readFile(path, 'utf8').catch(() => '');
+  await rename(path, `${path}.1`);
+  await until('a new file', async () => {
+    await cluster.as(null, 3)('GET', '/access');
+    return (await read()) !== '';
+  });
+  const ask = as('a', 3);
+  const token = await cluster.token(keyOf('a'), { contexts: ['x'], subject: 'ada\n"' }, 3);
+  await ask('POST', '/contexts/x/messages', { message: said('private'), create: true });
+  await ask('GET', '/contexts/x/messages');
+  await ask('GET', '/contexts/none');
+  await ask('GET', '/contexts/x/messages', undefined, { accept: 'application/x-ndjson' });
+  await cluster.as(token, 3)('DELETE', '/contexts/x');
+  await refusal(streamUrl(cluster.url(3), 'y', `?access_token=${token}`));
+  await ask('DELETE', '/contexts/x?purge=true');
+  await cluster.as(OPERATOR, 3)('DELETE', '/cluster/nodes/node-2/drain');
+  const text = await read();
+  for (const secret of ['private', token, keyOf('a')]) assert.ok(!text.includes(secret));
+  const lines = text
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line));
+  assert.deepEqual(
+    lines.map(({ who, tenant, what, context, outcome, status }) => [
+      who,
+      tenant,
+      what,
+      context,
+      outcome,
+      status,
+    ]),
+    [
+      [null, null, 'getAccess', null, 'refused', 401],
+      ['a', 'a', 'createToken', null, 'ok', 201],
+      ['a', 'a', 'appendMessages', 'x', 'ok', 201],
+      ['a', 'a', 'getMessages', 'x', 'ok', 200],
+      ['ada\n"', 'a', 'deleteContext', 'x', 'refused', 403],
+      ['ada\n"', 'a', 'streamContext', 'y', 'refused', 403],
+      ['a', 'a', 'deleteContext', 'x', 'ok', 202],
+      ['FASTPACA_API_KEY', null, 'undrainNode', null, 'ok', 200],
+    ],
+  );
+  assert.deepEqual(
+    [lines[4].issuer, lines[6].details, lines[7].details],
+    ['a', { purge: 'true' }, { node: 'node-2' }],
+  );
+  assert.ok(lines.every(({ address, node }) => address === '127.0.0.1' && node === 'node-4'));
+});
