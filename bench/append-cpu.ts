@@ -8,12 +8,15 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Pool } from 'undici';
-import { ClusterProcesses } from '../test/e2e/processes.ts';
+import { call, ClusterProcesses, until } from '../test/e2e/processes.ts';
 
 interface Variant {
   readonly name: string;
   readonly main?: string;
   readonly settings?: object;
+  readonly env?: Record<string, string>;
+  /** Resolves to the headers of all appends. */
+  readonly headers?: (url: string) => Promise<Record<string, string>>;
 }
 
 const CLIENTS = 32;
@@ -23,26 +26,41 @@ const TEXT = 'The flight to Lisbon on the twelfth is full, so I moved your booki
 const BODIES = ['user', 'assistant'].map((role) =>
   JSON.stringify({ message: { role, parts: [{ type: 'text', text: TEXT }] } }),
 );
+const KEY = 'the-key-of-the-benchmark';
+const AUTHORIZED = { authorization: `Bearer ${KEY}` };
 const VARIANTS: readonly Variant[] = [
   { name: 'no settings' },
   { name: 'no settings, again' },
   { name: '`cache`', settings: { policy: { strategy: 'last_n', config: { cache: 'openai' } } } },
+  { name: 'rights: key', env: { FASTPACA_API_KEY: KEY }, headers: async () => AUTHORIZED },
+  { name: 'rights: token of a tenant', env: { FASTPACA_API_KEY: KEY }, headers: tokenHeaders },
+  { name: 'audit trail', env: { FASTPACA_AUDIT: 'file' } },
 ];
+
+async function tokenHeaders(url: string): Promise<Record<string, string>> {
+  const body = { contexts: ['c*'], rights: ['write'], ttl_seconds: 86_400 };
+  const ask = () =>
+    call(`${url}/v1/tokens`, 'POST', body, { ...AUTHORIZED, 'fastpaca-tenant': 'a' });
+  await until('tenants', async () => (await ask()).status === 201);
+  return { authorization: `Bearer ${(await ask()).json['token']}` };
+}
 
 class Subject {
   readonly #cluster: ClusterProcesses;
   readonly #pool: Pool;
+  readonly #headers: Record<string, string>;
 
-  private constructor(cluster: ClusterProcesses) {
+  private constructor(cluster: ClusterProcesses, headers: Record<string, string> = {}) {
+    this.#headers = { 'content-type': 'application/json', ...headers };
     this.#cluster = cluster;
     this.#pool = new Pool(cluster.node(0).url, { connections: CLIENTS });
   }
 
-  static async start({ main, settings = {} }: Variant): Promise<Subject> {
-    const cluster = await ClusterProcesses.create(1, { FASTPACA_LOG_LEVEL: 'warn' });
+  static async start({ main, settings = {}, env, headers }: Variant): Promise<Subject> {
+    const cluster = await ClusterProcesses.create(1, { FASTPACA_LOG_LEVEL: 'warn', ...env });
     cluster.node(0).start({}, main);
     await cluster.ready();
-    const subject = new Subject(cluster);
+    const subject = new Subject(cluster, await headers?.(cluster.node(0).url));
     const body = JSON.stringify({ token_budget: 16_000, ...settings });
     for (let client = 0; client < CLIENTS; client++) await subject.#send('PUT', `${client}`, body);
     return subject;
@@ -71,7 +89,7 @@ class Subject {
   }
 
   async #send(method: 'PUT' | 'POST', path: string, body: string): Promise<void> {
-    const headers = { 'content-type': 'application/json' };
+    const headers = this.#headers;
     const answer = await this.#pool.request({
       method,
       path: `/v1/contexts/c${path}`,
