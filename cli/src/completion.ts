@@ -1,7 +1,8 @@
 /** `fastpaca completion`: completes commands, options and the ids of conversations in bash, zsh and fish. */
 import tab from '@bomb.sh/tab/commander';
 import type { Command } from 'commander';
-import { connect } from './connection.ts';
+import { authorize } from './connection.ts';
+import { eachContext } from './listing.ts';
 import { print } from './terminal.ts';
 
 /** Completion must not wait for a slow node. */
@@ -48,8 +49,8 @@ export function addCompletion(program: Command): void {
 async function idsFrom(command: Command, prefix: string): Promise<readonly string[]> {
   const ids: string[] = [];
   try {
-    const client = await connect(command);
-    for await (const { id } of client.contexts({ prefix, limit: IDS_MAX, signal: AbortSignal.timeout(TIMEOUT_MS) })) ids.push(id);
+    const signal = AbortSignal.timeout(TIMEOUT_MS);
+    for await (const { id } of eachContext(await authorize(command, { signal }), { prefix, limit: IDS_MAX, signal })) ids.push(id);
   } catch {
     // Commands and options can still be completed.
   }

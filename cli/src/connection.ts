@@ -1,7 +1,9 @@
 /** The client that a command uses, from the options that all commands take and their variables. */
 import { readFile } from 'node:fs/promises';
-import { Option, type Command } from 'commander';
+import { InvalidArgumentError, Option, type Command } from 'commander';
 import { createClient, FastpacaError, type Client } from '../../sdk/src/index.ts';
+import { isTenantName, TENANT_NAMES } from '../../src/contexts/index.ts';
+import { accessOf, assertCovers, assertRights, type Access, type Right } from './access.ts';
 import { CliError, ExitCode } from './errors.ts';
 
 /** A person waits for an answer: less than a second. */
@@ -10,6 +12,7 @@ const RETRIES = 2;
 interface Options {
   readonly url?: string;
   readonly apiKey?: string;
+  readonly tenant?: string;
   readonly ca?: string;
   readonly cert?: string;
   readonly key?: string;
@@ -21,6 +24,7 @@ export function addConnectionOptions(program: Command): void {
   program
     .addOption(new Option('--url <url>', 'a node, else localhost:4000').env('FASTPACA_URL'))
     .addOption(new Option('--api-key <key>', 'one of its API keys').env('FASTPACA_API_KEY'))
+    .option('--tenant <name>', 'tenant in which an operator acts', tenantName)
     .addOption(new Option('--ca <file>', 'authority of its certificate').env('FASTPACA_TLS_CA'))
     .addOption(new Option('--cert <file>', 'client certificate').env('FASTPACA_TLS_CERT'))
     .addOption(new Option('--key <file>', 'key of the client certificate').env('FASTPACA_TLS_KEY'))
@@ -31,13 +35,49 @@ export function isJson(command: Command): boolean {
   return command.optsWithGlobals<Options>().json === true;
 }
 
-/** `patient`: wait for nodes that restart, as long jobs should. */
-export async function connect(command: Command, { patient = false } = {}): Promise<Client> {
+/** Parser of arguments. An empty one, as of an unset variable, must not mean "no tenant". */
+export function tenantName(text: string): string {
+  if (isTenantName(text)) return text;
+  throw new InvalidArgumentError(`A tenant has ${TENANT_NAMES}.`);
+}
+
+export function tenantOf(command: Command): string | undefined {
+  return command.optsWithGlobals<Options>().tenant;
+}
+
+/** For commands whose first call shows whether the key may run them. */
+export async function connect(command: Command): Promise<Client> {
+  if (tenantOf(command) !== undefined) return (await authorize(command)).client;
   const { urls, apiKey, fetch } = await connectionOf(command);
-  const client = createClient({ baseUrl: urls, apiKey, fetch, ...(patient ? {} : { retries: RETRIES }) });
-  // A wrong address or key fails at once all the same.
-  if (patient) await client.request({ path: '/contexts', query: { limit: 1 }, retries: RETRIES });
-  return client;
+  return createClient({ baseUrl: urls, apiKey, fetch, retries: RETRIES });
+}
+
+export interface Session {
+  readonly client: Client;
+  readonly access: Access;
+}
+
+interface Needs {
+  readonly rights?: readonly Right[];
+  readonly ids?: readonly string[];
+  /** Wait for nodes that restart, as long jobs should. A wrong address or key fails at once all the same. */
+  readonly patient?: boolean;
+  /** Ends the check. */
+  readonly signal?: AbortSignal;
+  /** In place of --tenant. */
+  readonly tenant?: string | undefined;
+}
+
+/** Connects, and throws CliError unless the key has what the command needs. */
+export async function authorize(command: Command, { rights = [], ids = [], patient = false, signal, tenant = tenantOf(command) }: Needs = {}): Promise<Session> {
+  const { urls, apiKey, fetch } = await connectionOf(command);
+  const client = createClient({ baseUrl: urls, apiKey, tenant, fetch, ...(patient ? {} : { retries: RETRIES }) });
+  const access = await accessOf(client, { retries: RETRIES, signal });
+  // The command would act on the conversations without a tenant.
+  if (tenant !== undefined && access.tenant !== tenant) throw new CliError(ExitCode.refused, `the node ignores the tenant ${tenant}: upgrade it, or let its proxy pass on /v1/access and the header Fastpaca-Tenant`);
+  assertRights(access, rights, command.name());
+  assertCovers(access, ids);
+  return { client, access };
 }
 
 export interface Connection {

@@ -15,9 +15,12 @@ export class CliError extends Error {
   }
 }
 
+export const FORBIDDEN_REMEDY = "'fastpaca whoami' shows what it may do; set FASTPACA_API_KEY or --api-key to use another key.";
+
 /** Remedies in terms of the command line. The messages of the node name those of the API. */
 const REMEDIES: Partial<Record<ErrorCode, string>> = {
   unauthorized: 'Set FASTPACA_API_KEY or --api-key to one of the keys of the node.',
+  forbidden: FORBIDDEN_REMEDY,
   context_not_found: "'fastpaca ls' lists the conversations.",
   context_tombstoned: "'fastpaca export' and 'fastpaca import' copy it to a new one.",
 };
@@ -27,7 +30,7 @@ export function failureOf(error: unknown): { readonly message: string; readonly 
   if (error instanceof CliError) return error;
   if (!(error instanceof FastpacaError)) return null;
   const { code, outcome } = error;
-  const message = error.message.replace(/\s+/g, ' ').replace(/\bbaseUrl\b/g, '--url or FASTPACA_URL');
+  const message = error.message.replace(/ GET \/v1\/access shows .*$/, '').replace(/\s+/g, ' ').replace(/\bbaseUrl\b/g, '--url or FASTPACA_URL');
   if (code === 'unreachable') return { message, exitCode: ExitCode.unreachable };
   const remedy = REMEDIES[code];
   const unknown = outcome === 'unknown' ? ' The change may have been applied.' : '';

@@ -1,16 +1,18 @@
 /** Entry of `fastpaca`: puts the commands together and runs one. */
 import { Command, CommanderError, type Argument } from 'commander';
 import { addCompletion } from './completion.ts';
-import { addConnectionOptions } from './connection.ts';
-import { ExitCode, failureOf } from './errors.ts';
+import { addConnectionOptions, tenantOf } from './connection.ts';
+import { CliError, ExitCode, failureOf } from './errors.ts';
 import { VERSION } from './installation.ts';
 import { append } from './commands/append.ts';
 import { backupCommand } from './commands/backup.ts';
 import { cluster } from './commands/cluster.ts';
 import { compact } from './commands/compact.ts';
 import { doctor } from './commands/doctor.ts';
+import { eraseTenant } from './commands/erase-tenant.ts';
 import { exportCommand } from './commands/export.ts';
 import { importCommand } from './commands/import.ts';
+import { key } from './commands/key.ts';
 import { ls } from './commands/ls.ts';
 import { restore } from './commands/restore.ts';
 import { rm } from './commands/rm.ts';
@@ -18,6 +20,8 @@ import { search } from './commands/search.ts';
 import { show } from './commands/show.ts';
 import { start } from './commands/start.ts';
 import { tail } from './commands/tail.ts';
+import { token } from './commands/token.ts';
+import { whoami } from './commands/whoami.ts';
 import { window } from './commands/window.ts';
 
 /** As in the help. Each function adds the command of its file. */
@@ -25,8 +29,12 @@ const COMMANDS: Readonly<Record<string, readonly ((program: Command) => void)[]>
   'Read conversations:': [ls, show, tail, window, search],
   'Change conversations:': [append, compact, rm, doctor],
   'Move conversations:': [exportCommand, importCommand],
+  'Keys and tenants:': [whoami, key, token, eraseTenant],
   'Operate:': [start, cluster, backupCommand, restore, addCompletion],
 };
+
+/** They refuse --tenant: a backup with it would seem to hold one tenant. */
+const OF_ALL_TENANTS = ['start', 'cluster', 'backup', 'restore'];
 
 const EXAMPLES = `
 Examples:
@@ -48,6 +56,10 @@ const program = new Command('fastpaca')
   .exitOverride()
   .addHelpText('after', EXAMPLES);
 addConnectionOptions(program);
+program.hook('preSubcommand', (_program, command) => {
+  if (tenantOf(program) === undefined || !OF_ALL_TENANTS.includes(command.name())) return;
+  throw new CliError(ExitCode.usage, `${command.name()} is for the whole cluster: leave out --tenant. 'fastpaca export --all' and 'fastpaca import' save and restore one tenant.`);
+});
 for (const [heading, commands] of Object.entries(COMMANDS)) {
   program.commandsGroup(heading);
   for (const add of commands) add(program);

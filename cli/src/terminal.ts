@@ -99,6 +99,11 @@ export function print(text: string): void {
   process.stdout.write(`${text}\n`);
 }
 
+/** A remark beside the output. */
+export function note(text: string): void {
+  process.stderr.write(`fastpaca: note: ${oneLine(text)}\n`);
+}
+
 export function printJson(value: unknown): void {
   print(JSON.stringify(value));
 }

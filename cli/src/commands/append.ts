@@ -1,6 +1,7 @@
 /** `fastpaca append`: adds messages to a conversation. */
 import type { Command } from 'commander';
-import { connect, isJson } from '../connection.ts';
+import { assertRights } from '../access.ts';
+import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { textOrInput } from '../input.ts';
 import { counted, print, printJson } from '../terminal.ts';
@@ -15,7 +16,9 @@ export function append(program: Command): void {
     .option('--role <role>', 'who says the text', 'user')
     .option('--create', 'begin the conversation if there is none')
     .action(async (id: string, argument: string | undefined, { role, create }: { readonly role: string; readonly create?: true }) => {
-      const context = (await connect(command)).context(id);
+      const { client, access } = await authorize(command, { rights: ['write'], ids: [id] });
+      if (create !== true) assertRights(access, ['read'], 'append without --create');
+      const context = client.context(id);
       // A mistyped id is an error, not a new conversation.
       if (create !== true) await context.info();
       const text = await textOrInput(argument, 'the text');

@@ -1,7 +1,8 @@
 /** `fastpaca backup`: copies a running cluster to a folder. */
 import type { Command } from 'commander';
+import { forbidden } from '../access.ts';
 import { backup, GROUP_COUNT } from '../backup.ts';
-import { connectionOf, isJson } from '../connection.ts';
+import { authorize, connectionOf, isJson } from '../connection.ts';
 import { Progress } from '../progress.ts';
 import { print, printJson } from '../terminal.ts';
 
@@ -15,6 +16,8 @@ export function backupCommand(program: Command): void {
     .argument('<folder>', 'a new one')
     .addHelpText('after', '\nRun it again after an interruption: it continues.\n\nExample:\n  fastpaca backup /backup/2026-12-23\n\ndocs/backup.md explains how to restore it.')
     .action(async (folder: string) => {
+      const { access } = await authorize(command, { rights: ['admin', 'read'] });
+      if (!access.operator) throw forbidden(access, "has a tenant or only some conversations: save them with 'fastpaca export --all'");
       const connection = await connectionOf(command);
       const progress = new Progress('Copying', GROUP_COUNT);
       const { started_at, files } = await backup({ ...connection, folder, onCopied: () => progress.add(1) }).finally(() => progress.clear());

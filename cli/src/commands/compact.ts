@@ -1,6 +1,6 @@
 /** `fastpaca compact`: puts a summary in place of older messages of the window. */
 import type { Command } from 'commander';
-import { connect, isJson } from '../connection.ts';
+import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { textOrInput } from '../input.ts';
 import { counted, print, printJson } from '../terminal.ts';
@@ -20,7 +20,7 @@ export function compact(program: Command): void {
     .option('--keep <count>', 'newest messages that stay as they are', wholeNumber, 4)
     .addHelpText('after', '\nThe system prompt stays, and so does the log: show and export have all messages.\nA tool call stays with its result, so a few more messages may be kept.\n\nExample, with any program that calls a model:\n  fastpaca window ID --for openai | summarise | fastpaca compact ID')
     .action(async (id: string, argument: string | undefined, { keep }: { readonly keep: number }) => {
-      const context = (await connect(command)).context(id);
+      const context = (await authorize(command, { rights: ['read', 'write'], ids: [id] })).client.context(id);
       // Messages may come while the summary is written: they stay. Other edits end the claim.
       const { claim } = await context.claim({ ttl_seconds: CLAIM_SECONDS });
       const { messages, used_tokens: before } = await context.window({ full: true });

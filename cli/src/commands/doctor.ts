@@ -1,12 +1,13 @@
 /** `fastpaca doctor`: finds conversations that providers refuse or models misread, and mends them. */
 import type { Command } from 'commander';
-import type { Client } from '../../../sdk/src/index.ts';
+import { assertRights, covers } from '../access.ts';
 import type { Found } from '../broken-messages.ts';
-import { connect, isJson } from '../connection.ts';
+import { authorize, isJson, type Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { inOrder } from '../in-order.ts';
+import { eachContext } from '../listing.ts';
 import { Progress } from '../progress.ts';
-import { counted, print, printJson, style, table } from '../terminal.ts';
+import { counted, note, print, printJson, style, table } from '../terminal.ts';
 
 const PROBLEMS: Readonly<Record<Found['problem'], { readonly label: string; readonly remedy: string }>> = {
   empty: { label: 'empty message', remedy: 'removed' },
@@ -32,8 +33,10 @@ It finds:
     )
     .action(async (ids: readonly string[], { all, fix }: { readonly all?: true; readonly fix?: true }) => {
       if ((ids.length > 0) === (all === true)) throw new CliError(ExitCode.usage, 'name the conversations, or pass --all');
-      const client = await connect(command, { patient: true });
-      const checked = ids.length > 0 ? ids : await allIds(client);
+      const { client, access } = await authorize(command, { rights: ['read'], patient: true });
+      if (fix === true) assertRights(access, ['write'], 'doctor --fix');
+      for (const id of ids) if (!covers(access, id)) note(`${id} is skipped: the key does not cover it`);
+      const checked = ids.length > 0 ? ids.filter((id) => covers(access, id)) : await allIds({ client, access });
       const progress = new Progress('Checking', checked.length);
       const { examine } = await import('../broken-messages.ts');
       const found: Found[] = [];
@@ -62,8 +65,8 @@ It finds:
     });
 }
 
-async function allIds(client: Client): Promise<readonly string[]> {
+async function allIds(session: Session): Promise<readonly string[]> {
   const ids: string[] = [];
-  for await (const { id } of client.contexts({ status: 'active' })) ids.push(id);
+  for await (const { id } of eachContext(session, { status: 'active' })) ids.push(id);
   return ids;
 }

@@ -4,13 +4,15 @@ import { createReadStream, existsSync } from 'node:fs';
 import { open, realpath, rename, stat, truncate, type FileHandle } from 'node:fs/promises';
 import { Option, type Command } from 'commander';
 import type { Client, ContextInfo, Message } from '../../../sdk/src/index.ts';
-import { connect, ifFound, isJson } from '../connection.ts';
+import { coversAll } from '../access.ts';
+import { authorize, ifFound, isJson, type Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import type { Format } from '../export-formats.ts';
 import { keepDigits as reviver } from '../files/exact-number.ts';
 import { inOrder } from '../in-order.ts';
+import { eachContext } from '../listing.ts';
 import { Progress } from '../progress.ts';
-import { counted, print, printJson } from '../terminal.ts';
+import { counted, note, print, printJson } from '../terminal.ts';
 import { addMetadataOption } from './ls.ts';
 
 /** Conversations are private. */
@@ -43,10 +45,13 @@ export function exportCommand(program: Command): void {
     .addHelpText('after', "\nRun it again after an interruption: with --output, it continues.\n\nExamples:\n  fastpaca export support-17 --format openai\n  fastpaca export --all --output chats.jsonl\n  fastpaca export --metadata user_id=u-17 --output u-17.jsonl")
     .action(async (ids: readonly string[], { all, metadata, format, output }: Options) => {
       if ((ids.length > 0) === (all === true || metadata !== undefined)) throw new CliError(ExitCode.usage, 'name the conversations, or pass --all or --metadata');
-      const client = await connect(command, { patient: true });
+      const { client, access } = await authorize(command, { rights: ['read'], ids, patient: true });
+      if (ids.length === 0 && !coversAll(access)) note(`the key covers only ${access.contexts.join(', ')}`);
       const { FORMATS } = await import('../export-formats.ts');
-      const wanted = ids.length > 0 ? await Promise.all(ids.map(async (id) => listed(await client.context(id).info()))) : await list(client, metadata);
-      const file = output === undefined ? null : await PartialFile.open(output, format, wanted);
+      const wanted = ids.length > 0 ? await Promise.all(ids.map(async (id) => listed(await client.context(id).info()))) : await list({ client, access }, metadata);
+      // Another tenant may have the same ids, and must not continue this file.
+      const kind = access.tenant === null ? format : `${encodeURIComponent(access.tenant)}.${format}`;
+      const file = output === undefined ? null : await PartialFile.open(output, kind, wanted);
       const progress = new Progress('Exporting', wanted.reduce((sum, { messages }) => sum + messages, 0));
       let messages = 0;
       for await (const conversation of inOrder(wanted.filter(({ id }) => file?.written.has(id) !== true), (each) => read(client, each.id))) {
@@ -69,9 +74,9 @@ function listed({ id, message_count: messages }: ContextInfo): Listed {
   return { id, messages };
 }
 
-async function list(client: Client, metadata: Options['metadata']): Promise<readonly Listed[]> {
+async function list(session: Session, metadata: Options['metadata']): Promise<readonly Listed[]> {
   const found: Listed[] = [];
-  for await (const info of client.contexts({ metadata, status: 'active' })) found.push(listed(info));
+  for await (const info of eachContext(session, { metadata, status: 'active' })) found.push(listed(info));
   return found;
 }
 
@@ -83,7 +88,7 @@ interface Exported {
 /** null if it was erased meanwhile. */
 async function read(client: Client, id: string): Promise<Exported | null> {
   const path = `/contexts/${encodeURIComponent(id)}`;
-  const info = await ifFound(client.context(id).info());
+  const info = await ifFound(client.request<ContextInfo>({ path, reviver }));
   if (info === null) return null;
   const messages: Message[] = [];
   for (let next: number | null = 1; next !== null; ) {
@@ -116,13 +121,13 @@ class PartialFile {
     this.written = written;
   }
 
-  static async open(given: string, format: string, wanted: readonly Listed[]): Promise<PartialFile> {
+  static async open(given: string, kind: string, wanted: readonly Listed[]): Promise<PartialFile> {
     const isThere = existsSync(given);
     // The complete file takes its place.
     if (isThere && !(await stat(given)).isFile()) throw new CliError(ExitCode.usage, `${given} is no file. Without --output, the conversations go to standard output.`);
     // A link stays one.
     const path = isThere ? await realpath(given) : given;
-    const partial = `${path}.${format}.part`;
+    const partial = `${path}.${kind}.part`;
     const written = new Set<string>();
     if (existsSync(partial)) {
       const ids = new Set(wanted.map(({ id }) => id));

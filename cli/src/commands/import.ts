@@ -2,7 +2,7 @@
 import { access, constants, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { InvalidArgumentError, Option, type Command } from 'commander';
-import { connect, isJson } from '../connection.ts';
+import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import type { ImportOptions } from '../import/index.ts';
 
@@ -36,10 +36,10 @@ export function importCommand(program: Command): void {
     .addHelpText('after', HELP)
     .action(async (files: readonly string[], options: ImportOptions & { readonly dryRun?: true }) => {
       if (options.id === '') throw new CliError(ExitCode.usage, '--id is empty: pass a name, or leave it out');
-      const client = options.dryRun === true ? null : await connect(command, { patient: true });
+      const session = options.dryRun === true ? null : await authorize(command, { rights: ['read', 'write'], patient: true });
       const bytes = (await Promise.all(files.map(sizeOf))).reduce((sum, size) => sum + size, 0);
       const { importFiles } = await import('../import/index.ts');
-      await importFiles(files, { ...options, client, bytes, isJson: isJson(command) });
+      await importFiles(files, { ...options, session, bytes, isJson: isJson(command) });
     });
 }
 

@@ -1,6 +1,7 @@
 /** `fastpaca ls`: finds conversations. */
 import { InvalidArgumentError, Option, type Command } from 'commander';
-import { connect, isJson } from '../connection.ts';
+import { authorize, isJson } from '../connection.ts';
+import { firstContexts } from '../listing.ts';
 import { ago, print, printJson, style, table } from '../terminal.ts';
 
 type Metadata = Readonly<Record<string, string>>;
@@ -40,11 +41,10 @@ export function ls(program: Command): void {
     .option('-r, --reverse', 'the other direction')
     .option('-n, --limit <count>', 'how many', wholeNumber, 30);
   addMetadataOption(command).action(async ({ metadata, prefix, order, reverse = false, deleted, limit }: Options) => {
-    const client = await connect(command);
+    const session = await authorize(command, { rights: ['read'] });
     const direction = (order === 'id') === reverse ? 'desc' : 'asc';
-    const found = [];
     // One more shows whether there are others.
-    for await (const entry of client.contexts({ metadata, prefix, order, direction, status: deleted === true ? 'tombstoned' : 'active', limit: limit + 1, include: 'last_message' })) found.push(entry);
+    const found = await firstContexts(session, { metadata, prefix, order, direction, status: deleted === true ? 'tombstoned' : 'active', limit: limit + 1, include: 'last_message' });
     const { lineOf, Transcript } = await import('../transcript.ts');
     const shown = found.slice(0, limit);
     if (isJson(command)) return shown.forEach(printJson);

@@ -1,6 +1,6 @@
 /** `fastpaca rm`: deletes or erases conversations. */
 import type { Command } from 'commander';
-import { connect, isJson } from '../connection.ts';
+import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { confirm, counted, print, printJson } from '../terminal.ts';
 
@@ -13,14 +13,13 @@ export function rm(program: Command): void {
     .option('--purge', 'erase them from all disks instead; their ids are never used again')
     .option('-y, --yes', 'do not ask')
     .action(async (ids: readonly string[], { purge = false, yes }: { readonly purge?: boolean; readonly yes?: true }) => {
-      const client = await connect(command);
+      const { client, access } = await authorize(command, { rights: ['write'], ids });
       // Names a missing one before anything is deleted.
-      const infos = await Promise.all(ids.map((id) => client.context(id).info()));
+      const infos = access.rights.includes('read') ? await Promise.all(ids.map((id) => client.context(id).info())) : null;
       if (yes !== true) {
-        const messages = infos.reduce((sum, { message_count: count }) => sum + count, 0);
-        const isSure = await confirm(`${purge ? 'Erase' : 'Delete'} ${ids.length === 1 ? ids[0] : counted(ids.length, 'conversation')} with ${counted(messages, 'message')}${purge ? ' for good' : ''}?`);
-        if (isSure === null) throw new CliError(ExitCode.usage, 'without a terminal, rm needs --yes');
-        if (!isSure) throw new CliError(ExitCode.refused, 'nothing was deleted');
+        const size = infos === null ? '' : ` with ${counted(infos.reduce((sum, { message_count: count }) => sum + count, 0), 'message')}`;
+        const place = access.tenant === null ? '' : ` of the tenant ${access.tenant}`;
+        await assertConfirmed(command, `${purge ? 'Erase' : 'Delete'} ${ids.length === 1 ? ids[0] : counted(ids.length, 'conversation')}${place}${size}${purge ? ' for good' : ''}?`);
       }
       for (const id of ids) {
         const { status } = await client.deleteContext(id, { purge });
@@ -28,4 +27,11 @@ export function rm(program: Command): void {
         else print(purge ? `${id} is erased: it cannot be read, and its content leaves all disks within seconds.` : `${id} is deleted. rm --purge would also erase its content.`);
       }
     });
+}
+
+/** Throws CliError unless the person at the terminal agrees. */
+export async function assertConfirmed(command: Command, question: string): Promise<void> {
+  const isSure = await confirm(question);
+  if (isSure === null) throw new CliError(ExitCode.usage, `without a terminal, ${command.name()} needs --yes`);
+  if (!isSure) throw new CliError(ExitCode.refused, 'nothing was deleted');
 }

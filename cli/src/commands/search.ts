@@ -1,6 +1,7 @@
 /** `fastpaca search`: finds text in archived messages. */
 import type { Command } from 'commander';
-import { connect, isJson } from '../connection.ts';
+import { authorize, isJson } from '../connection.ts';
+import { bestMatches } from '../listing.ts';
 import { ago, print, printJson, table } from '../terminal.ts';
 import { addMetadataOption, wholeNumber } from './ls.ts';
 
@@ -12,8 +13,7 @@ export function search(program: Command): void {
     .argument('<words...>', 'all must occur; put a phrase into double quotes within single ones')
     .option('-n, --limit <count>', 'how many', wholeNumber, 20);
   addMetadataOption(command).action(async (words: readonly string[], { metadata, limit }: { readonly metadata?: Readonly<Record<string, string>>; readonly limit: number }) => {
-    const found = [];
-    for await (const result of (await connect(command)).search(words.join(' '), { metadata, limit })) found.push(result);
+    const found = await bestMatches(await authorize(command, { rights: ['read'] }), words.join(' '), { metadata, limit });
     if (isJson(command)) return found.forEach(printJson);
     if (found.length === 0) return print('Nothing found. Messages are found some seconds after they are appended.');
     print(

@@ -1,5 +1,7 @@
 /** An import in two steps: read and check all files, then store or show their conversations. */
-import { FastpacaError, type Client } from '../../../sdk/src/index.ts';
+import { FastpacaError } from '../../../sdk/src/index.ts';
+import { assertCovers } from '../access.ts';
+import type { Session } from '../connection.ts';
 import { CliError, ExitCode, failureOf } from '../errors.ts';
 import { Refusal } from '../formats/index.ts';
 import { Progress } from '../progress.ts';
@@ -17,7 +19,7 @@ export type ImportOptions = FileOptions & OrderOptions;
 
 interface Job extends ImportOptions {
   /** Null: a dry run. */
-  readonly client: Client | null;
+  readonly session: Session | null;
   /** Of all files. */
   readonly bytes: number;
   readonly isJson: boolean;
@@ -32,19 +34,20 @@ export async function importFiles(files: readonly string[], job: Job): Promise<v
     }
     const planned = { conversations: 0, messages: 0, lastId: '' };
     for (const { id, slots } of plan.conversations()) {
+      if (job.session !== null) assertCovers(job.session.access, [id]);
       planned.conversations += 1;
       planned.messages += slots.length;
       planned.lastId = id;
     }
     progress.clear();
-    if (job.client === null) {
+    if (job.session === null) {
       await printPreview(plan, job);
       printNotes(plan);
       const sums = `${counted(planned.conversations, 'conversation')} with ${counted(planned.messages, 'message')}`;
       if (!job.isJson) print(`Would import ${sums}. Nothing was stored.`);
       return;
     }
-    const store = new Store(job.client, plan);
+    const store = new Store(job.session, plan);
     await store.check(planned.lastId);
     printTotal(await storeAll(plan, store, new Progress('Importing', planned.messages)), job);
   } catch (error) {
@@ -71,7 +74,7 @@ async function storeAll(plan: Plan, store: Store, progress: Progress): Promise<T
       const failure = failureOf(error);
       // Other conversations would fail too.
       if (failure === null || failure.exitCode === ExitCode.unreachable) throw error;
-      if (error instanceof FastpacaError && error.code === 'unauthorized') throw error;
+      if (error instanceof FastpacaError && [401, 403].includes(error.status)) throw error;
       total.failed += 1;
       progress.clear();
       warn(conversation.place, failure.message);

@@ -1,7 +1,8 @@
 /** Writes the conversations of a plan to the nodes. It compares positions, so it is safe to repeat. */
 import { GIVEN_TIME_FORMAT } from '../../../src/contexts/index.ts';
 import { FastpacaError, type Client, type Context } from '../../../sdk/src/index.ts';
-import { ifFound } from '../connection.ts';
+import { covers, type Access } from '../access.ts';
+import { ifFound, type Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { knownRole, readParts, Refusal, type ForeignMessage } from '../formats/index.ts';
 import { CALLS_MAX, isContextId } from './limits.ts';
@@ -18,10 +19,12 @@ const TIMES_NOTE =
 
 export class Store {
   readonly #client: Client;
+  readonly #access: Access;
   readonly #plan: Plan;
   #storesTimes = true;
 
-  constructor(client: Client, plan: Plan) {
+  constructor({ client, access }: Session, plan: Plan) {
+    this.#access = access;
     this.#client = client;
     this.#plan = plan;
   }
@@ -39,6 +42,8 @@ export class Store {
           }
         });
     }
+    // Only an operator may ask, and a cluster with tenants stores times.
+    if (!this.#access.operator) return;
     try {
       // Clusters with older nodes ignore `inserted_at` without an error.
       const { formats } = await this.#client.request<{ formats: { command: number } | null }>({
@@ -87,7 +92,7 @@ export class Store {
   /** An import that began under the name of the file continues there. */
   async #idOf(conversation: Conversation): Promise<string> {
     const { id, formerId = id, slots, place } = conversation;
-    if (formerId === id || !isContextId(formerId)) return id;
+    if (formerId === id || !isContextId(formerId) || !covers(this.#access, formerId)) return id;
     const former = this.#client.context(formerId);
     const info = await ifFound(former.info());
     if (

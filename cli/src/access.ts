@@ -1,0 +1,70 @@
+/** The rights of the key, and checks that refuse a command before it has done half of its work. */
+import { FastpacaError, type Call, type Client } from '../../sdk/src/index.ts';
+import { CliError, ExitCode, FORBIDDEN_REMEDY } from './errors.ts';
+
+export const RIGHTS = ['read', 'write', 'admin'] as const;
+export type Right = (typeof RIGHTS)[number];
+
+/** Answer of GET /v1/access. */
+export interface Access {
+  /** `unknown`: the node has no such call. */
+  readonly via: 'key' | 'jwt' | 'token' | 'open' | 'unknown';
+  readonly name: string | null;
+  readonly tenant: string | null;
+  /** Ids, and prefixes that end in `*`. */
+  readonly contexts: readonly string[];
+  readonly rights: readonly Right[];
+  readonly operator: boolean;
+  readonly expires_at: string | null;
+  readonly limits: Readonly<Record<string, number>>;
+}
+
+const OLDER_NODE: Access = {
+  via: 'unknown',
+  name: null,
+  tenant: null,
+  contexts: ['*'],
+  rights: RIGHTS,
+  operator: true,
+  expires_at: null,
+  limits: {},
+};
+
+export async function accessOf(client: Client, options: Pick<Call, 'retries' | 'signal'>): Promise<Access> {
+  try {
+    return await client.request<Access>({ path: '/access', ...options });
+  } catch (error) {
+    if (!(error instanceof FastpacaError) || error.status !== 404) throw error;
+  }
+  // A wrong address is answered 404 too, and an unknown path does not check the key.
+  await client.request({ path: '/contexts', query: { limit: 1 }, ...options });
+  return OLDER_NODE;
+}
+
+export function covers({ contexts }: Access, id: string): boolean {
+  return contexts.some((own) => (own.endsWith('*') ? id.startsWith(own.slice(0, -1)) : own === id));
+}
+
+export function coversAll({ contexts }: Access): boolean {
+  return contexts.includes('*');
+}
+
+export function forbidden({ via, name }: Access, fact: string): CliError {
+  const holder = via === 'key' ? `The key ${JSON.stringify(name)}` : 'This token';
+  return new CliError(ExitCode.refused, `forbidden: ${holder} ${fact}. ${FORBIDDEN_REMEDY}`);
+}
+
+/** `job`: the command that needs them. */
+export function assertRights(access: Access, rights: readonly Right[], job: string): void {
+  const missing = rights.filter((right) => !access.rights.includes(right));
+  if (missing.length === 0) return;
+  const names = missing.map((right) => `"${right}"`).join(' and ');
+  const noun = missing.length === 1 ? 'right' : 'rights';
+  throw forbidden(access, `lacks the ${noun} ${names}, which ${job} needs`);
+}
+
+export function assertCovers(access: Access, ids: readonly string[]): void {
+  const id = ids.find((each) => !covers(access, each));
+  if (id === undefined) return;
+  throw forbidden(access, `does not cover the conversation ${JSON.stringify(id)}`);
+}

@@ -1,0 +1,52 @@
+/** `fastpaca token`: asks a node for a short-lived token with some of the key's rights. */
+import { InvalidArgumentError, type Command } from 'commander';
+import { contextsOption, rightsOption, secondsOf } from '../access-options.ts';
+import type { Right } from '../access.ts';
+import { authorize, isJson } from '../connection.ts';
+import { CliError, ExitCode } from '../errors.ts';
+import { print, printJson } from '../terminal.ts';
+
+const TTL_SECONDS_MAX = 86_400;
+const HELP = `
+Without --rights it can only read.
+
+Example:
+  fastpaca token --contexts 'user-17/*' --expires 1h --subject user-17`;
+
+interface Options {
+  readonly contexts: readonly string[];
+  readonly rights?: readonly Right[];
+  readonly expires?: number;
+  readonly subject?: string;
+}
+
+export function token(program: Command): void {
+  const command = program
+    .command('token')
+    .summary('get a short-lived token')
+    .description("Get a token with some of the key's rights. It ends with the key at the latest.")
+    .addOption(contextsOption().makeOptionMandatory())
+    .addOption(rightsOption(['read', 'write']))
+    .option('--expires <duration>', 'up to 24h; default: 15m', ttlOf)
+    .option('--subject <name>', 'its holder in the audit trail')
+    .addHelpText('after', HELP)
+    .action(async ({ contexts, rights = ['read'], expires, subject }: Options) => {
+      const { client, access } = await authorize(command, { rights });
+      if (access.via === 'unknown') {
+        throw new CliError(ExitCode.refused, 'this node has no tokens: upgrade it');
+      }
+      const answer = await client.request<{ readonly token: string }>({
+        method: 'POST',
+        path: '/tokens',
+        body: { contexts, rights, ttl_seconds: expires, subject },
+      });
+      if (isJson(command)) printJson(answer);
+      else print(answer.token);
+    });
+}
+
+function ttlOf(text: string): number {
+  const seconds = secondsOf(text);
+  if (seconds !== null && seconds <= TTL_SECONDS_MAX) return seconds;
+  throw new InvalidArgumentError('Write it like 30s, 15m or 2h, up to 24h.');
+}

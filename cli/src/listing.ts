@@ -1,0 +1,99 @@
+/** Listing and search within the key's contexts. A node takes one prefix in a call, and no ids. */
+import type {
+  Client,
+  ContextEntry,
+  ContextsQuery,
+  SearchQuery,
+  SearchResult,
+} from '../../sdk/src/index.ts';
+import { covers, forbidden, type Access } from './access.ts';
+import { ifFound, type Session } from './connection.ts';
+import { counted, note } from './terminal.ts';
+
+/** No conversation is in two of its entries. */
+interface Scope {
+  readonly prefixes: readonly string[];
+  readonly ids: readonly string[];
+}
+
+/** The key's contexts that begin with `asked`. */
+function scopeOf(access: Access, asked = ''): Scope {
+  const patterns = [...new Set(access.contexts)];
+  const own = patterns.filter((each) => each.endsWith('*')).map((each) => each.slice(0, -1));
+  if (own.some((prefix) => asked.startsWith(prefix))) return { prefixes: [asked], ids: [] };
+  const prefixes = own.filter(
+    (prefix) =>
+      prefix.startsWith(asked) &&
+      !own.some((other) => other !== prefix && prefix.startsWith(other)),
+  );
+  const wide = { ...access, contexts: prefixes.map((prefix) => `${prefix}*`) };
+  const ids = patterns.filter(
+    (id) => !id.endsWith('*') && id.startsWith(asked) && !covers(wide, id),
+  );
+  if (prefixes.length + ids.length > 0) return { prefixes, ids };
+  throw forbidden(access, `covers no conversation with the prefix ${JSON.stringify(asked)}`);
+}
+
+/** One prefix after the other, each in the order of the query and up to its limit; then the ids. */
+export async function* eachContext(
+  { client, access }: Session,
+  query: ContextsQuery,
+): AsyncGenerator<ContextEntry, void> {
+  const { prefixes, ids } = scopeOf(access, query.prefix);
+  for (const prefix of prefixes) yield* client.contexts({ ...query, prefix: prefix || undefined });
+  for (const id of ids) {
+    const entry = await entryOf(client, id, query);
+    if (entry !== null) yield entry;
+  }
+}
+
+/** The first of all prefixes and ids together. */
+export async function firstContexts(
+  session: Session,
+  query: ContextsQuery & { readonly limit: number },
+): Promise<ContextEntry[]> {
+  const found: ContextEntry[] = [];
+  for await (const entry of eachContext(session, query)) found.push(entry);
+  const { order = 'id', direction, limit } = query;
+  const sign = direction === 'desc' ? -1 : 1;
+  return found
+    .toSorted((a, b) => sign * Buffer.compare(Buffer.from(a[order]), Buffer.from(b[order])))
+    .slice(0, limit);
+}
+
+/** null if a listing with this query would not have it. */
+async function entryOf(
+  client: Client,
+  id: string,
+  { status, metadata = {}, include, signal }: ContextsQuery,
+): Promise<ContextEntry | null> {
+  const info = await ifFound(client.context(id).info({ signal }));
+  if (info === null || (status !== undefined && info.status !== status)) return null;
+  for (const [key, wanted] of Object.entries(metadata)) {
+    const value = info.metadata[key];
+    const isIndexed = ['string', 'number', 'boolean'].includes(typeof value);
+    if (!isIndexed || String(value) !== String(wanted)) return null;
+  }
+  if (include === undefined) return info;
+  const [last = null] = await client.context(id).getTail({ limit: 1, attachments: 'links' });
+  return { ...info, last_message: last };
+}
+
+/** The best matches of all prefixes together. */
+export async function bestMatches(
+  { client, access }: Session,
+  text: string,
+  query: SearchQuery & { readonly limit: number },
+): Promise<SearchResult[]> {
+  const { prefixes, ids } = scopeOf(access);
+  if (prefixes.length === 0) throw forbidden(access, 'has only ids, and a search needs a prefix');
+  if (ids.length > 0) {
+    note(`a search needs a prefix, so it skips ${counted(ids.length, 'single id')} of the key`);
+  }
+  const found: SearchResult[] = [];
+  for (const prefix of prefixes) {
+    const results = client.search(text, { ...query, prefix: prefix || undefined });
+    for await (const result of results) found.push(result);
+  }
+  return found.toSorted((a, b) => b.score - a.score).slice(0, query.limit);
+}
