@@ -2,7 +2,8 @@
 import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { apiKey, explain } from './api.ts';
+import { explain, tenantHeader } from './api.ts';
+import { apiKey } from './key.ts';
 import type { Html } from './ui.ts';
 
 const SHOWN_MS = 2000;
@@ -39,6 +40,7 @@ export function curlOf(url: string, { method = 'GET', body }: { readonly method?
   return [
     `curl ${method === 'GET' ? '' : `-X ${method} `}${quoted(url)}`,
     ...(apiKey.value === '' ? [] : ['-H "Authorization: Bearer $FASTPACA_API_KEY"']),
+    ...Object.entries(tenantHeader(url)).map(([name, value]) => `-H ${quoted(`${name}: ${value}`)}`),
     ...(body === undefined ? [] : ["-H 'Content-Type: application/json'", `-d ${quoted(body)}`]),
   ].join(' \\\n  ');
 }

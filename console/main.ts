@@ -1,12 +1,16 @@
 /** Frame of the console: navigation, the page of the URL, and the question for the key. */
 import { html } from 'htm/preact';
 import { render } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
-import { apiKey, isKeyWanted, useKey } from './api.ts';
-import { linkTo, route } from './route.ts';
+import { useEffect } from 'preact/hooks';
+import { access, accessError, covers, isOperator, may, watchAccess } from './access.ts';
+import { AccessPage, Caller, KeyForm, tenantProblem } from './account.ts';
+import { isKeyWanted } from './api.ts';
+import { shareKey } from './key.ts';
+import { linkTo, route, tenant } from './route.ts';
 import { useLoaded, Waiting, type Html } from './ui.ts';
 
-const LINKS = [['cluster', 'Cluster'], ['conversations', 'Conversations'], ['api', 'API']] as const;
+const TITLES = { cluster: 'Cluster', conversations: 'Conversations', api: 'API', access: 'Access' };
+type Section = keyof typeof TITLES;
 
 /** Modules of the pages, loaded when they are first shown. */
 const PAGES = {
@@ -18,11 +22,24 @@ const PAGES = {
   reference: async () => (await import('./reference/page.ts')).ReferencePage,
 };
 
-function Page(): Html {
-  const { path: [section = '', id = '', view = ''], query } = route.value;
+/** The sections that the key may see. The console starts on the first. */
+function allowedSections(): readonly Section[] {
+  return [...(isOperator() ? (['cluster'] as const) : []), ...(may('read') ? (['conversations'] as const) : []), 'access', 'api'];
+}
+
+function Page({ section }: { readonly section: Section }): Html {
+  // The URL may name a section that the key may not see.
+  const { path: [, id = '', view = ''], query } = route.value.path[0] === section ? route.value : { path: [], query: new URLSearchParams() };
+  if (isKeyWanted.value) return html`<${KeyForm} />`;
+  if (access.value === null) return html`<${Waiting} data=${null} error=${accessError.value} />`;
+  if (section === 'access') return html`<${AccessPage} key=${tenant.value} />`;
+  const isCovered = section !== 'conversations' || id === '' || covers(id);
+  const problem = tenantProblem(access.value) ?? (isCovered ? null : `This key does not cover the conversation ${id}.`);
+  if (problem !== null) return html`<h1>No access</h1><p class="notice" role="alert">${problem}</p><p class="ways"><a href=${linkTo([], { tenant: '' })}>Go to the start</a> or <a href=${linkTo(['access'], { tenant: '' })}>change the key</a>.</p>`;
   const conversation = id === '' ? 'conversations' : view === 'window' || view === 'costs' ? view : 'conversation';
   const name = section === 'conversations' ? conversation : section === 'api' ? 'reference' : 'cluster';
-  return html`<${LoadedPage} key=${name} name=${name} id=${id} query=${query} />`;
+  // Nothing that was loaded for another tenant stays.
+  return html`<${LoadedPage} key=${`${name} ${tenant.value}`} name=${name} id=${id} query=${query} />`;
 }
 
 function LoadedPage({ name, ...props }: { readonly name: keyof typeof PAGES; readonly id: string; readonly query: URLSearchParams }): Html {
@@ -32,31 +49,26 @@ function LoadedPage({ name, ...props }: { readonly name: keyof typeof PAGES; rea
 
 function App(): Html {
   const { path: [page = ''] } = route.value;
-  const current = LINKS.find(([name]) => name === page)?.[0] ?? 'cluster';
-  const title = LINKS.find(([name]) => name === current)?.[1] ?? '';
+  const caller = isKeyWanted.value ? null : access.value;
+  const sections = allowedSections();
+  const current = sections.find((name) => name === page) ?? sections[0] ?? 'access';
+  const links = caller === null ? [] : sections.filter((name) => name !== 'access');
+  const isRefused = caller !== null && page !== current && Object.hasOwn(TITLES, page);
+  const title = TITLES[current];
   useEffect(() => void (document.title = `${title} · Fastpaca`), [title]);
   return html`
     <a class="skip" href="#main" onClick=${(event: Event) => { event.preventDefault(); document.getElementById('main')?.focus(); }}>Skip to the content</a>
     <header>
-      <a class="brand" href=${linkTo(['cluster'])}><img src="icon.svg" alt="" width="20" height="20" />Fastpaca</a>
-      <nav aria-label="Pages">${LINKS.map(([name, text]) => html`<a key=${name} href=${linkTo([name])} aria-current=${name === current ? 'page' : null}>${text}</a>`)}</nav>
+      <a class="brand" href=${linkTo([])}><img src="icon.svg" alt="" width="20" height="20" />Fastpaca</a>
+      <nav aria-label="Pages">${links.map((name) => html`<a key=${name} href=${linkTo([name])} aria-current=${name === current ? 'page' : null}>${TITLES[name]}</a>`)}</nav>
+      ${caller === null ? null : html`<${Caller} of=${caller} isCurrent=${current === 'access'} />`}
     </header>
-    <main id="main" tabindex="-1">${isKeyWanted.value ? html`<${KeyForm} />` : html`<${Page} />`}</main>`;
+    <main id="main" tabindex="-1">
+      ${isRefused ? html`<p class="notice" role="status">This key may not see the ${page}.</p>` : null}
+      <${Page} section=${current} />
+    </main>`;
 }
 
-function KeyForm(): Html {
-  const [key, setKey] = useState('');
-  const submit = (event: Event): void => {
-    event.preventDefault();
-    useKey(key.trim());
-  };
-  return html`<form class="key" onSubmit=${submit}>
-    <h1>API key</h1>
-    <p>This node asks for one of its keys (<code>FASTPACA_API_KEY</code>). The browser forgets it when this tab is closed.</p>
-    ${apiKey.value === '' ? null : html`<p class="notice bad" role="alert">This is not a key of the node.</p>`}
-    <label>Key <input type="password" autocomplete="off" autofocus required value=${key} onInput=${(event: InputEvent) => setKey((event.target as HTMLInputElement).value)} /></label>
-    <p class="actions"><button class="primary">Open the console</button></p>
-  </form>`;
-}
-
+shareKey(() => access.value !== null && !isKeyWanted.value);
+watchAccess();
 render(html`<${App} />`, document.body);

@@ -4,14 +4,23 @@ import { computed, signal } from '@preact/signals';
 const fragment = signal(location.hash);
 addEventListener('hashchange', () => (fragment.value = location.hash));
 
-export const route = computed(() => {
+const parsed = computed(() => {
   const [path = '', query = ''] = fragment.value.replace(/^#\/?/, '').split('?');
   return { path: path.split('/').map(decodeURIComponent), query: new URLSearchParams(query) };
 });
 
+/** The tenant that an operator has chosen; '': that of the key. It is in all links, as the same id in another tenant is another conversation. */
+export const tenant = computed(() => parsed.value.query.get('tenant') ?? '');
+
+export const route = computed(() => {
+  const query = new URLSearchParams(parsed.value.query);
+  query.delete('tenant');
+  return { path: parsed.value.path, query };
+});
+
 /** The link to a page. Leaves out empty filters. */
 export function linkTo(path: readonly string[], query: Readonly<Record<string, string | number | undefined>> = {}): string {
-  const given = Object.entries(query).flatMap(([name, value]) => (value === undefined || value === '' ? [] : [[name, String(value)]]));
+  const given = Object.entries({ tenant: tenant.value, ...query }).flatMap(([name, value]) => (value === undefined || value === '' ? [] : [[name, String(value)]]));
   return `#/${path.map(encodeURIComponent).join('/')}${given.length === 0 ? '' : `?${new URLSearchParams(given)}`}`;
 }
 

@@ -2,7 +2,7 @@
 import { html } from 'htm/preact';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { apiKey, explain } from './api.ts';
+import { explain } from './api.ts';
 
 export type Html = VNode;
 
@@ -36,7 +36,7 @@ export function useLoaded<T>(load: (signal: AbortSignal) => Promise<T>, keys: re
       controller.abort();
       clearTimeout(timer);
     };
-  }, [...keys, apiKey.value, round]);
+  }, [...keys, round]);
   return { ...state, reload: () => setRound((last) => last + 1) };
 }
 

@@ -1,7 +1,7 @@
 /** Images, recordings and files of messages. Files of the server are loaded with the key, which a link cannot send. */
 import { html } from 'htm/preact';
 import { useEffect, useState } from 'preact/hooks';
-import { apiKey } from '../api.ts';
+import { get } from '../api.ts';
 import type { FileBlock } from './message-parts.ts';
 import type { Html } from '../ui.ts';
 
@@ -39,8 +39,7 @@ export function Attachment({ file }: { readonly file: FileBlock }): Html {
 }
 
 async function load(path: string, signal: AbortSignal | null = null): Promise<Blob> {
-  const headers: HeadersInit = apiKey.value === '' ? {} : { authorization: `Bearer ${apiKey.value}` };
-  const answer = await fetch(new URL(`..${path}`, document.baseURI), { headers, signal });
+  const answer = await get(new URL(`..${path}`, document.baseURI).href, signal);
   if (!answer.ok) throw new Error(`the node answered ${answer.status}`);
   return answer.blob();
 }

@@ -3,6 +3,7 @@ import type { ContextInfo } from 'client/types.ts';
 import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
+import { covers, may, scopeOf } from '../access.ts';
 import { client, contextPath } from '../api.ts';
 import { Copy, curlOf } from '../copy.ts';
 import { linkTo } from '../route.ts';
@@ -41,15 +42,15 @@ export function ContextFacts({ info, reload, toggleRemoved }: FactsProps): Html 
       <${Fact} name="Created"><${Time} at=${info.created_at} /><//>
       <${Fact} name="Version">${numberOf(info.version)}<//>
       ${info.archived_seq === 0 ? null : html`<${Fact} name="Archived">up to #${info.archived_seq}<//>`}
-      ${source === undefined ? null : html`<${Fact} name="Copied from"><a href=${linkTo(['conversations', source.id], { seq: source.seq })}>${source.id}</a><//>`}
+      ${source === undefined ? null : html`<${Fact} name="Copied from"><a href=${covers(source.id) ? linkTo(['conversations', source.id], { seq: source.seq }) : undefined}>${source.id}</a><//>`}
     </dl>
     ${Object.keys(metadata).length === 0 ? null : html`<h2>Metadata</h2><dl>${Object.entries(metadata).map(([key, value]) => html`<${Fact} key=${key} name=${key}><a href=${linkToMetadata(key, value)}>${metadataText(value)}</a><//>`)}</dl>`}
     <p class="actions">
       <${Copy} text=${() => id}>Copy id<//>
       <${Copy} text=${() => curlOf(url)}>Copy curl<//>
-      ${status === 'active' ? html`<button onClick=${() => ask(true)}>Delete …</button>` : null}
+      ${status === 'active' && may('write') ? html`<button onClick=${() => ask(true)}>Delete …</button>` : null}
     </p></details>
-    ${isAsked ? html`<${Confirm} title="Delete this conversation?" action="Delete" close=${() => ask(false)} run=${async () => { await client.deleteContext(id); reload(); }}>
+    ${isAsked ? html`<${Confirm} title="Delete this conversation?" action="Delete" close=${() => ask(false)} run=${async () => { await client.value.deleteContext(id); reload(); }}>
       <p>It can still be read, but takes no more messages. This cannot be undone.</p>
     <//>` : null}
   </aside>`;
@@ -62,7 +63,7 @@ function Fact({ name, children }: { readonly name: string; readonly children?: C
 /** The conversations with the same value; undefined if there is no filter for it. */
 export function linkToMetadata(name: string, value: unknown): string | undefined {
   const isIndexed = typeof value !== 'object' && name.length + String(value).length <= FILTER_MAX;
-  return isIndexed ? linkTo(['conversations'], { [`metadata.${name}`]: String(value) }) : undefined;
+  return isIndexed && scopeOf('').prefixes.length > 0 ? linkTo(['conversations'], { [`metadata.${name}`]: String(value) }) : undefined;
 }
 
 export function metadataText(value: unknown): string {

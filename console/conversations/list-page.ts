@@ -4,7 +4,8 @@ import { FastpacaError } from 'client/errors.ts';
 import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { apiKey, call, client, explain } from '../api.ts';
+import { covers, scopeOf } from '../access.ts';
+import { call, client, explain } from '../api.ts';
 import { linkToMetadata, metadataText } from './context-facts.ts';
 import { blocksOf } from './message-parts.ts';
 import { go, linkTo, route } from '../route.ts';
@@ -22,6 +23,9 @@ export function ConversationsPage({ query }: { readonly query: URLSearchParams }
   const filters: Filters = Object.fromEntries(query);
   const { q = '' } = filters;
   const change = (changes: Readonly<Record<string, string | undefined>>): void => go(linkTo(['conversations'], { ...filters, ...changes }), true);
+  if (scopeOf('').prefixes.length === 0) return html`<h1>Conversations</h1><${Ids} ids=${scopeOf('').ids} />`;
+  const { prefixes, ids } = scopeOf(q === '' ? (filters['prefix'] ?? '') : '');
+  const isSplit = prefixes.length + ids.length > 1;
   return html`
     <h1>Conversations</h1>
     <search class="talks-filters">
@@ -33,7 +37,25 @@ export function ConversationsPage({ query }: { readonly query: URLSearchParams }
       </select></label>
     </search>
     <${Chosen} filters=${filters} change=${change} />
-    ${q === '' ? html`<${ContextList} filters=${filters} />` : html`<${ResultList} filters=${filters} />`}`;
+    ${prefixes.map((prefix) => html`<section key=${isSplit ? prefix : ''}>
+      ${isSplit ? html`<h2>${prefix}*</h2>` : null}
+      <${q === '' ? ContextList : ResultList} filters=${filters} scope=${prefix} isSplit=${isSplit} />
+    </section>`)}
+    ${ids.length === 0 ? null : html`<h2>Single conversations</h2><${Ids} ids=${ids} />`}
+    ${prefixes.length + ids.length === 0 ? html`<p class="quiet" role="status">This key covers no id that begins like this.</p>` : null}`;
+}
+
+function Ids({ ids }: { readonly ids: readonly string[] }): Html {
+  return html`<p class="quiet">The key names these ids. Search and filters do not apply to them.</p>
+    <ul class="found">${ids.map((id) => html`<li key=${id}><a href=${linkTo(['conversations', id])}>${id}</a></li>`)}</ul>`;
+}
+
+interface ListProps {
+  readonly filters: Filters;
+  /** Prefix of the call. */
+  readonly scope: string;
+  /** Other lists follow, which an endless one would hide. */
+  readonly isSplit: boolean;
 }
 
 /** Filters in use that have no field. */
@@ -86,9 +108,9 @@ function MetadataField({ onAdd }: { readonly onAdd: (key: string, value: string)
 
 /** Enter goes directly to a conversation. */
 async function openIfExists(id: string): Promise<void> {
-  if (id === '') return;
+  if (id === '' || !covers(id)) return;
   try {
-    await client.context(id).info();
+    await client.value.context(id).info();
     go(linkTo(['conversations', id]));
   } catch (error) {
     // The list shows that no id begins with it, and other errors.
@@ -108,18 +130,19 @@ interface Pages<T> extends Page<T> {
 }
 
 /**
- * Pages of a list, the next one when the end comes into view. The entries of the last query stay until those of the next one have
+ * Pages of a list, the next one when the end comes into view, or on a click if `isSplit`. The entries of the last query stay until those of the next one have
  * come. A list of one page is read again every `everyMs`, if given.
  */
-function usePages<T>(key: string, load: (cursor: string | null, signal: AbortSignal) => Promise<Page<T>>, everyMs = 0): { readonly entries: readonly T[]; readonly end: Html } {
+function usePages<T>(key: string, load: (cursor: string | null, signal: AbortSignal) => Promise<Page<T>>, { everyMs = 0, isSplit }: { readonly everyMs?: number; readonly isSplit: boolean }): { readonly entries: readonly T[]; readonly end: Html } {
   const [pages, setPages] = useState<Pages<T>>({ key: '', entries: [], cursor: null, error: null });
   const [isSeen, see] = useState(false);
   const end = useRef<HTMLDivElement>(null);
   useEffect(() => {
     const observer = new IntersectionObserver((seen) => see(seen.at(-1)?.isIntersecting === true), { rootMargin: '400px' });
-    if (end.current !== null) observer.observe(end.current);
+    if (end.current !== null && !isSplit) observer.observe(end.current);
+    see(false);
     return () => observer.disconnect();
-  }, []);
+  }, [isSplit]);
   const { entries, cursor, error } = pages;
   const isFirst = pages.key !== key;
   useEffect(() => {
@@ -131,6 +154,7 @@ function usePages<T>(key: string, load: (cursor: string | null, signal: AbortSig
       try {
         const page = await load(isNext ? cursor : null, controller.signal);
         if (controller.signal.aborted) return;
+        if (isSplit) see(false);
         setPages({ key, entries: isNext ? [...entries, ...page.entries] : page.entries, cursor: page.cursor, error: null });
       } catch (reason) {
         if (!controller.signal.aborted) setPages({ key, entries: isFirst ? [] : entries, cursor, error: reason });
@@ -141,19 +165,20 @@ function usePages<T>(key: string, load: (cursor: string | null, signal: AbortSig
       controller.abort();
       clearTimeout(timer ?? undefined);
     };
-  }, [key, pages, isSeen, apiKey.value]);
+  }, [key, pages, isSeen]);
+  if (isSplit && !isFirst && !isSeen && cursor !== null && error === null) return { entries, end: html`<div ref=${end}><p class="actions"><button onClick=${() => see(true)}>Show more</button></p></div>` };
   const text = isFirst || (cursor !== null && error === null) ? 'Loading …' : entries.length === 0 && error === null ? 'Nothing found.' : '';
   return { entries, end: html`<div ref=${end}>${error === null || isFirst ? html`<p class="quiet" role="status">${text}</p>` : html`<${Failure} error=${error} />`}</div>` };
 }
 
-function ContextList({ filters }: { readonly filters: Filters }): Html {
+function ContextList({ filters, scope, isSplit }: ListProps): Html {
   const { prefix = '' } = filters;
-  const { entries, end } = usePages(JSON.stringify(filters), async (cursor, signal) => {
+  const { entries, end } = usePages(JSON.stringify([filters, scope]), async (cursor, signal) => {
     // Ids that begin alike are found by their order, however old they are.
-    const query = { ...filters, order: filters['order'] ?? (prefix === '' ? 'updated_at' : 'id'), limit: PAGE, include: 'last_message', cursor };
+    const query = { ...filters, prefix: scope || null, order: filters['order'] ?? (prefix === '' ? 'updated_at' : 'id'), limit: PAGE, include: 'last_message', cursor };
     const page = await call<{ contexts: readonly ContextEntry[]; next_cursor: string | null }>('/contexts', { query, signal });
     return { entries: page.contexts, cursor: page.next_cursor };
-  }, REFRESH_MS);
+  }, { everyMs: REFRESH_MS, isSplit });
   return html`
     ${entries.length === 0 ? null : html`<table class="talks">
       <thead><tr><th>Conversation</th><th>Metadata</th><th class="number">Messages</th><th class="number">Tokens</th><th class="number">Changed</th></tr></thead>
@@ -186,12 +211,12 @@ function preview(parts: readonly object[]): string {
   return '';
 }
 
-function ResultList({ filters }: { readonly filters: Filters }): Html {
-  const { entries, end } = usePages(JSON.stringify(filters), async (cursor, signal) => {
+function ResultList({ filters, scope, isSplit }: ListProps): Html {
+  const { entries, end } = usePages(JSON.stringify([filters, scope]), async (cursor, signal) => {
     const { prefix: _prefix, status: _status, order: _order, ...query } = filters;
-    const page = await call<{ results: readonly SearchResult[]; next_cursor: string | null }>('/search', { query: { ...query, limit: PAGE, cursor }, signal });
+    const page = await call<{ results: readonly SearchResult[]; next_cursor: string | null }>('/search', { query: { ...query, prefix: scope || null, limit: PAGE, cursor }, signal });
     return { entries: page.results, cursor: page.next_cursor };
-  });
+  }, { isSplit });
   return html`
     <ol class="found">${entries.map(({ context, seq, snippet, inserted_at: at }) => html`<li key=${`${context} ${seq}`}>
       <a href=${linkTo(['conversations', context], { seq })}>${context} #${seq}</a> <span class="quiet"><${Time} at=${at} /></span>

@@ -162,7 +162,7 @@ function useStream(log: MessageLog, info: ContextInfo, isLive: boolean, onChange
     let tokens = info.used_tokens;
     let isCut = false;
     const run = async (): Promise<void> => {
-      for await (const frame of client.context(info.id).stream({ cursor: version.current, drafts: true, signal: controller.signal })) {
+      for await (const frame of client.value.context(info.id).stream({ cursor: version.current, drafts: true, signal: controller.signal })) {
         log.apply(frame);
         if (frame.type === 'draft' || frame.type === 'draft_ended') continue;
         if (frame.type === 'context') {

@@ -1,7 +1,7 @@
 /** One call of the API: its parameters, body and answers, as curl with the values that were entered, and sent if it only reads. */
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
-import { apiKey, explain } from '../api.ts';
+import { explain, get } from '../api.ts';
 import { Copy, curlOf } from '../copy.ts';
 import { boundsOf, exampleOf, typeOf, type ApiCall, type OpenApi, type Parameter } from './openapi.ts';
 import { Prose, SchemaView } from './schema-view.ts';
@@ -117,7 +117,7 @@ function TryIt({ method, url, body }: TryItProps): Html {
 
 async function sent(url: string): Promise<Answer> {
   const start = performance.now();
-  const response = await fetch(url, { headers: apiKey.value === '' ? {} : { authorization: `Bearer ${apiKey.value}` } });
+  const response = await get(url);
   const text = await response.text();
   const isJson = response.headers.get('content-type')?.startsWith(JSON_TYPE) === true;
   return { status: response.status, ms: Math.round(performance.now() - start), text: isJson ? JSON.stringify(JSON.parse(text), null, 2) : text };

@@ -1,6 +1,7 @@
 /** Reference of the API, from the OpenAPI document of this node. */
 import { html } from 'htm/preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { mayCall } from '../access.ts';
 import { groupsOf, type ApiCall, type OpenApi } from './openapi.ts';
 import { CallView } from './call.ts';
 import { linkTo, route } from '../route.ts';
@@ -10,10 +11,10 @@ export function ReferencePage(): Html {
   const loaded = useLoaded(async (signal) => (await (await fetch('../openapi.json', { signal })).json()) as OpenApi, []);
   if (loaded.data === null) return html`<h1>API</h1><${Waiting} ...${loaded} />`;
   const { path: [, id = ''] } = route.value;
-  const groups = groupsOf(loaded.data);
+  const groups = groupsOf(loaded.data).map(([name, calls]) => [name, calls.filter(mayCall)] as const);
   const call = groups.flatMap(([, calls]) => calls).find(({ operationId }) => operationId === id);
   return html`<div class=${call === undefined ? 'reference' : 'reference open'}>
-    ${call === undefined ? html`<h1>API</h1><p class="quiet">All calls of this node. <a href="../openapi.json">openapi.json</a> has the same for machines.</p>` : null}
+    ${call === undefined ? html`<h1>API</h1><p class="quiet">The calls that you may make. <a href="../openapi.json">openapi.json</a> has all, for machines.</p>` : null}
     <${Calls} groups=${groups} current=${id} />
     ${call === undefined ? null : html`<a class="back" href=${linkTo(['api'])}>All calls</a><${CallView} key=${id} api=${loaded.data} call=${call} />`}
   </div>`;

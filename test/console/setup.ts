@@ -65,6 +65,18 @@ export class ConsoleBrowser {
     }
   }
 
+  /** Like `inAllViews`, for flows that do not depend on the view. */
+  async inOneView(link: string, key: string, flow: (page: Page) => Promise<void>): Promise<void> {
+    const context = await this.#browser.newContext({ viewport: { width: VIEWS[0].width, height: VIEWS[0].height } });
+    try {
+      const { page, problems } = await this.#open(context, link, key);
+      await flow(page);
+      assert.deepEqual(problems, []);
+    } finally {
+      await context.close();
+    }
+  }
+
   async #open(context: BrowserContext, link: string, key: string): Promise<{ page: Page; problems: string[] }> {
     const { url } = this.cluster.node(0);
     await context.addInitScript((kept) => void (sessionStorage.getItem('fastpaca-key') ?? sessionStorage.setItem('fastpaca-key', kept)), key);

@@ -1,0 +1,122 @@
+/** The rights of this tab's key, from GET /v1/access, and what they allow. The node enforces them. */
+import { effect, signal } from '@preact/signals';
+import { FastpacaError } from 'client/errors.ts';
+import { call, explain, isKeyWanted, refusals } from './api.ts';
+import { apiKey } from './key.ts';
+
+/** A page that makes no calls notices a revoked key after this time. */
+const CHECK_MS = 15_000;
+/** The clocks of browser and node may disagree about an expiry. */
+const CHECK_MS_MIN = 1000;
+
+type Right = 'read' | 'write' | 'admin';
+
+export interface Access {
+  /** `unknown`: the node has neither rights nor tenants. */
+  readonly via: 'key' | 'jwt' | 'token' | 'open' | 'unknown';
+  readonly name: string | null;
+  readonly tenant: string | null;
+  /** Ids, and prefixes that end in `*`. */
+  readonly contexts: readonly string[];
+  readonly rights: readonly Right[];
+  readonly operator: boolean;
+  readonly expires_at: string | null;
+}
+
+const OLDER_NODE: Access = {
+  via: 'unknown',
+  name: null,
+  tenant: null,
+  contexts: ['*'],
+  rights: ['read', 'write', 'admin'],
+  operator: true,
+  expires_at: null,
+};
+
+/** Null until the node has accepted the key. It stays when the node refuses the key later. */
+export const access = signal<Access | null>(null);
+/** Why the last check failed. */
+export const accessError = signal<string | null>(null);
+
+/** Reads the rights for each new key, after each refusal, at the expiry, and now and then. */
+export function watchAccess(): void {
+  apiKey.subscribe(() => {
+    access.value = null;
+    accessError.value = null;
+    isKeyWanted.value = false;
+  });
+  effect(() => {
+    void [apiKey.value, refusals.value];
+    if (isKeyWanted.value) return undefined;
+    const controller = new AbortController();
+    let timer = setTimeout(async function run() {
+      await check(controller.signal);
+      if (controller.signal.aborted) return;
+      const left = Date.parse(access.value?.expires_at ?? '') - Date.now();
+      timer = setTimeout(run, left < CHECK_MS ? Math.max(left, CHECK_MS_MIN) : CHECK_MS);
+    });
+    return () => {
+      controller.abort();
+      clearTimeout(timer);
+    };
+  });
+}
+
+async function check(aborted: AbortSignal): Promise<void> {
+  try {
+    const found = await call<Access>('/access', { signal: aborted }).catch((error: unknown) => {
+      if (error instanceof FastpacaError && error.status === 404) return OLDER_NODE;
+      throw error;
+    });
+    if (aborted.aborted || JSON.stringify(found) === JSON.stringify(access.value)) return;
+    access.value = found;
+  } catch (error) {
+    if (!aborted.aborted) accessError.value = explain(error);
+  }
+}
+
+export function may(right: Right): boolean {
+  return access.value?.rights.includes(right) === true;
+}
+
+export function isOperator(): boolean {
+  return access.value?.operator === true;
+}
+
+export function covers(id: string): boolean {
+  const { prefixes, ids } = scopeOf('');
+  return ids.includes(id) || prefixes.some((prefix) => id.startsWith(prefix));
+}
+
+/** The key's contexts that begin with `asked`, each once. A listing takes one prefix, and no ids. */
+export function scopeOf(asked: string): { prefixes: string[]; ids: string[] } {
+  const patterns = [...new Set(access.value?.contexts)];
+  const own = patterns.filter((one) => one.endsWith('*')).map((one) => one.slice(0, -1));
+  if (own.some((prefix) => asked.startsWith(prefix))) return { prefixes: [asked], ids: [] };
+  const isOutermost = (text: string, self?: string): boolean =>
+    text.startsWith(asked) && !own.some((other) => other !== self && text.startsWith(other));
+  return {
+    prefixes: own.filter((prefix) => isOutermost(prefix, prefix)),
+    ids: patterns.filter((id) => !id.endsWith('*') && isOutermost(id)),
+  };
+}
+
+/** Whether the key may make a call of the API for some context. Follows src/http/calls.ts. */
+export function mayCall({ method, path }: { method: string; path: string }): boolean {
+  if (!path.startsWith('/v1/') || path === '/v1/access') return true;
+  if (path.startsWith('/v1/cluster')) {
+    return isOperator() && (!path.endsWith('/backup') || may('read'));
+  }
+  if (path.startsWith('/v1/tenants/')) return may('admin') && scopeOf('').prefixes.includes('');
+  if (path === '/v1/tokens') {
+    return ['key', 'open'].includes(access.value?.via ?? '') && (may('read') || may('write'));
+  }
+  if (path === '/v1/contexts' || path === '/v1/search') {
+    return may('read') && scopeOf('').prefixes.length > 0;
+  }
+  if (path === '/v1/conversations') {
+    return may('write') && scopeOf('conv_').prefixes.includes('conv_');
+  }
+  if (path.endsWith('/fork')) return may('read') && may('write');
+  return may(method === 'GET' ? 'read' : 'write');
+}
