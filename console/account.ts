@@ -36,7 +36,7 @@ export function AccessPage(): Html | null {
   const { via, name, rights, contexts, tenant: own, expires_at: expiry } = access.value;
   const facts = {
     Caller: `${KINDS[via]} ${name ?? ''}${isOperator() ? ' (operator)' : ''}`,
-    Tenant: own ?? 'none',
+    Tenant: own ?? (isOperator() && tenant.value !== '' ? `${tenant.value} (chosen)` : 'none'),
     Rights: rights.join(', ') || 'none',
     Conversations: contexts.includes('*') ? 'all' : contexts.join(', '),
     Expires: expiry === null ? 'never' : new Date(expiry).toLocaleString(),

@@ -30,7 +30,10 @@ const OLDER_NODE: Access = {
   limits: {},
 };
 
-export async function accessOf(client: Client, options: Pick<Call, 'retries' | 'signal'>): Promise<Access> {
+export async function accessOf(
+  client: Client,
+  options: Pick<Call, 'retries' | 'signal'>,
+): Promise<Access> {
   try {
     return await client.request<Access>({ path: '/access', ...options });
   } catch (error) {
