@@ -12,7 +12,7 @@ FROM usage_daily GROUP BY role ORDER BY tokens DESC;
 -- The longest conversations
 SELECT id, messages, user_messages, duration FROM conversations ORDER BY messages DESC LIMIT 20;
 
--- Cost by tenant, with the tenant in the context's metadata
+-- Cost by channel, which is in the context's metadata
 SELECT coalesce(metadata->>'channel', 'none') AS channel, count(*) AS conversations,
   sum(tokens) AS tokens
 FROM conversations GROUP BY channel ORDER BY tokens DESC;
