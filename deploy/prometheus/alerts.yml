@@ -180,6 +180,28 @@ groups:
           summary: "{{ $labels.instance }} keeps refusing peers: {{ $labels.reason }}"
           description: A node with another key, certificate, cluster or data directory, or an attack. docs/security.md explains the reasons.
 
+      # Access.
+      - alert: FastpacaKeysStale
+        expr: fastpaca_keys_stale{job="fastpaca"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read its keys file or key set"
+          description: The former keys stay in force, also those that you removed since. The log has the cause (type keys_refused).
+      - alert: FastpacaAuditLost
+        expr: increase(fastpaca_audit_lost_total{job="fastpaca"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} could not write audit lines"
+          description: Calls succeed without a record. The log has the cause (type audit_failed).
+      - alert: FastpacaForbidden
+        expr: sum by (job, cluster, namespace, service) (rate(fastpaca_http_requests_total{job="fastpaca",status="403"}[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize }} requests a second are answered 403"
+          description: A client lacks a right that it needs, or tries contexts of others. The audit trail names it.
+
       # Early warnings.
       - alert: FastpacaCertificateEnds
         expr: fastpaca_tls_certificate_expires_seconds{job="fastpaca"} > 0 and fastpaca_tls_certificate_expires_seconds{job="fastpaca"} - time() < 1209600

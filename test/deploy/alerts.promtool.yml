@@ -151,3 +151,30 @@ tests:
       - expr: count by (alertname) (ALERTS{alertname="FastpacaDiskFillsUp",alertstate="firing"})
         eval_time: 65m
         exp_samples: [{labels: '{alertname="FastpacaDiskFillsUp"}', value: 1}]
+
+  - name: keys stay stale, one audit line is lost, and many requests are forbidden
+    interval: 1m
+    input_series:
+      - {series: 'fastpaca_keys_stale{job="fastpaca",instance="a:4000"}', values: '1x20'}
+      - {series: 'fastpaca_audit_lost_total{job="fastpaca",instance="a:4000"}', values: '0x10 1x10'}
+      - {series: 'fastpaca_http_requests_total{job="fastpaca",instance="a:4000",status="403"}', values: '0+20x20'}
+      - {series: 'fastpaca_http_requests_total{job="fastpaca",instance="b:4000",status="403"}', values: '0+20x20'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="FastpacaKeysStale"}', value: 1}
+          - {labels: '{alertname="FastpacaAuditLost"}', value: 1}
+          - {labels: '{alertname="FastpacaForbidden"}', value: 1}
+
+  - name: a short failure of the issuer, an old loss and a few 403 fire nothing
+    interval: 1m
+    input_series:
+      - {series: 'fastpaca_keys_stale{job="fastpaca",instance="a:4000"}', values: '0x12 1x3 0x5'}
+      - {series: 'fastpaca_audit_lost_total{job="fastpaca",instance="a:4000"}', values: '3x20'}
+      - {series: 'fastpaca_http_requests_total{job="fastpaca",instance="a:4000",status="403"}', values: '0+20x20'}
+      - {series: 'fastpaca_http_requests_total{job="fastpaca",instance="a:4000",status="404"}', values: '0+600x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 15m
+        exp_samples: []

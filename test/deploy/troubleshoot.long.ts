@@ -54,6 +54,8 @@ test('the messages of refused starts are listed', async (t) => {
   refuse('is set but empty', { FASTPACA_API_KEY: '' });
   refuse('must be set where', { FASTPACA_ARCHIVER_ENABLED: 'true' });
   refuse('cannot read', { FASTPACA_TLS_CERT: join(dir, 'crt'), FASTPACA_TLS_KEY: join(dir, 'key'), FASTPACA_RAFT_DATA_DIR: join(dir, 'tls') });
+  refuse('cannot be used', { FASTPACA_KEYS_FILE: join(dir, 'keys.json'), FASTPACA_RAFT_DATA_DIR: join(dir, 'keys') });
+  refuse('cannot be written', { FASTPACA_AUDIT: join(dir, 'absent/audit.jsonl'), FASTPACA_RAFT_DATA_DIR: join(dir, 'audit') });
 
   const taken = createServer().listen(0, '127.0.0.1');
   t.after(() => taken.close());
