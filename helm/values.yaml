@@ -17,8 +17,9 @@ foundingMembers: 3
 clusterDomain: cluster.local
 
 auth:
-  # false: everyone who reaches the Service can read, change and delete every conversation. Clients must then use the
-  # Service's name (NAME or NAME.NAMESPACE.svc) or a name of config.FASTPACA_ALLOWED_HOSTS.
+  # An API key with all rights. With false, and without keysSecret and jwt, everyone who reaches the Service can read,
+  # change and delete every conversation. Clients must then use the Service's name (NAME or NAME.NAMESPACE.svc) or a name
+  # of config.FASTPACA_ALLOWED_HOSTS.
   enabled: true
   # Name of an existing Secret with the keys api-key and cluster-secret (comma-separated for rotation). Required with
   # GitOps, where generated secrets would change with every rendering.
@@ -26,6 +27,26 @@ auth:
   # Empty: generated at the first install and kept, also after the release is deleted.
   apiKey: ""
   clusterSecret: ""
+  # Name of a Secret whose key keys.json has named keys with their rights. Changes need no restart.
+  keysSecret: ""
+  jwt:
+    # Name of a Secret whose key jwt-secret verifies JWTs with HMAC (comma-separated for rotation).
+    existingSecret: ""
+    # Key set of the issuer: its URL, or the name of a Secret with the key jwks.json.
+    jwksUrl: ""
+    jwksSecret: ""
+    # Values that the claims iss and aud must have. Empty: any.
+    issuer: ""
+    audience: ""
+
+# Limits of each tenant, and of named ones: {requests: 6000, contexts: 10000, acme: {requests: 60000}}
+tenantLimits: {}
+# Origins whose pages may call the API. Empty: pages of any origin, with a token or JWT only.
+corsOrigins: []
+
+audit:
+  # Writes the audit trail to the pod's log, as lines with "type":"audit".
+  enabled: false
 
 tls:
   # Name of a Secret with tls.crt, tls.key and ca.crt. README.md lists the names of the certificate. Empty: no TLS.
@@ -81,6 +102,13 @@ networkPolicy:
   enabled: true
   # Items of ingress.from, such as the ingress controller and Prometheus.
   from: []
+  egress:
+    # Limits outgoing traffic to the members, DNS, the port of auth.jwt.jwksUrl and `rules`.
+    enabled: false
+    # Items of egress.to for auth.jwt.jwksUrl. Empty: any address, since a policy cannot name a host.
+    jwksTo: []
+    # Items of egress, such as Postgres, the webhook and the trace collector.
+    rules: []
 
 metrics:
   # Bearer token of GET /metrics. Empty: no authentication.

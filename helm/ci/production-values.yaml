@@ -1,4 +1,4 @@
-# All features: archive, TLS, monitoring, rotated keys, custom scheduling and resources.
+# All features: archive, TLS, monitoring, rotated and named keys, JWTs, tenants, audit, custom scheduling and resources.
 image:
   tag: 0.1.0@sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
   pullSecrets: [{name: registry}]
@@ -7,6 +7,14 @@ foundingMembers: 3
 auth:
   apiKey: the-new-key-of-clients,the-old-key-of-clients
   clusterSecret: the-new-secret-of-nodes,the-old-secret-of-nodes
+  keysSecret: fastpaca-named-keys
+  jwt:
+    jwksUrl: https://login.example.com/.well-known/jwks.json
+    issuer: https://login.example.com/
+    audience: fastpaca
+tenantLimits: {requests: 6000, bytes: 100000000, contexts: 10000, acme: {requests: 60000}}
+corsOrigins: [https://chat.example.com, https://admin.example.com]
+audit: {enabled: true}
 archiver:
   enabled: true
   databaseUrl: postgres://fastpaca:p%40ss@db.example:5432/fastpaca
@@ -36,6 +44,13 @@ podLabels: {team: chat}
 networkPolicy:
   from:
     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
+  egress:
+    enabled: true
+    # Postgres, and the trace collector.
+    rules:
+      - ports: [{port: 5432}]
+      - ports: [{port: 4318}]
+        to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
 metrics:
   token: scrape-me-with-this
   serviceMonitor: {enabled: true, labels: {release: prometheus}}

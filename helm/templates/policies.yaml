@@ -27,7 +27,8 @@ metadata:
 spec:
   podSelector:
     matchLabels: {{- include "fastpaca.selector" . | nindent 6 }}
-  policyTypes: [Ingress]
+  {{- $egress := .Values.networkPolicy.egress | default dict }}
+  policyTypes: [Ingress{{ if $egress.enabled }}, Egress{{ end }}]
   ingress:
     - ports:
         - port: http
@@ -36,4 +37,20 @@ spec:
         # This namespace, including the members.
         - podSelector: {}
         {{- with .Values.networkPolicy.from }}{{ toYaml . | nindent 8 }}{{ end }}
+  {{- if $egress.enabled }}
+  egress:
+    - ports: [{port: 4000, protocol: TCP}]
+      to:
+        - podSelector:
+            matchLabels: {{- include "fastpaca.selector" . | nindent 14 }}
+    # DNS, at any address: it may run on the machine.
+    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    {{- with (.Values.auth.jwt | default dict).jwksUrl }}
+    - ports: [{port: {{ include "fastpaca.port" . }}, protocol: TCP}]
+      {{- with $egress.jwksTo }}
+      to: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
+    {{- with $egress.rules }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- end }}
 {{- end }}

@@ -1,4 +1,5 @@
 {{- include "fastpaca.check" . }}
+{{- include "fastpaca.checkAccess" . }}
 {{- if not .Values.auth.existingSecret }}
 {{- /* Generated once: what the cluster has already goes before a new one, and a given value before both. */}}
 {{- $found := (lookup "v1" "Secret" .Release.Namespace (include "fastpaca.name" .)).data | default dict }}

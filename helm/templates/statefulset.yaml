@@ -1,4 +1,5 @@
 {{- $databaseCa := and .Values.archiver.enabled .Values.archiver.caSecret -}}
+{{- $jwt := .Values.auth.jwt | default dict -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -24,7 +25,7 @@ spec:
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
         # Restarts the members when given secrets change.
-        checksum/given-secrets: {{ toJson (list .Values.auth .Values.archiver.databaseUrl .Values.metrics.token) | sha256sum }}
+        checksum/given-secrets: {{ toJson (list (omit .Values.auth "keysSecret" "jwt") .Values.archiver.databaseUrl .Values.metrics.token) | sha256sum }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       serviceAccountName: {{ include "fastpaca.name" . }}
@@ -112,6 +113,14 @@ spec:
             - name: FASTPACA_API_KEY
               valueFrom: {secretKeyRef: {name: {{ include "fastpaca.secret" . }}, key: api-key}}
             {{- end }}
+            {{- with $jwt.existingSecret }}
+            - name: FASTPACA_JWT_SECRET
+              valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: jwt-secret}}
+            {{- end }}
+            {{- range $name, $value := include "fastpaca.accessVariables" . | fromYaml }}
+            - name: {{ $name }}
+              value: {{ $value | quote }}
+            {{- end }}
             {{- if .Values.metrics.token }}
             - name: FASTPACA_METRICS_TOKEN
               valueFrom: {secretKeyRef: {name: {{ include "fastpaca.name" . }}-metrics, key: metrics-token}}
@@ -180,7 +189,18 @@ spec:
               mountPath: /database-ca
               readOnly: true
             {{- end }}
-      {{- if or .Values.tls.existingSecret $databaseCa }}
+            {{- /* No subPath: Kubernetes would not update the file. */}}
+            {{- if .Values.auth.keysSecret }}
+            - name: keys
+              mountPath: /keys
+              readOnly: true
+            {{- end }}
+            {{- if $jwt.jwksSecret }}
+            - name: jwks
+              mountPath: /jwks
+              readOnly: true
+            {{- end }}
+      {{- if or .Values.tls.existingSecret $databaseCa .Values.auth.keysSecret $jwt.jwksSecret }}
       volumes:
         {{- if .Values.tls.existingSecret }}
         - name: tls
@@ -195,6 +215,19 @@ spec:
             secretName: {{ $databaseCa | quote }}
             # Only this key: the Secret of a database operator may also hold the authority's private key.
             items: [{key: ca.crt, path: ca.crt}]
+        {{- end }}
+        {{- with .Values.auth.keysSecret }}
+        - name: keys
+          secret:
+            secretName: {{ . | quote }}
+            defaultMode: 288
+            items: [{key: keys.json, path: keys.json}]
+        {{- end }}
+        {{- with $jwt.jwksSecret }}
+        - name: jwks
+          secret:
+            secretName: {{ . | quote }}
+            items: [{key: jwks.json, path: jwks.json}]
         {{- end }}
       {{- end }}
   volumeClaimTemplates:

@@ -131,7 +131,7 @@ test('references between objects resolve: labels, ports, volumes, Secrets', asyn
 
   const policy = the(manifests, 'NetworkPolicy').spec;
   assert.ok(selects(policy?.podSelector?.matchLabels, podLabels));
-  assert.deepEqual([policy?.policyTypes, policy?.ingress?.length, policy?.ingress?.[0]?.ports[0]?.port, policy?.ingress?.[0]?.from[0]], [['Ingress'], 1, 'http', { podSelector: {} }]);
+  assert.deepEqual([policy?.policyTypes, policy?.ingress?.length, policy?.ingress?.[0]?.ports[0]?.port, policy?.ingress?.[0]?.from[0]], [['Ingress', 'Egress'], 1, 'http', { podSelector: {} }]);
   const monitor = the(manifests, 'ServiceMonitor').spec;
   assert.deepEqual(services.filter(({ metadata }) => selects(monitor?.selector?.matchLabels, metadata.labels)).map(({ metadata }) => metadata.name), ['demo-fastpaca-peers'], 'each member is scraped once');
   assert.deepEqual([monitor?.endpoints?.[0]?.port, monitor?.endpoints?.[0]?.path, monitor?.endpoints?.[0]?.relabelings], ['http', '/metrics', [{ targetLabel: 'job', replacement: 'fastpaca' }, { targetLabel: 'instance', sourceLabels: ['__meta_kubernetes_pod_name'] }]]);

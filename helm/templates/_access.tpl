@@ -1,0 +1,52 @@
+{{- /* Keys, JWTs, tenants and audit. After `helm upgrade --reuse-values` from an older chart, these values are absent. */ -}}
+
+{{- /* The variables that are not secret, as a YAML map. */ -}}
+{{- define "fastpaca.accessVariables" -}}
+{{- $jwt := .Values.auth.jwt | default dict }}
+{{- if .Values.auth.keysSecret }}
+FASTPACA_KEYS_FILE: /keys/keys.json
+{{- end }}
+{{- if $jwt.jwksSecret }}
+FASTPACA_JWT_JWKS: /jwks/jwks.json
+{{- else if $jwt.jwksUrl }}
+FASTPACA_JWT_JWKS: {{ $jwt.jwksUrl | quote }}
+{{- end }}
+{{- with $jwt.issuer }}
+FASTPACA_JWT_ISSUER: {{ . | quote }}
+{{- end }}
+{{- with $jwt.audience }}
+FASTPACA_JWT_AUDIENCE: {{ . | quote }}
+{{- end }}
+{{- with .Values.tenantLimits }}
+FASTPACA_TENANT_LIMITS: {{ toJson . | quote }}
+{{- end }}
+{{- with .Values.corsOrigins }}
+FASTPACA_CORS_ORIGINS: {{ join "," . | quote }}
+{{- end }}
+{{- if (.Values.audit | default dict).enabled }}
+FASTPACA_AUDIT: stdout
+{{- end }}
+{{- end }}
+
+{{- define "fastpaca.isOpen" -}}
+{{- $jwt := .Values.auth.jwt | default dict }}
+{{- $given := pick (.Values.config | default dict) "FASTPACA_KEYS_FILE" "FASTPACA_JWT_SECRET" "FASTPACA_JWT_JWKS" }}
+{{- if not (or .Values.auth.enabled .Values.auth.keysSecret $jwt.existingSecret $jwt.jwksUrl $jwt.jwksSecret $given) }}true{{ end }}
+{{- end }}
+
+{{- /* Takes a URL. */ -}}
+{{- define "fastpaca.port" -}}
+{{- $url := urlParse . }}
+{{- regexFind ":[0-9]+$" $url.host | trimPrefix ":" | default (eq $url.scheme "https" | ternary "443" "80") }}
+{{- end }}
+
+{{- define "fastpaca.checkAccess" -}}
+{{- $jwt := .Values.auth.jwt | default dict }}
+{{- $config := .Values.config | default dict }}
+{{- if and $jwt.jwksUrl $jwt.jwksSecret }}{{ fail "give auth.jwt.jwksUrl or auth.jwt.jwksSecret, not both" }}{{ end }}
+{{- if and (or $jwt.issuer $jwt.audience) (not (or $jwt.existingSecret $jwt.jwksUrl $jwt.jwksSecret)) }}{{ fail "auth.jwt.issuer and auth.jwt.audience need auth.jwt.existingSecret, jwksUrl or jwksSecret" }}{{ end }}
+{{- if and $jwt.existingSecret (hasKey $config "FASTPACA_JWT_SECRET") }}{{ fail "give auth.jwt.existingSecret or config.FASTPACA_JWT_SECRET, not both" }}{{ end }}
+{{- range $name, $_ := include "fastpaca.accessVariables" . | fromYaml }}
+{{- if hasKey $config $name }}{{ fail (printf "another value sets %s already: remove config.%s" $name $name) }}{{ end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,132 @@
+/** The chart's values for keys, JWTs, tenants and audit. No server is started. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import { parse, stringify } from 'yaml';
+import { limitsOf } from '../../src/access-settings.ts';
+import { isOpen, loadConfig, type Config } from '../../src/config.ts';
+import { CHART, podEnv, podSpec, render, startApiServer, the, type Manifest } from './chart.ts';
+import { needTools } from './tools.ts';
+
+const run = promisify(execFile);
+const HELM_ENV = { env: { HOME: tmpdir(), KUBECONFIG: '/dev/null' } };
+const PRODUCTION = join(CHART, 'ci/production-values.yaml');
+const HMAC = 'the-secret-of-the-issuer';
+
+function configOf(manifests: readonly Manifest[]): Config {
+  return loadConfig(podEnv(manifests, 0, { hmac: { 'jwt-secret': HMAC } }));
+}
+
+test('the production values reach the node', async (t) => {
+  const tools = needTools(t, ['helm3']);
+  if (tools === null) return;
+  const config = configOf(await render(tools.helm3, { values: PRODUCTION }));
+  assert.deepEqual(config.jwt, {
+    secrets: [],
+    jwks: 'https://login.example.com/.well-known/jwks.json',
+    issuer: 'https://login.example.com/',
+    audience: 'fastpaca',
+  });
+  const limits = { requests: 60_000, bytes: 100_000_000, contexts: 10_000 };
+  assert.deepEqual(limitsOf(config.tenantLimits, 'acme'), limits);
+  assert.deepEqual(config.corsOrigins, ['https://chat.example.com', 'https://admin.example.com']);
+  assert.equal(config.audit, 'stdout');
+});
+
+test('keys and key set are mounted as folders, which Kubernetes updates', async (t) => {
+  const tools = needTools(t, ['helm4']);
+  if (tools === null) return;
+  const set = ['auth.keysSecret=named,auth.jwt.jwksSecret=issuer,auth.jwt.existingSecret=hmac'];
+  const manifests = await render(tools.helm4, { set });
+  const { keysFile, jwt } = configOf(manifests);
+  assert.deepEqual([keysFile, jwt?.jwks], ['/keys/keys.json', '/jwks/jwks.json']);
+  assert.deepEqual(jwt?.secrets, [HMAC]);
+  const { containers, volumes = [] } = podSpec(manifests);
+  assert.deepEqual(containers[0].volumeMounts.slice(1), [
+    { name: 'keys', mountPath: '/keys', readOnly: true },
+    { name: 'jwks', mountPath: '/jwks', readOnly: true },
+  ]);
+  assert.deepEqual(
+    volumes.map(({ name, secret }) => `${name} ${secret.secretName}`),
+    ['keys named', 'jwks issuer'],
+  );
+});
+
+test('the notes call a release open exactly if its nodes are', async (t) => {
+  const tools = needTools(t, ['helm4']);
+  if (tools === null) return;
+  const { server, flags } = await startApiServer({});
+  t.after(() => server.close());
+  const cases = {
+    'auth.keysSecret=': true,
+    'auth.keysSecret=named': false,
+    'auth.jwt.existingSecret=hmac': false,
+    'auth.jwt.jwksUrl=https://login.example.com/keys': false,
+    'auth.jwt.jwksSecret=issuer': false,
+  };
+  for (const [value, open] of Object.entries(cases)) {
+    const set = `auth.enabled=false,${value}`;
+    const install = ['install', 'demo', CHART, '--namespace', 'chat', '--set', set, ...flags];
+    const { stdout }: { stdout: string } = await run(tools.helm4, install, HELM_ENV);
+    const notes = stdout.slice(stdout.indexOf('NOTES:'));
+    assert.equal(notes.includes('everyone who reaches'), open, value);
+    assert.equal(notes.includes('authorization: Bearer'), !open, value);
+    assert.equal(isOpen(configOf(await render(tools.helm4, { set: [set] }))), open, value);
+  }
+});
+
+test('limited egress includes the members, DNS and the key set', async (t) => {
+  const tools = needTools(t, ['helm4']);
+  if (tools === null) return;
+  const egress = async (...set: string[]) =>
+    the(await render(tools.helm4, { values: PRODUCTION, set }), 'NetworkPolicy').spec?.egress;
+  const ports = (await egress())?.map((rule) => rule.ports.map(({ port }) => port).join());
+  assert.deepEqual(ports, ['4000', '53,53', '443', '5432', '4318']);
+  const narrowed = await egress(
+    'auth.jwt.jwksUrl=http://login.example.com:8080/keys',
+    'networkPolicy.egress.jwksTo[0].ipBlock.cidr=192.0.2.0/24',
+  );
+  assert.deepEqual(narrowed?.[2], {
+    ports: [{ port: 8080, protocol: 'TCP' }],
+    to: [{ ipBlock: { cidr: '192.0.2.0/24' } }],
+  });
+  assert.equal(await egress('networkPolicy.egress.enabled=false'), undefined);
+});
+
+test('wrong and contradictory values are refused', async (t) => {
+  const tools = needTools(t, ['helm4']);
+  if (tools === null) return;
+  const refused = {
+    'auth.jwt.jwksUrl=/keys.json': /jwksUrl/,
+    'auth.jwt.jwksUrl=https://login.example.com,auth.jwt.jwksSecret=issuer': /not both/,
+    'auth.jwt.audience=fastpaca': /audience need/,
+    'tenantLimits.request=5': /tenantLimits/,
+    'tenantLimits.acme.streams=0': /streams/,
+    'corsOrigins={chat.example.com}': /corsOrigins/,
+    'audit.enabled=true,config.FASTPACA_AUDIT=file': /remove config\.FASTPACA_AUDIT/,
+  };
+  for (const [value, words] of Object.entries(refused)) {
+    await assert.rejects(render(tools.helm4, { set: [value] }), words, value);
+  }
+});
+
+test('values of an older release, as --reuse-values passes them, give the same pods', async (t) => {
+  const tools = needTools(t, ['helm4']);
+  if (tools === null) return;
+  const dir = mkdtempSync(join(tmpdir(), 'fastpaca-chart-'));
+  t.after(() => rmSync(dir, { recursive: true }));
+  cpSync(CHART, dir, { recursive: true });
+  const added = ['keysSecret', 'jwt', 'tenantLimits', 'corsOrigins', 'audit', 'egress'];
+  const values = parse(readFileSync(join(CHART, 'values.yaml'), 'utf8'), (key, value) =>
+    added.includes(String(key)) ? undefined : value,
+  );
+  writeFileSync(join(dir, 'values.yaml'), stringify(values));
+  const only = ['--kube-version', '1.30.0', '--show-only', 'templates/statefulset.yaml'];
+  const pods = async (chart: string): Promise<string> =>
+    (await run(tools.helm4, ['template', 'demo', chart, ...only], HELM_ENV)).stdout;
+  assert.equal(await pods(dir), await pods(CHART));
+});
