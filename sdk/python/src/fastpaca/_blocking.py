@@ -162,6 +162,7 @@ class Client:
         base_url: str | Sequence[str] | None = None,
         api_key: Key | None = None,
         *,
+        tenant: str | None = None,
         timeout: float = 30,
         retries: int = 20,
         ssl_context: ssl.SSLContext | None = None,
@@ -170,7 +171,7 @@ class Client:
         pools = Pools(httpx.Client, http_client, ssl_context)
         self._inner = object.__new__(AsyncClient)
         self._inner._transport = Transport(
-            BlockingNet(), base_url, api_key, timeout=timeout, retries=retries, pools=pools
+            BlockingNet(), base_url, api_key, tenant=tenant, timeout=timeout, retries=retries, pools=pools
         )
 
     def __repr__(self) -> str:
@@ -184,6 +185,9 @@ class Client:
     contexts = iterating(AsyncClient.contexts)
     search = iterating(AsyncClient.search)
     delete_context = blocking(AsyncClient.delete_context)
+    access = blocking(AsyncClient.access)
+    create_token = blocking(AsyncClient.create_token)
+    erase_tenant = blocking(AsyncClient.erase_tenant)
 
     def close(self) -> None:
         run(self._inner.aclose())

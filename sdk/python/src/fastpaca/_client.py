@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, Literal
 
 import httpx
 
 from ._context import AsyncContext, context_path
 from ._net import AsyncioNet, Net
 from ._pools import Pools
-from ._transport import Key, Transport
-from ._types import ContextInfo, SearchResult
+from ._transport import Key, Transport, segment
+from ._types import Access, ContextInfo, SearchResult, Token
 
 PAGE_MAX = 1000
 """Entries of one page; more count as so many."""
@@ -25,7 +25,7 @@ class AsyncClient:
     several. ``api_key`` is a key, or a function that returns the current one; by default ``FASTPACA_API_KEY``. An
     attempt without a complete answer is given up after ``timeout`` seconds. Each node is asked again up to
     ``retries`` times, which takes about 17 seconds. ``ssl_context`` replaces the default one, for example to trust a
-    private certificate authority.
+    private certificate authority. ``tenant`` is the tenant in which an operator's key acts; other keys have their own.
 
     ``http_client`` is a function that creates an httpx client, for proxies, transports and event hooks. It is called
     in each process and event loop. An httpx client itself serves only one of them, and you close it.
@@ -36,13 +36,16 @@ class AsyncClient:
         base_url: str | Sequence[str] | None = None,
         api_key: Key | None = None,
         *,
+        tenant: str | None = None,
         timeout: float = 30,
         retries: int = 20,
         ssl_context: ssl.SSLContext | None = None,
         http_client: httpx.AsyncClient | Callable[[], httpx.AsyncClient] | None = None,
     ) -> None:
         pools = Pools(httpx.AsyncClient, http_client, ssl_context)
-        self._transport = Transport(AsyncioNet(), base_url, api_key, timeout=timeout, retries=retries, pools=pools)
+        self._transport = Transport(
+            AsyncioNet(), base_url, api_key, tenant=tenant, timeout=timeout, retries=retries, pools=pools
+        )
 
     def over(self, net: Net) -> AsyncClient:
         """The same client over connections of this kind."""
@@ -89,10 +92,16 @@ class AsyncClient:
         return self._pages("/contexts", "contexts", query, metadata, limit)
 
     def search(
-        self, text: str, *, metadata: Mapping[str, str | int | float | bool] | None = None, limit: int | None = None
+        self,
+        text: str,
+        *,
+        prefix: str | None = None,
+        metadata: Mapping[str, str | int | float | bool] | None = None,
+        limit: int | None = None,
     ) -> AsyncIterator[SearchResult]:
-        """Searches the text of archived messages, best matches first."""
-        return self._pages("/search", "results", {"q": text}, metadata, limit)
+        """Searches the text of archived messages, best matches first. ``prefix``: only in contexts whose id starts
+        with it."""
+        return self._pages("/search", "results", {"q": text, "prefix": prefix}, metadata, limit)
 
     async def delete_context(self, context_id: str, *, purge: bool = False, keep_id: bool = False) -> bool:
         """Deletes a context: it can be read, but not changed. ``purge`` erases it from all disks: repeat the call
@@ -102,6 +111,36 @@ class AsyncClient:
             await self._transport.send("DELETE", context_path(context_id), query={"purge": purge, "keep_id": keep_id})
             is None
         )
+
+    async def access(self) -> Access:
+        """The tenant, contexts, rights and limits of this client."""
+        access: Access = await self._transport.send("GET", "/access")
+        return access
+
+    async def create_token(
+        self,
+        contexts: str | Sequence[str],
+        *,
+        rights: Sequence[Literal["read", "write"]] | None = None,
+        ttl_seconds: int | None = None,
+        subject: str | None = None,
+    ) -> Token:
+        """Signs a token for a browser, by default to read for 15 minutes. ``contexts`` are ids, or prefixes that end
+        in ``*``. ``subject`` names the user in the audit trail."""
+        fields = {
+            "contexts": [contexts] if isinstance(contexts, str) else list(contexts),
+            "rights": rights,
+            "ttl_seconds": ttl_seconds,
+            "subject": subject,
+        }
+        body = {name: value for name, value in fields.items() if value is not None}
+        token: Token = await self._transport.send("POST", "/tokens", body=body)
+        return token
+
+    async def erase_tenant(self, name: str) -> bool:
+        """Erases all contexts of a tenant, from all disks and the archive. Each call works for a few seconds: repeat
+        it until it returns True. Remove the tenant's keys first."""
+        return await self._transport.send("DELETE", f"/tenants/{segment(name)}") is None
 
     async def aclose(self) -> None:
         await self._transport.close()

@@ -12,7 +12,8 @@ class FastpacaError(Exception):
     """A call that failed for good. The message says what is wrong and what to do."""
 
     code: str
-    """A code of the API, or ``unreachable``: no node gave a complete answer."""
+    """A code of the API, such as ``forbidden`` for a missing right, or ``unreachable``: no node gave a complete
+    answer."""
     status: int
     """HTTP status; 0 without an answer."""
     request_id: str | None

@@ -41,6 +41,7 @@ SILENCE_MAX = 75.0
 ANSWERS = ("application/json", "text/event-stream")
 """Other types come from something that is not a node."""
 TRANSIENT = (429, 502, 503, 504)
+TENANT = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@-]{0,63}")
 
 
 @dataclass(frozen=True)
@@ -68,6 +69,7 @@ class Transport:
         urls: str | Sequence[str] | None,
         key: Key | None,
         *,
+        tenant: str | None,
         timeout: float,
         retries: int,
         pools: Pools,
@@ -85,7 +87,12 @@ class Transport:
         for url in self.urls:
             if urlsplit(url).scheme not in ("http", "https") or not urlsplit(url).hostname:
                 raise ValueError(f"base_url must be the address of a node, such as http://localhost:4000, not {url!r}.")
+        if tenant is not None and not TENANT.fullmatch(tenant):
+            raise ValueError(
+                f'tenant must be 1 to 64 letters, digits or "._:@-", starting with a letter or digit, not {tenant!r}.'
+            )
         self.net = net
+        self._tenant = tenant
         self._key = os.environ.get("FASTPACA_API_KEY", "").split(",")[0] if key is None else key
         self._timeout = timeout
         self._retries = retries
@@ -195,12 +202,15 @@ class Transport:
         error = refusal(url, answer.status, answer.headers.get("x-request-id"), await answer.body(deadline))
         retry_after = answer.headers.get("retry-after", "")
         seconds = float(retry_after) if retry_after.isdigit() else 0.0
-        raise AttemptFailed(error, is_transient=answer.status in TRANSIENT, retry_after=seconds)
+        # Only a purge makes room. A node that is still counting asks for a wait of one second.
+        is_full = error.details.get("limit") == "contexts" and seconds > 1
+        raise AttemptFailed(error, is_transient=answer.status in TRANSIENT and not is_full, retry_after=seconds)
 
     def _headers(self, request: Request) -> dict[bytes, bytes]:
         key = self._key() if callable(self._key) else self._key
         headers = {
             **({"authorization": f"Bearer {key}"} if key else {}),
+            **({} if self._tenant is None else {"fastpaca-tenant": self._tenant}),
             **({} if request.body is None else {"content-type": "application/json"}),
             **request.headers,
         }

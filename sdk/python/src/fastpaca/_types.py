@@ -120,6 +120,22 @@ class SearchResult(TypedDict):
     score: float
 
 
+class Access(TypedDict):
+    via: Literal["key", "jwt", "token", "open"]
+    name: str | None
+    tenant: str | None
+    contexts: list[str]
+    rights: list[Literal["read", "write", "admin"]]
+    operator: bool
+    expires_at: str | None
+    limits: dict[str, int]
+
+
+class Token(TypedDict):
+    token: str
+    expires_at: str
+
+
 class Claim(TypedDict):
     claim: str
     expires_at: str | None
