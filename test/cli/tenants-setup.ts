@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, test } from 'node:test';
+import { after } from 'node:test';
 import { createClient, type Client } from '../../sdk/src/index.ts';
 import { ClusterProcesses } from '../e2e/processes.ts';
 import { execute, type Ended } from '../e2e/programs.ts';
