@@ -2,6 +2,8 @@
 #
 #   docker compose up --build --wait
 #   curl localhost:4000/health/ready      # the nodes: 4000, 4001, 4002; Prometheus: 9090
+#
+# The API is open. deploy/compose/access.yml adds keys and an audit trail.
 
 x-node: &node
   build: .

@@ -1,7 +1,7 @@
 /** Documented manual starts: docker run, three times docker run, and docker-compose.yml. */
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
@@ -69,6 +69,16 @@ test('docker-compose.yml matches the Compose schema, and its parts fit each othe
   const [folder = '', at = ''] = services['prometheus']?.volumes[0]?.split(':') ?? [];
   const config = services['prometheus']?.command?.map((argument) => /^--config\.file=(.*)/.exec(argument)?.[1]).find((path) => path !== undefined) ?? '';
   assert.ok(existsSync(join(ROOT, config.replace(at, folder))), `Prometheus is given ${config}`);
+});
+
+test('deploy/compose/access.yml mounts the folder of the keys, and keeps the audit trail on the volume', () => {
+  const { services }: File = parse(readFileSync(join(ROOT, 'deploy/compose/access.yml'), 'utf8'));
+  for (const [name, node] of compose().nodes) {
+    const added = services[name] ?? assert.fail(`${name} stays open`);
+    const { keysFile, audit } = loadConfig({ FASTPACA_RAFT_DATA_DIR: '/data', ...environment(node), ...environment(added) });
+    assert.ok(added.volumes[0]?.endsWith(`}:${dirname(keysFile ?? '')}:ro`), name);
+    assert.deepEqual(audit, { path: '/data/audit.jsonl' });
+  }
 });
 
 test('the nodes of docker-compose.yml found a cluster by their names', async (t) => {

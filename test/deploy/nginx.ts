@@ -16,13 +16,15 @@ interface Site {
   /** Ports of the three nodes. */
   readonly nodes: readonly number[];
   readonly edit?: (site: string) => string;
+  /** Folder for access.log and error.log. */
+  readonly logs?: string;
 }
 
 /** Returns the port. nginx stops with the test. */
 export async function startNginx(
   t: TestContext,
   program: string,
-  { nodes, edit = (site) => site }: Site,
+  { nodes, edit = (site) => site, logs }: Site,
 ): Promise<number> {
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-nginx-'));
   t.after(() => rmSync(dir, { recursive: true, force: true }));
@@ -36,6 +38,7 @@ export async function startNginx(
       (_, number: string) => `127.0.0.1:${nodes[Number(number) - 1]}`,
     )
     .replace('listen 443 ssl', `listen 127.0.0.1:${port} ssl`)
+    .replace('/var/log/nginx', logs ?? dir)
     .replace('/etc/nginx/tls/conversations.crt', cert)
     .replace('/etc/nginx/tls/conversations.key', key);
   const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
@@ -44,7 +47,7 @@ export async function startNginx(
   // The node asks nginx not to buffer events, too; this one does not listen, so that the file has to say it by itself.
   writeFileSync(
     join(dir, 'nginx.conf'),
-    `pid ${dir}/pid; error_log ${dir}/error.log; events {}
+    `pid ${dir}/pid; error_log ${logs ?? dir}/error.log; events {}
     http { access_log off; proxy_ignore_headers X-Accel-Buffering; ${temporary.join(' ')} ${edit(site)} }`,
   );
   const flags = ['-p', dir, '-e', join(dir, 'error.log'), '-c', join(dir, 'nginx.conf')];

@@ -1,6 +1,7 @@
 /** The systemd unit: systemd accepts it, its sandbox is strict, and a running server fits in it. */
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
+import { hash } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { once } from 'node:events';
 import { tmpdir } from 'node:os';
@@ -68,6 +69,7 @@ test('it fits the server: stop timeout, exit codes, variables, files', async () 
   }
   assert.equal(said('ExecStart')[0], '/usr/local/bin/fastpaca start');
   assert.equal(`/var/cache/${said('CacheDirectory')[0]}`, /NODE_COMPILE_CACHE=(\S+)/.exec(text)?.[1]);
+  assert.equal(`/var/log/${said('LogsDirectory')[0]}`, /FASTPACA_AUDIT=(\S+)\/audit/.exec(readFileSync(join(ROOT, 'docs/install.md'), 'utf8'))?.[1]);
   assert.equal(`/var/lib/${said('StateDirectory')[0]}`, /FASTPACA_RAFT_DATA_DIR=(\S+)/.exec(text)?.[1]);
 });
 
@@ -88,12 +90,15 @@ test('a working server makes no system call that the filter blocks', async (t) =
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-calls-'));
   t.after(() => rmSync(dir, { recursive: true, force: true }));
   const port = await freePort();
-  const env = { PATH: process.env['PATH'] ?? '', PORT: String(port), FASTPACA_HOST: '127.0.0.1', FASTPACA_RAFT_DATA_DIR: join(dir, 'data'), FASTPACA_LOG_LEVEL: 'silent' };
+  const key = 'key-of-the-backend';
+  writeFileSync(join(dir, 'keys.json'), JSON.stringify([{ name: 'backend', key_sha256: hash('sha256', key), rights: ['write'] }]));
+  const access = { FASTPACA_KEYS_FILE: join(dir, 'keys.json'), FASTPACA_AUDIT: join(dir, 'audit.jsonl') };
+  const env = { ...access, PATH: process.env['PATH'] ?? '', PORT: String(port), FASTPACA_HOST: '127.0.0.1', FASTPACA_RAFT_DATA_DIR: join(dir, 'data'), FASTPACA_LOG_LEVEL: 'silent' };
   const child = spawn(tools.strace, ['-f', '-qq', '-e', 'signal=none', '-e', 'trace=all', '-o', join(dir, 'calls'), ...commandOf('cli/fastpaca.js'), 'start'], { cwd: dir, env, stdio: 'ignore' });
   t.after(() => child.kill('SIGKILL'));
   const url = `http://127.0.0.1:${port}`;
   await until('the traced server to be ready', async () => (await fetch(`${url}/health/ready`).catch(() => null))?.status === 200, 40_000);
-  const headers = { 'content-type': 'application/json' };
+  const headers = { 'content-type': 'application/json', authorization: `Bearer ${key}` };
   await fetch(`${url}/v1/contexts/a`, { method: 'PUT', headers, body: '{}' });
   const message = { role: 'user', parts: [{ type: 'text', text: 'hello '.repeat(20_000) }] };
   assert.equal((await fetch(`${url}/v1/contexts/a/messages`, { method: 'POST', headers, body: JSON.stringify({ message }) })).status, 201);
@@ -101,6 +106,7 @@ test('a working server makes no system call that the filter blocks', async (t) =
   const server = Number(readFileSync(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8').trim().split(' ')[0]);
   process.kill(server, 'SIGTERM');
   await once(child, 'exit');
+  assert.match(readFileSync(access.FASTPACA_AUDIT, 'utf8'), /"who":"backend"/);
   const made = new Set([...readFileSync(join(dir, 'calls'), 'utf8').matchAll(/^\d+ +(\w+)\(/gm)].map(([, call = '']) => call));
   assert.ok(made.has('fdatasync') && made.size > 40, `${made.size} system calls seen`);
   assert.deepEqual([...made].filter((call) => !allowed.has(call)), []);
