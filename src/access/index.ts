@@ -8,4 +8,5 @@ export { Authenticator } from './authenticator.ts';
 export { coversContext, coversPattern, inTenant, isOperator, NOBODY, RIGHTS } from './grant.ts';
 export type { Grant, Right } from './grant.ts';
 export { Shares } from './shares.ts';
+export type { Lane } from './shares.ts';
 export { TOKEN_BODY } from './tokens.ts';

@@ -7,12 +7,15 @@ import { limitsOf, type TenantLimits } from '../access-settings.ts';
 import { ApiError } from '../errors.ts';
 
 const SHARE_PERCENT_DEFAULT = 10;
+/** Parts of a share, each with a queue of its own: an upload or export holds up no conversation. */
+const LANES = { calls: 0.5, bodies: 0.25, scans: 0.25 } as const;
+export type Lane = keyof typeof LANES;
 /** A tenant counts as active for this long after a request. */
 const ACTIVE_MS = 10_000;
 /** Credit that an idle tenant saves up, in milliseconds of the node. */
 const CREDIT_MS_MAX = 250;
-/** Debt is forgiven beyond this time to earn it back, so that a stall of the node is soon forgotten. */
-const DEBT_WAIT_MS_MAX = 4000;
+/** Longest wait that one measured duration causes. It may include a stall of the node. */
+const METERED_WAIT_MS_MAX = 4000;
 /** Work of unknown cost holds up its tenant's queue for at most this long. */
 const HOLD_MS_MAX = 250;
 const WAITING_MAX = 1024;
@@ -61,13 +64,13 @@ class Account {
   }
 
   leave(costMs: number): void {
-    this.#pay(costMs);
+    this.#pay(Math.min(costMs, METERED_WAIT_MS_MAX * this.#rate));
     this.#heldUntil = 0;
     if (this.#waiters.length > 0) this.#next();
   }
 
   #pay(ms: number): void {
-    this.#creditMs = Math.max(this.#credit() - ms, -DEBT_WAIT_MS_MAX * this.#rate);
+    this.#creditMs = this.#credit() - ms;
   }
 
   #credit(): number {
@@ -123,39 +126,38 @@ export class Shares {
   }
 
   /** null: the work may start at once. Throws or rejects with ApiError rate_limited. */
-  enter(tenant: string, work: Work): Promise<void> | null {
-    return this.#accountOf(tenant)?.enter(work) ?? null;
+  enter(tenant: string, lane: Lane, work: Work): Promise<void> | null {
+    return this.#accountOf(tenant, lane)?.enter(work) ?? null;
   }
 
   /** Ends metered work, and pays the rest of its cost. */
-  leave(tenant: string, costMs: number): void {
-    this.#accountOf(tenant)?.leave(costMs);
+  leave(tenant: string, lane: Lane, costMs: number): void {
+    this.#accountOf(tenant, lane)?.leave(costMs);
   }
 
-  /** As `enter`, for the next step of long work, which is never refused. */
+  /** As `enter`, for the next step of a scan, which is never refused. */
   nextStep(tenant: string): Promise<void> | null {
-    return this.enter(tenant, { costMs: 0, isMetered: true, deadline: Infinity });
+    return this.enter(tenant, 'scans', { costMs: 0, isMetered: true, deadline: Infinity });
   }
 
   /** null: the tenant has the node to itself, or no limit. */
-  #accountOf(tenant: string): Account | null {
+  #accountOf(tenant: string, lane: Lane): Account | null {
     if (tenant === '') return null;
     const now = performance.now();
     const { tenant: last, at, otherAt } = this.#last;
     if (now - (last === tenant ? otherAt : at) > ACTIVE_MS) return null;
     if (now >= this.#sweepAt) this.#sweep(now);
-    const known = this.#accounts.get(tenant);
+    const known = this.#accounts.get(`${lane} ${tenant}`);
     if (known !== undefined) return known;
     const { share = SHARE_PERCENT_DEFAULT } = limitsOf(this.#limits, tenant);
     if (share >= 100) return null;
-    const account = new Account(share);
-    this.#accounts.set(tenant, account);
+    const account = new Account(share * LANES[lane]);
+    this.#accounts.set(`${lane} ${tenant}`, account);
     return account;
   }
 
   #sweep(now: number): void {
     this.#sweepAt = now + ACTIVE_MS;
-    for (const [tenant, account] of this.#accounts)
-      if (account.isIdle) this.#accounts.delete(tenant);
+    for (const [name, account] of this.#accounts) if (account.isIdle) this.#accounts.delete(name);
   }
 }

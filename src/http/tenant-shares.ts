@@ -1,13 +1,13 @@
 /** Prices requests in a node's time, and makes them wait for their tenant's share of it. */
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import type { Shares } from '../access/index.ts';
-import { isReading } from './calls.ts';
+import type { Lane, Shares } from '../access/index.ts';
+import { isReading, lastingOf } from './calls.ts';
 
 /** About the CPU time of a small call, and of counting and storing a byte. */
 const REQUEST_MS = 0.2;
 const BODY_BYTE_MS = 0.0001;
-/** Reads of one context up to this size cost REQUEST_MS. Their duration is a wait for the leader. */
-const SMALL_ANSWER_BYTES = 64 * 1024;
+/** Bodies up to this size are calls. Reads up to it cost REQUEST_MS: they only wait for the leader. */
+const SMALL_BYTES = 64 * 1024;
 /** Calls that work long for a short answer. */
 const SCANS = new Set(['listContexts', 'searchMessages', 'findMessages', 'forkContext']);
 
@@ -25,7 +25,7 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
       if (isMetered) starts.set(request, performance.now());
       done();
     };
-    const turn = shares.enter(grant.tenant, {
+    const turn = shares.enter(grant.tenant, laneOf(request), {
       costMs,
       isMetered,
       deadline: performance.now() + waitMs,
@@ -38,14 +38,19 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
     if (grant.tenant === '') return done(null, payload);
     const start = starts.get(request);
     if (start !== undefined) {
-      const isSmall = Buffer.isBuffer(payload) && payload.length <= SMALL_ANSWER_BYTES;
+      const isSmall = Buffer.isBuffer(payload) && payload.length <= SMALL_BYTES;
       const isCheap = (isSmall || payload === undefined) && !SCANS.has(call.name);
-      shares.leave(grant.tenant, isCheap ? 0 : performance.now() - start);
+      shares.leave(grant.tenant, laneOf(request), isCheap ? 0 : performance.now() - start);
     } else if (Buffer.isBuffer(body) && headers['content-length'] === undefined) {
-      shares.leave(grant.tenant, body.length * BODY_BYTE_MS);
+      shares.leave(grant.tenant, laneOf(request), body.length * BODY_BYTE_MS);
     }
     done(null, payload);
   });
+}
+
+function laneOf(request: FastifyRequest): Lane {
+  if (SCANS.has(request.call.name) || lastingOf(request) === 'export') return 'scans';
+  return Number(request.headers['content-length']) > SMALL_BYTES ? 'bodies' : 'calls';
 }
 
 /** The slices of an export, each in its tenant's turn. */
@@ -56,10 +61,10 @@ export async function* inTurn<T>(
 ): AsyncGenerator<T> {
   let start = performance.now();
   for await (const slice of slices) {
-    shares.leave(tenant, performance.now() - start);
+    shares.leave(tenant, 'scans', performance.now() - start);
     yield slice;
     await shares.nextStep(tenant);
     start = performance.now();
   }
-  shares.leave(tenant, 0);
+  shares.leave(tenant, 'scans', 0);
 }

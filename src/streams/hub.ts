@@ -227,7 +227,7 @@ export class StreamHub {
     const start = performance.now();
     this.readChunk(stream);
     const tenant = tenantOf(stream.topic.context);
-    this.source.shares?.leave(tenant, performance.now() - start);
+    this.source.shares?.leave(tenant, 'scans', performance.now() - start);
     // A stream that was current is closed if it stays behind.
     const turn = stream.state === 'filling' && !stream.wasCurrent ? this.source.shares?.nextStep(tenant) : null;
     if (turn == null) return;

@@ -13,7 +13,7 @@ function simulate(t: TestContext, limits = {}) {
   const log: (number | string)[] = [];
   const enter = (tenant: string, costMs: number, isMetered = false): void => {
     shares.touch(tenant);
-    const turn = shares.enter(tenant, { costMs, isMetered, deadline: now + 5000 });
+    const turn = shares.enter(tenant, 'calls', { costMs, isMetered, deadline: now + 5000 });
     if (turn === null) log.push(now);
     else
       turn.then(
@@ -40,7 +40,7 @@ test('a tenant that is alone never waits, nor do callers without a tenant', asyn
 });
 
 test('beside another, a tenant gets its share, and is refused at the deadline', async (t) => {
-  const { shares, log, enter, pass } = simulate(t, { share: 25 });
+  const { shares, log, enter, pass } = simulate(t, { share: 50 });
   shares.touch('b');
   for (let i = 0; i < 5; i++) enter('a', 500);
   enter('b', 1);
@@ -51,12 +51,12 @@ test('beside another, a tenant gets its share, and is refused at the deadline', 
 test('metered work is paid at its end, and the next waits for that', async (t) => {
   const { shares, log, enter, pass } = simulate(t, { share: 50 });
   shares.touch('b');
-  enter('a', 255);
+  enter('a', 252.5);
   enter('a', 0, true);
   enter('a', 0, true);
   await pass(110);
   assert.deepEqual(log, [0, 10]);
-  shares.leave('a', 100);
+  shares.leave('a', 'calls', 50);
   await pass(200);
   assert.deepEqual(log, [0, 10, 210]);
 });
@@ -74,8 +74,8 @@ test('a request beyond the share gets 429 with Retry-After, and reaches no store
     });
   await append('b', 0);
   await append('a', 4_000_000);
-  const { statusCode, headers, json } = await append('a', 0);
+  const { statusCode, headers, json } = await append('a', 100_000);
   assert.deepEqual([statusCode, json().limit, 'retry-after' in headers], [429, 'share', true]);
-  assert.equal((await append('b', 0)).statusCode, 201);
+  assert.equal((await append('a', 0)).statusCode, 201, 'small calls have a queue of their own');
   assert.equal(store.calls.length, 3);
 });
