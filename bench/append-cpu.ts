@@ -15,8 +15,8 @@ interface Variant {
   readonly main?: string;
   readonly settings?: object;
   readonly env?: Record<string, string>;
-  /** Resolves to the headers of all appends. */
-  readonly headers?: (url: string) => Promise<Record<string, string>>;
+  /** Uses the node of the first variant: two processes differ by more than the check costs. */
+  readonly hasToken?: true;
 }
 
 const CLIENTS = 32;
@@ -26,23 +26,31 @@ const TEXT = 'The flight to Lisbon on the twelfth is full, so I moved your booki
 const BODIES = ['user', 'assistant'].map((role) =>
   JSON.stringify({ message: { role, parts: [{ type: 'text', text: TEXT }] } }),
 );
-const KEY = 'the-key-of-the-benchmark';
-const AUTHORIZED = { authorization: `Bearer ${KEY}` };
 const VARIANTS: readonly Variant[] = [
   { name: 'no settings' },
   { name: 'no settings, again' },
   { name: '`cache`', settings: { policy: { strategy: 'last_n', config: { cache: 'openai' } } } },
-  { name: 'rights: key', env: { FASTPACA_API_KEY: KEY }, headers: async () => AUTHORIZED },
-  { name: 'rights: token of a tenant', env: { FASTPACA_API_KEY: KEY }, headers: tokenHeaders },
+  { name: 'rights: token of a tenant, on the first node', hasToken: true },
   { name: 'audit trail', env: { FASTPACA_AUDIT: 'file' } },
 ];
 
 async function tokenHeaders(url: string): Promise<Record<string, string>> {
   const body = { contexts: ['c*'], rights: ['write'], ttl_seconds: 86_400 };
-  const ask = () =>
-    call(`${url}/v1/tokens`, 'POST', body, { ...AUTHORIZED, 'fastpaca-tenant': 'a' });
+  const ask = () => call(`${url}/v1/tokens`, 'POST', body, { 'fastpaca-tenant': 'a' });
   await until('tenants', async () => (await ask()).status === 201);
   return { authorization: `Bearer ${(await ask()).json['token']}` };
+}
+
+async function startNode({ main, env }: Variant): Promise<ClusterProcesses> {
+  const unlimited = main === undefined ? { FASTPACA_TENANT_LIMITS: 'share=100' } : {};
+  const cluster = await ClusterProcesses.create(1, {
+    FASTPACA_LOG_LEVEL: 'warn',
+    ...unlimited,
+    ...env,
+  });
+  cluster.node(0).start({}, main);
+  await cluster.ready();
+  return cluster;
 }
 
 class Subject {
@@ -56,11 +64,10 @@ class Subject {
     this.#pool = new Pool(cluster.node(0).url, { connections: CLIENTS });
   }
 
-  static async start({ main, settings = {}, env, headers }: Variant): Promise<Subject> {
-    const cluster = await ClusterProcesses.create(1, { FASTPACA_LOG_LEVEL: 'warn', ...env });
-    cluster.node(0).start({}, main);
-    await cluster.ready();
-    const subject = new Subject(cluster, await headers?.(cluster.node(0).url));
+  static async start(variant: Variant, first: Subject | undefined): Promise<Subject> {
+    const { settings, hasToken } = variant;
+    const cluster = hasToken && first ? first.#cluster : await startNode(variant);
+    const subject = new Subject(cluster, hasToken && (await tokenHeaders(cluster.node(0).url)));
     const body = JSON.stringify({ token_budget: 16_000, ...settings });
     for (let client = 0; client < CLIENTS; client++) await subject.#send('PUT', `${client}`, body);
     return subject;
@@ -106,14 +113,20 @@ async function measure(variants: readonly Variant[], bursts: number): Promise<nu
   const subjects: Subject[] = [];
   const costs = variants.map((): number[] => []);
   try {
-    for (const variant of variants) subjects.push(await Subject.start(variant));
+    for (const variant of variants)
+      subjects.push(
+        await Subject.start(
+          variant,
+          subjects.find((_, i) => variants[i]?.main === undefined),
+        ),
+      );
     for (let turn = 0; turn < (WARM_BURSTS + bursts) * subjects.length; turn++) {
       const at = turn % subjects.length;
       costs[at]?.push((await subjects[at]?.burst()) ?? 0);
     }
     return costs.map((all) => all.slice(WARM_BURSTS).sort((a, b) => a - b)[bursts >> 1] ?? 0);
   } finally {
-    await Promise.all(subjects.map((subject) => subject.stop()));
+    for (const subject of subjects) await subject.stop();
   }
 }
 
