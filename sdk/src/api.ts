@@ -2145,6 +2145,135 @@ export interface operations {
             };
         };
     };
+    getAccess: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** Done. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        /** @enum {string} */
+                        via: "key" | "jwt" | "token" | "open";
+                        /** Name of the key, or subject of the token. */
+                        name: string | null;
+                        tenant: string | null;
+                        /** Ids, and prefixes that end in *. */
+                        contexts: string[];
+                        rights: ("read" | "write" | "admin")[];
+                        /** May see and run the cluster, and act in any tenant. */
+                        operator: boolean;
+                        /**
+                         * RFC 3339, UTC, milliseconds.
+                         */
+                        expires_at: string | null;
+                        limits: {
+                            requests?: number;
+                            bytes?: number;
+                            contexts?: number;
+                            streams?: number;
+                        };
+                    };
+                };
+            };
+        };
+    };
+    createToken: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "contexts": [
+                 *         "demo"
+                 *       ],
+                 *       "rights": [
+                 *         "read"
+                 *       ],
+                 *       "ttl_seconds": 900
+                 *     }
+                 */
+                "application/json": {
+                    /** Context ids, and prefixes that end in *. */
+                    contexts: string[];
+                    /**
+                     * @default [
+                     *       "read"
+                     *     ]
+                     */
+                    rights?: ("read" | "write")[];
+                    /** @default 900 */
+                    ttl_seconds?: number;
+                    /** The user's name in the audit trail and in rate limits. */
+                    subject?: string;
+                };
+            };
+        };
+        responses: {
+            /** Created. */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        token: string;
+                        /**
+                         * RFC 3339, UTC, milliseconds.
+                         */
+                        expires_at: string;
+                    };
+                };
+            };
+        };
+    };
+    eraseTenant: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** Accepted. */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        /** @enum {string} */
+                        status: "purging";
+                        /** Contexts that are not purged yet. */
+                        contexts: number;
+                    };
+                };
+            };
+            /** Done; no body. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
     createConversation: {
         parameters: {
             query?: never;

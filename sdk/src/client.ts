@@ -1,8 +1,8 @@
 /** The client: contexts by their ids, and the calls for several of them. */
 import { Context, contextPath } from './context.ts';
 import { pages } from './pages.ts';
-import { Transport, type Call, type ClientOptions } from './transport.ts';
-import type { CallOptions, ContextEntry, ContextsQuery, SearchQuery, SearchResult, Settings } from './types.ts';
+import { pause, Transport, type Call, type ClientOptions } from './transport.ts';
+import type { Access, CallOptions, ContextEntry, ContextsQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
 
 /** The address and the key come from the options, or from FASTPACA_URL and FASTPACA_API_KEY. */
 export function createClient(options: ClientOptions = {}): Client {
@@ -39,6 +39,22 @@ export class Client {
     // Repeated, keep_id would also erase what came since.
     const repeat = query.keep_id === true ? 'never' : 'always';
     return (await this.#transport.send<{ status: 'purging' } | null>({ method: 'DELETE', path: contextPath(id), query, signal, repeat })) ?? { status: 'done' };
+  }
+
+  /** The rights, contexts and tenant of this client's key or token. */
+  access({ signal }: CallOptions = {}): Promise<Access> {
+    return this.#transport.send({ path: '/access', signal });
+  }
+
+  /** A token for a browser. For an id that a user chose, call `context(id).token()`, which never grants a prefix. */
+  createToken({ signal, ...body }: TokenRequest): Promise<Token> {
+    return this.#transport.send({ method: 'POST', path: '/tokens', body, signal });
+  }
+
+  /** Erases all contexts of a tenant, and returns when nothing is left. Remove its keys first. */
+  async eraseTenant(name: string, { signal }: CallOptions = {}): Promise<void> {
+    if (typeof name !== 'string' || name === '') throw new TypeError(`The name of the tenant is ${JSON.stringify(name)}. Pass a string that is not empty.`);
+    while ((await this.#transport.send({ method: 'DELETE', path: `/tenants/${encodeURIComponent(name)}`, signal })) !== null) await pause(200, signal);
   }
 
   /** Any other call of the API, with the same retries: `request({ path: '/cluster' })`. */

@@ -7,7 +7,7 @@ import { Subscription } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
 import type {
   Appended, AppendedList, AppendOptions, AskWindow, Calibration, CallOptions, CompactOptions, CompactWithOptions, ContextInfo, Costs, CostsOptions, DraftOptions, FindOptions, ForkOptions, FoundMessage, Frame, Message, MessagesOptions,
-  MessageInput, Provider, ProviderWindow, ResponsesWindow, RewindOptions, Settings, StreamOptions, Summarise, TailOptions, Usage, Window, WindowOptions, WindowRequest, WithWindow,
+  MessageInput, Provider, ProviderWindow, ResponsesWindow, RewindOptions, Settings, StreamOptions, Summarise, TailOptions, Token, TokenOptions, Usage, Window, WindowOptions, WindowRequest, WithWindow,
 } from './types.ts';
 import { write } from './write.ts';
 
@@ -174,6 +174,13 @@ export class Context {
     return new Subscription(this.#transport, new ContextFeed(this.#transport, this.#path, options), options.signal);
   }
 
+  /** A token for a browser, for this context alone. */
+  async token({ signal, ...options }: TokenOptions = {}): Promise<Token> {
+    const id = String(this.id);
+    if (id.endsWith('*')) throw new FastpacaError(`The id ${JSON.stringify(id)} ends in "*", so its token would open all contexts with that prefix. Use another id.`, { code: 'invalid_context_id', status: 400 });
+    return this.#transport.send({ method: 'POST', path: '/tokens', body: { ...options, contexts: [id] }, signal });
+  }
+
   /** Settings, counters and metadata. */
   info({ signal }: CallOptions = {}): Promise<ContextInfo> {
     return this.#send({ path: '', signal });
@@ -214,7 +221,7 @@ function keyed(key: string = randomId()): Record<string, string> {
 }
 
 /** 32 hexadecimal digits. Browsers have randomUUID only on secure pages. */
-function randomId(): string {
+export function randomId(): string {
   return crypto.randomUUID?.().replaceAll('-', '') ?? Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, '0')).join('');
 }
 

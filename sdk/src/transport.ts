@@ -6,7 +6,7 @@ import { groupIn, Routes } from './routes.ts';
 export interface ClientOptions {
   /** Address of a node, or of several nodes of a cluster: calls then go to the leader of their context. Default: `FASTPACA_URL`, with commas between several. */
   readonly baseUrl?: string | readonly string[] | undefined;
-  /** A key, or a function that returns the current one. Default: `FASTPACA_API_KEY`. */
+  /** A key or token, or a function that returns the current one: it is called for each attempt, and again after a 401. Default: `FASTPACA_API_KEY`. */
   readonly apiKey?: string | (() => string | Promise<string>) | undefined;
   /** The tenant in which an operator's key acts. Other keys and tokens have their own. */
   readonly tenant?: string | undefined;
@@ -118,12 +118,14 @@ export class Transport {
     /** When each node may be asked again. */
     const readyAt = new Map<string, number>();
     let isUnknown = false;
+    let renewedAt = -1;
+    let key = '';
     for (let attempt = 0, first = this.#routes.first(group, repeat === 'always'); ; attempt++) {
       const index = (first + attempt) % urls.length;
       const url = urls[index] ?? '';
       if (attempt > 0) await pause((readyAt.get(url) ?? 0) - performance.now(), signal);
       const headers: Record<string, string> = Object.assign({}, this.#headers, call.headers);
-      const key = await this.#key();
+      if (attempt !== renewedAt) key = await this.#key();
       if (key !== '') headers['authorization'] = `Bearer ${key}`;
       if (body !== null) headers['content-type'] = 'application/json';
       const deadline = new Deadline(this.#timeoutMs, signal);
@@ -141,7 +143,16 @@ export class Transport {
         // New calls begin with another node.
         if (NODE_FAILED.includes(failure.status)) this.#routes.failed(index);
         isUnknown ||= failure.outcome === 'unknown';
-        const isTransient = TRANSIENT.includes(failure.status);
+        // A token may have ended on its way. The refusal of a second one is final.
+        const next = failure.status === 401 && renewedAt === -1 ? await this.#key() : key;
+        if (next !== key) {
+          key = next;
+          renewedAt = attempt + 1;
+          continue;
+        }
+        // Only a purge makes room for contexts. A short wait means that the node is still counting.
+        const isFull = failure.details['limit'] === 'contexts' && (waitMs > 1000 || attempt > 1);
+        const isTransient = TRANSIENT.includes(failure.status) && !isFull;
         const isFinal = !isTransient || attempt + 1 >= urls.length * (retries + 1) || waitMs > RETRY_AFTER_MS_MAX || (repeat === 'never' && isUnknown);
         // The last answer counts only if it is one, and if it is about all attempts.
         if (isFinal) throw isUnknown && (isTransient || repeat !== 'always') ? withUnknownOutcome(failure) : failure;

@@ -134,6 +134,17 @@ type ListQuery<O extends keyof operations> = CallOptions & Filter & Omit<QueryOf
 export interface ContextsQuery extends ListQuery<'listContexts'> {}
 export interface SearchQuery extends ListQuery<'searchMessages'> {}
 
+export interface Access extends AnswerOf<'getAccess', 200> {}
+export interface Token extends AnswerOf<'createToken', 201> {}
+export interface TokenOptions extends CallOptions, Optional<Pick<BodyOf<'createToken'>, 'ttl_seconds' | 'subject'>> {
+  /** Default: `['read']`. */
+  readonly rights?: readonly ('read' | 'write')[] | undefined;
+}
+export interface TokenRequest extends TokenOptions {
+  /** 1 to 100 ids, or prefixes that end in `*`. */
+  readonly contexts: readonly string[];
+}
+
 /** A change of a context. */
 export type Frame =
   | { readonly type: 'message' | 'message_replaced'; readonly version: number; readonly seq: number; readonly message: Message }

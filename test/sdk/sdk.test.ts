@@ -5,6 +5,7 @@ import { given } from './cases.ts';
 import { runInChromium, skip } from './chromium.ts';
 import { cluster, placeOf, sdk } from './setup.ts';
 import './packed.ts';
+import './access.ts';
 import './adapters.ts';
 import './agents.ts';
 import './agents-window.ts';

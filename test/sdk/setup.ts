@@ -10,7 +10,7 @@ export const KEY = 'a-key-of-24-characters-x';
 // Clients that are made without a key use this one.
 process.env['FASTPACA_API_KEY'] = KEY;
 
-export const [app, cluster] = await Promise.all([packClient(), ClusterProcesses.start(1, { FASTPACA_API_KEY: KEY })]);
+export const [app, cluster] = await Promise.all([packClient(), ClusterProcesses.start(1, { FASTPACA_API_KEY: KEY, FASTPACA_TENANT_LIMITS: 'small.contexts=1' })]);
 export const { url } = cluster.node(0);
 export const sdk = await importClient(app);
 

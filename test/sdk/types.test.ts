@@ -16,10 +16,10 @@ interface Operation {
   readonly responses: Record<string, unknown>;
 }
 
-/** Only what the client uses, which is a third of the document: the calls for contexts, and their successes. */
+/** Only what the client uses, which is a third of the document: the calls for contexts and access, and their successes. */
 function used(document: { readonly paths: Record<string, Record<string, Operation>> }): object {
   const paths = Object.entries(document.paths).map(([path, calls]) => {
-    const kept = Object.entries(calls).filter(([, { tags }]) => tags.includes('contexts'));
+    const kept = Object.entries(calls).filter(([, { tags }]) => tags.includes('contexts') || tags.includes('access'));
     const successes = (all: Record<string, unknown>): object => Object.fromEntries(Object.entries(all).filter(([status]) => Number(status) < 300));
     return [path, Object.fromEntries(kept.map(([method, operation]) => [method, { ...operation, responses: successes(operation.responses) }]))];
   });
