@@ -5,9 +5,8 @@ import type { Settings } from '@fastpaca/client';
 import type { UIMessage } from 'ai';
 
 const store = createChatStore(client);
-export const load = (id: string) => store.loadChat(id, { pendingCalls: true });
 export const resume = (id: string) => store.resume(id); // GET /api/chat/:id/stream
-export const stop = (id: string) => store.stop(id);
+export const stop = (id: string) => store.stop(id); // POST /api/chat/:id/stop
 
 // POST /api/chat. `settings` of a new chat: { budget: 32_000, metadata: { user_id } }
 export function answerChat(

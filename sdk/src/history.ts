@@ -25,13 +25,18 @@ export async function readHistory(context: Context, isOwn: (message: Message) =>
   return ifExists(async () => {
     const messages = limit === undefined ? [] : [...(await context.getTail({ limit }))];
     if (limit === undefined) for await (const message of context.messages()) messages.push(message);
-    const others = messages.filter((message) => !isOwn(message));
-    const [first, last] = [others[0], others.at(-1)];
-    if (first === undefined || last === undefined) return messages;
-    const items = new Map<number, readonly Item[]>();
-    for await (const { seq, parts } of context.messages({ from_seq: first.seq, to_seq: last.seq, parts: 'items' })) items.set(seq, parts as unknown as Item[]);
-    return messages.map((message) => (isOwn(message) ? message : { ...message, items: items.get(message.seq) ?? [] }));
+    return withItems(context, messages, isOwn);
   }, []);
+}
+
+/** Reads the items of the messages that are in another layout. */
+export async function withItems(context: Context, messages: readonly Message[], isOwn: (message: Message) => boolean): Promise<readonly HistoryMessage[]> {
+  const others = messages.filter((message) => !isOwn(message));
+  const [first, last] = [others[0], others.at(-1)];
+  if (first === undefined || last === undefined) return messages;
+  const items = new Map<number, readonly Item[]>();
+  for await (const { seq, parts } of context.messages({ from_seq: first.seq, to_seq: last.seq, parts: 'items' })) items.set(seq, parts as unknown as Item[]);
+  return messages.map((message) => (isOwn(message) ? message : { ...message, items: items.get(message.seq) ?? [] }));
 }
 
 /** By the name of a layout, what it has beside role and parts. */

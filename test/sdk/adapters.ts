@@ -142,7 +142,7 @@ describe('the adapter', () => {
       await session.addItems([{ role: 'user', content: 'one' }]);
       await (await answerChat('docs', [{ id: '1', role: 'user', parts: [{ type: 'text', text: 'Hi' }] }])).text();
       await stop('docs');
-      console.log((await load('docs')).length, (await resume('none')).status, (await history.getMessages()).length, (await session.getItems()).length, await checkpointer.getTuple({ configurable: { thread_id: 'none' } }));
+      console.log((await store.loadChat('docs')).length, (await resume('none')).status, (await history.getMessages()).length, (await session.getItems()).length, await checkpointer.getTuple({ configurable: { thread_id: 'none' } }));
     `;
     await compile(app, 'docs', setup + documentedCode().adapters + use, ['--skipLibCheck']);
     const { stdout } = await run(process.execPath, ['docs.mjs'], { cwd: app });

@@ -13,7 +13,7 @@ const ROOT = join(import.meta.dirname, '../..');
 /** Set it to a folder of your own to install only once. */
 const KEPT = process.env['FRAMEWORKS_DIR'];
 const dir = KEPT ?? mkdtempSync(join(tmpdir(), 'fastpaca-frameworks-'));
-const SAMPLES = ['claude', 'mastra', 'erase'];
+const SAMPLES = ['claude', 'mastra', 'erase', 'assistant-ui'];
 /** Nothing else is inherited, so that no framework finds a real account. */
 const ENVIRONMENT = {
   PATH: process.env['PATH'],
@@ -51,7 +51,10 @@ before(async () => {
   const model =
     "model: { id: 'mock/model', url: String(process.env['MODEL_URL']), apiKey: 'none' },";
   for (const [i, code] of samples.entries()) {
-    writeFileSync(join(dir, `${SAMPLES[i]}-sample.ts`), code.replace(/model: .*/, model));
+    writeFileSync(
+      join(dir, `${SAMPLES[i]}-sample.ts`),
+      code.replace(/model: .*/, model).replace('http://localhost:4000', url),
+    );
   }
 });
 
@@ -64,7 +67,7 @@ test('adapters, samples and tests have no type error', async () => {
   await run(process.execPath, [join(ROOT, 'node_modules/typescript/bin/tsc'), '-p', '.']);
 });
 
-for (const file of ['claude.ts', 'mastra.ts', 'commonjs.cts']) {
+for (const file of ['assistant-ui.ts', 'claude.ts', 'mastra.ts', 'commonjs.cts']) {
   test(`test/frameworks/${file} passes`, async (t) => {
     t.diagnostic(await run(process.execPath, ['--test', '--test-timeout=300000', file]));
   });

@@ -24,7 +24,7 @@ export async function packClient(checkout = ROOT): Promise<string> {
   // Deno resolves only packages that are listed.
   writeFileSync(join(dir, 'app/package.json'), '{"type":"module","dependencies":{"@fastpaca/client":"*"}}');
   // The packages that adapters are for.
-  for (const name of ['ai', '@ai-sdk', '@langchain', '@openai']) symlinkSync(join(ROOT, 'node_modules', name), join(dir, 'app/node_modules', name));
+  for (const name of ['ai', '@ai-sdk', '@langchain', '@openai', 'react', '@types']) symlinkSync(join(ROOT, 'node_modules', name), join(dir, 'app/node_modules', name));
   return join(dir, 'app');
 }
 
@@ -57,8 +57,8 @@ export function documentedCode(): { readonly client: string; readonly adapters: 
 }
 
 /** Compiles an application's module to `name`.mjs as a strict application would. */
-export async function compile(app: string, name: string, code: string, options: readonly string[] = []): Promise<void> {
-  writeFileSync(join(app, `${name}.mts`), code);
+export async function compile(app: string, name: string, code: string, options: readonly string[] = [], extension = 'mts'): Promise<void> {
+  writeFileSync(join(app, `${name}.${extension}`), code);
   const strict = ['--strict', '--exactOptionalPropertyTypes', '--module', 'nodenext', '--target', 'es2022', '--lib', 'es2022,dom', '--types', ''];
-  await run(process.execPath, [join(ROOT, 'node_modules/typescript/bin/tsc'), ...strict, ...options, `${name}.mts`], { cwd: app }).catch((error: { stdout: string }) => assert.fail(error.stdout));
+  await run(process.execPath, [join(ROOT, 'node_modules/typescript/bin/tsc'), ...strict, ...options, `${name}.${extension}`], { cwd: app }).catch((error: { stdout: string }) => assert.fail(error.stdout));
 }

@@ -92,7 +92,7 @@ describe('the packed client', () => {
   });
 
   test('runs the code of sdk/README.md, which has no type error', async () => {
-    await compile(app, 'docs', MODEL + documentedCode().client.replace('http://localhost:4000', url));
+    await compile(app, 'docs', MODEL + documentedCode().client.replaceAll('http://localhost:4000', url));
     for (const node of [process.execPath, ...(await systemNode())]) {
       const { stdout } = await run(node, ['docs.mjs'], { cwd: app, env: { FASTPACA_API_KEY: KEY } });
       assert.match(stdout, /^support-17\n[\s\S]*It left our workshop\.[\s\S]*found: \d+/, node);

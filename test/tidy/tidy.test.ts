@@ -120,6 +120,11 @@ describe('imports run one way', () => {
   test('sdk/ imports only itself, and each adapter the package that it is for', async () => {
     const packages: Record<string, RegExp> = { 'sdk/src/ai-sdk.ts': /^ai$/, 'sdk/src/langchain.ts': /^@langchain\/core\//, 'sdk/src/langgraph.ts': /^@langchain\/langgraph-checkpoint$/, 'sdk/src/openai-agents.ts': /^@openai\/agents$/ };
     for (const path of globSync('sdk/src/chat/*.ts', { cwd: root })) packages[path] = /^ai$/;
+    packages['sdk/src/react.ts'] = /^react$/;
+    packages['sdk/src/ai-sdk-react.ts'] = /^(react|ai|@ai-sdk\/react)$/;
+    packages['sdk/src/assistant-ui.ts'] = /^(react|@assistant-ui\/react)$/;
+    /** The hook for `useChat` has the packages of both adapters that it imports. */
+    const isCombined = (path: string, specifier: string): boolean => path === 'sdk/src/ai-sdk-react.ts' && /^\.\/(react\.ts|chat\/)/.test(specifier);
     const mastra = /^@mastra\/core\//;
     for (const name of ['mastra', 'stores/mastra-memory', 'stores/mastra-messages']) packages[`sdk/src/${name}.ts`] = mastra;
     for (const { path, text } of await sources('sdk/src')) {
@@ -128,7 +133,7 @@ describe('imports run one way', () => {
       }
     }
     for (const { path, text } of await sources('sdk/src')) {
-      for (const specifier of importsOf(text)) assert.ok([undefined, packages[path]?.source].includes(packages[normalize(join(dirname(path), specifier))]?.source), `${path} imports the adapter ${specifier}: applications without its package could not load it`);
+      for (const specifier of importsOf(text)) assert.ok(isCombined(path, specifier) || [undefined, packages[path]?.source].includes(packages[normalize(join(dirname(path), specifier))]?.source), `${path} imports the adapter ${specifier}: applications without its package could not load it`);
     }
   });
 
