@@ -13,24 +13,21 @@ import { streamText, generateId, type UIMessage } from 'ai';
 import { build } from 'rolldown';
 import { FastpacaError, type Summarise } from '@fastpaca/client';
 import type { ChatRequest } from '@fastpaca/client/ai-sdk';
-import { answerChat, load, resume, stop } from './chat.ts';
-import { client, model } from './setup.ts';
+import { answerChat, resume, stop } from './chat.ts';
+import { client, model, urls } from './setup.ts';
 
 /** An application takes it from the user's session. It also checks that each chat is the user's: anybody can read all chats here. */
 const USER = 'demo';
+/** The ids of the user's chats begin with it. In an application each user has one, such as `user-17/`. */
+const PREFIX = 'chat-';
 /** A small window, so that summaries come soon. `manual`: this server writes them. */
 const SETTINGS = { budget: 1000, policy: { strategy: 'manual' }, metadata: { user_id: USER } } as const;
 
 type Handler = (id: string, body: unknown) => Promise<Response>;
 
 const routes: Readonly<Record<string, Handler>> = {
-  /** The newest chats of the user, each with its last message. */
-  'GET /api/chat': async () => {
-    const found: object[] = [];
-    for await (const { id, last_message: last } of client.contexts({ metadata: { user_id: USER }, order: 'updated_at', limit: 30, include: 'last_message' })) found.push({ id, last });
-    return Response.json(found);
-  },
-  'GET /api/chat/:id': async (id) => Response.json(await load(id)),
+  /** The page reads chats from the store itself, with this token. */
+  'POST /api/token': async () => Response.json(await client.createToken({ contexts: [`${PREFIX}*`], subject: USER })),
   /** The request of useChat: a question, an edit or a regeneration. */
   'POST /api/chat': async (_, body) => {
     const { id, messages, ...request } = body as ChatRequest & { id: string; messages: UIMessage[] };
@@ -47,11 +44,9 @@ const routes: Readonly<Record<string, Handler>> = {
   },
   /** A new chat with the same beginning. */
   'POST /api/chat/:id/branch': async (id, body) => {
-    const branch = await client.context(id).fork(`chat-${generateId()}`, { at_seq: (await client.context(id).get(String(body))).seq });
+    const branch = await client.context(id).fork(`${PREFIX}${generateId()}`, { at_seq: (await client.context(id).get(String(body))).seq });
     return Response.json(branch.id);
   },
-  /** What the model is sent. */
-  'GET /api/chat/:id/window': async (id) => Response.json(await client.context(id).window()),
 };
 
 const summarise: Summarise = (messages, abortSignal) => {
@@ -63,7 +58,7 @@ let script: Promise<string> | undefined;
 
 /** The page's script with React and useChat. A framework would do this. */
 async function bundle(): Promise<string> {
-  const { output } = await build({ input: join(import.meta.dirname, 'page.js'), platform: 'browser', write: false, logLevel: 'silent', output: { minify: true, codeSplitting: false } });
+  const { output } = await build({ input: join(import.meta.dirname, 'page.js'), platform: 'browser', transform: { define: { STORE_URLS: JSON.stringify(urls) } }, write: false, logLevel: 'silent', output: { minify: true, codeSplitting: false } });
   return output[0].code;
 }
 

@@ -5,4 +5,6 @@ import { startStore } from '../store.ts';
 import { mockModel } from './mock-model.ts';
 
 export const model: LanguageModel = process.env['MODEL'] ?? mockModel;
-export const client = createClient({ baseUrl: (await startStore()).split(',') });
+/** The page uses these addresses too. */
+export const urls = (await startStore()).split(',');
+export const client = createClient({ baseUrl: urls });

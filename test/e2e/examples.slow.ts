@@ -23,7 +23,8 @@ describe('the example chat', () => {
     browser = await chromium.launch({ executablePath: '/usr/bin/chromium', args: ['--no-sandbox'] });
     page = await browser.newPage({ viewport: { width: 1000, height: 700 } });
     page.on('pageerror', ({ message }) => problems.push(message));
-    page.on('console', (message) => void (message.type() === 'error' && problems.push(message.text())));
+    // The store answers 404 until the first question creates the chat.
+    page.on('console', (message) => void (message.type() === 'error' && !(message.text().includes('404') && message.location().url.includes('/v1/contexts/')) && problems.push(message.text())));
     await page.goto(/http:\S+/.exec(String(greeting))?.[0] ?? '');
   });
   after(async () => {
