@@ -76,7 +76,7 @@ describe('the example chat', () => {
     await page.setViewportSize({ width: 390, height: 700 });
     for (let i = 0; i < 4; i++) {
       // One word, since the mock pauses after each.
-      await ask(`${i}: ${'a-long-story-'.repeat(60)}`);
+      await ask(`${i}: ${'a-long-story-'.repeat(150)}`);
       await answered(`${i}: `);
     }
     await until('a summary', async () => {
