@@ -2180,6 +2180,7 @@ export interface operations {
                             bytes?: number;
                             contexts?: number;
                             streams?: number;
+                            share?: number;
                         };
                     };
                 };
