@@ -14,7 +14,7 @@ export const TENANT_LIMITS_ALLOWED =
   `${LIMIT_NAMES.join(', ')}, each once; or JSON such as {"requests":6000,"acme":{"streams":50}}`;
 
 export function limitsOf(all: TenantLimits, tenant: string): Limits {
-  return { ...all.get(EVERY_TENANT), ...all.get(tenant) };
+  return all.get(tenant) ?? all.get(EVERY_TENANT) ?? {};
 }
 
 export function parseTenantLimits(text: string): TenantLimits | null {
@@ -28,7 +28,7 @@ export function parseTenantLimits(text: string): TenantLimits | null {
     if (name === undefined || all.get(tenant)?.[name] !== undefined) return null;
     all.set(tenant, { ...all.get(tenant), [name]: Number(value) });
   }
-  return all;
+  return new Map([...all].map(([tenant, own]) => [tenant, { ...all.get(EVERY_TENANT), ...own }]));
 }
 
 function entriesOfJson(text: string): string[] | null {

@@ -8,7 +8,7 @@ export const GROUP_COUNT = 256;
 /** Data group of a context: CRC-32 (as in zlib) of the id's UTF-8 bytes, modulo GROUP_COUNT. Clients may compute it too. */
 export function groupOf(contextId: string): number {
   // Without the tenant (contexts/tenants.ts), which a client need not know.
-  return crc32(contextId.startsWith('\x1f') ? contextId.slice(contextId.lastIndexOf('\x1f') + 1) : contextId) % GROUP_COUNT;
+  return crc32(contextId[0] === '\x1f' ? contextId.slice(contextId.indexOf('\x1f', 1) + 1) : contextId) % GROUP_COUNT;
 }
 
 export const CONTEXT_ID_BYTES_MAX = 256;

@@ -1,6 +1,6 @@
 /**
  * Finds the grant of a credential, and ends long calls whose grant has ended. A known credential
- * costs one hash and one lookup. Only a new JWT or token is verified, off the event loop.
+ * costs one lookup. Only a new JWT or token is verified, off the event loop.
  */
 import { FairQueue } from '../ingest/index.ts';
 import { LruCache } from '../replication/index.ts';
@@ -41,6 +41,7 @@ export class Authenticator {
   readonly #options: AuthenticatorOptions;
   readonly #keysFile: Source<Key[]> | null;
   readonly #keySet: Source<KeySet> | null;
+  /** By credential. A lookup compares only texts of equal hash, so its time tells nothing. */
   readonly #verified = new LruCache<[Grant, number]>(VERIFIED_SIZE_MAX, ([, size]) => size);
   readonly #watches = new Set<Watch>();
   /** Verifications share the threads of the storage. */
@@ -115,11 +116,11 @@ export class Authenticator {
 
   /** null: it must be verified. Throws ApiError unauthorized. */
   #known(credential: string): Grant | null {
+    const cached = this.#verified.get(credential);
+    if (cached !== undefined) return cached[0];
     if (isOpen(this.#options.config) && !isToken(credential)) return OPEN;
-    // The time of a lookup by digest tells nothing about any key.
-    const digest = digestOf(credential);
-    const grant = this.#byDigest.get(digest) ?? this.#verified.get(digest)?.[0];
-    if (grant !== undefined) return grant;
+    const key = this.#byDigest.get(digestOf(credential));
+    if (key !== undefined) return this.#keep(credential, key);
     if (this.isForPages(credential)) return null;
     throw new ApiError(
       'unauthorized',
@@ -142,9 +143,12 @@ export class Authenticator {
     const revision = this.#revision;
     const grant = this.#known(credential) ?? (await this.#verifySignature(credential));
     if (revision !== this.#revision) return this.#verify(credential);
-    if (grant !== null && grant.via !== 'key') {
-      this.#verified.keep(digestOf(credential), [grant, credential.length]);
-    }
+    return grant === null || grant.via === 'open' ? grant : this.#keep(credential, grant);
+  }
+
+  #keep(credential: string, grant: Grant): Grant {
+    // A copy: a slice would keep its whole header or URL in memory.
+    this.#verified.keep(Buffer.from(credential).toString(), [grant, credential.length]);
     return grant;
   }
 

@@ -79,7 +79,8 @@ export class Access {
 
 /** '' if there is none. */
 export function bearerOf({ headers }: Pick<FastifyRequest, 'headers'>): string {
-  return /^Bearer +(\S+)$/i.exec(headers.authorization ?? '')?.[1] ?? '';
+  const { authorization = '' } = headers;
+  return /^Bearer /i.test(authorization) ? authorization.slice('Bearer '.length).trimStart() : '';
 }
 
 /** A hook that refuses the requests for which `check` throws. It has no promise, because it runs for each request. */

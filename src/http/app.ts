@@ -79,7 +79,7 @@ export async function buildApp(deps: AppDeps): Promise<FastifyInstance> {
   if (deps.tls != null) requireCertificates(app, deps.tls);
   await app.register(swagger, OPENAPI);
   // Answers preflights, which carry no key, before the hooks that check keys.
-  await allowOrigins(app, config.corsOrigins, deps.authenticator);
+  allowOrigins(app, config.corsOrigins, deps.authenticator);
   app.register(async (unknown) => {
     // As a hook too, so that the body is not read.
     const notFound = (request: FastifyRequest): void => {

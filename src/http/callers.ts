@@ -49,7 +49,8 @@ export function clientOf(request: Pick<FastifyRequest, 'grant' | 'failure' | 'ip
 
 /** '' if there is none. */
 export function credentialOf(request: FastifyRequest): string {
-  return bearerOf(request) || queryTokenOf(request);
+  const { raw } = request;
+  return raw.headers.authorization === undefined ? queryTokenOf(request) : bearerOf(raw);
 }
 
 function queryTokenOf({ query }: FastifyRequest): string {
@@ -89,14 +90,15 @@ function accept(request: FastifyRequest, grant: Grant): void {
     const kind = grant.via === 'key' ? 'key' : 'token';
     throw new ApiError('unauthorized', `This ${kind} expired at ${at}. Get a new one.`);
   }
-  const isInQuery = grant.via !== 'open' && request.headers.authorization === undefined;
+  const { headers } = request.raw;
+  const isInQuery = grant.via !== 'open' && headers.authorization === undefined;
   if (isInQuery && (grant.via === 'key' || request.call.takesQueryToken !== true)) {
     throw new ApiError(
       'unauthorized',
       'URLs end up in logs, so access_token is only for tokens, on streams and attachments. Send Authorization: Bearer.',
     );
   }
-  const tenant = request.headers['fastpaca-tenant'];
+  const tenant = headers['fastpaca-tenant'];
   if (tenant !== undefined) request.grant = actingIn(grant, String(tenant), 'Fastpaca-Tenant');
 }
 

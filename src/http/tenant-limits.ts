@@ -12,6 +12,7 @@ const MINUTE_MS = 60_000;
 interface Usage {
   readonly limits: Limits;
   readonly quota: ContextQuota | null;
+  readonly counts: ReturnType<RouteDeps['metrics']['ofTenant']>;
   /** End of the minute that `requests` and `bytes` count, in performance.now(). */
   endsMs: number;
   requests: number;
@@ -33,7 +34,8 @@ export function limitTenants(api: FastifyInstance, deps: LimitDeps): void {
     if (request.grant.tenant !== '') usages.admit(request, reply);
   };
   api.addHook('onRequest', checking(admit));
-  if (deps.config.tenantLimits.size === 0) return;
+  const limits = [...deps.config.tenantLimits.values()];
+  if (limits.every(({ bytes, contexts }) => bytes === undefined && contexts === undefined)) return;
   api.addHook('preHandler', async (request, reply) => {
     if (request.grant.tenant !== '') await usages.admitBody(request, reply);
   });
@@ -51,7 +53,7 @@ class TenantUsages {
   /** Throws ApiError rate_limited, payload_too_large. */
   admit({ grant: { tenant }, call, headers }: FastifyRequest, reply: FastifyReply): void {
     const usage = this.#usageOf(tenant);
-    const counts = this.#deps.metrics.ofTenant(tenant);
+    const { counts } = usage;
     const { requests = Infinity, streams = this.#deps.streamsMax } = usage.limits;
     let held = 0;
     usage.open++;
@@ -63,7 +65,7 @@ class TenantUsages {
       held = 0;
     });
     if (usage.requests++ >= requests) throw usedUp(usage, `${requests} requests`);
-    this.#addBytes(tenant, Number(headers['content-length'] ?? 0));
+    addBytes(usage, Number(headers['content-length'] ?? 0));
     if (call.lasting !== 'stream' || reply.raw.req.socket.destroyed) return;
     if (usage.streams >= streams) {
       const message = `This tenant has ${streams} open streams on this node, its limit. Close one.`;
@@ -77,25 +79,12 @@ class TenantUsages {
   /** Rejects with ApiError rate_limited, payload_too_large. */
   async admitBody(request: FastifyRequest, reply: FastifyReply): Promise<void> {
     const { grant, call, headers, params } = request;
-    if (headers['content-length'] === undefined)
-      this.#addBytes(grant.tenant, bodyOf(request).length);
-    const { quota } = this.#usageOf(grant.tenant);
+    const usage = this.#usageOf(grant.tenant);
+    if (headers['content-length'] === undefined) addBytes(usage, bodyOf(request).length);
+    const { quota } = usage;
     if (quota === null || call.creates === undefined) return;
     const id = call.creates === 'this' ? (params as { id: string }).id : null;
     onceEnded(reply, await quota.admit(id));
-  }
-
-  #addBytes(tenant: string, bytes: number): void {
-    if (bytes === 0) return;
-    const usage = this.#usageOf(tenant);
-    const { bytes: max = Infinity } = usage.limits;
-    if (bytes > max) {
-      const message = `The body has ${bytes} bytes, and this tenant may send ${max} in a minute.`;
-      throw new ApiError('payload_too_large', message);
-    }
-    if (usage.bytes + bytes > max) throw usedUp(usage, `${max} bytes`);
-    usage.bytes += bytes;
-    this.#deps.metrics.ofTenant(tenant).bytes += bytes;
   }
 
   #usageOf(tenant: string): Usage {
@@ -106,7 +95,8 @@ class TenantUsages {
       const limits = limitsOf(this.#deps.config.tenantLimits, tenant);
       const max = limits.contexts;
       const quota = max === undefined ? null : new ContextQuota({ ...this.#deps, tenant, max });
-      usage = { limits, quota, endsMs: 0, requests: 0, bytes: 0, streams: 0, open: 0 };
+      const counts = this.#deps.metrics.ofTenant(tenant);
+      usage = { limits, quota, counts, endsMs: 0, requests: 0, bytes: 0, streams: 0, open: 0 };
       this.#usages.set(tenant, usage);
     }
     if (now >= usage.endsMs)
@@ -121,6 +111,18 @@ class TenantUsages {
       if (open === 0 && endsMs <= now) this.#usages.delete(tenant);
     }
   }
+}
+
+/** Throws ApiError rate_limited, payload_too_large. */
+function addBytes(usage: Usage, bytes: number): void {
+  const { bytes: max = Infinity } = usage.limits;
+  if (bytes > max) {
+    const message = `The body has ${bytes} bytes, and this tenant may send ${max} in a minute.`;
+    throw new ApiError('payload_too_large', message);
+  }
+  if (usage.bytes + bytes > max) throw usedUp(usage, `${max} bytes`);
+  usage.bytes += bytes;
+  usage.counts.bytes += bytes;
 }
 
 function usedUp({ endsMs }: Usage, amount: `${number} ${'requests' | 'bytes'}`): ApiError {

@@ -183,7 +183,9 @@ test('CORS follows the token, and a forged one opens nothing', async (t) => {
 
 test('limits and the audit trail are set as people write them, or refused', () => {
   const limits = (text: string) => loadConfig({ FASTPACA_TENANT_LIMITS: text }).tenantLimits;
-  const wanted = new Map(Object.entries({ '*': { requests: 60 }, 'a.eu': { streams: 5 } }));
+  const wanted = new Map(
+    Object.entries({ '*': { requests: 60 }, 'a.eu': { requests: 60, streams: 5 } }),
+  );
   assert.deepEqual(limits(' Requests = 60, a.eu.streams=5,'), wanted);
   assert.deepEqual(limits('{"requests":60,"a.eu":{"streams":5}}'), wanted);
   for (const text of [
