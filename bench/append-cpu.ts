@@ -4,11 +4,13 @@
  * and counts the median burst, which has no flush or compilation. Linux only.
  * `npm run bench:append-cpu -- [--against ../before] [--only TEXT] [--runs 5] [--bursts 60]`
  */
+import { randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Pool } from 'undici';
 import { call, ClusterProcesses, until } from '../test/e2e/processes.ts';
+import { seeded } from '../test/property/texts.ts';
 
 interface Variant {
   readonly name: string;
@@ -16,7 +18,7 @@ interface Variant {
   readonly settings?: object;
   readonly env?: Record<string, string>;
   /** Uses the node of the first variant: two processes differ by more than the check costs. */
-  readonly hasToken?: true;
+  readonly token?: 'none' | 'plain' | 'tenant';
 }
 
 const CLIENTS = 32;
@@ -30,13 +32,17 @@ const VARIANTS: readonly Variant[] = [
   { name: 'no settings' },
   { name: 'no settings, again' },
   { name: '`cache`', settings: { policy: { strategy: 'last_n', config: { cache: 'openai' } } } },
-  { name: 'rights: token of a tenant, on the first node', hasToken: true },
+  { name: 'rights: no credential', token: 'none' },
+  { name: 'rights: a token', token: 'plain' },
+  { name: 'rights: a token, and the limits of a tenant', token: 'tenant' },
   { name: 'audit trail', env: { FASTPACA_AUDIT: 'file' } },
 ];
 
-async function tokenHeaders(url: string): Promise<Record<string, string>> {
+async function tokenHeaders(url: string, kind: Variant['token']): Promise<Record<string, string>> {
+  if (kind === undefined || kind === 'none') return {};
+  const headers = kind === 'tenant' ? { 'fastpaca-tenant': 'acme' } : {};
   const body = { contexts: ['c*'], rights: ['write'], ttl_seconds: 86_400 };
-  const ask = () => call(`${url}/v1/tokens`, 'POST', body, { 'fastpaca-tenant': 'a' });
+  const ask = () => call(`${url}/v1/tokens`, 'POST', body, headers);
   await until('tenants', async () => (await ask()).status === 201);
   return { authorization: `Bearer ${(await ask()).json['token']}` };
 }
@@ -56,18 +62,20 @@ async function startNode({ main, env }: Variant): Promise<ClusterProcesses> {
 class Subject {
   readonly #cluster: ClusterProcesses;
   readonly #pool: Pool;
+  /** Start of the ids of its contexts. */
+  readonly #prefix = `c${randomUUID().slice(0, 4)}-`;
   readonly #headers: Record<string, string>;
 
-  private constructor(cluster: ClusterProcesses, headers: Record<string, string> = {}) {
+  private constructor(cluster: ClusterProcesses, headers: Record<string, string>) {
     this.#headers = { 'content-type': 'application/json', ...headers };
     this.#cluster = cluster;
     this.#pool = new Pool(cluster.node(0).url, { connections: CLIENTS });
   }
 
   static async start(variant: Variant, first: Subject | undefined): Promise<Subject> {
-    const { settings, hasToken } = variant;
-    const cluster = hasToken && first ? first.#cluster : await startNode(variant);
-    const subject = new Subject(cluster, hasToken && (await tokenHeaders(cluster.node(0).url)));
+    const { settings, token } = variant;
+    const cluster = token && first ? first.#cluster : await startNode(variant);
+    const subject = new Subject(cluster, await tokenHeaders(cluster.node(0).url, token));
     const body = JSON.stringify({ token_budget: 16_000, ...settings });
     for (let client = 0; client < CLIENTS; client++) await subject.#send('PUT', `${client}`, body);
     return subject;
@@ -99,7 +107,7 @@ class Subject {
     const headers = this.#headers;
     const answer = await this.#pool.request({
       method,
-      path: `/v1/contexts/c${path}`,
+      path: `/v1/contexts/${this.#prefix}${path}`,
       headers,
       body,
     });
@@ -111,6 +119,7 @@ class Subject {
 /** Microseconds of an append, for each variant. */
 async function measure(variants: readonly Variant[], bursts: number): Promise<number[]> {
   const subjects: Subject[] = [];
+  const [order, pick] = [[] as number[], seeded(1)];
   const costs = variants.map((): number[] => []);
   try {
     for (const variant of variants)
@@ -121,7 +130,9 @@ async function measure(variants: readonly Variant[], bursts: number): Promise<nu
         ),
       );
     for (let turn = 0; turn < (WARM_BURSTS + bursts) * subjects.length; turn++) {
-      const at = turn % subjects.length;
+      // A subject pays for some of the work of the one before, so the order varies.
+      if (order.length === 0) order.push(...subjects.keys());
+      const [at = 0] = order.splice(pick(order.length), 1);
       costs[at]?.push((await subjects[at]?.burst()) ?? 0);
     }
     return costs.map((all) => all.slice(WARM_BURSTS).sort((a, b) => a - b)[bursts >> 1] ?? 0);
