@@ -12,7 +12,11 @@ test('100,000 requests find nothing', async (t) => {
     name,
     name === 'plain' ? { rights } : { tenant: name, rights },
   ]);
-  const env = { FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL: postgres.url };
+  const env = {
+    FASTPACA_TENANT_LIMITS: 'share=100',
+    FASTPACA_ARCHIVER_ENABLED: 'true',
+    DATABASE_URL: postgres.url,
+  };
   const cluster = await GuardedCluster.start(1, Object.fromEntries(keys), { env });
   t.after(() => cluster.stop().then(() => postgres.close()));
   await probeIsolation(cluster, { requests: 100_000, seed: SEED });

@@ -25,7 +25,11 @@ const cluster = await GuardedCluster.start(
     revoked: { tenant, rights: ALL },
   },
   {
-    env: { FASTPACA_JWT_SECRET: SECRET, FASTPACA_JWT_JWKS: '{folder}/jwks.json' },
+    env: {
+      FASTPACA_TENANT_LIMITS: 'share=100',
+      FASTPACA_JWT_SECRET: SECRET,
+      FASTPACA_JWT_JWKS: '{folder}/jwks.json',
+    },
     files: { 'jwks.json': JSON.stringify({ keys: [await exportJWK(rsa.publicKey)] }) },
   },
 );

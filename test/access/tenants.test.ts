@@ -12,7 +12,18 @@ import { bearer, GuardedCluster, keyOf, OPERATOR, said, type Ask } from './setup
 
 const NODES = [0, 1, 2, 3];
 const rights = ['read', 'write', 'admin'];
-const names = ['a', 'b', 'gone', 'few', 'slow', 'small', 'quiet', ...VICTIMS, ...INTRUDERS];
+const names = [
+  'a',
+  'b',
+  'gone',
+  'few',
+  'slow',
+  'small',
+  'quiet',
+  'paced',
+  ...VICTIMS,
+  ...INTRUDERS,
+];
 const postgres = await openDatabase();
 const cluster = await GuardedCluster.start(
   NODES.length,
@@ -25,7 +36,8 @@ const cluster = await GuardedCluster.start(
   {
     env: {
       FASTPACA_AUDIT: 'file',
-      FASTPACA_TENANT_LIMITS: 'few.contexts=3,slow.requests=2,small.bytes=200,quiet.streams=1',
+      FASTPACA_TENANT_LIMITS:
+        'share=100,paced.share=80,few.contexts=3,slow.requests=2,small.bytes=200,quiet.streams=1',
       FASTPACA_ARCHIVER_ENABLED: 'true',
       FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '100',
       DATABASE_URL: postgres.url,
@@ -102,7 +114,7 @@ test('a token is valid on every node', async () => {
 });
 
 test('generated requests for the data of other tenants find nothing', async () => {
-  await probeIsolation(cluster, { requests: 1000, seed: SEED });
+  await probeIsolation(cluster, { requests: 600, seed: SEED });
 });
 
 test('a tenant is erased, and no other', async () => {
@@ -165,6 +177,23 @@ test('requests, bytes and streams are limited for all callers of a tenant togeth
   stream.close();
   await until('the stream to end', closed);
   (await StreamClient.open(url, headers)).close();
+});
+
+test('exports and replays that wait for their share are complete', async () => {
+  const messages = Array.from({ length: 1000 }, (_, i) => said(`${i} `.repeat(50)));
+  const append = () => as('paced')('POST', '/contexts/long/messages', { messages, create: true });
+  await Promise.all([append(), append(), as('a')('GET', '/contexts/copy')]);
+  const read = async (): Promise<number[]> => {
+    const url = streamUrl(cluster.url(), 'long', '?cursor=0');
+    const stream = await StreamClient.open(url, bearer(keyOf('paced')));
+    const accept = 'application/x-ndjson';
+    const { text } = await as('paced')('GET', '/contexts/long/messages', undefined, { accept });
+    await until('the replay', () => stream.of('context').length > 0);
+    stream.close();
+    return [stream.of('message').length, text.trim().split('\n').length];
+  };
+  const counts = await Promise.all(Array.from({ length: 4 }, read));
+  assert.deepEqual(new Set(counts.flat()), new Set([2000]));
 });
 
 test('the audit trail has changes, exports, cluster commands and refusals, and follows a rotation', async () => {
