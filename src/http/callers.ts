@@ -64,9 +64,17 @@ export function identifyCallers(api: FastifyInstance, { authenticator }: CallerD
   api.addHook('onRoute', (route) => {
     route.config = { ...route.config, call: describeCall(route) };
   });
+  const begin = (request: FastifyRequest): void => {
+    request.call ??= request.routeOptions.config.call as Call;
+    request.grant ??= NOBODY;
+  };
+  // A missing client certificate is refused before the next hook.
+  api.addHook('onError', (request, _reply, _error, done) => {
+    begin(request);
+    done();
+  });
   api.addHook('onRequest', (request, _reply, done) => {
-    request.call = request.routeOptions.config.call as Call;
-    request.grant = NOBODY;
+    begin(request);
     const refuse = (error: unknown): void => void (request.failure = error as Error);
     try {
       const found = authenticator.identify(credentialOf(request), () => normalizeIP(request.ip));

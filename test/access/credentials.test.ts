@@ -9,6 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test, type TestContext } from 'node:test';
 import { exportJWK, generateKeyPair } from 'jose';
+import type { AuditLine } from '../../src/access/index.ts';
 import { loadConfig } from '../../src/config.ts';
 import { loggedUrl } from '../../src/log.ts';
 import { until } from '../e2e/processes.ts';
@@ -179,6 +180,16 @@ test('CORS follows the token, and a forged one opens nothing', async (t) => {
     const preflight = await app.inject({ method: 'OPTIONS', url: '/v1/contexts/c', headers });
     assert.equal(preflight.headers['access-control-allow-headers'], names);
   }
+});
+
+test('a refused client certificate is answered 401, with a line in the audit trail', async (t) => {
+  const lines: object[] = [];
+  const tls = { refusal: () => 'No certificate.', createServer };
+  const audit = { write: ({ what, status }: AuditLine) => lines.push({ what, status }) };
+  const { app } = await startApp({}, { tls, audit } as never);
+  t.after(() => app.close());
+  assert.equal((await app.inject('/v1/contexts/c')).json().message, 'No certificate.');
+  assert.deepEqual(lines, [{ what: 'getContext', status: 401 }]);
 });
 
 test('limits and the audit trail are set as people write them, or refused', () => {

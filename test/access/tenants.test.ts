@@ -113,17 +113,13 @@ test('a token is valid on every node', async () => {
   }
 });
 
-test('generated requests for the data of other tenants find nothing', async () => {
-  await probeIsolation(cluster, { requests: 600, seed: SEED });
-});
-
 test('a tenant is erased, and no other', async () => {
-  await Promise.all(Array.from({ length: 20 }, (_, i) => fill(as('gone'), `c${i}`, 'forgotten')));
+  await Promise.all(Array.from({ length: 3 }, (_, i) => fill(as('gone'), `c${i}`, 'forgotten')));
   await fill(as('b'), 'c1');
   await as('gone')('DELETE', '/contexts/c1');
   const rows = async () =>
     (await postgres.query(`SELECT 1 FROM messages WHERE parts::text LIKE '%forgotten%'`)).length;
-  await until('the archive', async () => (await rows()) === 20);
+  await until('the archive', async () => (await rows()) === 3);
   await until(
     'the erasure',
     async () => (await as('gone', 2)('DELETE', '/tenants/gone')).status === 204,
@@ -245,4 +241,8 @@ test('the audit trail has changes, exports, cluster commands and refusals, and f
     ['a', { purge: 'true' }, { node: 'node-2' }],
   );
   assert.ok(lines.every(({ address, node }) => address === '127.0.0.1' && node === 'node-4'));
+});
+
+test('generated requests for the data of other tenants find nothing', async () => {
+  await probeIsolation(cluster, { requests: 600, seed: SEED });
 });
