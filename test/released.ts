@@ -12,7 +12,10 @@ export const skip =
   spawnSync('git', ['cat-file', '-e', RELEASE], { cwd: ROOT }).status !== 0 &&
   `this clone lacks the released commit ${RELEASE}: run git fetch --unshallow`;
 
-/** A folder with these paths of the release and today's packages, until this process ends. */
+/**
+ * A folder with these paths of the release and today's packages, until this process ends. Its server
+ * needs @fastify/cors, which is a dev dependency for that.
+ */
 export function checkOutRelease(paths: readonly string[]): string {
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-released-'));
   process.once('exit', () => rmSync(dir, { recursive: true, force: true }));
