@@ -17,6 +17,7 @@ const PAGES = {
   cluster: async () => (await import('./cluster/page.ts')).ClusterPage,
   conversations: async () => (await import('./conversations/list-page.ts')).ConversationsPage,
   conversation: async () => (await import('./conversations/page.ts')).ConversationPage,
+  why: async () => (await import('./window/why.ts')).WhyPage,
   window: async () => (await import('./window/page.ts')).WindowPage,
   costs: async () => (await import('./window/costs.ts')).CostsPage,
   reference: async () => (await import('./reference/page.ts')).ReferencePage,
@@ -36,7 +37,7 @@ function Page({ section }: { readonly section: Section }): Html {
   const isCovered = section !== 'conversations' || id === '' || covers(id);
   const problem = tenantProblem(access.value) ?? (isCovered ? null : `This key does not cover the conversation ${id}.`);
   if (problem !== null) return html`<h1>No access</h1><p class="notice" role="alert">${problem}</p><p class="ways"><a href=${linkTo([], { tenant: '' })}>Go to the start</a> or <a href=${linkTo(['access'], { tenant: '' })}>change the key</a>.</p>`;
-  const conversation = id === '' ? 'conversations' : view === 'window' || view === 'costs' ? view : 'conversation';
+  const conversation = id === '' ? 'conversations' : view === 'window' || view === 'why' || view === 'costs' ? view : 'conversation';
   const name = section === 'conversations' ? conversation : section === 'api' ? 'reference' : 'cluster';
   // Nothing that was loaded for another tenant stays.
   return html`<${LoadedPage} key=${`${name} ${tenant.value}`} name=${name} id=${id} query=${query} />`;

@@ -22,11 +22,12 @@ import { start } from './commands/start.ts';
 import { tail } from './commands/tail.ts';
 import { token } from './commands/token.ts';
 import { whoami } from './commands/whoami.ts';
+import { why } from './commands/why.ts';
 import { window } from './commands/window.ts';
 
 /** As in the help. Each function adds the command of its file. */
 const COMMANDS: Readonly<Record<string, readonly ((program: Command) => void)[]>> = {
-  'Read conversations:': [ls, show, tail, window, search],
+  'Read conversations:': [ls, show, tail, window, why, search],
   'Change conversations:': [append, compact, rm, doctor],
   'Move conversations:': [exportCommand, importCommand],
   'Keys and tenants:': [whoami, key, token, eraseTenant],
@@ -42,6 +43,7 @@ Examples:
   fastpaca ls --metadata user_id=u-17       the newest conversations of a user
   fastpaca show support-17                  read one
   fastpaca window support-17 --explain      what the model sees, and why
+  fastpaca why support-17 'B-20431'         whether the model knew a phrase
   fastpaca export --all -o chats.jsonl      save them all
 
 Exit codes: 0 done, 1 refused, 2 invalid command, 3 no answer.`;

@@ -10,6 +10,7 @@ import { RichText } from './rich-text.ts';
 import { go, linkTo } from '../route.ts';
 import { numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
 import { VirtualList } from './virtual-list.ts';
+import { PhraseForm } from '../window/phrase-form.ts';
 
 
 /** Messages of one list: browsers limit the height of a page. */
@@ -42,6 +43,7 @@ function Conversation({ info, query, reload }: { readonly info: ContextInfo; rea
       <div class="talk-head"><h1>${id}</h1><span class="steps"><a href=${linkTo(['conversations', id, 'window'])}>What the model saw</a><a href=${linkTo(['conversations', id, 'costs'])}>Costs</a></span></div>
       <${ContextFacts} info=${info} reload=${reload} toggleRemoved=${removed} />
       <section aria-label="Messages">
+        <${PhraseForm} id=${id} />
         <${Log} log=${log} info=${info} cuts=${cuts.data ?? []} selected=${Math.min(Number(query.get('seq') ?? 0), log.lastSeq)} isAll=${isAll} linkOf=${linkOf}>
           ${info.status === 'active' ? html`<button class=${isLive ? 'live' : ''} onClick=${() => setLive(!isLive)}>${isLive ? 'Pause' : 'Resume'}</button>` : null}
         <//>

@@ -1,0 +1,67 @@
+/** `fastpaca why`: whether the model had a phrase in its window, answer by answer. */
+import { InvalidArgumentError, type Command } from 'commander';
+import { historyOf, LABELS, reasonOf, summaryOf } from '../../../sdk/src/why-text.ts';
+import { tracePhrase, type Answer, type Mention } from '../../../sdk/src/why.ts';
+import { connect, isJson } from '../connection.ts';
+import { ago, paragraph, print, printJson, style, table, type Column } from '../terminal.ts';
+import { wholeNumber } from './ls.ts';
+
+const COLOURS = { had: 'green', lost: 'red', unsaid: 'dim', unavailable: 'yellow' } as const;
+
+const MENTION_COLUMNS: readonly Column<Mention>[] = [
+  { title: 'SAID IN', cell: ({ seq }) => `#${seq}`, align: 'right' },
+  { title: 'WHEN', cell: ({ inserted_at: time }) => ago(time) },
+  { title: 'TEXT', cell: mentionText, isText: true },
+];
+const ANSWER_COLUMNS: readonly Column<Answer>[] = [
+  { title: 'ANSWER', cell: ({ seq }) => `#${seq}`, align: 'right' },
+  { title: 'WHEN', cell: ({ inserted_at: time }) => ago(time) },
+  { title: 'VERSION', cell: ({ version }) => String(version), align: 'right' },
+  { title: 'TEXT', cell: ({ text }) => text, isText: true },
+];
+
+export function why(program: Command): void {
+  const command = program
+    .command('why')
+    .summary('show whether the model knew a phrase')
+    .description(
+      'Find a phrase in a conversation. Show for each later answer whether the model had it in ' +
+        'its window, and which cut, edit or compaction removed it.',
+    )
+    .argument('<id>', 'conversation')
+    .argument('<phrase>', 'literal text; case is ignored', phraseOf)
+    .option('--to <seq>', 'ignore later messages, to see older answers', wholeNumber)
+    .action(async (id: string, phrase: string, { to }: { readonly to?: number }) => {
+      const trace = await tracePhrase(await connect(command), { id, phrase, toSeq: to });
+      if (isJson(command)) return printJson(trace);
+      print(paragraph(summaryOf(trace).join('\n'), 0));
+      if (trace.mentions.length > 0) print(`\n${table(MENTION_COLUMNS, trace.mentions)}`);
+      printAnswers(trace.answers);
+      if (trace.next_to_seq === null) return;
+      print(`\n${style('dim', `There are older answers: pass --to ${trace.next_to_seq}.`)}`);
+    });
+}
+
+function phraseOf(text: string): string {
+  if (text.trim() === '') throw new InvalidArgumentError('It must not be empty.');
+  return text.trim();
+}
+
+function mentionText(mention: Mention): string {
+  const history = historyOf(mention);
+  return `${mention.role}${history === '' ? '' : ` (${history})`}: ${mention.text}`;
+}
+
+/** One table for each run of answers with the same verdict. */
+function printAnswers(answers: readonly Answer[]): void {
+  let run: Answer[] = [];
+  for (const [index, answer] of answers.entries()) {
+    const { verdict } = answer;
+    const next = answers[index + 1];
+    run.push(answer);
+    if (next !== undefined && reasonOf(next.verdict) === reasonOf(verdict)) continue;
+    const label = style(['bold', COLOURS[verdict.state]], `${LABELS[verdict.state]}.`);
+    print(`\n${label} ${reasonOf(verdict)}\n${table(ANSWER_COLUMNS, run)}`);
+    run = [];
+  }
+}

@@ -1,0 +1,111 @@
+/** Page "Why didn't it know this?": a phrase, and whether each later answer had it in its window. */
+import { historyOf, LABELS, reasonOf, summaryOf } from 'client/why-text.ts';
+import { tracePhrase, type Answer, type Mention, type Trace } from 'client/why.ts';
+import { html } from 'htm/preact';
+import { client } from '../api.ts';
+import { linkTo } from '../route.ts';
+import { useLoaded, Waiting, type Html } from '../ui.ts';
+import { PhraseForm } from './phrase-form.ts';
+
+const COLOURS = { had: 'good', lost: 'bad', unsaid: 'quiet', unavailable: 'warn' } as const;
+const TIME = new Intl.DateTimeFormat('en', {
+  dateStyle: 'medium',
+  timeStyle: 'short',
+  hourCycle: 'h23',
+});
+
+interface WhyPageProps {
+  readonly id: string;
+  readonly query: URLSearchParams;
+}
+
+export function WhyPage({ id, query }: WhyPageProps): Html {
+  const phrase = query.get('q')?.trim() ?? '';
+  const to = query.get('to') ?? '';
+  const toSeq = /^\d{1,15}$/.test(to) ? Number(to) : undefined;
+  const hint = html`<p class="quiet">
+    Enter a name, a number or a few words. Each later answer shows whether the model had them in
+    its window, and what removed them.
+  </p>`;
+  const result = html`<${Result} key=${`${id} ${to} ${phrase}`} id=${id} phrase=${phrase} toSeq=${toSeq} />`;
+  return html`<div class="why-page">
+    <p class="trail"><a href=${linkTo(['conversations', id])}>${id}</a></p>
+    <h1>Why didn't it know this?</h1>
+    <${PhraseForm} key=${phrase} id=${id} phrase=${phrase} />
+    ${phrase === '' ? hint : result}
+  </div>`;
+}
+
+interface ResultProps {
+  readonly id: string;
+  readonly phrase: string;
+  readonly toSeq: number | undefined;
+}
+
+function Result({ id, phrase, toSeq }: ResultProps): Html {
+  const loaded = useLoaded(
+    (signal) => tracePhrase(client.value, { id, phrase, toSeq, signal }),
+    [],
+  );
+  const trace = loaded.data;
+  if (trace === null) return html`<${Waiting} ...${loaded} />`;
+  const [headline, ...details] = summaryOf(trace);
+  const pageLink = (text: string, to?: number): Html =>
+    html`<a href=${linkTo(['conversations', id, 'why'], { q: phrase, to })}>${text}</a>`;
+  return html`
+    <p class="notice" role="status"><strong>${headline}</strong> ${details.join(' ')}</p>
+    <p class="steps">
+      ${trace.next_to_seq === null ? null : pageLink('Older answers', trace.next_to_seq)}
+      ${toSeq === undefined ? null : pageLink('Newest answers')}
+    </p>
+    <ol class="trace" aria-label="Messages with the phrase, and later answers">${lines(id, trace)}</ol>`;
+}
+
+/** In the order of the log. An answer that has the phrase is listed once. */
+function lines(id: string, { phrase, mentions, answers }: Trace): Html[] {
+  const said = mentions
+    .filter((one) => historyOf(one) !== '' || !answers.some(({ seq }) => seq === one.seq))
+    .map((one) => ({ seq: one.seq, line: mentionLine(id, one, phrase) }));
+  const answered = answers.map((one, index) => {
+    const before = answers[index - 1];
+    const isChange = before === undefined || reasonOf(before.verdict) !== reasonOf(one.verdict);
+    return { seq: one.seq, line: answerLine(id, one, { phrase, isChange }) };
+  });
+  return [...answered, ...said].sort((a, b) => a.seq - b.seq).map(({ line }) => line);
+}
+
+function mentionLine(id: string, mention: Mention, phrase: string): Html {
+  return html`<li>
+    <p class="facts"><strong>Said here</strong>${place(id, mention)}<span>${historyOf(mention)}</span></p>
+    <p dir="auto"><q>${marked(mention.text, phrase)}</q></p>
+  </li>`;
+}
+
+/** `isChange`: the answer before had another reason, so this one states its own. */
+function answerLine(
+  id: string,
+  answer: Answer,
+  { phrase, isChange }: { readonly phrase: string; readonly isChange: boolean },
+): Html {
+  const { verdict, version, text } = answer;
+  const colour = COLOURS[verdict.state];
+  return html`<li class=${verdict.state}>
+    <p class="facts">
+      <strong class=${colour}>${LABELS[verdict.state]}</strong>
+      ${place(id, answer)}
+      <a href=${linkTo(['conversations', id, 'window'], { version })}>What the model saw</a>
+    </p>
+    <p dir="auto"><q>${marked(text, phrase)}</q></p>
+    ${isChange ? html`<p class=${colour}>${reasonOf(verdict)}</p>` : null}
+  </li>`;
+}
+
+function place(id: string, { seq, role, inserted_at: at }: Answer | Mention): Html {
+  return html`<a href=${linkTo(['conversations', id], { seq })}>${role} #${seq}</a>
+    <time datetime=${at}>${TIME.format(new Date(at))}</time>`;
+}
+
+function marked(text: string, phrase: string): (string | Html)[] {
+  const pattern = new RegExp(`(${phrase.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')})`, 'iu');
+  return text.split(pattern).map((part, index) => (index % 2 ? html`<mark>${part}</mark>` : part));
+}

@@ -1,0 +1,79 @@
+/** A traced phrase (why.ts) in the words of the command line and the console. */
+import type { Cause, Mention, Trace, Verdict } from './why.ts';
+
+export const LABELS: Readonly<Record<Verdict['state'], string>> = {
+  had: 'Had it',
+  lost: 'Did not have it',
+  unsaid: 'Not said yet',
+  unavailable: 'Unknown',
+};
+
+/** `%` stands for the message that had the phrase last. */
+const CAUSES: Readonly<Record<Cause, string>> = {
+  last_n: 'The window was full, and a cut removed %',
+  skip_parts: 'A cut removed the tool parts or reasoning of %',
+  late_result: 'The window left out %, a result whose call had already left',
+  bounds: 'The window reached a bound, and a cut removed %',
+  compact: 'A compaction replaced % without keeping the phrase',
+  budget: 'The budget had no room for %',
+  cache_cost: 'A cut to save cost removed %',
+  cache_expired: 'A cut after the prompt cache had expired removed %',
+  mask: 'A note replaced the tool result in %',
+  max_result_tokens: 'The window shortened the long tool result in %',
+  edit: 'An edit removed the phrase from %',
+  removal: 'A removal or rewind deleted %',
+};
+
+const numberOf = (value: number): string => value.toLocaleString('en');
+const placeOf = (seq: number | null): string => (seq === null ? 'the summary' : `message ${seq}`);
+
+/** One sentence: where the window had the phrase, or why it did not. */
+export function reasonOf(verdict: Verdict): string {
+  switch (verdict.state) {
+    case 'had':
+      return `The window had it in ${placeOf(verdict.seq)}.`;
+    case 'lost': {
+      // A newer server may have more rules.
+      const text = CAUSES[verdict.cause] ?? `The rule ${verdict.cause} removed %`;
+      const when = verdict.cause === 'budget' ? '' : ` (version ${numberOf(verdict.at_version)})`;
+      return `${text.replace('%', placeOf(verdict.seq))}${when}.`;
+    }
+    case 'unsaid':
+      return 'No message had the phrase at that time.';
+    case 'unavailable':
+      return 'This window cannot be read: messages were erased, or it is from before a fork.';
+  }
+}
+
+/** The answer in short, as a few sentences. */
+export function summaryOf(trace: Trace): string[] {
+  const { mentions, answers, now, edits_from_seq: from } = trace;
+  const limit = from > 1 ? [`Edited and removed texts were searched from #${from} on.`] : [];
+  if (mentions.length === 0 && now?.state !== 'had') {
+    const which = now === null ? 'No message up to here' : 'No message';
+    return [`${which} has this phrase.`, 'Try a shorter one, or another spelling.', ...limit];
+  }
+  const lost = answers.filter(({ verdict }) => verdict.state === 'lost');
+  const had = answers.filter(({ verdict }) => verdict.state === 'had');
+  const count = `${answers.length} ${answers.length === 1 ? 'answer' : 'answers'}`;
+  const total = now === null || trace.next_to_seq !== null ? `the ${count} shown` : count;
+  const last = lost.at(-1);
+  const sentences = [];
+  if (answers.length === 0) sentences.push('No answer of the model follows the phrase.');
+  else if (last === undefined) sentences.push(`The model had it for ${had.length} of ${total}.`);
+  else sentences.push(`The model did not have it for ${lost.length} of ${total}.`);
+  const cause = last?.verdict ?? (now?.state === 'lost' ? now : null);
+  if (now?.state === 'lost' && last === undefined) sentences.push('It has left the window since.');
+  if (cause !== null) sentences.push(reasonOf(cause));
+  if (now?.state === 'had') sentences.push(`The window has it now, in ${placeOf(now.seq)}.`);
+  if (now?.state === 'lost' && last !== undefined) sentences.push('It is not in the window now.');
+  return [...sentences, ...limit];
+}
+
+/** Empty for a message that was never changed. */
+export function historyOf({ since, ended }: Mention): string {
+  const start = since === 0 ? [] : [`written by an edit at version ${numberOf(since)}`];
+  const verb = ended?.cause === 'edit' ? 'edited' : 'removed';
+  const end = ended === null ? [] : [`${verb} at version ${numberOf(ended.at_version)}`];
+  return [...start, ...end].join(', ');
+}

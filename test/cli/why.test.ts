@@ -1,0 +1,102 @@
+/** `fastpaca why` and its trace, against a real node. */
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { createClient, type NewMessage } from '../../sdk/src/index.ts';
+import { textWith } from '../../sdk/src/phrases.ts';
+import { tracePhrase } from '../../sdk/src/why.ts';
+import { ClusterProcesses } from '../e2e/processes.ts';
+import { execute } from '../e2e/programs.ts';
+
+const cluster = await ClusterProcesses.start(1, {});
+after(() => cluster.stop());
+const env = { FASTPACA_URL: cluster.node(0).url };
+const client = createClient({ baseUrl: env.FASTPACA_URL });
+const cli = (...args: string[]) => execute('cli/fastpaca.js', args, { env });
+
+const user = (content: string): NewMessage => ({ role: 'user', content });
+const ANSWER: NewMessage = { role: 'assistant', content: 'Noted.' };
+
+/** Each answer as its seq and the values of its verdict. */
+async function verdicts(id: string, phrase = 'b-204'): Promise<string[]> {
+  const { answers } = await tracePhrase(client, { id, phrase });
+  return answers.map(({ seq, verdict }) => [seq, ...Object.values(verdict).map(String)].join(' '));
+}
+
+test('the command names the cut that removed a phrase', async () => {
+  const chat = client.context('cut', { policy: { strategy: 'last_n', config: { limit: 6 } } });
+  for (const text of ['Hello', 'It is B-204.', 'Thanks', 'Bye', 'My number?']) {
+    await chat.append(user(text));
+    await chat.append(ANSWER);
+  }
+  assert.deepEqual(await verdicts('cut'), [
+    '4 had 3',
+    '6 had 3',
+    '8 lost 3 last_n 7',
+    '10 lost 3 last_n 7',
+  ]);
+  const { out } = await cli('why', 'cut', 'b-204');
+  assert.match(
+    out,
+    /^The model did not have it for 2 of 4 answers\.\n.* removed message 3 \(version 7\)/,
+  );
+  assert.match(out, /#3 .* user: It is B-204\.\n\nHad it\. [^]*#6 [^]*Did not have it\. [^]*#8 /);
+  const empty = await cli('why', 'cut', ' ');
+  assert.deepEqual([empty.code, /must not be empty/.test(empty.err)], [2, true]);
+  assert.deepEqual(await verdicts('cut', 'text'), []);
+});
+
+test('a summary keeps a phrase until a later compaction drops it', async () => {
+  const chat = client.context('summary', {});
+  await chat.append([user('It is B-204.'), ANSWER]);
+  await chat.compact([user('Her number is B-204.')]);
+  await chat.append([user('Thanks'), ANSWER]);
+  await chat.compact([user('She has a booking.')]);
+  await chat.append([user('My number?'), ANSWER]);
+  assert.deepEqual(await verdicts('summary'), ['2 had 1', '4 had null', '6 lost null compact 6']);
+});
+
+test('edits add and remove a phrase, and removals delete it', async () => {
+  const chat = client.context('edit', {});
+  await chat.append([user('It is B-204.'), ANSWER]);
+  await chat.replace(1, user('It is C-999.'));
+  await chat.append(ANSWER);
+  await chat.remove(1);
+  await chat.append(ANSWER);
+  assert.deepEqual(await verdicts('edit'), ['2 had 1', '3 lost 1 edit 3', '4 lost 1 edit 3']);
+  assert.deepEqual(await verdicts('edit', 'C-999'), ['2 unsaid', '3 had 1', '4 lost 1 removal 5']);
+});
+
+test('a shortened result keeps its head and loses its middle', async () => {
+  const config = { max_result_tokens: 200 };
+  const chat = client.context('result', { policy: { strategy: 'skip_parts', config } });
+  const call = { toolCallId: 'call_1', name: 'track' };
+  const filler = 'Scanned at the depot. '.repeat(200);
+  await chat.append([
+    { role: 'assistant', parts: [{ type: 'tool_call', ...call, input: {} }] },
+    {
+      role: 'tool',
+      parts: [{ type: 'tool_result', ...call, output: `A-17 ${filler}B-204 ${filler}` }],
+    },
+  ]);
+  await chat.append(ANSWER);
+  assert.deepEqual(await verdicts('result', 'A-17'), ['3 had 2']);
+  assert.deepEqual(await verdicts('result'), ['3 lost 2 max_result_tokens 2']);
+});
+
+test('a phrase matches the values of tool data as they are written', () => {
+  const parts = [
+    { type: 'tool_result', output: '{"type":"gold","price":34.50,"to":"K\\u00f6ln"}' },
+  ];
+  const found = ['GOLD', '34.50', 'köln', 'price', 'tool_result'].map((q) => textWith(parts, q));
+  assert.deepEqual(found, ['gold', '34.50', 'Köln', undefined, undefined]);
+});
+
+test('pages lead from the newest answers to the oldest', async () => {
+  const answers = Array.from({ length: 35 }, () => ANSWER);
+  await client.context('long', {}).append([user('B-204'), ...answers]);
+  const query = { id: 'long', phrase: 'B-204' };
+  const newest = await tracePhrase(client, query);
+  assert.deepEqual([newest.answers.length, newest.next_to_seq], [30, 6]);
+  const oldest = await tracePhrase(client, { ...query, toSeq: 6 });
+  assert.deepEqual([oldest.answers.length, oldest.next_to_seq], [5, null]);
+});
