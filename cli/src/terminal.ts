@@ -9,7 +9,7 @@ type Style = Parameters<typeof styleText>[0];
 
 /** Longer lines are hard to read. */
 const PARAGRAPH_COLUMNS_MAX = 100;
-/** A wider cell moves only its own row. */
+/** A wider cell moves only its own row. On a terminal, a wider first cell has a line of its own. */
 const CELL_COLUMNS_MAX = 40;
 /** Less room is no use for a text. */
 const TEXT_COLUMNS_MIN = 12;
@@ -65,6 +65,10 @@ export function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[]
   const cells = rows.map((row) => columns.map(({ cell }) => oneLine(cell(row))));
   const widths = columns.map(({ title }, i) => Math.max(title.length, ...cells.map((line) => widthOf(line[i] ?? '')).filter((width) => width <= CELL_COLUMNS_MAX)));
   const line = (texts: readonly string[], styleOf: (column: Column<Row>) => Style | undefined): string => {
+    const [first = '', ...others] = texts;
+    if (terminalColumns() < Infinity && widthOf(first) > CELL_COLUMNS_MAX && columns[0] !== undefined && others.length > 0) {
+      return `${style(styleOf(columns[0]) ?? [], first)}\n${line(['', ...others], styleOf)}`;
+    }
     let out = '';
     for (const [i, column] of columns.entries()) {
       const start = i === 0 ? '' : '  ';

@@ -114,6 +114,8 @@ interface RenderOptions {
   readonly isPartial?: boolean;
   /** The calls of `answers` were shown before they had results. */
   readonly isLive?: boolean;
+  /** Names the version that added each message. */
+  readonly hasVersions?: boolean;
 }
 
 /** Blocks of text with an empty line between two. */
@@ -122,10 +124,10 @@ export function renderTurns(turns: readonly Turn[], options: RenderOptions = {})
 }
 
 /** Empty for a message whose results are shown with their calls. */
-function renderTurn({ message, reasoning, text, files, calls, answers, orphans }: Turn, { full = false, isPartial = false, isLive = false }: RenderOptions): string {
+function renderTurn({ message, reasoning, text, files, calls, answers, orphans }: Turn, { full = false, isPartial = false, isLive = false, hasVersions = false }: RenderOptions): string {
   if (!isLive && answers.length > 0 && text === '' && files.length === 0 && calls.length === 0 && orphans.length === 0) return '';
   const seq = 'seq' in message && message.seq !== undefined ? `#${message.seq}` : 'compacted';
-  const lines = [`${styledRole(message.role)}  ${style('dim', [seq, ...(message.inserted_at === undefined ? [] : [ago(message.inserted_at)])].join('  '))}`];
+  const lines = [`${styledRole(message.role)}  ${style('dim', [seq, ...(message.inserted_at === undefined ? [] : [ago(message.inserted_at)]), ...(hasVersions ? [`version ${message.version}`] : [])].join('  '))}`];
   if (reasoning !== '') lines.push(style('dim', paragraph(reasoning, 2)));
   if (text !== '') lines.push(paragraph(text.trimEnd(), 2));
   if (files.length > 0) lines.push(paragraph(textOf(files), 2));

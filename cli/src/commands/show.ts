@@ -26,12 +26,12 @@ export function show(program: Command): void {
       const transcript = new Transcript();
       const turns: Turn[] = [];
       for await (const message of context.messages(range)) turns.push(transcript.add(message));
-      print([heading(info), renderTurns(turns, { full, isPartial: from > 1 })].filter((text) => text !== '').join('\n\n'));
+      print([heading(info), renderTurns(turns, { full, isPartial: from > 1, hasVersions: true })].filter((text) => text !== '').join('\n\n'));
     });
 }
 
-function heading({ id, status, message_count: count, used_tokens: used, token_budget: budget, metadata }: ContextInfo): string {
-  const facts = [counted(count, 'message'), `window ${used.toLocaleString('en')} of ${counted(budget, 'token')}`, ...(status === 'active' ? [] : ['deleted'])];
+function heading({ id, status, version, message_count: count, used_tokens: used, token_budget: budget, metadata }: ContextInfo): string {
+  const facts = [counted(count, 'message'), `window ${used.toLocaleString('en')} of ${counted(budget, 'token')}`, `version ${version}`, ...(status === 'active' ? [] : ['deleted'])];
   const fields = Object.entries(metadata).map(([key, value]) => `${key}=${typeof value === 'string' ? value : JSON.stringify(value)}`);
   return [`${style('bold', oneLine(id))}  ${style('dim', facts.join(', '))}`, ...(fields.length === 0 ? [] : [style('dim', oneLine(fields.join(', ')))])].join('\n');
 }
