@@ -2,7 +2,7 @@
 import { FastpacaError } from 'client/errors.ts';
 import type { Message, Provider, ProviderWindow, ResponsesWindow, Window } from 'client/types.ts';
 import { call, contextPath } from '../api.ts';
-import type { Explanation, Range, Unsent } from './rows.ts';
+import { calibrated, type Explanation, type Range, type Unsent } from './rows.ts';
 
 const PAGE = 1000;
 
@@ -35,7 +35,7 @@ export async function loadView(id: string, { version, provider, since: chosen }:
   const [window, request, explanation] = await Promise.all([
     windowOf(version),
     provider === undefined ? null : windowOf(version, provider),
-    call<Explanation>(`${contextPath(id)}/context`, { query: { at_version: version, explain: true, fold: true, for: provider }, signal }),
+    call<Explanation>(`${contextPath(id)}/context`, { query: { at_version: version, explain: true, fold: true, for: provider }, signal }).then(calibrated),
   ]);
   // The model was last asked just before its newest message.
   const answer = window.messages.findLast(({ seq, role }) => seq !== undefined && MODEL.test(role));
@@ -58,7 +58,7 @@ function orNone(error: unknown): null {
 /** Messages of the log that were not sent. */
 export async function loadUnsent(id: string, version: number, [from, to]: Range, signal: AbortSignal): Promise<Unsent[]> {
   const query = { at_version: version, explain: true, from_seq: from, limit: to - from + 1 };
-  const [explanation, messages] = await Promise.all([call<Explanation>(`${contextPath(id)}/context`, { query, signal }), loadMessages(id, version, [from, to], signal)]);
+  const [explanation, messages] = await Promise.all([call<Explanation>(`${contextPath(id)}/context`, { query, signal }).then(calibrated), loadMessages(id, version, [from, to], signal)]);
   return explanation.messages.map((explained) => ({ type: 'unsent', explained, message: messages.find(({ seq }) => seq === explained.seq) ?? null }));
 }
 

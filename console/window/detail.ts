@@ -62,6 +62,6 @@ function Part({ part, taken }: { readonly part: Message['parts'][number]; readon
   const text = isText && typeof content === 'string' ? content : JSON.stringify(part, null, 2);
   return html`<section class=${taken === undefined ? 'part' : 'part taken'}>
     <h3>${type}${taken === undefined ? null : html` <span class="quiet">not sent, ${numberOf(taken.tokens)} tokens</span>`}</h3>
-    <pre tabindex="0">${text}</pre>
+    <pre tabindex="0" dir=${isText ? 'auto' : null}>${text}</pre>
   </section>`;
 }

@@ -88,7 +88,7 @@ function Line({ row, edge, isSelected, onSelect, onOpen }: LineProps): Html {
   return html`<button class="line ${row.type === 'unsent' ? 'unsent' : row.isReused ? 'reused' : 'new'}" aria-pressed=${isSelected} onClick=${onSelect}>${row.type === 'sent' ? sentCells(row) : unsentCells(row)}</button>`;
 }
 
-function sentCells({ seq, position, compaction, role, text, tokens, explained }: Sent): Html {
+function sentCells({ seq, position, compaction, role, text, tokens, isEstimate, explained }: Sent): Html {
   const taken = explained?.parts_taken.length ?? 0;
   const rule = explained?.parts_shrunk?.[0]?.rule;
   const shrunk = rule === undefined ? '' : `shortened: ${ruleOf({ rule, version: explained?.at_version ?? 0 })}`;
@@ -96,16 +96,16 @@ function sentCells({ seq, position, compaction, role, text, tokens, explained }:
   return html`
     <span class="place">${compaction === null ? numberOf(seq ?? position) : ''}</span>
     <span class="role">${role}</span>
-    <span class="text">${text}</span>
+    <span class="text" dir="auto">${text}</span>
     <span class="why">${compaction === null ? removed : ruleOf({ rule: 'compact', version: compaction })}</span>
-    <span class="tokens">${numberOf(tokens)}</span>`;
+    <span class="tokens">${isEstimate ? '≈ ' : ''}${numberOf(tokens)}</span>`;
 }
 
 function unsentCells({ explained: { seq, rule, at_version: version, token_count: tokens }, message }: Unsent): Html {
   return html`
     <span class="place">${numberOf(seq)}</span>
     <span class="role">${message?.role}</span>
-    <span class="text">${message === null ? 'Loading …' : textOf(message.parts)}</span>
+    <span class="text" dir="auto">${message === null ? 'Loading …' : textOf(message.parts)}</span>
     <span class="why">${ruleOf({ rule: rule ?? 'budget', version: version ?? 0 })}</span>
     <span class="tokens">${numberOf(tokens)}</span>`;
 }

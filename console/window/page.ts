@@ -92,16 +92,19 @@ function WindowOf({ id, view, onSince }: WindowOfProps): Html {
     }
   };
 
+  const { fixed_tokens: fixed } = explanation.arithmetic;
   const reused = useMemo(() => (before === null ? 0 : sameBeginning(sent, before)), [view]);
   const rows = useMemo(
-    () => (sent === window ? rowsOf({ window, explanation, opened: opened.version === version ? opened.messages : [], reused }) : requestRows(sent as ProviderWindow, window.used_tokens, reused)),
+    () => (sent === window ? rowsOf({ window, explanation, opened: opened.version === version ? opened.messages : [], reused }) : requestRows(sent as ProviderWindow, window.used_tokens - fixed, reused)),
     [view, opened],
   );
-  const newTokens = rows.reduce((sum, row) => sum + (row.type === 'sent' && !row.isReused ? row.tokens : 0), 0) * (sent === window ? explanation.arithmetic.calibration : 1);
-  const reusedTokens = reused === 0 ? 0 : Math.max(0, window.used_tokens - Math.round(newTokens));
+  const newTokens = rows.reduce((sum, row) => sum + (row.type === 'sent' && !row.isReused ? row.tokens : 0), 0);
+  const reusedTokens = reused === 0 ? 0 : Math.max(0, window.used_tokens - newTokens);
   const row = rows.find((one) => keyOf(one) === selected);
   return html`
     <${Figures} view=${view} reusedTokens=${reusedTokens} onSince=${onSince} />
+    ${fixed === 0 ? null : html`<p class="quiet">${numberOf(fixed)} of these tokens are in no message: the provider adds them to each call, such as for tool definitions.</p>`}
+    ${sent === window ? null : html`<p class="quiet">≈ marks an estimate: the message's share of the tokens by its length. "As stored" has the counts.</p>`}
     <${CostsLine} id=${id} version=${version} />
     ${explanation.omitted?.length ? html`<${OmittedParts} omitted=${explanation.omitted} />` : null}
     ${rows.length === 0 ? html`<p class="quiet">The log has no message at this version.</p>` : null}
@@ -127,7 +130,7 @@ function Figures({ view: { version, since, before, window, explanation: { messag
       <div><dt>Tokens</dt><dd><strong>${numberOf(used)}</strong> of ${numberOf(budget)}</dd></div>
       <div class="reused"><dt>In the prompt cache</dt><dd><strong>${numberOf(reusedTokens)}</strong> ${since === null ? null : html`<label>${before === null ? 'as version' : 'if sent at version'} <input type="number" min="0" max=${version} value=${since} onChange=${(event: Event) => onSince(Number((event.target as HTMLInputElement).value))} />${before === null ? ' is not available' : ''}</label>`}</dd></div>
       <div class="new"><dt>New</dt><dd><strong>${numberOf(used - reusedTokens)}</strong></dd></div>
-      <div><dt>Trigger and target</dt><dd>${numberOf(trigger)} and ${numberOf(Math.floor(target))}</dd></div>
+      <div><dt>Trigger and target</dt><dd>${numberOf(trigger)} and ${numberOf(target)}</dd></div>
     </dl>
     <svg class="gauge" viewBox="0 0 100 10" preserveAspectRatio="none" role="img" aria-label="${numberOf(used)} of ${numberOf(budget)} tokens">
       <rect class="past" width="100" height="10" />

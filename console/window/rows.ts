@@ -20,6 +20,8 @@ export interface Sent {
   readonly role: string;
   readonly text: string;
   readonly tokens: number;
+  /** `tokens` is a share by length. */
+  readonly isEstimate?: true;
   /** The provider's prompt cache can have it. */
   readonly isReused: boolean;
   readonly explained: Explained | null;
@@ -55,9 +57,21 @@ export interface Log {
   readonly reused: number;
 }
 
+/**
+ * The explanation with the tokens of messages, trigger and target as the provider counts them, rounded: the unit of `used_tokens`.
+ * The API has them before calibration.
+ */
+export function calibrated(explanation: Explanation): Explanation {
+  const { arithmetic } = explanation;
+  const scaled = (tokens: number): number => Math.round(tokens * arithmetic.calibration);
+  const messages = explanation.messages.map((one) => ({ ...one, token_count: scaled(one.token_count), tokens_shown: scaled(one.tokens_shown), parts_taken: one.parts_taken.map((part) => ({ ...part, tokens: scaled(part.tokens) })) }));
+  const limits = { trigger_tokens: arithmetic.fixed_tokens + scaled(arithmetic.trigger_tokens), target_tokens: arithmetic.fixed_tokens + scaled(arithmetic.target_tokens) };
+  return { ...explanation, messages, arithmetic: { ...arithmetic, ...limits } };
+}
+
 export function rowsOf({ window, explanation, opened, reused }: Log): Row[] {
   const known = new Map(explanation.messages.map((one) => [one.seq, one]));
-  const sent = window.messages.map((message, index) => sentOf(message, index, index < reused, known));
+  const sent = window.messages.map((message, index) => ({ ...sentOf(message, index, index < reused, known), tokens: Math.round(message.token_count * explanation.arithmetic.calibration) }));
   const folds = (explanation.left_out ?? []).flatMap((run) => foldsOf(run, opened));
   const unsent = [...folds, ...opened].sort((a, b) => seqOf(a) - seqOf(b));
   const rows: Row[] = [];
@@ -72,9 +86,9 @@ export function rowsOf({ window, explanation, opened, reused }: Log): Row[] {
   return [...rows, ...unsent];
 }
 
-function sentOf(message: WindowMessage, index: number, isReused: boolean, known: ReadonlyMap<number, Explained>): Sent {
-  const { seq = null, role, parts, token_count: tokens } = message;
-  return { type: 'sent', position: index + 1, seq, compaction: seq === null ? (message.version ?? 0) : null, role, text: textOf(parts), tokens, isReused, explained: known.get(seq ?? 0) ?? null, value: message };
+function sentOf(message: WindowMessage, index: number, isReused: boolean, known: ReadonlyMap<number, Explained>): Omit<Sent, 'tokens'> {
+  const { seq = null, role, parts } = message;
+  return { type: 'sent', position: index + 1, seq, compaction: seq === null ? (message.version ?? 0) : null, role, text: textOf(parts), isReused, explained: known.get(seq ?? 0) ?? null, value: message };
 }
 
 const seqOf = (row: Unsent | Fold): number => (row.type === 'fold' ? row.from_seq : row.explained.seq);
@@ -92,7 +106,7 @@ export function requestRows({ system, messages }: ProviderWindow, used: number, 
   const lengths = values.map((value) => JSON.stringify(value).length);
   const length = lengths.reduce((sum, one) => sum + one, 0);
   return values.flatMap((value, index): Row[] => {
-    const sent: Sent = { type: 'sent', position: index + 1, seq: null, compaction: null, role: value.role ?? roleOfItem(String(value.type)), text: textOf(value), tokens: Math.round((used * (lengths[index] ?? 0)) / length), isReused: index < reused, explained: null, value };
+    const sent: Sent = { type: 'sent', position: index + 1, seq: null, compaction: null, role: value.role ?? roleOfItem(String(value.type)), text: textOf(value), tokens: Math.round((used * (lengths[index] ?? 0)) / length), isEstimate: true, isReused: index < reused, explained: null, value };
     return index === reused && index > 0 ? [{ type: 'edge' }, sent] : [sent];
   });
 }
