@@ -36,7 +36,7 @@ export function ContextFacts({ info, reload, toggleRemoved }: FactsProps): Html 
       ${toggleRemoved === null ? null : html`<${Fact} name="Removed">${toggleRemoved}<//>`}
       <${Fact} name="Window">${numberOf(info.used_tokens)} of ${numberOf(info.token_budget)} tokens${info.needs_compaction ? html` <span class="warn">needs compaction</span>` : null}<//>
       <${Fact} name="Policy">${policy.strategy}${info.model === null ? null : `, ${model}`}<//>
-      ${info.calibration === 1 && info.fixed_tokens === 0 ? null : html`<${Fact} name="Calibration">× ${info.calibration}, + ${numberOf(info.fixed_tokens)} tokens<//>`}
+      ${info.calibration === 1 && info.fixed_tokens === 0 ? null : html`<${Fact} name="Calibration">× ${Number(info.calibration.toFixed(2))}, + ${numberOf(info.fixed_tokens)} tokens<//>`}
       ${info.ttl_seconds === null ? null : html`<${Fact} name="Kept for">${numberOf(info.ttl_seconds)} s<//>`}
       <${Fact} name="Changed"><${Time} at=${info.updated_at} /><//>
       <${Fact} name="Created"><${Time} at=${info.created_at} /><//>

@@ -25,8 +25,9 @@ export function MessageView({ context, seq, entry, log, isSelected, previousAt }
   const [opened, open] = useState<'json' | 'former' | null>(null);
   const { message, blocks, former, isRemoved } = entry;
   const { role, version = 0, token_count: tokens, inserted_at: at } = message;
+  const isAnswer = roleClass(role) === 'assistant';
   // The model wrote its answer after the window before it.
-  const window = linkTo(['conversations', context, 'window'], { version: /^(assistant|model|ai)$/.test(role) ? version - 1 : version });
+  const window = linkTo(['conversations', context, 'window'], { version: isAnswer ? version - 1 : version });
   const toggle = (what: typeof opened) => (): void => open(opened === what ? null : what);
   const time = new Date(at);
   const day = time.toDateString();
@@ -38,8 +39,9 @@ export function MessageView({ context, seq, entry, log, isSelected, previousAt }
       <span>${numberOf(tokens)} ${tokens === 1 ? 'token' : 'tokens'}</span>
       ${isRemoved ? html`<span class="warn">removed</span>` : null}
       ${former.length === 0 ? null : html`<button class="link" aria-expanded=${opened === 'former'} onClick=${toggle('former')}>edited</button>`}
+      ${isAnswer ? html`<a class="saw" href=${window}>What the model saw</a>` : null}
       <span class="more">
-        <a href=${window}>Window</a>
+        ${isAnswer ? null : html`<a href=${window}>Window</a>`}
         <button class="link" aria-expanded=${opened === 'json'} onClick=${toggle('json')}>JSON</button>
       </span>
     </header>
@@ -104,6 +106,6 @@ function Result({ result: { blocks, isError }, seq, link }: { readonly result: R
   const name = isError ? 'Error' : 'Result';
   return html`<div class="result">
     <p class=${isError ? 'bad' : 'quiet'}>${seq === undefined ? name : html`<a href=${link}>${name} #${seq}</a>`}</p>
-    ${blocks.length === 0 ? html`<p class="quiet">Empty</p>` : blocks.map((block) => html`<${Content} block=${block} />`)}
+    ${blocks.length === 0 ? html`<p class="quiet">Empty</p>` : blocks.map((block) => (block.type === 'text' ? html`<${RichText} text=${block.text} isResult />` : html`<${Content} block=${block} />`))}
   </div>`;
 }

@@ -2,14 +2,17 @@
 import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
+import { splitTables, type Table } from './markdown-table.ts';
 import { numberOf, type Html } from '../ui.ts';
 
-/** A longer text is folded to SHOWN characters. */
-const LONG = 3000;
-const SHOWN = 1500;
-/** As are texts with twice as many lines. */
-const LINES = 30;
-const JSON_LINES = 12;
+/** Size of a folded text. Texts of twice that size are folded. */
+interface Fold {
+  readonly characters: number;
+  readonly lines: number;
+}
+const TEXT_FOLD: Fold = { characters: 1500, lines: 30 };
+const JSON_FOLD: Fold = { characters: 1500, lines: 12 };
+const RESULT_FOLD: Fold = { characters: 300, lines: 6 };
 const JSON_WIDTH = 56;
 /** A run without spaces that is longer than this is data, not text. */
 const RUN = /[\w+/=-]{400,}/g;
@@ -18,9 +21,9 @@ const FENCE = /^```[^\n]*\n([\s\S]*?)(?:^```[^\S\n]*$|$(?![\s\S]))/gm;
 /** Code, strong text, a link, a heading. */
 const INLINE = /`([^`\n]+)`|\*\*([^*\n]+)\*\*|(https?:\/\/[^\s<>")\]]*[^\s<>")\].,;:!?])|^#{1,6} +(.*)$/gm;
 
-/** A text with the marks that people and models write. */
-export function RichText({ text }: { readonly text: string }): Html {
-  return html`<${Folded} text=${text}>${(shown: string) => blocks(shown)}<//>`;
+/** A text with the marks that people and models write. Results of tools are folded sooner. */
+export function RichText({ text, isResult = false }: { readonly text: string; readonly isResult?: boolean }): Html {
+  return html`<${Folded} text=${text} fold=${isResult ? RESULT_FOLD : TEXT_FOLD}>${(shown: string) => blocks(shown)}<//>`;
 }
 
 function blocks(text: string): ComponentChildren {
@@ -34,7 +37,15 @@ function blocks(text: string): ComponentChildren {
 }
 
 function paragraphs(text: string): ComponentChildren[] {
-  return text.split(/\n\s*\n/).filter((one) => one.trim() !== '').map((one) => html`<p>${inline(one.replace(/^\n+|\s+$/g, ''))}</p>`);
+  return text.split(/\n\s*\n/).flatMap(splitTables).map((one) => (typeof one !== 'string' ? table(one) : one.trim() === '' ? null : html`<p dir="auto">${inline(one.replace(/^\n+|\s+$/g, ''))}</p>`));
+}
+
+function table({ head, isRight, rows }: Table): Html {
+  const align = (column: number): string | null => (isRight[column] ? 'number' : null);
+  return html`<div class="grid" dir="auto" tabindex="0"><table>
+    <thead><tr>${head.map((cell, column) => html`<${cell === '' ? 'td' : 'th'} class=${align(column)}>${inline(cell)}<//>`)}</tr></thead>
+    <tbody>${rows.map((row) => html`<tr>${row.map((cell, column) => html`<td class=${align(column)}>${inline(cell)}</td>`)}</tr>`)}</tbody>
+  </table></div>`;
 }
 
 function inline(text: string): ComponentChildren[] {
@@ -52,7 +63,7 @@ function inline(text: string): ComponentChildren[] {
 
 /** JSON, indented where it does not fit into a line. */
 export function Json({ value }: { readonly value: unknown }): Html {
-  return html`<${Folded} text=${indented(value, '')} lines=${JSON_LINES}>${(shown: string) => html`<pre>${shown}</pre>`}<//>`;
+  return html`<${Folded} text=${indented(value, '')} fold=${JSON_FOLD}>${(shown: string) => html`<pre>${shown}</pre>`}<//>`;
 }
 
 function indented(value: unknown, indent: string): string {
@@ -64,9 +75,9 @@ function indented(value: unknown, indent: string): string {
   return `${open}\n${members.join(',\n')}\n${indent}${close}`;
 }
 
-function Folded({ text, lines = LINES, children }: { readonly text: string; readonly lines?: number; readonly children: (text: string) => ComponentChildren }): Html {
+function Folded({ text, fold, children }: { readonly text: string; readonly fold: Fold; readonly children: (text: string) => ComponentChildren }): Html {
   const [isOpen, open] = useState(false);
-  const short = useMemo(() => shorten(text, lines), [text]);
+  const short = useMemo(() => shorten(text, fold), [text]);
   if (short === text) return html`<div class="rich">${children(text)}</div>`;
   return html`<div class="rich">
     ${children(isOpen ? text : short)}
@@ -74,10 +85,10 @@ function Folded({ text, lines = LINES, children }: { readonly text: string; read
   </div>`;
 }
 
-function shorten(text: string, linesMax: number): string {
+function shorten(text: string, { characters, lines: linesMax }: Fold): string {
   const plain = text.length > 400 ? text.replace(RUN, (run) => `${run.slice(0, 40)}…`) : text;
   const lines = plain.split('\n', linesMax * 2);
   const few = lines.length === linesMax * 2 ? lines.slice(0, linesMax).join('\n') : plain;
-  const cut = few.length > LONG ? few.slice(0, SHOWN) : few;
+  const cut = few.length > 2 * characters ? few.slice(0, characters) : few;
   return cut === text ? text : cut.endsWith('…') ? cut : `${cut.trimEnd()} …`;
 }

@@ -1,0 +1,78 @@
+/** From a conversation to the cut that removed a phrase; texts of messages; the unit of tokens. */
+import assert from 'node:assert/strict';
+import { after, before, describe, test } from 'node:test';
+import { ConsoleBrowser, skip } from './setup.ts';
+
+const TURNS = [
+  ['Hello, my booking number is B-20431.', 'Thank you, I have found your booking.'],
+  ['When can I come?', 'On Friday at 16:00.'],
+  ['Do you have winter tyres?', 'Yes, with studs and without.'],
+  ['What was my number again?', 'I am sorry, I do not have your number.'],
+] as const;
+const ARABIC = 'مرحبا، أين طلبي رقم 17؟';
+const TABLE =
+  'Prices:\n| Tyre | Price |\n|---|--:|\n| **Studs** \\| <b>wide</b> | £46 |\nThat is all.';
+
+describe('why the model did not know a phrase', { skip }, () => {
+  let browser: ConsoleBrowser;
+  before(async () => void (browser = await ConsoleBrowser.start(1)));
+  after(() => browser?.stop());
+
+  test('a phrase leads to the answers without it, and to their windows', async () => {
+    const policy = { strategy: 'last_n', config: { limit: 6 } } as const;
+    const chat = browser.client.context('booking', { policy });
+    for (const [question, answer] of TURNS) {
+      await chat.append({ role: 'user', content: question });
+      await chat.append({ role: 'assistant', content: answer });
+    }
+    await browser.inAllViews('why', '#/conversations/booking', async (page) => {
+      await page.getByLabel('Phrase in this conversation').fill('b-20431');
+      await page.keyboard.press('Enter');
+      await page.waitForURL(/booking\/why\?q=b-20431$/);
+      const lost = page.getByRole('listitem').filter({ hasText: 'Did not have it' });
+      await lost.getByRole('link', { name: 'What the model saw' }).click();
+      await page.waitForURL(/window\?version=7$/);
+      await page.goBack();
+      await lost.getByText('a cut removed message 1 (version 7)').waitFor();
+      await page.getByText('The model did not have it for 1 of 4 answers.').waitFor();
+      assert.equal(await page.locator('mark').textContent(), 'B-20431');
+    });
+  });
+
+  test('a conversation has tables, Arabic, folded results and a link on each answer', async () => {
+    const call = { toolCallId: 'call_1', name: 'track' };
+    const output = 'Scanned at the depot. '.repeat(100);
+    await browser.client.context('texts', {}).append([
+      { role: 'user', content: ARABIC },
+      { role: 'assistant', parts: [{ type: 'tool_call', ...call, input: { order: 17 } }] },
+      { role: 'tool', parts: [{ type: 'tool_result', ...call, output }] },
+      { role: 'assistant', content: TABLE },
+    ]);
+    await browser.inAllViews('texts', '#/conversations/texts', async (page) => {
+      await page.getByRole('cell', { name: 'Studs | <b>wide</b>' }).waitFor();
+      await page.getByText('That is all.').waitFor();
+      assert.equal(await page.locator('.rich p:dir(rtl)').textContent(), ARABIC);
+      await page.getByRole('button', { name: 'Show all 2,200 characters' }).waitFor();
+      const links = page.getByRole('article').getByRole('link', { name: 'What the model saw' });
+      assert.equal(await links.count(), 2);
+    });
+  });
+
+  test('trigger and target are in the calibrated tokens of the window', async () => {
+    const chat = browser.client.context('units', { token_budget: 3000, trigger_ratio: 0.9 });
+    for (const repeats of [20, 40, 60]) {
+      await chat.append({ role: 'user', content: 'Where is my order? '.repeat(repeats) });
+      const { version, messages } = await chat.window();
+      const counted = messages.reduce((sum, { token_count: tokens }) => sum + tokens, 0);
+      await chat.usage({ version, input_tokens: 200 + Math.round(counted * 1.853) });
+    }
+    await chat.append({ role: 'assistant', content: 'On its way.' });
+    await browser.inAllViews('units', '#/conversations/units', async (page) => {
+      await page.getByText(/^× 1\.8\d, \+/).waitFor({ state: 'attached' });
+      await page.getByRole('link', { name: 'What the model saw' }).first().click();
+      await page.getByText('2,700 and 1,500').waitFor();
+      await page.getByRole('link', { name: 'OpenAI' }).click();
+      await page.getByRole('button', { name: /On its way.*≈ \d+$/ }).waitFor();
+    });
+  });
+});
