@@ -5,13 +5,13 @@ import { createClient, type NewMessage } from '../../sdk/src/index.ts';
 import { textWith } from '../../sdk/src/phrases.ts';
 import { tracePhrase } from '../../sdk/src/why.ts';
 import { ClusterProcesses } from '../e2e/processes.ts';
-import { execute } from '../e2e/programs.ts';
+import { execute, ROOT } from '../e2e/programs.ts';
 
 const cluster = await ClusterProcesses.start(1, {});
 after(() => cluster.stop());
 const env = { FASTPACA_URL: cluster.node(0).url };
 const client = createClient({ baseUrl: env.FASTPACA_URL });
-const cli = (...args: string[]) => execute('cli/fastpaca.js', args, { env });
+const cli = (...args: string[]) => execute('cli/fastpaca.js', args, { cwd: ROOT, env });
 
 const user = (content: string): NewMessage => ({ role: 'user', content });
 const ANSWER: NewMessage = { role: 'assistant', content: 'Noted.' };
@@ -99,4 +99,13 @@ test('pages lead from the newest answers to the oldest', async () => {
   assert.deepEqual([newest.answers.length, newest.next_to_seq], [30, 6]);
   const oldest = await tracePhrase(client, { ...query, toSeq: 6 });
   assert.deepEqual([oldest.answers.length, oldest.next_to_seq], [5, null]);
+});
+
+test('a fork is traced, and an empty conversation has nothing', async () => {
+  const source = client.context('source', {});
+  await source.append([user('It is B-204.'), ANSWER]);
+  await (await source.fork('fork')).append(ANSWER);
+  assert.equal((await verdicts('fork')).at(-1), '3 had 1');
+  await client.request({ method: 'PUT', path: '/contexts/empty', body: { token_budget: 1000 } });
+  assert.match((await cli('why', 'empty', 'B-204')).out, /^No message has this phrase\./);
 });
