@@ -105,6 +105,7 @@ FROM (
     FROM message_words w JOIN messages m ON m.context_id = w.context_id AND m.seq = w.seq JOIN contexts c ON c.id = m.context_id
     WHERE w.words @@ fastpaca_query($1) AND m.replaced_at_version IS NULL AND c.status <> 'purged'
       AND starts_with(w.context_id, $9) AND w.context_id >= coalesce(nullif($9, ''), ' ')
+      AND ($10::float8 IS NULL OR m.inserted_at >= to_timestamp($10 / 1000.0)) AND ($11::float8 IS NULL OR m.inserted_at < to_timestamp($11 / 1000.0))
       AND NOT EXISTS (SELECT FROM unnest($2::text[], $3::text[]) AS f(key, value)
         WHERE (jsonb_typeof(c.metadata->f.key) IN ('string', 'number', 'boolean') AND c.metadata->>f.key = f.value) IS NOT TRUE)
   ) AS page
@@ -132,6 +133,8 @@ export interface SearchQuery {
   readonly prefix: string;
   /** Top-level metadata of the context. */
   readonly metadata: readonly (readonly [key: string, value: string])[];
+  /** Of `insertedAt`, without `until` itself; null: no bound. */
+  readonly range?: { readonly since: number | null; readonly until: number | null } | undefined;
   /** Results continue after this one; null: from the first. */
   readonly after: Omit<SearchHit, 'snippet'> | null;
   readonly limit: number;
@@ -157,11 +160,11 @@ export class ArchiveSearch {
   }
 
   /** Best matches first, the newest of equal ones. */
-  async find({ phrases, prefix, metadata, after, limit }: SearchQuery): Promise<SearchAnswer> {
+  async find({ phrases, prefix, metadata, range, after, limit }: SearchQuery): Promise<SearchAnswer> {
     if (!this.breaker.enter()) return 'unavailable';
     try {
       const position = after === null ? [null, null, null, null] : [after.score, after.insertedAt, after.context, after.seq];
-      const { rows } = await this.pool.query<SearchHit>(FIND, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, prefix]);
+      const { rows } = await this.pool.query<SearchHit>(FIND, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, prefix, range?.since ?? null, range?.until ?? null]);
       this.breaker.succeeded();
       return rows;
     } catch (error) {

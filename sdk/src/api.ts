@@ -635,6 +635,10 @@ export interface operations {
                 prefix?: string;
                 /** Only contexts with this metadata, as in a listing. */
                 "metadata.KEY"?: string;
+                /** Only at or after this time: RFC 3339, or a day in UTC. */
+                since?: string;
+                /** Only before this time. */
+                until?: string;
                 /** Entries of a page: 100 if absent, 1000 at most; a larger limit counts as 1000. */
                 limit?: number;
                 /** next_cursor of the previous page; absent: the first page. */
@@ -665,6 +669,74 @@ export interface operations {
                             /** Higher is better. Comparable within one query. */
                             score: number;
                         }[];
+                        next_cursor: string | null;
+                    };
+                };
+            };
+        };
+    };
+    searchRecent: {
+        parameters: {
+            query?: {
+                /** Words, or "phrases" in quotes, all of which must occur, also inside a word. Optional with in=metadata. */
+                q?: string;
+                /** `metadata` searches the id and all values of the metadata. */
+                in?: "messages" | "metadata";
+                /** Only contexts whose id starts with it. */
+                prefix?: string;
+                /** Only contexts with this metadata, as in a listing. */
+                "metadata.KEY"?: string;
+                /** Only at or after this time: RFC 3339, or a day in UTC. */
+                since?: string;
+                /** Only before this time. */
+                until?: string;
+                /** Entries of a page: 100 if absent, 1000 at most; a larger limit counts as 1000. */
+                limit?: number;
+                /** next_cursor of the previous page; absent: the first page. */
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** Done. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        results: {
+                            context: string;
+                            /**
+                             * RFC 3339, UTC, milliseconds.
+                             */
+                            updated_at: string;
+                            fields: {
+                                name: string;
+                                value: string;
+                            }[];
+                            messages: {
+                                seq: number;
+                                role: string;
+                                snippet: string;
+                                /**
+                                 * RFC 3339, UTC, milliseconds.
+                                 */
+                                inserted_at: string;
+                            }[];
+                        }[];
+                        searched: {
+                            contexts: number;
+                            /** Contexts so long that only their newest messages were searched. */
+                            partly: number;
+                            /** updated_at of the last context searched. */
+                            back_to: string | null;
+                            /** No older context can match. */
+                            complete: boolean;
+                        };
                         next_cursor: string | null;
                     };
                 };

@@ -2,11 +2,12 @@
 import type { Grant } from '../access/index.ts';
 import { invalid, parseMetadataPatch, parsePut, PATCH_BODY } from '../ingest/index.ts';
 import { metadataTerm, TERM_LENGTH_MAX, storedId } from '../contexts/index.ts';
-import { LIST_ORDERS } from '../service/index.ts';
+import { LIST_ORDERS, RecentSearch } from '../service/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../constants.ts';
 import { listedPrefix } from './calls.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from './operation.ts';
-import { CONSISTENCY, CONTEXT, CURSOR, FRESHNESS, freshnessOf, LIMIT, pageOf, pageSize, READ_ERRORS, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
+import { CONSISTENCY, CONTEXT, CURSOR, FRESHNESS, freshnessOf, LIMIT, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
+import { TIME_RANGE, timeRangeOf } from './time-range.ts';
 
 /** Metadata filters of one call. */
 const FILTERS_MAX = 8;
@@ -51,6 +52,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       q: { type: 'string', minLength: 1, maxLength: QUERY_BYTES_MAX, description: 'Words, or "phrases" in quotes, all of which must occur. Each also stands for words that begin with it.' },
       ...PREFIX,
       'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing.' },
+      ...TIME_RANGE,
       ...LIMIT,
       ...CURSOR,
     },
@@ -60,8 +62,35 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   api.get('/search', { schema: searchMessages }, async (request, reply) => {
     const { q, prefix, limit, cursor } = request.query;
     if (q === null) throw invalid('q', 'The query parameter q is missing: the words to search for.');
-    const query = { text: q, prefix: storedPrefix(request.grant, prefix), metadata: checkFilters(request.query['metadata.KEY']), limit: pageSize(limit), cursor };
+    const range = timeRangeOf(request.query);
+    const query = { ...(range.since === null && range.until === null ? {} : { range }), text: q, prefix: storedPrefix(request.grant, prefix), metadata: checkFilters(request.query['metadata.KEY']), limit: pageSize(limit), cursor };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await search.page(query, client), appliedIndex: null })));
+  });
+
+  const searchRecent = operation({
+    id: 'searchRecent',
+    summary: 'Search the contexts that changed last, without an archive',
+    description: 'Searches one context after the other, newest first. A page may have no results and still have a next_cursor.',
+    query: {
+      q: { type: 'string', minLength: 1, maxLength: QUERY_BYTES_MAX, description: 'Words, or "phrases" in quotes, all of which must occur, also inside a word. Optional with in=metadata.' },
+      in: { type: 'string', enum: ['messages', 'metadata'], default: 'messages', description: '`metadata` searches the id and all values of the metadata.' },
+      ...PREFIX,
+      'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing.' },
+      ...TIME_RANGE,
+      ...LIMIT,
+      ...CURSOR,
+    },
+    success: { 200: RECENT_PAGE },
+    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'overloaded', 'raft_unavailable', 'archive_unavailable', 'timeout', 'internal'],
+  });
+  api.get('/search/recent', { schema: searchRecent }, async (request, reply) => {
+    const { q, in: target, prefix, limit, cursor } = request.query;
+    const { grant } = request;
+    if (q === null && target === 'messages') throw invalid('q', 'The query parameter q is missing: the words to search for.');
+    const terms = metadataTerms(request.query['metadata.KEY']).map((term) => storedId(grant.tenant, term));
+    const query = { text: q, target, prefix: storedPrefix(grant, prefix), terms, range: timeRangeOf(request.query), limit: pageSize(limit), cursor };
+    const sources = { listing, store, timeoutMs: config.requestTimeoutMs };
+    return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await new RecentSearch(sources, query, client).page(), appliedIndex: null })));
   });
 
   const putContext = operation({

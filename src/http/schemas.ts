@@ -62,6 +62,22 @@ export function pageOf(name: string, items: object): object {
   return { type: 'object', additionalProperties: false, properties: { [name]: listOf(items), next_cursor: { type: ['string', 'null'] } }, required: [name, 'next_cursor'] };
 }
 
+export const RECENT_PAGE = closed({
+  results: listOf(closed({
+    context: text,
+    updated_at: instant,
+    fields: listOf(closed({ name: text, value: text })),
+    messages: listOf(closed({ seq: count, role: text, snippet: text, inserted_at: instant })),
+  })),
+  searched: closed({
+    contexts: count,
+    partly: { ...count, description: 'Contexts so long that only their newest messages were searched.' },
+    back_to: { type: ['string', 'null'], description: 'updated_at of the last context searched.' },
+    complete: { type: 'boolean', description: 'No older context can match.' },
+  }),
+  next_cursor: { type: ['string', 'null'] },
+});
+
 export const SEARCH_RESULT = closed({
   context: text,
   seq: count,

@@ -9,7 +9,13 @@ const BODY_BYTE_MS = 0.0001;
 /** Bodies up to this size are calls. Reads up to it cost REQUEST_MS: they only wait for the leader. */
 const SMALL_BYTES = 64 * 1024;
 /** Calls that work long for a short answer. */
-const SCANS = new Set(['listContexts', 'searchMessages', 'findMessages', 'forkContext']);
+const SCANS = new Set([
+  'listContexts',
+  'searchMessages',
+  'searchRecent',
+  'findMessages',
+  'forkContext',
+]);
 
 /** Covers every route registered on `api` afterwards. `waitMs`: longest wait for a share. */
 export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number): void {

@@ -128,3 +128,8 @@ function withoutFiles(text: string): string {
 export function composed(text: string): string {
   return /\p{M}{32}/u.test(text) ? text : text.normalize();
 }
+
+/** Both conversions together equate ß, ẞ and ss, the Greek sigmas, and the Turkish forms of i. */
+export function folded(text: string): string {
+  return text.replaceAll('İ', 'i').toLowerCase().toUpperCase();
+}

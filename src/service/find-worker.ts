@@ -1,6 +1,7 @@
 /** Worker thread of find.ts: searches the messages of a slice and cuts their snippets. */
 import { serveRequests } from '../ingest/index.ts';
-import { composed, parseExactly, textsOf, type Text } from './find-texts.ts';
+import { composed, folded, parseExactly, textsOf, type Text } from './find-texts.ts';
+import type { TimeRange } from './queries.ts';
 
 /** Characters of a snippet on each side of the match. */
 const MARGIN = 200;
@@ -12,6 +13,9 @@ export interface SliceSearch {
   readonly lines: Uint8Array;
   readonly text: string;
   readonly limit: number;
+  /** Further texts that a message must have. */
+  readonly also?: readonly string[];
+  readonly range?: TimeRange;
 }
 
 export interface FoundMessage {
@@ -23,21 +27,21 @@ export interface FoundMessage {
 
 type StoredMessage = Omit<FoundMessage, 'snippet'> & { readonly parts: unknown[] };
 
-function search({ lines, text, limit }: SliceSearch): FoundMessage[] {
+function search({ lines, text, limit, also = [], range }: SliceSearch): FoundMessage[] {
   const wanted = folded(composed(text));
+  const others = also.map((other) => folded(composed(other)));
   const found: FoundMessage[] = [];
   for (const line of new TextDecoder().decode(lines).split('\n').slice(0, -1).toReversed()) {
     const { seq, role, parts, inserted_at } = parseExactly(line) as StoredMessage;
-    const snippet = snippetOf(textsOf(parts), wanted);
+    const time = Date.parse(inserted_at);
+    if (time < (range?.since ?? -Infinity) || time >= (range?.until ?? Infinity)) continue;
+    const texts = textsOf(parts);
+    if (!others.every((other) => texts.some((one) => folded(one.text).includes(other)))) continue;
+    const snippet = snippetOf(texts, wanted);
     if (snippet !== null) found.push({ seq, role, snippet, inserted_at });
     if (found.length === limit) break;
   }
   return found;
-}
-
-/** Both conversions together equate ß, ẞ and ss, the Greek sigmas, and the Turkish forms of i. */
-function folded(text: string): string {
-  return text.replaceAll('İ', 'i').toLowerCase().toUpperCase();
 }
 
 /** The first match among its neighbours, one text a line; null without a match. */

@@ -17,7 +17,7 @@ const SMALL_SLICE_BYTES = 96 * 1024;
 /** The most messages that a slice has. */
 const SPAN_MAX = 256;
 
-export interface FindQuery {
+export interface FindQuery extends Pick<SliceSearch, 'also' | 'range'> {
   readonly text: string;
   readonly limit: number;
   /** Ignores later messages. */
@@ -105,7 +105,7 @@ export class Finder {
       scan.span = Math.min(nextSeq - fromSeq, Math.ceil((toSeq - fromSeq) / 2));
       return;
     }
-    const search = { lines, text: query.text, limit: query.limit - messages.length };
+    const search = { ...query, lines, limit: query.limit - messages.length };
     if (lines.length > 0) messages.push(...(await this.thread.ask(search)));
     scan.toSeq = (messages[query.limit - 1]?.seq ?? fromSeq) - 1;
     if (lines.length < SMALL_SLICE_BYTES) scan.span = Math.min(SPAN_MAX, scan.span * 2);

@@ -84,7 +84,7 @@ export class Listing {
       there: async (node, groups, timeoutMs) => decodePage(await this.requests.send(node, { ...query, groups }, timeoutMs)),
     });
     const { contexts, through } = merged(pages, query);
-    const next = through === null ? 'null' : JSON.stringify(writeCursor(through, queryOf(selection)));
+    const next = through === null ? 'null' : JSON.stringify(cursorAfter(through, selection));
     return Buffer.concat([Buffer.from('{"contexts":['), ...contexts.flatMap(({ json }, i) => (i === 0 ? [json] : [COMMA, json])), Buffer.from(`],"next_cursor":${next}}\n`)]);
   }
 
@@ -142,6 +142,11 @@ const NULL = Buffer.from('null');
 /** Query that a cursor belongs to. */
 function queryOf({ prefix, status, terms, order, descending }: ListSelection): unknown {
   return [prefix, status, terms, order, descending];
+}
+
+/** The cursor of the page that begins after `position`. */
+export function cursorAfter(position: Position, selection: ListSelection): string {
+  return writeCursor(position, queryOf(selection));
 }
 
 const COMMA = Buffer.from(',');

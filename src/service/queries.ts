@@ -69,6 +69,13 @@ export interface MessagesQuery {
   readonly limit: number;
 }
 
+/** Milliseconds since the epoch; null: no bound. */
+export interface TimeRange {
+  readonly since: number | null;
+  /** The first time outside the range. */
+  readonly until: number | null;
+}
+
 export const LIST_ORDERS = ['id', 'created_at', 'updated_at'] as const;
 
 /** Which contexts a listing has, and in which order. */

@@ -13,7 +13,7 @@ const SEARCHES_WAITING_MAX = 64;
 const SEARCHES_WAITING_PER_CLIENT_MAX = 16;
 const PHRASES_MAX = 16;
 
-interface SearchRequest extends Pick<SearchQuery, 'prefix' | 'metadata' | 'limit'> {
+interface SearchRequest extends Pick<SearchQuery, 'prefix' | 'metadata' | 'limit' | 'range'> {
   /** Words and "phrases" as the client sent them. */
   readonly text: string;
   readonly cursor: string | null;
@@ -37,14 +37,14 @@ export class Search {
   }
 
   /** The answer's body. Throws ApiError archive_off, archive_unavailable, overloaded, and invalid_request for a wrong query. */
-  async page({ text, prefix, metadata, limit, cursor }: SearchRequest, client: ClientName = () => ''): Promise<Buffer> {
+  async page({ text, prefix, metadata, limit, cursor, range }: SearchRequest, client: ClientName = () => ''): Promise<Buffer> {
     const { archive } = this;
     if (archive === null) throw new ApiError('archive_off', 'Searches read the archive, which is off. Set FASTPACA_ARCHIVER_ENABLED and DATABASE_URL on every node.');
     const phrases = phrasesOf(text);
-    const query = prefix === '' ? [text, metadata] : [text, metadata, prefix];
+    const query = [text, metadata, ...(prefix === '' ? [] : [prefix]), ...(range === undefined ? [] : [range])];
     const after = cursor === null ? null : readCursor(cursor, query, isPlace);
     // One more tells whether there is a next page.
-    const answer = await this.queue.run(client, () => archive.find({ phrases, prefix, metadata, after, limit: limit + 1 }));
+    const answer = await this.queue.run(client, () => archive.find({ phrases, prefix, metadata, range, after, limit: limit + 1 }));
     if (typeof answer === 'string') throw failure(answer);
     const results = answer.slice(0, limit);
     const last = answer.length > limit ? results.at(-1) : undefined;
@@ -55,7 +55,8 @@ export class Search {
   }
 }
 
-function phrasesOf(text: string): string[] {
+/** Throws ApiError invalid_request. */
+export function phrasesOf(text: string): string[] {
   const phrases = [...text.matchAll(/"([^"]*)"|[^\s"]+/g)].map(([word, quoted]) => quoted ?? word).filter((phrase) => /[\p{L}\p{N}]/u.test(phrase));
   if (phrases.length === 0) throw new ApiError('invalid_request', 'q must have at least one letter or digit.', { path: 'q' });
   if (phrases.length > PHRASES_MAX) throw new ApiError('invalid_request', `q has ${phrases.length} words and phrases; the limit is ${PHRASES_MAX}.`, { path: 'q' });

@@ -46,6 +46,7 @@ export const CALLS: readonly Example[] = [
     [
       ['listContexts', 'GET /contexts', 200],
       ['searchMessages', 'GET /search?q=hello', 409],
+      ['searchRecent', 'GET /search/recent?q=hello', 200],
       ['getContext', 'GET ~', 200],
       ['getMessages', 'GET ~/messages', 200],
       ['getTail', 'GET ~/tail', 200],

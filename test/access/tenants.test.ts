@@ -88,6 +88,10 @@ test('the same id in two tenants is two contexts, on every node', async () => {
       for (const query of ['', 'direction=desc', 'order=created_at']) {
         assert.deepEqual(await listed(ask, query), [id]);
       }
+      for (const target of ['messages', 'metadata']) {
+        const { text } = await ask('GET', `/search/recent?q=words&in=${target}`);
+        assert.deepEqual(text.match(/of-\w+|u001f/g), [`of-${name}`]);
+      }
     }
     const search = async () =>
       (await as(name)('GET', '/search?q=words')).json['results'] as object[];

@@ -55,6 +55,13 @@ after(async () => {
 });
 
 describe('a search', () => {
+  test('keeps to a time range, which has its start and not its end', async () => {
+    await archive('timed', [[part('A curlew calls')]]);
+    const at = (await find({ phrases: ['curlew'] }))[0]?.insertedAt ?? NaN;
+    const ranges = [[at, null, 1], [at + 1, null, 0], [null, at + 1, 1], [null, at, 0]] as const;
+    for (const [since, until, count] of ranges) assert.equal((await find({ phrases: ['curlew'], range: { since, until } })).length, count, `${since} ${until}`);
+  });
+
   test('finds texts in parts, however deep, and neither keys nor media nor arguments', async () => {
     await archive('parts', [
       [part('The brakes squeal after rain')],
