@@ -111,7 +111,7 @@ export function mayCall({ method, path }: { method: string; path: string }): boo
   if (path === '/v1/tokens') {
     return ['key', 'open'].includes(access.value?.via ?? '') && (may('read') || may('write'));
   }
-  if (path === '/v1/contexts' || path === '/v1/search') {
+  if (path === '/v1/contexts' || path.startsWith('/v1/search')) {
     return may('read') && scopeOf('').prefixes.length > 0;
   }
   if (path === '/v1/conversations') {

@@ -2,14 +2,15 @@
 import { html } from 'htm/preact';
 import { render } from 'preact';
 import { useEffect } from 'preact/hooks';
-import { access, accessError, covers, isOperator, may, watchAccess } from './access.ts';
+import { access, accessError, covers, isOperator, may, scopeOf, watchAccess } from './access.ts';
 import { AccessPage, Caller, KeyForm, tenantProblem } from './account.ts';
 import { isKeyWanted } from './api.ts';
 import { shareKey } from './key.ts';
 import { linkTo, route, tenant } from './route.ts';
+import { SearchBox } from './search/box.ts';
 import { useLoaded, Waiting, type Html } from './ui.ts';
 
-const TITLES = { cluster: 'Cluster', conversations: 'Conversations', api: 'API', access: 'Access' };
+const TITLES = { cluster: 'Cluster', conversations: 'Conversations', search: 'Search', api: 'API', access: 'Access' };
 type Section = keyof typeof TITLES;
 
 /** Modules of the pages, loaded when they are first shown. */
@@ -20,12 +21,17 @@ const PAGES = {
   why: async () => (await import('./window/why.ts')).WhyPage,
   window: async () => (await import('./window/page.ts')).WindowPage,
   costs: async () => (await import('./window/costs.ts')).CostsPage,
+  search: async () => (await import('./search/page.ts')).SearchPage,
   reference: async () => (await import('./reference/page.ts')).ReferencePage,
 };
 
 /** The sections that the key may see. The console starts on the first. */
 function allowedSections(): readonly Section[] {
-  return [...(isOperator() ? (['cluster'] as const) : []), ...(may('read') ? (['conversations'] as const) : []), 'access', 'api'];
+  return [...(isOperator() ? (['cluster'] as const) : []), ...(may('read') ? (['conversations'] as const) : []), 'access', 'api', ...(maySearch() ? (['search'] as const) : [])];
+}
+
+function maySearch(): boolean {
+  return may('read') && scopeOf('').prefixes.length > 0;
 }
 
 function Page({ section }: { readonly section: Section }): Html {
@@ -38,7 +44,7 @@ function Page({ section }: { readonly section: Section }): Html {
   const problem = tenantProblem(access.value) ?? (isCovered ? null : `This key does not cover the conversation ${id}.`);
   if (problem !== null) return html`<h1>No access</h1><p class="notice" role="alert">${problem}</p><p class="ways"><a href=${linkTo([], { tenant: '' })}>Go to the start</a> or <a href=${linkTo(['access'], { tenant: '' })}>change the key</a>.</p>`;
   const conversation = id === '' ? 'conversations' : view === 'window' || view === 'why' || view === 'costs' ? view : 'conversation';
-  const name = section === 'conversations' ? conversation : section === 'api' ? 'reference' : 'cluster';
+  const name = section === 'conversations' ? conversation : section === 'api' ? 'reference' : section;
   // Nothing that was loaded for another tenant stays.
   return html`<${LoadedPage} key=${`${name} ${tenant.value}`} name=${name} id=${id} query=${query} />`;
 }
@@ -53,7 +59,7 @@ function App(): Html {
   const caller = isKeyWanted.value ? null : access.value;
   const sections = allowedSections();
   const current = sections.find((name) => name === page) ?? sections[0] ?? 'access';
-  const links = caller === null ? [] : sections.filter((name) => name !== 'access');
+  const links = caller === null ? [] : sections.filter((name) => name !== 'access' && name !== 'search');
   const isRefused = caller !== null && page !== current && Object.hasOwn(TITLES, page);
   const title = TITLES[current];
   useEffect(() => void (document.title = `${title} · Fastpaca`), [title]);
@@ -62,6 +68,7 @@ function App(): Html {
     <header>
       <a class="brand" href=${linkTo([])}><img src="icon.svg" alt="" width="20" height="20" />Fastpaca</a>
       <nav aria-label="Pages">${links.map((name) => html`<a key=${name} href=${linkTo([name])} aria-current=${name === current ? 'page' : null}>${TITLES[name]}</a>`)}</nav>
+      ${caller !== null && maySearch() ? html`<${SearchBox} />` : null}
       ${caller === null ? null : html`<${Caller} of=${caller} isCurrent=${current === 'access'} />`}
     </header>
     <main id="main" tabindex="-1">

@@ -1,14 +1,14 @@
-/** List of conversations, with search and filters. */
-import type { ContextEntry, SearchResult } from 'client/types.ts';
+/** List of conversations, with filters. */
+import type { ContextEntry } from 'client/types.ts';
 import { FastpacaError } from 'client/errors.ts';
 import { html } from 'htm/preact';
-import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { covers, scopeOf } from '../access.ts';
 import { call, client, explain } from '../api.ts';
 import { linkToMetadata, metadataText } from './context-facts.ts';
 import { blocksOf } from './message-parts.ts';
 import { go, linkTo, route } from '../route.ts';
+import { FirstSteps } from '../search/first-steps.ts';
 import { numberOf, Time, type Html } from '../ui.ts';
 
 const PAGE = 50;
@@ -20,26 +20,27 @@ const METADATA = 'metadata.';
 type Filters = Readonly<Record<string, string>>;
 
 export function ConversationsPage({ query }: { readonly query: URLSearchParams }): Html {
-  const filters: Filters = Object.fromEntries(query);
-  const { q = '' } = filters;
+  const { q, ...filters }: Filters = Object.fromEntries(query);
+  // Links with a search text lead to the search.
+  useEffect(() => void (q !== undefined && go(linkTo(['search'], { ...filters, q }), true)), [q]);
   const change = (changes: Readonly<Record<string, string | undefined>>): void => go(linkTo(['conversations'], { ...filters, ...changes }), true);
   if (scopeOf('').prefixes.length === 0) return html`<h1>Conversations</h1><${Ids} ids=${scopeOf('').ids} />`;
-  const { prefixes, ids } = scopeOf(q === '' ? (filters['prefix'] ?? '') : '');
+  const { prefixes, ids } = scopeOf(filters['prefix'] ?? '');
   const isSplit = prefixes.length + ids.length > 1;
   return html`
     <h1>Conversations</h1>
     <search class="talks-filters">
-      <${Field} label="Search messages" type="search" value=${q} onChange=${(value: string) => change({ q: value })} />
       <${Field} label="Id" placeholder="Enter opens it" value=${filters['prefix'] ?? ''} onChange=${(value: string) => change({ prefix: value })} onEnter=${openIfExists} />
       <${MetadataField} onAdd=${(key: string, value: string) => change({ [METADATA + key]: value })} />
       <label>Status <select value=${filters['status'] ?? ''} onChange=${(event: Event) => change({ status: (event.target as HTMLSelectElement).value })}>
         <option value="">All</option><option value="active">Active</option><option value="tombstoned">Deleted</option>
       </select></label>
+      <a href=${linkTo(['search'], { ...filters, status: '', order: '', when: 'yesterday' })}>Yesterday, or another time</a>
     </search>
     <${Chosen} filters=${filters} change=${change} />
     ${prefixes.map((prefix) => html`<section key=${isSplit ? prefix : ''}>
       ${isSplit ? html`<h2>${prefix}*</h2>` : null}
-      <${q === '' ? ContextList : ResultList} filters=${filters} scope=${prefix} isSplit=${isSplit} />
+      <${ContextList} filters=${filters} scope=${prefix} isSplit=${isSplit} />
     </section>`)}
     ${ids.length === 0 ? null : html`<h2>Single conversations</h2><${Ids} ids=${ids} />`}
     ${prefixes.length + ids.length === 0 ? html`<p class="quiet" role="status">This key covers no id that begins like this.</p>` : null}`;
@@ -68,14 +69,13 @@ function Chosen({ filters, change }: { readonly filters: Filters; readonly chang
 interface FieldProps {
   readonly label: string;
   readonly value: string;
-  readonly type?: string;
   readonly placeholder?: string;
   readonly onChange: (value: string) => void;
   readonly onEnter?: (value: string) => void;
 }
 
 /** A text that filters while it is typed. */
-function Field({ label, value, type = 'text', placeholder, onChange, onEnter }: FieldProps): Html {
+function Field({ label, value, placeholder, onChange, onEnter }: FieldProps): Html {
   const [text, setText] = useState(value);
   const sent = useRef(value);
   // The URL has changed otherwise, such as by the back button.
@@ -91,7 +91,7 @@ function Field({ label, value, type = 'text', placeholder, onChange, onEnter }: 
     }, TYPING_MS);
     return () => clearTimeout(timer);
   }, [text]);
-  return html`<label>${label} <input type=${type} value=${text} placeholder=${placeholder} autocomplete="off" onInput=${(event: InputEvent) => setText((event.target as HTMLInputElement).value)} onKeyDown=${(event: KeyboardEvent) => void (event.key === 'Enter' && onEnter?.(text.trim()))} /></label>`;
+  return html`<label>${label} <input value=${text} placeholder=${placeholder} autocomplete="off" onInput=${(event: InputEvent) => setText((event.target as HTMLInputElement).value)} onKeyDown=${(event: KeyboardEvent) => void (event.key === 'Enter' && onEnter?.(text.trim()))} /></label>`;
 }
 
 function MetadataField({ onAdd }: { readonly onAdd: (key: string, value: string) => void }): Html {
@@ -99,11 +99,13 @@ function MetadataField({ onAdd }: { readonly onAdd: (key: string, value: string)
   const submit = (event: Event): void => {
     event.preventDefault();
     const [, key = '', value = ''] = /^\s*([^=:]+?)\s*[=:]\s*(.*?)\s*$/.exec(text) ?? [];
+    // A value without its field.
+    if (key === '' && text.trim() !== '') return go(linkTo(['search'], { q: text.trim() }));
     if (value === '') return;
     setText('');
     onAdd(key, value);
   };
-  return html`<form onSubmit=${submit}><label>Metadata <input placeholder="user_id = u-17" autocomplete="off" pattern="[^=:]+[=:].+" title="A field and its value, such as user_id = u-17" value=${text} onInput=${(event: InputEvent) => setText((event.target as HTMLInputElement).value)} /></label></form>`;
+  return html`<form onSubmit=${submit}><label>Metadata <input placeholder="user_id = u-17" autocomplete="off" title="A field and its value, or a part of any value" value=${text} onInput=${(event: InputEvent) => setText((event.target as HTMLInputElement).value)} /></label></form>`;
 }
 
 /** Enter goes directly to a conversation. */
@@ -133,7 +135,7 @@ interface Pages<T> extends Page<T> {
  * Pages of a list, the next one when the end comes into view, or on a click if `isSplit`. The entries of the last query stay until those of the next one have
  * come. A list of one page is read again every `everyMs`, if given.
  */
-function usePages<T>(key: string, load: (cursor: string | null, signal: AbortSignal) => Promise<Page<T>>, { everyMs = 0, isSplit }: { readonly everyMs?: number; readonly isSplit: boolean }): { readonly entries: readonly T[]; readonly end: Html } {
+function usePages<T>(key: string, load: (cursor: string | null, signal: AbortSignal) => Promise<Page<T>>, { everyMs = 0, isSplit, empty }: { readonly everyMs?: number; readonly isSplit: boolean; readonly empty: Html }): { readonly entries: readonly T[]; readonly end: Html } {
   const [pages, setPages] = useState<Pages<T>>({ key: '', entries: [], cursor: null, error: null });
   const [isSeen, see] = useState(false);
   const end = useRef<HTMLDivElement>(null);
@@ -167,18 +169,21 @@ function usePages<T>(key: string, load: (cursor: string | null, signal: AbortSig
     };
   }, [key, pages, isSeen]);
   if (isSplit && !isFirst && !isSeen && cursor !== null && error === null) return { entries, end: html`<div ref=${end}><p class="actions"><button onClick=${() => see(true)}>Show more</button></p></div>` };
-  const text = isFirst || (cursor !== null && error === null) ? 'Loading …' : entries.length === 0 && error === null ? 'Nothing found.' : '';
-  return { entries, end: html`<div ref=${end}>${error === null || isFirst ? html`<p class="quiet" role="status">${text}</p>` : html`<${Failure} error=${error} />`}</div>` };
+  const isLoading = isFirst || cursor !== null;
+  const status = !isLoading && entries.length === 0 ? empty : html`<p class="quiet" role="status">${isLoading ? 'Loading …' : ''}</p>`;
+  return { entries, end: html`<div ref=${end}>${error === null || isFirst ? status : html`<${Failure} error=${error} />`}</div>` };
 }
 
 function ContextList({ filters, scope, isSplit }: ListProps): Html {
   const { prefix = '' } = filters;
+  const isFiltered = isSplit || Object.keys(filters).some((name) => name !== 'order');
+  const empty = isFiltered ? html`<p class="quiet" role="status">No conversation matches.</p>` : html`<${FirstSteps} prefix=${scope} />`;
   const { entries, end } = usePages(JSON.stringify([filters, scope]), async (cursor, signal) => {
     // Ids that begin alike are found by their order, however old they are.
     const query = { ...filters, prefix: scope || null, order: filters['order'] ?? (prefix === '' ? 'updated_at' : 'id'), limit: PAGE, include: 'last_message', cursor };
     const page = await call<{ contexts: readonly ContextEntry[]; next_cursor: string | null }>('/contexts', { query, signal });
     return { entries: page.contexts, cursor: page.next_cursor };
-  }, { everyMs: REFRESH_MS, isSplit });
+  }, { everyMs: REFRESH_MS, isSplit, empty });
   return html`
     ${entries.length === 0 ? null : html`<table class="talks">
       <thead><tr><th>Conversation</th><th>Metadata</th><th class="number">Messages</th><th class="number">Tokens</th><th class="number">Changed</th></tr></thead>
@@ -211,30 +216,9 @@ function preview(parts: readonly object[]): string {
   return '';
 }
 
-function ResultList({ filters, scope, isSplit }: ListProps): Html {
-  const { entries, end } = usePages(JSON.stringify([filters, scope]), async (cursor, signal) => {
-    const { prefix: _prefix, status: _status, order: _order, ...query } = filters;
-    const page = await call<{ results: readonly SearchResult[]; next_cursor: string | null }>('/search', { query: { ...query, prefix: scope || null, limit: PAGE, cursor }, signal });
-    return { entries: page.results, cursor: page.next_cursor };
-  }, { isSplit });
-  return html`
-    <ol class="found">${entries.map(({ context, seq, snippet, inserted_at: at }) => html`<li key=${`${context} ${seq}`}>
-      <a href=${linkTo(['conversations', context], { seq })}>${context} #${seq}</a> <span class="quiet"><${Time} at=${at} /></span>
-      <p>${marked(snippet, filters['q'] ?? '')}</p>
-    </li>`)}</ol>
-    ${end}`;
-}
-
-/** The words of the search stand out. */
-function marked(text: string, search: string): ComponentChildren {
-  const words = search.match(/[\p{L}\p{N}]+/gu) ?? [];
-  return words.length === 0 ? text : text.split(new RegExp(`(${words.join('|')})`, 'giu')).map((piece, i) => (i % 2 === 1 ? html`<mark>${piece}</mark>` : piece));
-}
-
-/** The end of what can be ordered by time, and a search without an archive, are no failures. */
+/** The end of what can be ordered by time is no failure. */
 function Failure({ error }: { readonly error: unknown }): Html {
   const isOrder = error instanceof FastpacaError && error.path === 'order';
-  const isLimit = isOrder || (error instanceof FastpacaError && error.code === 'archive_off');
   const { query } = route.value;
-  return html`<p class=${isLimit ? 'notice' : 'notice bad'} role="alert">${explain(error)} ${isOrder ? html`<a href=${linkTo(['conversations'], { ...Object.fromEntries(query), order: 'id' })}>List by id</a>` : null}</p>`;
+  return html`<p class=${isOrder ? 'notice' : 'notice bad'} role="alert">${explain(error)} ${isOrder ? html`<a href=${linkTo(['conversations'], { ...Object.fromEntries(query), order: 'id' })}>List by id</a>` : null}</p>`;
 }

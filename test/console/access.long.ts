@@ -86,7 +86,11 @@ describe('the console with rights', { skip }, () => {
   test('lists each prefix and id of a reader once', async () => {
     const flow = async (page: Page): Promise<void> => {
       for (const id of ['t-1', 'u-1']) await page.getByText(`user: ${id} of acme`).waitFor();
-      assert.deepEqual(await page.locator('main a').allTextContents(), ['t-1', 'u-1', 'chat']);
+      assert.deepEqual(await page.locator('main section a, main .found a').allTextContents(), [
+        't-1',
+        'u-1',
+        'chat',
+      ]);
       assert.deepEqual(await linksOf(page), ['Conversations', 'API']);
       await page.getByRole('link', { name: 'support acme' }).waitFor();
     };

@@ -38,8 +38,6 @@ describe('conversations', { skip }, () => {
       await page.getByRole('textbox', { name: 'Id' }).fill('sh');
       await until(async () => (await rows(page)).join() === 'shop');
       assert.match(page.url(), /#\/conversations\?metadata.user_id=u-17&prefix=sh$/);
-      await page.getByLabel('Search messages').fill('brake pads');
-      await page.getByText('Searches read the archive, which is off.').waitFor();
       await page.goBack();
       await page.getByRole('textbox', { name: 'Id' }).fill('long');
       await page.getByRole('textbox', { name: 'Id' }).press('Enter');

@@ -1,0 +1,97 @@
+/** The search box, without and with an archive, and the first steps in an empty store. */
+import assert from 'node:assert/strict';
+import { execSync } from 'node:child_process';
+import { test } from 'node:test';
+import type { Page } from 'playwright-core';
+import { until } from '../e2e/processes.ts';
+import { openDatabase } from '../unit/archiver-postgres.ts';
+import { ConsoleBrowser, KEY, skip } from './setup.ts';
+
+function noon(daysAgo: number): string {
+  const now = new Date();
+  return new Date(now.getFullYear(), now.getMonth(), now.getDate() - daysAgo, 12).toISOString();
+}
+
+async function fill({ client }: ConsoleBrowser): Promise<void> {
+  const metadata = { customer: 'Maria <b>Lopez</b>', email: 'maria@example.com' };
+  await client.context('trip-17', { metadata }).append([
+    { role: 'user', content: 'Maria here. I need a booking for May.', inserted_at: noon(3) },
+    { role: 'user', content: 'Maria again: my booking number is QX-4471.', inserted_at: noon(1) },
+  ]);
+  await client.context('other').append([{ role: 'user', content: 'Cancel my booking, please.' }]);
+}
+
+async function searchYesterday(page: Page): Promise<void> {
+  const box = page.getByLabel('Search everything');
+  await box.waitFor();
+  await page.keyboard.press('Control+k');
+  await page.keyboard.type('booking');
+  await page.keyboard.press('Enter');
+  await until('three messages', async () => (await page.locator('.search-hit').count()) === 3);
+  await page.getByRole('link', { name: 'Yesterday' }).click();
+  await until('one message', async () => (await page.locator('.search-hit').count()) === 1);
+  await box.fill('maria');
+  await page.waitForURL(/#\/search\?q=maria&when=yesterday$/);
+  await page.reload();
+  await page.getByText('Maria <b>Lopez</b>').waitFor();
+  const target = (name: string) => page.getByRole('link', { name }).getAttribute('href');
+  assert.equal(await target('Message #2'), '#/conversations/trip-17?seq=2');
+  assert.equal(await target('Did the model know this?'), '#/conversations/trip-17/why?q=maria');
+}
+
+test(
+  'an empty store says how to begin; the box then finds without Postgres',
+  { skip },
+  async (t) => {
+    const browser = await ConsoleBrowser.start(1, { FASTPACA_REQUEST_TIMEOUT_MS: '60000' });
+    t.after(() => browser.stop());
+    let command = '';
+    await browser.inAllViews('first-steps', '#/conversations', async (page) => {
+      command = await page.locator('.first-steps pre').innerText();
+    });
+    execSync(command, { env: { PATH: process.env['PATH'], FASTPACA_API_KEY: KEY }, stdio: 'pipe' });
+    assert.equal((await browser.client.context('demo').info()).message_count, 1);
+
+    await fill(browser);
+    await browser.inAllViews('search', '', async (page) => {
+      await searchYesterday(page);
+      await page.getByText('Searched all 3 conversations that changed since').nth(1).waitFor();
+    });
+    await browser.client.context('demo').append(Array(3).fill({ role: 'user', content: 'Hello' }));
+    await browser.inOneView('#/search?q=hello', KEY, async (page) => {
+      await page.getByRole('link', { name: 'Look for older matches' }).waitFor();
+    });
+    for (let i = 0; i < 25; i++) {
+      await browser.client.context(`chat-${i}`).append([{ role: 'user', content: 'Another one' }]);
+    }
+    await browser.inAllViews('search-further', '#/conversations?q=other', async (page) => {
+      await page.getByRole('link', { name: 'Open the conversation other' }).waitFor();
+      await page.getByText('Searched 20 conversations that changed last, back to').waitFor();
+      await page.getByRole('button', { name: 'Search further back' }).click();
+      await until('all messages', async () => (await page.locator('.search-hit').count()) === 25);
+      await page.getByRole('link', { name: 'From … to …' }).click();
+      await page.getByLabel('Before').fill('2020-01-01T00:00');
+      await page.getByText('No match.').nth(1).waitFor();
+    });
+  },
+);
+
+test('with Postgres the box finds messages in the archive', { skip }, async (t) => {
+  const postgres = await openDatabase();
+  const browser = await ConsoleBrowser.start(1, {
+    FASTPACA_ARCHIVER_ENABLED: 'true',
+    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+    DATABASE_URL: postgres.url,
+  });
+  t.after(async () => {
+    await browser.stop();
+    await postgres.close();
+  });
+  await fill(browser);
+  const found = (): Promise<unknown[]> => Array.fromAsync(browser.client.search('booking'));
+  await until('the index', async () => (await found()).length === 3);
+  await browser.inAllViews('search-archive', '', async (page) => {
+    await searchYesterday(page);
+    await page.getByText('Searched all messages in the archive.').waitFor();
+  });
+});
