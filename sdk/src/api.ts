@@ -429,6 +429,34 @@ export interface components {
                 text: string;
             }[];
         };
+        ClusterEvents: {
+            events: {
+                /** @enum {string} */
+                kind: "outage" | "unreachable" | "restart" | "election" | "move" | "membership";
+                /**
+                 * RFC 3339, UTC, milliseconds.
+                 */
+                at: string;
+                /**
+                 * Null while it lasts.
+                 */
+                until: string | null;
+                node: string | null;
+                text: string;
+            }[];
+            nodes: {
+                id: string;
+                restart: {
+                    safe: boolean;
+                    text: string;
+                };
+                disk_full: {
+                    days: number;
+                    text: string;
+                } | null;
+                can_drain: boolean;
+            }[];
+        };
         ClusterHistory: {
             interval_seconds: number;
             /**

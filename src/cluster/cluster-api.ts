@@ -8,6 +8,7 @@ import type { Formats } from './formats.ts';
 import type { History } from './history.ts';
 import type { Membership } from './membership.ts';
 import type { NodeStatus, PeerStatuses } from './peer-status.ts';
+import type { Recorder } from './recorder.ts';
 import { hostsData, type Topology, type TopologyCommand, type TopologyNode } from './topology.ts';
 import type { TopologyView } from './topology-view.ts';
 
@@ -75,6 +76,7 @@ interface ClusterApiOptions {
   readonly membership: Membership;
   readonly statuses: PeerStatuses;
   readonly events: ClusterEvents;
+  readonly recorder: Recorder;
   readonly history: History;
   /** Status of this node. */
   readonly status: () => NodeStatus;
@@ -128,6 +130,11 @@ export class ClusterApi {
   /** Metrics of all nodes over the last hour. */
   metrics(): ReturnType<History['read']> {
     return this.options.history.read();
+  }
+
+  /** The timeline from `since` (milliseconds) on, and advice for each node. */
+  events(since: number): ReturnType<Recorder['read']> {
+    return this.options.recorder.read(since);
   }
 
   /** Moves a node's leaderships and replicas away, or lets it have some again. */

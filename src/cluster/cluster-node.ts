@@ -26,6 +26,7 @@ import { Health, type ReadinessStatus } from './health.ts';
 import { History } from './history.ts';
 import { Membership } from './membership.ts';
 import { PeerStatuses, type NodeStatus } from './peer-status.ts';
+import { Recorder } from './recorder.ts';
 import { TopologyMachine } from './topology-machine.ts';
 import { TopologyView } from './topology-view.ts';
 
@@ -90,6 +91,8 @@ export class ClusterNode {
   private readonly founding: Founding;
   private readonly statuses: PeerStatuses;
   private readonly events = new ClusterEvents();
+  private readonly recorder: Recorder;
+  private readonly startedAt = Date.now();
   private readonly listeners: ClusterListener[] = [];
   private readonly stops: (() => void)[] = [];
   private halted = false;
@@ -108,7 +111,7 @@ export class ClusterNode {
     this.door = new PeerDoor(keys, () => metrics.peerRefused('unauthorized'));
     this.clock = new ClusterClock({ ...MACHINE_TIME, self: identity.name, members: () => [...this.view.members().keys()], logger });
     this.links = this.createLinks();
-    this.statuses = new PeerStatuses(this.links, () => this.status());
+    this.statuses = new PeerStatuses(this.links, (isDetailed) => (isDetailed ? this.recorder.detailedStatus() : this.status()));
     this.machine = new Machine(storage, (group, reason) => {
       // If the mark cannot be written, the storage stops the node.
       storage.markDamaged(group, reason).catch(() => undefined);
@@ -153,7 +156,8 @@ export class ClusterNode {
       isArchiving: config.archiver !== null,
       now: () => this.clock.now(),
     });
-    this.api = new ClusterApi({ self: identity.name, host, network, view, membership, statuses, events: this.events, history: this.history, status: () => this.status() });
+    this.recorder = new Recorder({ self: identity.name, config, host, network, view, statuses, status: () => this.status(), isReady: () => this.health.ready().ready, now: () => this.clock.now(), logger });
+    this.api = new ClusterApi({ self: identity.name, host, network, view, membership, statuses, events: this.events, recorder: this.recorder, history: this.history, status: () => this.status() });
     this.health = new Health({ host, router: this.router, starting: () => this.startingReason(), hasSettledFormats: () => membership.hasSettledFormats(), logger });
     this.founding = new Founding({
       facts: storage.facts,
@@ -232,6 +236,7 @@ export class ClusterNode {
   async closeLinks(): Promise<void> {
     this.health.close();
     for (const stop of this.stops) stop();
+    await this.recorder.close();
     await this.receiver.close();
     await this.sender.close();
     await this.links.close();
@@ -309,11 +314,19 @@ export class ClusterNode {
 
   private async onFounded(record: FoundingRecord): Promise<void> {
     await this.membership.open(record);
-    this.stops.push(this.history.open(this.ticker.every), this.ticker.every(WATCH_MS, () => this.events.observe(this.api.describe(), this.clock.now())));
+    void this.recorder.open(record.clusterId);
+    this.stops.push(this.history.open(this.ticker.every), this.ticker.every(WATCH_MS, () => this.watch()));
     this.stops.push(this.ticker.every(TICK_MS, () => this.host.tick()), this.ticker.every(DISK_CHECK_MS, () => void this.checkDisk()));
     if (this.view.table?.nodes.length === 1) for (const group of this.host.groups()) this.host.campaign(group);
     this.health.open();
     if (!this.closing) for (const listener of this.listeners) listener.joined?.(record.clusterId);
+  }
+
+  private watch(): void {
+    const description = this.api.describe();
+    this.events.observe(description, this.clock.now());
+    // The groups of a stopping or halted node say nothing about the cluster.
+    if (!this.closing && !this.halted) this.recorder.observe(description);
   }
 
   /** In groups without a leader the preferred node campaigns first, without waiting for an election timeout. */
@@ -343,6 +356,7 @@ export class ClusterNode {
       version: PROGRAM_VERSION,
       storageBytes: sizeBytes,
       freeBytes,
+      startedAt: this.startedAt,
     };
   }
 

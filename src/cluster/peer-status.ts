@@ -17,6 +17,19 @@ export interface NodeStatus {
   readonly version: string;
   readonly storageBytes: number;
   readonly freeBytes: number;
+  /** Tells one run of the node from the next. Older versions send none. */
+  readonly startedAt?: number;
+  /** Only in a detailed status. */
+  readonly report?: NodeReport;
+  readonly timeline?: unknown;
+}
+
+/** The part of a node's status that it computes only on request. */
+export interface NodeReport {
+  readonly isReady: boolean;
+  /** Nodes without which a group that it leads has no majority of current voters. */
+  readonly needs: readonly NodeId[];
+  readonly diskFullInDays: number | null;
 }
 
 export interface DamagedStatus {
@@ -27,18 +40,25 @@ export interface DamagedStatus {
 
 export class PeerStatuses {
   private readonly network: PeerNetwork;
-  private readonly requests: PeerRequests<object, NodeStatus>;
+  private readonly requests: PeerRequests<{ readonly detailed?: true }, NodeStatus>;
   private readonly known = new Map<NodeId, NodeStatus>();
 
   /** `own`: status of this node. */
-  constructor(network: PeerNetwork, own: () => NodeStatus) {
+  constructor(network: PeerNetwork, own: (isDetailed: boolean) => NodeStatus) {
     this.network = network;
-    this.requests = new PeerRequests(network, RequestKind.status, own);
+    this.requests = new PeerRequests(network, RequestKind.status, ({ detailed }) => own(detailed === true));
   }
 
   /** Asks every linked peer. The last status of one that does not answer stays. */
   refresh(timeoutMs: number): void {
     for (const node of this.network.up()) this.requests.send(node, {}, timeoutMs).then((status) => this.known.set(node, status), () => undefined);
+  }
+
+  /** Asks every linked peer for its detailed status. One that does not answer in time is left out. */
+  async detailed(timeoutMs: number): Promise<Map<NodeId, NodeStatus>> {
+    const answers = new Map<NodeId, NodeStatus>();
+    await Promise.all(this.network.up().map((node) => this.requests.send(node, { detailed: true }, timeoutMs).then((status) => answers.set(node, status), () => undefined)));
+    return answers;
   }
 
   /** The link to the node is down: of its last status, only the state of its disk still counts. */

@@ -195,7 +195,7 @@ export function hostsData(topology: Topology, name: NodeId): boolean {
 }
 
 /** True if without the node every data group can have as many voters as it has and should have. */
-function canSpare(topology: Topology, name: NodeId): boolean {
+export function canSpare(topology: Topology, name: NodeId): boolean {
   const members = topology.nodes.filter((node) => node.state !== 'removed').length;
   const others = topology.nodes.filter((node) => node.name !== name && node.state === 'active').length;
   const voters = topology.groups.filter((_, group) => group !== TOPOLOGY_GROUP).map(countVoters);

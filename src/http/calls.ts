@@ -41,6 +41,7 @@ const SPECIAL: Readonly<Record<string, Partial<Call>>> = {
   streamContext: STREAM,
   streamDraft: STREAM,
   getCluster: CLUSTER,
+  getClusterEvents: CLUSTER,
   getClusterHistory: CLUSTER,
   drainNode: CLUSTER,
   undrainNode: CLUSTER,

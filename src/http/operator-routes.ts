@@ -22,6 +22,17 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
   });
   api.get('/cluster', { schema: getCluster }, async (_request, reply) => sender.sendValue(reply, 200, cluster.describe()));
 
+  const getEvents = operation({
+    id: 'getClusterEvents',
+    tag: 'cluster',
+    summary: 'Outages, restarts, elections and moves, and whether a node can be restarted',
+    description: 'Events are folded, the latest first, and survive restarts. The advice holds for one restart: ask again before the next.',
+    query: { since: { type: 'string', description: 'Only events that lasted until this time or later, in RFC 3339.' } },
+    success: { 200: ref('ClusterEvents') },
+    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'internal'],
+  });
+  api.get('/cluster/events', { schema: getEvents }, async ({ query: { since } }, reply) => sender.sendValue(reply, 200, await cluster.events(sinceIn(since))));
+
   const getHistory = operation({
     id: 'getClusterHistory',
     tag: 'cluster',
@@ -98,6 +109,13 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
     limitStalls(reply);
     return reply.code(200).headers({ 'content-type': 'application/octet-stream', 'cache-control': 'no-store' }).send(body);
   });
+}
+
+function sinceIn(since: string | null): number {
+  if (since === null) return 0;
+  const time = /^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/i.test(since) ? Date.parse(since) : Number.NaN;
+  if (Number.isNaN(time)) throw invalid('since', 'The query parameter since must be a time in RFC 3339, such as 2026-01-05T09:05:00Z.');
+  return time;
 }
 
 function groupIn({ group }: { readonly group: unknown }): number {

@@ -271,6 +271,19 @@ export const COMPONENTS: readonly Component[] = [
       events: { ...listOf(closed({ at: instant, text })), description: 'The last 50 changes of nodes, leaders and replicas that this node saw, latest first.' },
     }),
   },
+  {
+    $id: 'ClusterEvents',
+    ...closed({
+      events: listOf(closed({
+        kind: { type: 'string', enum: ['outage', 'unreachable', 'restart', 'election', 'move', 'membership'] },
+        at: instant,
+        until: { ...instant, type: ['string', 'null'], description: 'Null while it lasts.' },
+        node: textOrNull,
+        text,
+      })),
+      nodes: listOf(closed({ id: text, restart: closed({ safe: flag, text }), disk_full: { ...closed({ days: count, text }), type: ['object', 'null'] }, can_drain: flag })),
+    }),
+  },
   { $id: 'ClusterHistory', ...closed({ interval_seconds: count, from: instant, nodes: listOf(NODE_HISTORY) }) },
   {
     $id: 'Explanation',

@@ -98,6 +98,7 @@ export const CALLS: readonly Example[] = [
     ['operator'],
     [
       ['getCluster', 'GET /cluster', 200],
+      ['getClusterEvents', 'GET /cluster/events', 200],
       ['getClusterHistory', 'GET /cluster/history', 200],
       ['drainNode', 'POST /cluster/nodes/node-1/drain', 409],
       ['undrainNode', 'DELETE /cluster/nodes/node-1/drain', 200],

@@ -19,6 +19,7 @@ beforeEach(async () => {
   const cluster = {
     describe: () => ({}),
     metrics: async () => ({}),
+    events: async () => ({}),
     drain: (node: string, drain: boolean) => took('drain', node, drain),
     remove: (node: string) => took('remove', node),
     transfer: (group: number, to: string) => took('transfer', group, to),

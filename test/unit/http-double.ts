@@ -276,6 +276,7 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
   const cluster = {
     describe: () => ({ cluster_id: 'c', coordinator: null, nodes: [], groups: [], moves: [], damaged: [], waiting: [] }),
     metrics: async () => ({ interval_seconds: 10, from: '2026-01-05T09:30:00.000Z', nodes: [] }),
+    events: async () => ({ events: [], nodes: [] }),
     drain: async () => undefined,
     remove: async () => undefined,
     transfer: async () => undefined,
