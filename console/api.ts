@@ -53,10 +53,20 @@ export async function loadCompactions(id: string, signal: AbortSignal): Promise<
   return all;
 }
 
+const NO_MAJORITY = 'Too few nodes of the cluster are reachable, so conversations cannot be read or written right now. Start the missing nodes, or check the network.';
+
+/** Why this node cannot serve conversations, in plain words; null if it is ready or does not say. Needs no key. */
+export async function whyUnready(signal: AbortSignal): Promise<string | null> {
+  const answer: { readonly status?: string } = await fetch(new URL('../health/ready', document.baseURI), { signal }).then((response) => response.json()).catch(() => ({}));
+  if (answer.status === 'cut_off') return NO_MAJORITY;
+  return answer.status === 'starting' ? 'This node is starting and waits for the other nodes. If this lasts, check that most of them run.' : null;
+}
+
 /** The message of an error. Asks for the key if that is missing. */
 export function explain(error: unknown): string {
   if (error instanceof FastpacaError && error.code === 'unauthorized') isKeyWanted.value = true;
   if (error instanceof FastpacaError && error.code === 'forbidden') return error.message.replace(/ GET \/v1\/access shows .*$/, '');
   if (error instanceof FastpacaError && error.code === 'unreachable') return 'This node does not answer. Check that it runs, or open the console of another one.';
+  if (error instanceof FastpacaError && error.code === 'raft_unavailable') return `The cluster cannot answer right now, usually because too few of its nodes are reachable. Check that they run, then try again.${error.outcome === 'unknown' ? ' The change may have been applied.' : ''}`;
   return error instanceof Error ? error.message : String(error);
 }

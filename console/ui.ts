@@ -2,7 +2,7 @@
 import { html } from 'htm/preact';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { explain } from './api.ts';
+import { explain, whyUnready } from './api.ts';
 
 export type Html = VNode;
 
@@ -43,7 +43,29 @@ export function useLoaded<T>(load: (signal: AbortSignal) => Promise<T>, keys: re
 /** The error of a page, or that it is loading. Null once there is something to show. */
 export function Waiting({ data, error }: Loaded<unknown>): Html | null {
   if (error !== null) return html`<p class="notice bad" role="alert">${error}</p>`;
-  return data === null ? html`<p class="quiet" role="status">Loading …</p>` : null;
+  return data === null ? html`<${Loading} />` : null;
+}
+
+/** Calls are retried for many seconds before they fail, so a slow one makes the page ask the node this often. */
+const SLOW_MS = 1000;
+
+function Loading(): Html {
+  const [slow, setSlow] = useState<{ readonly reason: string | null } | null>(null);
+  useEffect(() => {
+    const controller = new AbortController();
+    let timer = setTimeout(async function ask() {
+      const reason = await whyUnready(controller.signal);
+      if (controller.signal.aborted) return;
+      setSlow({ reason });
+      timer = setTimeout(ask, SLOW_MS);
+    }, SLOW_MS);
+    return () => {
+      controller.abort();
+      clearTimeout(timer);
+    };
+  }, []);
+  if (slow?.reason != null) return html`<p class="notice bad" role="alert">${slow.reason}</p>`;
+  return html`<p class="quiet" role="status">Loading …${slow === null ? '' : ' The cluster has not answered yet.'}</p>`;
 }
 
 /** A question before something that cannot be undone with one click. `run` may throw; the dialog then shows why. */

@@ -4,6 +4,7 @@ import type { components } from 'client/api.ts';
 import { html } from 'htm/preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type uPlot from 'uplot';
+import { EVENT_LEVELS, type StoryEvent } from './events.ts';
 import type { ClusterNode } from './health.ts';
 import { Chip, colorOf } from './node-color.ts';
 import { bytesOf, Waiting, type Html, type Loaded } from '../ui.ts';
@@ -45,7 +46,7 @@ const EXACT = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 const pointed = signal<number | null>(null);
 const scheme = matchMedia('(prefers-color-scheme: dark)');
 
-export function Charts({ nodes, loaded }: { readonly nodes: readonly ClusterNode[]; readonly loaded: Loaded<History> }): Html {
+export function Charts({ nodes, events, loaded }: { readonly nodes: readonly ClusterNode[]; readonly events: readonly StoryEvent[]; readonly loaded: Loaded<History> }): Html {
   const [Plot, setPlot] = useState<typeof uPlot | null>(null);
   useEffect(() => void import('uplot').then(({ default: loadedPlot }) => setPlot(() => loadedPlot)), []);
   const { data } = loaded;
@@ -54,9 +55,11 @@ export function Charts({ nodes, loaded }: { readonly nodes: readonly ClusterNode
   const times = Array.from({ length }, (_, i) => Date.parse(data.from) / 1000 + i * data.interval_seconds);
   const at = times[pointed.value ?? -1];
   const shown = METRICS.filter(({ name }) => name !== 'archive_lag' || data.nodes.some(({ archive_lag }) => archive_lag.some((value) => value !== null)));
+  const marks = events.filter(({ until }) => until === null || Date.parse(until) / 1000 >= (times.at(-1) ?? 0) - Math.max(SECONDS_MIN, length * data.interval_seconds));
   return html`<section>
     <h2>Last hour ${at === undefined ? null : html`<span class="quiet">at ${EXACT.format(at * 1000)}</span>`}</h2>
-    ${length < 2 ? html`<p class="quiet">The first figures come in ${data.interval_seconds} seconds.</p>` : html`<div class=${shown.length > 6 ? 'charts small' : 'charts'}>${shown.map((metric) => html`<${Chart} key=${metric.name} Plot=${Plot} metric=${metric} history=${data} times=${times} lines=${data.nodes.map((node) => ({ id: node.id, index: nodes.findIndex(({ id }) => id === node.id), values: node[metric.name] }))} />`)}</div>`}
+    ${length < 2 || marks.length === 0 ? null : html`<p class="quiet">Bands mark events: <span class="bad">outages</span>, <span class="warn">absent nodes</span>, and in grey elections and moves.</p>`}
+    ${length < 2 ? html`<p class="quiet">The first figures come in ${data.interval_seconds} seconds.</p>` : html`<div class=${shown.length > 6 ? 'charts small' : 'charts'}>${shown.map((metric) => html`<${Chart} key=${metric.name} Plot=${Plot} metric=${metric} history=${data} marks=${marks} times=${times} lines=${data.nodes.map((node) => ({ id: node.id, index: nodes.findIndex(({ id }) => id === node.id), values: node[metric.name] }))} />`)}</div>`}
   </section>`;
 }
 
@@ -72,19 +75,22 @@ interface ChartProps {
   readonly metric: Metric;
   /** Source of `times` and `lines`: the chart is drawn again when it changes, not when the pointer moves. */
   readonly history: History;
+  readonly marks: readonly StoryEvent[];
   readonly times: readonly number[];
   readonly lines: readonly Line[];
 }
 
-function Chart({ Plot, metric, history, times, lines }: ChartProps): Html {
+function Chart({ Plot, metric, history, marks, times, lines }: ChartProps): Html {
   const { title, unit, format } = metric;
   const frame = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | null>(null);
+  const marked = useRef(marks);
+  marked.current = marks;
   const data = [[...times], ...lines.map(({ values }) => [...values])] as uPlot.AlignedData;
   useEffect(() => {
     const element = frame.current;
     if (element === null) return;
-    const chart = new Plot(optionsOf(element, metric, lines), data, element);
+    const chart = new Plot(optionsOf(element, metric, lines, () => marked.current), data, element);
     plot.current = chart;
     const sizes = new ResizeObserver(() => chart.setSize({ width: element.clientWidth, height: HEIGHT }));
     sizes.observe(element);
@@ -96,7 +102,7 @@ function Chart({ Plot, metric, history, times, lines }: ChartProps): Html {
       chart.destroy();
     };
   }, [Plot, lines.map(({ id, index }) => `${id} ${index}`).join()]);
-  useEffect(() => plot.current?.setData(data), [history]);
+  useEffect(() => plot.current?.setData(data), [history, marks.map(({ at, until }) => `${at} ${until}`).join()]);
   const at = pointed.value ?? times.length - 1;
   return html`<figure>
     <figcaption><strong>${title}</strong> <span class="quiet">${unit}</span></figcaption>
@@ -105,13 +111,27 @@ function Chart({ Plot, metric, history, times, lines }: ChartProps): Html {
   </figure>`;
 }
 
-function optionsOf(element: HTMLElement, { format, least, steps }: Metric, lines: readonly Line[]): uPlot.Options {
+function optionsOf(element: HTMLElement, { format, least, steps }: Metric, lines: readonly Line[], marks: () => readonly StoryEvent[]): uPlot.Options {
   // Canvases know no variables: an element resolves them, in the colours of the moment.
   const resolved = (color: string) => (): string => {
     element.style.color = color;
     return getComputedStyle(element).color;
   };
   const axis = { font: '11px system-ui, sans-serif', stroke: resolved('var(--quiet)'), ticks: { show: false }, grid: { stroke: resolved('var(--line)'), width: 1 } };
+  const drawMarks = (plot: uPlot): void => {
+    const { ctx, bbox: { left, top, width, height } } = plot;
+    const xOf = (time: string): number => plot.valToPos(Date.parse(time) / 1000, 'x', true);
+    ctx.save();
+    for (const { kind, at, until } of marks()) {
+      const from = Math.max(left, xOf(at));
+      const to = Math.min(left + width, until === null ? Infinity : xOf(until));
+      if (to < from) continue;
+      ctx.globalAlpha = kind === 'outage' ? 0.45 : 0.18;
+      ctx.fillStyle = resolved(`var(--${EVENT_LEVELS[kind]})`)();
+      ctx.fillRect(from, top, Math.max(to - from, 2 * devicePixelRatio), height);
+    }
+    ctx.restore();
+  };
   return {
     width: element.clientWidth,
     height: HEIGHT,
@@ -127,6 +147,6 @@ function optionsOf(element: HTMLElement, { format, least, steps }: Metric, lines
       { ...axis, size: 52, values: (_plot, values) => values.map(format), space: 30, ...(steps === undefined ? {} : { incrs: steps }) },
     ],
     series: [{}, ...lines.map(({ id, index }) => ({ label: id, stroke: resolved(colorOf(index)), width: 1.5, points: { show: false } }))],
-    hooks: { setCursor: [({ cursor }) => void (pointed.value = cursor.idx ?? null)] },
+    hooks: { drawAxes: [drawMarks], setCursor: [({ cursor }) => void (pointed.value = cursor.idx ?? null)] },
   };
 }

@@ -3,36 +3,43 @@ import { html } from 'htm/preact';
 import { useEffect, useState } from 'preact/hooks';
 import { call } from '../api.ts';
 import { Charts, type History } from './charts.ts';
+import { adviceOf, Events, type Story } from './events.ts';
 import { Groups } from './groups.ts';
 import { healthOf, isUp, type Cluster, type ClusterNode, type Finding } from './health.ts';
 import { stuckMessages } from './history.ts';
 import { Chip } from './node-color.ts';
-import { bytesOf, Confirm, numberOf, Time, useLoaded, Waiting, type Html } from '../ui.ts';
+import { bytesOf, Confirm, numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
 
 /** An answer has 30 KB, so a cluster is watched closely only while something is wrong or moves. */
 const CALM_MS = 5000;
 const WATCHED_MS = 2000;
 /** Nodes sample as often. */
 const HISTORY_MS = 10_000;
-const EVENTS_SHOWN = 6;
 
 export function ClusterPage(): Html {
   const [everyMs, setEveryMs] = useState(WATCHED_MS);
   const loaded = useLoaded((signal) => call<Cluster>('/cluster', { signal }), [everyMs], everyMs);
   const history = useLoaded((signal) => call<History>('/cluster/history', { signal }), [], HISTORY_MS);
-  const { data, reload } = loaded;
+  const story = useLoaded((signal) => call<Story>('/cluster/events', { signal }), [], WATCHED_MS);
+  const { data } = loaded;
+  const reload = (): void => {
+    loaded.reload();
+    story.reload();
+  };
+  // Advice from an earlier answer may be wrong by now.
+  const advice = story.data === null || story.error !== null ? [] : adviceOf(story.data);
   const findings = data === null || data.cluster_id === null ? [] : healthOf(data, history.data === null ? 0 : stuckMessages(history.data));
-  const isCalm = findings.length === 1 && findings[0]?.level === 'good';
+  const isCalm = findings.length === 1 && findings[0]?.level === 'good' && story.data?.events.some(({ until }) => until === null) !== true;
   useEffect(() => setEveryMs(isCalm ? CALM_MS : WATCHED_MS), [isCalm]);
   return html`<h1>Cluster</h1>
     <${Waiting} ...${loaded} />
     ${data === null ? null : data.cluster_id === null ? html`<${Founding} />` : html`
-      ${loaded.error === null ? html`<${Health} findings=${findings} />` : html`<p class="quiet">This is the last answer of the node.</p>`}
-      <${Nodes} cluster=${data} reload=${reload} />
-      <${Charts} nodes=${data.nodes} loaded=${history} />
-      ${data.nodes.length === 1 ? null : html`<div class="columns">
+      ${loaded.error === null ? html`<${Health} findings=${[...findings, ...advice]} />` : html`<p class="quiet">This is the last answer of the node.</p>`}
+      <${Nodes} cluster=${data} story=${story.data} reload=${reload} />
+      <${Events} loaded=${story} />
+      <${Charts} nodes=${data.nodes} events=${story.data?.events ?? []} loaded=${history} />
+      ${data.nodes.length === 1 ? null : html`<div class="cluster-groups">
         <${Groups} cluster=${data} reload=${reload} />
-        <${Events} events=${data.events} />
       </div>`}`}`;
 }
 
@@ -55,7 +62,7 @@ interface Action {
   readonly path: string;
 }
 
-function actionsOf(node: ClusterNode): Action[] {
+function actionsOf(node: ClusterNode, canDrain: boolean): Action[] {
   const { id, state, leaders, groups } = node;
   const path = `/cluster/nodes/${encodeURIComponent(id)}`;
   const drain: Action = {
@@ -75,7 +82,7 @@ function actionsOf(node: ClusterNode): Action[] {
   };
   switch (state) {
     case 'active':
-      return [drain];
+      return canDrain ? [drain] : [];
     case 'draining':
       return isUp(node) ? [undrain] : [undrain, remove];
     case 'drained':
@@ -89,9 +96,12 @@ function actionsOf(node: ClusterNode): Action[] {
 
 const STATE_LEVELS = { active: 'good', draining: 'warn', drained: 'quiet', removed: 'quiet', unreachable: 'bad' } as const;
 
-function Nodes({ cluster: { nodes, coordinator }, reload }: { readonly cluster: Cluster; readonly reload: () => void }): Html {
+function Nodes({ cluster: { nodes, groups, coordinator }, story, reload }: { readonly cluster: Cluster; readonly story: Story | null; readonly reload: () => void }): Html {
   const [asked, setAsked] = useState<Action | null>(null);
   const hasZones = nodes.some(({ zone }) => zone !== null);
+  // A drain is a write to the topology group, which is the last.
+  const canDrain = (id: string): boolean => groups.at(-1)?.leader !== null && story?.nodes.find((node) => node.id === id)?.can_drain === true;
+  const isTight = nodes.length > 1 && story?.nodes.every(({ can_drain }) => !can_drain) === true;
   const run = async ({ method, path }: Action): Promise<void> => {
     await call(path, { method });
     reload();
@@ -109,18 +119,10 @@ function Nodes({ cluster: { nodes, coordinator }, reload }: { readonly cluster: 
         <td data-name="Replicas" class="number">${numberOf(node.groups)}</td>
         <td data-name="Data" class="number">${node.disk === null ? '–' : bytesOf(node.disk.used_bytes)}</td>
         <td data-name="Free disk" class="number">${node.disk === null ? '–' : bytesOf(node.disk.free_bytes)}</td>
-        <td class="row-actions">${(nodes.length === 1 ? [] : actionsOf(node)).map((action) => html`<button key=${action.name} class="link" aria-label=${`${action.name} ${node.id}`} onClick=${() => setAsked(action)}>${action.name}</button>`)}</td>
+        <td class="row-actions">${(nodes.length === 1 ? [] : actionsOf(node, canDrain(node.id))).map((action) => html`<button key=${action.name} class="link" aria-label=${`${action.name} ${node.id}`} onClick=${() => setAsked(action)}>${action.name}</button>`)}</td>
       </tr>`)}</tbody>
     </table>
+    ${isTight ? html`<p class="quiet">To drain a node, first add another that can take its replicas. A restart needs no drain.</p>` : null}
     ${asked === null ? null : html`<${Confirm} title=${asked.title} action=${asked.name} run=${() => run(asked)} close=${() => setAsked(null)}><p>${asked.effect}</p><//>`}
-  </section>`;
-}
-
-function Events({ events }: Pick<Cluster, 'events'>): Html {
-  const listOf = (some: Cluster['events']): Html => html`<ol class="events">${some.map(({ at, text }) => html`<li key=${`${at}${text}`}><${Time} at=${at} /> ${text}</li>`)}</ol>`;
-  return html`<section>
-    <h2>Events</h2>
-    ${events.length === 0 ? html`<p class="quiet">Nothing has changed since this node started.</p>` : listOf(events.slice(0, EVENTS_SHOWN))}
-    ${events.length > EVENTS_SHOWN ? html`<details><summary>${events.length - EVENTS_SHOWN} earlier</summary>${listOf(events.slice(EVENTS_SHOWN))}</details>` : null}
   </section>`;
 }

@@ -40,7 +40,7 @@ describe('the cluster page', { skip }, () => {
 
   const answer = async (page: Page, action: string): Promise<void> => page.getByRole('dialog').getByRole('button', { name: action }).click();
 
-  test('gives a group another leader, drains a node, says why a second one has to stay, and cancels the drain', async () => {
+  test('gives a group another leader, drains a node, offers no second drain, and cancels the drain', async () => {
     await browser.inAllViews('cluster-drain', '#/cluster', async (page) => {
       await page.getByText('All 257 groups have a leader and three replicas.').waitFor();
       await page.getByRole('radio', { name: 'Group 17:' }).check();
@@ -49,15 +49,13 @@ describe('the cluster page', { skip }, () => {
       await button.click();
       await answer(page, 'Transfer');
       await page.getByRole('radio', { name: `Group 17: led by ${leader}` }).waitFor();
-      await page.getByText(/leads .+ instead of/).first().waitFor();
+      await page.getByText(/got another leader/).first().waitFor({ state: 'attached' });
 
       await page.getByRole('button', { name: 'Drain node-4' }).click();
       await answer(page, 'Drain');
       await page.getByText('node-4 is being drained').waitFor();
-      await page.getByRole('button', { name: 'Drain node-3' }).click();
-      await answer(page, 'Drain');
-      await page.getByRole('alert').getByText("Without 'node-3' 2 active nodes are left").waitFor();
-      await answer(page, 'Cancel');
+      await page.getByText('To drain a node, first add another').waitFor();
+      assert.equal(await page.getByRole('button', { name: 'Drain node-3' }).count(), 0);
       await page.getByRole('button', { name: 'Cancel drain node-4' }).click();
       await answer(page, 'Cancel drain');
       // The last view has a question.

@@ -85,7 +85,7 @@ export class ConsoleBrowser {
     const problems: string[] = [];
     page.on('pageerror', ({ message }) => problems.push(message));
     // Also violations of the policy. Refused calls are for the page to show.
-    page.on('console', (message) => void (message.type() === 'error' && !message.location().url.startsWith(`${url}/v1/`) && problems.push(message.text())));
+    page.on('console', (message) => void (message.type() === 'error' && ![`${url}/v1/`, `${url}/health/ready`].some((start) => message.location().url.startsWith(start)) && problems.push(message.text())));
     page.on('request', (request) => void (/^https?:/.test(request.url()) && !request.url().startsWith(url) && problems.push(request.url())));
     await page.goto(`${url}/console/${link}`);
     return { page, problems };

@@ -1,0 +1,84 @@
+/** Timeline of the cluster with clock times, and the advice on restarts and disks. */
+import type { components } from 'client/api.ts';
+import { html } from 'htm/preact';
+import { Waiting, type Html, type Loaded } from '../ui.ts';
+import type { Finding } from './health.ts';
+
+export type Story = components['schemas']['ClusterEvents'];
+export type StoryEvent = Story['events'][number];
+
+const EVENTS_SHOWN = 6;
+/** A disk that is full sooner is a warning. */
+const DISK_WARN_DAYS = 30;
+const CLOCK = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
+const DAY = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' });
+const LIST = new Intl.ListFormat('en', { type: 'disjunction' });
+
+export const EVENT_LEVELS = {
+  outage: 'bad',
+  unreachable: 'warn',
+  restart: 'warn',
+  election: 'quiet',
+  move: 'quiet',
+  membership: 'quiet',
+} as const satisfies Record<StoryEvent['kind'], Finding['level']>;
+
+/** Nodes with the same advice share a sentence. */
+export function adviceOf({ nodes }: Story): Finding[] {
+  const rests = nodes.map(({ id, restart }) => restart.text.slice(id.length));
+  const restarts = [...new Set(rests)].flatMap((rest): Finding[] => {
+    const alike = nodes.filter((_, i) => rests[i] === rest);
+    const text = LIST.format(alike.map(({ id }) => id)) + rest;
+    // The health of the cluster names the nodes that do not answer.
+    if (rest === ' does not answer.') return [];
+    if (alike[0]?.restart.safe !== true) {
+      return [{ level: nodes.length === 1 ? 'quiet' : 'warn', text }];
+    }
+    return [{ level: 'good', text, remedy: 'Restart only one, then look here again.' }];
+  });
+  const disks = nodes.flatMap(({ disk_full: full }): Finding[] =>
+    full === null
+      ? []
+      : [{ level: full.days < DISK_WARN_DAYS ? 'warn' : 'quiet', text: full.text }],
+  );
+  return [...restarts, ...disks];
+}
+
+function Row({ event: { kind, at, until, text } }: { readonly event: StoryEvent }): Html {
+  const start = new Date(at);
+  const end = until === null ? null : new Date(until);
+  const endDay =
+    end === null || DAY.format(end) === DAY.format(start) ? '' : `${DAY.format(end)}, `;
+  const to = end === null ? 'now' : endDay + CLOCK.format(end);
+  const from = CLOCK.format(start);
+  const time = `${DAY.format(start)}, ${from}${to === from ? '' : ` – ${to}`}`;
+  return html`<li class=${EVENT_LEVELS[kind]}>
+    <time datetime=${at}>${time}</time>
+    ${kind === 'outage' ? html`<strong>${text}</strong>` : html`<span>${text}</span>`}
+  </li>`;
+}
+
+function listOf(events: readonly StoryEvent[]): Html {
+  return html`<ol class="timeline-events">
+    ${events.map((event) => html`<${Row} event=${event} />`)}
+  </ol>`;
+}
+
+export function Events({ loaded }: { readonly loaded: Loaded<Story> }): Html {
+  const events = loaded.data?.events ?? [];
+  const earlier = events.slice(EVENTS_SHOWN);
+  const outages = earlier.filter(({ kind }) => kind === 'outage').length;
+  const among = outages === 0 ? '' : `, with ${outages} ${outages === 1 ? 'outage' : 'outages'}`;
+  const zone = CLOCK.resolvedOptions().timeZone;
+  const none = html`<p class="quiet">No outage, restart, election or move is on record.</p>`;
+  const more = html`<details>
+    <summary>${earlier.length} earlier${among}</summary>
+    ${listOf(earlier)}
+  </details>`;
+  return html`<section>
+    <h2>Events <span class="quiet">times in ${zone}</span></h2>
+    ${loaded.data === null ? html`<${Waiting} ...${loaded} />` : null}
+    ${loaded.data !== null && events.length === 0 ? none : listOf(events.slice(0, EVENTS_SHOWN))}
+    ${earlier.length === 0 ? null : more}
+  </section>`;
+}
