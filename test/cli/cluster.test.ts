@@ -48,7 +48,7 @@ describe('fastpaca cluster', () => {
   test('status prints a table, or the answer of the node with --json', async () => {
     const shown = await cli(['cluster', 'status'], reached);
     assert.deepEqual([shown.code, shown.err], [0, '']);
-    assert.match(shown.out, /^Cluster [0-9a-f-]{36}, coordinator \S+\n1 node, 257 groups, 0 without a leader, 0 moves under way\n\nNODE {4}ADDRESS +ZONE +STATE {3}GROUPS {2}LEADERS\nnode-1 {2}127\.0\.0\.1:\d+ {2}- +active {5}257 {6}257\n/);
+    assert.match(shown.out, /^Cluster [0-9a-f-]{36}, coordinator \S+\n1 node, 257 groups, 0 without a leader, 0 moves under way\nAll 257 groups have a leader and 1 replica\.\n\nNODE {4}ADDRESS +ZONE +STATE {3}GROUPS {2}LEADERS +DATA +FREE\nnode-1 {2}127\.0\.0\.1:\d+ {2}- +active {5}257 {6}257 +[\d.]+ \w+ +[\d.]+ \w+\n\nnode-1 cannot be restarted without risk: no other node .*\n\nLatest events:\n/);
     const asJson = await cli(['cluster', 'status', '--json'], reached);
     assert.deepEqual(Object.keys(JSON.parse(asJson.out)), Object.keys((await call(`${node.url}/v1/cluster`, 'GET', undefined, { authorization: `Bearer ${KEY}` })).json));
   });
@@ -79,6 +79,7 @@ describe('fastpaca cluster', () => {
       [['nodes'], /unknown command 'nodes'/],
       [['cluster', 'stop'], /unknown command 'stop'/],
       [['cluster', 'status', 'node-1'], /too many arguments/],
+      [['cluster', 'events', '--since', 'lunch'], /'lunch' is invalid\. Use a time such as 30m/],
       [['cluster', 'drain'], /missing required argument 'node'/],
       [['cluster', 'transfer', '3'], /missing required argument 'node'/],
       [['cluster', 'transfer', 'three', 'node-1'], /'three' is invalid for argument 'group'/],
@@ -130,8 +131,9 @@ describe('fastpaca cluster', () => {
     assert.match((await cli(['cluster', 'status'], env)).out, /node-4 .* drain(ing|ed) /);
     assert.equal((await cli(['cluster', 'undrain', 'node-4', '--json'], env)).out, '{"node":"node-4","state":"active"}\n');
     await until('node-4 to be active again', async () => (await nodeNamed('node-4')).state === 'active');
-    assert.equal((await cli(['cluster', 'drain', 'node-4'], env)).code, 0);
-    await until('node-4 to host nothing', async () => (await nodeNamed('node-4')).state === 'drained');
+    assert.equal((await cli(['cluster', 'drain', 'node-4', '--wait'], env)).out, 'Node node-4 is drained and can be removed.\n');
+    assert.equal((await nodeNamed('node-4')).state, 'drained');
+    assert.match((await cli(['cluster', 'events', '--since', '1h'], env)).out, /^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d {2}The drain of node-4 began\.$/m);
 
     assert.match((await cli(['cluster', 'remove', 'node-4'], env)).out, /^Node node-4 is no longer part of the cluster/);
     assert.equal((await seen()).nodes.find(({ id }) => id === 'node-4')?.state ?? 'removed', 'removed');
@@ -143,7 +145,7 @@ describe('fastpaca cluster', () => {
   test('status shows damaged replicas and waiting moves, and names a proxy that answers instead', async (t) => {
     let answer: { status: number; body: string } = { status: 200, body: '' };
     // Another server at the same place, and states that no healthy cluster shows.
-    const api = createServer((_request, response) => response.writeHead(answer.status, { 'content-type': 'application/json' }).end(answer.body)).listen(0, '127.0.0.1');
+    const api = createServer(({ url }, response) => response.writeHead(url === '/v1/cluster/events' ? 404 : answer.status, { 'content-type': 'application/json' }).end(answer.body)).listen(0, '127.0.0.1');
     await once(api, 'listening');
     t.after(() => api.close());
     const address = api.address();

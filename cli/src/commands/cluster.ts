@@ -3,13 +3,16 @@ import { randomBytes } from 'node:crypto';
 import { InvalidArgumentError, type Command } from 'commander';
 import type { components } from '../../../sdk/src/api.ts';
 import type { Call } from '../../../sdk/src/index.ts';
+import { adviceLines, eventLines, healthLine, loadStory, sinceOf, sizeOf, waitForDrain } from '../cluster-events.ts';
 import { connect, isJson } from '../connection.ts';
+import { CliError, ExitCode } from '../errors.ts';
 import { passedOptions, passOptions, runServer } from '../server.ts';
 import { counted, print, printJson, style, table } from '../terminal.ts';
 
 /** Further groups and rows are only counted. */
 const GROUPS_MAX = 10;
 const ROWS_MAX = 20;
+const EVENTS_SHOWN = 5;
 
 type Status = components['schemas']['Cluster'];
 type Row = Readonly<Record<string, unknown>>;
@@ -20,11 +23,22 @@ export function cluster(program: Command): void {
   const start = group.command('start').description('run three nodes in this folder');
   passOptions(start).action(() => runServer('cluster', passedOptions(start)));
 
-  const status = group.command('status').description('nodes, groups, and changes in progress');
+  const status = group.command('status').description('health, nodes, disks, changes in progress and latest events');
   status.action(async () => {
-    const answer = await (await connect(status)).request<Status>({ path: '/cluster' });
-    if (isJson(status)) printJson(answer);
-    else print(renderStatus(answer));
+    const client = await connect(status);
+    const answer = await client.request<Status>({ path: '/cluster' });
+    if (isJson(status)) return printJson(answer);
+    print(renderStatus(answer));
+    const story = answer.cluster_id === null ? null : await loadStory(client);
+    if (story !== null) print(['', ...adviceLines(story), '', 'Latest events:', ...eventLines(story.events.slice(0, EVENTS_SHOWN))].join('\n'));
+  });
+
+  const events = group.command('events').description('outages, restarts, elections and moves, and whether a node can be restarted');
+  events.option('--since <time>', 'such as 2h, 7d, 09:05 or 2026-01-05T09:05', sinceOf).action(async ({ since }: { readonly since?: string }) => {
+    const story = await loadStory(await connect(events), since);
+    if (story === null) throw new CliError(ExitCode.refused, "This node's version keeps no timeline. Upgrade it, or see 'fastpaca cluster status --json'.");
+    if (isJson(events)) printJson(story);
+    else print([...eventLines(story.events), '', ...adviceLines(story)].join('\n'));
   });
 
   const secret = group.command('secret').description('make a new value for FASTPACA_CLUSTER_SECRET');
@@ -36,15 +50,17 @@ export function cluster(program: Command): void {
   });
 
   /** A command that changes one node. */
-  const change = (name: string, description: string, call: (path: string) => Call, done: (node: string) => string): void => {
+  const change = (name: string, description: string, call: (path: string) => Call, done: (node: string) => string): Command => {
     const command = group.command(name).description(description).argument('<node>', 'name of a node');
-    command.action(async (node: string) => {
-      const answer = await (await connect(command)).request({ ...call(`/cluster/nodes/${encodeURIComponent(node)}`), repeat: 'guarded' });
-      if (isJson(command)) printJson(answer);
-      else print(done(node));
+    return command.action(async (node: string, { wait = false }: { readonly wait?: boolean }) => {
+      const client = await connect(command);
+      const answer = await client.request({ ...call(`/cluster/nodes/${encodeURIComponent(node)}`), repeat: 'guarded' });
+      if (wait) await waitForDrain(client, node);
+      if (isJson(command)) printJson(wait ? { node, state: 'drained' } : answer);
+      else print(wait ? `Node ${node} is drained and can be removed.` : done(node));
     });
   };
-  change('drain', 'move the leaderships and replicas of a node away', (path) => ({ method: 'POST', path: `${path}/drain` }), (node) => `Node ${node} is being drained; 'fastpaca cluster status' shows the progress.`);
+  change('drain', 'move the leaderships and replicas of a node away', (path) => ({ method: 'POST', path: `${path}/drain` }), (node) => `Node ${node} is being drained; 'fastpaca cluster status' shows the progress.`).option('--wait', 'return when the node is drained');
   change('undrain', 'cancel that', (path) => ({ method: 'DELETE', path: `${path}/drain` }), (node) => `Node ${node} is active again; leaderships and replicas come back to it.`);
   change('remove', 'remove a drained node, or one that is down, for good', (path) => ({ method: 'DELETE', path }), (node) => `Node ${node} is no longer part of the cluster. Its data directory cannot rejoin; a new node can use its name with an empty one.`);
 
@@ -63,13 +79,15 @@ function groupNumber(text: string): number {
 
 const STATE_STYLES: Readonly<Record<string, 'green' | 'yellow' | 'red'>> = { active: 'green', draining: 'yellow', drained: 'yellow', unreachable: 'red' };
 
-function renderStatus({ cluster_id: id, coordinator, nodes, groups, moves, damaged, waiting }: Status): string {
+function renderStatus(status: Status): string {
+  const { cluster_id: id, coordinator, nodes, groups, moves, damaged, waiting } = status;
   if (id === null) return 'The node has no cluster yet; GET /health/ready shows the reason.';
   const leaderless = groups.filter(({ leader }) => leader === null).map((group) => group.id);
   const withoutLeader = `${leaderless.length} without a leader`;
   const out = [
     `Cluster ${id}, coordinator ${coordinator ?? '-'}`,
     `${counted(nodes.length, 'node')}, ${counted(groups.length, 'group')}, ${leaderless.length === 0 ? withoutLeader : style('red', withoutLeader)}, ${counted(moves.length, 'move')} under way`,
+    healthLine(status),
     '',
     table(
       [
@@ -79,6 +97,8 @@ function renderStatus({ cluster_id: id, coordinator, nodes, groups, moves, damag
         { title: 'STATE', cell: ({ state }) => state, style: ({ state }) => STATE_STYLES[state] ?? 'dim' },
         { title: 'GROUPS', cell: (node) => String(node.groups), align: 'right' },
         { title: 'LEADERS', cell: ({ leaders }) => String(leaders), align: 'right' },
+        { title: 'DATA', cell: ({ disk }) => sizeOf(disk?.used_bytes), align: 'right' },
+        { title: 'FREE', cell: ({ disk }) => sizeOf(disk?.free_bytes), align: 'right' },
       ],
       nodes,
     ),

@@ -1,0 +1,107 @@
+/** Events, advice and health of a cluster as text, and the wait for a drain. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { InvalidArgumentError } from 'commander';
+import type { components } from '../../sdk/src/api.ts';
+import { FastpacaError, type Client } from '../../sdk/src/index.ts';
+import { CliError, ExitCode } from './errors.ts';
+import { counted, note, oneLine, style } from './terminal.ts';
+
+type Status = components['schemas']['Cluster'];
+export type Story = components['schemas']['ClusterEvents'];
+
+const UNIT_MS: Readonly<Record<string, number>> = { s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
+const POLL_MS = 1000;
+
+/** A time such as `2h`, `09:05` or `2026-01-05T09:05`, in RFC 3339. */
+export function sinceOf(text: string): string {
+  const [, amount, unit = ''] = /^(\d{1,4})([smhd])$/.exec(text) ?? [];
+  const [, hour, minute] = /^([01]?\d|2[0-3]):([0-5]\d)$/.exec(text) ?? [];
+  let time = new Date(Number.NaN);
+  if (amount !== undefined) time = new Date(Date.now() - Number(amount) * (UNIT_MS[unit] ?? 0));
+  else if (hour !== undefined) {
+    time = new Date(new Date().setHours(Number(hour), Number(minute), 0, 0));
+    if (time.getTime() > Date.now()) time.setDate(time.getDate() - 1);
+  } else if (/^\d{4}-\d\d-\d\d/.test(text)) {
+    time = new Date(text.length === 10 ? `${text}T00:00` : text);
+  }
+  if (Number.isNaN(time.getTime())) {
+    throw new InvalidArgumentError('Use a time such as 30m, 2h, 7d, 09:05 or 2026-01-05T09:05.');
+  }
+  return time.toISOString();
+}
+
+/** Null from a node of a version without this call. */
+export async function loadStory(client: Client, since?: string): Promise<Story | null> {
+  try {
+    return await client.request<Story>({ path: '/cluster/events', query: { since } });
+  } catch (error) {
+    if (error instanceof FastpacaError && error.status === 404) return null;
+    throw error;
+  }
+}
+
+/** In local time, the oldest first. */
+export function eventLines(events: Story['events']): string[] {
+  if (events.length === 0) return ['No outage, restart, election or move is on record.'];
+  return events.toReversed().map(({ at, kind, text }) => {
+    const time = style('dim', new Date(at).toLocaleString('sv-SE'));
+    return `${time}  ${kind === 'outage' ? style('red', oneLine(text)) : oneLine(text)}`;
+  });
+}
+
+export function adviceLines({ nodes }: Story): string[] {
+  const isChoice = nodes.filter(({ restart }) => restart.safe).length > 1;
+  return [
+    ...nodes.map(({ restart }) => oneLine(restart.text)),
+    ...(isChoice ? ['Restart only one, then ask again.'] : []),
+    ...nodes.flatMap(({ disk_full: full }) => (full === null ? [] : [oneLine(full.text)])),
+  ];
+}
+
+export function healthLine({ nodes, groups, damaged, waiting }: Status): string {
+  const leaderless = groups.filter(({ leader }) => leader === null).length;
+  const problems = [
+    ...(leaderless === 0 ? [] : [`Outage: ${counted(leaderless, 'group')} without a leader.`]),
+    ...nodes.flatMap(({ id, state, disk, version }) => {
+      const isDown = state === 'unreachable' || (state === 'draining' && version === null);
+      if (isDown) return [`${id} is unreachable.`];
+      return (disk?.state ?? 'ok') === 'ok' ? [] : [`The disk of ${id} is ${disk?.state}.`];
+    }),
+    ...(damaged.length === 0 ? [] : [`${counted(damaged.length, 'replica')} damaged.`]),
+    ...(waiting.length === 0 ? [] : [`${counted(waiting.length, 'change')} blocked.`]),
+  ];
+  if (problems.length > 0) {
+    return style(leaderless > 0 ? 'red' : 'yellow', oneLine(problems.join(' ')));
+  }
+  const least = Math.min(...groups.map(({ replicas }) => replicas.length));
+  const text = `All ${groups.length} groups have a leader and ${counted(least, 'replica')}.`;
+  return style('green', text);
+}
+
+/** 1536 is 1.5 KiB. */
+export function sizeOf(bytes: number | undefined): string {
+  if (bytes === undefined) return '-';
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  const value = bytes / 1024 ** power;
+  const unit = ['B', 'KiB', 'MiB', 'GiB', 'TiB'][power];
+  return `${value.toFixed(value < 10 && power > 0 ? 1 : 0)} ${unit}`;
+}
+
+/** Resolves when the node is drained. Throws if the drain is cancelled. */
+export async function waitForDrain(client: Client, name: string): Promise<void> {
+  let shown = '';
+  for (;;) {
+    // First, because the node that answers may learn of the drain a moment later.
+    await sleep(POLL_MS);
+    const { nodes, waiting } = await client.request<Status>({ path: '/cluster' });
+    const node = nodes.find(({ id }) => id === name);
+    if (node?.state === 'drained') return;
+    if (node?.state !== 'draining') {
+      const state = node?.state ?? 'removed';
+      throw new CliError(ExitCode.refused, `The drain of ${name} ended early: it is ${state}.`);
+    }
+    const line = [`${name} has ${counted(node.groups, 'replica')} left`, ...waiting].join('; ');
+    if (line !== shown) note(line);
+    shown = line;
+  }
+}
