@@ -10,7 +10,7 @@ import { linkTo, route, tenant } from './route.ts';
 import { SearchBox } from './search/box.ts';
 import { useLoaded, Waiting, type Html } from './ui.ts';
 
-const TITLES = { cluster: 'Cluster', conversations: 'Conversations', search: 'Search', api: 'API', access: 'Access' };
+const TITLES = { cluster: 'Cluster', conversations: 'Conversations', costs: 'Costs', search: 'Search', api: 'API', access: 'Access' };
 type Section = keyof typeof TITLES;
 
 /** Modules of the pages, loaded when they are first shown. */
@@ -22,12 +22,13 @@ const PAGES = {
   window: async () => (await import('./window/page.ts')).WindowPage,
   costs: async () => (await import('./window/costs.ts')).CostsPage,
   search: async () => (await import('./search/page.ts')).SearchPage,
+  allCosts: async () => (await import('./costs/page.ts')).AllCostsPage,
   reference: async () => (await import('./reference/page.ts')).ReferencePage,
 };
 
 /** The sections that the key may see. The console starts on the first. */
 function allowedSections(): readonly Section[] {
-  return [...(isOperator() ? (['cluster'] as const) : []), ...(may('read') ? (['conversations'] as const) : []), 'access', 'api', ...(maySearch() ? (['search'] as const) : [])];
+  return [...(isOperator() ? (['cluster'] as const) : []), ...(may('read') ? (['conversations', 'costs'] as const) : []), 'access', 'api', ...(maySearch() ? (['search'] as const) : [])];
 }
 
 function maySearch(): boolean {
@@ -44,7 +45,7 @@ function Page({ section }: { readonly section: Section }): Html {
   const problem = tenantProblem(access.value) ?? (isCovered ? null : `This key does not cover the conversation ${id}.`);
   if (problem !== null) return html`<h1>No access</h1><p class="notice" role="alert">${problem}</p><p class="ways"><a href=${linkTo([], { tenant: '' })}>Go to the start</a> or <a href=${linkTo(['access'], { tenant: '' })}>change the key</a>.</p>`;
   const conversation = id === '' ? 'conversations' : view === 'window' || view === 'why' || view === 'costs' ? view : 'conversation';
-  const name = section === 'conversations' ? conversation : section === 'api' ? 'reference' : section;
+  const name = section === 'conversations' ? conversation : section === 'api' ? 'reference' : section === 'costs' ? 'allCosts' : section;
   // Nothing that was loaded for another tenant stays.
   return html`<${LoadedPage} key=${`${name} ${tenant.value}`} name=${name} id=${id} query=${query} />`;
 }

@@ -1,19 +1,14 @@
 /** Reported model calls: their page, and their line on the window page. */
-import type { Costs } from 'client/types.ts';
+import type { ContextInfo, Costs } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { call, contextPath } from '../api.ts';
+import { loadUsage } from '../costs/load.ts';
+import { moneyText, priceOf, PricesButton } from '../costs/prices.ts';
+import { CAUSES, causeText, moneyOf, type Cause } from '../costs/sums.ts';
+import { howToReport, toolTable } from '../costs/tables.ts';
 import { linkTo } from '../route.ts';
 import { numberOf, Time, useLoaded, Waiting, type Html } from '../ui.ts';
 
-type Cause = keyof Costs['by_cause'];
-
-const CAUSES: Readonly<Record<Cause, string>> = {
-  cut: 'Cut',
-  compact: 'Compaction',
-  edit: 'Edit',
-  expired: 'Cache expired or unused',
-  first: 'First call',
-};
 const COLUMNS = [
   ['input_tokens', 'Sent'],
   ['cached_tokens', 'From the cache'],
@@ -79,14 +74,10 @@ function summary({ total, by_cause: { cut, compact, edit } }: Costs): string {
   );
 }
 
-function causeText(cause: Cause | null): string {
-  return cause === null ? 'Only new messages' : CAUSES[cause];
-}
-
 function tables(id: string, costs: Costs): Html {
   if (costs.total.calls === 0) {
-    const request = html`<code>POST /v1/contexts/:id/usage</code>`;
-    return html`<p class="quiet">No model call has been reported. Use ${request}.</p>`;
+    return html`<p class="quiet">No model call has been reported.</p>
+      ${howToReport()}<${Tools} key=${id} id=${id} title="Tools in the window" />`;
   }
   const sums = (Object.keys(CAUSES) as Cause[])
     .filter((cause) => costs.by_cause[cause].calls > 0)
@@ -95,8 +86,29 @@ function tables(id: string, costs: Costs): Html {
   return html`
     <p><strong>${summary(costs)}</strong></p>
     <p class="quiet">Extra tokens are the missed ones beyond those of new messages.</p>
+    <${Money} key=${`money ${id}`} id=${id} total=${costs.total} />
+    <${Tools} key=${id} id=${id} title="Tools in the window of the largest call" />
     ${table('Sums', ['Cause', 'Calls'], [...sums, sumRow('All calls', costs.total)])}
     ${table('Calls', ['Window', 'Reported', 'Cause'], calls)}`;
+}
+
+function Money({ id, total }: { readonly id: string; readonly total: Costs['total'] }): Html {
+  const info = useLoaded((signal) => call<ContextInfo>(contextPath(id), { signal }), []);
+  if (info.data === null) return html`<${Waiting} ...${info} />`;
+  const { model } = info.data;
+  const money = moneyOf(total, priceOf(model));
+  const cost = html`At your prices, the calls cost <strong>${moneyText(money)}</strong>.`;
+  return html`<div class="cost-coverage">
+    <p>${money === null ? 'The cost in money needs your prices.' : cost}</p>
+    <${PricesButton} models=${[model]} />
+  </div>`;
+}
+
+function Tools({ id, title }: { readonly id: string; readonly title: string }): Html | null {
+  const usage = useLoaded((signal) => loadUsage(id, { from: '', to: '' }, signal), []);
+  if (usage.data === null) return html`<${Waiting} ...${usage} />`;
+  const { tools } = usage.data;
+  return tools?.tools.length ? html`<h2>${title}</h2>${toolTable(tools)}` : null;
 }
 
 function table(title: string, names: readonly string[], rows: readonly Html[]): Html {

@@ -91,7 +91,7 @@ describe('the console with rights', { skip }, () => {
         'u-1',
         'chat',
       ]);
-      assert.deepEqual(await linksOf(page), ['Conversations', 'API']);
+      assert.deepEqual(await linksOf(page), ['Conversations', 'Costs', 'API']);
       await page.getByRole('link', { name: 'support acme' }).waitFor();
     };
     await browser.inAllViews('prefixes', '', flow, secretOf('support'));
@@ -157,7 +157,7 @@ describe('the console with rights', { skip }, () => {
       await page.route('**/v1/access', (route) => route.fulfill({ status: 404, json: {} }));
       await page.reload();
       await page.getByRole('link', { name: 'Access', exact: true }).waitFor();
-      assert.deepEqual(await linksOf(page), ['Cluster', 'Conversations', 'API']);
+      assert.deepEqual(await linksOf(page), ['Cluster', 'Conversations', 'Costs', 'API']);
     });
   });
 });

@@ -31,7 +31,8 @@ test('the costs show the sum of cuts and edits, and lead to their windows', { sk
   const sum = `cost ${(cut.extra_tokens + edit.extra_tokens).toLocaleString('en')} extra tokens`;
 
   await browser.inAllViews('costs', '#/conversations/orders', async (page) => {
-    await page.getByRole('link', { name: 'Costs' }).click();
+    await page.getByRole('main').getByRole('link', { name: 'Costs' }).click();
+    await page.getByRole('row', { name: /^track_order/ }).waitFor();
     await page.getByText(sum).waitFor();
     assert.equal(await page.getByRole('link', { name: /^Version/ }).count(), 7);
   });

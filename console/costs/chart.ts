@@ -1,0 +1,160 @@
+/** Bar charts of tokens and money by day. The table "Days" has the same figures as text. */
+import { html } from 'htm/preact';
+import { useEffect, useRef, useState } from 'preact/hooks';
+import Plot from 'uplot';
+import { numberOf, type Html } from '../ui.ts';
+import { moneyText } from './prices.ts';
+import { addDays, NO_CALLS, type Sum } from './sums.ts';
+
+const HEIGHT = 140;
+const DAYS_MIN = 7;
+/** Earlier days are only in the table. */
+const DAYS_MAX = 90;
+const COMPACT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
+const DAY = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short', timeZone: 'UTC' });
+
+interface Bars {
+  readonly label: string;
+  readonly color: string;
+  readonly values: readonly number[];
+}
+
+interface ChartProps {
+  readonly title: string;
+  readonly days: readonly string[];
+  /** Stacked, the first on top. */
+  readonly bars: readonly Bars[];
+  readonly format: (value: number) => string;
+  readonly axisFormat: (value: number) => string;
+}
+
+interface DayChartsProps {
+  readonly sums: ReadonlyMap<string, Sum>;
+  /** First day of the period. Earlier days would look as if they had no calls. */
+  readonly from: string;
+}
+
+export function DayCharts({ sums, from }: DayChartsProps): Html {
+  const known = [...sums.keys()].sort();
+  const [first = '', last = ''] = [known[0], known.at(-1)];
+  const range = Array.from({ length: DAYS_MAX }, (_, i) => addDays(last, i + 1 - DAYS_MAX));
+  const days = range.filter((day, i) => day >= from && (day >= first || i >= DAYS_MAX - DAYS_MIN));
+  const bars = (label: string, color: string, field: keyof Sum): Bars => {
+    return { label, color, values: days.map((day) => (sums.get(day) ?? NO_CALLS)[field] ?? 0) };
+  };
+  const money: ChartProps = {
+    title: 'Cost by day',
+    days,
+    bars: [bars('Cost', 'var(--three)', 'money')],
+    format: moneyText,
+    axisFormat: moneyText,
+  };
+  const tokens: ChartProps = {
+    title: 'Tokens by day',
+    days,
+    bars: [
+      bars('From the cache', 'var(--one)', 'cached_tokens'),
+      bars('Missed', 'var(--two)', 'missed_tokens'),
+    ],
+    format: numberOf,
+    axisFormat: COMPACT.format,
+  };
+  const isPriced = [...sums.values()].some((sum) => sum.money !== null);
+  const charts = isPriced ? [money, tokens] : [tokens];
+  return html`<div class="cost-charts">
+    ${charts.map((chart) => html`<${Chart} key=${chart.title} ...${chart} />`)}
+  </div>`;
+}
+
+function Chart(props: ChartProps): Html {
+  const { title, days, bars, format } = props;
+  const frame = useRef<HTMLDivElement>(null);
+  const [pointed, point] = useState<number | null>(null);
+  useEffect(() => {
+    const element = frame.current;
+    if (element === null) return undefined;
+    const data = [days.map((_, i) => i), ...stacked(bars)] as Plot.AlignedData;
+    const plot = new Plot(optionsOf(element, props, point), data, element);
+    const resize = (): void => plot.setSize({ width: element.clientWidth, height: HEIGHT });
+    const sizes = new ResizeObserver(resize);
+    sizes.observe(element);
+    const scheme = matchMedia('(prefers-color-scheme: dark)');
+    const recolor = (): void => plot.redraw(false);
+    scheme.addEventListener('change', recolor);
+    return () => {
+      sizes.disconnect();
+      scheme.removeEventListener('change', recolor);
+      plot.destroy();
+    };
+  }, [JSON.stringify([days, bars, format(1)])]);
+  const at = Math.min(pointed ?? Infinity, days.length - 1);
+  const legend = bars.map(({ label, color, values }) => {
+    const chip = html`<span class="chip" style=${{ background: color }}></span>`;
+    return html`<span>${chip}${label} ${format(values[at] ?? 0)}</span>`;
+  });
+  return html`<figure>
+    <figcaption><strong>${title}</strong></figcaption>
+    <p class="values"><span class="quiet">${dayText(days[at])}</span>${legend}</p>
+    <div ref=${frame} aria-hidden="true"></div>
+  </figure>`;
+}
+
+/** The top of each bar. uPlot draws all bars from zero, later ones over earlier ones. */
+function stacked(bars: readonly Bars[]): number[][] {
+  return bars.map(({ values }, from) =>
+    values.map((_, day) => bars.slice(from).reduce((sum, bar) => sum + (bar.values[day] ?? 0), 0)),
+  );
+}
+
+function dayText(day: string | undefined): string {
+  return day === undefined ? '' : DAY.format(Date.parse(day));
+}
+
+function optionsOf(
+  element: HTMLElement,
+  { days, bars, axisFormat }: ChartProps,
+  point: (index: number | null) => void,
+): Plot.Options {
+  // A canvas cannot resolve CSS variables, so the element does.
+  const resolved = (color: string) => (): string => {
+    element.style.color = color;
+    return getComputedStyle(element).color;
+  };
+  const axis = {
+    font: '11px system-ui, sans-serif',
+    stroke: resolved('var(--quiet)'),
+    ticks: { show: false },
+  };
+  const paths = Plot.paths.bars?.({ size: [0.7, 48] }) ?? (() => null);
+  const shape = { paths, width: 0, points: { show: false } };
+  return {
+    width: element.clientWidth,
+    height: HEIGHT,
+    padding: [8, 16, 0, 0],
+    legend: { show: false },
+    cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
+    scales: {
+      x: { time: false, range: [-0.5, days.length - 0.5] },
+      y: { range: (_plot, _low, high) => [0, high * 1.1 || 1] },
+    },
+    axes: [
+      {
+        ...axis,
+        size: 24,
+        space: 56,
+        incrs: [1, 2, 7, 14, 28],
+        grid: { show: false },
+        values: (_plot, indexes) => indexes.map((index) => dayText(days[index])),
+      },
+      {
+        ...axis,
+        size: 64,
+        space: 30,
+        grid: { stroke: resolved('var(--line)'), width: 1 },
+        values: (_plot, values) => values.map(axisFormat),
+      },
+    ],
+    series: [{}, ...bars.map(({ color }) => ({ ...shape, fill: resolved(color) }))],
+    hooks: { setCursor: [({ cursor }) => point(cursor.idx ?? null)] },
+  };
+}
