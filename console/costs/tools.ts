@@ -39,10 +39,23 @@ export function toolUseOf(
     ...one,
     token_count: Math.round(one.token_count * calibration),
   }));
+  const tokens = messages.reduce((sum, message) => sum + message.token_count, 0);
+  return { windows: 1, tokens, tools: sumByName(toolsByMessage(context, messages).flat()) };
+}
+
+/** For each message, the tools whose results it has. */
+export function resultNames(messages: readonly WindowMessage[]): string[][] {
+  return toolsByMessage('', messages).map((tools) => [
+    ...new Set(tools.filter(({ results }) => results > 0).map(({ name }) => name)),
+  ]);
+}
+
+/** For each message, one entry for each of its calls and results. */
+function toolsByMessage(context: string, messages: readonly WindowMessage[]): ToolSum[][] {
   // Some providers use an id again in a later turn, so the latest call of an id counts.
   const names = new Map<string, string>();
-  const found: ToolSum[] = [];
-  for (const message of messages) {
+  return messages.map((message) => {
+    const found: ToolSum[] = [];
     for (const { part, block, tokens } of weighedBlocks(message)) {
       const result = { results: 1, tokens, largest: { context, seq: message.seq, tokens } };
       if (block.type === 'result') {
@@ -54,9 +67,8 @@ export function toolUseOf(
         found.push({ ...call, name });
       }
     }
-  }
-  const tokens = messages.reduce((sum, message) => sum + message.token_count, 0);
-  return { windows: 1, tokens, tools: sumByName(found) };
+    return found;
+  });
 }
 
 export function mergeToolUse(uses: readonly ToolUse[]): ToolUse {

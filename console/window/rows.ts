@@ -1,6 +1,7 @@
 /** Lines of the window page: messages that were sent, and runs of messages that were not, in the order of the log. */
 import type { components } from 'client/api.ts';
 import type { Message, ProviderWindow, Window, WindowMessage } from 'client/types.ts';
+import { resultNames } from '../costs/tools.ts';
 
 export type Explanation = components['schemas']['Explanation'];
 export type Explained = Explanation['messages'][number];
@@ -75,13 +76,14 @@ export function rowsOf({ window, explanation, opened, reused }: Log): Row[] {
   const folds = (explanation.left_out ?? []).flatMap((run) => foldsOf(run, opened));
   const unsent = [...folds, ...opened].sort((a, b) => seqOf(a) - seqOf(b));
   const rows: Row[] = [];
+  const tools = resultNames(window.messages);
   for (const [index, row] of sent.entries()) {
     // A replacement leads the window, and stands for messages before the others.
     const next = row.seq ?? sent.find(({ seq }) => seq !== null)?.seq ?? Infinity;
     const first = unsent.findIndex((one) => seqOf(one) > next);
     rows.push(...unsent.splice(0, first === -1 ? unsent.length : first));
     if (index === reused && index > 0) rows.push({ type: 'edge' });
-    rows.push(row);
+    rows.push(tools[index]?.length ? { ...row, text: `${tools[index].join(', ')} → ${row.text}` } : row);
   }
   return [...rows, ...unsent];
 }

@@ -39,6 +39,7 @@ test('the costs show the sum of cuts and edits, and lead to their windows', { sk
   await browser.inAllViews('costs-window', '#/conversations/orders/costs', async (page) => {
     await page.locator('tr', { hasText: 'Cut' }).getByRole('link').first().click();
     await page.getByText(new RegExp(`${sum}. The call at this version .*: cut`)).waitFor();
+    await page.getByText('track_order → Scanned').first().waitFor();
     await page.getByText('shortened: mask').first().waitFor();
     await page.getByText('shortened: max_result_tokens').first().waitFor();
   });
