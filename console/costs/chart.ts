@@ -79,7 +79,7 @@ function Chart(props: ChartProps): Html {
     const sizes = new ResizeObserver(resize);
     sizes.observe(element);
     const scheme = matchMedia('(prefers-color-scheme: dark)');
-    const recolor = (): void => plot.redraw(false);
+    const recolor = (): void => plot.redraw();
     scheme.addEventListener('change', recolor);
     return () => {
       sizes.disconnect();
