@@ -10,6 +10,8 @@ export type StoryEvent = Story['events'][number];
 const EVENTS_SHOWN = 6;
 /** A disk that is full sooner is a warning. */
 const DISK_WARN_DAYS = 30;
+/** An outage that ended this recently is named beside the health. */
+const RECENT_MS = 3_600_000;
 const CLOCK = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 const DAY = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' });
 const LIST = new Intl.ListFormat('en', { type: 'disjunction' });
@@ -42,6 +44,18 @@ export function adviceOf({ nodes }: Story): Finding[] {
       : [{ level: full.days < DISK_WARN_DAYS ? 'warn' : 'quiet', text: full.text }],
   );
   return [...restarts, ...disks];
+}
+
+/** The last outage, if it has ended within the last hour, and the events during it. */
+export function recentOutage({ events }: Story): Finding[] {
+  const { at, until = null } = events.find(({ kind }) => kind === 'outage') ?? {};
+  if (at === undefined || until === null || Date.now() - Date.parse(until) > RECENT_MS) return [];
+  const absences = events.filter(
+    (one) => EVENT_LEVELS[one.kind] === 'warn' && one.at <= until && (one.until ?? until) >= at,
+  );
+  const [from, to] = [at, until].map((time) => CLOCK.format(new Date(time)));
+  const text = `There was an outage from ${from} to ${to}.`;
+  return [{ level: 'quiet', text, remedy: absences.map((one) => one.text).join(' ') }];
 }
 
 function Row({ event: { kind, at, until, text } }: { readonly event: StoryEvent }): Html {

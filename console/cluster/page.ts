@@ -3,7 +3,7 @@ import { html } from 'htm/preact';
 import { useEffect, useState } from 'preact/hooks';
 import { call } from '../api.ts';
 import { Charts, type History } from './charts.ts';
-import { adviceOf, Events, type Story } from './events.ts';
+import { adviceOf, Events, recentOutage, type Story } from './events.ts';
 import { Groups } from './groups.ts';
 import { healthOf, isUp, type Cluster, type ClusterNode, type Finding } from './health.ts';
 import { stuckMessages } from './history.ts';
@@ -27,7 +27,7 @@ export function ClusterPage(): Html {
     story.reload();
   };
   // Advice from an earlier answer may be wrong by now.
-  const advice = story.data === null || story.error !== null ? [] : adviceOf(story.data);
+  const advice = story.data === null || story.error !== null ? [] : [...adviceOf(story.data), ...recentOutage(story.data)];
   const findings = data === null || data.cluster_id === null ? [] : healthOf(data, history.data === null ? 0 : stuckMessages(history.data));
   const isCalm = findings.length === 1 && findings[0]?.level === 'good' && story.data?.events.some(({ until }) => until === null) !== true;
   useEffect(() => setEveryMs(isCalm ? CALM_MS : WATCHED_MS), [isCalm]);

@@ -63,7 +63,11 @@ function totals(sum: Sum): Html {
     ['Cost', ...(sum.money === null ? ['–', 'needs your prices'] : [moneyText(sum.money), calls])],
     ['Sent', numberOf(sum.input_tokens), `tokens in ${calls}`],
     ['From the cache', numberOf(sum.cached_tokens), shareOf(sum.cached_tokens)],
-    ['Missed', numberOf(sum.missed_tokens), `${numberOf(sum.extra_tokens)} of them extra`],
+    [
+      'Missed',
+      numberOf(sum.missed_tokens),
+      `not cached; ${numberOf(sum.extra_tokens)} of them extra`,
+    ],
     ['Output', numberOf(sum.output_tokens), 'tokens'],
   ];
   const tiles = figures.map(([name, value, note]) => {

@@ -30,7 +30,11 @@ function midnight(days: number | undefined): string | undefined {
 }
 
 export function clockTime(at: string): string {
-  return new Date(at).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'short' });
+  return new Date(at).toLocaleString('en', {
+    dateStyle: 'medium',
+    timeStyle: 'short',
+    hourCycle: 'h23',
+  });
 }
 
 export function TimeRange({ filters }: { readonly filters: Filters }): Html {

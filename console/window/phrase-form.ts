@@ -20,7 +20,7 @@ export function PhraseForm({ id, phrase = '' }: PhraseFormProps): Html {
       type="search"
       dir="auto"
       aria-label="Phrase in this conversation"
-      placeholder="Phrase: did the model know it?"
+      placeholder="Words it forgot, such as a number"
       value=${text}
       onInput=${(event: InputEvent) => setText((event.target as HTMLInputElement).value)}
     />

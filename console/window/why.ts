@@ -8,6 +8,8 @@ import { useLoaded, Waiting, type Html } from '../ui.ts';
 import { PhraseForm } from './phrase-form.ts';
 
 const COLOURS = { had: 'good', lost: 'bad', unsaid: 'quiet', unavailable: 'warn' } as const;
+/** Longer runs of answers that had the phrase are folded, so that the first loss is in view. */
+const RUN_MAX = 3;
 const TIME = new Intl.DateTimeFormat('en', {
   dateStyle: 'medium',
   timeStyle: 'short',
@@ -65,13 +67,27 @@ function Result({ id, phrase, toSeq }: ResultProps): Html {
 function lines(id: string, { phrase, mentions, answers }: Trace): Html[] {
   const said = mentions
     .filter((one) => historyOf(one) !== '' || !answers.some(({ seq }) => seq === one.seq))
-    .map((one) => ({ seq: one.seq, line: mentionLine(id, one, phrase) }));
+    .map((one) => ({ seq: one.seq, isPlain: false, line: mentionLine(id, one, phrase) }));
   const answered = answers.map((one, index) => {
     const before = answers[index - 1];
     const isChange = before === undefined || reasonOf(before.verdict) !== reasonOf(one.verdict);
-    return { seq: one.seq, line: answerLine(id, one, { phrase, isChange }) };
+    const isPlain = one.verdict.state === 'had' && !isChange;
+    return { seq: one.seq, isPlain, line: answerLine(id, one, { phrase, isChange }) };
   });
-  return [...answered, ...said].sort((a, b) => a.seq - b.seq).map(({ line }) => line);
+  const runs: (typeof said)[] = [];
+  for (const row of [...answered, ...said].sort((a, b) => a.seq - b.seq)) {
+    const run = runs.at(-1);
+    if (row.isPlain && run?.[0]?.isPlain === true) run.push(row);
+    else runs.push([row]);
+  }
+  return runs.flatMap((run) => {
+    const shown = run.map(({ line }) => line);
+    if (run.length <= RUN_MAX) return shown;
+    return html`<li class="had"><details>
+      <summary>Had it for ${run.length} more answers, #${run[0]?.seq} to #${run.at(-1)?.seq}</summary>
+      <ol class="trace">${shown}</ol>
+    </details></li>`;
+  });
 }
 
 function mentionLine(id: string, mention: Mention, phrase: string): Html {

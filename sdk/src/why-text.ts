@@ -65,7 +65,12 @@ export function summaryOf(trace: Trace): string[] {
   const cause = last?.verdict ?? (now?.state === 'lost' ? now : null);
   if (now?.state === 'lost' && last === undefined) sentences.push('It has left the window since.');
   if (cause !== null) sentences.push(reasonOf(cause));
-  if (now?.state === 'had') sentences.push(`The window has it now, in ${placeOf(now.seq)}.`);
+  if (now?.state === 'had') {
+    sentences.push(`The window has it now, in ${placeOf(now.seq)}.`);
+    // The model may only be asking for it.
+    const again = last && mentions.findLast(({ seq }) => seq === now.seq);
+    if (again) sentences.push(`There the ${again.role} says: “${again.text}”`);
+  }
   if (now?.state === 'lost' && last !== undefined) sentences.push('It is not in the window now.');
   return [...sentences, ...limit];
 }

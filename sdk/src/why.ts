@@ -120,7 +120,9 @@ async function scan(messages: AsyncIterable<Message> | readonly Message[], phras
     previous = message;
     const line = { seq, role, inserted_at };
     if (!isEdit && MODEL_ROLE.test(role)) {
-      const text = excerpt(textsOf(parts).join(' '), phrase);
+      // Arguments of calls would read as the model's words.
+      const words = textsOf(parts.filter(({ type }) => type === 'text')).join(' ');
+      const text = excerpt(textWith(parts, phrase) ?? (words || textsOf(parts).join(' ')), phrase);
       answers.push({ ...line, text, version: version - 1 });
     }
     const last = changed.at(-1);

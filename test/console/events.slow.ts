@@ -68,6 +68,7 @@ describe('the events of a cluster', { skip }, () => {
         .getByText(/Outage: 257 groups had no leader for \d+/)
         .first()
         .waitFor();
+      await page.getByText(/^There was an outage from \d\d:/).waitFor();
       await page.getByText(/node-1 restarted and was away/).waitFor();
       await page.getByText('Bands mark events').waitFor();
       await page.getByRole('figure', { name: 'Messages' }).scrollIntoViewIfNeeded();

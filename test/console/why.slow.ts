@@ -39,6 +39,20 @@ describe('why the model did not know a phrase', { skip }, () => {
     });
   });
 
+  test('answers that had the phrase are folded, and a later mention is quoted', async () => {
+    const policy = { strategy: 'last_n', config: { limit: 12 } } as const;
+    const chat = browser.client.context('long', { policy });
+    for (let turn = 0; turn < 8; turn++) {
+      await chat.append({ role: 'user', content: turn === 0 ? 'My number is 7.' : 'And?' });
+      await chat.append({ role: 'assistant', content: turn === 7 ? 'Your number?' : 'Yes.' });
+    }
+    await browser.inAllViews('why-folded', '#/conversations/long/why?q=number', async (page) => {
+      await page.getByText('There the assistant says: “Your number?”').waitFor();
+      await page.getByText('Had it for 5 more answers, #4 to #12').click();
+      await page.getByRole('link', { name: 'assistant #12' }).waitFor();
+    });
+  });
+
   test('a conversation has tables, Arabic, folded results and a link on each answer', async () => {
     const call = { toolCallId: 'call_1', name: 'track' };
     const output = 'Scanned at the depot. '.repeat(100);
