@@ -1,6 +1,7 @@
 /**
  * Latency of one tenant's appends and window reads, alone and beside a tenant at full throttle.
- * `npm run bench:tenants -- [--loads appends,bodies] [--seconds 10] [--rounds 3] [--nodes 1]`
+ * `npm run bench:tenants -- [--loads appends,bodies] [--seconds 10] [--rounds 3] [--nodes 1]
+ * [--share 10]`
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -27,6 +28,7 @@ const { values } = parseArgs({
     seconds: { type: 'string', default: '10' },
     rounds: { type: 'string', default: '3' },
     nodes: { type: 'string', default: '1' },
+    share: { type: 'string' },
   },
 });
 const loads = values.loads.split(',');
@@ -36,7 +38,8 @@ const ms = Number(values.seconds) * 1000;
 
 const rights = ['read', 'write'];
 const keys = { quiet: { tenant: 'quiet', rights }, busy: { tenant: 'busy', rights } };
-const cluster = await GuardedCluster.start(Number(values.nodes), keys);
+const env = { FASTPACA_TENANT_LIMITS: values.share ? `busy.share=${values.share}` : '' };
+const cluster = await GuardedCluster.start(Number(values.nodes), keys, { env });
 const pool = new Pool(cluster.url(), { connections: 32 });
 const headers = { ...bearer(keyOf('quiet')), 'content-type': 'application/json' };
 
