@@ -1,6 +1,7 @@
 /** The rights of this tab's key, from GET /v1/access, and what they allow. The node enforces them. */
 import { effect, signal } from '@preact/signals';
 import { FastpacaError } from 'client/errors.ts';
+import type { Access as NodeAccess } from 'client/types.ts';
 import { call, explain, isKeyWanted, refusals } from './api.ts';
 import { apiKey } from './key.ts';
 
@@ -9,18 +10,11 @@ const CHECK_MS = 15_000;
 /** The clocks of browser and node may disagree about an expiry. */
 const CHECK_MS_MIN = 1000;
 
-type Right = 'read' | 'write' | 'admin';
+type Right = NodeAccess['rights'][number];
 
-export interface Access {
+export interface Access extends Omit<NodeAccess, 'via' | 'limits'> {
   /** `unknown`: the node has neither rights nor tenants. */
-  readonly via: 'key' | 'jwt' | 'token' | 'open' | 'unknown';
-  readonly name: string | null;
-  readonly tenant: string | null;
-  /** Ids, and prefixes that end in `*`. */
-  readonly contexts: readonly string[];
-  readonly rights: readonly Right[];
-  readonly operator: boolean;
-  readonly expires_at: string | null;
+  readonly via: NodeAccess['via'] | 'unknown';
 }
 
 const OLDER_NODE: Access = {

@@ -1,22 +1,18 @@
 /** The rights of the key, and checks that refuse a command before it has done half of its work. */
-import { FastpacaError, type Call, type Client } from '../../sdk/src/index.ts';
+import {
+  FastpacaError,
+  type Access as NodeAccess,
+  type Call,
+  type Client,
+} from '../../sdk/src/index.ts';
 import { CliError, ExitCode, FORBIDDEN_REMEDY } from './errors.ts';
 
 export const RIGHTS = ['read', 'write', 'admin'] as const;
 export type Right = (typeof RIGHTS)[number];
 
-/** Answer of GET /v1/access. */
-export interface Access {
+export interface Access extends Omit<NodeAccess, 'via'> {
   /** `unknown`: the node has no such call. */
-  readonly via: 'key' | 'jwt' | 'token' | 'open' | 'unknown';
-  readonly name: string | null;
-  readonly tenant: string | null;
-  /** Ids, and prefixes that end in `*`. */
-  readonly contexts: readonly string[];
-  readonly rights: readonly Right[];
-  readonly operator: boolean;
-  readonly expires_at: string | null;
-  readonly limits: Readonly<Record<string, number>>;
+  readonly via: NodeAccess['via'] | 'unknown';
 }
 
 const OLDER_NODE: Access = {
@@ -24,7 +20,7 @@ const OLDER_NODE: Access = {
   name: null,
   tenant: null,
   contexts: ['*'],
-  rights: RIGHTS,
+  rights: [...RIGHTS],
   operator: true,
   expires_at: null,
   limits: {},

@@ -1,7 +1,7 @@
 /** Keys: those of FASTPACA_API_KEY, and the format of FASTPACA_KEYS_FILE. */
 import { hash } from 'node:crypto';
 import { isTenantName, TENANT_NAMES } from '../contexts/index.ts';
-import { closed, parseFields, type JsonObject } from '../ingest/index.ts';
+import { closed, isObject, parseFields } from '../ingest/index.ts';
 import { messageOf } from '../errors.ts';
 import { ALL_CONTEXTS, ALL_RIGHTS, asList, CONTEXTS, RIGHTS, type Key } from './grant.ts';
 
@@ -51,10 +51,10 @@ export function parseKeys(json: unknown): Key[] {
 }
 
 function parseKey(entry: unknown): Key {
-  if (typeof entry !== 'object' || entry === null || Array.isArray(entry)) {
+  if (!isObject(entry)) {
     throw new Error('it must be an object with name, key_sha256 and rights');
   }
-  const { contexts, rights } = entry as JsonObject;
+  const { contexts, rights } = entry;
   const listed = { ...entry, contexts: asList(contexts), rights: asList(rights) };
   const { fields } = parseFields(Buffer.from(JSON.stringify(listed)), ENTRY, 8);
   // sha256sum prints the name of the file behind the digest.

@@ -35,7 +35,7 @@ interface Waiter extends Work {
 }
 
 class Account {
-  /** Milliseconds earned in one. */
+  /** Milliseconds of credit earned per millisecond. */
   readonly #rate: number;
   readonly #waiters: Waiter[] = [];
   #creditMs = CREDIT_MS_MAX;

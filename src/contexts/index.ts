@@ -47,7 +47,7 @@ export { NOTE_TOKENS, shrunkResults, tokensShownOf } from './shrink-results.ts';
 export type { ShrunkResult } from './window-items.ts';
 export { ERASED_TABLES } from './tables.ts';
 export type { RowKey, Rows, Table, Write } from './tables.ts';
-export { hasPrefix, isTenantName, plainId, quotedId, storedId, TENANT_FORMAT, TENANT_NAMES, tenantOf, tenantTerm } from './tenants.ts';
+export { isTenantName, plainId, quotedId, storedId, TENANT_FORMAT, TENANT_NAMES, tenantOf, tenantTerm } from './tenants.ts';
 export { buildRankTable, RankTable } from './tokens-table.ts';
 export { Encoding } from './tokens.ts';
 export { isPydanticFile, isPydanticPart, NAME_FIELDS, NESTING, partType, pydanticText, TOOL_MEMBERS } from './part-types.ts';

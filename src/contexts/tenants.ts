@@ -8,7 +8,7 @@ const MARK = '\x1f';
 
 /** The command format that contexts of tenants need. */
 export const TENANT_FORMAT = 4;
-export const TENANT_LENGTH_MAX = 64;
+const TENANT_LENGTH_MAX = 64;
 const TENANT_NAME = new RegExp(`^[A-Za-z0-9][\\w.:@-]{0,${TENANT_LENGTH_MAX - 1}}$`);
 /** The names that `isTenantName` accepts, to follow "must be" in a message. */
 export const TENANT_NAMES = `1 to ${TENANT_LENGTH_MAX} letters, digits or "._:@-", starting with a letter or digit`;
@@ -35,11 +35,6 @@ export function plainId(stored: string): string {
 /** The id as JSON text, for answers and their error messages. */
 export function quotedId(stored: string): string {
   return JSON.stringify(plainId(stored));
-}
-
-/** As `startsWith`, but the empty prefix covers only the contexts without a tenant. */
-export function hasPrefix(stored: string, prefix: string): boolean {
-  return prefix === '' ? !stored.startsWith(MARK) : stored.startsWith(prefix);
 }
 
 /** The metadata term that all contexts of a tenant have. */

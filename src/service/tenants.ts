@@ -1,5 +1,5 @@
 /** Operations on all contexts of a tenant: counting and erasing. They read the metadata index. */
-import { hasPrefix, storedId, TENANT_FORMAT, tenantTerm } from '../contexts/index.ts';
+import { storedId, TENANT_FORMAT, tenantTerm } from '../contexts/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { ApiError } from '../errors.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
@@ -106,7 +106,7 @@ export class Tenants {
         const ids = await own?.contexts({ prefix, descending: false, limit: IDS_PER_GROUP });
         census.ids.push(...(ids ?? []));
         const [purging] = await rows.listed(group, 'purging', { after: prefix, limit: 1 });
-        if (purging !== undefined && hasPrefix(purging, prefix)) census.isPurging = true;
+        if (purging?.startsWith(prefix) === true) census.isPurging = true;
       });
       return census;
     });

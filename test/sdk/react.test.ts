@@ -166,7 +166,7 @@ describe('useConversation', { concurrency: true }, () => {
     await kept.delete();
   });
 
-  test('reports a refusal, and tries again when it is told to', async (t) => {
+  test('reports a refusal, and reconnects on retry()', async (t) => {
     await client.context('guarded').append(said('a'));
     let opens = 'another';
     const store = createLiveStore({ baseUrl: url, token: () => token(opens) });
