@@ -7,24 +7,20 @@ import { limitsOf, type TenantLimits } from '../access-settings.ts';
 import { ApiError } from '../errors.ts';
 
 const SHARE_PERCENT_DEFAULT = 10;
-/** Parts of a share, each with a queue of its own: an upload or export holds up no conversation. */
-const LANES = { calls: 0.5, bodies: 0.25, scans: 0.25 } as const;
+/** Parts of a share, each with a queue of its own: long reads or uploads delay no append. */
+const LANES = { reads: 1 / 3, writes: 1 / 3, bodies: 1 / 6, scans: 1 / 6 } as const;
 export type Lane = keyof typeof LANES;
 /** A tenant counts as active for this long after a request. */
 const ACTIVE_MS = 10_000;
-/** Credit that an idle tenant saves up, in milliseconds of the node. */
-const CREDIT_MS_MAX = 250;
+/** An idle tenant saves up what it earns in this time. Others wait while it spends that at once. */
+const SAVING_MS = 600;
 /** Longest wait that one measured duration causes. It may include a stall of the node. */
 const METERED_WAIT_MS_MAX = 4000;
-/** Work of unknown cost holds up its tenant's queue for at most this long. */
-const HOLD_MS_MAX = 250;
 const WAITING_MAX = 1024;
 
 interface Work {
   /** Paid at the start. */
   readonly costMs: number;
-  /** More is paid at its end, so the tenant's next work waits for that. */
-  readonly isMetered: boolean;
   /** Refused if it has not started by then, in performance.now(). */
   readonly deadline: number;
 }
@@ -37,18 +33,19 @@ interface Waiter extends Work {
 class Account {
   /** Milliseconds of credit earned per millisecond. */
   readonly #rate: number;
+  readonly #creditMsMax: number;
   readonly #waiters: Waiter[] = [];
-  #creditMs = CREDIT_MS_MAX;
+  #creditMs: number;
   #earnedAt = performance.now();
-  #heldUntil = 0;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(percent: number) {
     this.#rate = percent / 100;
+    this.#creditMsMax = this.#creditMs = SAVING_MS * this.#rate;
   }
 
   get isIdle(): boolean {
-    return this.#waiters.length === 0 && this.#credit() === CREDIT_MS_MAX;
+    return this.#waiters.length === 0 && this.#credit() === this.#creditMsMax;
   }
 
   enter(work: Work): Promise<void> | null {
@@ -63,9 +60,8 @@ class Account {
     });
   }
 
-  leave(costMs: number): void {
+  settle(costMs: number): void {
     this.#pay(Math.min(costMs, METERED_WAIT_MS_MAX * this.#rate));
-    this.#heldUntil = 0;
     if (this.#waiters.length > 0) this.#next();
   }
 
@@ -75,7 +71,8 @@ class Account {
 
   #credit(): number {
     const now = performance.now();
-    this.#creditMs = Math.min(CREDIT_MS_MAX, this.#creditMs + (now - this.#earnedAt) * this.#rate);
+    const earnedMs = (now - this.#earnedAt) * this.#rate;
+    this.#creditMs = Math.min(this.#creditMsMax, this.#creditMs + earnedMs);
     this.#earnedAt = now;
     return this.#creditMs;
   }
@@ -84,14 +81,13 @@ class Account {
     clearTimeout(this.#timer);
     for (let [first] = this.#waiters; first !== undefined; [first] = this.#waiters) {
       const now = performance.now();
-      const waitMs = Math.max(-this.#credit() / this.#rate, this.#heldUntil - now);
+      const waitMs = -this.#credit() / this.#rate;
       if (waitMs > 0 && now < first.deadline) {
         this.#timer = setTimeout(() => this.#next(), Math.min(waitMs, first.deadline - now));
         return;
       }
       this.#waiters.shift();
       if (waitMs <= 0) this.#pay(first.costMs);
-      if (waitMs <= 0 && first.isMetered) this.#heldUntil = now + HOLD_MS_MAX;
       first.start(waitMs > 0 ? this.#refusal() : null);
     }
   }
@@ -130,14 +126,14 @@ export class Shares {
     return this.#accountOf(tenant, lane)?.enter(work) ?? null;
   }
 
-  /** Ends metered work, and pays the rest of its cost. */
-  leave(tenant: string, lane: Lane, costMs: number): void {
-    this.#accountOf(tenant, lane)?.leave(costMs);
+  /** Pays for work that has run. A negative cost returns what `enter` took too much. */
+  settle(tenant: string, lane: Lane, costMs: number): void {
+    this.#accountOf(tenant, lane)?.settle(costMs);
   }
 
-  /** As `enter`, for the next step of a scan, which is never refused. */
-  nextStep(tenant: string): Promise<void> | null {
-    return this.enter(tenant, 'scans', { costMs: 0, isMetered: true, deadline: Infinity });
+  /** As `enter`, for a step of work that has begun, which is never refused. */
+  nextStep(tenant: string, lane: Lane, costMs: number): Promise<void> | null {
+    return this.enter(tenant, lane, { costMs, deadline: Infinity });
   }
 
   /** null: the tenant has the node to itself, or no limit. */

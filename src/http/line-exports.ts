@@ -8,7 +8,6 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { FairQueue } from '../ingest/index.ts';
 import type { Consistency, ExportQuery, MessageExport } from '../service/index.ts';
 import type { ApiRouteDeps } from './operation.ts';
-import { inTurn } from './tenant-shares.ts';
 
 const LINES_TYPE = 'application/x-ndjson';
 /** Running exports. Each holds a slice of some 256 KiB. None waits, because their duration depends on clients. */
@@ -56,7 +55,7 @@ export class LineExports {
       leave();
       return reply.send(Buffer.alloc(0));
     }
-    const body = Readable.from(inTurn(slices, this.deps.shares, request.grant.tenant), { objectMode: false });
+    const body = Readable.from(slices, { objectMode: false });
     this.open.add(body);
     body.once('close', () => {
       this.open.delete(body);

@@ -2,7 +2,6 @@
  * Bounds the memory of large request bodies and large answers, in total and per client. Bodies and answers up to
  * SMALL_BYTES are not counted: the number of connections bounds them.
  */
-import type { IncomingMessage } from 'node:http';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { FairQueue, type ClientName } from '../ingest/index.ts';
 import { ApiError } from '../errors.ts';
@@ -54,8 +53,7 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
       reply.raw.once('close', leave);
       done();
     }, (error: Error) => {
-      leaveUnread(request.raw);
-      reply.header('connection', 'close');
+      leaveUnread(request, reply);
       done(error);
     });
   });
@@ -65,7 +63,8 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
  * Closes the connection after its answer without reading the rest of the body. Closing a socket with unread data resets the
  * connection, so the client first gets time to read the answer.
  */
-function leaveUnread(request: IncomingMessage): void {
+export function leaveUnread({ raw: request }: FastifyRequest, reply: FastifyReply): void {
+  reply.header('connection', 'close');
   const { socket } = request;
   socket.destroySoon = () => {
     socket.end();

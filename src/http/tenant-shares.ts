@@ -1,13 +1,18 @@
 /** Prices requests in a node's time, and makes them wait for their tenant's share of it. */
+import { pipeline, Readable, Transform } from 'node:stream';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { Lane, Shares } from '../access/index.ts';
 import { isReading, lastingOf } from './calls.ts';
+import { leaveUnread } from './memory-limits.ts';
 
-/** About the CPU time of a small call, and of counting and storing a byte. */
+/** About the CPU time of a small call, of counting and storing a byte, and of sending one. */
 const REQUEST_MS = 0.2;
 const BODY_BYTE_MS = 0.0001;
-/** Bodies up to this size are calls. Reads up to it cost REQUEST_MS: they only wait for the leader. */
+const SENT_BYTE_MS = 0.00002;
+/** Bodies and answers up to this size cost no measured time: such calls only wait for the leader. */
 const SMALL_BYTES = 64 * 1024;
+/** Deposits for calls whose cost is known only at their end, so that few of them run at once. */
+const DEPOSIT_MS: Readonly<Record<Lane, number>> = { reads: 8, writes: 0, bodies: 0, scans: 20 };
 /** Calls that work long for a short answer. */
 const SCANS = new Set([
   'listContexts',
@@ -20,10 +25,11 @@ const SCANS = new Set([
 /** Covers every route registered on `api` afterwards. `waitMs`: longest wait for a share. */
 export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number): void {
   const starts = new WeakMap<FastifyRequest, number>();
-  api.addHook('onRequest', (request, _reply, done) => {
+  api.addHook('onRequest', (request, reply, done) => {
     const { grant, call, method, headers } = request;
     if (call.on === 'context') shares.touch(grant.tenant);
     if (grant.tenant === '') return done();
+    const lane = laneOf(request);
     const costMs = REQUEST_MS + Number(headers['content-length'] ?? 0) * BODY_BYTE_MS;
     // Streams pay for each step of their replay.
     const isMetered = (isReading(method) && call.lasting !== 'stream') || SCANS.has(call.name);
@@ -31,13 +37,15 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
       if (isMetered) starts.set(request, performance.now());
       done();
     };
-    const turn = shares.enter(grant.tenant, laneOf(request), {
-      costMs,
-      isMetered,
+    const turn = shares.enter(grant.tenant, lane, {
+      costMs: costMs + (isMetered ? DEPOSIT_MS[lane] : 0),
       deadline: performance.now() + waitMs,
     });
-    if (turn === null) start();
-    else turn.then(start, done);
+    if (turn === null) return start();
+    turn.then(start, (refusal: Error) => {
+      if (lane === 'bodies') leaveUnread(request, reply);
+      done(refusal);
+    });
   });
   api.addHook('onSend', (request, _reply, payload, done) => {
     const { grant, call, headers, body } = request;
@@ -46,31 +54,31 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
     if (start !== undefined) {
       const isSmall = Buffer.isBuffer(payload) && payload.length <= SMALL_BYTES;
       const isCheap = (isSmall || payload === undefined) && !SCANS.has(call.name);
-      shares.leave(grant.tenant, laneOf(request), isCheap ? 0 : performance.now() - start);
+      const lane = laneOf(request);
+      const costMs = isCheap ? 0 : performance.now() - start;
+      shares.settle(grant.tenant, lane, costMs - DEPOSIT_MS[lane]);
     } else if (Buffer.isBuffer(body) && headers['content-length'] === undefined) {
-      shares.leave(grant.tenant, laneOf(request), body.length * BODY_BYTE_MS);
+      shares.settle(grant.tenant, laneOf(request), body.length * BODY_BYTE_MS);
     }
-    done(null, payload);
+    done(null, payload instanceof Readable ? paced(payload, request, shares) : payload);
   });
 }
 
 function laneOf(request: FastifyRequest): Lane {
   if (SCANS.has(request.call.name) || lastingOf(request) === 'export') return 'scans';
-  return Number(request.headers['content-length']) > SMALL_BYTES ? 'bodies' : 'calls';
+  if (isReading(request.method)) return 'reads';
+  return Number(request.headers['content-length']) > SMALL_BYTES ? 'bodies' : 'writes';
 }
 
-/** The slices of an export, each in its tenant's turn. */
-export async function* inTurn<T>(
-  slices: AsyncIterable<T>,
-  shares: Shares,
-  tenant: string,
-): AsyncGenerator<T> {
-  let start = performance.now();
-  for await (const slice of slices) {
-    shares.leave(tenant, 'scans', performance.now() - start);
-    yield slice;
-    await shares.nextStep(tenant);
-    start = performance.now();
-  }
-  shares.leave(tenant, 'scans', 0);
+/** An answer that is read from disk as it goes, such as an export or a file: each chunk in turn. */
+function paced(answer: Readable, request: FastifyRequest, shares: Shares): Readable {
+  const lane = laneOf(request) === 'scans' ? 'scans' : 'reads';
+  const inTurn = new Transform({
+    transform(chunk: Buffer, _encoding, next) {
+      const turn = shares.nextStep(request.grant.tenant, lane, chunk.length * SENT_BYTE_MS);
+      void Promise.resolve(turn).then(() => next(null, chunk));
+    },
+  });
+  // An error destroys both streams, and fastify handles that of the second.
+  return pipeline(answer, inTurn, () => {});
 }

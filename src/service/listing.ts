@@ -23,7 +23,7 @@ export const PAGES_PER_CLIENT_MAX = 1;
 const PAGES_WAITING_MAX = 128;
 export const PAGES_WAITING_PER_CLIENT_MAX = 64;
 /** Contexts rendered in one turn of the event loop. */
-const RENDER_ROWS = 64;
+const RENDER_ROWS = 16;
 
 export interface ListingOptions {
   readonly rows: ListedRows;

@@ -40,7 +40,7 @@ export interface HubSource {
   readonly takeAccepted: () => boolean;
   readonly archive: ColdReads;
   /** Paces the replays of tenants. */
-  readonly shares?: Pick<Shares, 'leave' | 'nextStep'>;
+  readonly shares?: Pick<Shares, 'settle' | 'nextStep'>;
   /** Called if a context cannot be read; its streams are closed. */
   readonly readFailed: (context: string, error: unknown) => void;
 }
@@ -227,9 +227,10 @@ export class StreamHub {
     const start = performance.now();
     this.readChunk(stream);
     const tenant = tenantOf(stream.topic.context);
-    this.source.shares?.leave(tenant, 'scans', performance.now() - start);
+    const stepMs = performance.now() - start;
     // A stream that was current is closed if it stays behind.
-    const turn = stream.state === 'filling' && !stream.wasCurrent ? this.source.shares?.nextStep(tenant) : null;
+    if (stream.state !== 'filling' || stream.wasCurrent) return this.source.shares?.settle(tenant, 'reads', stepMs);
+    const turn = this.source.shares?.nextStep(tenant, 'scans', stepMs);
     if (turn == null) return;
     this.fills.delete(stream);
     stream.isPaused = true;
