@@ -9,6 +9,8 @@ setFlagsFromString('--invocation-count-for-maglev=100');
 setFlagsFromString('--invocation-count-for-turbofan=200');
 // V8's collections of an idle heap discard the optimised code: the node would be cold after every quiet minute.
 setFlagsFromString('--memory-reducer-gc-count=0');
+// V8 may leave a small heap less room than the young generation takes, and then pauses for a full collection every second.
+setFlagsFromString('--heap-growing-percent=200');
 // Saves a third of the start time. A directory that is not writable is no error.
 enableCompileCache(fileURLToPath(new URL('../node_modules/.cache/compile', import.meta.url)));
 
