@@ -1,11 +1,10 @@
 /**
  * Latency of one tenant's appends and window reads, alone and beside a tenant at full throttle.
- * `npm run bench:tenants -- [--loads appends,bodies] [--seconds 10] [--rounds 3] [--nodes 1]
- * [--share 10]`
+ * `npm run bench:tenants -- [--loads appends,bodies] [--seconds 20] [--rounds 3] [--nodes 1]
+ * [--share 10]`. Linux only.
  */
-import { fork } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { setPriority } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
@@ -13,19 +12,23 @@ import { Pool } from 'undici';
 import { bearer, GuardedCluster, keyOf, said } from '../test/access/setup.ts';
 import { Latencies } from './load/latencies.ts';
 import { textOf } from './load/text.ts';
-import { LOADS, LONG, type Job, type Served } from './tenants/loads.ts';
+import { LOADS, LONG, WITH_FILE, withFile, type Job, type Served } from './tenants/loads.ts';
 
 const CONTEXTS = 20;
 const CALLS_A_SECOND = 200;
+const WARM_UP_MS = 10_000;
 const LISTED = 2000;
 /** The busy tenant stands for another machine, and must not take this one's cores. */
-const NICENESS = 19;
-const START_MS = 1500;
+const IDLE_PRIORITY = ['--idle', '0'];
+/** The node answers what the busy tenant left in its queues, and forgets its debts. */
+const REST_MS = 5000;
+/** All its clients connect at once, and it spends what it has saved up. */
+const ONSET_MS = 2000;
 
 const { values } = parseArgs({
   options: {
     loads: { type: 'string', default: Object.keys(LOADS).join() },
-    seconds: { type: 'string', default: '10' },
+    seconds: { type: 'string', default: '20' },
     rounds: { type: 'string', default: '3' },
     nodes: { type: 'string', default: '1' },
     share: { type: 'string' },
@@ -50,6 +53,7 @@ async function fill(): Promise<void> {
   const messages = Array.from({ length: 1000 }, (_, i) => turn(i));
   for (let i = 0; i < 4; i++)
     await busy('POST', `/contexts/${LONG}/messages`, { messages, create });
+  await busy('POST', `/contexts/${WITH_FILE}/messages`, JSON.parse(String(withFile(0))));
   for (let from = 0; from < LISTED; from += 50) {
     await Promise.all(
       Array.from({ length: 50 }, (_, i) => busy('PUT', `/contexts/l${from + i}`, {})),
@@ -85,13 +89,17 @@ async function beQuiet(forMs: number, timings = newTimings()): Promise<void> {
   await Promise.all(calls);
 }
 
-/** Adds the answers of the busy tenant to `served`. */
+/** Runs `work` from the first request of the busy tenant on, whose answers it adds to `served`. */
 async function beside(served: Served, work: () => Promise<void>): Promise<void> {
   const job: Job = { url: cluster.url(), key: keyOf('busy'), loads };
-  const child = fork(join(import.meta.dirname, 'tenants/loads.ts'), [JSON.stringify(job)]);
+  const command = [
+    process.execPath,
+    join(import.meta.dirname, 'tenants/loads.ts'),
+    JSON.stringify(job),
+  ];
+  const child = spawn('chrt', [...IDLE_PRIORITY, ...command], { stdio: [0, 1, 2, 'ipc'] });
   try {
-    setPriority(child.pid ?? 0, NICENESS);
-    await beQuiet(START_MS);
+    await once(child, 'message');
     await work();
     child.send('report');
     for (const [name, [ok, refused]] of Object.entries(
@@ -104,33 +112,34 @@ async function beside(served: Served, work: () => Promise<void>): Promise<void> 
   }
 }
 
-const [alone, disturbed] = [newTimings(), newTimings()];
+const [alone, onset, disturbed] = [newTimings(), newTimings(), newTimings()];
 const served: Served = {};
 try {
   await fill();
-  await beQuiet(ms);
+  // Warms up: the node compiles the code of each kind of call when it first runs it.
+  await beside({}, () => beQuiet(WARM_UP_MS));
   for (let round = 0; round < Number(values.rounds); round++) {
+    await beQuiet(REST_MS);
     await beQuiet(ms, alone);
-    await beside(served, () => beQuiet(ms, disturbed));
-    await beQuiet(2 * START_MS);
+    await beside(served, () => beQuiet(ONSET_MS, onset).then(() => beQuiet(ms, disturbed)));
   }
 } finally {
   await pool.destroy();
   await cluster.stop();
 }
 
-console.log(
-  '| Quiet tenant | Alone, p50 / p99 ms | Beside the busy one | p99, times |\n|---|--:|--:|--:|',
-);
+console.log('| p50 / p99 ms | Alone | Beside the busy one | p99, times | In its first 2 s |');
+console.log('|---|--:|--:|--:|--:|');
 for (const kind of ['appends', 'windows'] as const) {
-  const [a, b] = [alone, disturbed].map((timings) => timings[kind].percentiles());
-  const cells = [a, b].map((one) => `${one?.p50.toFixed(1)} / ${one?.p99.toFixed(1)}`);
-  console.log(`| ${kind} | ${cells.join(' | ')} | ${((b?.p99 ?? 0) / (a?.p99 ?? 1)).toFixed(1)} |`);
+  const all = [alone, disturbed, onset].map((timings) => timings[kind].percentiles());
+  const [a, b, first] = all.map((one) => `${one?.p50.toFixed(1)} / ${one?.p99.toFixed(1)}`);
+  const times = (all[1]?.p99 ?? 0) / (all[0]?.p99 ?? 1);
+  console.log(`| ${kind} | ${a} | ${b} | ${times.toFixed(1)} | ${first} |`);
 }
-const seconds = (Number(values.rounds) * (ms + START_MS)) / 1000;
+const seconds = (Number(values.rounds) * (ONSET_MS + ms)) / 1000;
 const rates = Object.entries(served).map(
   ([name, [ok, refused]]) =>
     `${name} ${(ok / seconds).toFixed(1)} (${(refused / seconds).toFixed(0)})`,
 );
-console.log(`\nErrors of the quiet tenant: ${alone.errors + disturbed.errors}`);
+console.log(`\nErrors of the quiet tenant: ${alone.errors + onset.errors + disturbed.errors}`);
 console.log(`Answers a second to the busy one (and refusals): ${rates.join(', ')}`);

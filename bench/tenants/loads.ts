@@ -20,6 +20,8 @@ interface Load {
 
 /** 4,000 messages, about 400,000 tokens. */
 export const LONG = 'long';
+/** One message with a file of 4 MB. */
+export const WITH_FILE = 'with-file';
 const LONG_PATH = `/contexts/${LONG}`;
 const MEGABYTE = 1_000_000;
 
@@ -28,7 +30,7 @@ const SMALL = appendOf(messageJson(textOf(1, 400)));
 const RARE_WORDS = appendOf(messageJson(randomBytes(0.75 * 200_000).toString('base64')));
 const FILE = randomBytes(3 * MEGABYTE).toString('base64');
 /** Each with another file of 4 MB. */
-const withFile = (turn: number): Buffer => {
+export const withFile = (turn: number): Buffer => {
   const data = `iVBORw0KGgoA${String(turn).padStart(12, '0')}${FILE}`;
   return appendOf(`{"role":"user","parts":[{"type":"image","data":"${data}"}]}`);
 };
@@ -42,6 +44,7 @@ export const LOADS: Readonly<Record<string, Load>> = {
     clients: 4,
     request: (i) => ({ path: `/contexts/b${i % 4}/messages`, body: withFile(i) }),
   },
+  downloads: { clients: 4, request: () => ({ path: `/contexts/${WITH_FILE}/messages` }) },
   tokens: {
     clients: 4,
     request: (i) => ({ path: `/contexts/t${i % 4}/messages`, body: RARE_WORDS }),
@@ -92,6 +95,7 @@ function run(job: Job): void {
   for (const [name, load] of Object.entries(LOADS).filter(([one]) => job.loads.includes(one))) {
     for (let i = 0; i < load.clients; i++) void client(name, load);
   }
+  process.send?.('started');
   process.on('message', () => process.send?.(served));
 }
 
