@@ -84,7 +84,10 @@ function search(pick: Pick): string {
     { prefix: guess(pick) },
     { 'metadata.user': 'u-1' },
   ]);
-  return `/search?${new URLSearchParams({ q: TEXT.slice(0, 1 + pick(8)), ...more })}`;
+  const query = new URLSearchParams({ q: TEXT.slice(0, 1 + pick(8)), ...more });
+  if (pick(4) > 0) return `/search?${query}`;
+  const inMetadata = { in: 'metadata', q: oneOf(pick, ['u-1', guess(pick), TEXT]), ...more };
+  return `/search/recent?${pick(2) === 0 ? query : new URLSearchParams(inMetadata)}`;
 }
 
 /** The frames of a stream from its beginning, up to the state that follows the replay. */
