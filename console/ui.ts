@@ -98,6 +98,10 @@ export function Confirm({ title, children, action, run, close }: { readonly titl
 const NUMBER = new Intl.NumberFormat('en');
 export const numberOf = (value: number): string => NUMBER.format(value);
 
+export function tokensOf(count: number): string {
+  return `${numberOf(count)} ${count === 1 ? 'token' : 'tokens'}`;
+}
+
 /** 1536 is 1.5 KiB. */
 export function bytesOf(bytes: number): string {
   const power = Math.min(5, Math.floor(Math.log2(Math.max(1, bytes)) / 10));

@@ -50,14 +50,14 @@ export function Charts({ nodes, events, loaded }: { readonly nodes: readonly Clu
   const [Plot, setPlot] = useState<typeof uPlot | null>(null);
   useEffect(() => void import('uplot').then(({ default: loadedPlot }) => setPlot(() => loadedPlot)), []);
   const { data } = loaded;
-  if (data === null || Plot === null) return html`<section><h2>Last hour</h2><${Waiting} ...${loaded} /></section>`;
+  if (data === null || Plot === null) return html`<section><h2>Load</h2><${Waiting} ...${loaded} /></section>`;
   const length = data.nodes[0]?.storage_bytes.length ?? 0;
   const times = Array.from({ length }, (_, i) => Date.parse(data.from) / 1000 + i * data.interval_seconds);
   const at = times[pointed.value ?? -1];
   const shown = METRICS.filter(({ name }) => name !== 'archive_lag' || data.nodes.some(({ archive_lag }) => archive_lag.some((value) => value !== null)));
   const marks = events.filter(({ until }) => until === null || Date.parse(until) / 1000 >= (times.at(-1) ?? 0) - Math.max(SECONDS_MIN, length * data.interval_seconds));
   return html`<section>
-    <h2>Last hour ${at === undefined ? null : html`<span class="quiet">at ${EXACT.format(at * 1000)}</span>`}</h2>
+    <h2>Load <span class="quiet">${at === undefined ? `since ${CLOCK.format(Date.parse(data.from))}` : `at ${EXACT.format(at * 1000)}`}</span></h2>
     ${length < 2 || marks.length === 0 ? null : html`<p class="quiet">Bands mark events: <span class="bad">outages</span>, <span class="warn">absent nodes</span>, and in grey elections and moves.</p>`}
     ${length < 2 ? html`<p class="quiet">The first figures come in ${data.interval_seconds} seconds.</p>` : html`<div class=${shown.length > 6 ? 'charts small' : 'charts'}>${shown.map((metric) => html`<${Chart} key=${metric.name} Plot=${Plot} metric=${metric} history=${data} marks=${marks} times=${times} lines=${data.nodes.map((node) => ({ id: node.id, index: nodes.findIndex(({ id }) => id === node.id), values: node[metric.name] }))} />`)}</div>`}
   </section>`;

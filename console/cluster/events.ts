@@ -14,7 +14,9 @@ const DISK_WARN_DAYS = 30;
 const RECENT_MS = 3_600_000;
 const CLOCK = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 const DAY = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' });
-const LIST = new Intl.ListFormat('en', { type: 'disjunction' });
+const ZONE = CLOCK.resolvedOptions().timeZone;
+const ALL = new Intl.ListFormat('en');
+const ANY = new Intl.ListFormat('en', { type: 'disjunction' });
 
 export const EVENT_LEVELS = {
   outage: 'bad',
@@ -30,7 +32,7 @@ export function adviceOf({ nodes }: Story): Finding[] {
   const rests = nodes.map(({ id, restart }) => restart.text.slice(id.length));
   const restarts = [...new Set(rests)].flatMap((rest): Finding[] => {
     const alike = nodes.filter((_, i) => rests[i] === rest);
-    const text = LIST.format(alike.map(({ id }) => id)) + rest;
+    const text = ANY.format(alike.map(({ id }) => id)) + rest;
     // The health of the cluster names the nodes that do not answer.
     if (rest === ' does not answer.') return [];
     if (alike[0]?.restart.safe !== true) {
@@ -46,7 +48,7 @@ export function adviceOf({ nodes }: Story): Finding[] {
   return [...restarts, ...disks];
 }
 
-/** The last outage, if it has ended within the last hour, and the events during it. */
+/** The last outage, if it has ended within the last hour, and the nodes that were away. */
 export function recentOutage({ events }: Story): Finding[] {
   const { at, until = null } = events.find(({ kind }) => kind === 'outage') ?? {};
   if (at === undefined || until === null || Date.now() - Date.parse(until) > RECENT_MS) return [];
@@ -54,8 +56,12 @@ export function recentOutage({ events }: Story): Finding[] {
     (one) => EVENT_LEVELS[one.kind] === 'warn' && one.at <= until && (one.until ?? until) >= at,
   );
   const [from, to] = [at, until].map((time) => CLOCK.format(new Date(time)));
-  const text = `There was an outage from ${from} to ${to}.`;
-  return [{ level: 'quiet', text, remedy: absences.map((one) => one.text).join(' ') }];
+  const text = `There was an outage from ${from} to ${to} (${ZONE}).`;
+  const away = [...new Set(absences.flatMap(({ node }) => node ?? []))].toSorted();
+  const verb = away.length === 1 ? 'was away' : 'were away, and a group needs most of its nodes';
+  const cause = away.length === 0 ? '' : `${ALL.format(away)} ${verb}. `;
+  const effect = 'Reads and writes failed or waited. That loses no stored message.';
+  return [{ level: 'quiet', text, remedy: cause + effect }];
 }
 
 function Row({ event: { kind, at, until, text } }: { readonly event: StoryEvent }): Html {
@@ -83,14 +89,13 @@ export function Events({ loaded }: { readonly loaded: Loaded<Story> }): Html {
   const earlier = events.slice(EVENTS_SHOWN);
   const outages = earlier.filter(({ kind }) => kind === 'outage').length;
   const among = outages === 0 ? '' : `, with ${outages} ${outages === 1 ? 'outage' : 'outages'}`;
-  const zone = CLOCK.resolvedOptions().timeZone;
   const none = html`<p class="quiet">No outage, restart, election or move is on record.</p>`;
   const more = html`<details>
     <summary>${earlier.length} earlier${among}</summary>
     ${listOf(earlier)}
   </details>`;
   return html`<section>
-    <h2>Events <span class="quiet">times in ${zone}</span></h2>
+    <h2>Events <span class="quiet">times in ${ZONE}</span></h2>
     ${loaded.data === null ? html`<${Waiting} ...${loaded} />` : null}
     ${loaded.data !== null && events.length === 0 ? none : listOf(events.slice(0, EVENTS_SHOWN))}
     ${earlier.length === 0 ? null : more}

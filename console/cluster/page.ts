@@ -62,7 +62,8 @@ interface Action {
   readonly path: string;
 }
 
-function actionsOf(node: ClusterNode, canDrain: boolean): Action[] {
+/** `isSpare`: the other nodes can take its replicas. Else a drain or removal is refused. */
+function actionsOf(node: ClusterNode, isSpare: boolean): Action[] {
   const { id, state, leaders, groups } = node;
   const path = `/cluster/nodes/${encodeURIComponent(id)}`;
   const drain: Action = {
@@ -80,15 +81,16 @@ function actionsOf(node: ClusterNode, canDrain: boolean): Action[] {
     method: 'DELETE',
     path,
   };
+  const removal = isSpare ? [remove] : [];
   switch (state) {
     case 'active':
-      return canDrain ? [drain] : [];
+      return isSpare ? [drain] : [];
     case 'draining':
-      return isUp(node) ? [undrain] : [undrain, remove];
+      return isUp(node) ? [undrain] : [undrain, ...removal];
     case 'drained':
-      return [undrain, remove];
+      return [undrain, ...removal];
     case 'unreachable':
-      return [remove];
+      return removal;
     case 'removed':
       return [];
   }
@@ -99,9 +101,9 @@ const STATE_LEVELS = { active: 'good', draining: 'warn', drained: 'quiet', remov
 function Nodes({ cluster: { nodes, groups, coordinator }, story, reload }: { readonly cluster: Cluster; readonly story: Story | null; readonly reload: () => void }): Html {
   const [asked, setAsked] = useState<Action | null>(null);
   const hasZones = nodes.some(({ zone }) => zone !== null);
-  // A drain is a write to the topology group, which is the last.
-  const canDrain = (id: string): boolean => groups.at(-1)?.leader !== null && story?.nodes.find((node) => node.id === id)?.can_drain === true;
-  const isTight = nodes.length > 1 && story?.nodes.every(({ can_drain }) => !can_drain) === true;
+  // A drain or removal is a write to the topology group, which is the last.
+  const isSpare = (id: string): boolean => groups.at(-1)?.leader !== null && story?.nodes.find((node) => node.id === id)?.spare === true;
+  const isTight = nodes.length > 1 && story !== null && !story.nodes.some(({ id, spare }) => spare && nodes.find((node) => node.id === id)?.state === 'active');
   const run = async ({ method, path }: Action): Promise<void> => {
     await call(path, { method });
     reload();
@@ -119,10 +121,10 @@ function Nodes({ cluster: { nodes, groups, coordinator }, story, reload }: { rea
         <td data-name="Replicas" class="number">${numberOf(node.groups)}</td>
         <td data-name="Data" class="number">${node.disk === null ? '–' : bytesOf(node.disk.used_bytes)}</td>
         <td data-name="Free disk" class="number">${node.disk === null ? '–' : bytesOf(node.disk.free_bytes)}</td>
-        <td class="row-actions">${(nodes.length === 1 ? [] : actionsOf(node, canDrain(node.id))).map((action) => html`<button key=${action.name} class="link" aria-label=${`${action.name} ${node.id}`} onClick=${() => setAsked(action)}>${action.name}</button>`)}</td>
+        <td class="row-actions">${(nodes.length === 1 ? [] : actionsOf(node, isSpare(node.id))).map((action) => html`<button key=${action.name} class="link" aria-label=${`${action.name} ${node.id}`} onClick=${() => setAsked(action)}>${action.name}</button>`)}</td>
       </tr>`)}</tbody>
     </table>
-    ${isTight ? html`<p class="quiet">To drain a node, first add another that can take its replicas. A restart needs no drain.</p>` : null}
+    ${isTight ? html`<p class="quiet">To drain or remove a node, first add another that can take its replicas. A restart needs no drain.</p>` : null}
     ${asked === null ? null : html`<${Confirm} title=${asked.title} action=${asked.name} run=${() => run(asked)} close=${() => setAsked(null)}><p>${asked.effect}</p><//>`}
   </section>`;
 }

@@ -8,7 +8,7 @@ import { blocksOf, type Block, type CallBlock, type ResultBlock } from './messag
 import type { Answer, Entry, MessageLog } from './message-log.ts';
 import { Json, RichText } from './rich-text.ts';
 import { linkTo } from '../route.ts';
-import { numberOf, type Html } from '../ui.ts';
+import { tokensOf, type Html } from '../ui.ts';
 
 
 interface MessageProps {
@@ -19,12 +19,15 @@ interface MessageProps {
   readonly isSelected: boolean;
   /** Of the message before, to show only changes of the day. */
   readonly previousAt: string | null;
+  /** The provider's tokens for one counted token. */
+  readonly calibration: number;
 }
 
-export function MessageView({ context, seq, entry, log, isSelected, previousAt }: MessageProps): Html {
+export function MessageView({ context, seq, entry, log, isSelected, previousAt, calibration }: MessageProps): Html {
   const [opened, open] = useState<'json' | 'former' | null>(null);
   const { message, blocks, former, isRemoved } = entry;
-  const { role, version = 0, token_count: tokens, inserted_at: at } = message;
+  const { role, version = 0, inserted_at: at } = message;
+  const tokens = Math.round(message.token_count * calibration);
   const isAnswer = roleClass(role) === 'assistant';
   // The model wrote its answer after the window before it.
   const window = linkTo(['conversations', context, 'window'], { version: isAnswer ? version - 1 : version });
@@ -36,18 +39,18 @@ export function MessageView({ context, seq, entry, log, isSelected, previousAt }
       <strong id=${`m${seq}`}>${role}</strong>
       <a href=${linkTo(['conversations', context], { seq })} aria-label=${`Message ${seq}`}>#${seq}</a>
       <time datetime=${at} title=${day}>${previousAt !== null && new Date(previousAt).toDateString() === day ? '' : `${day.slice(4)}, `}${time.toTimeString().slice(0, 8)}</time>
-      <span>${numberOf(tokens)} ${tokens === 1 ? 'token' : 'tokens'}</span>
+      <span>${tokensOf(tokens)}</span>
       ${isRemoved ? html`<span class="warn">removed</span>` : null}
       ${former.length === 0 ? null : html`<button class="link" aria-expanded=${opened === 'former'} onClick=${toggle('former')}>edited</button>`}
       ${isAnswer ? html`<a class="saw" href=${window}>What the model saw</a>` : null}
       <span class="more">
-        ${isAnswer ? null : html`<a href=${window}>Window</a>`}
+        ${isAnswer ? null : html`<a href=${window}>Window after this</a>`}
         <button class="link" aria-expanded=${opened === 'json'} onClick=${toggle('json')}>JSON</button>
       </span>
     </header>
     ${opened === 'json' ? html`<div class="source"><${Copy} text=${() => JSON.stringify(message, null, 2)}>Copy<//><${Json} value=${message} /></div>` : null}
     ${opened === 'former' ? former.map((one) => html`<${Former} message=${one} />`) : null}
-    ${opened === 'json' ? null : blocks.map((block) => html`<${BlockView} block=${block} context=${context} seq=${seq} log=${log} isSelected=${isSelected} />`)}
+    ${opened === 'json' ? null : blocks.map((block) => html`<${BlockView} block=${block} context=${context} seq=${seq} log=${log} isSelected=${isSelected} calibration=${calibration} />`)}
   </article>`;
 }
 
@@ -62,8 +65,15 @@ function roleClass(role: string): string {
 }
 
 /** A block in the log, where calls have their results beside them. */
-function BlockView({ block, context, seq, log, isSelected }: Pick<MessageProps, 'context' | 'seq' | 'log' | 'isSelected'> & { readonly block: Block }): Html | null {
-  if (block.type === 'call') return html`<${Call} call=${block} context=${context} answers=${log.answersOf(seq, block)} />`;
+function BlockView({ block, context, seq, log, isSelected, calibration }: Pick<MessageProps, 'context' | 'seq' | 'log' | 'isSelected' | 'calibration'> & { readonly block: Block }): Html | null {
+  if (block.type === 'call') {
+    const answers = log.answersOf(seq, block).map((answer) => {
+      // Only whole messages have a count.
+      const { message, blocks } = log.entry(answer.seq) ?? {};
+      return { ...answer, tokens: blocks?.length === 1 && message !== undefined ? Math.round(message.token_count * calibration) : undefined };
+    });
+    return html`<${Call} call=${block} context=${context} answers=${answers} />`;
+  }
   if (block.type === 'result' && !isSelected && log.callOf(seq, block) !== null) return null;
   return html`<${Content} block=${block} />`;
 }
@@ -90,22 +100,22 @@ function Content({ block }: { readonly block: Block }): Html {
   }
 }
 
-function Call({ call, context, answers }: { readonly call: CallBlock; readonly context: string; readonly answers: readonly Answer[] }): Html {
+function Call({ call, context, answers }: { readonly call: CallBlock; readonly context: string; readonly answers: readonly (Answer & { readonly tokens?: number | undefined })[] }): Html {
   const { name, input, output } = call;
   const isEmpty = input === '' || (typeof input === 'object' && input !== null && Object.keys(input).length === 0);
   return html`<div class="call">
     <div><p><code>${name}</code></p>${isEmpty ? null : typeof input === 'string' ? html`<pre>${input}</pre>` : html`<${Json} value=${input} />`}</div>
     ${output === null ? null : html`<${Result} result=${output} />`}
-    ${answers.map(({ seq, result }) => html`<${Result} key=${seq} result=${result} seq=${seq} link=${linkTo(['conversations', context], { seq })} />`)}
+    ${answers.map(({ seq, result, tokens }) => html`<${Result} key=${seq} result=${result} seq=${seq} tokens=${tokens} link=${linkTo(['conversations', context], { seq })} />`)}
     ${output === null && answers.length === 0 && call.id !== '' ? html`<p class="quiet">No result</p>` : null}
   </div>`;
 }
 
 /** `seq`: of its message, if that is another one. */
-function Result({ result: { blocks, isError }, seq, link }: { readonly result: ResultBlock; readonly seq?: number; readonly link?: string }): Html {
+function Result({ result: { blocks, isError }, seq, tokens, link }: { readonly result: ResultBlock; readonly seq?: number; readonly tokens?: number; readonly link?: string }): Html {
   const name = isError ? 'Error' : 'Result';
   return html`<div class="result">
-    <p class=${isError ? 'bad' : 'quiet'}>${seq === undefined ? name : html`<a href=${link}>${name} #${seq}</a>`}</p>
+    <p class=${isError ? 'bad' : 'quiet'}>${seq === undefined ? name : html`<a href=${link}>${name} #${seq}</a>`}${tokens === undefined ? '' : `, ${tokensOf(tokens)}`}</p>
     ${blocks.length === 0 ? html`<p class="quiet">Empty</p>` : blocks.map((block) => (block.type === 'text' ? html`<${RichText} text=${block.text} isResult />` : html`<${Content} block=${block} />`))}
   </div>`;
 }

@@ -45,7 +45,7 @@ function Conversation({ info, query, reload }: { readonly info: ContextInfo; rea
       <section aria-label="Messages">
         <${PhraseForm} id=${id} />
         <${Log} log=${log} info=${info} cuts=${cuts.data ?? []} selected=${Math.min(Number(query.get('seq') ?? 0), log.lastSeq)} isAll=${isAll} linkOf=${linkOf}>
-          ${info.status === 'active' ? html`<button class=${isLive ? 'live' : ''} onClick=${() => setLive(!isLive)}>${isLive ? 'Pause' : 'Resume'}</button>` : null}
+          ${info.status === 'active' ? html`<button class=${isLive ? 'live' : ''} onClick=${() => setLive(!isLive)}>${isLive ? 'Pause updates' : 'Resume updates'}</button>` : null}
         <//>
         ${streamError === null ? null : html`<p class="notice bad" role="alert">${streamError}</p>`}
       </section>
@@ -77,7 +77,7 @@ function Log({ log, info, cuts, selected, isAll, linkOf, children }: LogProps): 
   useEffect(() => {
     if (log.error.value === null && count > 0) void log.show(...shown);
   }, [shown, revision]);
-  const row = (index: number): Html => html`<${Row} seq=${start + index + 1} revision=${revision} context=${id} log=${log} cuts=${cuts} forkedFrom=${info.forked_from} isSelected=${start + index + 1 === selected} isAll=${isAll} />`;
+  const row = (index: number): Html => html`<${Row} seq=${start + index + 1} revision=${revision} info=${info} log=${log} cuts=${cuts} isSelected=${start + index + 1 === selected} isAll=${isAll} />`;
   return html`
     <div class="bar" ref=${bar}>
       <${GoTo} id=${id} lastSeq=${log.lastSeq} onFound=${(seq: number) => (seq === selected ? setTarget({ row: seq - start - 1 }) : go(linkOf({ seq })))} />
@@ -95,15 +95,15 @@ function Log({ log, info, cuts, selected, isAll, linkOf, children }: LogProps): 
 interface RowProps {
   readonly seq: number;
   readonly revision: number;
-  readonly context: string;
+  readonly info: ContextInfo;
   readonly log: MessageLog;
   readonly cuts: readonly Compaction[];
-  readonly forkedFrom: ContextInfo['forked_from'];
   readonly isSelected: boolean;
   readonly isAll: boolean;
 }
 
-function Row({ seq, revision, context, log, cuts, forkedFrom, isSelected, isAll }: RowProps): Html {
+function Row({ seq, revision, info, log, cuts, isSelected, isAll }: RowProps): Html {
+  const { id: context, forked_from: forkedFrom, calibration, fixed_tokens: fixed } = info;
   return useMemo(() => {
     const entry = log.entry(seq);
     if (entry === null) return html`<p class="pending quiet">#${seq}</p>`;
@@ -112,10 +112,10 @@ function Row({ seq, revision, context, log, cuts, forkedFrom, isSelected, isAll 
     const isElsewhere = !isSelected && isShownElsewhere(entry, seq, log);
     return html`
       ${isHidden && before?.isRemoved !== true ? html`<p class="event"><a href=${linkTo(['conversations', context], { all: 1, seq })}>${removedText(log, seq)}</a></p>` : null}
-      ${isHidden || isElsewhere ? null : html`<${MessageView} context=${context} seq=${seq} entry=${entry} log=${log} isSelected=${isSelected} previousAt=${before?.message.inserted_at ?? null} />`}
+      ${isHidden || isElsewhere ? null : html`<${MessageView} context=${context} seq=${seq} entry=${entry} log=${log} isSelected=${isSelected} previousAt=${before?.message.inserted_at ?? null} calibration=${calibration} />`}
       ${forkedFrom?.seq === seq ? html`<p class="event">Copied from <a href=${linkTo(['conversations', forkedFrom.id], { seq })}>${forkedFrom.id}</a> up to here</p>` : null}
-      ${cutsAfter(log, seq, entry, cuts).map((cut) => html`<p key=${cut.version} class="event"><a href=${linkTo(['conversations', context, 'window'], { version: cut.version })}>${cutText(cut)}</a></p>`)}`;
-  }, [revision, seq, cuts, isSelected, isAll]);
+      ${cutsAfter(log, seq, entry, cuts).map((cut) => html`<p key=${cut.version} class="event"><a href=${linkTo(['conversations', context, 'window'], { version: cut.version })}>${cutText(cut, info)}</a></p>`)}`;
+  }, [revision, seq, cuts, isSelected, isAll, calibration, fixed]);
 }
 
 function removedText(log: MessageLog, seq: number): string {
@@ -143,10 +143,15 @@ function appendedAt({ message, former }: Entry): number {
   return (former[0] ?? message).version;
 }
 
-function cutText({ rule, from_seq: from, to_seq: to, replacement_messages: summaries, before, after }: Compaction): string {
-  const which = to === 0 ? 'Messages' : from === to ? `Message ${from}` : `Messages ${numberOf(from)} to ${numberOf(to)}`;
+function cutText({ rule, from_seq: from, to_seq: to, replacement_messages: summaries, before, after }: Compaction, info: ContextInfo): string {
+  const [was, is] = [before, after].map(({ tokens }) => numberOf(info.fixed_tokens + Math.round(tokens * info.calibration)));
+  const range = to === 0 ? 'Messages' : from === to ? `Message ${from}` : `Messages ${numberOf(from)} to ${numberOf(to)}`;
+  // Pinned messages in the range stay.
+  const left = before.messages - after.messages;
+  const isPart = rule !== 'compact' && rule !== 'skip_parts' && left > 0 && left <= to - from;
+  const which = isPart ? `${numberOf(left)} of the messages up to #${to}` : range;
   const what = rule === 'compact' && summaries > 0 ? 'were summarised' : rule === 'skip_parts' ? 'were shortened' : 'left the window';
-  return `${which} ${what}: ${numberOf(before.tokens)} → ${numberOf(after.tokens)} tokens`;
+  return `${which} ${what}: ${was} → ${is} tokens`;
 }
 
 /** Passes the changes since `info` to the log. `onChange` is called once for several. Returns the error that ended the stream. */

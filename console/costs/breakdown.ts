@@ -64,9 +64,9 @@ function totals(sum: Sum): Html {
     ['Sent', numberOf(sum.input_tokens), `tokens in ${calls}`],
     ['From the cache', numberOf(sum.cached_tokens), shareOf(sum.cached_tokens)],
     [
-      'Missed',
+      'Not cached',
       numberOf(sum.missed_tokens),
-      `not cached; ${numberOf(sum.extra_tokens)} of them extra`,
+      `tokens; ${numberOf(sum.extra_tokens)} lost from the cache`,
     ],
     ['Output', numberOf(sum.output_tokens), 'tokens'],
   ];
@@ -91,13 +91,15 @@ function findings(items: readonly Item[], { tools: [tool], tokens }: ToolUse): H
   const [costliest] = costliestFirst(sumBy(items, ({ info }) => info.id));
   if (costliest !== undefined) {
     const [id, { money, missed_tokens: missed }] = costliest;
-    const amount = money === null ? `${numberOf(missed)} missed tokens` : moneyText(money);
+    const amount = money === null ? `${numberOf(missed)} tokens not cached` : moneyText(money);
     lines.push(html`The costliest conversation is ${conversationLink(id)}, with ${amount}.`);
   }
   if (tool !== undefined) {
     const link = viewLink('tool', tool.name);
     const share = percentOf(tool.tokens, tokens);
-    lines.push(html`The largest tool is ${link}, with ${share} of the tokens in windows.`);
+    lines.push(
+      html`The largest tool is ${link}, with ${share} of the tokens in the largest windows.`,
+    );
   }
   const causes = [...sumBy(items, ({ cause }) => cause)];
   const [worst] = causes.sort(([, a], [, b]) => b.extra_tokens - a.extra_tokens);
@@ -105,7 +107,9 @@ function findings(items: readonly Item[], { tools: [tool], tokens }: ToolUse): H
     const cause = causeText(worst[0]).toLowerCase();
     const link = viewLink('cause', cause);
     const extra = numberOf(worst[1].extra_tokens);
-    lines.push(html`The main cause of cache misses: ${link}, with ${extra} extra tokens.`);
+    lines.push(
+      html`The main cause of cache misses: ${link}, with ${extra} tokens lost from the cache.`,
+    );
   }
   return html`<ul class="cost-findings ways">${lines.map((line) => html`<li>${line}</li>`)}</ul>`;
 }
@@ -144,9 +148,10 @@ function tableOf(view: View, items: readonly Item[], tools: ToolUse): Html {
 }
 
 function toolView(tools: ToolUse): Html {
-  const windows = `${numberOf(tools.windows)} ${tools.windows === 1 ? 'window' : 'windows'}`;
+  const which =
+    tools.windows === 1 ? 'the conversation' : `each of ${numberOf(tools.windows)} conversations`;
   return html`<p class="quiet">
-      From ${windows}: that of each conversation's largest call, or its newest if it has no reports.
+      Measured in the largest call of ${which}, or in its newest window if no call was reported.
     </p>
     ${toolTable(tools)}`;
 }

@@ -54,7 +54,7 @@ export function DayCharts({ sums, from }: DayChartsProps): Html {
     days,
     bars: [
       bars('From the cache', 'var(--one)', 'cached_tokens'),
-      bars('Missed', 'var(--two)', 'missed_tokens'),
+      bars('Not cached', 'var(--two)', 'missed_tokens'),
     ],
     format: numberOf,
     axisFormat: COMPACT.format,

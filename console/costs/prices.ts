@@ -43,11 +43,13 @@ export function priceOf(model: string | null | undefined): Price | null {
 }
 
 /** Amounts below one keep three digits, as a call often costs less than a cent. */
-export function moneyText(amount: number | null): string {
+/** `largest`: of a column, whose amounts all get its decimals. */
+export function moneyText(amount: number | null, largest = amount ?? 0): string {
   if (amount === null) return 'no price';
   const { currency } = table.value;
-  const isSmall = amount > 0 && amount < 1;
-  const digits = isSmall ? { minimumSignificantDigits: 2, maximumSignificantDigits: 3 } : {};
+  const isSmall = largest > 0 && largest < 1;
+  const decimals = Math.min(8, 2 - Math.floor(Math.log10(largest)));
+  const digits = isSmall ? { minimumFractionDigits: decimals } : {};
   return amount.toLocaleString('en', { style: 'currency', currency, ...digits });
 }
 

@@ -5,7 +5,7 @@ export type Cause = keyof Costs['by_cause'];
 export type Tokens = Costs['total'];
 
 export const CAUSES: Readonly<Record<Cause, string>> = {
-  cut: 'Cut',
+  cut: 'Cut of old messages',
   compact: 'Compaction',
   edit: 'Edit',
   expired: 'Cache expired or unused',

@@ -9,6 +9,9 @@ import { percentOf, type Sum } from './sums.ts';
 import type { ToolSum, ToolUse } from './tools.ts';
 
 const ROWS_STEP = 20;
+/** The API's `extra_tokens`. */
+export const LOST =
+  'Lost from the cache: the part of the tokens not cached that belongs to old messages.';
 
 export type SumRow = readonly [name: ComponentChildren, sum: Sum];
 
@@ -50,12 +53,12 @@ export function sumTable(name: string, sums: readonly SumRow[]): Html {
   const isPriced = sums.some(([, sum]) => sum.money !== null);
   const weightOf = (sum: Sum): number => (isPriced ? (sum.money ?? 0) : sum.missed_tokens);
   const most = sums.reduce((max, [, sum]) => Math.max(max, weightOf(sum)), 0);
-  const counts = ['Calls', 'Sent', 'From the cache', 'Missed', 'Extra', 'Output'];
+  const counts = ['Calls', 'Sent', 'From the cache', 'Not cached', 'Lost from the cache', 'Output'];
   const rows = sums.map(([label, sum]) => ({
     name: label,
     share: most === 0 ? 0 : weightOf(sum) / most,
     cells: [
-      ...(isPriced ? [html`<strong>${moneyText(sum.money)}</strong>`] : []),
+      ...(isPriced ? [html`<strong>${moneyText(sum.money, most)}</strong>`] : []),
       numberOf(sum.calls),
       numberOf(sum.input_tokens),
       numberOf(sum.cached_tokens),
@@ -67,8 +70,7 @@ export function sumTable(name: string, sums: readonly SumRow[]): Html {
   const columns = isPriced ? ['Cost', ...counts] : counts;
   return html`<${Table} key=${name} name=${name} columns=${columns} rows=${rows} />
     <p class="quiet cost-note">
-      Missed tokens did not come from the provider's cache. Extra tokens are the missed ones beyond
-      those of new messages. Bars show ${isPriced ? 'the cost' : 'missed tokens'}.
+      ${LOST} Bars show ${isPriced ? 'the cost' : 'tokens not cached'}.
     </p>`;
 }
 
@@ -84,7 +86,7 @@ export function toolTable({ tools, tokens }: ToolUse): Html {
       largestResult(tool),
     ],
   }));
-  const columns = ['Share', 'Tokens', 'Results', 'Largest result'];
+  const columns = ['Share', 'Tokens with calls', 'Results', 'Largest result'];
   return html`<${Table} key="tools" name="Tool" columns=${columns} rows=${rows} />
     <p class="quiet cost-note">
       Calls and results among ${numberOf(tokens)} tokens of messages, as estimated for the provider. Tool

@@ -5,15 +5,15 @@ import { call, contextPath } from '../api.ts';
 import { loadUsage } from '../costs/load.ts';
 import { moneyText, priceOf, PricesButton } from '../costs/prices.ts';
 import { CAUSES, causeText, moneyOf, type Cause } from '../costs/sums.ts';
-import { howToReport, toolTable } from '../costs/tables.ts';
+import { howToReport, LOST, toolTable } from '../costs/tables.ts';
 import { linkTo } from '../route.ts';
 import { numberOf, Time, useLoaded, Waiting, type Html } from '../ui.ts';
 
 const COLUMNS = [
   ['input_tokens', 'Sent'],
   ['cached_tokens', 'From the cache'],
-  ['missed_tokens', 'Missed'],
-  ['extra_tokens', 'Extra'],
+  ['missed_tokens', 'Not cached'],
+  ['extra_tokens', 'Lost from the cache'],
 ] as const;
 const RELOAD_MS = 5000;
 
@@ -59,9 +59,9 @@ export function CostsLine({
   const one = data.calls.find((each) => each.version === version);
   const reported =
     one &&
-    `The call at this version missed ${numberOf(one.missed_tokens)} of ` +
-      `${numberOf(one.input_tokens)} tokens: ${causeText(one.cause).toLowerCase()}.`;
-  const link = html`<a href=${linkTo(['conversations', id, 'costs'])}>Costs</a>`;
+    `For this version the provider reported ${numberOf(one.missed_tokens)} of ` +
+      `${numberOf(one.input_tokens)} tokens as not cached: ${causeText(one.cause).toLowerCase()}.`;
+  const link = html`<a href=${linkTo(['conversations', id, 'costs'])}>Costs of all calls</a>`;
   return html`<p class="cost-line">${link}: ${summary(data)} ${reported}</p>`;
 }
 
@@ -70,7 +70,7 @@ function summary({ total, by_cause: { cut, compact, edit } }: Costs): string {
   const extra = cut.extra_tokens + compact.extra_tokens + edit.extra_tokens;
   return (
     `${share}% of ${numberOf(total.input_tokens)} tokens came from the cache. ` +
-    `Cuts, compactions and edits cost ${numberOf(extra)} extra tokens.`
+    `Cuts, summaries and edits lost ${numberOf(extra)} cached tokens.`
   );
 }
 
@@ -85,7 +85,7 @@ function tables(id: string, costs: Costs): Html {
   const calls = costs.calls.map((one) => callRow(id, one));
   return html`
     <p><strong>${summary(costs)}</strong></p>
-    <p class="quiet">Extra tokens are the missed ones beyond those of new messages.</p>
+    <p class="quiet">${LOST}</p>
     <${Money} key=${`money ${id}`} id=${id} total=${costs.total} />
     <${Tools} key=${id} id=${id} title="Tools in the window of the largest call" />
     ${table('Sums', ['Cause', 'Calls'], [...sums, sumRow('All calls', costs.total)])}

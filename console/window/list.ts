@@ -1,7 +1,7 @@
 /** List of the window page. Only lines near the view are in the document. */
 import { html } from 'htm/preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { numberOf, type Html } from '../ui.ts';
+import { numberOf, tokensOf, type Html } from '../ui.ts';
 import { textOf, type Explained, type Fold, type Row, type Sent, type Unsent } from './rows.ts';
 
 /** Heights of a line in pixels, on wide and on narrow screens. */
@@ -82,7 +82,7 @@ function Line({ row, edge, isSelected, onSelect, onOpen }: LineProps): Html {
     return html`<button class="line fold" onClick=${() => onOpen(row)}>
       <span class="place">${row.from_seq === row.to_seq ? numberOf(row.from_seq) : `${numberOf(row.from_seq)} – ${numberOf(row.to_seq)}`}</span>
       <span class="text">${numberOf(row.messages)} ${reasonOf(row)}</span>
-      <span class="why">${ruleOf({ rule: row.rule, version: row.at_version })}</span>
+      <span class="why">${sinceOf(row)}</span>
     </button>`;
   }
   return html`<button class="line ${row.type === 'unsent' ? 'unsent' : row.isReused ? 'reused' : 'new'}" aria-pressed=${isSelected} onClick=${onSelect}>${row.type === 'sent' ? sentCells(row) : unsentCells(row)}</button>`;
@@ -98,7 +98,7 @@ function sentCells({ seq, position, compaction, role, text, tokens, isEstimate, 
     <span class="role">${role}</span>
     <span class="text" dir="auto">${text}</span>
     <span class="why">${compaction === null ? removed : ruleOf({ rule: 'compact', version: compaction })}</span>
-    <span class="tokens">${isEstimate ? '≈ ' : ''}${numberOf(tokens)}</span>`;
+    <span class="tokens">${isEstimate ? '≈ ' : ''}${tokensOf(tokens)}</span>`;
 }
 
 function unsentCells({ explained: { seq, rule, at_version: version, token_count: tokens }, message }: Unsent): Html {
@@ -106,8 +106,12 @@ function unsentCells({ explained: { seq, rule, at_version: version, token_count:
     <span class="place">${numberOf(seq)}</span>
     <span class="role">${message?.role}</span>
     <span class="text" dir="auto">${message === null ? 'Loading …' : textOf(message.parts)}</span>
-    <span class="why">${ruleOf({ rule: rule ?? 'budget', version: version ?? 0 })}</span>
-    <span class="tokens">${numberOf(tokens)}</span>`;
+    <span class="why">not sent ${sinceOf({ rule, at_version: version })}</span>
+    <span class="tokens">${tokensOf(tokens)}</span>`;
+}
+
+function sinceOf({ rule, at_version: version }: Pick<Explained, 'rule' | 'at_version'>): string {
+  return rule === 'budget' ? '' : `since version ${numberOf(version ?? 0)}`;
 }
 
 export function ruleOf({ rule, version }: { readonly rule: Rule; readonly version: number }): string {

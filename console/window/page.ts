@@ -2,11 +2,12 @@
 import type { ContextInfo, ProviderWindow } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { call, contextPath, explain, loadCompactions } from '../api.ts';
+import { call, contextPath, explain, loadCompactions, type Compaction } from '../api.ts';
 import { Copy, curlOf } from '../copy.ts';
 import { go, linkTo } from '../route.ts';
 import { Timeline, type Span } from './timeline.ts';
 import { numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
+import { AnswerLine } from './answer.ts';
 import { CostsLine } from './costs.ts';
 import { loadUnsent, loadView, type Format, type View } from './data.ts';
 import { WindowDetail } from './detail.ts';
@@ -14,7 +15,7 @@ import { keyOf, WindowList } from './list.ts';
 import { OmittedParts } from './omitted.ts';
 import { requestRows, rowsOf, sameBeginning, type Fold, type Unsent } from './rows.ts';
 
-const FORMATS: readonly (readonly [Format | undefined, string])[] = [[undefined, 'As stored'], ['openai', 'OpenAI'], ['openai-responses', 'Responses'], ['anthropic', 'Anthropic'], ['ai-sdk', 'AI SDK']];
+const FORMATS: readonly (readonly [Format | undefined, string])[] = [[undefined, 'As stored'], ['openai', 'OpenAI'], ['openai-responses', 'Responses API'], ['anthropic', 'Anthropic'], ['ai-sdk', 'AI SDK']];
 /** Messages of a fold that one click opens. */
 const OPENED = 100;
 const OPEN_MS = 30_000;
@@ -53,7 +54,7 @@ function Versions({ info: { id, version: latest, config_revision: revision }, qu
 
   const lastCut = useRef(-1);
   lastCut.current = Math.max(lastCut.current, view.data?.window.stable_since_version ?? -1);
-  const cuts = useLoaded(async (signal) => (lastCut.current < 0 ? [] : (await loadCompactions(id, signal)).map(({ version }) => version)), [lastCut.current]);
+  const cuts = useLoaded(async (signal) => (lastCut.current < 0 ? [] : loadCompactions(id, signal)), [lastCut.current]);
 
   const spans = view.data === null ? [] : spansOf(view.data, latest);
   return html`
@@ -62,8 +63,8 @@ function Versions({ info: { id, version: latest, config_revision: revision }, qu
       <nav aria-label="Format">${FORMATS.map(([format, name]) => html`<a key=${name} href=${linkOf({ for: format })} aria-current=${format === provider ? 'true' : null}>${name}</a>`)}</nav>
       <${CopyWindow} path=${contextPath(id)} version=${version} provider=${provider} />
     </div>
-    <${Timeline} version=${version} latest=${latest} spans=${view.error === null ? spans : []} cuts=${cuts.data ?? []} onMove=${setMoved} />
-    ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${WindowOf} id=${id} view=${view.data} onSince=${(one: number) => go(linkOf({ since: one }), true)} />`}`;
+    <${Timeline} version=${version} latest=${latest} spans=${view.error === null ? spans : []} cuts=${cuts.data?.map((cut) => cut.version) ?? []} onMove=${setMoved} />
+    ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} id=${id} window=${view.data.window} phrase=${query.get('q')?.trim() ?? ''} /><${WindowOf} id=${id} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} onSince=${(one: number) => go(linkOf({ since: one }), true)} />`}`;
 }
 
 /** Messages that were not sent and are shown one by one, at one version. */
@@ -76,10 +77,12 @@ interface Opened {
 interface WindowOfProps {
   readonly id: string;
   readonly view: View;
+  /** The last one up to this version. */
+  readonly cut: Compaction | undefined;
   readonly onSince: (version: number) => void;
 }
 
-function WindowOf({ id, view, onSince }: WindowOfProps): Html {
+function WindowOf({ id, view, cut, onSince }: WindowOfProps): Html {
   const { version, window, sent, since, before, explanation } = view;
   const [selected, setSelected] = useState<string | null>(null);
   const [opened, setOpened] = useState<Opened>({ version, messages: [], error: null });
@@ -102,7 +105,7 @@ function WindowOf({ id, view, onSince }: WindowOfProps): Html {
   const reusedTokens = reused === 0 ? 0 : Math.max(0, window.used_tokens - newTokens);
   const row = rows.find((one) => keyOf(one) === selected);
   return html`
-    <${Figures} view=${view} reusedTokens=${reusedTokens} onSince=${onSince} />
+    <${Figures} view=${view} cut=${cut} reusedTokens=${reusedTokens} onSince=${onSince} />
     ${fixed === 0 ? null : html`<p class="quiet">${numberOf(fixed)} of these tokens are in no message: the provider adds them to each call, such as for tool definitions.</p>`}
     ${sent === window ? null : html`<p class="quiet">≈ marks an estimate: the message's share of the tokens by its length. "As stored" has the counts.</p>`}
     <${CostsLine} id=${id} version=${version} />
@@ -115,29 +118,30 @@ function WindowOf({ id, view, onSince }: WindowOfProps): Html {
     </div>`;
 }
 
-interface FiguresProps extends Pick<WindowOfProps, 'view' | 'onSince'> {
+interface FiguresProps extends Pick<WindowOfProps, 'view' | 'cut' | 'onSince'> {
   readonly reusedTokens: number;
 }
 
-function Figures({ view: { version, since, before, window, explanation: { messages, left_out: leftOut = [], arithmetic } }, reusedTokens, onSince }: FiguresProps): Html {
+function Figures({ view: { version, since, before, window, explanation: { messages, left_out: leftOut = [], arithmetic } }, cut, reusedTokens, onSince }: FiguresProps): Html {
   const { used_tokens: used } = window;
   const { budget, trigger_tokens: trigger, target_tokens: target } = arithmetic;
   const total = leftOut.reduce((sum, run) => sum + run.messages, messages.length);
+  const sizeOf = ({ tokens }: Compaction['before']): string => numberOf(arithmetic.fixed_tokens + Math.round(tokens * arithmetic.calibration));
   const share = (tokens: number): number => Math.round((1000 * tokens) / Math.max(budget, used)) / 10;
   return html`
     <dl class="figures">
       <div><dt>Messages sent</dt><dd><strong>${numberOf(window.messages.length)}</strong> of ${numberOf(total)}</dd></div>
       <div><dt>Tokens</dt><dd><strong>${numberOf(used)}</strong> of ${numberOf(budget)}</dd></div>
-      <div class="reused"><dt>In the prompt cache</dt><dd><strong>${numberOf(reusedTokens)}</strong> ${since === null ? null : html`<label>${before === null ? 'as version' : 'if sent at version'} <input type="number" min="0" max=${version} value=${since} onChange=${(event: Event) => onSince(Number((event.target as HTMLInputElement).value))} />${before === null ? ' is not available' : ''}</label>`}</dd></div>
+      <div class="reused"><dt>Could come from a prompt cache</dt><dd><strong>${numberOf(reusedTokens)}</strong> ${since === null ? null : html`<label>${before === null ? 'tokens, as version' : 'tokens, as at version'} <input type="number" min="0" max=${version} value=${since} onChange=${(event: Event) => onSince(Number((event.target as HTMLInputElement).value))} />${before === null ? ' is not available' : ''}</label>`}</dd></div>
       <div class="new"><dt>New</dt><dd><strong>${numberOf(used - reusedTokens)}</strong></dd></div>
-      <div><dt>Trigger and target</dt><dd>${numberOf(trigger)} and ${numberOf(target)}</dd></div>
     </dl>
     <svg class="gauge" viewBox="0 0 100 10" preserveAspectRatio="none" role="img" aria-label="${numberOf(used)} of ${numberOf(budget)} tokens">
       <rect class="past" width="100" height="10" />
       <rect class="new" width=${share(used)} height="10" />
       <rect class="reused" width=${share(reusedTokens)} height="10" />
       <path class="cut" d="M${share(trigger)} 0v10M${share(target)} 0v10" />
-    </svg>`;
+    </svg>
+    <p class="quiet">The window is full at ${numberOf(trigger)} tokens, and a cut keeps at most ${numberOf(target)}.${cut === undefined ? '' : ` The last cut, at version ${numberOf(cut.version)}, took it from ${sizeOf(cut.before)} to ${sizeOf(cut.after)} tokens.`}</p>`;
 }
 
 /** The window's messages by the versions that added them; runs closer than a pixel are one. */

@@ -81,8 +81,8 @@ export function rowsOf({ window, explanation, opened, reused }: Log): Row[] {
     // A replacement leads the window, and stands for messages before the others.
     const next = row.seq ?? sent.find(({ seq }) => seq !== null)?.seq ?? Infinity;
     const first = unsent.findIndex((one) => seqOf(one) > next);
-    rows.push(...unsent.splice(0, first === -1 ? unsent.length : first));
     if (index === reused && index > 0) rows.push({ type: 'edge' });
+    rows.push(...unsent.splice(0, first === -1 ? unsent.length : first));
     rows.push(tools[index]?.length ? { ...row, text: `${tools[index].join(', ')} → ${row.text}` } : row);
   }
   return [...rows, ...unsent];

@@ -33,13 +33,14 @@ export function Timeline({ version, latest, spans, cuts, onMove }: TimelineProps
       <svg viewBox="0 0 ${WIDTH} 26" preserveAspectRatio="none" aria-hidden="true">
         <rect class="log" x="0" y="6" width=${WIDTH} height="12" />
         <rect class="past" x="0" y="6" width=${at(version)} height="12" />
-        ${spans.map(({ from, to }) => html`<rect key=${from} class="new" x=${at(from - 1)} y="6" width=${Math.max(1, at(to) - at(from - 1))} height="12" />`)}
+        ${spans.map(({ from, to }) => html`<rect key=${from} class="held" x=${at(from - 1)} y="6" width=${Math.max(1, at(to) - at(from - 1))} height="12" />`)}
         <path class="cut" d=${marks.join('')} />
       </svg>
       <input type="range" min="0" max=${latest} value=${version} aria-label="Version" aria-valuetext="Version ${numberOf(version)} of ${numberOf(latest)}" onInput=${move} />
     </div>
+    <p class="legend"><span>in the window</span><span class="past">left out</span><span class="log">added later</span>${marks.length === 0 ? null : html`Ticks mark cuts, which remove old messages.`}</p>
     <div class="steps">
-      <label>Version <input type="number" min="0" max=${latest} value=${version} onChange=${move} /> of ${numberOf(latest)}</label>
+      <label>Version <input type="number" min="0" max=${latest} value=${version} onChange=${move} /> of ${numberOf(latest)} <span class="quiet">(each message or change makes one)</span></label>
       ${cuts.length === 0 ? null : html`
         <button class="link" disabled=${before === undefined} onClick=${() => onMove(before ?? 0)}>Previous cut</button>
         <button class="link" disabled=${after === undefined} onClick=${() => onMove(after ?? latest)}>Next cut</button>`}

@@ -1,5 +1,5 @@
 /** Page "Why didn't it know this?": a phrase, and whether each later answer had it in its window. */
-import { historyOf, LABELS, reasonOf, summaryOf } from 'client/why-text.ts';
+import { historyOf, LABELS, reasonOf, summaryOf, timeOf } from 'client/why-text.ts';
 import { tracePhrase, type Answer, type Mention, type Trace } from 'client/why.ts';
 import { html } from 'htm/preact';
 import { client } from '../api.ts';
@@ -10,11 +10,6 @@ import { PhraseForm } from './phrase-form.ts';
 const COLOURS = { had: 'good', lost: 'bad', unsaid: 'quiet', unavailable: 'warn' } as const;
 /** Longer runs of answers that had the phrase are folded, so that the first loss is in view. */
 const RUN_MAX = 3;
-const TIME = new Intl.DateTimeFormat('en', {
-  dateStyle: 'medium',
-  timeStyle: 'short',
-  hourCycle: 'h23',
-});
 
 interface WhyPageProps {
   readonly id: string;
@@ -109,7 +104,7 @@ function answerLine(
     <p class="facts">
       <strong class=${colour}>${LABELS[verdict.state]}</strong>
       ${place(id, answer)}
-      <a href=${linkTo(['conversations', id, 'window'], { version })}>What the model saw</a>
+      <a href=${linkTo(['conversations', id, 'window'], { version, q: phrase })}>What the model saw</a>
     </p>
     <p dir="auto"><q>${marked(text, phrase)}</q></p>
     ${isChange ? html`<p class=${colour}>${reasonOf(verdict)}</p>` : null}
@@ -118,7 +113,7 @@ function answerLine(
 
 function place(id: string, { seq, role, inserted_at: at }: Answer | Mention): Html {
   return html`<a href=${linkTo(['conversations', id], { seq })}>${role} #${seq}</a>
-    <time datetime=${at}>${TIME.format(new Date(at))}</time>`;
+    <time datetime=${at}>${timeOf(at)}</time>`;
 }
 
 function marked(text: string, phrase: string): (string | Html)[] {

@@ -454,7 +454,7 @@ export interface components {
                     days: number;
                     text: string;
                 } | null;
-                can_drain: boolean;
+                spare: boolean;
             }[];
         };
         ClusterHistory: {

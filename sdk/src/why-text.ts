@@ -1,5 +1,5 @@
 /** A traced phrase (why.ts) in the words of the command line and the console. */
-import type { Cause, Mention, Trace, Verdict } from './why.ts';
+import type { Cause, Loss, Mention, Trace, Verdict } from './why.ts';
 
 export const LABELS: Readonly<Record<Verdict['state'], string>> = {
   had: 'Had it',
@@ -25,7 +25,18 @@ const CAUSES: Readonly<Record<Cause, string>> = {
 };
 
 const numberOf = (value: number): string => value.toLocaleString('en');
+const TIME = new Intl.DateTimeFormat('en', {
+  dateStyle: 'medium',
+  timeStyle: 'short',
+  hourCycle: 'h23',
+});
+export const timeOf = (at: string): string => TIME.format(new Date(at));
 const placeOf = (seq: number | null): string => (seq === null ? 'the summary' : `message ${seq}`);
+
+function causeOf({ cause, seq }: Loss): string {
+  // A newer server may have more rules.
+  return (CAUSES[cause] ?? `The rule ${cause} removed %`).replace('%', placeOf(seq));
+}
 
 /** One sentence: where the window had the phrase, or why it did not. */
 export function reasonOf(verdict: Verdict): string {
@@ -33,10 +44,8 @@ export function reasonOf(verdict: Verdict): string {
     case 'had':
       return `The window had it in ${placeOf(verdict.seq)}.`;
     case 'lost': {
-      // A newer server may have more rules.
-      const text = CAUSES[verdict.cause] ?? `The rule ${verdict.cause} removed %`;
-      const when = verdict.cause === 'budget' ? '' : ` (version ${numberOf(verdict.at_version)})`;
-      return `${text.replace('%', placeOf(verdict.seq))}${when}.`;
+      const when = `, at version ${numberOf(verdict.at_version)} of the conversation`;
+      return `${causeOf(verdict)}${verdict.cause === 'budget' ? '' : when}.`;
     }
     case 'unsaid':
       return 'No message had the phrase at that time.';
@@ -64,15 +73,29 @@ export function summaryOf(trace: Trace): string[] {
   else sentences.push(`The model did not have it for ${lost.length} of ${total}.`);
   const cause = last?.verdict ?? (now?.state === 'lost' ? now : null);
   if (now?.state === 'lost' && last === undefined) sentences.push('It has left the window since.');
-  if (cause !== null) sentences.push(reasonOf(cause));
+  if (cause?.state === 'lost') {
+    const { cut } = trace;
+    sentences.push(...(cut === null ? [reasonOf(cause)] : [`${causeOf(cause)}.`, cutText(cut)]));
+  }
+  if (last !== undefined)
+    sentences.push(`The last answer without it, #${last.seq}: “${last.text}”`);
   if (now?.state === 'had') {
     sentences.push(`The window has it now, in ${placeOf(now.seq)}.`);
     // The model may only be asking for it.
     const again = last && mentions.findLast(({ seq }) => seq === now.seq);
     if (again) sentences.push(`There the ${again.role} says: “${again.text}”`);
   }
-  if (now?.state === 'lost' && last !== undefined) sentences.push('It is not in the window now.');
+  if (now?.state === 'lost' && last !== undefined)
+    sentences.push('The phrase is not in the window now.');
+  if (trace.cut !== null)
+    sentences.push('To keep more, raise the budget or the limit, or summarise.');
   return [...sentences, ...limit];
+}
+
+function cutText({ seq, at, before, after, token_budget }: NonNullable<Trace['cut']>): string {
+  const when = `${seq === null ? '' : `with message ${seq}, `}on ${timeOf(at)}`;
+  const kept = `kept ${numberOf(after.messages)} of ${numberOf(before.messages)} messages`;
+  return `That cut came ${when}, and ${kept}; the budget was ${numberOf(token_budget)} tokens.`;
 }
 
 /** Empty for a message that was never changed. */

@@ -33,7 +33,11 @@ export type Verdict =
     }
   | { readonly state: 'unsaid' | 'unavailable' };
 
-interface Line extends Pick<Message, 'seq' | 'role' | 'inserted_at'> {
+export type Loss = Extract<Verdict, { state: 'lost' }>;
+
+type Place = Pick<Message, 'seq' | 'role' | 'inserted_at'>;
+
+interface Line extends Place {
   readonly text: string;
 }
 
@@ -51,6 +55,14 @@ export interface Answer extends Line {
   readonly verdict: Verdict;
 }
 
+interface Cut extends Pick<Compaction, 'before' | 'after'> {
+  /** The message whose append made the cut; null if that is not known. */
+  readonly seq: number | null;
+  /** Time of that message, which an import may have set, or else of the cut. */
+  readonly at: string;
+  readonly token_budget: number;
+}
+
 export interface Trace {
   readonly phrase: string;
   /** Oldest first, as are the answers. */
@@ -61,6 +73,8 @@ export interface Trace {
   /** Edited and removed contents were searched from this message on. */
   readonly edits_from_seq: number;
   readonly next_to_seq: number | null;
+  /** The cut of the latest loss, with the budget at that time; null if it had another cause. */
+  readonly cut: Cut | null;
 }
 
 export interface TraceQuery {
@@ -104,13 +118,19 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
   if (later.length > ANSWERS_MAX) next = (answers[0]?.seq ?? 1) - 1;
   else if (firstSeq < fromSeq - 1) next = fromSeq - 1;
   else if (found.length === MENTIONS_MAX && firstSeq > 1) next = firstSeq;
-  return { phrase, mentions, answers, now, edits_from_seq: fromSeq, next_to_seq: next };
+  const loss = [now, ...answers.map(({ verdict }) => verdict)].findLast(
+    (verdict) => verdict?.state === 'lost',
+  );
+  const cut =
+    loss === undefined ? null : await windows.cutOf(loss, log.byVersion.get(loss.at_version));
+  return { phrase, mentions, answers, now, edits_from_seq: fromSeq, next_to_seq: next, cut };
 }
 
-/** The model's answers, and the mentions in edited or removed messages. */
+/** The model's answers, the mentions in edited or removed messages, and each version's message. */
 async function scan(messages: AsyncIterable<Message> | readonly Message[], phrase: string) {
   const answers: Omit<Answer, 'verdict'>[] = [];
   const changed: Mention[] = [];
+  const byVersion = new Map<number, Place>();
   let previous: Message | undefined;
   // Former contents precede their message.
   for await (const message of messages) {
@@ -119,6 +139,7 @@ async function scan(messages: AsyncIterable<Message> | readonly Message[], phras
     const isEdit = since > 0;
     previous = message;
     const line = { seq, role, inserted_at };
+    if (!isEdit) byVersion.set(version, line);
     if (!isEdit && MODEL_ROLE.test(role)) {
       // Arguments of calls would read as the model's words.
       const words = textsOf(parts.filter(({ type }) => type === 'text')).join(' ');
@@ -134,7 +155,7 @@ async function scan(messages: AsyncIterable<Message> | readonly Message[], phras
     const ended = until === undefined ? null : ({ cause: 'removal', at_version: until } as const);
     changed.push({ ...line, text: excerpt(text, phrase), since, ended });
   }
-  return { answers, changed };
+  return { answers, changed, byVersion };
 }
 
 /** Reads past windows, each once. */
@@ -168,6 +189,24 @@ class Windows {
       if (hasCode(error, 'invalid_request')) return { state: 'unavailable' };
       throw error;
     }
+  }
+
+  async cutOf(
+    { cause, at_version: version }: Loss,
+    message: Place | undefined,
+  ): Promise<Cut | null> {
+    const cut = await this.#compaction(version);
+    if (cut === null || cut.rule !== cause || cause === 'compact') return null;
+    const query = { explain: true, at_version: version, limit: 1 };
+    const { token_budget } = (await this.#get<Explanation>('context', query)).arithmetic;
+    const { seq = null, inserted_at: at = cut.made_at } = message ?? {};
+    return { seq, at, before: cut.before, after: cut.after, token_budget };
+  }
+
+  async #compaction(version: number): Promise<Compaction | null> {
+    const page = { cursor: version, limit: 1 };
+    const [cut] = (await this.#get<{ compactions: Compaction[] }>('compactions', page)).compactions;
+    return cut?.version === version ? cut : null;
   }
 
   /** The newest message of a window that has the phrase: null for a summary, undefined for none. */
@@ -207,9 +246,7 @@ class Windows {
     const seq = (await this.#holder(low)) ?? null;
     const mention = this.#mentions.filter((one) => one.seq === seq && one.since <= low).at(-1);
     if (mention !== undefined) return this.#fate(mention, high);
-    const page = { cursor: high, limit: 1 };
-    const [cut] = (await this.#get<{ compactions: Compaction[] }>('compactions', page)).compactions;
-    const cause = cut?.version === high ? cut.rule : 'budget';
+    const cause = (await this.#compaction(high))?.rule ?? 'budget';
     return { state: 'lost', seq, cause, at_version: high };
   }
 

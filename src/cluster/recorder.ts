@@ -158,13 +158,13 @@ export class Recorder {
       events: eventsOf(entries, now()).filter(
         ({ until }) => until === null || Date.parse(until) >= since,
       ),
-      nodes: members.map(({ name, state }) => {
+      nodes: members.map(({ name }) => {
         const days = statuses.get(name)?.report?.diskFullInDays ?? null;
         return {
           id: name,
           restart: restartAdvice(name, facts),
           disk_full: days === null ? null : diskAdvice(name, days),
-          can_drain: state === 'active' && canSpare(table, name),
+          spare: canSpare(table, name),
         };
       }),
     };

@@ -281,7 +281,7 @@ export const COMPONENTS: readonly Component[] = [
         node: textOrNull,
         text,
       })),
-      nodes: listOf(closed({ id: text, restart: closed({ safe: flag, text }), disk_full: { ...closed({ days: count, text }), type: ['object', 'null'] }, can_drain: flag })),
+      nodes: listOf(closed({ id: text, restart: closed({ safe: flag, text }), disk_full: { ...closed({ days: count, text }), type: ['object', 'null'] }, spare: flag })),
     }),
   },
   { $id: 'ClusterHistory', ...closed({ interval_seconds: count, from: instant, nodes: listOf(NODE_HISTORY) }) },

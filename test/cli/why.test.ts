@@ -35,10 +35,8 @@ test('the command names the cut that removed a phrase', async () => {
     '10 lost 3 last_n 7',
   ]);
   const { out } = await cli('why', 'cut', 'b-204');
-  assert.match(
-    out,
-    /^The model did not have it for 2 of 4 answers\.\n.* removed message 3 \(version 7\)/,
-  );
+  assert.match(out, /^The model did not have it for 2 of 4 answers\.\n.* removed message 3\./);
+  assert.match(out, /That cut came with message 7, on .*, and kept \d of 7 messages;/);
   assert.match(out, /#3 .* user: It is B-204\.\n\nHad it\. [^]*#6 [^]*Did not have it\. [^]*#8 /);
   const empty = await cli('why', 'cut', ' ');
   assert.deepEqual([empty.code, /must not be empty/.test(empty.err)], [2, true]);
@@ -108,4 +106,24 @@ test('a fork is traced, and an empty conversation has nothing', async () => {
   assert.equal((await verdicts('fork')).at(-1), '3 had 1');
   await client.request({ method: 'PUT', path: '/contexts/empty', body: { token_budget: 1000 } });
   assert.match((await cli('why', 'empty', 'B-204')).out, /^No message has this phrase\./);
+});
+
+test('a window with an erased message is unknown, and later ones are traced', async () => {
+  const chat = client.context('erased', {});
+  await chat.append([user('It is B-204.'), user('My card is 4111.'), ANSWER]);
+  await chat.remove(2, { erase: true });
+  await chat.append(ANSWER);
+  assert.deepEqual(await verdicts('erased'), ['3 unavailable', '4 had 1']);
+  assert.deepEqual(await verdicts('erased', '4111'), []);
+});
+
+test('an explained window has the calibrated tokens of its sum', async () => {
+  const chat = client.context('units', {});
+  const tokens = 300;
+  for (let i = 1; i <= 3; i++) {
+    const { version } = await chat.append({ ...user('Hello'), token_count: tokens });
+    await chat.usage({ version, input_tokens: 2 * i * tokens });
+  }
+  const { out } = await cli('window', 'units', '--explain');
+  assert.match(out, /#3 +in +600 [^]*3 messages: 1,800 of/);
 });

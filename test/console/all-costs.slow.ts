@@ -62,7 +62,9 @@ test('the section "Costs"', { skip }, async (t) => {
   await t.test('names the costliest conversation and the largest tool', async () => {
     await browser.inAllViews('all-costs', '', async (page) => {
       await page.getByRole('link', { name: 'Costs' }).click();
-      await page.getByText('costliest conversation is large, with 60,000 missed tokens').waitFor();
+      await page
+        .getByText('costliest conversation is large, with 60,000 tokens not cached')
+        .waitFor();
       await page.getByText(/largest tool is search_docs, with 9\d%/).waitFor();
       await page.getByRole('button', { name: 'Enter prices' }).click();
       await savePrices(page, 'gpt-4o-mini', ['1']);
@@ -73,7 +75,7 @@ test('the section "Costs"', { skip }, async (t) => {
       await savePrices(page, 'Any model', ['100', '10', '400']);
       await page.getByText('$7.56').first().waitFor();
       await page.reload();
-      const expected = ['middle', '$5.00', 'small', '$2.50', 'large', '$0.060'];
+      const expected = ['middle', '$5.00', 'small', '$2.50', 'large', '$0.06'];
       assert.deepEqual(await rowsOf(page, 'By conversation'), expected);
     });
   });

@@ -54,7 +54,7 @@ describe('the cluster page', { skip }, () => {
       await page.getByRole('button', { name: 'Drain node-4' }).click();
       await answer(page, 'Drain');
       await page.getByText('node-4 is being drained').waitFor();
-      await page.getByText('To drain a node, first add another').waitFor();
+      await page.getByText('To drain or remove a node, first add another').waitFor();
       assert.equal(await page.getByRole('button', { name: 'Drain node-3' }).count(), 0);
       await page.getByRole('button', { name: 'Cancel drain node-4' }).click();
       await answer(page, 'Cancel drain');

@@ -28,7 +28,7 @@ test('the costs show the sum of cuts and edits, and lead to their windows', { sk
   }
   const { cut, edit } = (await chat.costs()).by_cause;
   assert.ok(cut.extra_tokens > 0 && edit.extra_tokens > 1000, JSON.stringify({ cut, edit }));
-  const sum = `cost ${(cut.extra_tokens + edit.extra_tokens).toLocaleString('en')} extra tokens`;
+  const sum = `lost ${(cut.extra_tokens + edit.extra_tokens).toLocaleString('en')} cached tokens`;
 
   await browser.inAllViews('costs', '#/conversations/orders', async (page) => {
     await page.getByRole('main').getByRole('link', { name: 'Costs' }).click();
@@ -38,7 +38,7 @@ test('the costs show the sum of cuts and edits, and lead to their windows', { sk
   });
   await browser.inAllViews('costs-window', '#/conversations/orders/costs', async (page) => {
     await page.locator('tr', { hasText: 'Cut' }).getByRole('link').first().click();
-    await page.getByText(new RegExp(`${sum}. The call at this version .*: cut`)).waitFor();
+    await page.getByText(new RegExp(`${sum}. For this version the provider .*: cut`)).waitFor();
     await page.getByText('track_order → Scanned').first().waitFor();
     await page.getByText('shortened: mask').first().waitFor();
     await page.getByText('shortened: max_result_tokens').first().waitFor();

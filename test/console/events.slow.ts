@@ -1,6 +1,6 @@
 /** The cluster page and the command line while three nodes lose their majority and restart. */
 import assert from 'node:assert/strict';
-import { mkdir, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import type { components } from '../../sdk/src/api.ts';
@@ -34,6 +34,11 @@ describe('the events of a cluster', { skip }, () => {
     });
     await cluster.node(2).kill('SIGKILL');
     assert.equal(await safeNodes(), 0);
+    await browser.inOneView('#/cluster', KEY, async (page) => {
+      await page.getByText('node-3 does not answer').waitFor();
+      await page.getByRole('cell', { name: 'unreachable' }).waitFor();
+      assert.equal(await page.getByRole('button', { name: 'Remove' }).count(), 0);
+    });
     await cluster.node(1).kill('SIGKILL');
     await browser.inAllViews('events-outage', '#/cluster', async (page) => {
       await page.getByText(/Outage: 257 groups without a leader for .+ so far/).waitFor();
@@ -69,6 +74,7 @@ describe('the events of a cluster', { skip }, () => {
         .first()
         .waitFor();
       await page.getByText(/^There was an outage from \d\d:/).waitFor();
+      await page.getByText('were away, and a group needs most of its nodes').waitFor();
       await page.getByText(/node-1 restarted and was away/).waitFor();
       await page.getByText('Bands mark events').waitFor();
       await page.getByRole('figure', { name: 'Messages' }).scrollIntoViewIfNeeded();
@@ -85,6 +91,25 @@ describe('the events of a cluster', { skip }, () => {
     assert.match(await since('1h'), /\d\d:\d\d:\d\d {2}Outage: 257 groups had no leader/);
     assert.match(await since('2999-01-01'), /^No outage/);
     assert.equal((await ask(0, '?since=lunch')).status, 400);
+  });
+
+  test('a disk that has filled for a day has a forecast', async () => {
+    const node = browser.cluster.node(1);
+    await node.kill('SIGTERM');
+    const path = join(node.dir, 'events.json');
+    const saved = JSON.parse(await readFile(path, 'utf8'));
+    const { freeBytes } = saved.disk.at(-1);
+    const disk = Array.from({ length: 24 }, (_, i) => {
+      const hoursAgo = 23 - i;
+      const at = Date.now() - hoursAgo * 3_600_000;
+      return { at, freeBytes: freeBytes * (1 + hoursAgo / 24 / 12.9) };
+    });
+    await writeFile(path, JSON.stringify({ ...saved, disk }));
+    node.start();
+    await browser.cluster.ready();
+    await browser.inAllViews('events-disk', '#/cluster', async (page) => {
+      await page.getByText(/the disk of node-2 is full in 1[0-2] days/).waitFor();
+    });
   });
 
   test('a node serves although its file of events is damaged and cannot be written', async () => {

@@ -1,4 +1,5 @@
 /** The frame of all pages, and the question for the key. */
+import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
 import { ConsoleBrowser, KEY, skip } from './setup.ts';
@@ -25,5 +26,14 @@ describe('the console', { skip }, () => {
       await page.reload();
       await page.getByRole('heading', { name: 'Cluster' }).waitFor();
     }, '');
+  });
+
+  test('the start page takes at most 150 KB', async () => {
+    await browser.inOneView('', KEY, async (page) => {
+      await page.getByRole('heading', { name: /^Load since/ }).waitFor();
+      const sizes = await page.evaluate<number[]>(`performance.getEntries().filter(({ name }) => name.includes('/console/')).map((entry) => entry.encodedBodySize)`);
+      const bytes = sizes.reduce((sum, size) => sum + size, 0);
+      assert.ok(bytes > 50_000 && bytes <= 150_000, `${bytes} bytes`);
+    });
   });
 });

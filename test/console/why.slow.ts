@@ -31,9 +31,12 @@ describe('why the model did not know a phrase', { skip }, () => {
       await page.waitForURL(/booking\/why\?q=b-20431$/);
       const lost = page.getByRole('listitem').filter({ hasText: 'Did not have it' });
       await lost.getByRole('link', { name: 'What the model saw' }).click();
-      await page.waitForURL(/window\?version=7$/);
+      await page.waitForURL(/window\?version=7&q=b-20431$/);
+      await page.getByText('The model wrote answer #8 from this window: “I am sorry').waitFor();
+      await page.getByText('“b-20431” is not in this window.').waitFor();
+      await page.getByText(/The last cut, at version 7, took it from \d+ to \d+/).waitFor();
       await page.goBack();
-      await lost.getByText('a cut removed message 1 (version 7)').waitFor();
+      await lost.getByText('a cut removed message 1, at version 7').waitFor();
       await page.getByText('The model did not have it for 1 of 4 answers.').waitFor();
       assert.equal(await page.locator('mark').textContent(), 'B-20431');
     });
@@ -81,12 +84,15 @@ describe('why the model did not know a phrase', { skip }, () => {
       await chat.usage({ version, input_tokens: 200 + Math.round(counted * 1.853) });
     }
     await chat.append({ role: 'assistant', content: 'On its way.' });
+    const { calibration } = await chat.info();
+    const shown = Math.round(((await chat.window()).messages[0]?.token_count ?? 0) * calibration);
     await browser.inAllViews('units', '#/conversations/units', async (page) => {
       await page.getByText(/^× 1\.8\d, \+/).waitFor({ state: 'attached' });
+      await page.getByText(`${shown} tokens`, { exact: true }).waitFor();
       await page.getByRole('link', { name: 'What the model saw' }).first().click();
-      await page.getByText('2,700 and 1,500').waitFor();
+      await page.getByText('full at 2,700 tokens, and a cut keeps at most 1,500').waitFor();
       await page.getByRole('link', { name: 'OpenAI' }).click();
-      await page.getByRole('button', { name: /On its way.*≈ \d+$/ }).waitFor();
+      await page.getByRole('button', { name: /On its way.*≈ \d+ tokens$/ }).waitFor();
     });
   });
 });

@@ -101,12 +101,14 @@ async function explain(client: Client, id: string, { atVersion, budget, for: pro
   if (asJson && first?.omitted !== undefined) printJson({ omitted: first.omitted });
   if (asJson || first === null) return;
   for await (const message of client.context(id).messages({ attachments: 'links' })) texts.set(message.seq, lineOf(transcript.add(message)));
+  // In the unit of used_tokens.
+  const scaled = (count: number): number => Math.round(count * first.arithmetic.calibration);
   print(
     table(
       [
         { title: 'MESSAGE', cell: ({ seq }) => `#${seq}`, align: 'right' },
         { title: 'WINDOW', cell: ({ state }) => STATES[state].label, style: ({ state }) => STATES[state].format },
-        { title: 'TOKENS', cell: ({ tokens_shown: shown, token_count: all }) => (shown === all ? String(all) : `${shown} of ${all}`), align: 'right' },
+        { title: 'TOKENS', cell: ({ tokens_shown: shown, token_count: all }) => (shown === all ? String(scaled(all)) : `${scaled(shown)} of ${scaled(all)}`), align: 'right' },
         { title: 'WHY', cell: ({ rule, at_version: version }) => (rule === null ? '' : `${REASONS[rule]}${version === null || rule === 'budget' ? '' : ` at version ${version}`}`) },
         { title: 'TEXT', cell: ({ seq }) => texts.get(seq) ?? '', isText: true },
       ],
