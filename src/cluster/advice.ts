@@ -29,7 +29,9 @@ export function neededVoters(
   };
   return [conf.voters, conf.votersOutgoing].flatMap((voters) => {
     const current = voters.filter(isCurrent);
-    return current.length - 1 > voters.length / 2 ? [] : current;
+    const hasMajorityWithout = (voter: ReplicaId): boolean =>
+      current.filter((other) => other !== voter).length > voters.length / 2;
+    return voters.filter((voter) => !hasMajorityWithout(voter));
   });
 }
 
@@ -67,7 +69,7 @@ function obstacleTo(node: NodeId, facts: RestartFacts): string | null {
   }
   const all = [...statuses.values()];
   if (new Set<GroupId>(all.flatMap(({ leads }) => leads)).size < groups) {
-    return 'some groups have no leader';
+    return 'some groups have no leader, or are changing it';
   }
   if (isMoving) return 'replicas are moving';
   const isNeeded = all.some(({ report }) => report?.needs.includes(node));

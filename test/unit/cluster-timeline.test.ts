@@ -120,6 +120,7 @@ test('a leader needs every current voter while another one lags, copies or has n
   assert.deepEqual(needed({ match: 900 }), [1, 2]);
   assert.deepEqual(needed({ state: 'snapshot' }), [1, 2]);
   assert.deepEqual(needed({}, [2]), [1, 2]);
+  assert.deepEqual(needed({}, []), [1, 2, 3], 'without a majority, no voter can be spared');
   assert.deepEqual(needed({}, [2, 3], [1, 2]), [1, 2]);
 });
 
