@@ -32,10 +32,11 @@ export function adviceOf({ nodes }: Story): Finding[] {
   const rests = nodes.map(({ id, restart }) => restart.text.slice(id.length));
   const restarts = [...new Set(rests)].flatMap((rest): Finding[] => {
     const alike = nodes.filter((_, i) => rests[i] === rest);
-    const text = ANY.format(alike.map(({ id }) => id)) + rest;
+    const isSafe = alike[0]?.restart.safe === true;
+    const text = (isSafe ? ANY : ALL).format(alike.map(({ id }) => id)) + rest;
     // The health of the cluster names the nodes that do not answer.
     if (rest === ' does not answer.') return [];
-    if (alike[0]?.restart.safe !== true) {
+    if (!isSafe) {
       return [{ level: nodes.length === 1 ? 'quiet' : 'warn', text }];
     }
     return [{ level: 'good', text, remedy: 'Restart only one, then look here again.' }];

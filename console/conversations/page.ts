@@ -213,7 +213,7 @@ function GoTo({ id, lastSeq, onFound }: { readonly id: string; readonly lastSeq:
     }
   };
   return html`<form onSubmit=${submit}>
-    <input aria-label="Go to a message or time" placeholder="Go to number or time" value=${text} aria-invalid=${error !== null} onInput=${(event: InputEvent) => setText((event.target as HTMLInputElement).value)} />
+    <input aria-label="Go to a message or time" placeholder="Go to # or time" value=${text} aria-invalid=${error !== null} onInput=${(event: InputEvent) => setText((event.target as HTMLInputElement).value)} />
     ${error === null ? null : html`<span class="bad" role="alert">${error}</span>`}
   </form>`;
 }

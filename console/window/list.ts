@@ -82,7 +82,7 @@ function Line({ row, edge, isSelected, onSelect, onOpen }: LineProps): Html {
     return html`<button class="line fold" onClick=${() => onOpen(row)}>
       <span class="place">${row.from_seq === row.to_seq ? numberOf(row.from_seq) : `${numberOf(row.from_seq)} – ${numberOf(row.to_seq)}`}</span>
       <span class="text">${numberOf(row.messages)} ${reasonOf(row)}</span>
-      <span class="why">${sinceOf(row)}</span>
+      <span class="why">${versionOf('by', row)}</span>
     </button>`;
   }
   return html`<button class="line ${row.type === 'unsent' ? 'unsent' : row.isReused ? 'reused' : 'new'}" aria-pressed=${isSelected} onClick=${onSelect}>${row.type === 'sent' ? sentCells(row) : unsentCells(row)}</button>`;
@@ -106,12 +106,13 @@ function unsentCells({ explained: { seq, rule, at_version: version, token_count:
     <span class="place">${numberOf(seq)}</span>
     <span class="role">${message?.role}</span>
     <span class="text" dir="auto">${message === null ? 'Loading …' : textOf(message.parts)}</span>
-    <span class="why">not sent ${sinceOf({ rule, at_version: version })}</span>
+    <span class="why">not sent ${versionOf('since', { rule, at_version: version })}</span>
     <span class="tokens">${tokensOf(tokens)}</span>`;
 }
 
-function sinceOf({ rule, at_version: version }: Pick<Explained, 'rule' | 'at_version'>): string {
-  return rule === 'budget' ? '' : `since version ${numberOf(version ?? 0)}`;
+/** A run may have left in several cuts, and has the version of the last. */
+function versionOf(word: 'by' | 'since', { rule, at_version: version }: Pick<Explained, 'rule' | 'at_version'>): string {
+  return rule === 'budget' ? '' : `${word} version ${numberOf(version ?? 0)}`;
 }
 
 export function ruleOf({ rule, version }: { readonly rule: Rule; readonly version: number }): string {

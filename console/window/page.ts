@@ -106,7 +106,7 @@ function WindowOf({ id, view, cut, onSince }: WindowOfProps): Html {
   const row = rows.find((one) => keyOf(one) === selected);
   return html`
     <${Figures} view=${view} cut=${cut} reusedTokens=${reusedTokens} onSince=${onSince} />
-    ${fixed === 0 ? null : html`<p class="quiet">${numberOf(fixed)} of these tokens are in no message: the provider adds them to each call, such as for tool definitions.</p>`}
+    ${fixed === 0 ? null : html`<p class="quiet">${numberOf(fixed)} tokens of the window are in no message: the provider adds them to each call, such as for tool definitions.</p>`}
     ${sent === window ? null : html`<p class="quiet">≈ marks an estimate: the message's share of the tokens by its length. "As stored" has the counts.</p>`}
     <${CostsLine} id=${id} version=${version} />
     ${explanation.omitted?.length ? html`<${OmittedParts} omitted=${explanation.omitted} />` : null}
@@ -132,7 +132,7 @@ function Figures({ view: { version, since, before, window, explanation: { messag
     <dl class="figures">
       <div><dt>Messages sent</dt><dd><strong>${numberOf(window.messages.length)}</strong> of ${numberOf(total)}</dd></div>
       <div><dt>Tokens</dt><dd><strong>${numberOf(used)}</strong> of ${numberOf(budget)}</dd></div>
-      <div class="reused"><dt>Could come from a prompt cache</dt><dd><strong>${numberOf(reusedTokens)}</strong> ${since === null ? null : html`<label>${before === null ? 'tokens, as version' : 'tokens, as at version'} <input type="number" min="0" max=${version} value=${since} onChange=${(event: Event) => onSince(Number((event.target as HTMLInputElement).value))} />${before === null ? ' is not available' : ''}</label>`}</dd></div>
+      <div class="reused"><dt>Could come from a prompt cache</dt><dd><strong>${numberOf(reusedTokens)}</strong> ${since === null ? null : html`<label>${before === null ? 'tokens, as version' : 'tokens, unchanged since version'} <input type="number" min="0" max=${version} value=${since} onChange=${(event: Event) => onSince(Number((event.target as HTMLInputElement).value))} />${before === null ? ' is not available' : ''}</label>`}</dd></div>
       <div class="new"><dt>New</dt><dd><strong>${numberOf(used - reusedTokens)}</strong></dd></div>
     </dl>
     <svg class="gauge" viewBox="0 0 100 10" preserveAspectRatio="none" role="img" aria-label="${numberOf(used)} of ${numberOf(budget)} tokens">
@@ -141,17 +141,19 @@ function Figures({ view: { version, since, before, window, explanation: { messag
       <rect class="reused" width=${share(reusedTokens)} height="10" />
       <path class="cut" d="M${share(trigger)} 0v10M${share(target)} 0v10" />
     </svg>
-    <p class="quiet">The window is full at ${numberOf(trigger)} tokens, and a cut keeps at most ${numberOf(target)}.${cut === undefined ? '' : ` The last cut, at version ${numberOf(cut.version)}, took it from ${sizeOf(cut.before)} to ${sizeOf(cut.after)} tokens.`}</p>`;
+    <p class="quiet">The window is full at ${numberOf(trigger)} tokens, and a cut keeps at most ${numberOf(target)}.${cut === undefined ? '' : ` The last cut, at version ${numberOf(cut.version)}, took it from ${sizeOf(cut.before)} to ${sizeOf(cut.after)} tokens, and kept ${numberOf(cut.after.messages)} of ${numberOf(cut.before.messages)} messages.`}</p>`;
 }
 
-/** The window's messages by the versions that added them; runs closer than a pixel are one. */
+/** The window's messages by the versions that added them; runs with nothing left out between them, or closer than a pixel, are one. */
 function spansOf({ window: { messages } }: View, latest: number): Span[] {
   const spans: Span[] = [];
+  let lastSeq = 0;
   for (const { seq, version = 0 } of messages) {
     const last = spans.at(-1);
     if (seq === undefined) continue;
-    if (last !== undefined && version - last.to <= 1 + latest / 1000) spans[spans.length - 1] = { ...last, to: version };
+    if (last !== undefined && (seq === lastSeq + 1 || version - last.to <= 1 + latest / 1000)) spans[spans.length - 1] = { ...last, to: version };
     else spans.push({ from: version, to: version });
+    lastSeq = seq;
   }
   return spans;
 }

@@ -50,7 +50,7 @@ function Result({ id, phrase, toSeq }: ResultProps): Html {
   const pageLink = (text: string, to?: number): Html =>
     html`<a href=${linkTo(['conversations', id, 'why'], { q: phrase, to })}>${text}</a>`;
   return html`
-    <p class="notice" role="status"><strong>${headline}</strong> ${details.join(' ')}</p>
+    <p class="notice" role="status"><strong>${headline}</strong> ${details.map((line) => html`<span>${line} </span>`)}</p>
     <p class="steps">
       ${trace.next_to_seq === null ? null : pageLink('Older answers', trace.next_to_seq)}
       ${toSeq === undefined ? null : pageLink('Newest answers')}

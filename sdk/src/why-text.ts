@@ -87,15 +87,18 @@ export function summaryOf(trace: Trace): string[] {
   }
   if (now?.state === 'lost' && last !== undefined)
     sentences.push('The phrase is not in the window now.');
-  if (trace.cut !== null)
-    sentences.push('To keep more, raise the budget or the limit, or summarise.');
+  if (trace.cut !== null && cause?.state === 'lost' && cause.cause === 'last_n') {
+    const bound = trace.cut.token_budget === null ? "the policy's limit of messages" : 'the budget';
+    sentences.push(`To keep more, raise ${bound}, or summarise.`);
+  }
   return [...sentences, ...limit];
 }
 
 function cutText({ seq, at, before, after, token_budget }: NonNullable<Trace['cut']>): string {
   const when = `${seq === null ? '' : `with message ${seq}, `}on ${timeOf(at)}`;
   const kept = `kept ${numberOf(after.messages)} of ${numberOf(before.messages)} messages`;
-  return `That cut came ${when}, and ${kept}; the budget was ${numberOf(token_budget)} tokens.`;
+  const budget = token_budget === null ? '' : `; the budget was ${numberOf(token_budget)} tokens`;
+  return `That cut came ${when}, and ${kept}${budget}.`;
 }
 
 /** Empty for a message that was never changed. */

@@ -60,7 +60,8 @@ interface Cut extends Pick<Compaction, 'before' | 'after'> {
   readonly seq: number | null;
   /** Time of that message, which an import may have set, or else of the cut. */
   readonly at: string;
-  readonly token_budget: number;
+  /** null: the window was within its tokens, such as at the policy's limit of messages. */
+  readonly token_budget: number | null;
 }
 
 export interface Trace {
@@ -198,7 +199,9 @@ class Windows {
     const cut = await this.#compaction(version);
     if (cut === null || cut.rule !== cause || cause === 'compact') return null;
     const query = { explain: true, at_version: version, limit: 1 };
-    const { token_budget } = (await this.#get<Explanation>('context', query)).arithmetic;
+    const { arithmetic } = await this.#get<Explanation>('context', query);
+    const isFull = cut.before.tokens > arithmetic.trigger_tokens;
+    const token_budget = isFull ? arithmetic.token_budget : null;
     const { seq = null, inserted_at: at = cut.made_at } = message ?? {};
     return { seq, at, before: cut.before, after: cut.after, token_budget };
   }

@@ -36,11 +36,22 @@ test('the command names the cut that removed a phrase', async () => {
   ]);
   const { out } = await cli('why', 'cut', 'b-204');
   assert.match(out, /^The model did not have it for 2 of 4 answers\.\n.* removed message 3\./);
-  assert.match(out, /That cut came with message 7, on .*, and kept \d of 7 messages;/);
+  assert.match(
+    out,
+    /That cut came with message 7, on .*, and kept \d of 7 messages\.[^]*raise the policy's limit/,
+  );
   assert.match(out, /#3 .* user: It is B-204\.\n\nHad it\. [^]*#6 [^]*Did not have it\. [^]*#8 /);
   const empty = await cli('why', 'cut', ' ');
   assert.deepEqual([empty.code, /must not be empty/.test(empty.err)], [2, true]);
   assert.deepEqual(await verdicts('cut', 'text'), []);
+});
+
+test('a cut of a window that was out of tokens names the budget', async () => {
+  const chat = client.context('tokens', { token_budget: 1000 });
+  for (const text of ['It is B-204.', 'More']) {
+    await chat.append([{ ...user(text), token_count: 400 }, ANSWER]);
+  }
+  assert.match((await cli('why', 'tokens', 'b-204')).out, /budget was\s+1,000[^]*raise the budget/);
 });
 
 test('a summary keeps a phrase until a later compaction drops it', async () => {
