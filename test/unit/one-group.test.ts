@@ -1,6 +1,7 @@
 /** Contexts of one Raft group, which anybody can find: what one client writes there, and what another one notices. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { groupOf } from '../../src/constants.ts';
 import { ApiError } from '../../src/errors.ts';
 import { GROUP, Mesh, until } from './mesh.ts';
@@ -39,8 +40,13 @@ test('without a quorum, writes that wait for others are refused once their time 
   for (const { name } of mesh.nodes.values()) mesh.cut(name);
   await until('the leader to step down', () => !host.isLeader(GROUP));
 
-  // The first 768 are tried at once, and the others behind them.
-  const results = await Promise.allSettled(Array.from({ length: 2800 }, () => store.append('c', MESSAGE, null)));
+  // The first 768 are tried at once, and the others behind them. All get one deadline, however long it takes to make them.
+  const now = performance.now();
+  const clock = t.mock.method(performance, 'now', () => now);
+  const writes = Promise.allSettled(Array.from({ length: 2800 }, () => store.append('c', MESSAGE, null)));
+  await setImmediate();
+  clock.mock.restore();
+  const results = await writes;
   const codes = results.map((result) => (result.status === 'rejected' && result.reason instanceof ApiError ? result.reason.code : 'applied'));
   const tried = codes.filter((code) => code !== 'overloaded').length;
   assert.ok(tried <= 2 * 768, `${tried} were tried`);
