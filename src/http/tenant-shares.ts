@@ -53,7 +53,9 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
     const start = starts.get(request);
     if (start !== undefined) {
       const isSmall = Buffer.isBuffer(payload) && payload.length <= SMALL_BYTES;
-      const isCheap = (isSmall || payload === undefined) && !SCANS.has(call.name);
+      // An export pays for its chunks.
+      const isPaid = payload === undefined || lastingOf(request) === 'export';
+      const isCheap = (isSmall || isPaid) && !SCANS.has(call.name);
       const lane = laneOf(request);
       const costMs = isCheap ? 0 : performance.now() - start;
       shares.settle(grant.tenant, lane, costMs - DEPOSIT_MS[lane]);

@@ -20,6 +20,8 @@ const SLICE_MS = 4;
 const WRITES_PER_CLOCK_READ = 16;
 /** Consecutive turns in which new connections go before filling streams. */
 const YIELDS_MAX = 128;
+/** Most that a tenant pays for reading a chunk. A longer time includes a stall of the node. */
+const STEP_MS_MAX = 10;
 const CHUNK = { rows: 128, bytes: 128 * 1024 } as const;
 const BATCH_BYTES_MAX = 256 * 1024;
 export const BEHIND_BYTES_MAX = 1024 * 1024;
@@ -227,7 +229,7 @@ export class StreamHub {
     const start = performance.now();
     this.readChunk(stream);
     const tenant = tenantOf(stream.topic.context);
-    const stepMs = performance.now() - start;
+    const stepMs = Math.min(performance.now() - start, STEP_MS_MAX);
     // A stream that was current is closed if it stays behind.
     if (stream.state !== 'filling' || stream.wasCurrent) return this.source.shares?.settle(tenant, 'reads', stepMs);
     const turn = this.source.shares?.nextStep(tenant, 'scans', stepMs);

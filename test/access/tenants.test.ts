@@ -187,7 +187,10 @@ test('exports and replays that wait for their share are complete', async () => {
     const url = streamUrl(cluster.url(), 'long', '?cursor=0');
     const stream = await StreamClient.open(url, bearer(keyOf('paced')));
     const accept = 'application/x-ndjson';
-    const { text } = await as('paced')('GET', '/contexts/long/messages', undefined, { accept });
+    const { status, text } = await as('paced')('GET', '/contexts/long/messages', undefined, {
+      accept,
+    });
+    assert.equal(status, 200, text);
     await until('the replay', () => stream.of('context').length > 0);
     stream.close();
     return [stream.of('message').length, text.trim().split('\n').length];
