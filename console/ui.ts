@@ -98,6 +98,11 @@ export function Confirm({ title, children, action, run, close }: { readonly titl
 const NUMBER = new Intl.NumberFormat('en');
 export const numberOf = (value: number): string => NUMBER.format(value);
 
+/** Converts the counted tokens of a whole window to the provider's, the unit of `used_tokens`. */
+export function windowTokens(counted: number, { fixed_tokens: fixed, calibration }: { readonly fixed_tokens: number; readonly calibration: number }): number {
+  return fixed + Math.round(counted * calibration);
+}
+
 export function tokensOf(count: number): string {
   return `${numberOf(count)} ${count === 1 ? 'token' : 'tokens'}`;
 }

@@ -8,7 +8,7 @@ import { MessageLog, type Entry } from './message-log.ts';
 import { isShownElsewhere, MessageView } from './message-view.ts';
 import { RichText } from './rich-text.ts';
 import { go, linkTo } from '../route.ts';
-import { numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
+import { numberOf, useLoaded, Waiting, windowTokens, type Html } from '../ui.ts';
 import { VirtualList } from './virtual-list.ts';
 import { PhraseForm } from '../window/phrase-form.ts';
 
@@ -144,7 +144,7 @@ function appendedAt({ message, former }: Entry): number {
 }
 
 function cutText({ rule, from_seq: from, to_seq: to, replacement_messages: summaries, before, after }: Compaction, info: ContextInfo): string {
-  const [was, is] = [before, after].map(({ tokens }) => numberOf(info.fixed_tokens + Math.round(tokens * info.calibration)));
+  const [was, is] = [before, after].map(({ tokens }) => numberOf(windowTokens(tokens, info)));
   const range = to === 0 ? 'Messages' : from === to ? `Message ${from}` : `Messages ${numberOf(from)} to ${numberOf(to)}`;
   // Pinned messages in the range stay.
   const left = before.messages - after.messages;

@@ -1,15 +1,16 @@
 /** Results of the search box: conversations by id or metadata, and messages by their text. */
 import { FastpacaError } from 'client/errors.ts';
+import { timeOf } from 'client/why-text.ts';
 import { html } from 'htm/preact';
-import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { covers, scopeOf } from '../access.ts';
 import { client, explain } from '../api.ts';
+import { marked, patternOf } from '../marked.ts';
 import { go, linkTo } from '../route.ts';
 import { useLoaded, Waiting, type Html } from '../ui.ts';
 import { findFirst, findMore, reachOf } from './results.ts';
 import type { Found, Query, Result, Target } from './results.ts';
-import { clockTime, rangeOf, TimeRange, type Filters } from './time-range.ts';
+import { rangeOf, TimeRange, type Filters } from './time-range.ts';
 
 const METADATA = 'metadata.';
 /** Characters of a snippet before its first match. */
@@ -105,7 +106,7 @@ function Row({ result, q }: { readonly result: Result; readonly q: string }): Ht
       <p dir="auto">${marked(fromMatch(snippet, phrases), phrases)}</p>
       <p class="search-facts">
         <a href=${linkTo(['conversations', context], { seq })}>Message #${seq}</a>
-        <span class="quiet">${role === undefined ? '' : `${role}, `}${clockTime(at)}</span>
+        <span class="quiet">${role === undefined ? '' : `${role}, `}${timeOf(at)}</span>
         <a href=${why(snippet)}>Did the model know this?</a>
       </p>
     </div>`;
@@ -113,7 +114,7 @@ function Row({ result, q }: { readonly result: Result; readonly q: string }): Ht
   return html`<li>
     <p class="search-facts">
       <a href=${linkTo(['conversations', context])}><strong>${context}</strong></a>
-      ${changed === undefined || messages.length > 0 ? null : html`<span class="quiet">changed ${clockTime(changed)}</span>`}
+      ${changed === undefined || messages.length > 0 ? null : html`<span class="quiet">changed ${timeOf(changed)}</span>`}
     </p>
     ${fields.length === 0 ? null : html`<p class="search-facts">${fields.map(field)}</p>`}
     ${messages.map(message)}
@@ -135,19 +136,8 @@ function phraseIn(snippet: string, phrases: readonly string[]): string {
   return texts.find((text) => patternOf([text]).test(snippet)) ?? phrases[0] ?? '';
 }
 
-function patternOf(phrases: readonly string[]): RegExp {
-  const escaped = phrases.map((phrase) => phrase.replaceAll(/[\\^$.*+?()[\]{}|]/g, '\\$&'));
-  return new RegExp(`(${escaped.join('|')})`, 'iu');
-}
-
 /** Keeps the first match within the lines that are shown. */
 function fromMatch(snippet: string, phrases: readonly string[]): string {
   const before = Array.from(snippet.slice(0, Math.max(0, snippet.search(patternOf(phrases)))));
   return before.length <= LEAD ? snippet : `…${[...snippet].slice(before.length - LEAD).join('')}`;
-}
-
-function marked(text: string, phrases: readonly string[]): ComponentChildren {
-  if (phrases.length === 0) return text;
-  const pieces = text.split(patternOf(phrases));
-  return pieces.map((piece, i) => (i % 2 === 1 ? html`<mark>${piece}</mark>` : piece));
 }

@@ -2,9 +2,9 @@
 import type { operations } from 'client/api.ts';
 import { FastpacaError } from 'client/errors.ts';
 import type { SearchResult } from 'client/types.ts';
+import { timeOf } from 'client/why-text.ts';
 import { call } from '../api.ts';
 import { numberOf } from '../ui.ts';
-import { clockTime } from './time-range.ts';
 
 type RecentPage = operations['searchRecent']['responses'][200]['content']['application/json'];
 export type Query = Readonly<Record<string, string | null>>;
@@ -94,8 +94,8 @@ export function reachOf({ searched, cursor, isArchiveDown }: Found, query: Query
   }
   const { contexts, partly, back_to: backTo, complete } = searched;
   const count = contexts === 1 ? 'the one conversation' : `${numberOf(contexts)} conversations`;
-  const since = query['since'] ? ` that changed since ${clockTime(query['since'])}` : '';
-  const back = backTo === null ? '' : `, back to ${clockTime(backTo)}`;
+  const since = query['since'] ? ` that changed since ${timeOf(query['since'])}` : '';
+  const back = backTo === null ? '' : `, back to ${timeOf(backTo)}`;
   const all =
     contexts === 0 ? 'There is no conversation' : `Searched ${contexts > 1 ? 'all ' : ''}${count}`;
   return [

@@ -29,14 +29,6 @@ function midnight(days: number | undefined): string | undefined {
   return new Date(now.getFullYear(), now.getMonth(), now.getDate() + days).toISOString();
 }
 
-export function clockTime(at: string): string {
-  return new Date(at).toLocaleString('en', {
-    dateStyle: 'medium',
-    timeStyle: 'short',
-    hourCycle: 'h23',
-  });
-}
-
 export function TimeRange({ filters }: { readonly filters: Filters }): Html {
   const { since, until } = rangeOf(filters);
   const chosen = filters['when'] ?? (since === null && until === null ? '' : 'custom');

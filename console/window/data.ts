@@ -1,6 +1,7 @@
 /** Calls of the window page: the window at a version, the window before, and the reasons. */
 import { FastpacaError } from 'client/errors.ts';
 import type { Message, Provider, ProviderWindow, ResponsesWindow, Window } from 'client/types.ts';
+import { MODEL_ROLE } from 'client/why.ts';
 import { call, contextPath } from '../api.ts';
 import { calibrated, type Explanation, type Range, type Unsent } from './rows.ts';
 
@@ -27,9 +28,6 @@ export interface ViewQuery {
   readonly since: number | null;
 }
 
-/** Roles by which stored messages name the model. */
-const MODEL = /^(assistant|model|ai|bot)$/;
-
 export async function loadView(id: string, { version, provider, since: chosen }: ViewQuery, signal: AbortSignal): Promise<View> {
   const windowOf = async (at: number, format?: Format): Promise<Window> => withMessages(await call(`${contextPath(id)}/context`, { query: { at_version: at, for: format, attachments: 'links' }, signal }));
   const [window, request, explanation] = await Promise.all([
@@ -38,7 +36,7 @@ export async function loadView(id: string, { version, provider, since: chosen }:
     call<Explanation>(`${contextPath(id)}/context`, { query: { at_version: version, explain: true, fold: true, for: provider }, signal }).then(calibrated),
   ]);
   // The model was last asked just before its newest message.
-  const answer = window.messages.findLast(({ seq, role }) => seq !== undefined && MODEL.test(role));
+  const answer = window.messages.findLast(({ seq, role }) => seq !== undefined && MODEL_ROLE.test(role));
   const since = chosen ?? (answer?.version === undefined ? null : answer.version - 1);
   const before = since === null ? null : await windowOf(since, provider).catch(orNone);
   return { version, window, sent: request ?? window, since, before, explanation };

@@ -6,7 +6,7 @@ import { call, contextPath, explain, loadCompactions, type Compaction } from '..
 import { Copy, curlOf } from '../copy.ts';
 import { go, linkTo } from '../route.ts';
 import { Timeline, type Span } from './timeline.ts';
-import { numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
+import { numberOf, useLoaded, Waiting, windowTokens, type Html } from '../ui.ts';
 import { AnswerLine } from './answer.ts';
 import { CostsLine } from './costs.ts';
 import { loadUnsent, loadView, type Format, type View } from './data.ts';
@@ -126,7 +126,7 @@ function Figures({ view: { version, since, before, window, explanation: { messag
   const { used_tokens: used } = window;
   const { budget, trigger_tokens: trigger, target_tokens: target } = arithmetic;
   const total = leftOut.reduce((sum, run) => sum + run.messages, messages.length);
-  const sizeOf = ({ tokens }: Compaction['before']): string => numberOf(arithmetic.fixed_tokens + Math.round(tokens * arithmetic.calibration));
+  const sizeOf = ({ tokens }: Compaction['before']): string => numberOf(windowTokens(tokens, arithmetic));
   const share = (tokens: number): number => Math.round((1000 * tokens) / Math.max(budget, used)) / 10;
   return html`
     <dl class="figures">

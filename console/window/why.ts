@@ -3,6 +3,7 @@ import { historyOf, LABELS, reasonOf, summaryOf, timeOf } from 'client/why-text.
 import { tracePhrase, type Answer, type Mention, type Trace } from 'client/why.ts';
 import { html } from 'htm/preact';
 import { client } from '../api.ts';
+import { marked } from '../marked.ts';
 import { linkTo } from '../route.ts';
 import { useLoaded, Waiting, type Html } from '../ui.ts';
 import { PhraseForm } from './phrase-form.ts';
@@ -88,7 +89,7 @@ function lines(id: string, { phrase, mentions, answers }: Trace): Html[] {
 function mentionLine(id: string, mention: Mention, phrase: string): Html {
   return html`<li>
     <p class="facts"><strong>Said here</strong>${place(id, mention)}<span>${historyOf(mention)}</span></p>
-    <p dir="auto"><q>${marked(mention.text, phrase)}</q></p>
+    <p dir="auto"><q>${marked(mention.text, [phrase])}</q></p>
   </li>`;
 }
 
@@ -106,7 +107,7 @@ function answerLine(
       ${place(id, answer)}
       <a href=${linkTo(['conversations', id, 'window'], { version, q: phrase })}>What the model saw</a>
     </p>
-    <p dir="auto"><q>${marked(text, phrase)}</q></p>
+    <p dir="auto"><q>${marked(text, [phrase])}</q></p>
     ${isChange ? html`<p class=${colour}>${reasonOf(verdict)}</p>` : null}
   </li>`;
 }
@@ -114,9 +115,4 @@ function answerLine(
 function place(id: string, { seq, role, inserted_at: at }: Answer | Mention): Html {
   return html`<a href=${linkTo(['conversations', id], { seq })}>${role} #${seq}</a>
     <time datetime=${at}>${timeOf(at)}</time>`;
-}
-
-function marked(text: string, phrase: string): (string | Html)[] {
-  const pattern = new RegExp(`(${phrase.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')})`, 'iu');
-  return text.split(pattern).map((part, index) => (index % 2 ? html`<mark>${part}</mark>` : part));
 }

@@ -25,12 +25,8 @@ const CAUSES: Readonly<Record<Cause, string>> = {
 };
 
 const numberOf = (value: number): string => value.toLocaleString('en');
-const TIME = new Intl.DateTimeFormat('en', {
-  dateStyle: 'medium',
-  timeStyle: 'short',
-  hourCycle: 'h23',
-});
-export const timeOf = (at: string): string => TIME.format(new Date(at));
+export const timeOf = (at: string): string =>
+  new Date(at).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' });
 const placeOf = (seq: number | null): string => (seq === null ? 'the summary' : `message ${seq}`);
 
 function causeOf({ cause, seq }: Loss): string {
