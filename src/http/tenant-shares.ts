@@ -48,22 +48,25 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
     });
   });
   api.addHook('onSend', (request, _reply, payload, done) => {
-    const { grant, call, headers, body } = request;
+    const { grant, headers, body } = request;
     if (grant.tenant === '') return done(null, payload);
     const start = starts.get(request);
     if (start !== undefined) {
-      const isSmall = Buffer.isBuffer(payload) && payload.length <= SMALL_BYTES;
-      // An export pays for its chunks.
-      const isPaid = payload === undefined || lastingOf(request) === 'export';
-      const isCheap = (isSmall || isPaid) && !SCANS.has(call.name);
       const lane = laneOf(request);
-      const costMs = isCheap ? 0 : performance.now() - start;
+      const costMs = paysByTime(request, payload) ? performance.now() - start : 0;
       shares.settle(grant.tenant, lane, costMs - DEPOSIT_MS[lane]);
     } else if (Buffer.isBuffer(body) && headers['content-length'] === undefined) {
       shares.settle(grant.tenant, laneOf(request), body.length * BODY_BYTE_MS);
     }
     done(null, payload instanceof Readable ? paced(payload, request, shares) : payload);
   });
+}
+
+function paysByTime(request: FastifyRequest, payload: unknown): boolean {
+  if (SCANS.has(request.call.name)) return true;
+  // An export pays for its chunks.
+  if (payload === undefined || lastingOf(request) === 'export') return false;
+  return !Buffer.isBuffer(payload) || payload.length > SMALL_BYTES;
 }
 
 function laneOf(request: FastifyRequest): Lane {
