@@ -6,10 +6,10 @@ import { append, edit } from './append.ts';
 import { ackArchived, isPending } from './archive-marks.ts';
 import { attach, referenceWrites } from './attachments.ts';
 import { heldByOther, newClaim } from './claims.ts';
+import { COMMAND_FORMAT } from './commands.ts';
 import type { Command, CommandOf } from './commands.ts';
 import { compact } from './compact.ts';
-import { encodeHeader, isVisible } from './context-record.ts';
-import type { ContextHeader } from './context-record.ts';
+import { encodeHeader, FLOOR_FORMAT, isVisible } from './context-record.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { copy } from './fork.ts';
 import { addToDraft, endDraft, finishDraft, openDraft, stopDraft } from './drafts.ts';
@@ -30,14 +30,15 @@ const STAMP_MAX = 8_640_000_000_000_000;
 
 /**
  * Applies `command`. `stampMs` is the cluster's time when it was proposed, in milliseconds since the epoch; a context's time
- * never runs backwards.
+ * never runs backwards. `format`: that of the encoded command.
  */
-export function apply(rows: Rows, stampMs: number, command: Command): Outcome {
+export function apply(stored: Rows, stampMs: number, command: Command, format = COMMAND_FORMAT): Outcome {
   const { context } = command;
   if (context === '' || plainId(context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
+  const rows = format < FLOOR_FORMAT ? stored : withRules(stored, context);
   const header = rows.header(context);
   const stamp = Number.isSafeInteger(stampMs) && stampMs <= STAMP_MAX ? stampMs : 0;
-  const outcome = decide(rows, Math.max(stamp, header?.updatedAt ?? 0), command, header);
+  const outcome = decide(rows, Math.max(stamp, header?.updatedAt ?? 0), command, format);
   const writes = [...outcome.writes];
   if (outcome.header?.mayHaveAttachments === true) {
     const references = referenceWrites(rows, command, writes);
@@ -51,14 +52,28 @@ export function apply(rows: Rows, stampMs: number, command: Command): Outcome {
   return { ...outcome, writes };
 }
 
-function decide(rows: Rows, stampMs: number, command: Command, header: ContextHeader | undefined): Outcome {
+/** The rows with the context's header under the rules of FLOOR_FORMAT. The command's own change of the header stores that. */
+function withRules(rows: Rows, context: string): Rows {
+  const before = rows.header(context);
+  if (!isVisible(before) || before.rules !== undefined) return rows;
+  const header = { ...before, rules: { since: before.version + 1 } };
+  return {
+    header: (id) => (id === context ? header : rows.header(id)),
+    config: (id) => rows.config(id),
+    get: (table, id, key) => rows.get(table, id, key),
+    ids: (id) => rows.ids?.(id),
+  };
+}
+
+function decide(rows: Rows, stampMs: number, command: Command, format: number): Outcome {
   const { context } = command;
+  const header = rows.header(context);
   if (command.type === 'ack_archived') return ackArchived(rows, command, stampMs);
   if (command.type === 'expire') return expire(rows, context, header, stampMs);
   if (command.type === 'copy') return copy(rows, stampMs, command, header);
   if (header === undefined) {
-    if (command.type === 'append' && command.create !== null) return createAndAppend(rows, stampMs, command, command.create);
-    return command.type === 'put' ? create(rows, stampMs, command) : refuse('context_not_found');
+    if (command.type === 'append' && command.create !== null) return createAndAppend(rows, stampMs, { ...command, create: command.create }, format);
+    return command.type === 'put' ? create(rows, stampMs, command, format) : refuse('context_not_found');
   }
   const isPurged = header.status === 'purged';
   switch (command.type) {
@@ -113,9 +128,9 @@ function decide(rows: Rows, stampMs: number, command: Command, header: ContextHe
   }
 }
 
-function createAndAppend(rows: Rows, stampMs: number, command: CommandOf<'append'>, settings: CommandOf<'put'>['settings']): Outcome {
-  const { context } = command;
-  const created = create(rows, stampMs, { type: 'put', context, settings, ifConfigRevision: -1, mustExist: false });
+function createAndAppend(rows: Rows, stampMs: number, command: CommandOf<'append'> & { readonly create: object }, format: number): Outcome {
+  const { context, create: settings } = command;
+  const created = create(rows, stampMs, { type: 'put', context, settings, ifConfigRevision: -1, mustExist: false }, format);
   const { header, config, writes } = created;
   if (header === null || config === null) return created;
   const after: Rows = { header: () => header, config: () => config, get: withWrites(rows, writes).get };

@@ -402,22 +402,25 @@ export function partial<F extends Fields>(fields: F): Codec<Partial<ValuesOf<F>>
 
 /**
  * `base` with an optional field, and the same bytes without it. The field stands in front, behind two bytes that no integer
- * begins with: the first field of `base` must be a UINT or a oneOf.
+ * begins with: the first field of `base` must be a UINT or a oneOf. A second such field needs another `number`.
  */
-export function withOptional<T extends object, const Name extends string, V>(base: Codec<T>, name: Name, field: Codec<V>): Codec<T & { readonly [K in Name]?: V }> {
+export function withOptional<T extends object, const Name extends string, V>(base: Codec<T>, name: Name, field: Codec<V>, number = 0): Codec<T & { readonly [K in Name]?: V }> {
+  const mark = new Uint8Array([0x80 + number, 0]);
   return {
     write(writer, value) {
       const optional = (value as { readonly [K in Name]?: V })[name];
       if (optional !== undefined) {
-        writer.raw(OPTIONAL_MARK);
+        writer.raw(mark);
         field.write(writer, optional);
       }
       base.write(writer, value);
     },
     read(reader) {
-      if (!reader.skip(OPTIONAL_MARK)) return base.read(reader);
+      if (!reader.skip(mark)) return base.read(reader);
       const optional = field.read(reader);
-      return { ...base.read(reader), [name]: optional };
+      const value = base.read(reader);
+      (value as Values)[name] = optional;
+      return value;
     },
   };
 }
@@ -436,8 +439,6 @@ export function withTrailing<T extends object, const Name extends string, V>(bas
     },
   };
 }
-
-const OPTIONAL_MARK = new Uint8Array([0x80, 0]);
 
 const FORMAT = 1;
 /** Most rows are shorter; a longer one moves while it is written. */

@@ -3,9 +3,10 @@
  * new setting or header field is a field here, with its default and its bounds.
  */
 import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
+import type { Pace } from './budget.ts';
 import { CLAIM } from './claims.ts';
 import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional, withTrailing } from './codec.ts';
-import type { ValueOf } from './codec.ts';
+import type { Codec, ValueOf } from './codec.ts';
 import { EMPTY_WINDOW, WINDOW_STATE } from './window-state.ts';
 
 const FIELDS = {
@@ -108,12 +109,26 @@ const BASE_HEADER = record({
   clearedVersion: UINT,
   forkedFrom: nullable(FORKED_FROM),
 });
+
+/** The command format that brings the floor (floor.ts) and refills (refill.ts). */
+export const FLOOR_FORMAT = 5;
+/** State of the window rules of FLOOR_FORMAT. A context gets it with its first command of that format. */
+export const RULES = record({
+  /** The first version under these rules. Earlier versions are shown by the former ones. */
+  since: UINT,
+});
+export interface Rules extends ValueOf<typeof RULES> {}
+
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules }> {
+  return withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
+}
+
 /** `pace`: only under a policy with `cache`. `costKeys`: only after a `model_call` (costs.ts). */
-const HEADER = withTrailing(withOptional(BASE_HEADER, 'pace', PACE), 'costKeys', record({ from: UINT, end: UINT }));
+const HEADER = withTrailing(withOptionals(BASE_HEADER), 'costKeys', record({ from: UINT, end: UINT }));
 export interface ContextHeader extends ValueOf<typeof HEADER> {}
 export const { encode: encodeHeader, decode: decodeHeader } = row(HEADER);
 export type ListedHeader = Pick<ContextHeader, keyof typeof LISTED>;
-export const decodeListedHeader = rowStart<ListedHeader>(withOptional(record(LISTED), 'pace', PACE));
+export const decodeListedHeader = rowStart<ListedHeader>(withOptionals(record(LISTED)));
 
 /** Whether readers find the context. */
 export function isVisible(header: ContextHeader | undefined): header is ContextHeader & { readonly status: ContextStatus } {

@@ -4,13 +4,14 @@
  */
 import { countedBudget, needsCompaction, usedTokens } from './budget.ts';
 import { REPLACEMENT_SPAN } from './message.ts';
-import type { MessageRow } from './message.ts';
+import type { MessageRow, Place } from './message.ts';
 import { readWithin } from './partial-window.ts';
+import { show } from './skip-parts.ts';
 import type { Rows } from './tables.ts';
 import { decodeCompaction } from './window-history.ts';
 import type { WindowView } from './window-history.ts';
-import { RowSource } from './window-items.ts';
-import type { ShrunkResult, UnitSet, WindowItem } from './window-items.ts';
+import { RowSource, WindowItem } from './window-items.ts';
+import type { ShrunkResult, UnitSet } from './window-items.ts';
 
 export interface ProjectionQuery {
   /** null: the context's token_budget. */
@@ -33,6 +34,8 @@ export interface ProjectionElement {
   readonly shrunk?: readonly ShrunkResult[];
   /** Counted tokens as shown. */
   readonly tokens: number;
+  /** A replacement, or stored before FLOOR_FORMAT. Its rendering must not change: models have seen it. */
+  readonly isLegacy?: boolean;
 }
 
 export interface Segment {
@@ -97,7 +100,7 @@ export function projectView(rows: Rows, context: string, view: WindowView, query
   return {
     version: view.version,
     configRevision: settings.revision,
-    elements: source.exhausted ? [] : units.items.filter((item) => units.keeps(item)).map(elementOf),
+    elements: source.exhausted ? [] : units.items.filter((item) => units.keeps(item)).map((item) => elementOf(view, item)),
     usedTokens: used,
     countedTokens: units.tokens,
     needsCompaction: needsCompaction(settings, window.tokens, settings),
@@ -111,9 +114,16 @@ export function projectView(rows: Rows, context: string, view: WindowView, query
   };
 }
 
-function elementOf({ place, row, kept, shrunk, tokens }: WindowItem): ProjectionElement {
-  if (place > 0) return { source: 'message', seq: place, position: 0, row, kept, shrunk, tokens };
-  return { source: 'replacement', seq: 0, position: -place % REPLACEMENT_SPAN, row, kept, tokens };
+function elementOf({ rulesSince }: WindowView, { place, row, kept, shrunk, tokens }: WindowItem): ProjectionElement {
+  if (place > 0) return { source: 'message', seq: place, position: 0, row, kept, shrunk, tokens, isLegacy: row.version < rulesSince };
+  return { source: 'replacement', seq: 0, position: -place % REPLACEMENT_SPAN, row, kept, tokens, isLegacy: true };
+}
+
+/** One message of a window that fits its budget and has neither stripped nor masked parts: no other message affects it. */
+export function wholeElement(view: WindowView, place: Place, row: MessageRow): ProjectionElement {
+  const item = new WindowItem(place, row, 0);
+  show([item], view.window, view.leadingSeq);
+  return elementOf(view, item);
 }
 
 /** Runs of log messages without a gap, a summary before them. A message that skip_parts left nothing of makes no gap. */

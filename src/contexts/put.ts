@@ -2,7 +2,7 @@
 import { needsCompaction } from './budget.ts';
 import { equalBytes } from './codec.ts';
 import type { CommandOf } from './commands.ts';
-import { DEFAULT_CONFIG, encodeConfig, newHeader, validConfig } from './context-record.ts';
+import { DEFAULT_CONFIG, encodeConfig, FLOOR_FORMAT, newHeader, validConfig } from './context-record.ts';
 import type { ContextConfig, ContextHeader } from './context-record.ts';
 import { indexWrites } from './metadata-index.ts';
 import { answer, refuse, windowEvent } from './outcome.ts';
@@ -11,12 +11,12 @@ import { listing } from './tables.ts';
 import type { Rows, Write } from './tables.ts';
 import { revisionWrite } from './window-history.ts';
 
-export function create(rows: Rows, stampMs: number, { context, settings, ifConfigRevision, mustExist }: CommandOf<'put'>): Outcome {
+export function create(rows: Rows, stampMs: number, { context, settings, ifConfigRevision, mustExist }: CommandOf<'put'>, format: number): Outcome {
   if (mustExist) return refuse('context_not_found');
   if (ifConfigRevision > 0) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: 0 });
   const config = { ...DEFAULT_CONFIG, ...settings };
   if (!validConfig(config)) return refuse('invalid_command');
-  const header = newHeader(stampMs);
+  const header = { ...newHeader(stampMs), ...(format < FLOOR_FORMAT ? {} : { rules: { since: 0 } }) };
   const writes = [...configWrites(context, header, config, 0), ...indexWrites(rows, context, null, config.metadataText)];
   return { reply: { ok: true, type: 'put', created: true }, events: [], writes, header, config };
 }

@@ -175,6 +175,12 @@ export interface WindowView {
   readonly lastSeq: number;
   readonly leadingSeq: number;
   readonly settings: Revision;
+  /** The first version under the rules of FLOOR_FORMAT; infinite if there is none. */
+  readonly rulesSince: number;
+}
+
+function rulesSince({ rules }: ContextHeader): number {
+  return rules?.since ?? Number.POSITIVE_INFINITY;
 }
 
 /** The requested version is not among those from `from` to `version`. */
@@ -190,7 +196,7 @@ export function windowNow(rows: Rows, context: string): WindowView | null {
   const config = rows.config(context);
   if (header === undefined || config === undefined) return null;
   const { version, window, lastSeq, leadingSeq } = header;
-  return { version, window, lastSeq, leadingSeq, settings: revisionOf(header, config) };
+  return { version, window, lastSeq, leadingSeq, settings: revisionOf(header, config), rulesSince: rulesSince(header) };
 }
 
 /**
@@ -211,7 +217,7 @@ export function windowAt(rows: Rows, context: string, version: number): WindowVi
   const sums = version === last?.version ? { tokens: last.tokensAfter, count: last.countAfter } : grownSums(rows, context, version, lastSeq);
   if (sums === null) return notKept;
   const window: WindowState = { ...grown, ...sums, excluded: within(grown.excluded, grown.firstSeq, lastSeq + 1) };
-  return { version, window, lastSeq, leadingSeq: Math.min((cuts.at(next) ?? header).leadingSeq, lastSeq), settings };
+  return { version, window, lastSeq, leadingSeq: Math.min((cuts.at(next) ?? header).leadingSeq, lastSeq), settings, rulesSince: rulesSince(header) };
 }
 
 /** The window that grew until `cut` (null: until now), and the log's last seq at `version`. */

@@ -197,7 +197,7 @@ export class Machine implements StateMachine {
     const plain = unpackCommand(entry.data);
     const command = plain === null ? null : decodeCommand(plain);
     if (command === null || !staysWithin(group, command)) return { ok: false, code: 'invalid_command' };
-    const outcome = apply(this.rows(group), stampOf(entry.data), command);
+    const outcome = apply(this.rows(group), stampOf(entry.data), command, formatOf(entry.data));
     let hash = crc32(entry.data, this.storage.stateHash(group));
     for (const write of outcome.writes) {
       this.storage.put(group, write);

@@ -3,7 +3,7 @@
  * append extends a cached text, so a read renders only new messages. An edit, removal or rewind drops the context's entry.
  */
 import { createHash, type Hash } from 'node:crypto';
-import { decodeCompaction, firstWhere, inWindow, messageOf, replacementKey, replacementPlaces, sameSelection, shrunkResults, tokensShownOf, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
+import { decodeCompaction, firstWhere, inWindow, replacementPlaces, sameSelection, wholeElement, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
 import { marksFor, Prompts, ProviderWindow, withShrunk, type MarkRequest, type Marks, type Provider, type UnmarkedWindow } from '../providers/index.ts';
 import { messageRow, renderMessage, storedRow } from './render.ts';
 
@@ -206,24 +206,21 @@ class WholeWindow extends RenderedWindow {
   extend(rows: Rows, id: string, view: WindowView): boolean {
     const prompts = new Prompts({ rows, context: id, view, query: { budgetTokens: null, full: true } });
     for (let place = this.leading[0]; place !== undefined; place = this.leading[0]) {
-      this.addPlace({ rows, id, prompts }, place);
+      this.addPlace({ rows, id, view, prompts }, place);
       this.leading.shift();
     }
     for (; this.next <= view.lastSeq; this.next++) {
-      if (inWindow(this.window, this.next)) this.addPlace({ rows, id, prompts }, this.next);
+      if (inWindow(this.window, this.next)) this.addPlace({ rows, id, view, prompts }, this.next);
       if (this.size > TEXT_BYTES_MAX || !this.settle()) return false;
     }
     return true;
   }
 
-  private addPlace({ rows, id, prompts }: { readonly rows: Rows; readonly id: string; readonly prompts: Prompts }, place: number): void {
+  private addPlace({ rows, id, view, prompts }: { readonly rows: Rows; readonly id: string; readonly view: WindowView; readonly prompts: Prompts }, place: number): void {
     const last = this.segments.at(-1);
     if (place > 0) {
       const row = messageRow(storedRow(rows, id, 'message', place));
-      const { shrink } = this.window;
-      const shrunk = shrink === undefined ? [] : shrunkResults(messageOf(row), shrink.resultTokensMax);
-      const tokens = shrunk.length === 0 ? row.tokens : tokensShownOf(messageOf(row), shrunk);
-      this.add({ source: 'message', seq: place, position: 0, row, kept: null, shrunk, tokens }, prompts);
+      this.add(wholeElement(view, place, row), prompts);
       if (last?.type === 'live' && last.toSeq === place - 1) last.toSeq = place;
       else this.segments.push({ type: 'live', fromSeq: place, toSeq: place });
     } else {
@@ -234,7 +231,7 @@ class WholeWindow extends RenderedWindow {
         const { fromSeq, toSeq } = (stored === undefined ? null : decodeCompaction(stored)) ?? { fromSeq: 0, toSeq: 0 };
         this.segments.push({ type: 'summary', fromSeq, toSeq });
       }
-      this.add({ source: 'replacement', seq: 0, position: -place - replacementKey(replacementVersion, 0), row, kept: null, tokens: row.tokens }, prompts);
+      this.add(wholeElement(view, place, row), prompts);
     }
   }
 }

@@ -84,7 +84,7 @@ test(
     await c.kill('SIGTERM');
     c.start({}, released);
     assert.equal((await c.exited()).code, 2);
-    await until('the reason', async () => (await c.logTail()).includes('uses command format 4'));
+    await until('the reason', async () => (await c.logTail()).includes('uses command format 5'));
   },
 );
 

@@ -1,7 +1,7 @@
 /** Contexts in memory for the tests of src/contexts: every command goes through its bytes, as in the log. */
 import '../seed.ts';
 import assert from 'node:assert/strict';
-import { RoleKind, apply, classifyPart, decodeCommand, decodeConfig, decodeHeader, encodeCommand, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type NewMessage, type Outcome, type Policy, type Projection, type Reply, type RowKey, type Rows, type Table } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, RoleKind, apply, classifyPart, decodeCommand, decodeConfig, decodeHeader, encodeCommand, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type NewMessage, type Outcome, type Policy, type Projection, type Reply, type RowKey, type Rows, type Table } from '../../src/contexts/index.ts';
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
@@ -12,6 +12,8 @@ export class MemoryRows implements Rows {
   /** Windows answered so far, and those of them that were flagged over_budget. */
   windows = 0;
   overBudget = 0;
+  /** Format of the commands from now on. */
+  format = COMMAND_FORMAT;
   /** The header decoded last. */
   #decoded: { readonly row: Uint8Array; readonly header: ContextHeader } | null = null;
 
@@ -34,9 +36,9 @@ export class MemoryRows implements Rows {
 
   /** Encodes, stamps, decodes, applies, stores. */
   run(command: Command, stampMs = 1_700_000_000_000): Outcome {
-    const bytes = encodeCommand(command);
+    const bytes = encodeCommand(command, this.format);
     setStamp(bytes, stampMs);
-    const outcome = apply(this, stampOf(bytes), decodeCommand(bytes) ?? assert.fail('the command does not decode'));
+    const outcome = apply(this, stampOf(bytes), decodeCommand(bytes) ?? assert.fail('the command does not decode'), this.format);
     for (const { table, context, key, value } of outcome.writes) {
       if (value === null) this.stored.delete(`${table}|${context}|${key}`);
       else this.stored.set(`${table}|${context}|${key}`, Uint8Array.from(value));
