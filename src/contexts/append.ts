@@ -2,17 +2,17 @@
  * `append`: adds messages to the end of the log, all or nothing. An append that only adds to the window reads no message; the
  * policy runs once, after the whole append, and only when it is due.
  */
-import { compactionDue, needsCompaction } from './budget.ts';
+import { compactionDue, needsCompaction, triggerTokens } from './budget.ts';
 import { paceAfter } from './cache-cuts.ts';
-import type { EarlyCut } from './cache-cuts.ts';
 import { equalBytes, textOf } from './codec.ts';
 import type { CommandOf } from './commands.ts';
 import { cutWindow, isFull, needsTexts, removeLateResults } from './cut-window.ts';
-import type { CutWindow } from './cut-window.ts';
+import type { CutInput, CutWindow } from './cut-window.ts';
 import type { ContextHeader } from './context-record.ts';
 import { afterStep, removeMessage, replaceMessage, rewind, versionWith } from './edit-messages.ts';
 import type { Step } from './edit-messages.ts';
 import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
+import { isOfModel } from './floor.ts';
 import { findAnswer, rememberAnswer } from './idempotency.ts';
 import { encodeMessageRow, RoleKind, validMessages } from './message.ts';
 import type { Link, NewMessage, Place } from './message.ts';
@@ -20,15 +20,16 @@ import { idsOf, indexedSeq, seqOfId } from './message-ids.ts';
 import { answer, refuse, windowEvent } from './outcome.ts';
 import type { ContextEvent, Outcome, Target } from './outcome.ts';
 import { Removals } from './past-messages.ts';
+import { isByPolicy, isRefillDue, refill } from './refill.ts';
 import { HotRows } from './restore-messages.ts';
-import { withRange } from './seq-ranges.ts';
+import { minus, withRange } from './seq-ranges.ts';
 import type { SeqRanges } from './seq-ranges.ts';
 import { shrunkResults, tokensShownOf } from './shrink-results.ts';
 import type { Write } from './tables.ts';
 import { CallTracker } from './tool-calls.ts';
 import { encodeCut } from './window-history.ts';
 import { RowSource, withWrites } from './window-items.ts';
-import { inWindow, sameWindow } from './window-state.ts';
+import { inWindow, logRanges, sameWindow } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
 
 /** Leading system messages that can be pinned; further ones are ordinary messages. */
@@ -98,6 +99,7 @@ function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
   if (refusal !== null) return refusal;
   if (refused[0] !== undefined) return answer({ ok: false, code: 'message_exists', ...refused[0] });
   const outcome = addMessages(steps.length === 0 ? target : now, { ...command, messages: added }, { before: header, answered: { messages: command.messages, firstVersion, placed: placed.every((place) => place === null) ? [] : numbered(placed, now.header) } });
+  if (!outcome.reply.ok) return outcome;
   return { ...outcome, writes: [...steps.flatMap(({ writes }) => writes), ...outcome.writes], events: [...steps.flatMap(({ events }) => events), ...outcome.events] };
 }
 
@@ -135,6 +137,7 @@ export function edit(target: Target, command: CommandOf<'edit'>): Outcome {
   if (changed === null) return erases && new Removals(rows, context).versionOf(seq) > 0 ? eraseRemoved(target, seq) : answer({ ok: false, code: 'message_not_found', lastSeq: header.lastSeq });
   const step = erases ? joined(changed, eraseRange(afterStep(target, changed), { fromSeq: seq, endSeq: seq + 1 })) : changed;
   const outcome = addMessages(afterStep(target, step), { messages: [], idempotency: null }, { before: header });
+  if (!outcome.reply.ok) return outcome;
   const { version } = step.header;
   return { ...outcome, reply: { ok: true, type: 'edit', seq, version, tokens: message?.tokens ?? 0 }, writes: [...step.writes, ...outcome.writes], events: [...step.events, ...outcome.events] };
 }
@@ -177,13 +180,17 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   if (hasIds && indexedSeq(lastSeq) > indexedSeq(header.lastSeq)) writes.push(...idsOf(rows, context).added(rows, context, messages.map(({ idText }) => idText)));
 
   const grown = growth.window();
-  const paced = paceAfter(config, header, { messages: answered?.messages ?? messages, stampMs, tokensBefore: header.window.tokens, tokens: grown.tokens });
+  const paced = paceAfter(config, header, { messages: answered?.messages ?? messages, stampMs, askedAt: () => askedAt(target), tokensBefore: header.window.tokens, tokens: grown.tokens });
   // An upsert that changes nothing makes no version, so it must not change the window.
-  const early = version === before.version ? null : (paced?.cut ?? null);
-  const cut = cutIfDue(target, { growth, grown, writes, version, lastSeq, early });
+  const isNew = version !== before.version;
+  const input = { config, window: grown, lastSeq, leadingSeq: growth.leadingSeq, version, late: growth.late, cost: header, hasFloor: header.rules !== undefined };
+  const refilled = isNew && isRefillDue(target) ? refill(target, { ...input, late: [] }, writes) : null;
+  if (refilled !== null && 'needed' in refilled) return answer({ ok: false, code: 'rows_needed', ranges: refilled.needed, erasedVersion: before.erasedVersion, isOptional: true });
+  // Late results must leave first: the refill waits for the next append.
+  const isRefilled = refilled !== null && growth.late.length === 0;
+  const cut = (isRefilled ? refilled.cut : null) ?? cutIfDue(target, { ...input, early: isNew ? (paced?.cut ?? null) : null }, { doubtful: growth.doubtful, writes });
   const window = cut?.window ?? grown;
   if (cut !== null && !sameWindow(grown, window)) {
-    const moved = window.firstSeq > grown.firstSeq;
     const record = {
       kind: cut.kind,
       version,
@@ -191,8 +198,7 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
       configRevision: header.configRevision,
       lastSeq,
       leadingSeq: growth.leadingSeq,
-      fromSeq: moved ? grown.firstSeq : 0,
-      toSeq: moved ? window.firstSeq - 1 : 0,
+      ...changedSeqs(cut, grown, lastSeq),
       replacementCount: 0,
       late: cut.late,
       countAfter: window.count,
@@ -206,29 +212,37 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   const result = { firstSeq: header.lastSeq + 1, firstVersion: answered?.firstVersion ?? header.version + 1, tokens: (answered?.messages ?? messages).map(({ tokens }) => tokens) };
   const ring = idempotency === null ? {} : rememberAnswer(target, idempotency.key, { digest: idempotency.digest, ...result, seqs, versions }, writes);
   const next = { ...header, version, lastSeq, hasIds, leadingSeq: growth.leadingSeq, updatedAt: stampMs, window, cutCount, ...ring };
+  if (header.rules !== undefined && (isRefilled || (cut !== null && isByPolicy(cut.kind)))) {
+    const done = isRefilled ? { isRefillDue: refilled.isPending, refilledVersion: version } : { isRefillDue: refilled !== null || header.rules.isRefillDue };
+    next.rules = { ...header.rules, ...done, cutTokens: Math.ceil(triggerTokens(config, header)) };
+  }
   if (paced !== null) next.pace = { ...paced.pace, pinnedTokens: cut?.pinnedTokens ?? paced.pace.pinnedTokens };
   else if (next.pace !== undefined) delete next.pace;
   events.push(windowEvent(context, next, config, needsCompaction(config, before.window.tokens, before)));
   return { reply: { ok: true, type: 'append', ...result, replayed: false, ...(seqs.length === 0 ? {} : { seqs, versions }) }, events, writes, header: next, config: null };
 }
 
-interface Grown {
-  readonly growth: WindowGrowth;
-  readonly grown: WindowState;
-  readonly writes: readonly Write[];
-  readonly version: number;
-  readonly lastSeq: number;
-  readonly early: EarlyCut | null;
+/** CutRecord.fromSeq and toSeq. */
+function changedSeqs({ kind, window }: CutWindow, grown: WindowState, lastSeq: number): { fromSeq: number; toSeq: number } {
+  const left = window.firstSeq > grown.firstSeq ? [grown.firstSeq, window.firstSeq] : [];
+  const seqs = kind === 'refill' ? minus(logRanges(window, lastSeq), logRanges(grown, lastSeq)) : left;
+  return { fromSeq: seqs[0] ?? 0, toSeq: (seqs.at(-1) ?? 1) - 1 };
+}
+
+/** Time of the newest message, if a model is yet to answer it. */
+function askedAt({ rows, context, header }: Target): number | null {
+  const row = new RowSource(rows, context).message(header.lastSeq);
+  return row === null || isOfModel(row) ? null : row.writtenMs;
 }
 
 /** Runs the policy and removes late results; null where the window only grows. */
-function cutIfDue({ rows, context, header, config }: Target, { growth, grown, writes, version, lastSeq, early }: Grown): CutWindow | null {
-  const { late, doubtful, leadingSeq } = growth;
+function cutIfDue({ rows, context, header, config }: Target, given: Omit<CutInput, 'source'>, { doubtful, writes }: { readonly doubtful: readonly number[]; readonly writes: readonly Write[] }): CutWindow | null {
+  const { window: grown, late, early = null } = given;
   const hasNewLimit = (grown.shrink?.resultTokensMax ?? 0) !== (config.policy.savings?.resultTokensMax ?? 0);
   const mustShorten = isFull(grown) || hasNewLimit || early !== null;
   if (late.length === 0 && doubtful.length === 0 && !mustShorten && !compactionDue(config, grown, header)) return null;
   const source = new RowSource(withWrites(rows, writes), context, { heads: needsTexts(config, grown) ? undefined : rows.heads?.(context) });
-  const input = { source, config, window: grown, lastSeq, leadingSeq, version, late, cost: header, early };
+  const input = { ...given, source };
   if (mustShorten || config.policy.strategy !== 'manual') return cutWindow(input);
   const cut = removeLateResults({ ...input, doubtful, lastSeqBefore: header.lastSeq });
   return isFull(cut.window) ? cutWindow(input) : cut;

@@ -9,7 +9,7 @@ import { heldByOther, newClaim } from './claims.ts';
 import { COMMAND_FORMAT } from './commands.ts';
 import type { Command, CommandOf } from './commands.ts';
 import { compact } from './compact.ts';
-import { encodeHeader, FLOOR_FORMAT, isVisible } from './context-record.ts';
+import { encodeHeader, FLOOR_FORMAT, isVisible, withRules } from './context-record.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { copy } from './fork.ts';
 import { addToDraft, endDraft, finishDraft, openDraft, stopDraft } from './drafts.ts';
@@ -17,6 +17,7 @@ import { answer, refuse } from './outcome.ts';
 import type { Outcome, Target } from './outcome.ts';
 import { expire, purge, purgeDone, purgeStep } from './purge.ts';
 import { changeSettings, create } from './put.ts';
+import { firstRules } from './refill.ts';
 import { restoreMessages } from './restore-messages.ts';
 import { listing } from './tables.ts';
 import type { Rows } from './tables.ts';
@@ -35,7 +36,7 @@ const STAMP_MAX = 8_640_000_000_000_000;
 export function apply(stored: Rows, stampMs: number, command: Command, format = COMMAND_FORMAT): Outcome {
   const { context } = command;
   if (context === '' || plainId(context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
-  const rows = format < FLOOR_FORMAT ? stored : withRules(stored, context);
+  const rows = format < FLOOR_FORMAT ? stored : upgraded(stored, context);
   const header = rows.header(context);
   const stamp = Number.isSafeInteger(stampMs) && stampMs <= STAMP_MAX ? stampMs : 0;
   const outcome = decide(rows, Math.max(stamp, header?.updatedAt ?? 0), command, format);
@@ -53,10 +54,10 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
 }
 
 /** The rows with the context's header under the rules of FLOOR_FORMAT. The command's own change of the header stores that. */
-function withRules(rows: Rows, context: string): Rows {
+function upgraded(rows: Rows, context: string): Rows {
   const before = rows.header(context);
   if (!isVisible(before) || before.rules !== undefined) return rows;
-  const header = { ...before, rules: { since: before.version + 1 } };
+  const header = { ...before, rules: firstRules(rows, context, before) };
   return {
     header: (id) => (id === context ? header : rows.header(id)),
     config: (id) => rows.config(id),
@@ -111,6 +112,8 @@ function decide(rows: Rows, stampMs: number, command: Command, format: number): 
     case 'usage':
     case 'model_call':
       return reportUsage(target, command);
+    case 'cache_marks':
+      return { ...answer({ ok: true, type: 'cache_marks' }), header: withRules(header, { hasHourMarks: command.isHour }) };
     case 'edit':
       return edit(target, command);
     case 'restore_messages':

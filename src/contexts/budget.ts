@@ -13,9 +13,11 @@ export interface Cost {
 }
 
 export const CALIBRATION_ONE = 1024;
-/** Half and twice: no tokenizer differs more from ours over a whole window. The rest is fixed part. */
 const CALIBRATION_MIN = 512;
-export const CALIBRATION_MAX = 2048;
+/** Open models need up to six times our count in Bengali or Tamil. The rest is fixed part. */
+export const CALIBRATION_MAX = 8192;
+/** The limit while too few reports agree, and before FLOOR_FORMAT. */
+export const CALIBRATION_UNPROVEN_MAX = 2048;
 /** The cost before anything was reported. */
 export const AS_COUNTED: Cost = { calibration: CALIBRATION_ONE, fixedTokens: 0 };
 
@@ -30,7 +32,7 @@ export function countedBudget(budget: number, { calibration, fixedTokens }: Cost
 }
 
 /** Tokens that a provider charged for the window of `version`. */
-export const USAGE = record({
+const BASE_USAGE = record({
   version: UINT,
   /** Cached tokens and tool definitions are part of them. */
   inputTokens: UINT,
@@ -39,10 +41,21 @@ export const USAGE = record({
   /** 0 where the client does not say. */
   toolTokens: UINT,
 });
+/** Needs FLOOR_FORMAT. */
+const CALL_DETAILS = record({
+  /** False: a bill only. */
+  calibrate: BOOL,
+  /** Further calls of one answer, from 1. */
+  step: UINT,
+  /** '' where the client does not say. */
+  model: STRING,
+  cacheWriteTokens: UINT,
+});
+export const USAGE = withOptional(BASE_USAGE, 'details', CALL_DETAILS);
 export interface Usage extends ValueOf<typeof USAGE> {}
 
 export function sameUsage(a: Usage, b: Usage): boolean {
-  return a.version === b.version && a.inputTokens === b.inputTokens && a.outputTokens === b.outputTokens && a.cachedTokens === b.cachedTokens && a.toolTokens === b.toolTokens;
+  return a.version === b.version && a.inputTokens === b.inputTokens && a.outputTokens === b.outputTokens && a.cachedTokens === b.cachedTokens && a.toolTokens === b.toolTokens && (a.details?.step ?? 0) === (b.details?.step ?? 0);
 }
 
 /** One usage report: counted tokens of a window, and the tokens that the provider charged, tool definitions aside. */
@@ -57,7 +70,8 @@ const SPREAD = 4;
  * most reports agree on one fixed part. Until reports differ in size, all that is charged beyond our count is fixed part,
  * so that the cost of a growing conversation is not overestimated.
  */
-export function learnCost(reports: readonly UsageSample[], calibration: number): Cost {
+export function learnCost(reports: readonly UsageSample[], calibration: number, factorMax = CALIBRATION_UNPROVEN_MAX): Cost {
+  const factorOf = (charged: number, counted: number): number => Math.min(factorMax, Math.max(CALIBRATION_MIN, Math.round((charged * CALIBRATION_ONE) / counted)));
   const factors: number[] = [];
   for (const [i, a] of reports.entries()) {
     for (const b of reports.slice(i + 1)) {
@@ -87,11 +101,7 @@ function disagreement(reports: readonly UsageSample[], calibration: number): num
   return parts.map((part) => Math.abs(part - middle)).sort((a, b) => a - b)[parts.length >> 1] ?? 0;
 }
 
-function factorOf(charged: number, counted: number): number {
-  return Math.min(CALIBRATION_MAX, Math.max(CALIBRATION_MIN, Math.round((charged * CALIBRATION_ONE) / counted)));
-}
-
-/** Of two in the middle the lower: the next report corrects a cost that is too low, nothing undoes a cut. */
+/** Of two in the middle the lower: the next report corrects a cost that is too low, while a cut costs the prompt cache. */
 function median(values: readonly number[]): number {
   return values.toSorted((a, b) => a - b)[(values.length - 1) >> 1] ?? 0;
 }
@@ -220,9 +230,9 @@ export function cutTarget(limits: Limits, cost: Cost): Size {
 }
 
 /**
- * The size above which a cut also takes from the newest turn and from pinned messages. Never less than by our own count, so
- * that no usage report can drive these out of the window.
+ * The size above which a cut also takes from the newest turn and from pinned messages. Without a floor it is never less than by
+ * our own count, so that no usage report can drive these out of the window.
  */
-export function keptMax(limits: Limits, cost: Cost): Size {
-  return { tokens: Math.max(triggerTokens(limits, cost), triggerTokens(limits, AS_COUNTED)), count: limits.policy.limit };
+export function keptMax(limits: Limits, cost: Cost, hasFloor: boolean): Size {
+  return { tokens: Math.max(triggerTokens(limits, cost), hasFloor ? 0 : triggerTokens(limits, AS_COUNTED)), count: limits.policy.limit };
 }

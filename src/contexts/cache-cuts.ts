@@ -9,11 +9,28 @@
  * and in half the calls of such a cycle. A cut of an expired cache is free.
  */
 import { cutTarget, type CachePrices, type Cost, type Limits, type Pace } from './budget.ts';
-import { RoleKind, type NewMessage } from './message.ts';
-import type { UnitSet } from './window-items.ts';
+import type { Rules } from './context-record.ts';
+import { PartRole, RoleKind, type NewMessage } from './message.ts';
+import type { UnitSet } from './unit-set.ts';
 
 /** Above it both sums are halved, so that their ratio follows the conversation. */
 const CALLS_MAX = 64;
+/** Anthropic's cache for marks of one hour. */
+const HOUR_CACHE = { write: 2, ttlSeconds: 3600 };
+
+/** Whether marks for one hour outlive the cache that the policy assumes. */
+export function followsHourMarks({ policy }: Limits): boolean {
+  const prices = policy.savings?.cache;
+  if (prices == null || prices.ttlSeconds >= HOUR_CACHE.ttlSeconds) return false;
+  return prices.name === '' || prices.name === 'anthropic';
+}
+
+/** The policy's cache, with the lifetime of the marks that the application sends. */
+export function pricesOf(limits: Limits, rules: Rules | undefined): CachePrices | null {
+  const prices = limits.policy.savings?.cache ?? null;
+  if (prices === null || rules?.hasHourMarks !== true || !followsHourMarks(limits)) return prices;
+  return { ...prices, ...HOUR_CACHE, ...(prices.name === '' ? { write: prices.write } : {}) };
+}
 
 export interface EarlyCut {
   readonly kind: 'cache_cost' | 'cache_expired';
@@ -34,6 +51,8 @@ interface CutSizes {
 interface Growth {
   readonly messages: readonly NewMessage[];
   readonly stampMs: number;
+  /** Time of the message before them; null if it is an answer. */
+  readonly askedAt: () => number | null;
   /** Counted tokens of the window before and after the messages. */
   readonly tokensBefore: number;
   readonly tokens: number;
@@ -42,11 +61,12 @@ interface Growth {
 /** The pace after an append, and the cut to try. Null for a policy without `cache`. */
 export function paceAfter(
   limits: Limits,
-  header: Cost & { readonly pace?: Pace },
-  { messages, stampMs, tokensBefore, tokens }: Growth,
+  header: Cost & { readonly pace?: Pace; readonly rules?: Rules },
+  growth: Growth,
 ): { readonly pace: Pace; readonly cut: EarlyCut | null } | null {
-  const prices = limits.policy.savings?.cache ?? null;
+  const prices = pricesOf(limits, header.rules);
   if (prices === null) return null;
+  const { messages, stampMs, tokensBefore, tokens } = growth;
   const before: Pace = header.pace ?? { calledAt: stampMs, calls: 0, tokens: 0, pinnedTokens: 0 };
   const answers = messages.filter(beginsAnswer).length;
   const asks = messages.some((one) => !isAnswer(one));
@@ -59,8 +79,9 @@ export function paceAfter(
     lastAnswer === -1
       ? (before.answerTokens ?? 0) + added
       : Math.min(added, sumOf(messages.slice(lastAnswer)));
+  const start = answers === 1 && header.rules !== undefined ? startOfCall(growth, prices) : stampMs;
   const pace = {
-    calledAt: answers > 0 || isExpired ? stampMs : before.calledAt,
+    calledAt: answers > 0 || isExpired ? start : before.calledAt,
     calls: Math.floor(before.calls / divisor) + answers,
     tokens: Math.floor(before.tokens / divisor) + added,
     pinnedTokens: before.pinnedTokens,
@@ -71,6 +92,15 @@ export function paceAfter(
   const best = { target, pinned: pace.pinnedTokens, kept: target, dropped: tokens - target };
   // No call follows an answer alone, and the next append can cut more for the same price.
   return { pace, cut: asks && pays(cut, best) ? cut : null };
+}
+
+/** A lifetime counts from the start of a request, which follows the message that asks. */
+function startOfCall({ messages, stampMs, askedAt }: Growth, { ttlSeconds }: CachePrices): number {
+  // An answer with results of its own has made later requests.
+  const isOneCall = !messages[0]?.parts.some(({ role }) => role === PartRole.both);
+  const start = isAnswer(messages[0]) && isOneCall ? askedAt() : null;
+  // After a longer wait the application called late.
+  return start !== null && stampMs - start <= ttlSeconds * 1000 ? start : stampMs;
 }
 
 /**

@@ -402,7 +402,7 @@ export function partial<F extends Fields>(fields: F): Codec<Partial<ValuesOf<F>>
 
 /**
  * `base` with an optional field, and the same bytes without it. The field stands in front, behind two bytes that no integer
- * begins with: the first field of `base` must be a UINT or a oneOf. A second such field needs another `number`.
+ * begins with: the first field of `base` must begin with a UINT or a oneOf. A second such field needs another `number`.
  */
 export function withOptional<T extends object, const Name extends string, V>(base: Codec<T>, name: Name, field: Codec<V>, number = 0): Codec<T & { readonly [K in Name]?: V }> {
   const mark = new Uint8Array([0x80 + number, 0]);

@@ -9,9 +9,9 @@
  */
 import { USAGE } from './budget.ts';
 import { CLAIM_COMMAND } from './claims.ts';
-import { BOOL, BYTES, list, nullable, oneOf, Reader, record, STRING, UINT, UINT_OR_NONE, Writer } from './codec.ts';
+import { BOOL, BYTES, list, nullable, oneOf, Reader, record, STRING, UINT, UINT_OR_NONE, withOptional, Writer } from './codec.ts';
 import type { Codec, ValueOf } from './codec.ts';
-import { CONFIG, FORKED_FROM, SETTINGS } from './context-record.ts';
+import { CONFIG, FORKED_FROM, RULES, SETTINGS } from './context-record.ts';
 import { NEW_MESSAGE, NEW_MESSAGES } from './message.ts';
 import type { NewMessage } from './message.ts';
 import { ERASED_TABLES } from './tables.ts';
@@ -38,7 +38,7 @@ const ROW_KEY: Codec<RowKey> = {
   read: (reader) => (reader.byte() === 1 ? reader.uint() : reader.string()),
 };
 /** Everything about a fork but its messages. Seqs are those of the copy, which has only current messages. */
-const FORK_PLAN = record({
+const BASE_PLAN = record({
   forkedFrom: FORKED_FROM,
   config: CONFIG,
   /** The window of the whole copy. */
@@ -50,6 +50,7 @@ const FORK_PLAN = record({
   fixedTokens: UINT,
   mayHaveAttachments: BOOL,
 });
+const FORK_PLAN = withOptional(BASE_PLAN, 'rules', RULES);
 export interface ForkPlan extends ValueOf<typeof FORK_PLAN> {}
 
 const ROW_REF = record({ table: oneOf(...ERASED_TABLES), key: ROW_KEY });
@@ -156,6 +157,8 @@ const COMMANDS = {
   attach: record({ sha: STRING, bytes: UINT, piece: UINT, content: BYTES }),
   /** As `usage`, and stores the call (costs.ts). Needs SAVINGS_FORMAT. */
   model_call: USAGE,
+  /** Records the lifetime of the cache marks that windows are read with. Needs FLOOR_FORMAT. */
+  cache_marks: record({ isHour: BOOL }),
 } as const;
 
 type CommandType = keyof typeof COMMANDS;

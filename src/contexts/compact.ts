@@ -99,7 +99,7 @@ function replacedWindow({ header, config }: Target, source: RowSource, keepFrom:
   };
   // The client has chosen what stays: only torn units go, and what WindowState cannot hold.
   const policy = { ...config.policy, strategy: 'manual', pin: true } as const;
-  return cutWindow({ source, config: { ...config, policy }, window, lastSeq, leadingSeq, version, late: torn, cost: header });
+  return cutWindow({ source, config: { ...config, policy }, window, lastSeq, leadingSeq, version, late: torn, cost: header, hasFloor: header.rules !== undefined });
 }
 
 /**

@@ -116,8 +116,25 @@ export const FLOOR_FORMAT = 5;
 export const RULES = record({
   /** The first version under these rules. Earlier versions are shown by the former ones. */
   since: UINT,
+  /** The trigger at the last cut or refill, in counted tokens; 0 if the policy has never cut. */
+  cutTokens: UINT,
+  isRefillDue: BOOL,
+  /** Version at which a refill was tried last. */
+  refilledVersion: UINT,
+  /** Time before which a refill does not wait for the archive. */
+  restoreAt: UINT,
+  /** Of a fork that begins with a compaction (fork.ts): the last message that the source's own compactions took. Else -1. */
+  compactedSeq: UINT_OR_NONE,
+  /** The window was last read with cache marks for one hour (cache-cuts.ts). */
+  hasHourMarks: BOOL,
 });
 export interface Rules extends ValueOf<typeof RULES> {}
+export const NEW_RULES: Rules = { since: 0, cutTokens: 0, isRefillDue: false, refilledVersion: 0, restoreAt: 0, compactedSeq: -1, hasHourMarks: false };
+
+/** The header with changed rules; the same one if it has none. */
+export function withRules(header: ContextHeader, change: Partial<Rules>): ContextHeader {
+  return header.rules === undefined ? header : { ...header, rules: { ...header.rules, ...change } };
+}
 
 function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules }> {
   return withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);

@@ -6,6 +6,7 @@
  */
 import { firstWhere } from './binary-search.ts';
 import { countedBudget, sameUsage, type Usage } from './budget.ts';
+import { pricesOf } from './cache-cuts.ts';
 import { MISS, MISS_CAUSES, missOf, MODEL_CALL, type ModelCall } from './cache-misses.ts';
 import { list, record, row, UINT, type ValueOf } from './codec.ts';
 import type { Outcome, Target } from './outcome.ts';
@@ -69,7 +70,10 @@ export function withCall(
   if (place === null) return outcome;
   const [next, ...rest] = place.later;
   // A call that is reported late was still made before the next one.
-  const call = callOf(usage, view, Math.min(stampMs, next?.call.stampMs ?? stampMs));
+  const call = {
+    ...callOf(usage, view, Math.min(stampMs, next?.call.stampMs ?? stampMs)),
+    ttlSeconds: pricesOf(view.settings, header.rules)?.ttlSeconds ?? TTL_SECONDS_DEFAULT,
+  };
   const cuts = new Cuts(rows, context);
   const changed = [{ call, miss: missOf(cuts, place.previous, call) }];
   let sums = stored.sums();
@@ -107,7 +111,7 @@ function placeOf(
   return later.length > LATER_CALLS_MAX ? null : { previous, later };
 }
 
-function callOf(usage: Usage, view: WindowView, stampMs: number): ModelCall {
+function callOf(usage: Usage, view: WindowView, stampMs: number): Omit<ModelCall, 'ttlSeconds'> {
   const { window, settings, lastSeq } = view;
   return {
     usage,
@@ -117,7 +121,6 @@ function callOf(usage: Usage, view: WindowView, stampMs: number): ModelCall {
     stableSinceVersion: window.stableSinceVersion,
     isTruncated: window.tokens > countedBudget(settings.tokenBudget, settings),
     calibration: settings.calibration,
-    ttlSeconds: settings.policy.savings?.cache?.ttlSeconds ?? TTL_SECONDS_DEFAULT,
   };
 }
 

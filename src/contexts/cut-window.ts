@@ -2,7 +2,7 @@
  * Cuts the stored window: by its policy, and for late results, whose calls have left the window or lost parts of it. Describes
  * what is left as a WindowState; where that would exceed its bounds, the oldest units go until it fits.
  */
-import { AS_COUNTED, compactionDue, cutTarget, keptMax } from './budget.ts';
+import { AS_COUNTED, compactionDue, countedBudget, cutTarget, keptMax } from './budget.ts';
 import type { Cost } from './budget.ts';
 import { dropAbove } from './cache-cuts.ts';
 import type { EarlyCut } from './cache-cuts.ts';
@@ -11,12 +11,13 @@ import { REPLACEMENT_SPAN } from './message.ts';
 import { PartialWindow } from './partial-window.ts';
 import { forEachSeq, gaps, lastOf, within, withRange } from './seq-ranges.ts';
 import type { SeqRanges } from './seq-ranges.ts';
-import { maskBoundary, namesTools } from './shrink-results.ts';
+import { namesTools, tokensOf } from './shrink-results.ts';
 import { addRun, isHiddenAlone, show } from './skip-parts.ts';
+import { floorIn, UnitSet } from './unit-set.ts';
 import type { CutKind } from './window-history.ts';
-import { readWindow, UnitSet } from './window-items.ts';
+import { readWindow } from './window-items.ts';
 import type { RowSource, WindowItem } from './window-items.ts';
-import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withShrink } from './window-state.ts';
+import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withShrink, withStepsLeft } from './window-state.ts';
 import type { Stripped, WindowState } from './window-state.ts';
 
 /** Most messages and ranges that a WindowState lists one by one. */
@@ -47,6 +48,10 @@ export interface CutInput {
   readonly cost: Cost;
   /** Made even if the policy is not due. */
   readonly early?: EarlyCut | null;
+  /** The context is under the rules of FLOOR_FORMAT. */
+  readonly hasFloor: boolean;
+  /** The window was widened by a refill. */
+  readonly isRefill?: boolean;
 }
 
 /** Whether a cut must read the texts of messages, not only their heads. */
@@ -60,11 +65,13 @@ export interface CutWindow {
   /** Seqs that left because of a late result, ascending. */
   readonly late: readonly number[];
   readonly pinnedTokens?: number;
+  /** A limit has dropped units or steps. */
+  readonly hasDropped?: boolean;
 }
 
 /** The window after the policy, if it is due. Reads every message of the window, and computes the sums from the rows. */
 export function cutWindow(input: CutInput): CutWindow {
-  const { config, version, lastSeq, leadingSeq, cost, early = null } = input;
+  const { config, version, lastSeq, leadingSeq, cost, hasFloor, early = null } = input;
   const { policy } = config;
   const { items, window: stored, clipped } = read(input);
   show(items, stored, leadingSeq);
@@ -73,22 +80,25 @@ export function cutWindow(input: CutInput): CutWindow {
   if (window.shrink?.resultTokensMax !== stored.shrink?.resultTokensMax) show(items, window, leadingSeq);
   const late = removeJoined(items, input.late);
   const pinnedThrough = policy.pin ? leadingSeq : -1;
+  const unitsOf = (through: number): UnitSet => new UnitSet(items, through, hasFloor ? floorIn(items) : null);
+  const hasCache = policy.savings?.cache != null;
 
-  let units = new UnitSet(items, pinnedThrough);
-  const due = compactionDue(config, units, cost);
+  let units = unitsOf(pinnedThrough);
+  // A policy with `cache` keeps the window near its target, far below the trigger.
+  const due = compactionDue(config, units, cost) || (input.isRefill === true && hasCache && units.tokens > cutTarget(config, cost).tokens);
   if ((due || early !== null) && policy.strategy === 'skip_parts') {
     window = skipParts(input, window, units);
-    units = new UnitSet(items, pinnedThrough);
+    units = unitsOf(pinnedThrough);
   }
   const runs = window.stripped;
   let changed = late.length > 0 || clipped || items.some((item, index) => !isShownAlike(item, shown[index] ?? item));
-  const hasCache = policy.savings?.cache != null;
   // A window that changes anyway is cut at no further price.
   if (hasCache && (due || early !== null)) dropAbove(units, cutTarget(config, cost).tokens, due || changed ? null : early);
   if (hasCache ? compactionDue(config, units, cost) : due) {
     // Without `pin` the opening goes first, but not where the window is due only by what was reported.
-    if (!policy.pin && !compactionDue(config, units, AS_COUNTED)) units = new UnitSet(items, leadingSeq);
-    units.dropTo(cutTarget(config, cost), keptMax(config, cost));
+    if (!policy.pin && !compactionDue(config, units, AS_COUNTED)) units = unitsOf(leadingSeq);
+    units.dropTo(cutTarget(config, cost), keptMax(config, cost, hasFloor));
+    units.dropEarlierStep(countedBudget(config.tokenBudget, cost));
     if (units.count > policy.limit) shortenNewestUnit(items, units);
   }
   const spanMax = policy.strategy === 'manual' ? Number.MAX_SAFE_INTEGER : SPAN_MAX;
@@ -99,7 +109,7 @@ export function cutWindow(input: CutInput): CutWindow {
     bounded = true;
     next = describe();
   }
-  if (items.some((item) => !item.hidden && !units.keeps(item))) changed = true;
+  if (units.hasDropped || items.some((item) => !item.hidden && item.gone)) changed = true;
   let otherKind: CutKind = late.length > 0 ? 'late_result' : 'recount';
   if (early !== null && changed) otherKind = early.kind;
   if (bounded) otherKind = 'bounds';
@@ -113,6 +123,7 @@ export function cutWindow(input: CutInput): CutWindow {
     kind: due && policy.strategy !== 'manual' ? policy.strategy : otherKind,
     late,
     pinnedTokens: units.pinnedTokens,
+    hasDropped: units.hasDropped,
   };
 }
 
@@ -129,8 +140,23 @@ function skipParts({ config, cost, lastSeq, leadingSeq }: CutInput, window: Wind
     kinds = skipKinds.filter((kind) => !namesTools(kind));
   }
   next = { ...next, stripped: addRun({ before, through: lastSeq, kinds }, window.stripped, items, leadingSeq) };
-  if (next.shrink !== undefined) show(items, next, leadingSeq);
+  if (next.shrink !== undefined || next.stepsLeft !== undefined) show(items, next, leadingSeq);
   return next;
+}
+
+/**
+ * The seq before which a cut masks results: the start of the newest turn. An agent's turn may be
+ * longer than the target. Then its newest units stay whole, up to half the target.
+ */
+function maskBoundary(units: UnitSet, target: number): number {
+  const shown = units.items.filter((item) => item.place > 0 && units.keeps(item));
+  const turn = shown.filter(({ place }) => place >= units.turnStart);
+  if (units.turnStart > 0 && tokensOf(turn) <= target) return units.turnStart;
+  let sum = 0;
+  const beyond = turn.findLast(({ tokens }) => (sum += tokens) > target / 2);
+  // The model has not seen the results that follow its last call.
+  const lastCall = turn.findLast(({ row }) => row.calls) ?? turn.at(-1);
+  return Math.min((beyond?.place ?? 0) + 1, lastCall?.place ?? 0);
 }
 
 function isShownAlike(a: WindowItem, b: Pick<WindowItem, 'kept' | 'shrunk'>): boolean {
@@ -241,7 +267,7 @@ function describeWindow(input: DescribeInput): WindowState {
   const needed = items.filter((item) => units.needs(item));
   const firstSeq = bestFirstSeq(input);
   return {
-    ...window,
+    ...withStepsLeft(window, needed.flatMap(({ place, stepsLeft }) => (stepsLeft > 0 ? [{ seq: place, count: stepsLeft }] : []))),
     ...describeReplacement(window, needed.flatMap(({ place }) => (place < 0 ? [-place % REPLACEMENT_SPAN] : []))),
     firstSeq,
     pinned: needed.flatMap(({ place }) => (place > 0 && place < firstSeq ? [place] : [])),

@@ -3,12 +3,14 @@
  * (past-messages.ts), and a cut of the window's history records each change.
  */
 import { equalBytes } from './codec.ts';
+import { withRules } from './context-record.ts';
 import type { ContextHeader } from './context-record.ts';
+import { isQuestion } from './floor.ts';
 import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, PartRole, replacementKey, RoleKind, rowParts } from './message.ts';
 import type { NewMessage, Place } from './message.ts';
 import { idsOf } from './message-ids.ts';
 import type { ContextEvent, Target } from './outcome.ts';
-import { PartialWindow } from './partial-window.ts';
+import { PartialWindow, readFloor } from './partial-window.ts';
 import { currentMessage, messageAt, Removals } from './past-messages.ts';
 import { countOf, forEachSeq, within, withRange } from './seq-ranges.ts';
 import { sumsOf } from './skip-parts.ts';
@@ -77,6 +79,7 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   const endsOpening = seq <= header.leadingSeq && message.roleKind !== RoleKind.system;
   return changed(target, {
     kind: 'replaced',
+    wasQuestion: isQuestion(row),
     hasIds: message.idText.length > 0,
     range: [seq, seq],
     writes,
@@ -97,7 +100,7 @@ export function removeMessage(target: Target, seq: number): Step | null {
   const calls = new CallTracker(rows, context, removals);
   if (found !== null) calls.remove(found.row);
   calls.flush(writes);
-  return changed(target, { kind: 'removed', range: [seq, seq], writes, removed: 1, removals, event: { type: 'message_removed', context, seq, version } });
+  return changed(target, { kind: 'removed', wasQuestion: found !== null && isQuestion(found.row), range: [seq, seq], writes, removed: 1, removals, event: { type: 'message_removed', context, seq, version } });
 }
 
 /** Takes back every message after `toSeq`: the window is again as it was before the first of them came. */
@@ -133,6 +136,7 @@ interface EditInput {
   readonly writes: readonly Write[];
   readonly event: ContextEvent;
   readonly leadingSeq?: number;
+  readonly wasQuestion?: boolean;
   /** The new content has an id. */
   readonly hasIds?: boolean;
   /** Messages that are no longer current. */
@@ -142,7 +146,7 @@ interface EditInput {
   readonly since?: number;
 }
 
-function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event, leadingSeq, removed = 0, removals, since = 0, hasIds = false }: EditInput): Step {
+function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event, leadingSeq, removed = 0, removals, since = 0, hasIds = false, wasQuestion = false }: EditInput): Step {
   const { rows, context, header, stampMs } = target;
   const { version, lastSeq, window: before } = { ...header, version: header.version + 1 };
   const after = withWrites(rows, writes);
@@ -155,9 +159,12 @@ function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event,
   };
   // With nothing but system messages left, the next one belongs to the opening too.
   const isOpen = removals !== undefined && (removals.lastCurrent(lastSeq + 1, 1)[0] ?? 0) <= opening;
+  const { cutTokens = 0, refilledVersion = 0 } = header.rules ?? {};
+  // A rewind may take back a refill. An edit may leave a question as the newest that a cut has dropped.
+  const needsRefill = cutTokens > 0 && ((since > 0 && since <= refilledVersion) || (wasQuestion && readFloor(new RowSource(after, context), window, lastSeq).question === 0));
   return {
     header: {
-      ...header,
+      ...(needsRefill ? withRules(header, { isRefillDue: true }) : header),
       version,
       leadingSeq: isOpen ? lastSeq : opening,
       removedCount: header.removedCount + removed,

@@ -1,7 +1,7 @@
 /**
  * Explains a window: for every message of a page of the log its state, the rule that decided it and since which version, and the
  * arithmetic of the answer that the same query gives. The cut that removed a message is found by binary search, because what
- * left the window stays out of it.
+ * left the window stays out of it until a rewind or a refill.
  */
 import { cutTarget, triggerTokens, usedTokens } from './budget.ts';
 import { fitUnits } from './fit-window.ts';
@@ -30,8 +30,8 @@ export interface ExplainQuery extends ProjectionQuery {
 /** stripped: shown without some of its parts, or with shrunk results. summarised: not shown, and a replacement stands for it. */
 export type MessageState = 'in' | 'stripped' | 'dropped' | 'summarised';
 
-/** Reason why a message is not shown, or not whole. `budget`: this answer left it out; the stored window still holds it. */
-export type MessageRule = Exclude<CutKind, 'recount'> | 'budget' | ShrunkResult['rule'];
+/** Reason why a message is not shown, or not whole. `budget`: this answer left it out; the stored window still holds it. `steps`: its first steps have left. */
+export type MessageRule = Exclude<CutKind, 'recount' | 'refill'> | 'steps' | ShrunkResult['rule'];
 
 export interface PartTaken {
   readonly index: number;
@@ -53,6 +53,8 @@ export interface ExplainedMessage {
   /** Parts that skip_parts took out of it, while it is in the window. */
   readonly partsTaken: readonly PartTaken[];
   readonly partsShrunk?: readonly ShrunkResult[];
+  /** Version of the last refill that brought it back into the window. */
+  readonly returnedAt?: number;
 }
 
 /** Messages that are not shown, for the same reason. */
@@ -169,24 +171,27 @@ interface MessageInput {
 }
 
 function explained({ seq, row, item, chosen, past, view }: MessageInput): ExplainedMessage {
-  const base = { seq, version: row.version, tokensCounted: row.tokens };
-  if (!inWindow(view.window, seq)) {
+  const isIn = inWindow(view.window, seq);
+  const base = { seq, version: row.version, tokensCounted: row.tokens, ...(isIn ? past.returned(seq) : {}) };
+  if (!isIn) {
     const { rule, atVersion, summarised } = past.left(seq, row);
     return { ...base, state: summarised ? 'summarised' : 'dropped', rule, atVersion, tokensShown: 0, partsTaken: [] };
   }
   const kept = item?.kept ?? null;
   const partsTaken = kept === null ? [] : partsWithout(row, kept);
-  const strippedAt = kept === null ? 0 : past.strippedAt(seq, row);
+  const lostSteps = item !== undefined && item.stepsLeft > 0;
+  const strippedAt = kept === null ? 0 : lostSteps ? past.stepsLeftAt(seq, item.stepsLeft) : past.strippedAt(seq, row);
+  const stripped = { rule: lostSteps ? 'steps' : 'skip_parts', atVersion: strippedAt } as const;
   if (item?.hidden === true) return { ...base, state: 'dropped', rule: 'skip_parts', atVersion: strippedAt, tokensShown: 0, partsTaken };
   if (item === undefined || !chosen.units.keeps(item)) {
     return { ...base, state: 'dropped', rule: 'budget', atVersion: view.version, tokensShown: 0, partsTaken };
   }
   const [shrunk] = item.shrunk;
   if (shrunk !== undefined) {
-    const cause = kept === null ? { rule: shrunk.rule, atVersion: past.shrunkAt(seq, row, shrunk) } : { rule: 'skip_parts' as const, atVersion: strippedAt };
+    const cause = kept === null ? { rule: shrunk.rule, atVersion: past.shrunkAt(seq, row, shrunk) } : stripped;
     return { ...base, state: 'stripped', ...cause, tokensShown: item.tokens, partsTaken, partsShrunk: item.shrunk };
   }
-  if (kept !== null) return { ...base, state: 'stripped', rule: 'skip_parts', atVersion: strippedAt, tokensShown: item.tokens, partsTaken };
+  if (kept !== null) return { ...base, state: 'stripped', ...stripped, tokensShown: item.tokens, partsTaken };
   return { ...base, state: 'in', rule: null, atVersion: 0, tokensShown: item.tokens, partsTaken };
 }
 
@@ -200,19 +205,42 @@ class PastCuts {
   readonly #view: WindowView;
   /** Number of the last cut up to the version of the view. */
   readonly #last: number;
-  /** Numbers of the rewinds that brought messages back into the window: these left again later. */
+  /** Numbers of the rewinds and refills that brought messages back into the window: these may have left again later. */
   readonly #returns: readonly number[];
+  readonly #refills: readonly number[];
 
   constructor(rows: Rows, context: string, view: WindowView) {
     this.#cuts = new Cuts(rows, context);
     this.#view = view;
     this.#last = this.#cuts.first((cut) => cut.version > view.version) - 1;
-    // Only contexts with rewinds have removed messages, and pay for this.
-    const numbers = (rows.header(context)?.removedCount ?? 0) > 0 ? Array.from({ length: this.#last }, (_, i) => i + 1) : [];
+    // Only contexts with refills or removed messages pay for this.
+    const { removedCount = 0, rules } = rows.header(context) ?? {};
+    const numbers = removedCount + (rules?.refilledVersion ?? 0) > 0 ? Array.from({ length: this.#last }, (_, i) => i + 1) : [];
     this.#returns = numbers.filter((number) => {
       const cut = this.#cuts.at(number);
+      if (cut?.kind === 'refill') return true;
       return cut?.kind === 'rewound' && minus(within(logRanges(this.#after(number), cut.lastSeq), 1, cut.fromSeq), logRanges(cut.before, cut.lastSeq)).length > 0;
     });
+    this.#refills = this.#returns.filter((number) => this.#cuts.at(number)?.kind === 'refill');
+  }
+
+  /** The refill that brought back a message of the window, if it came back that way. */
+  returned(seq: number): Pick<ExplainedMessage, 'returnedAt'> {
+    const cut = this.#cuts.at(this.#returns.findLast((number) => this.#brings(number, seq)) ?? 0);
+    return cut?.kind === 'refill' ? { returnedAt: cut.version } : {};
+  }
+
+  #brings(number: number, seq: number): boolean {
+    const cut = this.#cuts.at(number);
+    return cut !== null && seq <= cut.lastSeq && !inWindow(cut.before, seq) && inWindow(this.#after(number), seq);
+  }
+
+  /** The version since which so many first steps of a message have left; that of the view if only this answer leaves them out. */
+  stepsLeftAt(seq: number, count: number): number {
+    const hasLeft = ({ stepsLeft = [] }: WindowState): boolean => stepsLeft.some((left) => left.seq === seq && left.count >= count);
+    let number = this.#last + 1;
+    while (number > 1 && hasLeft(this.#after(number - 1))) number--;
+    return number > this.#last ? this.#view.version : (this.#cuts.at(number)?.version ?? 0);
   }
 
   /** Messages from `seq` on that left together, without reading them. null if it takes the message to tell. */
@@ -250,12 +278,14 @@ class PastCuts {
   /** The version at which skip_parts first reached a message or a call that it answers; its own version if it came later. */
   strippedAt(seq: number, row: MessageRow, last = this.#last): number {
     const from = Math.min(seq, ...rowLinks(row).flatMap(({ target }) => (target > 0 ? [target] : [])));
-    const number = this.#cuts.first((_, at) => this.#after(at).stripped.some((run) => run.before > from), last);
+    const refill = this.#refills.findLast((at) => at <= last) ?? 0;
+    const number = this.#cuts.first((_, at) => at >= refill && this.#after(at).stripped.some((run) => run.before > from), last);
     return Math.max(row.version, number > last ? 0 : (this.#cuts.at(number)?.version ?? 0));
   }
 
   /** The version since which the rule has reached the message. Walks back over the cuts that the message has stayed through. */
   shrunkAt(seq: number, row: MessageRow, { rule, tokens }: ShrunkResult): number {
+    if (rule === 'budget') return this.#view.version;
     const since = row.edit?.version ?? row.version;
     for (let number = this.#last; ; number--) {
       const cut = this.#cuts.at(number);
@@ -280,7 +310,7 @@ function ruleOf(cut: CutRecord, seq: number): MessageRule {
   // A recount excludes only messages that skip_parts leaves nothing of.
   if (cut.kind === 'recount') return 'skip_parts';
   // skip_parts drops whole units as last_n does; messages that it empties stay in the window, hidden.
-  return cut.kind === 'skip_parts' ? 'last_n' : cut.kind;
+  return cut.kind === 'skip_parts' || cut.kind === 'refill' ? 'last_n' : cut.kind;
 }
 
 function arithmeticOf(view: WindowView, { units, budget }: FittingUnits): Arithmetic {

@@ -1,6 +1,6 @@
 /**
- * The window that a model is sent: the stored window, or as much of it as fits a budget. Units are left out whole, the oldest
- * unpinned first, then pinned ones; the newest unit always stays, even over the budget. The stored window is never changed.
+ * The window that a model is sent: the stored window, or as much of it as fits a budget. Units are left out in the order of
+ * unit-set.ts; the floor always stays, with shorter results if it must, and even over the budget. The stored window is never changed.
  */
 import { countedBudget, needsCompaction, usedTokens } from './budget.ts';
 import { REPLACEMENT_SPAN } from './message.ts';
@@ -8,10 +8,11 @@ import type { MessageRow, Place } from './message.ts';
 import { readWithin } from './partial-window.ts';
 import { show } from './skip-parts.ts';
 import type { Rows } from './tables.ts';
+import type { UnitSet } from './unit-set.ts';
 import { decodeCompaction } from './window-history.ts';
 import type { WindowView } from './window-history.ts';
 import { RowSource, WindowItem } from './window-items.ts';
-import type { ShrunkResult, UnitSet } from './window-items.ts';
+import type { ShrunkResult } from './window-items.ts';
 
 export interface ProjectionQuery {
   /** null: the context's token_budget. */
@@ -83,12 +84,14 @@ export function fitUnits(rows: Rows, context: string, view: WindowView, query: P
   const { window, lastSeq, leadingSeq, settings } = view;
   const budget = query.budgetTokens ?? settings.tokenBudget;
   const target = query.full ? Number.POSITIVE_INFINITY : countedBudget(budget, settings);
-  // No usage report drives the newest turn or the opening out of a budget that holds them by our own count.
-  const tokensMax = Math.max(target, budget);
+  const hasFloor = view.version >= view.rulesSince;
+  // Without a floor, no usage report drives the newest turn or the opening out of a budget that holds them by our own count.
+  const tokensMax = hasFloor ? target : Math.max(target, budget);
   const pin = settings.policy.pin || window.tokens <= budget;
   const source = new RowSource(rows, context, { bytesMax: ANSWER_BYTES_MAX, version: view.version });
-  const units = readWithin({ source, window, lastSeq, leadingSeq, pin, tokensMax });
+  const units = readWithin({ source, window, lastSeq, leadingSeq, pin, hasFloor, tokensMax });
   units.dropTo({ tokens: target, count: Number.MAX_SAFE_INTEGER }, { tokens: tokensMax, count: Number.MAX_SAFE_INTEGER });
+  units.fitFloor(target);
   return { units, source, budget };
 }
 
@@ -106,7 +109,7 @@ export function projectView(rows: Rows, context: string, view: WindowView, query
     needsCompaction: needsCompaction(settings, window.tokens, settings),
     tokenBudget: settings.tokenBudget,
     segments: segmentsOf(rows, context, window.replacementVersion, units),
-    truncated: units.count < window.count,
+    truncated: units.count < window.count || units.tokens < window.tokens,
     overBudget: used > budget,
     stableSinceVersion: window.stableSinceVersion,
     tooLarge: source.exhausted,

@@ -1,17 +1,20 @@
 /** The source's side of a fork: makes the `copy` commands from the rows of the source, each from the same version of it. */
+import { firstWhere } from './binary-search.ts';
 import type { CommandOf, ForkPlan } from './commands.ts';
-import type { ContextConfig, ContextHeader } from './context-record.ts';
+import type { ContextConfig, ContextHeader, Rules } from './context-record.ts';
 import { windowUpTo } from './edit-messages.ts';
+import { isCompacted } from './fork.ts';
 import { MESSAGES_MAX, replacementKey } from './message.ts';
 import type { MessageRow } from './message.ts';
 import type { Reply } from './outcome.ts';
 import { messageAt, Removals } from './past-messages.ts';
+import { lastCompaction } from './refill.ts';
 import { countOf, gaps, holds, within, withRange } from './seq-ranges.ts';
 import type { SeqRanges } from './seq-ranges.ts';
 import type { Rows } from './tables.ts';
 import type { WindowRead } from './window-changes.ts';
-import { Cuts, windowNow } from './window-history.ts';
-import { EMPTY_WINDOW, withShrink, withWholeParts } from './window-state.ts';
+import { Cuts, versionOfSeq, windowNow } from './window-history.ts';
+import { EMPTY_WINDOW, withShrink, withStepsLeft, withWholeParts } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
 
 /** Rows in one command: it ends before the message that would exceed it, but holds at least one. */
@@ -86,8 +89,10 @@ function storedMessage(rows: Rows, id: string, seq: number, version: number): Me
 function windowsOfCopy({ rows, id, header, config }: ForkSource, { seq, current, version }: Omit<PlanInput, 'metadata'> & { readonly version: number }): (rank: number) => ReturnType<CopiedMessage['windows']> {
   const now = windowNow(rows, id);
   if (now === null || (new Cuts(rows, id).at(header.cutCount)?.version ?? 0) > version) return () => [];
+  // The copy's last version has a floor if one of its messages was stored under that rule.
+  const rulesSince = formerCount({ rows, id, header, config }, current) < countOf(current) ? now.rulesSince : Number.POSITIVE_INFINITY;
   const readOf = (window: WindowState, full: boolean): WindowRead => {
-    const view = { ...now, window: { ...window, stableSinceVersion: header.version + 1 } };
+    const view = { ...now, rulesSince, window: { ...window, stableSinceVersion: header.version + 1 } };
     return { rows, context: id, view, query: { budgetTokens: null, full } };
   };
   const window = windowUpTo({ rows, context: id, header, config, stampMs: header.updatedAt }, seq);
@@ -105,13 +110,16 @@ interface PlanInput {
   readonly metadata: Uint8Array | null;
 }
 
-function planOf({ rows, id, header, config }: ForkSource, { seq, current, metadata }: PlanInput): ForkPlan {
+function planOf(source: ForkSource, { seq, current, metadata }: PlanInput): ForkPlan {
+  const { rows, id, header, config } = source;
   const window = windowUpTo({ rows, context: id, header, config, stampMs: header.updatedAt }, seq);
   const { replacementVersion, replacementCount } = window;
+  const copied = renumbered(window, current, seq);
   return {
+    ...(header.rules === undefined ? {} : { rules: rulesOfCopy(source, header.rules, { seq, current, window: copied }) }),
     forkedFrom: { id, seq, version: header.version },
     config: metadata === null ? config : { ...config, metadataText: metadata },
-    window: renumbered(window, current, seq),
+    window: copied,
     replacement: Array.from({ length: replacementVersion === 0 ? 0 : replacementCount }, (_, position) => {
       const row = rows.get('replacement', id, replacementKey(replacementVersion, position));
       if (row === undefined) throw new Error(`a replacement of context ${JSON.stringify(id)} is missing`);
@@ -124,6 +132,28 @@ function planOf({ rows, id, header, config }: ForkSource, { seq, current, metada
   };
 }
 
+/** Number of the `current` messages that were stored before FLOOR_FORMAT. */
+function formerCount({ rows, id, header }: ForkSource, current: SeqRanges): number {
+  const since = header.rules?.since ?? Number.POSITIVE_INFINITY;
+  return since === 0 ? 0 : rankOf(current, firstWhere(1, header.lastSeq + 1, (seq) => versionOfSeq(rows, id, seq) >= since) - 1);
+}
+
+/** `window`: with the seqs of the copy. */
+function rulesOfCopy(source: ForkSource, rules: Rules, { seq, current, window }: Omit<PlanInput, 'metadata'> & { readonly window: WindowState }): Rules {
+  const { rows, id, header } = source;
+  const former = formerCount(source, current);
+  const compactions = isCompacted(window) && former + 1 >= window.firstSeq ? 1 : 0;
+  // The copy has the window of an earlier version, which may be that before a refill.
+  const lacksRefill = seq < header.lastSeq && versionOfSeq(rows, id, seq + 1) <= rules.refilledVersion;
+  return {
+    ...rules,
+    since: former === 0 ? 0 : former + 1 + compactions,
+    isRefillDue: rules.isRefillDue || lacksRefill,
+    refilledVersion: 0,
+    compactedSeq: isCompacted(window) ? rankOf(current, lastCompaction(rows, id, seq + 1).seq) : -1,
+  };
+}
+
 /** The window with the seqs of the copy. */
 function renumbered(window: WindowState, current: SeqRanges, lastSeq: number): WindowState {
   const first = (seq: number): number => rankOf(current, Math.min(seq, lastSeq + 1) - 1) + 1;
@@ -132,8 +162,9 @@ function renumbered(window: WindowState, current: SeqRanges, lastSeq: number): W
   for (let i = 0; i < window.excluded.length; i += 2) excluded = withRange(excluded, first(window.excluded[i] ?? 0), first(window.excluded[i + 1] ?? 0));
   const hasReplacement = window.replacementVersion > 0;
   const maskedBefore = window.shrink?.maskedBefore ?? 0;
+  const stepsLeft = (window.stepsLeft ?? []).flatMap(({ seq, count }) => (holds(current, seq) ? [{ seq: first(seq), count }] : []));
   return {
-    ...withShrink(window, { maskedBefore: maskedBefore === 0 ? 0 : first(maskedBefore) }),
+    ...withStepsLeft(withShrink(window, { maskedBefore: maskedBefore === 0 ? 0 : first(maskedBefore) }), stepsLeft),
     // The compaction follows the messages that are not in the window.
     replacementVersion: hasReplacement ? firstSeq : 0,
     replacementCount: hasReplacement ? window.replacementCount : 0,

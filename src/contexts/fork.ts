@@ -25,7 +25,7 @@ import { EMPTY_WINDOW, inWindow, liveRanges, replacementPlaces, SPAN_MAX, withWh
 import type { WindowState } from './window-state.ts';
 
 /** Whether anything has left the window, so that the copy begins with a compaction. */
-function isCompacted({ firstSeq, replacementVersion }: WindowState): boolean {
+export function isCompacted({ firstSeq, replacementVersion }: WindowState): boolean {
   return firstSeq > 1 || replacementVersion > 0;
 }
 
@@ -59,8 +59,8 @@ function copied({ forkedFrom, lastSeq, status }: ContextHeader): Outcome {
   return forkedFrom === null ? refuse('context_exists') : answer({ ok: true, type: 'copy', forkedFrom, lastSeq, complete: status !== 'copying' });
 }
 
-function plannedHeader({ forkedFrom, window, leadingSeq, calibration, fixedTokens, mayHaveAttachments }: ForkPlan, stampMs: number): ContextHeader {
-  return { ...newHeader(stampMs), status: 'copying', forkedFrom, window: { ...window, tokens: 0, count: 0 }, leadingSeq, calibration, fixedTokens, mayHaveAttachments };
+function plannedHeader({ forkedFrom, window, leadingSeq, calibration, fixedTokens, mayHaveAttachments, rules }: ForkPlan, stampMs: number): ContextHeader {
+  return { ...newHeader(stampMs), status: 'copying', forkedFrom, window: { ...window, tokens: 0, count: 0 }, leadingSeq, calibration, fixedTokens, mayHaveAttachments, ...(rules === undefined ? {} : { rules }) };
 }
 
 /** Rows of the settings and of the replacement; null if the plan is invalid. */
@@ -172,7 +172,7 @@ class Copying {
   /** Computes the sums of a window that skip_parts has shortened: they depend on all its messages. */
   #strip(): void {
     const { window, lastSeq, leadingSeq, version } = this.#header;
-    if (window.stripped.length === 0 && window.shrink === undefined) return;
+    if (window.stripped.length === 0 && window.shrink === undefined && window.stepsLeft === undefined) return;
     const before = withWholeParts(window);
     this.#header = { ...this.#header, window: before };
     // Only a manual window is longer. It keeps the parts that a former policy had removed.

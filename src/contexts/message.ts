@@ -32,7 +32,7 @@ export const KIND_UNITS_MAX = 128;
 /** Messages in one append or one replacement. */
 export const MESSAGES_MAX = 1000;
 /** Of one message: sums over any log that fits a disk stay exact integers. */
-const TOKENS_MAX = 100_000_000;
+export const TOKENS_MAX = 100_000_000;
 
 /** Part types stored as one byte, their position; position 0 announces any other type. Append only. */
 const KINDS: readonly string[] = [

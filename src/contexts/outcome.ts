@@ -18,7 +18,7 @@ export type Reply =
   | { readonly ok: true; readonly type: 'edit'; readonly seq: number; readonly version: number; readonly tokens: number }
   | { readonly ok: true; readonly type: 'copy'; readonly forkedFrom: ForkedFrom; /** Messages copied so far. */ readonly lastSeq: number; /** Readers see the fork. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'compact'; readonly version: number }
-  | { readonly ok: true; readonly type: 'tombstone' | 'ack_archived' | 'purge_step' | 'purge_done' | 'erase_rows' | 'erase_done' | 'restore_messages' }
+  | { readonly ok: true; readonly type: 'tombstone' | 'ack_archived' | 'purge_step' | 'purge_done' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' }
   | { readonly ok: true; readonly type: 'purge'; /** No row is left. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'expire'; readonly purged: boolean }
   | { readonly ok: true; readonly type: 'claim'; /** 0: given back. */ readonly expiresAt: number }
@@ -34,7 +34,7 @@ export type Reply =
   | { readonly ok: false; readonly code: 'message_exists'; readonly seq: number; readonly id: string }
   | { readonly ok: false; readonly code: 'message_not_found'; readonly lastSeq: number }
   /** The change needs messages that only the archive has: restore them with `restore_messages` and repeat it. */
-  | { readonly ok: false; readonly code: 'rows_needed'; readonly ranges: SeqRanges; /** For `restore_messages`. */ readonly erasedVersion: number }
+  | { readonly ok: false; readonly code: 'rows_needed'; readonly ranges: SeqRanges; /** For `restore_messages`. */ readonly erasedVersion: number; /** Only a refill needs them: `restore_messages` without messages postpones it. */ readonly isOptional?: boolean }
   /** The claim was used, given back, or followed by another. */
   | { readonly ok: false; readonly code: 'claim_lost'; readonly version: number }
   | { readonly ok: false; readonly code: 'draft_conflict'; readonly offset: number }

@@ -2,17 +2,22 @@
  * Reads as much of a window as fits a budget, from its newest message back, so that an answer costs what it shows and not what
  * is stored. Only whole units can be judged: those that reach further back are completed along their calls and results.
  */
-import type { Place } from './message.ts';
+import { floorOf } from './floor.ts';
+import type { Floor } from './floor.ts';
+import type { MessageRow, Place } from './message.ts';
 import { countOf, forEachSeq, gaps, startOf } from './seq-ranges.ts';
 import { show } from './skip-parts.ts';
 import { isDistant, NEAR_MESSAGES } from './tool-calls.ts';
-import { joinUnits, readWindow, UnitSet, WindowItem } from './window-items.ts';
+import { floorIn, UnitSet } from './unit-set.ts';
+import { joinUnits, readWindow, WindowItem } from './window-items.ts';
 import type { RowSource } from './window-items.ts';
-import { inWindow, liveRanges, replacementPlaces, SPAN_MAX } from './window-state.ts';
+import { inWindow, liveRanges, logRanges, replacementPlaces, SPAN_MAX } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
 
 /** Most messages that an answer reads beyond those it shows. */
 const LOOK_BACK_MAX = 16_384;
+/** Most bytes that the search for the floor reads. */
+const FLOOR_BYTES_MAX = 256 * 1024 * 1024;
 /** The first step back; further ones double what was read. */
 const CHUNK = 8;
 
@@ -113,6 +118,7 @@ export interface BudgetInput {
   readonly lastSeq: number;
   readonly leadingSeq: number;
   readonly pin: boolean;
+  readonly hasFloor: boolean;
   /** Counted tokens that the answer may cost; infinite for the whole window. */
   readonly tokensMax: number;
 }
@@ -125,9 +131,11 @@ export function readWithin(input: BudgetInput): UnitSet {
   const { source, window, lastSeq, leadingSeq, tokensMax } = input;
   // After a run of skip_parts the window is short, and only reading all of it shows which messages are hidden.
   const short = window.stripped.length > 0 && countOf(liveRanges(window, lastSeq)) <= 2 * SPAN_MAX;
-  if (window.tokens <= tokensMax || short) return unitsOf(input, readWindow(source, window, lastSeq));
+  if (window.tokens <= tokensMax || short) return unitsOf(input, readWindow(source, window, lastSeq), floorIn);
   const partial = new PartialWindow(source, window, lastSeq);
-  for (const place of [...replacementPlaces(window), ...window.pinned]) partial.add(place);
+  const floor = input.hasFloor ? readFloor(source, window, lastSeq) : null;
+  const floorPlaces = floor === null ? [] : [floor.question, floor.remark, ...floor.step].filter((place) => place !== 0);
+  for (const place of [...replacementPlaces(window), ...window.pinned, ...floorPlaces]) partial.add(place);
   forEachSeq(gaps(window.excluded, window.firstSeq, leadingSeq + 1), (seq) => void partial.add(seq));
   let units = new UnitSet([], -1);
   for (let chunk = CHUNK; ; chunk = Math.max(CHUNK, partial.size)) {
@@ -135,16 +143,35 @@ export function readWithin(input: BudgetInput): UnitSet {
     // Pinned messages may exceed the budget by themselves, and the newest is shown all the same.
     partial.addOlder(chunk, left < 0 && !holdsNewest(units, partial.cursor) ? Number.POSITIVE_INFINITY : left);
     partial.completeUnits();
-    units = unitsOf(input, partial.items());
+    units = unitsOf(input, partial.items(), () => floor);
     if (partial.cursor <= window.firstSeq) return units;
     dropIncomplete(units, partial.cursor);
     if ((units.tokens > tokensMax && holdsNewest(units, partial.cursor)) || partial.size - units.count > LOOK_BACK_MAX) return units;
   }
 }
 
-function unitsOf({ window, leadingSeq, pin }: BudgetInput, items: readonly WindowItem[]): UnitSet {
+function unitsOf({ window, leadingSeq, pin, hasFloor }: BudgetInput, items: readonly WindowItem[], findFloor: (items: readonly WindowItem[]) => Floor | null): UnitSet {
   show(items, window, leadingSeq);
-  return new UnitSet(items, pin ? leadingSeq : -1);
+  return new UnitSet(items, pin ? leadingSeq : -1, hasFloor ? findFloor(items) : null);
+}
+
+/** The floor of a window, for which only its newest turn is read. */
+export function readFloor(source: RowSource, window: WindowState, lastSeq: number): Floor {
+  function* places(): Generator<Place> {
+    const ranges = logRanges(window, lastSeq);
+    for (let i = ranges.length - 2; i >= 0; i -= 2) for (let seq = (ranges[i + 1] ?? 0) - 1; seq >= (ranges[i] ?? 0); seq--) yield seq;
+    yield* replacementPlaces(window).toReversed();
+  }
+  function* messages(): Generator<{ place: Place; row: MessageRow }> {
+    let count = 0;
+    let bytes = 0;
+    for (const place of places()) {
+      const row = source.peek(place);
+      if (row === null || ++count > 2 * SPAN_MAX || (bytes += row.bytes.length) > FLOOR_BYTES_MAX) return;
+      yield { place, row };
+    }
+  }
+  return floorOf(messages());
 }
 
 /** Whether the newest message of the window is among the units: those from the cursor on may all have left it. */
@@ -159,7 +186,7 @@ function holdsNewest({ items }: UnitSet, cursor: number): boolean {
 function dropIncomplete(units: UnitSet, cursor: number): void {
   const isTurnRead = units.turnStart >= cursor;
   for (const { unit } of units.items) {
-    const isKept = unit === units.newest || units.isPinned(unit) || (isTurnRead && units.isOfNewestTurn(unit));
+    const isKept = units.isOfFloor(unit) || units.isPinned(unit) || (isTurnRead && units.isOfNewestTurn(unit));
     if ((units.items[unit]?.place ?? 0) < cursor && !isKept) units.drop(unit);
   }
 }

@@ -2,11 +2,12 @@
 import { needsCompaction } from './budget.ts';
 import { equalBytes } from './codec.ts';
 import type { CommandOf } from './commands.ts';
-import { DEFAULT_CONFIG, encodeConfig, FLOOR_FORMAT, newHeader, validConfig } from './context-record.ts';
+import { DEFAULT_CONFIG, encodeConfig, FLOOR_FORMAT, NEW_RULES, newHeader, validConfig, withRules } from './context-record.ts';
 import type { ContextConfig, ContextHeader } from './context-record.ts';
 import { indexWrites } from './metadata-index.ts';
 import { answer, refuse, windowEvent } from './outcome.ts';
 import type { ContextEvent, Outcome, Target } from './outcome.ts';
+import { mayLeaveRoom } from './refill.ts';
 import { listing } from './tables.ts';
 import type { Rows, Write } from './tables.ts';
 import { revisionWrite } from './window-history.ts';
@@ -16,7 +17,7 @@ export function create(rows: Rows, stampMs: number, { context, settings, ifConfi
   if (ifConfigRevision > 0) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: 0 });
   const config = { ...DEFAULT_CONFIG, ...settings };
   if (!validConfig(config)) return refuse('invalid_command');
-  const header = { ...newHeader(stampMs), ...(format < FLOOR_FORMAT ? {} : { rules: { since: 0 } }) };
+  const header = { ...newHeader(stampMs), ...(format < FLOOR_FORMAT ? {} : { rules: NEW_RULES }) };
   const writes = [...configWrites(context, header, config, 0), ...indexWrites(rows, context, null, config.metadataText)];
   return { reply: { ok: true, type: 'put', created: true }, events: [], writes, header, config };
 }
@@ -28,13 +29,20 @@ export function changeSettings({ rows, context, header: before, config, stampMs 
   if (!validConfig(next)) return refuse('invalid_command');
   const reply = { ok: true, type: 'put', created: false } as const;
   if (equalBytes(encodeConfig(config), encodeConfig(next))) return answer(reply);
-  const header: ContextHeader = { ...before, configRevision: configRevision + 1, updatedAt: stampMs };
+  const header: ContextHeader = { ...refitted(before, config, next), configRevision: configRevision + 1, updatedAt: stampMs };
   const wasDue = needsCompaction(config, window.tokens, header);
   const event = windowEvent(context, header, next, wasDue);
   // A new budget is an event only where it makes compaction due, or no longer due.
   const events: ContextEvent[] = event.needsCompaction === wasDue ? [] : [event];
   const indexed = equalBytes(config.metadataText, next.metadataText) ? [] : indexWrites(rows, context, config.metadataText, next.metadataText);
   return { reply, events, writes: [...configWrites(context, header, next, config.ttlSeconds), ...indexed], header, config: next };
+}
+
+/** Settings that may leave room make a refill due. Reports of the former model say nothing about the next one. */
+function refitted(header: ContextHeader, before: ContextConfig, next: ContextConfig): ContextHeader {
+  if (header.rules === undefined) return header;
+  const isRefillDue = header.rules.isRefillDue || (header.rules.cutTokens > 0 && mayLeaveRoom(before, next, header));
+  return { ...withRules(header, { isRefillDue }), reports: next.model === before.model ? header.reports : [] };
 }
 
 /** Rows of the settings; `ttlBefore`: the ttl until now. */

@@ -4,12 +4,14 @@
  */
 import { isTrimmed } from './archive-marks.ts';
 import type { CommandOf } from './commands.ts';
+import { withRules } from './context-record.ts';
 import type { ContextConfig, ContextHeader } from './context-record.ts';
 import { erasedRow, erasuresOf } from './erase-messages.ts';
 import { decodeMessageRow, MESSAGES_MAX } from './message.ts';
 import { answer, refuse } from './outcome.ts';
 import type { Outcome, Target } from './outcome.ts';
 import { isNewest } from './past-messages.ts';
+import { ARCHIVE_RETRY_MS } from './refill.ts';
 import { minus, rangesOf, withRange } from './seq-ranges.ts';
 import { listing } from './tables.ts';
 import type { IdIndex, RowKey, Rows, Table, Write } from './tables.ts';
@@ -55,9 +57,12 @@ export class HotRows implements Rows {
   }
 }
 
-/** Puts trimmed messages back. Skips those that are there already, and contents that an edit has replaced meanwhile. */
+/** Puts trimmed messages back. Skips those that are there already, and contents that an edit has replaced meanwhile. Without messages it postpones a refill. */
 export function restoreMessages({ rows, context, header, stampMs }: Target, { messages, erasedVersion }: CommandOf<'restore_messages'>): Outcome {
   if (messages.length > MESSAGES_MAX) return refuse('invalid_command');
+  if (messages.length === 0 && header.rules !== undefined) {
+    return { ...answer({ ok: true, type: 'restore_messages' }), header: withRules(header, { restoreAt: stampMs + ARCHIVE_RETRY_MS }) };
+  }
   // The archive was read before these messages may have been erased: the change is refused again, and reads it again.
   if (erasedVersion !== header.erasedVersion) return answer({ ok: true, type: 'restore_messages' });
   const writes: Write[] = [];

@@ -59,6 +59,12 @@ export function minus(ranges: SeqRanges, others: SeqRanges): SeqRanges {
   return left;
 }
 
+/** The seqs that either set has. */
+export function union(a: SeqRanges, b: SeqRanges): SeqRanges {
+  const end = Math.max(a.at(-1) ?? 0, b.at(-1) ?? 0);
+  return gaps(minus(gaps(a, 0, end), b), 0, end);
+}
+
 /** Ranges of ascending seqs. */
 export function rangesOf(seqs: Iterable<number>): SeqRanges {
   const ranges: number[] = [];

@@ -1,12 +1,13 @@
 /**
  * Decides which tool results a window shows as a note (`mask`) or by head and tail
- * (`max_result_tokens`), and what they then count. src/providers/shrunk-results.ts writes the texts.
+ * (`max_result_tokens`, the budget), and what they then count. src/providers/shrunk-results.ts writes the texts.
  */
+import { firstWhere } from './binary-search.ts';
 import { membersOf, nameIn, type Span } from './json-members.ts';
-import { messageOf, PartRole, type NewMessage, type PartInfo } from './message.ts';
+import { messageOf, PartRole, TOKENS_MAX, type NewMessage, type PartInfo } from './message.ts';
 import { unmarked } from './part-marks.ts';
 import { NAME_FIELDS, NESTING } from './part-types.ts';
-import type { ShrunkResult, UnitSet, WindowItem } from './window-items.ts';
+import type { ShrunkResult, WindowItem } from './window-items.ts';
 import type { Shrink } from './window-state.ts';
 
 /** Counted tokens of a note. */
@@ -66,15 +67,15 @@ export function shrunkResults(
 
 /** Counted tokens of the `kept` parts (null: all). A client's own count shrinks by the same share. */
 export function tokensShownOf(
-  { parts, tokens, tokensGiven }: NewMessage,
+  { parts, tokens, tokensGiven }: Pick<NewMessage, 'parts' | 'tokens' | 'tokensGiven'>,
   shrunk: readonly ShrunkResult[],
   kept: readonly number[] | null = null,
 ): number {
-  if (shrunk.length === 0) return tokens;
+  if (shrunk.length === 0 && kept === null) return tokens;
   const all = parts.reduce((sum, part) => sum + part.tokens, 0);
   const whole = kept?.reduce((sum, index) => sum + (parts[index]?.tokens ?? 0), 0) ?? all;
   const shown = shrunk.reduce((sum, result) => sum - result.tokens + result.tokensShown, whole);
-  return tokensGiven ? Math.min(tokens, Math.ceil((tokens * shown) / all)) : shown;
+  return tokensGiven ? Math.min(tokens, Math.ceil((tokens * shown) / Math.max(1, all))) : shown;
 }
 
 /** Sets the shrunk results and the tokens of log messages, after skip_parts. Needs their texts. */
@@ -102,19 +103,36 @@ export function shrinkItems(items: readonly WindowItem[], shrink: Shrink): void 
 }
 
 /**
- * The seq before which a cut masks results: the start of the newest turn. An agent's turn may be
- * longer than the target. Then its newest units stay whole, up to half the target.
+ * The items with their results shortened so that they count at most `tokensMax` together, or as
+ * little as they can. All results get the same limit, the highest that fits. Needs their texts.
  */
-export function maskBoundary(units: UnitSet, target: number): number {
-  const shown = units.items.filter((item) => item.place > 0 && units.keeps(item));
-  const turn = shown.filter(({ place }) => place >= units.turnStart);
-  const turnTokens = turn.reduce((sum, { tokens }) => sum + tokens, 0);
-  if (units.turnStart > 0 && turnTokens <= target) return units.turnStart;
-  let sum = 0;
-  const beyond = turn.findLast(({ tokens }) => (sum += tokens) > target / 2);
-  // The model has not seen the results that follow its last call.
-  const lastCall = turn.findLast(({ row }) => row.calls) ?? turn.at(-1);
-  return Math.min((beyond?.place ?? 0) + 1, lastCall?.place ?? 0);
+export function shortenedTo(items: readonly WindowItem[], tokensMax: number): WindowItem[] {
+  const choices = items.map((item) => {
+    const message = messageOf(item.row);
+    const shown = item.kept === null ? null : new Set(item.kept);
+    const results = item.place < 0 ? [] : shrunkResults(message, NOTE_TOKENS);
+    const before = new Map(item.shrunk.map((result) => [result.index, result]));
+    return (limit: number): WindowItem => {
+      const shrunk = results.flatMap((result): ShrunkResult[] => {
+        const present = before.get(result.index);
+        if (present !== undefined && present.tokensShown <= limit) return [present];
+        if (result.tokens <= limit || shown?.has(result.index) === false) return [];
+        return [{ ...result, rule: 'budget', tokensShown: limit }];
+      });
+      if (!shrunk.some(({ rule }) => rule === 'budget')) return item;
+      return Object.assign(item.copy(), {
+        shrunk,
+        tokens: tokensShownOf(message, shrunk, item.kept),
+      });
+    };
+  });
+  const at = (limit: number): WindowItem[] => choices.map((choice) => choice(limit));
+  const isOver = (limit: number): boolean => tokensOf(at(limit)) > tokensMax;
+  return at(firstWhere(NOTE_TOKENS + 1, TOKENS_MAX, isOver) - 1);
+}
+
+export function tokensOf(items: readonly { readonly tokens: number }[]): number {
+  return items.reduce((sum, { tokens }) => sum + tokens, 0);
 }
 
 /** Whether a prefix of `skip_kinds` names calls or results, which `mask` keeps. */
@@ -122,7 +140,7 @@ export function namesTools(prefix: string): boolean {
   return /tool|function|custom/.test(prefix);
 }
 
-function hasTextResult({ kind, role }: PartInfo): boolean {
+export function hasTextResult({ kind, role }: PartInfo): boolean {
   if (role !== PartRole.result && role !== PartRole.both) return false;
   return kind.startsWith(UI_PREFIX) || TEXT_RESULTS.has(unmarked(kind));
 }

@@ -3,6 +3,7 @@
  * either part stays, the other stays too. What an older run took out stays out: a result that arrives for a call that has
  * gone goes as well, even if a later run would keep the two.
  */
+import { leaveSteps } from './floor.ts';
 import { PartRole, rowParts } from './message.ts';
 import type { PartInfo, Place } from './message.ts';
 import { shrinkItems } from './shrink-results.ts';
@@ -31,9 +32,13 @@ interface Pair {
 }
 
 /** Sets how the window shows each item: its parts, its shrunk results and its tokens. */
-export function show(items: readonly WindowItem[], { stripped, shrink }: Pick<WindowState, 'stripped' | 'shrink'>, leadingSeq: number): void {
+export function show(items: readonly WindowItem[], { stripped, shrink, stepsLeft }: Pick<WindowState, 'stripped' | 'shrink' | 'stepsLeft'>, leadingSeq: number): void {
   strip(items, stripped, leadingSeq);
   if (shrink !== undefined) shrinkItems(items, shrink);
+  for (const { seq, count } of stepsLeft ?? []) {
+    const item = items.find(({ place }) => place === seq);
+    if (item !== undefined) leaveSteps(item, count);
+  }
 }
 
 /**
@@ -46,6 +51,7 @@ function strip(items: readonly WindowItem[], runs: readonly Stripped[], leadingS
     item.kept = null;
     item.shrunk = NONE_SHRUNK;
     item.hidden = false;
+    item.stepsLeft = 0;
   }
   if (runs.length === 0) return;
   const before = Math.max(...runs.map((run) => run.before));

@@ -1,12 +1,13 @@
 /** `usage`: learns from a provider's report what windows of this context cost (budget.ts). */
-import { countedBudget, learnCost, needsCompaction, sameUsage, usedTokens } from './budget.ts';
-import type { Cost, Usage } from './budget.ts';
+import { CALIBRATION_MAX, CALIBRATION_ONE, CALIBRATION_UNPROVEN_MAX, countedBudget, learnCost, needsCompaction, sameUsage, usedTokens } from './budget.ts';
+import type { Cost, Usage, UsageSample } from './budget.ts';
 import type { CommandOf } from './commands.ts';
 import type { ContextHeader } from './context-record.ts';
 import { withCall } from './costs.ts';
 import { projectView } from './fit-window.ts';
 import { answer, refuse, windowEvent } from './outcome.ts';
 import type { Outcome, Target } from './outcome.ts';
+import { hasServedCalls } from './served-calls.ts';
 import { revisionWrite, windowAt } from './window-history.ts';
 import type { WindowView } from './window-history.ts';
 
@@ -16,14 +17,18 @@ export const USAGE_TOKENS_MAX = 1_000_000_000;
 const REPORTS_MAX = 5;
 /** A cost that differs by less than this share (1/32) changes nothing, so that steady reports keep the revision. */
 const SLACK = 32;
+/** Reports that prove a factor above CALIBRATION_UNPROVEN_MAX: any two fit some factor. */
+const PROVING_REPORTS = 3;
+/** A report below this share (1/4) of our count lacks its cached tokens. */
+const SHARE_MIN = 4;
 
-export function reportUsage(target: Target, { type, version, inputTokens, outputTokens, cachedTokens, toolTokens }: CommandOf<'usage' | 'model_call'>): Outcome {
-  const isValid = inputTokens >= 1 && Math.max(inputTokens, outputTokens) <= USAGE_TOKENS_MAX && Math.max(toolTokens, cachedTokens) <= inputTokens;
+export function reportUsage(target: Target, { type, version, inputTokens, outputTokens, cachedTokens, toolTokens, details }: CommandOf<'usage' | 'model_call'>): Outcome {
+  const isValid = inputTokens >= 1 && Math.max(inputTokens, outputTokens) <= USAGE_TOKENS_MAX && Math.max(toolTokens, cachedTokens + (details?.cacheWriteTokens ?? 0)) <= inputTokens;
   if (!isValid) return refuse('invalid_command');
   const view = windowAt(target.rows, target.context, version);
   if (view === null) return refuse('context_not_found');
   if ('code' in view) return answer({ ok: false, ...view });
-  const usage: Usage = { version, inputTokens, outputTokens, cachedTokens, toolTokens };
+  const usage: Usage = { version, inputTokens, outputTokens, cachedTokens, toolTokens, ...(details === undefined ? {} : { details }) };
   const outcome = calibrate(target, view, usage);
   return type === 'model_call' ? withCall(outcome, target, { usage, view }) : outcome;
 }
@@ -39,10 +44,15 @@ function calibrate({ rows, context, header: before, config, stampMs }: Target, v
   const header: ContextHeader = { ...before, lastUsage };
   const last = header.reports.at(-1);
   const isRepeated = last?.counted === counted && last.charged === report.charged;
+  const isWary = before.rules !== undefined;
+  const isBill = isWary && (isSame || !canBeSize(report, settings.tokenBudget) || lastUsage.details?.calibrate === false || hasServedCalls(rows, context, view));
   // A window without counted tokens tells nothing.
-  if (counted === 0) return { ...answerWith(header, false), header: isSame ? null : header };
+  if (counted === 0 || isBill) return { ...answerWith(header, false), header: isSame ? null : header };
   const reports = isRepeated ? header.reports : [...header.reports.slice(1 - REPORTS_MAX), report];
-  const learned = learnCost(reports, header.calibration);
+  const isAlarming = (sample?: UsageSample): boolean => sample !== undefined && sample.charged > Math.max(2 * usedTokens(sample.counted, header), config.tokenBudget * config.triggerRatio);
+  // One report alone does not cut the window: it waits for the next one.
+  if (isWary && isAlarming(report) && !isAlarming(last)) return { ...answerWith(header, false), header: { ...header, reports } };
+  const learned = learnCost(reports, header.calibration, isWary && reports.length >= PROVING_REPORTS ? CALIBRATION_MAX : Math.max(CALIBRATION_UNPROVEN_MAX, header.calibration));
   const cost: Cost = { calibration: learned.calibration, fixedTokens: learned.fixedTokens + toolTokens };
   if (isNear(cost.calibration, header.calibration) && isNear(usedTokens(counted, cost), usedTokens(counted, header))) {
     return { ...answerWith(header, false), header: isRepeated && isSame ? null : { ...header, reports } };
@@ -50,6 +60,11 @@ function calibrate({ rows, context, header: before, config, stampMs }: Target, v
   const next: ContextHeader = { ...header, ...cost, reports, configRevision: header.configRevision + 1, updatedAt: stampMs };
   const event = windowEvent(context, next, config, needsCompaction(config, header.window.tokens, header));
   return { ...answerWith(next, true), events: [event], writes: [revisionWrite(context, next, config)], header: next };
+}
+
+/** Whether some tokenizer and some tool definitions could make the window this large. */
+function canBeSize({ counted, charged }: UsageSample, budget: number): boolean {
+  return charged * SHARE_MIN >= counted && charged <= (counted * CALIBRATION_MAX) / CALIBRATION_ONE + budget;
 }
 
 function answerWith({ calibration, fixedTokens }: Cost, changed: boolean): Outcome {

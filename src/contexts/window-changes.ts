@@ -15,10 +15,11 @@ import { forEachSeq, minus, within } from './seq-ranges.ts';
 import { shrunkResults } from './shrink-results.ts';
 import { show } from './skip-parts.ts';
 import type { Rows } from './tables.ts';
+import type { UnitSet } from './unit-set.ts';
 import { Cuts, revisionAt, versionOfSeq, windowAt } from './window-history.ts';
 import type { Revision, WindowView } from './window-history.ts';
 import { readWindow, RowSource } from './window-items.ts';
-import type { ShrunkResult, UnitSet, WindowItem } from './window-items.ts';
+import type { ShrunkResult, WindowItem } from './window-items.ts';
 import { inWindow, logRanges, replacementPlaces } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
 
@@ -168,6 +169,7 @@ export class WindowChanges {
       then.version >= view.window.stableSinceVersion &&
       then.settings.revision === view.settings.revision;
     if (!hasOnlyGrown || query.full || prompt.budgetTokens !== query.budgetTokens) return false;
+    if (this.#units.firstReduced !== NOWHERE) return false;
     const tokens = this.#units.items.reduce((sum, item) => sum + item.tokens, 0);
     return (
       tokens > this.#units.tokens &&
@@ -196,7 +198,7 @@ export class WindowChanges {
     });
   }
 
-  /** The first message of the stored window that does not fit the answer. */
+  /** The first message of the stored window that does not fit the answer, or not whole. */
   #firstDropped(): Place {
     return cached(this.#selections, 0, () => {
       const { view } = this.#read;
@@ -204,7 +206,7 @@ export class WindowChanges {
       const ranges = logRanges(view.window, view.lastSeq);
       for (let i = 0; i < ranges.length; i += 2) {
         for (let seq = ranges[i] ?? 0; seq < (ranges[i + 1] ?? 0); seq++)
-          if (!this.#isShown(seq)) return seq;
+          if (!this.#isShown(seq) || seq === this.#units.firstReduced) return seq;
       }
       return NOWHERE;
     });
@@ -244,8 +246,8 @@ export class WindowChanges {
 
   #firstStripped(window: WindowState): Place {
     const { rows, context, view } = this.#read;
-    const key = JSON.stringify([window.stripped, window.shrink]);
-    if (key === JSON.stringify([view.window.stripped, view.window.shrink])) return NOWHERE;
+    const key = partsKey(window);
+    if (key === partsKey(view.window)) return NOWHERE;
     return cached(this.#strippings, key, () => {
       const items = readWindow(
         new RowSource(rows, context, { version: view.version }),
@@ -349,6 +351,10 @@ function shownOf(items: readonly WindowItem[]): Shown[] {
           );
     return { place, parts: [...taken, ...shrunk.map(sizeOf)].join() };
   });
+}
+
+function partsKey({ stripped, shrink, stepsLeft }: WindowState): string {
+  return JSON.stringify([stripped, shrink, stepsLeft]);
 }
 
 function sizeOf({ index, rule, tokens, tokensShown }: ShrunkResult): string {

@@ -40,12 +40,24 @@ export function revisionWrite(context: string, header: ContextHeader, config: Co
   return { table: 'revision', context, key: header.configRevision, value: encodeRevision(revisionOf(header, config)) };
 }
 
+function storedRevision(rows: Rows, context: string, revision: number): Revision | null {
+  const value = rows.get('revision', context, revision);
+  return value === undefined ? null : decodeRevision(value);
+}
+
+/** The view with the settings under which its version was made, or with a later `revision` of that version. Else the revisions that it had. */
+export function withRevision(rows: Rows, context: string, view: WindowView, revision: number | null): WindowView | { readonly first: number; readonly last: number } {
+  const first = revisionAt(rows, context, view.version - 1)?.revision ?? 0;
+  const last = view.settings.revision;
+  const wanted = revision ?? first;
+  const settings = wanted >= first && wanted <= last ? storedRevision(rows, context, wanted) : null;
+  return settings === null ? { first, last } : { ...view, settings };
+}
+
 /** The settings in force at `version`; of several that took effect at it, the last. */
 export function revisionAt(rows: Rows, context: string, version: number): Revision | null {
-  const at = (revision: number): Revision | null => {
-    const value = rows.get('revision', context, revision);
-    return value === undefined ? null : decodeRevision(value);
-  };
+  if (version < 0) return null;
+  const at = (revision: number): Revision | null => storedRevision(rows, context, revision);
   const newest = rows.header(context)?.configRevision ?? 0;
   return at(firstWhere(1, newest + 1, (revision) => (at(revision)?.sinceVersion ?? 0) > version) - 1);
 }
@@ -54,8 +66,9 @@ export function revisionAt(rows: Rows, context: string, version: number): Revisi
  * Cause of a cut: a client's `compact`; the policy, named by its strategy; a late result, which leaves with the messages it is
  * joined to; a bound of WindowState. `recount` took nothing out, but the sums had to be computed again. Changes to earlier
  * messages are cuts too, also of messages outside the window: replaced, removed, rewound. `cache_…`: see cache-cuts.ts.
+ * `refill` brought messages back (refill.ts).
  */
-export type CutKind = 'compact' | 'last_n' | 'skip_parts' | 'late_result' | 'bounds' | 'recount' | EditKind | 'cache_cost' | 'cache_expired';
+export type CutKind = 'compact' | 'last_n' | 'skip_parts' | 'late_result' | 'bounds' | 'recount' | EditKind | 'cache_cost' | 'cache_expired' | 'refill';
 export type EditKind = 'replaced' | 'removed' | 'rewound';
 const EDIT_KINDS: readonly CutKind[] = ['replaced', 'removed', 'rewound'];
 
@@ -64,7 +77,7 @@ export function isEdit(kind: CutKind): kind is EditKind {
 }
 
 const CUT = record({
-  kind: oneOf<CutKind>('compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'recount', 'replaced', 'removed', 'rewound', 'cache_cost', 'cache_expired'),
+  kind: oneOf<CutKind>('compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'recount', 'replaced', 'removed', 'rewound', 'cache_cost', 'cache_expired', 'refill'),
   /** Of the context after the command that cut. */
   version: UINT,
   stampMs: UINT,
@@ -74,7 +87,7 @@ const CUT = record({
   lastSeq: UINT,
   /** Of the log, before the command. */
   leadingSeq: UINT,
-  /** Log messages that left: from the window's first to the one before its new first; both 0 when it stayed. For edits those that changed. */
+  /** Log messages that left: from the window's first to the one before its new first; both 0 when it stayed. For edits those that changed, for a refill those that returned. */
   fromSeq: UINT,
   toSeq: UINT,
   replacementCount: UINT,

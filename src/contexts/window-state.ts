@@ -49,7 +49,9 @@ const BASE_STATE = record({
   /** Version of the last change other than an append: the window's beginning is the same since. */
   stableSinceVersion: UINT,
 });
-export const WINDOW_STATE = withOptional(BASE_STATE, 'shrink', SHRINK);
+/** Messages that are shown without their first `count` steps (floor.ts). */
+const STEPS_LEFT = list(record({ seq: UINT, count: UINT }));
+export const WINDOW_STATE = withOptional(withOptional(BASE_STATE, 'shrink', SHRINK), 'stepsLeft', STEPS_LEFT, 1);
 export interface WindowState extends ValueOf<typeof WINDOW_STATE> {}
 
 /** The window with other results shrunk. Its sums stay. */
@@ -60,7 +62,12 @@ export function withShrink({ shrink: before = NO_SHRINK, ...window }: WindowStat
 
 /** The same messages with all their parts whole. Its sums stay. */
 export function withWholeParts(window: WindowState): WindowState {
-  return { ...withShrink(window, NO_SHRINK), stripped: [] };
+  return { ...withStepsLeft(withShrink(window, NO_SHRINK), []), stripped: [] };
+}
+
+/** The window with other steps left out. Its sums stay. */
+export function withStepsLeft({ stepsLeft: _, ...window }: WindowState, stepsLeft: NonNullable<WindowState['stepsLeft']>): WindowState {
+  return stepsLeft.length === 0 ? window : { ...window, stepsLeft };
 }
 
 /** Most log messages between the first of a window that has a policy and the newest one: a cut reads them all. */
@@ -123,11 +130,12 @@ function sameNumbers(a: readonly number[], b: readonly number[]): boolean {
   return a === b || (a.length === b.length && a.every((value, i) => value === b[i]));
 }
 
-/** Whether the two leave out the same messages, and shrink the same results. */
+/** Whether the two leave out the same messages and steps, and shrink the same results. */
 export function sameSelection(a: WindowState, b: WindowState): boolean {
   return (
     a.firstSeq === b.firstSeq &&
     (a.shrink === b.shrink || JSON.stringify(a.shrink) === JSON.stringify(b.shrink)) &&
+    (a.stepsLeft === b.stepsLeft || JSON.stringify(a.stepsLeft) === JSON.stringify(b.stepsLeft)) &&
     a.replacementCount === b.replacementCount &&
     a.replacementFirst === b.replacementFirst &&
     sameNumbers(a.replacementExcluded, b.replacementExcluded) &&

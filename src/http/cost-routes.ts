@@ -22,7 +22,7 @@ const TOKENS = {
   output_tokens: count,
 } as const;
 const SUM = closed({ calls: count, ...TOKENS });
-const CALL = closed({
+const CALL_FIELDS = {
   version: count,
   at: instant,
   ...TOKENS,
@@ -31,7 +31,11 @@ const CALL = closed({
     enum: [...MISS_CAUSES, null],
     description: 'Cause of the miss; null if only new messages were paid.',
   },
-});
+} as const;
+const CALL = closed(
+  { ...CALL_FIELDS, step: count, model: { type: 'string' }, cache_write_tokens: count },
+  Object.keys(CALL_FIELDS) as (keyof typeof CALL_FIELDS)[],
+);
 const COSTS = closed({
   calls: { type: 'array', items: CALL },
   total: SUM,

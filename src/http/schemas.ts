@@ -118,7 +118,7 @@ const windowRest = {
   stable_since_version: count,
 } as const;
 const sum = closed({ messages: count, tokens: count });
-const SHRUNK_BY = ['mask', 'max_result_tokens'] as const;
+const SHRUNK_BY = ['mask', 'max_result_tokens', 'budget'] as const;
 const LEFT_BY = ['compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'budget', 'cache_cost', 'cache_expired'] as const;
 
 const series = (description: string): object => ({ ...listOf({ type: ['number', 'null'] }), description });
@@ -226,7 +226,7 @@ export const COMPONENTS: readonly Component[] = [
     additionalProperties: true,
     examples: [EXAMPLE_STORED],
   },
-  { $id: 'Window', ...closed({ ...windowHead, messages: listOf(ref('Message')), ...windowRest }), additionalProperties: true },
+  { $id: 'Window', ...withOptional({ ...windowHead, messages: listOf(ref('Message')), ...windowRest }, { turns: { ...listOf(count), description: 'With turns=true: seqs of the questions, which begin turns.' } }), additionalProperties: true },
   {
     $id: 'ProviderWindow',
     ...closed({ ...windowHead, system: { description: 'System prompt, for providers that take it separately.' }, messages: listOf(anyObject), ...windowRest, prompt_cache_key: text, overhead_tokens: count }, ['version', 'messages', 'overhead_tokens']),
@@ -295,12 +295,13 @@ export const COMPONENTS: readonly Component[] = [
           seq: count,
           version: { ...count, description: 'Version that added the message.' },
           state: { type: 'string', enum: ['in', 'stripped', 'dropped', 'summarised'] },
-          rule: { type: ['string', 'null'], enum: [...LEFT_BY, ...SHRUNK_BY, null] },
+          rule: { type: ['string', 'null'], enum: [...new Set([...LEFT_BY, ...SHRUNK_BY]), 'steps', null] },
           at_version: { type: ['integer', 'null'], description: 'Version at which the rule took effect.' },
           token_count: count,
           tokens_shown: count,
           parts_taken: { type: 'array', items: closed({ index: count, type: text, tokens: count }) },
         }, {
+          returned_at_version: { ...count, description: 'Version at which a refill brought it back.' },
           parts_shrunk: { type: 'array', description: 'Tool results that are shown shorter, with the tokens of their output.', items: closed({ index: count, rule: { type: 'string', enum: SHRUNK_BY }, tokens: count, tokens_shown: count }) },
         }),
       },
@@ -335,7 +336,7 @@ export const COMPONENTS: readonly Component[] = [
     $id: 'Compaction',
     ...closed({
       version: count,
-      rule: { type: 'string', enum: ['compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'cache_cost', 'cache_expired'] },
+      rule: { type: 'string', enum: ['compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'cache_cost', 'cache_expired', 'refill'] },
       config_revision: count,
       made_at: instant,
       from_seq: count,

@@ -15,7 +15,9 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     query: {
       ...WINDOW_OPTIONS,
       if_version: { type: 'integer', minimum: 0, description: 'Answer 409 unless the context is at this version.' },
-      at_version: { type: 'integer', minimum: 0, description: 'The window at this version, with the settings of that time.' },
+      at_version: { type: 'integer', minimum: 0, description: 'The window at this version, with the settings under which it was made.' },
+      config_revision: { type: 'integer', minimum: 0, description: 'With at_version: a later revision of the settings at that version.' },
+      turns: { type: 'boolean', default: false, description: 'Adds the seqs at which turns begin. Not with for or explain.' },
       explain: { type: 'boolean', default: false, description: 'Return the state of each message of the log, in pages.' },
       from_seq: { type: 'integer', minimum: 1, description: 'With explain=true: first seq of the page; absent: 1.' },
       fold: { type: 'boolean', default: false, description: 'With explain=true: the messages of the window, and the others as runs in left_out, without pages.' },
@@ -29,12 +31,14 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.get('/contexts/:id/context', { schema: getWindow }, async (request, reply) => {
     const { id } = request.params;
-    const { for: provider, budget_tokens: budgetTokens, full, if_version: ifVersion, at_version: atVersion, explain, from_seq: fromSeq, fold, limit, attachments } = request.query;
+    const { for: provider, budget_tokens: budgetTokens, full, if_version: ifVersion, at_version: atVersion, config_revision: revision, turns, explain, from_seq: fromSeq, fold, limit, attachments } = request.query;
     const consistency = freshnessOf(request.query);
     const cacheTtl = cacheTtlOf(request.query);
-    const selection = { budgetTokens, full, ifVersion, atVersion };
+    const selection = { budgetTokens, full, ifVersion, atVersion, ...(revision === null ? {} : { revision }) };
     // An answer that ignored a parameter would be mistaken for the requested one.
     if (atVersion !== null && ifVersion !== null) throw invalid('if_version', 'if_version refers to the newest window, at_version to an older one: send one of them.');
+    if (revision !== null && atVersion === null) throw invalid('config_revision', 'config_revision requires at_version.');
+    if (turns && (explain || provider !== null)) throw invalid('turns', 'turns names stored messages: leave out for and explain.');
     if (explain) {
       if (cacheTtl !== undefined) throw invalid('cache', 'explain=true returns no messages to mark: leave out cache.');
       if (fold && (fromSeq !== null || limit !== null)) throw invalid('fold', 'fold=true explains the whole log: leave out from_seq and limit.');
@@ -44,7 +48,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     if (fold) throw invalid('fold', 'fold requires explain=true.');
     if (fromSeq !== null) throw invalid('from_seq', 'from_seq requires explain=true; a window has no pages.');
     if (limit !== null) throw invalid('limit', 'limit requires explain=true; a window has no pages.');
-    const query = { ...selection, provider, cacheTtl, ifNoneMatch: request.headers['if-none-match'] ?? null };
+    const query = { ...selection, provider, cacheTtl, ...(turns ? { turns } : {}), ifNoneMatch: request.headers['if-none-match'] ?? null };
     const answer = await answers.hold(request, reply, (client) => store.window(id, query, consistency, client));
     // Caches may keep the window but must revalidate it.
     reply.header('etag', answer.etag).header('cache-control', 'private, no-cache');

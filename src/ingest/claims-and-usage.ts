@@ -29,6 +29,10 @@ export const USAGE_BODY = {
     output_tokens: { ...TOKENS, description: 'Tokens of the answer. Shown in last_usage, without effect on windows.' },
     cached_tokens: { ...TOKENS, description: 'Cached tokens among input_tokens. Shown in last_usage, without effect on windows.' },
     tool_tokens: { ...TOKENS, description: 'Tokens of tool definitions among input_tokens, if known.' },
+    cache_write_tokens: { ...TOKENS, description: 'Tokens among input_tokens that were written to the prompt cache.' },
+    model: { type: 'string', minLength: 1, maxLength: 256, description: 'Model of this call. Shown in costs.' },
+    calibrate: { type: 'boolean', description: 'false: a bill only, which says nothing about the size of the window; absent: true.' },
+    step: { type: 'integer', minimum: 0, maximum: 1_000_000, description: 'Number of a further call of the same answer, from 1. It is a bill only.' },
   }, ['version', 'input_tokens']),
   examples: [{ version: 83, input_tokens: 5120 }],
 } as const;
@@ -46,12 +50,18 @@ export function parseClaim(body: Buffer, limits: { readonly depthMax: number }):
 
 /** Validates the body of POST …/usage. Throws ApiError: invalid_json, invalid_request (with `path`). */
 export function parseUsage(body: Buffer, limits: { readonly depthMax: number }): Usage {
-  const { version, input_tokens: inputTokens, output_tokens: outputTokens = 0, cached_tokens: cachedTokens = 0, tool_tokens: toolTokens = 0 } = parseFields(body, USAGE_BODY, limits.depthMax).fields;
+  const { version, input_tokens: inputTokens, output_tokens: outputTokens = 0, cached_tokens: cachedTokens = 0, tool_tokens: toolTokens = 0, ...rest } = parseFields(body, USAGE_BODY, limits.depthMax).fields;
+  const { calibrate = true, step = 0, model = '', cache_write_tokens: cacheWriteTokens = 0 } = rest;
   if (cachedTokens > inputTokens) {
     throw invalid('cached_tokens', 'cached_tokens are part of input_tokens. If the provider reports them separately, as Anthropic does, send the sum as input_tokens.');
   }
   if (toolTokens > inputTokens) throw invalid('tool_tokens', 'tool_tokens are part of input_tokens and cannot exceed them.');
-  return { version, inputTokens, outputTokens, cachedTokens, toolTokens };
+  if (cachedTokens + cacheWriteTokens > inputTokens) {
+    throw invalid('cache_write_tokens', 'cache_write_tokens and cached_tokens are part of input_tokens. If the provider reports them separately, as Anthropic does, send the sum as input_tokens.');
+  }
+  const usage = { version, inputTokens, outputTokens, cachedTokens, toolTokens };
+  const isPlain = calibrate && step === 0 && model === '' && cacheWriteTokens === 0;
+  return isPlain ? usage : { ...usage, details: { calibrate: calibrate && step === 0, step, model, cacheWriteTokens } };
 }
 
 export function encodeClaimToken(token: Uint8Array): string {

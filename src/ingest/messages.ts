@@ -361,6 +361,7 @@ function roleKindOf(role: string): RoleKind {
     case 'developer':
       return RoleKind.system;
     case 'user':
+    case 'human':
       return RoleKind.user;
     case 'assistant':
       return RoleKind.assistant;

@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { encodeCommand, SAVINGS_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
+import { encodeCommand, FLOOR_FORMAT, SAVINGS_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, FairQueue, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type ClientName, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import type { Urgency } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
@@ -164,7 +164,11 @@ export class ContextService {
 
   /** Calibrates the context's token estimate, and stores the call once all nodes can. */
   async usage(id: string, report: Usage): Promise<{ body: Buffer }> {
-    const type = this.options.router.commandFormat >= SAVINGS_FORMAT ? 'model_call' : 'usage';
+    const { commandFormat } = this.options.router;
+    const type = commandFormat >= SAVINGS_FORMAT ? 'model_call' : 'usage';
+    if (report.details !== undefined && commandFormat < FLOOR_FORMAT) {
+      throw new ApiError('invalid_request', 'calibrate, step, model and cache_write_tokens need a newer version on every node. Finish the upgrade first.');
+    }
     const { calibration, fixedTokens, changed } = accepted(id, 'usage', await this.propose({ type, context: id, ...report }));
     return { body: Buffer.from(`{"calibration":${calibrationRatio(calibration)},"fixed_tokens":${fixedTokens},"changed":${changed}}\n`) };
   }
@@ -198,18 +202,23 @@ export class ContextService {
   async window(id: string, query: WindowQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<WindowAnswer> {
     const answer = await this.reads.read(id, { verb: 'window', query }, consistency, client);
     assertMarked(answer.etag, query.cacheTtl);
+    // The read does not wait for this: if it fails, the next read repeats it.
+    if (answer.hasNewMarks === true) this.propose({ type: 'cache_marks', context: id, isHour: query.cacheTtl === '1h' }).catch(() => undefined);
     return answer;
   }
 
   /** The window right after the write that made `version`. */
-  async windowAfter(id: string, { request, version }: NonNullable<Written['window']>, client: ClientName): Promise<WindowAnswer> {
+  async windowAfter(id: string, { request, version, isReplay }: NonNullable<Written['window']>, client: ClientName): Promise<WindowAnswer> {
     const query = { provider: request.for ?? null, cacheTtl: cacheTtlOf(request), budgetTokens: request.budget_tokens ?? null, full: request.full ?? false, ifNoneMatch: null, ifVersion: version, atVersion: null };
+    const asMade = (): Promise<WindowAnswer> => this.window(id, { ...query, ifVersion: null, atVersion: version }, { afterVersion: version }, client);
+    // A usage report may have changed the present window since the first answer.
+    if (isReplay) return asMade();
     try {
       // Only the present window is cached, and nearly always it is the one.
       return await this.window(id, query, { afterVersion: version }, client);
     } catch (error) {
       if (!(error instanceof ApiError) || error.code !== 'conflict') throw error;
-      return this.window(id, { ...query, ifVersion: null, atVersion: version }, { afterVersion: version }, client);
+      return asMade();
     }
   }
 
@@ -278,7 +287,7 @@ export class ContextService {
     const rising = versions === undefined ? undefined : runningMax(versions);
     const answer = (i: number): string => `{"seq":${seqs?.[i] ?? firstSeq + i},"version":${rising?.[i] ?? firstVersion + i},"token_estimate":${tokens[i] ?? 0}}`;
     const text = made.many ? `{"messages":[${tokens.map((_, i) => answer(i)).join(',')}],"version":${version}}` : answer(0);
-    return { body: `${text}\n`, replayed, window: window === null ? undefined : { request: window, version } };
+    return { body: `${text}\n`, replayed, window: window === null ? undefined : { request: window, version, isReplay: replayed } };
   }
 
   /** Counts tokens for the model in the local settings. If apply finds another one, counts again for that. */

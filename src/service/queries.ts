@@ -19,6 +19,8 @@ export interface WindowSelection {
   readonly ifVersion: number | null;
   /** Null: the present version. */
   readonly atVersion: number | null;
+  /** With atVersion: a later revision of the settings; absent: the one under which the version was made. */
+  readonly revision?: number;
 }
 
 export interface WindowQuery extends WindowSelection {
@@ -26,6 +28,8 @@ export interface WindowQuery extends WindowSelection {
   readonly provider: Provider | null;
   /** Lifetime of the marks for the provider's prompt cache; absent: no marks. */
   readonly cacheTtl?: CacheTtl | undefined;
+  /** Adds the seqs of the questions. */
+  readonly turns?: boolean;
   /** If-None-Match values as sent, or null. */
   readonly ifNoneMatch: string | null;
 }
@@ -143,4 +147,6 @@ export interface ReadResult {
   readonly notModified: boolean;
   /** The body may refer to attachments. */
   readonly mayHaveAttachments?: boolean;
+  /** Window reads: the context has not recorded the lifetime of these cache marks. */
+  readonly hasNewMarks?: boolean;
 }

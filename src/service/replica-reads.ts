@@ -8,7 +8,7 @@ import { costsAnswer } from './costs.ts';
 import { renderDrafts } from './drafts.ts';
 import { messageRow, renderContext, renderMessage, storedRow } from './render.ts';
 import type { RenderCache } from './render-cache.ts';
-import { compactionsAnswer, explainAnswer, windowAnswer } from './windows.ts';
+import { compactionsAnswer, explainAnswer, hasNewMarks, windowAnswer } from './windows.ts';
 import type { CopyQuery, MessagesQuery, ReadResult, ReadVerb, SliceQuery, TailQuery } from './queries.ts';
 import { contextNotFound, messageNotFound, replyError } from './reply-errors.ts';
 
@@ -48,8 +48,10 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
       return plain(messages(log, verb.query));
     case 'slice':
       return plain(slice(log, verb.query));
-    case 'window':
-      return windowAnswer(new TieredRows(rows, fetched), id, header, verb.query, cache);
+    case 'window': {
+      const answer = windowAnswer(new TieredRows(rows, fetched), id, header, verb.query, cache);
+      return hasNewMarks(header, config, verb.query) ? { ...answer, hasNewMarks: true } : answer;
+    }
     case 'explain':
       return plain(explainAnswer(new TieredRows(rows, fetched), id, header, verb.query));
     case 'compactions':

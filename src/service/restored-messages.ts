@@ -5,12 +5,13 @@
 import { joinRow, type ColdReads } from '../../archiver/index.ts';
 import { countOf, type CommandOf, type Reply } from '../contexts/index.ts';
 import { ApiError } from '../errors.ts';
+import { notApplied } from './reply-errors.ts';
 
 type Restored = Omit<CommandOf<'restore_messages'>, 'type' | 'context'>;
 type Needed = Extract<Reply, { readonly code: 'rows_needed' }>;
 
-/** Proposals of one change. A rewind learns in steps which messages its window had. */
-const ATTEMPTS = 8;
+/** Proposals of one change. A rewind learns in steps which messages its window had, a refill how many fit. */
+const ATTEMPTS = 16;
 /** Bounds of one restore command, so that other writes of the group need not wait for it. */
 const COMMAND_BYTES = 256 * 1024;
 const COMMAND_MESSAGES = 1000;
@@ -30,7 +31,20 @@ export async function proposeRestoring(id: string, propose: () => Promise<Reply>
   for (let attempt = 1; ; attempt++) {
     const reply = await propose();
     if (reply.ok || reply.code !== 'rows_needed' || attempt === ATTEMPTS || performance.now() > deadline) return reply;
-    await restoreAll(id, reply, options);
+    if (reply.isOptional === true) await restoreOrPostpone(id, reply, options);
+    else await restoreAll(id, reply, options);
+  }
+}
+
+/** A refill must not fail its append: the archive gets half of the time that is left, and after a failure the refill waits. */
+async function restoreOrPostpone(id: string, needed: Needed, options: RestoreOptions): Promise<void> {
+  try {
+    await restoreAll(id, needed, { ...options, deadline: (performance.now() + options.deadline) / 2 });
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    await options.restore({ messages: [], erasedVersion: needed.erasedVersion }).catch((failure: unknown) => {
+      throw notApplied(failure);
+    });
   }
 }
 

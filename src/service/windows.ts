@@ -1,5 +1,5 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
-import { ANSWER_BYTES_MAX, explain, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, tenantOf, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
+import { ANSWER_BYTES_MAX, explain, followsHourMarks, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextConfig, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../errors.ts';
 import { omittedFor, promptCacheKey, Prompts, type CacheTtl } from '../providers/index.ts';
 import { calibrationRatio, timestamp } from './render.ts';
@@ -20,7 +20,7 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const { provider, cacheTtl: ttl } = query;
   const marks = provider === null || ttl === undefined ? null : { provider, ttl, context: id, model: view.settings.model };
   const cacheKey = marks === null ? null : promptCacheKey(marks);
-  const isWhole = window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
+  const isWhole = query.turns !== true && window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
   const whole = isPresent && isWhole ? cache.window(rows, id, view, provider, marks) : null;
   if (whole !== null) return { body: bodyOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, cacheKey }), etag, notModified: false };
   const projection = projectView(rows, id, view, query);
@@ -31,12 +31,13 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   for (const element of projection.elements) rendered.add(element, prompts);
   const text = rendered.text(marks);
   if (text === null) throw new Error('a window rendered in one go is stale');
-  const body = bodyOf(view, query, { ...text, ...projection, cacheKey });
+  const turns = query.turns === true ? projection.elements.flatMap(({ seq, row }) => (seq > 0 && isQuestion(row) ? [seq] : [])) : undefined;
+  const body = bodyOf(view, query, { ...text, ...projection, cacheKey, turns });
   if (isPresent) cache.keepAnswer(id, { etag, body });
   return { body, etag, notModified: false };
 }
 
-type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly cacheKey: string | null };
+type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly cacheKey: string | null; readonly turns?: readonly number[] | undefined };
 
 function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, shown: ShownWindow): Buffer {
   const used = usedTokens(shown.countedTokens, settings);
@@ -46,6 +47,7 @@ function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, s
     `,"used_tokens":${used},"needs_compaction":${needsCompaction(settings, window.tokens, settings)},"token_budget":${settings.tokenBudget},` +
     `"segments":${JSON.stringify(segments)},"truncated":${shown.truncated},"over_budget":${used > (query.budgetTokens ?? settings.tokenBudget)},` +
     `"prefix_hash":"${shown.prefixHash}","stable_since_version":${window.stableSinceVersion}` +
+    (shown.turns === undefined ? '' : `,"turns":[${shown.turns.join()}]`) +
     (shown.cacheKey === null ? '' : `,"prompt_cache_key":"${shown.cacheKey}"`) +
     `${shown.overheadTokens === null ? '' : `,"overhead_tokens":${shown.overheadTokens}`}}\n`;
   return Buffer.concat([Buffer.from(head), ...shown.members, Buffer.from(rest)]);
@@ -82,16 +84,25 @@ function selected(rows: Rows, id: string, header: ContextHeader, query: WindowSe
     const available = view.from === view.version ? `only version ${view.version}` : `versions ${view.from} to ${view.version}`;
     throw new ApiError('invalid_request', `Version ${atVersion} is not available; this context has ${available}.`, { path: 'at_version' });
   }
-  return view;
+  const made = atVersion === null ? view : withRevision(rows, id, view, query.revision ?? null);
+  if ('settings' in made) return made;
+  const revisions = made.first === made.last ? `only revision ${made.first}` : `revisions ${made.first} to ${made.last}`;
+  throw new ApiError('invalid_request', `config_revision is ${query.revision}, but version ${atVersion} had ${revisions}.`, { path: 'config_revision' });
 }
 
-/** Covers all that the answer depends on. A version read by at_version has the tag that it had as the newest one. */
+/** Whether a read marks the window for another lifetime than the policy counts on. */
+export function hasNewMarks({ rules, status }: ContextHeader, config: ContextConfig, { cacheTtl, provider, atVersion }: WindowQuery): boolean {
+  if (cacheTtl === undefined || atVersion !== null || (provider !== 'anthropic' && provider !== 'ai-sdk')) return false;
+  return status === 'active' && rules?.hasHourMarks === (cacheTtl !== '1h') && followsHourMarks(config);
+}
+
+/** Covers all that the answer depends on. A version read by at_version has the tag that it had when it was made. */
 function etagOf(id: string, view: WindowView, query: WindowQuery): string {
   const shape = query.provider === null ? '' : `-${query.provider}`;
   const marks = query.cacheTtl === undefined ? '' : `-${query.cacheTtl}`;
   // Tenants share URLs, and a browser's cache may serve several of them.
   const tenant = tenantOf(id);
-  return `"${tenant === '' ? '' : `${tenant}/`}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${shape}${marks}"`;
+  return `"${tenant === '' ? '' : `${tenant}/`}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${query.turns === true ? '-turns' : ''}${shape}${marks}"`;
 }
 
 /** An older node ignores `cacheTtl` in a forwarded read, which its ETag shows. Throws ApiError raft_unavailable. */
@@ -136,13 +147,14 @@ function explanationJson({ version, configRevision, messages, leftOut, nextSeq, 
   };
 }
 
-function explainedJson({ seq, version, state, rule, atVersion, tokensCounted, tokensShown, partsTaken, partsShrunk }: ExplainedMessage): object {
+function explainedJson({ seq, version, state, rule, atVersion, tokensCounted, tokensShown, partsTaken, partsShrunk, returnedAt }: ExplainedMessage): object {
   return {
     seq,
     version,
     state,
     rule,
     at_version: rule === null ? null : atVersion,
+    returned_at_version: returnedAt,
     token_count: tokensCounted,
     tokens_shown: tokensShown,
     parts_taken: partsTaken.map(({ index, kind, tokens }) => ({ index, type: kind, tokens })),

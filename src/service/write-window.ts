@@ -43,7 +43,9 @@ export interface Written {
   readonly body: string;
   readonly replayed: boolean;
   /** The window to add to the answer, and its version. */
-  readonly window?: { readonly request: WindowRequest; readonly version: number } | undefined;
+  readonly window?:
+    | { readonly request: WindowRequest; readonly version: number; readonly isReplay: boolean }
+    | undefined;
 }
 
 /** Null if no window is wanted. Throws ApiError invalid_request. */

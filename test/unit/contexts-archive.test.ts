@@ -5,6 +5,7 @@ import fc from 'fast-check';
 import { RESTORED_MS, TRIM_ROWS_MAX, isPending } from '../../src/contexts/archive-marks.ts';
 import { ACKS_MAX, decodeMessageRow, inWindow, type ArchiveAck, type Command, type Outcome, type RowKey, type Table } from '../../src/contexts/index.ts';
 import { countOf, forEachSeq } from '../../src/contexts/seq-ranges.ts';
+import { isRefillDue } from '../../src/contexts/refill.ts';
 import { logRanges } from '../../src/contexts/window-state.ts';
 import { anyEdit, anyErasure, edit, edits, rewind, runRestoring } from './contexts-edits-model.ts';
 import { assistant, MemoryRows, TOMBSTONE, append, call, codeOf, compact, message, policy, put, result, system, text, usage, user } from './contexts-fixture.ts';
@@ -324,7 +325,8 @@ describe('under generated conversations', () => {
           // Of older versions only the archive may know the sums.
           const command = step.type === 'usage' ? { ...step, version: whole.head.version } : step;
           const before = trimmed.head;
-          const outcome = mayRestore ? runRestoring(trimmed, whole, command, stampMs) : trimmed.run(command, stampMs);
+          const isRestoring = mayRestore || isRefillDue({ rows: whole, context: 'c', header: whole.head, config: whole.config('c') ?? assert.fail(), stampMs });
+          const outcome = isRestoring ? runRestoring(trimmed, whole, command, stampMs) : trimmed.run(command, stampMs);
           // A refusal may have asked for more than it needed. Erased content is not restored first.
           if (outcome.reply.ok && !(command.type === 'edit' && command.erase)) assert.deepEqual(trimmed.cold, []);
           const wanted = whole.run(command, stampMs);
@@ -347,7 +349,7 @@ describe('under generated conversations', () => {
           assert.deepEqual(trimmed.cold, []);
         });
         stampMs += RESTORED_MS;
-        trimmed.run(append(Array.from({ length: 64 }, () => message('user', []))), stampMs);
+        runRestoring(trimmed, whole, append(Array.from({ length: 64 }, () => message('user', []))), stampMs);
         for (let i = 0; i < 3; i++) trimmed.run(ackAll(trimmed), stampMs);
         assert.equal(isListed(trimmed), false);
         forEachSeq(trimmed.head.untrimmed, (seq) => assert.ok(inWindow(trimmed.head.window, seq), 'what was restored is trimmed in the end'));

@@ -198,12 +198,12 @@ describe('edits', () => {
 
   it('results stay with a message whose call an edit took out, however little of the window is read', () => {
     const said = message('tool', [result('a'), text()]);
-    const rows = started(user(), assistant(call('a')), said, said);
-    rows.run(edit(2, assistant(text('Never mind.'))));
-    assert.deepEqual([rows.shown(), rows.shown(1)], ['1,2,3,4', '2,3,4']);
+    const rows = started(user(), user(), assistant(call('a')), said, said);
+    rows.run(edit(3, assistant(text('Never mind.'))));
+    assert.deepEqual([rows.shown(), rows.shown(1)], ['1,2,3,4,5', '2,3,4,5']);
     rows.run(put({ policy: policy({ limit: 1 }) }));
     rows.run(edit(1, user(20)));
-    rows.run(edit(2, assistant(call('a'))));
+    rows.run(edit(3, assistant(call('a'))));
     checkWindow(rows, 'the call is back');
   });
 

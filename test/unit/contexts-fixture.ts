@@ -1,7 +1,8 @@
 /** Contexts in memory for the tests of src/contexts: every command goes through its bytes, as in the log. */
 import '../seed.ts';
 import assert from 'node:assert/strict';
-import { COMMAND_FORMAT, RoleKind, apply, classifyPart, decodeCommand, decodeConfig, decodeHeader, encodeCommand, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type NewMessage, type Outcome, type Policy, type Projection, type Reply, type RowKey, type Rows, type Table } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, RoleKind, apply, classifyPart, decodeCommand, decodeConfig, decodeHeader, encodeCommand, encodeHeader, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type NewMessage, type Outcome, type Policy, type Projection, type Reply, type RowKey, type Rows, type Table } from '../../src/contexts/index.ts';
+import { withRules } from '../../src/contexts/context-record.ts';
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
@@ -51,6 +52,11 @@ export class MemoryRows implements Rows {
   /** Told once what came of a command is stored; for what is kept beside the rows. */
   protected applied(_command: Command, _outcome: Outcome): void {
     // Nothing is.
+  }
+
+  /** Forgets that the policy has cut, so that no refill follows. */
+  withoutRefills(): void {
+    this.stored.set('header|c|', Uint8Array.from(encodeHeader(withRules(this.head, { cutTokens: 0 }))));
   }
 
   /** The header of context `c`. */

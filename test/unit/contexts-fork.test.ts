@@ -54,6 +54,7 @@ describe('a fork', () => {
           // Without a policy, which would cut the window again.
           const { savings: _, ...settings } = source.config('c')?.policy ?? assert.fail();
           rewound.run(put({ policy: { ...settings, strategy: 'manual' } }));
+          rewound.withoutRefills();
           if (log(source).length > log(source, atSeq).length) rewound.run(append([], { rewindTo: atSeq }));
           assert.deepEqual(shown(copy), shown(rewound));
         }

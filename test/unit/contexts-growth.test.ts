@@ -55,8 +55,8 @@ describe('a window of 20,000 messages', () => {
     rows.run(append([tool('old')]));
     for (let i = 0; i < 200; i++) rows.run(append([user()]));
     rows.run(append([message('tool', [result('other')])]));
-    assert.equal(rows.shown(89, false), '1,2,3,4,10001,10202');
-    assert.ok(readsOf(rows, () => void rows.window(89)) < 200);
+    assert.equal(rows.shown(99, false), '1,2,3,4,10001,10201,10202');
+    assert.ok(readsOf(rows, () => void rows.window(99)) < 200);
     rows.run(append([user()]));
     // Its unit began long before what fits.
     assert.equal(shown(), '1,2,3,10200,10201,10203');

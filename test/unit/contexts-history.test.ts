@@ -156,6 +156,7 @@ describe('explain', () => {
     const rows = created({ tokenBudget: 100, policy: policy({ strategy: 'skip_parts', skipKinds: ['tool'], targetRatio: 0.7 }) });
     rows.run(append([user(5), assistant(call('a')), user(30), user(31)]));
     rows.run(put({ policy: policy({ strategy: 'manual' }) }));
+    rows.withoutRefills();
     rows.run(append([tool('a')]));
     assert.deepEqual(lines(explained(rows)), ['1 in 5/5', '2 dropped skip_parts@4 0/10', '3 in 30/30', '4 in 31/31', '5 dropped skip_parts@5 0/10']);
     // It has left by name, so that it neither holds its call in the window nor comes back without it.

@@ -5,11 +5,14 @@
  */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { AS_COUNTED, compactionDue } from '../../src/contexts/budget.ts';
-import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Projection, projectView, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../src/contexts/index.ts';
+import { compactionDue } from '../../src/contexts/budget.ts';
+import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Projection, projectView, rowParts, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../src/contexts/index.ts';
+import { stepStarts } from '../../src/contexts/floor.ts';
 import { REPLACEMENT_SPAN } from '../../src/contexts/message.ts';
+import { hasTextResult } from '../../src/contexts/shrink-results.ts';
 import { show } from '../../src/contexts/skip-parts.ts';
-import { readWindow, RowSource, UnitSet } from '../../src/contexts/window-items.ts';
+import { floorIn, UnitSet } from '../../src/contexts/unit-set.ts';
+import { readWindow, RowSource } from '../../src/contexts/window-items.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
 import { append, call, compact, MemoryRows, message, policy, put, reasoning, result, text } from './contexts-fixture.ts';
 import type { Part } from './contexts-fixture.ts';
@@ -137,10 +140,11 @@ export function reference(rows: MemoryRows, budgetTokens: number | null): { show
   const items = readWindow(new RowSource(rows, 'c'), window, lastSeq);
   show(items, window, leadingSeq);
   const budget = budgetTokens ?? settings.tokenBudget;
-  const units = new UnitSet(items, settings.policy.pin || window.tokens <= budget ? leadingSeq : -1);
+  const units = new UnitSet(items, settings.policy.pin || window.tokens <= budget ? leadingSeq : -1, floorIn(items));
   const target = countedBudget(budget, settings);
   const count = Number.MAX_SAFE_INTEGER;
-  units.dropTo({ tokens: target, count }, { tokens: Math.max(target, budget), count });
+  units.dropTo({ tokens: target, count }, { tokens: target, count });
+  units.fitFloor(target);
   const shown = items.filter((item) => units.keeps(item)).map((item) => `${item.place > 0 ? item.place : `r${-item.place % REPLACEMENT_SPAN}`}${item.kept === null ? '' : `[${item.kept.join(' ')}]`}`);
   return { shown: shown.join(','), tokens: units.tokens };
 }
@@ -159,9 +163,12 @@ function shownParts(rows: MemoryRows, window: Projection): Set<string> {
 
 function assertPairsWhole(model: Model, rows: MemoryRows, window: Projection, why: string): void {
   const shown = shownParts(rows, window);
+  const stepsLeft = new Set(window.elements.flatMap(({ seq, row, kept }) => (kept !== null && stepStarts(row).length > 0 ? [`${seq}`] : [])));
   const inLog = (at: string): boolean => !at.includes(':');
   for (const [answer, asked] of model.answers) {
     if (!inLog(answer)) continue;
+    // A further result of a call in a step that has left is shown as text.
+    if (stepsLeft.has(asked.split('/')[0] ?? '') && !shown.has(asked)) continue;
     assert.equal(shown.has(answer), shown.has(asked), `${why}: result ${answer} and call ${asked} belong together`);
   }
 }
@@ -182,28 +189,26 @@ export function check(model: Model, rows: MemoryRows, budget: number, why: strin
     assert.deepEqual({ shown: rows.shown(budgetTokens, false), tokens: answer.countedTokens }, reference(rows, budgetTokens), `${why} within ${budgetTokens}`);
     assertPairsWhole(model, rows, answer, `${why} within ${budgetTokens}`);
     if (answer.usedTokens > (budgetTokens ?? answer.tokenBudget)) assert.ok(answer.overBudget, why);
-    assert.equal(answer.truncated, answer.elements.length < whole.elements.length);
+    assert.equal(answer.truncated, answer.elements.length < whole.elements.length || sum(answer) < sum(whole));
     assert.deepEqual(answer.elements.at(-1)?.seq, whole.elements.at(-1)?.seq, `${why}: the newest message is always there`);
     const allowed = budgetTokens ?? answer.tokenBudget;
-    if (answer.countedTokens > Math.max(allowed, countedBudget(allowed, rows.head))) assertOneUnit(model, answer, `${why}: over budget with more than the newest unit`);
+    if (answer.countedTokens > countedBudget(allowed, rows.head)) assertOnlyFloor(rows, answer, `${why}: over budget with more than the floor`);
+    const question = whole.elements.findLast(({ row }) => row.beginsTurn && row.linkCount === 0);
+    assert.ok(question === undefined || answer.elements.some(({ seq, position }) => seq === question.seq && position === question.position), `${why}: the question is always there`);
   }
 }
 
-/** Messages of the answer are all joined to the newest by calls and results. */
-function assertOneUnit(model: Model, answer: Projection, why: string): void {
-  const places = answer.elements.map((e) => (e.source === 'message' ? `${e.seq}` : 'r'));
-  if (places.includes('r')) return;
-  const joined = new Set([places.at(-1)]);
-  for (let grown = true; grown; ) {
-    const before = joined.size;
-    for (const [a, b] of model.answers) {
-      const [from, to] = [a.split('/')[0], b.split('/')[0]];
-      if (joined.has(from)) joined.add(to);
-      if (joined.has(to)) joined.add(from);
-    }
-    grown = joined.size > before;
+/** The messages are all of the floor, or pinned beside results of the floor. */
+function assertOnlyFloor(rows: MemoryRows, answer: Projection, why: string): void {
+  const { window, lastSeq, leadingSeq } = rows.head;
+  const items = readWindow(new RowSource(rows, 'c'), window, lastSeq);
+  show(items, window, leadingSeq);
+  const units = new UnitSet(items, leadingSeq, floorIn(items));
+  const hasResults = items.some(({ row, unit }) => units.isOfFloor(unit) && rowParts(row).some(hasTextResult));
+  for (const { place, unit } of items) {
+    const isShown = answer.elements.some(({ seq, position }) => (place > 0 ? seq === place : seq === 0 && position === -place % REPLACEMENT_SPAN));
+    if (isShown) assert.ok(units.isOfFloor(unit) || (hasResults && units.isPinned(unit)), `${why}: ${place}`);
   }
-  for (const place of places) assert.ok(joined.has(place), why);
 }
 
 export function replay(given: readonly Command[], budget: number): MemoryRows {
@@ -222,20 +227,7 @@ export function replay(given: readonly Command[], budget: number): MemoryRows {
 /** After an append the window is within its limits, or all that may go has gone. */
 export function assertNotDue(rows: MemoryRows, why: string): void {
   const config = rows.config('c') ?? assert.fail();
-  const { window, lastSeq, leadingSeq } = rows.head;
-  if (!compactionDue(config, window, rows.head)) return;
-  if (compactionDue(config, window, AS_COUNTED)) {
-    // Nothing but the newest unit: asking for one token gives the same.
-    assert.equal(rows.window(1).elements.length, window.count, why);
-    return;
-  }
-  // Due only by what was reported: the opening and the newest turn stay.
-  const items = readWindow(new RowSource(rows, 'c'), window, lastSeq);
-  show(items, window, leadingSeq);
-  const units = new UnitSet(items, leadingSeq);
-  for (const item of items) {
-    if (units.keeps(item)) assert.ok(units.isPinned(item.unit) || units.isOfNewestTurn(item.unit) || item.unit === units.newest, `${why}: ${item.place} is left`);
-  }
+  if (compactionDue(config, rows.head.window, rows.head)) assertOnlyFloor(rows, rows.window(null, true), why);
 }
 
 /** A window as it was answered, rows by their bytes. */
@@ -248,6 +240,7 @@ interface Lived {
   readonly answers: unknown[];
   readonly window: WindowState;
   readonly lastSeq: number;
+  readonly hasReturns: boolean;
   /** Shown by the stored window, with what is kept of it. */
   readonly shown: ReadonlyMap<number, readonly number[] | null>;
 }
@@ -266,7 +259,7 @@ export function checkHistory(given: readonly Command[], budget: number): MemoryR
     const { version, window, lastSeq } = rows.head;
     const shown = new Map(rows.window(null, true).elements.filter((e) => e.source === 'message').map((e) => [e.seq, e.kept]));
     const answers = queries.map(({ budgetTokens, full }) => answered(rows.window(budgetTokens, full)));
-    lived.set(version, { answers, window, lastSeq, shown });
+    lived.set(version, { answers, window, lastSeq, shown, hasReturns: rows.head.rules?.refilledVersion === version || window.stepsLeft !== undefined });
   }
   for (const [version, then] of lived) {
     const view = windowAt(rows, 'c', version);
@@ -308,12 +301,16 @@ function checkExplained(rows: MemoryRows, lived: ReadonlyMap<number, Lived>, at:
     assert.equal(m.state === 'in' || m.state === 'stripped', element !== undefined, why);
     assert.equal(m.tokensShown, element?.tokens ?? 0, why);
     assert.equal(m.state === 'stripped', element !== undefined && (element.kept !== null || element.shrunk?.length !== 0), why);
-    if (m.state === 'in' || m.rule === 'budget' || m.rule === 'mask' || m.rule === 'max_result_tokens') continue;
+    if (m.state === 'in' || m.rule === 'budget' || m.rule === 'steps' || m.rule === 'mask' || m.rule === 'max_result_tokens') continue;
     const known = versions.filter((version) => (lived.get(version)?.lastSeq ?? 0) >= m.seq);
-    const gone = known.find((version) => {
+    const isGone = (version: number): boolean => {
       const then = lived.get(version);
       return then !== undefined && (m.rule === 'skip_parts' ? then.shown.get(m.seq) !== null : !inWindow(then.window, m.seq));
-    });
+    };
+    // A refill may have brought it back before, or shown other parts of it.
+    const back = known.findLast((version) => !isGone(version)) ?? -1;
+    const gone = known.find((version) => version > back);
+    if (m.rule === 'skip_parts' && known.some((version) => version > back && lived.get(version)?.hasReturns)) continue;
     assert.ok(gone !== undefined, why);
     assert.ok(m.atVersion <= gone, `${why}, but it was gone at ${gone}`);
     const before = Math.max(-1, ...versions.filter((version) => version < gone));

@@ -3,8 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { MemoryRows, TOMBSTONE, append, assistant, call, codeOf, compact, message, policy, put, result, system, text, usage, user } from './contexts-fixture.ts';
-import { commands } from './contexts-model.ts';
-import { decodeMessageRow, rowLinks, type MessageRow, type NewMessage, type Outcome, type Reply } from '../../src/contexts/index.ts';
+import { type NewMessage, type Outcome, type Reply } from '../../src/contexts/index.ts';
 import { CALIBRATION_MAX, learnCost } from '../../src/contexts/budget.ts';
 
 const START = 1_700_000_000_000;
@@ -66,7 +65,7 @@ describe('usage', () => {
   it('that is sent again and again counts once', () => {
     const rows = created();
     rows.run(usage(2, 500));
-    for (let i = 0; i < 5; i++) rows.run(usage(2, 5000));
+    for (let i = 0; i < 5; i++) rows.run(usage(2, 2000));
     assert.equal(rows.head.reports.length, 2);
     assert.equal(rows.head.fixedTokens, 300);
   });
@@ -107,7 +106,7 @@ describe('usage', () => {
     rows.run(append([user(100)]));
     rows.run(append([user(10)]));
     // At version 2 only the second message fitted.
-    assert.deepEqual(rows.run(usage(2, 300)).reply, { ok: true, type: 'usage', calibration: 1024, fixedTokens: 200, changed: true });
+    assert.deepEqual(rows.run(usage(2, 170)).reply, { ok: true, type: 'usage', calibration: 1024, fixedTokens: 70, changed: true });
   });
 
   it('is kept as it came, the newest one, without a change of settings', () => {
@@ -147,45 +146,29 @@ const anyStep: fc.Arbitrary<Step> = fc.oneof(
 );
 
 describe('no usage report, however odd,', () => {
-  it('drives the system prompt or the newest turn out of a window that would hold them by our own count', () => {
+  it('drives the system prompt, the question or the newest step out of a window', () => {
     const conversation = fc.record({ prompt: fc.nat(300), steps: fc.array(anyStep, { maxLength: 40, size: 'max' }), strategy: fc.constantFrom('last_n', 'skip_parts', 'manual'), smaller: fc.integer({ min: 1, max: BUDGET }), compactAt: fc.nat(60), triggerRatio: fc.constantFrom(0.3, 0.7, 1), targetRatio: fc.constantFrom(0.1, 0.5, 1) });
     fc.assert(
       fc.property(conversation, ({ prompt, steps, strategy, smaller, compactAt, triggerRatio, targetRatio }) => {
         const rows = new MemoryRows();
         rows.run(put({ tokenBudget: BUDGET, triggerRatio, policy: policy({ strategy, skipKinds: ['tool'], targetRatio }) }));
         rows.run(append([system(prompt)]));
-        let opening = prompt;
-        let turn: { seq: number; tokens: number }[] = [];
-        /** There is no turn yet, or it outgrew the trigger once, so that the policy took from it. */
-        let isFree = true;
-        /** The policy took the prompt when the window outgrew the trigger. */
-        let isPromptGone = false;
+        let question: number[] = [];
+        let newest: number[] = [];
         steps.forEach((step, index) => {
           if ('report' in step) {
             rows.run(usage(Math.max(1, rows.head.version - step.back), step.report, Math.floor(step.report * step.tools)));
           } else {
             const added = step.add === 'tools' ? [assistant(call(`${index}`)), toolResult(`${index}`, step.tokens)] : [message(step.add, [text()], { each: step.tokens })];
-            if (step.add === 'user') {
-              turn = [];
-              isFree = false;
-            }
-            const first = rows.head.lastSeq + 1;
-            turn.push(...added.map(({ tokens }, i) => ({ seq: first + i, tokens })));
+            newest = added.map((_, i) => rows.head.lastSeq + 1 + i);
+            if (step.add === 'user') question = newest;
             rows.run(append(added));
           }
-          if (index === compactAt) {
-            rows.run(compact([system(prompt), user(30)], { keepFromSeq: turn[0]?.seq ?? rows.head.lastSeq + 1 }));
-            opening = prompt + 30;
-            isPromptGone = false;
-          }
-          const own = opening + turn.reduce((sum, { tokens }) => sum + tokens, 0);
-          if (own > BUDGET * triggerRatio && strategy !== 'manual') isFree = isPromptGone = true;
-          if (isFree) return;
+          if (index === compactAt) rows.run(compact([system(prompt), user(30)], { keepFromSeq: question[0] ?? newest[0] ?? 0 }));
           for (const budget of [BUDGET, smaller]) {
-            if (own > budget) continue;
             const shown = rows.window(budget).elements;
-            if (!isPromptGone) assert.equal(shown[0]?.row.roleKind, 1, `the system prompt after step ${index}`);
-            for (const { seq } of turn) assert.ok(shown.some((element) => element.seq === seq), `message ${seq} after step ${index}`);
+            assert.equal(shown[0]?.row.roleKind, 1, `the system prompt after step ${index}`);
+            for (const seq of [...question, ...newest]) assert.ok(shown.some((element) => element.seq === seq), `message ${seq} after step ${index}`);
           }
         });
       }),
@@ -193,51 +176,19 @@ describe('no usage report, however odd,', () => {
     );
   });
 
-  it('removes what a context without reports shows of the system prompt and a whole newest turn', () => {
-    const settings = fc.record({ strategy: fc.constantFrom('last_n', 'skip_parts', 'manual'), targetRatio: fc.constantFrom(0.2, 0.5, 0.7), limit: fc.constantFrom(400, 30) });
-    fc.assert(
-      fc.property(commands, settings, fc.integer({ min: 50, max: 600 }), (given, change, smaller) => {
-        const [reported, plain] = [new MemoryRows(), new MemoryRows()];
-        for (const rows of [reported, plain]) rows.run(put({ tokenBudget: 300, policy: policy({ ...change, skipKinds: ['tool', 'reasoning'] }) }));
-        for (const command of given) {
-          if (command.type === 'usage') reported.run(command);
-          if (command.type !== 'append') continue;
-          const from = plain.head.lastSeq + 1;
-          for (const rows of [reported, plain]) rows.run(command);
-          const { lastSeq, leadingSeq } = plain.head;
-          const row = (seq: number): MessageRow => decodeMessageRow(plain.get('message', 'c', seq) ?? assert.fail()) ?? assert.fail();
-          const seqs = Array.from({ length: lastSeq }, (_, i) => i + 1);
-          const turns = seqs.filter((seq) => row(seq).beginsTurn);
-          // Results across turns tie these together, and differently where a call has left.
-          if (seqs.slice(from - 1).some((seq) => rowLinks(row(seq)).some(({ target }) => turns.some((turn) => turn > target && turn <= seq)))) return;
-          const newest = turns.at(-1) ?? lastSeq + 1;
-          for (const budget of [null, smaller]) {
-            const [shown, before] = [reported, plain].map((rows) => new Set(rows.window(budget).elements.map(({ seq }) => seq)));
-            const isWhole = seqs.slice(newest - 1).every((seq) => before?.has(seq));
-            for (const seq of seqs) {
-              const mustStay = before?.has(seq) === true && (seq <= leadingSeq || (isWhole && seq >= newest));
-              if (mustStay) assert.ok(shown?.has(seq), `message ${seq} of ${lastSeq} within ${budget}`);
-            }
-          }
-        }
-      }),
-      { numRuns: 150 },
-    );
-  });
-
   it('makes the factor leave its band, or the fixed part take more than half of a budget', () => {
     const sample = fc.record({ counted: fc.integer({ min: 1, max: 1_000_000 }), charged: fc.nat(1_000_000_000) });
     fc.assert(
       fc.property(fc.array(sample, { minLength: 1, maxLength: 5 }), (reports) => {
-        const { calibration, fixedTokens } = learnCost(reports, 1024);
-        assert.ok(calibration >= CALIBRATION_MAX / 4 && calibration <= CALIBRATION_MAX);
+        const { calibration, fixedTokens } = learnCost(reports, 1024, CALIBRATION_MAX);
+        assert.ok(calibration >= 512 && calibration <= CALIBRATION_MAX);
         assert.ok(Number.isSafeInteger(fixedTokens) && fixedTokens >= 0);
       }),
     );
     const rows = new MemoryRows();
     rows.run(put({ tokenBudget: 1000 }));
     rows.run(append([user(100)]));
-    rows.run(usage(1, 1_000_000_000));
+    rows.run(usage(1, 1_000_000_000, 999_999_900));
     for (let i = 0; i < 2; i++) rows.run(append([user(100)]));
     assert.equal(rows.shown(), '1,2,3');
   });

@@ -58,12 +58,12 @@ describe('pinning', () => {
     assert.deepEqual(rows.window().segments.map((s) => [s.fromSeq, s.toSeq]), [[1, 2], [6, 8]]);
   });
 
-  it('keeps a system message larger than the target, but not one that no cut could live with', () => {
+  it('keeps a system message larger than the target, and one that no cut can live with', () => {
     const rows = created({ tokenBudget: 100 });
     rows.run(append([system(55), user(10), user(10)]));
     assert.equal(rows.shown(), '1,3');
     rows.run(append([user(40)]));
-    assert.equal(rows.shown(), '4');
+    assert.equal(rows.shown(), '1,4');
   });
 
   it('can be turned off', () => {
@@ -198,6 +198,7 @@ describe('skip_parts', () => {
     assert.equal(rows.shown(), '1[0],2,3,4[1]');
     // Also if no compaction is due, which would compute the sums again.
     rows.run(put({ tokenBudget: 1000 }));
+    rows.withoutRefills();
     rows.run(append([tool('a')]));
     assert.equal(rows.shown(), '1[0],2,3,4[1]');
     assert.deepEqual([rows.head.window.count, rows.head.window.tokens], [4, 71]);
@@ -222,8 +223,8 @@ describe('skip_parts', () => {
     rows.run(append([tool('a')]));
     assert.equal(rows.shown(), '1[0],2');
     rows.run(append([message('user', [result('a'), text()])]));
-    assert.equal(rows.shown(), '1[0],4[1]');
-    assert.equal(rows.head.window.tokens, 20);
+    assert.equal(rows.shown(), '1[0],2,4[1]');
+    assert.equal(rows.head.window.tokens, 30);
   });
 
   it('nor a result of another kind whose call went before it came and then left the window', () => {
@@ -255,16 +256,15 @@ describe('manual', () => {
 });
 
 describe('GET context', () => {
-  it('leaves out oldest unpinned units, then pinned ones, never splits a unit', () => {
+  it('leaves out the oldest units, keeps the system prompt, never splits a unit', () => {
     const rows = created({});
     rows.run(append([system(), user(), assistant(call('a')), tool('a'), user()]));
     assert.equal(rows.shown(50, false), '1,2,3,4,5');
     assert.equal(rows.shown(45, false), '1,3,4,5');
     assert.equal(rows.shown(39, false), '1,5');
-    assert.equal(rows.shown(19, false), '5');
-    assert.equal(rows.shown(9, false), '5');
+    assert.equal(rows.shown(9, false), '1,5');
     const alone = rows.window(9);
-    assert.deepEqual([alone.truncated, alone.overBudget, alone.usedTokens], [true, true, 10]);
+    assert.deepEqual([alone.truncated, alone.overBudget, alone.usedTokens], [true, true, 20]);
   });
 
   it('answers an empty context with nothing', () => {

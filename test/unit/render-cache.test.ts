@@ -32,7 +32,7 @@ function fromRows(rows: MemoryRows, verb: ReadVerb): string {
   if (header === undefined || rows.config('c') === undefined) return answerOf(rows, verb, none);
   switch (verb.verb) {
     case 'window':
-      return answerOf(rows, { verb: 'window', query: { ...verb.query, atVersion: header.version } }, none);
+      return answerOf(rows, { verb: 'window', query: { ...verb.query, atVersion: header.version, revision: header.configRevision } }, none);
     case 'tail': {
       const to = header.lastSeq - verb.offset;
       const fromSeq = Math.max(1, to - verb.limit + 1);

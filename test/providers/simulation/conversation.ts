@@ -91,7 +91,11 @@ class Conversation {
       RULES[provider](this.#store.request(provider));
       assert.equal(
         this.#store.text({ provider }),
-        this.#store.text({ provider, atVersion: this.#store.version }),
+        this.#store.text({
+          provider,
+          atVersion: this.#store.version,
+          revision: this.#store.rows.head.configRevision,
+        }),
         'the cache has what the rows render to',
       );
     }

@@ -1,0 +1,267 @@
+/**
+ * The units of a window with their sums, and the order in which limits drop them. Cuts and answers
+ * share this order, so both keep the floor (floor.ts).
+ */
+import type { Size } from './budget.ts';
+import { floorOf, shedSteps, type Floor } from './floor.ts';
+import { RoleKind, rowParts, type Place } from './message.ts';
+import { hasTextResult, shortenedTo, tokensOf } from './shrink-results.ts';
+import type { WindowItem } from './window-items.ts';
+
+/** Share of the budget that results keep if the floor cannot fit, however short they are. */
+const RESULTS_SHARE_MIN = 0.25;
+
+/** The floor of a window that was read whole. */
+export function floorIn(items: readonly WindowItem[]): Floor {
+  return floorOf(items.filter(({ hidden, gone }) => !hidden && !gone).toReversed());
+}
+
+/** Units with their sums, those that were dropped left out. Arrays are indexed by unit (see WindowItem.unit). */
+export class UnitSet {
+  readonly items: readonly WindowItem[];
+  /** Of the units that are kept. */
+  tokens = 0;
+  count = 0;
+  /** The unit with the newest shown message; -1 in an empty window. It is never dropped. */
+  readonly newest: number;
+  /** Place of the newest question; 0 where the log's part of the window has none. */
+  readonly turnStart: Place;
+  /** Place of the first message that lost steps or had results shortened here; else infinite. */
+  firstReduced = Number.POSITIVE_INFINITY;
+  readonly #floor: Floor | null;
+  readonly #tokens: number[];
+  readonly #count: number[];
+  readonly #pinned: boolean[];
+  readonly #dropped: boolean[];
+  /** Units with a message of the newest turn. */
+  readonly #newestTurn = new Set<number>();
+  /** Units of the floor, and those among them that leave if it cannot fit. */
+  readonly #floorUnits = new Set<number>();
+  readonly #earlierStep: number[] = [];
+  readonly #laterPrompts: number[] = [];
+
+  /**
+   * `pinnedThrough`: units that begin with a replacement message or a seq up to this are pinned; -1
+   * for none. `floor`: null before FLOOR_FORMAT, when only the newest unit was sure to stay.
+   */
+  constructor(items: readonly WindowItem[], pinnedThrough: number, floor: Floor | null = null) {
+    this.items = items;
+    this.#floor = floor;
+    this.#tokens = items.map(() => 0);
+    this.#count = items.map(() => 0);
+    this.#pinned = items.map(() => false);
+    this.#dropped = items.map(() => false);
+    let newest = -1;
+    let turnStart = 0;
+    for (const item of items) {
+      if (item.hidden || item.gone) continue;
+      const { unit, place, tokens } = item;
+      newest = unit;
+      if (place > 0 && (floor === null ? item.row.beginsTurn : place === floor.question)) {
+        turnStart = place;
+        this.#newestTurn.clear();
+      }
+      if (turnStart > 0) this.#newestTurn.add(unit);
+      if (this.#count[unit] === 0)
+        this.#pinned[unit] = pinnedThrough >= 0 && place <= pinnedThrough;
+      this.#tokens[unit] = (this.#tokens[unit] ?? 0) + tokens;
+      this.#count[unit] = (this.#count[unit] ?? 0) + 1;
+      this.tokens += tokens;
+      this.count++;
+    }
+    this.newest = newest;
+    this.turnStart = turnStart;
+    if (floor !== null) this.#markFloor(floor);
+  }
+
+  #markFloor({ question, remark, step, isStepEarlier }: Floor): void {
+    const prompts: number[] = [];
+    let isOpening = true;
+    for (const { place, unit, row, hidden, gone } of this.items) {
+      if (hidden || gone) continue;
+      // Without a replacement, or behind one that a rewind left, the opening is in the log.
+      isOpening = (isOpening || place > 0) && row.roleKind === RoleKind.system;
+      const isPrompt = isOpening && this.isPinned(unit);
+      const isStep = step.includes(place);
+      if (isPrompt) prompts.push(unit);
+      if (isStep && isStepEarlier && !this.isOfNewestTurn(unit)) this.#earlierStep.push(unit);
+      if (isPrompt || isStep || place === question || place === remark) this.#floorUnits.add(unit);
+    }
+    this.#laterPrompts.push(...prompts.slice(1).toReversed());
+  }
+
+  isOfFloor(unit: number): boolean {
+    return unit === this.newest || this.#floorUnits.has(unit);
+  }
+
+  get hasDropped(): boolean {
+    return this.#dropped.includes(true) || this.firstReduced !== Number.POSITIVE_INFINITY;
+  }
+
+  /** Whether the item is in the window and shown. */
+  keeps(item: WindowItem): boolean {
+    return !item.hidden && !item.gone && !this.isDropped(item.unit);
+  }
+
+  /** Whether WindowState must keep the item: it is shown, or joined to one that is shown. */
+  needs(item: WindowItem): boolean {
+    return !item.gone && !this.isDropped(item.unit) && (this.#count[item.unit] ?? 0) > 0;
+  }
+
+  isPinned(unit: number): boolean {
+    return this.#pinned[unit] === true;
+  }
+
+  isOfNewestTurn(unit: number): boolean {
+    return this.#newestTurn.has(unit);
+  }
+
+  isDropped(unit: number): boolean {
+    return this.#dropped[unit] === true;
+  }
+
+  drop(unit: number): void {
+    if (this.isDropped(unit)) return;
+    this.#dropped[unit] = true;
+    this.tokens -= this.#tokens[unit] ?? 0;
+    this.count -= this.#count[unit] ?? 0;
+  }
+
+  /**
+   * Drops unpinned units, the oldest first, until the rest is within `target`. While the rest exceeds `keptMax`, units of the
+   * newest turn go too, then pinned ones, the last first. The floor stays, even beyond both.
+   */
+  dropTo(target: Size, keptMax: Size): void {
+    for (let unit = 0; unit < this.items.length && this.#exceeds(target); unit++) {
+      if (!this.isOfNewestTurn(unit)) this.#reduce(unit, target);
+    }
+    if (!this.#exceeds(keptMax)) return;
+    for (let unit = 0; unit < this.items.length && this.#exceeds(target); unit++) {
+      this.#reduce(unit, target);
+    }
+    if (this.count > keptMax.count) for (const unit of this.#earlierStep) this.#yield(unit);
+    if (!this.#exceeds(keptMax)) return;
+    // A summary is not lost for results that an answer can shorten to half the window.
+    const spare = Math.max(
+      0,
+      this.#resultTokens((unit) => this.isOfFloor(unit)) - keptMax.tokens / 2,
+    );
+    const pinnedMax = { tokens: keptMax.tokens + spare, count: keptMax.count };
+    for (let unit = this.items.length - 1; unit >= 0 && this.#exceeds(pinnedMax); unit--) {
+      if (this.#mayDrop(unit, true)) this.drop(unit);
+    }
+  }
+
+  /** Drops a step before the question that no answer of `tokensMax` could show. Needs no texts. */
+  dropEarlierStep(tokensMax: number): void {
+    if (this.tokens <= tokensMax || this.tokens - this.#resultTokens(() => true) <= tokensMax)
+      return;
+    for (const unit of this.#earlierStep) this.#yield(unit);
+  }
+
+  /**
+   * Shortens results until the units that dropTo has left fit `tokensMax`. If that is not enough, a
+   * step before the question leaves, then the opening but for its first message. Needs the texts.
+   */
+  fitFloor(tokensMax: number): void {
+    if (this.#floor === null || this.tokens <= tokensMax) return;
+    const kept = (): WindowItem[] => this.items.filter((item) => this.keeps(item));
+    const shortest = shortenedTo(kept(), 0);
+    const least = (): number => tokensOf(shortest.filter((item) => this.keeps(item)));
+    for (const units of [this.#earlierStep, ...this.#laterPrompts.map((unit) => [unit])]) {
+      if (least() > tokensMax) for (const unit of units) this.#yield(unit);
+    }
+    const room = least() > tokensMax ? least() + tokensMax * RESULTS_SHARE_MIN : tokensMax;
+    const items = kept();
+    for (const [i, shorter] of shortenedTo(items, room).entries()) {
+      const item = items[i];
+      if (item !== undefined && item !== shorter) this.#replace(item, shorter);
+    }
+  }
+
+  /** Drops an unpinned unit, or only as many of its first steps as `target` requires. */
+  #reduce(unit: number, target: Size): void {
+    const item = this.items[unit];
+    if (item === undefined || this.isPinned(unit) || this.isDropped(unit)) return;
+    const mayDrop = this.#mayDrop(unit, false);
+    const tokensMax = item.tokens - (this.tokens - target.tokens);
+    const isEnough = tokensMax > 0 && this.count <= target.count;
+    const hasSteps =
+      this.#floor !== null && item.place > 0 && item.unit === unit && this.keeps(item);
+    if (hasSteps && this.tokens > target.tokens && (isEnough || !mayDrop)) {
+      const shorter = item.copy();
+      shedSteps(shorter, tokensMax);
+      const helps = shorter.tokens <= tokensMax || !mayDrop;
+      if (helps && shorter.stepsLeft > item.stepsLeft) return this.#replace(item, shorter);
+    }
+    if (mayDrop) this.drop(unit);
+  }
+
+  #replace(item: WindowItem, shorter: WindowItem): void {
+    const saved = item.tokens - shorter.tokens;
+    this.#tokens[item.unit] = (this.#tokens[item.unit] ?? 0) - saved;
+    this.tokens -= saved;
+    this.firstReduced = Math.min(this.firstReduced, item.place);
+    Object.assign(item, shorter);
+  }
+
+  #yield(unit: number): void {
+    if (unit !== this.newest) this.drop(unit);
+  }
+
+  /** Upper bound of the tokens that shortening can save in these units. */
+  #resultTokens(counts: (unit: number) => boolean): number {
+    let sum = 0;
+    for (const item of this.#floor === null ? [] : this.items) {
+      if (item.place < 0 || !this.keeps(item) || !counts(item.unit)) continue;
+      const shown = item.kept === null ? null : new Set(item.kept);
+      const parts = rowParts(item.row).filter(
+        (part, i) => hasTextResult(part) && shown?.has(i) !== false,
+      );
+      if (parts.length > 0)
+        sum += item.row.tokensGiven ? item.tokens : Math.min(item.tokens, tokensOf(parts));
+    }
+    return sum;
+  }
+
+  get pinnedTokens(): number {
+    return this.#tokens.reduce(
+      (sum, tokens, unit) => (this.isPinned(unit) && !this.isDropped(unit) ? sum + tokens : sum),
+      0,
+    );
+  }
+
+  /** The oldest unpinned units without which at least `tokensMin` stay. The newest turn keeps its first message, an agent's task. */
+  surplus(tokensMin: number): { readonly units: readonly number[]; readonly tokens: number } {
+    const task = this.items.find(({ place }) => place === this.turnStart)?.unit;
+    const units: number[] = [];
+    let tokens = 0;
+    for (const [unit, more] of this.#tokens.entries()) {
+      if (unit === task || !this.#mayDrop(unit, false)) continue;
+      if (this.tokens - tokens - more < tokensMin) break;
+      units.push(unit);
+      tokens += more;
+    }
+    return { units, tokens };
+  }
+
+  /** Drops the older half of the unpinned units that are left; false when there are none. */
+  dropOlderHalf(): boolean {
+    const left = this.items.flatMap((_, unit) => (this.#mayDrop(unit, false) ? [unit] : []));
+    for (const unit of left.slice(0, Math.ceil(left.length / 2))) this.drop(unit);
+    return left.length > 0;
+  }
+
+  #exceeds({ tokens, count }: Size): boolean {
+    return this.tokens > tokens || this.count > count;
+  }
+
+  #mayDrop(unit: number, pinned: boolean): boolean {
+    return (
+      !this.isOfFloor(unit) &&
+      !this.isDropped(unit) &&
+      this.#count[unit] !== 0 &&
+      this.isPinned(unit) === pinned
+    );
+  }
+}
