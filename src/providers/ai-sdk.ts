@@ -7,7 +7,7 @@ import type { StoredPart } from './json.ts';
 import { sentItems } from './omissions.ts';
 import { outcomeOf } from './tools.ts';
 
-/** System text goes to `system`: the SDK advises against system messages, and some of its providers refuse them. */
+/** The system prompt goes to `system`. */
 export const aiSdk: ProviderFormat = {
   members: { system: 'system', messages: 'messages' },
   render: (turns, sent) => {
@@ -18,6 +18,8 @@ export const aiSdk: ProviderFormat = {
     return { system: system.length === 0 ? null : quote(system.join('\n\n')), messages };
   },
   systemSeparator: '\\n\\n',
+  // The SDK refuses them without `allowSystemInMessages`.
+  hasSystemMessages: false,
   overheadTokens: () => 0,
   // The provider is unknown, so the lowest limit holds: that of OpenAI's Chat Completions.
   idUnitsMax: 40,

@@ -12,7 +12,7 @@ import { sentItems } from './omissions.ts';
 const NAME_UNITS_MAX = 200;
 const SERVER_ID = /^srvtoolu_\w+$/;
 
-/** System text of the whole window goes to `system`, in order, one block for each text: not all models take it in `messages`. */
+/** The system prompt goes to `system`, one block for each text. */
 export const anthropic: ProviderFormat = {
   members: { system: 'system', messages: 'messages' },
   render: (turns, sent) => {
@@ -21,6 +21,8 @@ export const anthropic: ProviderFormat = {
     return writer.done();
   },
   systemSeparator: ',',
+  // Models before Opus 4.8 answer "role 'system' is not supported on this model".
+  hasSystemMessages: false,
   overheadTokens: () => 0,
   // The API has no limit, and its own ids are shorter. Another limit would change the prefix of running conversations.
   idUnitsMax: 40,

@@ -125,6 +125,8 @@ export interface SystemTurn {
   readonly texts: string[];
   /** It was stored with OpenAI's role `developer`. */
   readonly isDeveloper: boolean;
+  /** It is not part of the system prompt, even if it opens the window. */
+  readonly isNote: boolean;
 }
 
 export interface UserTurn {
@@ -185,6 +187,8 @@ export interface ProviderFormat {
   readonly render: (turns: readonly Turn[], sent: Sent) => Rendering;
   /** Stands between system texts: in the JSON string or list that holds them. */
   readonly systemSeparator: string;
+  /** Every model of the format accepts system messages in mid-conversation. Otherwise notes become text of the user. */
+  readonly hasSystemMessages: boolean;
   /** Tokens that the format adds to those of the texts in so many messages; 0 where none are published. */
   readonly overheadTokens: (messages: number) => number;
   readonly idUnitsMax: number;

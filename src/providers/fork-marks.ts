@@ -1,5 +1,6 @@
 /** Marks the parts that a fork copies with what only the history of the source tells (src/contexts/part-marks.ts). */
 import { inWindow, marked, type CopiedMessage, type WindowRead } from '../contexts/index.ts';
+import { mayOpen } from './opening.ts';
 import { copyName, Prompts, signaturesOf } from './prompts.ts';
 import { speakerOf } from './stored-parts.ts';
 
@@ -15,7 +16,11 @@ export function forkMarker(to: string): (message: CopiedMessage) => Uint8Array {
       if (inWindow(read.view.window, seq))
         for (const index of ofRead.unchanged(seq, row)) versions.set(index, version);
     }
-    const hasGap = followsGap && speakerOf(row) === 'assistant';
+    const speaker = speakerOf(row);
+    const hasGap =
+      speaker === 'system'
+        ? followsCut(seq, windows()[0]?.read)
+        : followsGap && speaker === 'assistant';
     if (versions.size === 0 && !hasGap) return row.bytes;
     return marked(row, (index, before) => ({
       prompt: versions.get(index) ?? null,
@@ -23,4 +28,9 @@ export function forkMarker(to: string): (message: CopiedMessage) => Uint8Array {
       followsGap: before.followsGap || (hasGap && index === 0),
     }));
   };
+}
+
+/** The copy has other seqs and another compaction, by which a note could pass for the prompt. */
+function followsCut(seq: number, read: WindowRead | undefined): boolean {
+  return read !== undefined && !inWindow(read.view.window, seq - 1) && !mayOpen(seq, read);
 }

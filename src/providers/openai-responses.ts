@@ -52,7 +52,7 @@ export const openaiResponses: ProviderFormat = {
     // Only the system text that opens the window becomes `instructions`: later text would change the prefix.
     const start = sent.has('item')
       ? 0
-      : turns.findIndex((turn) => turn.role !== 'system' || turn.isDeveloper);
+      : turns.findIndex((turn) => turn.role !== 'system' || turn.isDeveloper || turn.isNote);
     const system = (start === -1 ? turns : turns.slice(0, start)).flatMap((turn) =>
       turn.role === 'system' ? turn.texts : [],
     );
@@ -61,6 +61,7 @@ export const openaiResponses: ProviderFormat = {
     return { system: system.length === 0 ? null : quote(system.join('\n\n')), messages };
   },
   systemSeparator: '\\n\\n',
+  hasSystemMessages: true,
   overheadTokens: () => 0,
   idUnitsMax: 64,
   // Without its encrypted content, reasoning is valid only while OpenAI stores the response.

@@ -18,6 +18,7 @@ export const openai: ProviderFormat = {
   members: { system: 'system', messages: 'messages' },
   render: (turns) => ({ system: null, messages: turns.flatMap(messagesOf) }),
   systemSeparator: '',
+  hasSystemMessages: true,
   overheadTokens: (messages) => messages * MESSAGE_TOKENS + REPLY_TOKENS,
   // The API answers "Expected a string with maximum length 40".
   idUnitsMax: 40,

@@ -34,12 +34,12 @@ interface AppendStart {
 }
 
 export class Prompts {
-  readonly #read: WindowRead;
+  readonly read: WindowRead;
   #changes: WindowChanges | null = null;
   readonly #starts = new Map<number, AppendStart>();
 
   constructor(read: WindowRead) {
-    this.#read = read;
+    this.read = read;
   }
 
   /** Indices of the signed parts of a message before which nothing has changed. Throws what reading rows throws. */
@@ -74,11 +74,11 @@ export class Prompts {
   }
 
   get #windows(): WindowChanges {
-    return (this.#changes ??= new WindowChanges(this.#read, isAlike));
+    return (this.#changes ??= new WindowChanges(this.read, isAlike));
   }
 
   #former(seq: number, number: number): MessageRow | null {
-    const value = this.#read.rows.get('former', this.#read.context, formerKey(seq, number));
+    const value = this.read.rows.get('former', this.read.context, formerKey(seq, number));
     return value === undefined ? null : decodeMessageRow(value);
   }
 
@@ -87,11 +87,11 @@ export class Prompts {
     const unbounded = { budgetTokens: null, full: false, tokensMax: Number.POSITIVE_INFINITY };
     const { prompt, copy } = marksOf(kind);
     if (prompt !== null)
-      return prompt < 0 || copy !== copyName(this.#read.context)
+      return prompt < 0 || copy !== copyName(this.read.context)
         ? null
         : { ...unbounded, readAt: prompt, storedAfter: prompt, full: prompt < row.version };
     const editedAt = row.edit !== undefined && row.edit.count > 0 ? row.edit.version : null;
-    const header = this.#read.rows.header(this.#read.context);
+    const header = this.read.rows.header(this.read.context);
     // Forks that an earlier release made have no marks.
     if (editedAt === null && header?.forkedFrom != null && row.writtenMs < header.createdAt)
       return null;

@@ -15,7 +15,7 @@ const FORMATS = { openai, anthropic, 'ai-sdk': aiSdk, 'openai-responses': openai
 export type Provider = keyof typeof FORMATS;
 export const PROVIDERS = Object.keys(FORMATS) as Provider[];
 
-type History = Pick<Prompts, 'unchanged'>;
+type History = Pick<Prompts, 'unchanged'> & Partial<Pick<Prompts, 'read'>>;
 
 /** History of a conversation that was only appended to. */
 const APPENDED: History = { unchanged: (_, row) => new Set(signaturesOf(row).values()) };
@@ -35,15 +35,15 @@ export function omittedFor(provider: Provider, elements: readonly WindowElement[
 
 function arranged(format: ProviderFormat, elements: readonly WindowElement[], history: History): TurnBuilder {
   const builder = new TurnBuilder(format);
-  for (const element of elements) addTo(builder, element, unchangedOf(element, format, history));
+  for (const element of elements) addTo(builder, element, unchangedOf(element, format, history), history);
   return builder;
 }
 
-function addTo(builder: TurnBuilder, element: WindowElement, unchanged: ReadonlySet<number>): void {
+function addTo(builder: TurnBuilder, element: WindowElement, unchanged: ReadonlySet<number>, { read }: History): void {
   const first = element.shrunk?.[0];
-  if (first === undefined) return builder.add(element, unchanged);
+  if (first === undefined) return builder.add(element, unchanged, read);
   // Thinking behind a result in its own message may have been written with all of that result.
-  builder.add({ ...element, row: withShrunk(element.row, element.shrunk) }, new Set([...unchanged].filter((index) => index < first.index)));
+  builder.add({ ...element, row: withShrunk(element.row, element.shrunk) }, new Set([...unchanged].filter((index) => index < first.index)), read);
 }
 
 function unchangedOf({ seq, row }: WindowElement, format: ProviderFormat, history: History): ReadonlySet<number> {
@@ -69,7 +69,7 @@ export class ProviderWindow {
 
   /** Throws what reading rows throws, before anything is added. */
   add(element: WindowElement, history = APPENDED): void {
-    addTo(this.builder, element, unchangedOf(element, this.format, history));
+    addTo(this.builder, element, unchangedOf(element, this.format, history), history);
   }
 
   /**

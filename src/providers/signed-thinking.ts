@@ -100,6 +100,11 @@ export class SignedThinking {
     }
   }
 
+  /** The store's form of a part differs from the client's, which the rest of its append was written under. */
+  rewrite(): void {
+    this.#isAltered = true;
+  }
+
   /** System text moves before all messages. The formats join several texts differently. */
   addSystemText(): void {
     if (this.#hasSystemText) this.#isPortable = false;

@@ -8,8 +8,9 @@
  * 4. A call that the provider runs itself keeps its result in the answer. If the conversation goes on without that result, it
  *    becomes an ordinary call.
  * 5. Reasoning shares a turn with the message that it led to. Any other message is one turn; an empty one is none.
+ * 6. A system note keeps its place. Where a format has no system messages, it is text of the user.
  */
-import { PartRole, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement } from '../contexts/index.ts';
+import { PartRole, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement, type WindowRead } from '../contexts/index.ts';
 import { isClientCall, isSigned, textContent } from './conversation.ts';
 import type { Answered, AssistantItem, AssistantTurn, Call, Origin, ProviderFormat, SystemTurn, Turn, UserTurn } from './conversation.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
@@ -17,13 +18,14 @@ import { CallIds } from './ids.ts';
 import { isObject, objectOf, partOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 import { sentItems } from './omissions.ts';
+import { Opening } from './opening.ts';
 import { Origins } from './origins.ts';
 import { SignedThinking } from './signed-thinking.ts';
 import { partAt, roleOf, speakerNamed, speakerOf } from './stored-parts.ts';
 import type { MessagePart, Speaker } from './stored-parts.ts';
 import { decisionOf, readCall } from './tools.ts';
 
-export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept' | 'shrunk'>;
+export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept' | 'shrunk' | 'isLegacy'>;
 
 /** The message that is being added. */
 interface Message {
@@ -31,6 +33,7 @@ interface Message {
   readonly speaker: Speaker;
   readonly isDeveloper: boolean;
   readonly isOfClaude: boolean;
+  readonly isLegacy: boolean;
   /** It tells where each of the model's answers begins. */
   readonly hasSteps: boolean;
   readonly links: ReadonlyMap<number, Link>;
@@ -47,6 +50,7 @@ export class TurnBuilder {
   private readonly format: ProviderFormat;
   private readonly ids: CallIds;
   private readonly origins = new Origins();
+  private readonly opening = new Opening();
   private readonly thinking: SignedThinking;
   private answers = 0;
   /** Number of the first assistant's turn that is not settled; 0 while nothing is. */
@@ -70,7 +74,8 @@ export class TurnBuilder {
   }
 
   /** `unchanged`: see Prompts.unchanged. */
-  add({ source, seq, position, row, kept }: WindowElement, unchanged: ReadonlySet<number>): void {
+  add({ source, seq, position, row, kept, isLegacy = false }: WindowElement, unchanged: ReadonlySet<number>, read?: WindowRead): void {
+    this.opening.beginMessage(seq, row, read);
     const infos = rowParts(row);
     const shown = kept === null ? null : new Set(kept);
     const speaker = speakerOf(row);
@@ -81,6 +86,7 @@ export class TurnBuilder {
       speaker,
       isDeveloper: speaker === 'system' && roleOf(row) === 'developer',
       isOfClaude: speaker === 'assistant' && isAnswerOfClaude(parts),
+      isLegacy,
       hasSteps: parts[0]?.kind === 'step-start',
       links: new Map(rowLinks(row).map((link) => [link.part, link])),
       unchanged,
@@ -192,8 +198,15 @@ export class TurnBuilder {
       if (item.type === 'reasoning' || speaker === 'assistant') this.push(message, Object.assign(item, { origin }));
       else if (speaker === 'tool' && item.type === 'text') this.userTurn().content.push(textContent(`[tool message without its call] ${item.text}`));
       else if (speaker !== 'system' || item.type === 'media') this.userTurn().content.push(item);
-      else this.systemTurn(message).texts.push(item.text);
+      else this.addSystemText(message, item.text);
     }
+  }
+
+  private addSystemText(message: Message, text: string): void {
+    const isNote = !message.isLegacy && this.opening.isNote;
+    if (!isNote || this.format.hasSystemMessages) return void this.systemTurn(message, isNote).texts.push(text);
+    this.thinking.rewrite();
+    this.userTurn().content.push(textContent(`<system-reminder>\n${text}\n</system-reminder>`));
   }
 
   private push(message: Message, item: AssistantItem, turn = this.assistantTurn()): void {
@@ -304,15 +317,16 @@ export class TurnBuilder {
     return this.ownsLast && last?.role === 'user' ? last : this.begin({ role: 'user', content: [] });
   }
 
-  private systemTurn({ isDeveloper }: Message): SystemTurn {
+  private systemTurn({ isDeveloper }: Message, isNote: boolean): SystemTurn {
     this.thinking.addSystemText();
     const last = this.turns.at(-1);
-    return this.ownsLast && last?.role === 'system' ? last : this.begin({ role: 'system', texts: [], isDeveloper });
+    return this.ownsLast && last?.role === 'system' ? last : this.begin({ role: 'system', texts: [], isDeveloper, isNote });
   }
 
   private begin<T extends Turn>(turn: T): T {
     const last = this.turns.at(-1);
     if (last?.role === 'assistant') last.next = turn.role;
+    if (turn.role !== 'system') this.opening.close();
     this.turns.push(turn);
     this.ownsLast = true;
     return turn;

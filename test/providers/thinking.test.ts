@@ -45,7 +45,7 @@ describe('thinking', () => {
     [
       'a system message',
       (store) => store.append({ role: 'system', parts: [text('Now read-only.')] }),
-      [],
+      [1, 2, 3],
     ],
     ['an edit', (store) => store.edit(3, user('Other')), [1]],
     ['an edit behind a block', (store) => store.edit(4, answer(2, text('Other'))), [1, 2]],

@@ -324,13 +324,17 @@ describe('calls and results', () => {
 });
 
 describe('turns', () => {
-  it('system text is hoisted for Anthropic and the AI SDK, stays for OpenAI', () => {
+  it('opening system text is the prompt; later text is a system message only for OpenAI', () => {
     const stored: Stored[] = [['system', said('one')], asked, ['developer', said('two')], ['assistant', said('yes')]];
-    assert.deepEqual(request('anthropic', ...stored).system, [
-      { type: 'text', text: 'one' },
-      { type: 'text', text: 'two' },
-    ]);
-    assert.equal(request('ai-sdk', ...stored).system, 'one\n\ntwo');
+    const note = '<system-reminder>\ntwo\n</system-reminder>';
+    assert.deepEqual(request('anthropic', ...stored), {
+      system: [said('one')],
+      messages: [{ role: 'user', content: [said('hi'), said(note)] }, { role: 'assistant', content: [said('yes')] }],
+    });
+    assert.deepEqual(request('ai-sdk', ...stored), {
+      system: 'one',
+      messages: [{ role: 'user', content: 'hi' }, { role: 'user', content: note }, { role: 'assistant', content: 'yes' }],
+    });
     assert.deepEqual(openai(...stored), [
       { role: 'system', content: 'one' },
       { role: 'user', content: 'hi' },
