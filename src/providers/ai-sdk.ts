@@ -2,6 +2,7 @@
 import { fileText, isOpaque, optionsOf } from './content.ts';
 import { OPENING, mediaNote } from './conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, Content, Decision, MediaContent, Output, ProviderFormat, ReasoningContent, Sent, Turn } from './conversation.ts';
+import { ANTHROPIC_FILES } from './file-limits.ts';
 import { quote, stringOf, withMembers } from './json.ts';
 import type { StoredPart } from './json.ts';
 import { sentItems } from './omissions.ts';
@@ -23,6 +24,9 @@ export const aiSdk: ProviderFormat = {
   overheadTokens: () => 0,
   // The provider is unknown, so the lowest limit holds: that of OpenAI's Chat Completions.
   idUnitsMax: 40,
+  // The lowest again.
+  fileLimits: ANTHROPIC_FILES,
+  sendsFile: (media) => fileText(media) === null,
   // The SDK's providers skip the reasoning of others.
   acceptsReasoning: () => true,
   thinkingLayout: 'parts',

@@ -90,7 +90,7 @@ export function contentBlock(item: Content, sent: Sent): string {
 }
 
 /** Settings of a document or an image that no other layout has. */
-function hasSettings({ kind, value }: StoredPart): boolean {
+export function hasSettings({ kind, value }: StoredPart): boolean {
   if (objectOf(value, 'source') === null) return false;
   return kind === 'document'
     ? value['citations'] != null || stringOf(value, 'context') !== ''
@@ -165,7 +165,7 @@ function titleOf(name: string): string | null {
 }
 
 /** The block for a medium; null where the API has none. */
-function mediaBlock({
+export function mediaBlock({
   kind,
   data,
   url,

@@ -1,8 +1,9 @@
 /** Anthropic's Messages API: `system` and `messages`, whose roles alternate. Pages are at platform.claude.com, types in @anthropic-ai/sdk. */
-import { asStored, citationsOf, contentBlock, noteSources, resultBlock, textBlock } from './anthropic-blocks.ts';
+import { asStored, citationsOf, contentBlock, mediaBlock, noteSources, resultBlock, textBlock } from './anthropic-blocks.ts';
 import { isOpaque } from './content.ts';
 import { OPENING, isClientCall, isSigned, mediaNote, withoutTrailingSpace } from './conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, Content, ProviderFormat, ReasoningContent, Rendering, Sent, Turn } from './conversation.ts';
+import { ANTHROPIC_FILES } from './file-limits.ts';
 import { toolName } from './ids.ts';
 import { isObject, objectOf, quote, stringOf } from './json.ts';
 import type { StoredPart } from './json.ts';
@@ -26,6 +27,8 @@ export const anthropic: ProviderFormat = {
   overheadTokens: () => 0,
   // The API has no limit, and its own ids are shorter. Another limit would change the prefix of running conversations.
   idUnitsMax: 40,
+  fileLimits: ANTHROPIC_FILES,
+  sendsFile: (media, { isAnswer }) => !isAnswer && mediaBlock(media) !== null,
   // ThinkingBlockParam requires the signature.
   acceptsReasoning: isSigned,
   thinkingLayout: 'blocks',

@@ -5,6 +5,7 @@
  */
 
 import type { MessageRow } from '../contexts/index.ts';
+import type { FileLimits } from './file-limits.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 import type { MessagePart } from './stored-parts.ts';
 
@@ -16,6 +17,8 @@ interface TextContent {
   readonly options: string;
   /** Null for text of the server's own. */
   readonly part: StoredPart | null;
+  /** It stands for a file that is above the limits of a request. */
+  readonly isChanged?: true;
 }
 
 /** An image, a document or a recording. One of `data`, `url` and `fileIds` is not empty. */
@@ -36,6 +39,8 @@ export interface MediaContent {
   /** As in TextContent. */
   readonly options: string;
   readonly part: StoredPart;
+  /** Its stored type was wrong. */
+  readonly isChanged?: true;
 }
 
 export interface ReasoningContent {
@@ -83,7 +88,7 @@ export type Output =
   | { readonly form: 'text'; readonly text: string; readonly failed: boolean }
   /** `text` is JSON text. */
   | { readonly form: 'json'; readonly text: string; readonly failed: boolean }
-  | { readonly form: 'content'; readonly content: readonly Content[]; readonly failed: boolean }
+  | { readonly form: 'content'; readonly content: Content[]; readonly failed: boolean }
   | { readonly form: 'denied'; readonly reason: string };
 
 /** The user's answer to the question whether a call may run. */
@@ -114,6 +119,8 @@ export interface Call {
   isServed: boolean;
   /** Results in the order they were stored. */
   readonly results: StoredPart[];
+  /** The output of each result, as it is sent. */
+  readonly outputs: Output[];
   /** Null: there is none, or none was asked for. */
   decision: Decision | null;
 }
@@ -192,6 +199,9 @@ export interface ProviderFormat {
   /** Tokens that the format adds to those of the texts in so many messages; 0 where none are published. */
   readonly overheadTokens: (messages: number) => number;
   readonly idUnitsMax: number;
+  readonly fileLimits: FileLimits;
+  /** Whether a medium goes as a file, and not as text or a note. */
+  readonly sendsFile: (media: MediaContent, place: { readonly isAnswer: boolean }) => boolean;
   readonly acceptsReasoning: (item: ReasoningContent) => boolean;
   /** Layout in which Claude's thinking is stored after a request of this format; absent if the format has none. */
   readonly thinkingLayout?: 'blocks' | 'parts';

@@ -14,11 +14,13 @@ import type {
   AssistantTurn,
   Call,
   Content,
+  MediaContent,
   ProviderFormat,
   ReasoningContent,
   Sent,
   Turn,
 } from './conversation.ts';
+import { OPENAI_FILES } from './file-limits.ts';
 import { toolName } from './ids.ts';
 import { LAYOUT, isItem, itemPrefix, messagePart } from './items.ts';
 import { isObject, objectOf, objectsOf, partOf, quote, stringOf, withMembers } from './json.ts';
@@ -64,6 +66,8 @@ export const openaiResponses: ProviderFormat = {
   hasSystemMessages: true,
   overheadTokens: () => 0,
   idUnitsMax: 64,
+  fileLimits: OPENAI_FILES,
+  sendsFile: (media, { isAnswer }) => !isAnswer && isReadable(media),
   // Without its encrypted content, reasoning is valid only while OpenAI stores the response.
   acceptsReasoning: ({ encrypted }) => encrypted !== '',
   itemsOf,
@@ -222,7 +226,11 @@ class AnswerWriter {
     const name = toolName(call.name, NAME_UNITS_MAX);
     const type = freeform === null ? 'function_call' : 'custom_tool_call';
     const [result] = results;
+    // The output of a computer call must be a screenshot: a note needs a function call.
+    const [screenshot] = kind === 'computer_call' ? contentOf(outcomeOf(call)) : [];
+    const changed = screenshot?.isChanged === true ? screenshot.part : undefined;
     const hasOutput =
+      changed !== null &&
       results.length === 1 &&
       result !== undefined &&
       isItem(result.value) &&
@@ -244,7 +252,13 @@ class AnswerWriter {
       hasOutput &&
       (kind !== type || typeof result.value['output'] === 'string')
     )
-      this.#outputs.push(this.#asStored(result, this.#isFree(result), ids));
+      this.#outputs.push(
+        this.#asStored(
+          result,
+          this.#isFree(result),
+          changed == null ? ids : { ...ids, output: changed.text },
+        ),
+      );
     else if (!isAsStored || value['async'] !== true || result !== undefined)
       this.#outputs.push(
         `{"type":"${type}_output","call_id":"${id}","output":${inputContent(contentOf(outcomeOf(call)))}}`,
@@ -314,17 +328,19 @@ function inputContent(content: readonly Content[]): string {
 function inputPart(item: Content): string {
   const textPart = (text: string): string => `{"type":"input_text","text":${quote(text)}}`;
   if (item.type === 'text') return textPart(item.text);
-  const { kind, data, url, mediaType, name, part } = item;
-  const isReadable =
-    kind === 'image'
-      ? IMAGES.has(mediaType)
-      : mediaType === 'application/pdf' || (part.kind === 'input_file' && name !== '');
-  if (!isReadable && (data !== '' || (url !== '' && mediaType !== '')))
-    return textPart(fileText(item) ?? mediaNote(item));
+  const { data, name } = item;
+  if (!isReadable(item)) return textPart(fileText(item) ?? mediaNote(item));
   return JSON.stringify(
     messagePart(
       { ...item, name: data === '' ? '' : name.toWellFormed() || 'document.pdf' },
       'user',
     ),
   );
+}
+
+/** Uploads and addresses of unknown type are left to the API. */
+function isReadable({ kind, data, url, mediaType, name, part }: MediaContent): boolean {
+  if (data === '' && (url === '' || mediaType === '')) return true;
+  if (kind === 'image') return IMAGES.has(mediaType);
+  return mediaType === 'application/pdf' || (part.kind === 'input_file' && name !== '');
 }

@@ -2,6 +2,7 @@
 import { IMAGES, fileText } from './content.ts';
 import { mediaNote, textContent } from './conversation.ts';
 import type { AssistantTurn, Call, Content, MediaContent, Output, ProviderFormat, Turn } from './conversation.ts';
+import { OPENAI_FILES } from './file-limits.ts';
 import { toolName } from './ids.ts';
 import { isObject, memberText, quote } from './json.ts';
 import { sentItems } from './omissions.ts';
@@ -22,6 +23,8 @@ export const openai: ProviderFormat = {
   overheadTokens: (messages) => messages * MESSAGE_TOKENS + REPLY_TOKENS,
   // The API answers "Expected a string with maximum length 40".
   idUnitsMax: 40,
+  fileLimits: OPENAI_FILES,
+  sendsFile: (media, { isAnswer }) => !isAnswer && userMedia(media) !== null,
   // ChatCompletionAssistantMessageParam has no field for it.
   acceptsReasoning: () => false,
 };

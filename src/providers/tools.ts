@@ -205,7 +205,7 @@ const EMPTY = '(empty result)';
 
 /** The outputs of a call as one. */
 export function outcomeOf(call: Call): Output {
-  const outputs = call.results.map(readOutput);
+  const { outputs } = call;
   const [first, ...more] = outputs;
   if (first === undefined) return call.decision?.approved === false ? { form: 'denied', reason: call.decision.reason } : UNANSWERED;
   if (more.length === 0) return first.form === 'text' && isBlank(first.text) ? { ...first, text: EMPTY } : first;

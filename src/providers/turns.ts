@@ -12,7 +12,7 @@
  */
 import { PartRole, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement, type WindowRead } from '../contexts/index.ts';
 import { isClientCall, isSigned, textContent } from './conversation.ts';
-import type { Answered, AssistantItem, AssistantTurn, Call, Origin, ProviderFormat, SystemTurn, Turn, UserTurn } from './conversation.ts';
+import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, ProviderFormat, SystemTurn, Turn, UserTurn } from './conversation.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import { CallIds } from './ids.ts';
 import { isObject, objectOf, partOf, stringOf } from './json.ts';
@@ -20,10 +20,11 @@ import type { JsonObject, StoredPart } from './json.ts';
 import { sentItems } from './omissions.ts';
 import { Opening } from './opening.ts';
 import { Origins } from './origins.ts';
+import { RequestFiles, retype, type Slot } from './request-files.ts';
 import { SignedThinking } from './signed-thinking.ts';
 import { partAt, roleOf, speakerNamed, speakerOf } from './stored-parts.ts';
 import type { MessagePart, Speaker } from './stored-parts.ts';
-import { decisionOf, readCall } from './tools.ts';
+import { decisionOf, readCall, readOutput } from './tools.ts';
 
 export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept' | 'shrunk' | 'isLegacy'>;
 
@@ -34,6 +35,7 @@ interface Message {
   readonly isDeveloper: boolean;
   readonly isOfClaude: boolean;
   readonly isLegacy: boolean;
+  readonly read: WindowRead | undefined;
   /** It tells where each of the model's answers begins. */
   readonly hasSteps: boolean;
   readonly links: ReadonlyMap<number, Link>;
@@ -52,6 +54,7 @@ export class TurnBuilder {
   private readonly origins = new Origins();
   private readonly opening = new Opening();
   private readonly thinking: SignedThinking;
+  private readonly files: RequestFiles;
   private answers = 0;
   /** Number of the first assistant's turn that is not settled; 0 while nothing is. */
   private firstUnsettled = 0;
@@ -71,6 +74,7 @@ export class TurnBuilder {
     this.format = format;
     this.ids = new CallIds(format.idUnitsMax);
     this.thinking = new SignedThinking(format.thinkingLayout);
+    this.files = new RequestFiles(format);
   }
 
   /** `unchanged`: see Prompts.unchanged. */
@@ -87,6 +91,7 @@ export class TurnBuilder {
       isDeveloper: speaker === 'system' && roleOf(row) === 'developer',
       isOfClaude: speaker === 'assistant' && isAnswerOfClaude(parts),
       isLegacy,
+      read,
       hasSteps: parts[0]?.kind === 'step-start',
       links: new Map(rowLinks(row).map((link) => [link.part, link])),
       unchanged,
@@ -101,6 +106,8 @@ export class TurnBuilder {
       if (shown?.has(part.index) === false) this.skipPart(part);
       else if (part.role !== PartRole.none || !isUnsent(part.kind)) this.addPart(message, part, this.origins.next(part, speaker, row));
     }
+    // Versions of earlier releases stay as they were shown. Their files leave with the next message.
+    if (!isLegacy) this.fitFiles();
     if (this.thinking.takeFirstChanged() < this.firstUnsettled) this.isStale = true;
   }
 
@@ -197,7 +204,7 @@ export class TurnBuilder {
     for (const item of readContent(part)) {
       if (item.type === 'reasoning' || speaker === 'assistant') this.push(message, Object.assign(item, { origin }));
       else if (speaker === 'tool' && item.type === 'text') this.userTurn().content.push(textContent(`[tool message without its call] ${item.text}`));
-      else if (speaker !== 'system' || item.type === 'media') this.userTurn().content.push(item);
+      else if (speaker !== 'system' || item.type === 'media') this.addUserContent(message, item);
       else this.addSystemText(message, item.text);
     }
   }
@@ -214,16 +221,44 @@ export class TurnBuilder {
     turn.isOfClaude ||= message.isOfClaude;
     turn.items.push(item);
     this.ownsLast = true;
+    if (item.type === 'media' || item.type === 'verbatim') this.followFile(message, { items: turn.items, index: turn.items.length - 1, turn: turn.number });
+  }
+
+  private addUserContent(message: Message, item: Content): void {
+    const { content } = this.userTurn();
+    content.push(item);
+    if (item.type === 'media' || item.part?.kind === 'document') this.followFile(message, { items: content, index: content.length - 1, turn: this.answers });
+  }
+
+  private addOutput(message: Message, { outputs, turn }: Call, result: StoredPart): void {
+    const output = readOutput(result);
+    outputs.push(output);
+    if (output.form === 'content') for (const index of output.content.keys()) this.followFile(message, { items: output.content, index, turn: turn.number });
+  }
+
+  private followFile({ isLegacy, read }: Message, slot: Slot): void {
+    if (!isLegacy && retype(slot)) this.thinking.rewrite();
+    this.files.add(slot, read);
+  }
+
+  private fitFiles(): void {
+    for (const { items, index, turn } of this.files.fit(this.answers)) {
+      const note = items[index];
+      this.thinking.outdate(note !== undefined && 'origin' in note ? { item: note.origin.number } : { turn: turn + 1 });
+      this.thinking.rewrite();
+      this.isStale ||= turn < this.firstUnsettled;
+    }
   }
 
   private addCall(message: Message, part: MessagePart, origin: Origin): void {
     const { callId: storedId, index, role } = part;
     const turn = this.turnOfCall(message);
     const results = role === PartRole.both ? [part] : [];
-    const call: Answered<Call> = { type: 'call', id: this.ids.issue(storedId), storedId, turn, part, origin, results, isServed: false, ...readCall(part) };
+    const call: Answered<Call> = { type: 'call', id: this.ids.issue(storedId), storedId, turn, part, origin, results, outputs: [], isServed: false, ...readCall(part) };
     call.isServed = role === PartRole.call && call.id === storedId && this.format.serves?.(call, null) === true;
     if (call.isServed) this.serving.add(call);
     this.push(message, call, turn);
+    if (role === PartRole.both) this.addOutput(message, call, part);
     this.newest.set(storedId, call);
     // Claude may think between the calls of one step.
     const isInStep = message.isOfClaude && message.hasSteps && part.value['providerExecuted'] !== true;
@@ -240,6 +275,7 @@ export class TurnBuilder {
       return;
     }
     call.results.push(part);
+    this.addOutput(message, call, part);
     if (this.serving.has(call) && this.format.serves?.(call, part) === true) {
       this.serving.delete(call);
       this.push(message, { type: 'verbatim', part, origin });

@@ -2,6 +2,7 @@
  * Rules of the AI SDK's ModelMessage, as JSON. Names are those of the package `ai`.
  * The provider is unknown, so ids, order and blank text follow the strictest one.
  */
+import { ANTHROPIC_LIMITS, assertFiles } from './files.ts';
 import {
   addUnique,
   check,
@@ -37,6 +38,7 @@ class Scan {
 }
 
 export function assertAiSdk({ system, messages }: Request): void {
+  assertFiles({ system, messages }, ANTHROPIC_LIMITS);
   if (isFields(system)) {
     // systemModelMessageSchema.
     matching(system['role'], /^system$/, 'role');

@@ -3,6 +3,7 @@
  * Pages are at platform.claude.com/docs; types are those of `@anthropic-ai/sdk`.
  */
 import { assertCacheControls } from './cache-marks.ts';
+import { ANTHROPIC_LIMITS, assertFiles } from './files.ts';
 import {
   addUnique,
   BASE64,
@@ -130,6 +131,7 @@ class Scan {
 }
 
 export function assertAnthropic({ system, messages }: Request): void {
+  assertFiles({ system, messages }, ANTHROPIC_LIMITS);
   if (system !== undefined) blocksOf(system).forEach(assertPlainText);
   assertCacheControls({ system, messages });
   const scan = new Scan();

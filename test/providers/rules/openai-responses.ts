@@ -5,6 +5,7 @@
  * One rule needs state and is not checked: an item with an id needs the reasoning it came with.
  */
 import { assertBreakpoints } from './cache-marks.ts';
+import { assertFiles, OPENAI_LIMITS } from './files.ts';
 import {
   addUnique,
   assertShape,
@@ -125,6 +126,7 @@ const callerType = union('a caller', { direct: '', program: 'caller_id' });
 const SHELL_CHUNK = shape('outcome stderr stdout');
 
 export function assertOpenAIResponses({ system, messages: items }: Request): void {
+  assertFiles({ system, messages: items }, OPENAI_LIMITS);
   if (system !== undefined) nonBlank(system, 'instructions');
   assertBreakpoints(items);
   const ids = new Set<string>();

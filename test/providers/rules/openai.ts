@@ -1,5 +1,6 @@
 /** Rules of OpenAI Chat Completions. Types are those of the package `openai`. */
 import { assertBreakpoints } from './cache-marks.ts';
+import { assertFiles, OPENAI_LIMITS } from './files.ts';
 import {
   addUnique,
   assertShape,
@@ -63,6 +64,7 @@ const FUNCTION = shape('name arguments');
 const CUSTOM = shape('name input');
 
 export function assertOpenAI({ system, messages }: Request): void {
+  assertFiles({ system, messages }, OPENAI_LIMITS);
   check(system === undefined, 'system text is a message');
   assertBreakpoints(messages);
   const ids = new Set<string>();

@@ -1,0 +1,26 @@
+/** The providers' limits for the files of one request. Sources are in docs/providers.md. */
+
+/** Sizes are those of the base64. */
+export interface FileLimits {
+  /** Of all files. It leaves room for the text of the request. */
+  readonly bytes: number;
+  readonly images: number;
+  readonly imageBytes: number;
+  /** `max`: of an image's longest side. With a side above `many`, a request may have `images`. */
+  readonly pixels?: { readonly max: number; readonly many: number; readonly images: number };
+}
+
+/** A request may have 32 MB. */
+export const ANTHROPIC_FILES: FileLimits = {
+  bytes: 28_000_000,
+  images: 100,
+  imageBytes: 10 * 1024 * 1024,
+  pixels: { max: 8000, many: 2000, images: 20 },
+};
+
+/** The files of a request may have 50 MB, by a measure that can exceed their base64. */
+export const OPENAI_FILES: FileLimits = {
+  bytes: 45_000_000,
+  images: 1500,
+  imageBytes: (20 * 1024 * 1024 * 4) / 3,
+};
