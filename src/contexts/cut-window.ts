@@ -11,14 +11,14 @@ import { REPLACEMENT_SPAN } from './message.ts';
 import { PartialWindow } from './partial-window.ts';
 import { forEachSeq, gaps, lastOf, within, withRange } from './seq-ranges.ts';
 import type { SeqRanges } from './seq-ranges.ts';
-import { namesTools, tokensOf } from './shrink-results.ts';
+import { namesTools, NOTE_TOKENS, tokensOf } from './shrink-results.ts';
 import { addRun, isHiddenAlone, show } from './skip-parts.ts';
 import { floorIn, UnitSet } from './unit-set.ts';
 import type { CutKind } from './window-history.ts';
 import { readWindow } from './window-items.ts';
 import type { RowSource, WindowItem } from './window-items.ts';
-import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withShrink, withStepsLeft } from './window-state.ts';
-import type { Stripped, WindowState } from './window-state.ts';
+import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withReduced, withShrink } from './window-state.ts';
+import type { Reduced, Stripped, WindowState } from './window-state.ts';
 
 /** Most messages and ranges that a WindowState lists one by one. */
 export const LISTED_MAX = 2048;
@@ -28,6 +28,8 @@ const PINNED_INSTEAD = 128;
 const UNIT_MESSAGES_MAX = 1024;
 /** Shrunk results count few tokens, but every cut and answer reads all their bytes. */
 const SHRUNK_BYTES_MAX = 16 * 1024 * 1024;
+/** Share of the budget that a result larger than all of it keeps after its step, so that older messages stay too. */
+const OVERSIZED_SHARE = 1 / 8;
 
 /** Whether the window lists too much: it must be cut shorter. */
 export function isFull({ pinned, excluded }: WindowState): boolean {
@@ -56,7 +58,7 @@ export interface CutInput {
 
 /** Whether a cut must read the texts of messages, not only their heads. */
 export function needsTexts({ policy: { savings } }: ContextConfig, window: WindowState): boolean {
-  return window.shrink !== undefined || (savings !== undefined && (savings.mask || savings.resultTokensMax > 0));
+  return window.shrink !== undefined || window.reduced?.some(({ resultTokensMax }) => resultTokensMax > 0) === true || (savings !== undefined && (savings.mask || savings.resultTokensMax > 0));
 }
 
 export interface CutWindow {
@@ -82,10 +84,18 @@ export function cutWindow(input: CutInput): CutWindow {
   const pinnedThrough = policy.pin ? leadingSeq : -1;
   const unitsOf = (through: number): UnitSet => new UnitSet(items, through, hasFloor ? floorIn(items) : null);
   const hasCache = policy.savings?.cache != null;
+  const budget = countedBudget(config.tokenBudget, cost);
+  const target = cutTarget(config, cost);
 
   let units = unitsOf(pinnedThrough);
+  const oversized = policy.strategy === 'manual' ? [] : units.oversized(budget);
+  if (oversized.length > 0) {
+    for (const item of oversized) item.resultTokensMax = Math.max(NOTE_TOKENS, Math.floor(budget * OVERSIZED_SHARE));
+    const cut = cutWindow({ ...input, source: input.source.withTexts(), window: { ...withReduced(input.window, reducedOf(items)), stableSinceVersion: version } });
+    return cut.kind === 'recount' && policy.strategy !== 'manual' ? { ...cut, kind: policy.strategy } : cut;
+  }
   // A policy with `cache` keeps the window near its target, far below the trigger.
-  const due = compactionDue(config, units, cost) || (input.isRefill === true && hasCache && units.tokens > cutTarget(config, cost).tokens);
+  const due = compactionDue(config, units, cost) || (input.isRefill === true && hasCache && units.tokens > target.tokens);
   if ((due || early !== null) && policy.strategy === 'skip_parts') {
     window = skipParts(input, window, units);
     units = unitsOf(pinnedThrough);
@@ -93,12 +103,12 @@ export function cutWindow(input: CutInput): CutWindow {
   const runs = window.stripped;
   let changed = late.length > 0 || clipped || items.some((item, index) => !isShownAlike(item, shown[index] ?? item));
   // A window that changes anyway is cut at no further price.
-  if (hasCache && (due || early !== null)) dropAbove(units, cutTarget(config, cost).tokens, due || changed ? null : early);
+  if (hasCache && (due || early !== null)) dropAbove(units, target.tokens + units.spare(target.tokens, budget), due || changed ? null : early);
   if (hasCache ? compactionDue(config, units, cost) : due) {
     // Without `pin` the opening goes first, but not where the window is due only by what was reported.
     if (!policy.pin && !compactionDue(config, units, AS_COUNTED)) units = unitsOf(leadingSeq);
-    units.dropTo(cutTarget(config, cost), keptMax(config, cost, hasFloor));
-    units.dropEarlierStep(countedBudget(config.tokenBudget, cost));
+    units.dropTo(target, keptMax(config, cost, hasFloor), budget);
+    units.dropEarlierStep(budget);
     if (units.count > policy.limit) shortenNewestUnit(items, units);
   }
   const spanMax = policy.strategy === 'manual' ? Number.MAX_SAFE_INTEGER : SPAN_MAX;
@@ -140,7 +150,7 @@ function skipParts({ config, cost, lastSeq, leadingSeq }: CutInput, window: Wind
     kinds = skipKinds.filter((kind) => !namesTools(kind));
   }
   next = { ...next, stripped: addRun({ before, through: lastSeq, kinds }, window.stripped, items, leadingSeq) };
-  if (next.shrink !== undefined || next.stepsLeft !== undefined) show(items, next, leadingSeq);
+  if (next.shrink !== undefined || next.reduced !== undefined) show(items, next, leadingSeq);
   return next;
 }
 
@@ -261,13 +271,17 @@ interface DescribeInput {
   readonly runs: readonly Stripped[];
 }
 
+function reducedOf(items: readonly WindowItem[]): Reduced[] {
+  return items.flatMap(({ place, stepsLeft, resultTokensMax }) => (stepsLeft + resultTokensMax > 0 ? [{ seq: place, stepsLeft, resultTokensMax }] : []));
+}
+
 /** The shortest WindowState of the items that are kept. */
 function describeWindow(input: DescribeInput): WindowState {
   const { items, units, window } = input;
   const needed = items.filter((item) => units.needs(item));
   const firstSeq = bestFirstSeq(input);
   return {
-    ...withStepsLeft(window, needed.flatMap(({ place, stepsLeft }) => (stepsLeft > 0 ? [{ seq: place, count: stepsLeft }] : []))),
+    ...withReduced(window, reducedOf(needed)),
     ...describeReplacement(window, needed.flatMap(({ place }) => (place < 0 ? [-place % REPLACEMENT_SPAN] : []))),
     firstSeq,
     pinned: needed.flatMap(({ place }) => (place > 0 && place < firstSeq ? [place] : [])),

@@ -5,9 +5,10 @@
 import { equalBytes } from './codec.ts';
 import { withRules } from './context-record.ts';
 import type { ContextHeader } from './context-record.ts';
-import { isQuestion } from './floor.ts';
+import { isOfModel, isQuestion } from './floor.ts';
+import type { Floor } from './floor.ts';
 import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, PartRole, replacementKey, RoleKind, rowParts } from './message.ts';
-import type { NewMessage, Place } from './message.ts';
+import type { MessageRow, NewMessage, Place } from './message.ts';
 import { idsOf } from './message-ids.ts';
 import type { ContextEvent, Target } from './outcome.ts';
 import { PartialWindow, readFloor } from './partial-window.ts';
@@ -79,7 +80,7 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   const endsOpening = seq <= header.leadingSeq && message.roleKind !== RoleKind.system;
   return changed(target, {
     kind: 'replaced',
-    wasQuestion: isQuestion(row),
+    was: row,
     hasIds: message.idText.length > 0,
     range: [seq, seq],
     writes,
@@ -100,7 +101,7 @@ export function removeMessage(target: Target, seq: number): Step | null {
   const calls = new CallTracker(rows, context, removals);
   if (found !== null) calls.remove(found.row);
   calls.flush(writes);
-  return changed(target, { kind: 'removed', wasQuestion: found !== null && isQuestion(found.row), range: [seq, seq], writes, removed: 1, removals, event: { type: 'message_removed', context, seq, version } });
+  return changed(target, { kind: 'removed', was: found?.row, range: [seq, seq], writes, removed: 1, removals, event: { type: 'message_removed', context, seq, version } });
 }
 
 /** Takes back every message after `toSeq`: the window is again as it was before the first of them came. */
@@ -136,7 +137,8 @@ interface EditInput {
   readonly writes: readonly Write[];
   readonly event: ContextEvent;
   readonly leadingSeq?: number;
-  readonly wasQuestion?: boolean;
+  /** The message before it was replaced or removed. */
+  readonly was?: MessageRow | undefined;
   /** The new content has an id. */
   readonly hasIds?: boolean;
   /** Messages that are no longer current. */
@@ -146,7 +148,7 @@ interface EditInput {
   readonly since?: number;
 }
 
-function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event, leadingSeq, removed = 0, removals, since = 0, hasIds = false, wasQuestion = false }: EditInput): Step {
+function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event, leadingSeq, removed = 0, removals, since = 0, hasIds = false, was }: EditInput): Step {
   const { rows, context, header, stampMs } = target;
   const { version, lastSeq, window: before } = { ...header, version: header.version + 1 };
   const after = withWrites(rows, writes);
@@ -160,8 +162,8 @@ function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event,
   // With nothing but system messages left, the next one belongs to the opening too.
   const isOpen = removals !== undefined && (removals.lastCurrent(lastSeq + 1, 1)[0] ?? 0) <= opening;
   const { cutTokens = 0, refilledVersion = 0 } = header.rules ?? {};
-  // A rewind may take back a refill. An edit may leave a question as the newest that a cut has dropped.
-  const needsRefill = cutTokens > 0 && ((since > 0 && since <= refilledVersion) || (wasQuestion && readFloor(new RowSource(after, context), window, lastSeq).question === 0));
+  // A rewind may take back a refill. After an edit, the newest question or step may be one that a cut has dropped.
+  const needsRefill = cutTokens > 0 && ((since > 0 && since <= refilledVersion) || (was !== undefined && inWindow(before, fromSeq) && leavesFloorCut(was, readFloor(new RowSource(after, context), window, lastSeq), before)));
   return {
     header: {
       ...(needsRefill ? withRules(header, { isRefillDue: true }) : header),
@@ -179,6 +181,12 @@ function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event,
     writes: [...writes, { table: 'cut', context, key: cutCount, value: encodeCut(record) }],
     events: [event],
   };
+}
+
+/** Whether the message was the window's only question, or the only step that cuts have left of the newest turn. */
+function leavesFloorCut(was: MessageRow, { question, step, isStepEarlier }: Floor, before: WindowState): boolean {
+  if (isQuestion(was)) return question === 0;
+  return isOfModel(was) && (step.length === 0 || isStepEarlier) && question > 0 && !inWindow(before, question + 1);
 }
 
 interface ChangedWindow {

@@ -180,7 +180,7 @@ function explained({ seq, row, item, chosen, past, view }: MessageInput): Explai
   const kept = item?.kept ?? null;
   const partsTaken = kept === null ? [] : partsWithout(row, kept);
   const lostSteps = item !== undefined && item.stepsLeft > 0;
-  const strippedAt = kept === null ? 0 : lostSteps ? past.stepsLeftAt(seq, item.stepsLeft) : past.strippedAt(seq, row);
+  const strippedAt = kept === null ? 0 : lostSteps ? past.reducedAt(item) : past.strippedAt(seq, row);
   const stripped = { rule: lostSteps ? 'steps' : 'skip_parts', atVersion: strippedAt } as const;
   if (item?.hidden === true) return { ...base, state: 'dropped', rule: 'skip_parts', atVersion: strippedAt, tokensShown: 0, partsTaken };
   if (item === undefined || !chosen.units.keeps(item)) {
@@ -188,7 +188,7 @@ function explained({ seq, row, item, chosen, past, view }: MessageInput): Explai
   }
   const [shrunk] = item.shrunk;
   if (shrunk !== undefined) {
-    const cause = kept === null ? { rule: shrunk.rule, atVersion: past.shrunkAt(seq, row, shrunk) } : stripped;
+    const cause = kept === null ? { rule: shrunk.rule, atVersion: shrunk.rule === 'budget' ? past.reducedAt(item) : past.shrunkAt(seq, row, shrunk) } : stripped;
     return { ...base, state: 'stripped', ...cause, tokensShown: item.tokens, partsTaken, partsShrunk: item.shrunk };
   }
   if (kept !== null) return { ...base, state: 'stripped', ...stripped, tokensShown: item.tokens, partsTaken };
@@ -235,11 +235,11 @@ class PastCuts {
     return cut !== null && seq <= cut.lastSeq && !inWindow(cut.before, seq) && inWindow(this.#after(number), seq);
   }
 
-  /** The version since which so many first steps of a message have left; that of the view if only this answer leaves them out. */
-  stepsLeftAt(seq: number, count: number): number {
-    const hasLeft = ({ stepsLeft = [] }: WindowState): boolean => stepsLeft.some((left) => left.seq === seq && left.count >= count);
+  /** The version since which the message is reduced as far as this; that of the view if only this answer does so. */
+  reducedAt({ place, stepsLeft, resultTokensMax }: WindowItem): number {
+    const isSame = ({ reduced = [] }: WindowState): boolean => reduced.some((one) => one.seq === place && one.stepsLeft === stepsLeft && one.resultTokensMax === resultTokensMax);
     let number = this.#last + 1;
-    while (number > 1 && hasLeft(this.#after(number - 1))) number--;
+    while (number > 1 && isSame(this.#after(number - 1))) number--;
     return number > this.#last ? this.#view.version : (this.#cuts.at(number)?.version ?? 0);
   }
 
@@ -285,7 +285,6 @@ class PastCuts {
 
   /** The version since which the rule has reached the message. Walks back over the cuts that the message has stayed through. */
   shrunkAt(seq: number, row: MessageRow, { rule, tokens }: ShrunkResult): number {
-    if (rule === 'budget') return this.#view.version;
     const since = row.edit?.version ?? row.version;
     for (let number = this.#last; ; number--) {
       const cut = this.#cuts.at(number);

@@ -8,9 +8,16 @@
  * - The floor is the system prompt, the newest question and the newest step. UnitSet enforces it.
  */
 import { firstWhere } from './binary-search.ts';
-import { PartRole, RoleKind, rowParts, type MessageRow, type Place } from './message.ts';
+import {
+  PartRole,
+  RoleKind,
+  rowParts,
+  type MessageRow,
+  type PartInfo,
+  type Place,
+} from './message.ts';
 import { isReasoning, unmarked } from './part-marks.ts';
-import { hasTextResult, tokensShownOf } from './shrink-results.ts';
+import { hasTextResult, tokensOf, tokensShownOf } from './shrink-results.ts';
 import type { WindowItem } from './window-items.ts';
 
 /** Messages of one step, without their results. */
@@ -63,8 +70,12 @@ export function floorOf(newestFirst: Iterable<Pick<WindowItem, 'place' | 'row'>>
 /** Whether the message directly before `step` is part of it: calls, reasoning, or one preamble. */
 function joinsStep(row: MessageRow, step: readonly MessageRow[]): boolean {
   if (step.length === 0) return true;
-  if (step.length === STEP_MESSAGES_MAX) return false;
+  if (step.length === STEP_MESSAGES_MAX || rowParts(row).some(isResult)) return false;
   return !isPlain(row) || !step.some(isPlain);
+}
+
+function isResult({ role }: PartInfo): boolean {
+  return role === PartRole.result || role === PartRole.both;
 }
 
 function isPlain(row: MessageRow): boolean {
@@ -87,15 +98,26 @@ export function stepStarts(row: MessageRow): number[] {
   for (const [index, part] of parts.slice(0, last + 1).entries()) {
     const { role, callId } = part;
     const kind = unmarked(part.kind);
-    const isResult = role === PartRole.result || role === PartRole.both;
-    const begins = isMarked ? kind === STEP_START && index > 0 : hasResult && !isResult;
+    const begins = isMarked ? kind === STEP_START && index > 0 : hasResult && !isResult(part);
     if (begins && open.size === 0) starts.push(index);
     if (role === PartRole.call) open.add(callId);
     if (role === PartRole.result && !open.delete(callId)) break;
-    // Inside an answer, `tool-result` is of a tool that the provider ran within the same call.
-    hasResult = hasTextResult(part) && kind !== 'tool-result';
+    hasResult = isResult(part);
   }
   return starts;
+}
+
+/** Tokens of the results that can be shortened, for each step of the message. Needs no texts. */
+export function resultsByStep({ place, row, kept, tokens }: WindowItem): number[] {
+  const parts = place < 0 ? [] : rowParts(row);
+  const shown = kept === null ? null : new Set(kept);
+  const scale = row.tokensGiven ? row.tokens / Math.max(1, tokensOf(parts)) : 1;
+  return [0, ...stepStarts(row)].map((start, step, starts) => {
+    const results = parts
+      .slice(start, starts[step + 1])
+      .filter((part, i) => hasTextResult(part) && shown?.has(start + i) !== false);
+    return Math.min(tokens, scale * tokensOf(results));
+  });
 }
 
 /** Shows the message without its first `count` steps. Its last step always stays. */

@@ -14,7 +14,7 @@ import type { SeqRanges } from './seq-ranges.ts';
 import type { Rows } from './tables.ts';
 import type { WindowRead } from './window-changes.ts';
 import { Cuts, versionOfSeq, windowNow } from './window-history.ts';
-import { EMPTY_WINDOW, withShrink, withStepsLeft, withWholeParts } from './window-state.ts';
+import { EMPTY_WINDOW, withReduced, withShrink, withWholeParts } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
 
 /** Rows in one command: it ends before the message that would exceed it, but holds at least one. */
@@ -162,9 +162,9 @@ function renumbered(window: WindowState, current: SeqRanges, lastSeq: number): W
   for (let i = 0; i < window.excluded.length; i += 2) excluded = withRange(excluded, first(window.excluded[i] ?? 0), first(window.excluded[i + 1] ?? 0));
   const hasReplacement = window.replacementVersion > 0;
   const maskedBefore = window.shrink?.maskedBefore ?? 0;
-  const stepsLeft = (window.stepsLeft ?? []).flatMap(({ seq, count }) => (holds(current, seq) ? [{ seq: first(seq), count }] : []));
+  const reduced = (window.reduced ?? []).flatMap((one) => (holds(current, one.seq) ? [{ ...one, seq: first(one.seq) }] : []));
   return {
-    ...withStepsLeft(withShrink(window, { maskedBefore: maskedBefore === 0 ? 0 : first(maskedBefore) }), stepsLeft),
+    ...withReduced(withShrink(window, { maskedBefore: maskedBefore === 0 ? 0 : first(maskedBefore) }), reduced),
     // The compaction follows the messages that are not in the window.
     replacementVersion: hasReplacement ? firstSeq : 0,
     replacementCount: hasReplacement ? window.replacementCount : 0,

@@ -172,7 +172,7 @@ class Copying {
   /** Computes the sums of a window that skip_parts has shortened: they depend on all its messages. */
   #strip(): void {
     const { window, lastSeq, leadingSeq, version } = this.#header;
-    if (window.stripped.length === 0 && window.shrink === undefined && window.stepsLeft === undefined) return;
+    if (window.stripped.length === 0 && window.shrink === undefined && window.reduced === undefined) return;
     const before = withWholeParts(window);
     this.#header = { ...this.#header, window: before };
     // Only a manual window is longer. It keeps the parts that a former policy had removed.

@@ -138,15 +138,17 @@ export function readWithin(input: BudgetInput): UnitSet {
   for (const place of [...replacementPlaces(window), ...window.pinned, ...floorPlaces]) partial.add(place);
   forEachSeq(gaps(window.excluded, window.firstSeq, leadingSeq + 1), (seq) => void partial.add(seq));
   let units = new UnitSet([], -1);
+  let most = tokensMax;
   for (let chunk = CHUNK; ; chunk = Math.max(CHUNK, partial.size)) {
-    const left = tokensMax - units.tokens;
+    const left = most - units.tokens;
     // Pinned messages may exceed the budget by themselves, and the newest is shown all the same.
     partial.addOlder(chunk, left < 0 && !holdsNewest(units, partial.cursor) ? Number.POSITIVE_INFINITY : left);
     partial.completeUnits();
     units = unitsOf(input, partial.items(), () => floor);
     if (partial.cursor <= window.firstSeq) return units;
     dropIncomplete(units, partial.cursor);
-    if ((units.tokens > tokensMax && holdsNewest(units, partial.cursor)) || partial.size - units.count > LOOK_BACK_MAX) return units;
+    most = tokensMax + units.spare(tokensMax, tokensMax);
+    if ((units.tokens > most && holdsNewest(units, partial.cursor)) || partial.size - units.count > LOOK_BACK_MAX) return units;
   }
 }
 

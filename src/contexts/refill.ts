@@ -10,7 +10,14 @@ import { NEW_RULES, type ContextConfig, type ContextHeader, type Rules } from '.
 import { cutWindow, type CutInput, type CutWindow } from './cut-window.ts';
 import { ANSWER_BYTES_MAX } from './fit-window.ts';
 import { floorOf } from './floor.ts';
-import { replacementKey } from './message.ts';
+import {
+  PartRole,
+  replacementKey,
+  rowParts,
+  type Link,
+  type MessageRow,
+  type Place,
+} from './message.ts';
 import type { Target } from './outcome.ts';
 import { readFloor } from './partial-window.ts';
 import { Removals } from './past-messages.ts';
@@ -114,27 +121,42 @@ function widened(
   items: readonly WindowItem[],
 ): { cut: CutWindow | null; isFull: boolean } {
   const { window: grown, lastSeq, leadingSeq, version } = input;
-  const places = new Set(items.map(({ place }) => place));
+  const rows = new Map(items.map(({ place, row }) => [place, row]));
   // A result does not return without its call, nor does the rest of its unit.
   const torn = new Set<number>();
   for (const { place, row, links, unit } of items) {
     // The results of calls in the opening may lie before all that was read.
     const isTorn =
-      links.some(({ target }) => !places.has(target)) || (row.calls && place <= leadingSeq);
+      links.some(({ target }) => !rows.has(target)) || (row.calls && place <= leadingSeq);
     if (isTorn && !inWindow(grown, place)) torn.add(unit);
   }
-  const whole = items.filter(({ place, unit }) => inWindow(grown, place) || !torn.has(unit));
+  const whole = items.filter(
+    (item) => inWindow(grown, item.place) || !(torn.has(item.unit) || isOrphan(item, rows)),
+  );
   const seqs = rangesOf(whole.flatMap(({ place }) => (place > 0 ? [place] : [])));
   const cut = cutWindow({ ...input, window: holding(base, seqs, lastSeq), isRefill: true });
-  const { question } = floorOf(whole.toReversed());
+  const { question, step } = floorOf(whole.toReversed());
+  const pinned = whole.flatMap(({ place }) => (place <= leadingSeq ? [place] : []));
+  const returns = (place: Place): boolean =>
+    place !== 0 && !inWindow(grown, place) && inWindow(cut.window, place);
   const { tokens, count } = cut.window;
   const gains =
-    tokens > grown.tokens || count > grown.count || (question !== 0 && !inWindow(grown, question));
+    tokens > grown.tokens || count > grown.count || [question, ...step, ...pinned].some(returns);
   const window = { ...cut.window, stableSinceVersion: version };
   return {
     cut: gains ? { ...cut, kind: 'refill', window } : null,
     isFull: cut.hasDropped === true && question !== 0,
   };
+}
+
+/** Whether the message only answers calls that an edit has taken out. */
+function isOrphan({ row, links }: WindowItem, rows: ReadonlyMap<Place, MessageRow>): boolean {
+  const parts = links.length === 0 ? [] : rowParts(row);
+  const isCalled = ({ part, target }: Link): boolean =>
+    rowParts(rows.get(target) ?? row).some(
+      ({ role, callId }) => role === PartRole.call && callId === parts[part]?.callId,
+    );
+  return links.length > 0 && links.length === parts.length && !links.some(isCalled);
 }
 
 /** The window with exactly these messages of the log. Its sums stay. */

@@ -107,28 +107,29 @@ export function shrinkItems(items: readonly WindowItem[], shrink: Shrink): void 
  * little as they can. All results get the same limit, the highest that fits. Needs their texts.
  */
 export function shortenedTo(items: readonly WindowItem[], tokensMax: number): WindowItem[] {
-  const choices = items.map((item) => {
-    const message = messageOf(item.row);
-    const shown = item.kept === null ? null : new Set(item.kept);
-    const results = item.place < 0 ? [] : shrunkResults(message, NOTE_TOKENS);
-    const before = new Map(item.shrunk.map((result) => [result.index, result]));
-    return (limit: number): WindowItem => {
-      const shrunk = results.flatMap((result): ShrunkResult[] => {
-        const present = before.get(result.index);
-        if (present !== undefined && present.tokensShown <= limit) return [present];
-        if (result.tokens <= limit || shown?.has(result.index) === false) return [];
-        return [{ ...result, rule: 'budget', tokensShown: limit }];
-      });
-      if (!shrunk.some(({ rule }) => rule === 'budget')) return item;
-      return Object.assign(item.copy(), {
-        shrunk,
-        tokens: tokensShownOf(message, shrunk, item.kept),
-      });
-    };
-  });
-  const at = (limit: number): WindowItem[] => choices.map((choice) => choice(limit));
+  const limiters = items.map(limiterOf);
+  const at = (limit: number): WindowItem[] => limiters.map((limited) => limited(limit));
   const isOver = (limit: number): boolean => tokensOf(at(limit)) > tokensMax;
   return at(firstWhere(NOTE_TOKENS + 1, TOKENS_MAX, isOver) - 1);
+}
+
+/** Returns copies of the item with a limit for each result, or the item if that changes nothing. */
+export function limiterOf(item: WindowItem): (limit: number) => WindowItem {
+  const message = messageOf(item.row);
+  const shown = item.kept === null ? null : new Set(item.kept);
+  const results = item.place < 0 ? [] : shrunkResults(message, NOTE_TOKENS);
+  const before = new Map(item.shrunk.map((result) => [result.index, result]));
+  return (limit) => {
+    const shrunk = results.flatMap((result): ShrunkResult[] => {
+      const present = before.get(result.index);
+      if (present !== undefined && present.tokensShown <= limit) return [present];
+      if (result.tokens <= limit || shown?.has(result.index) === false) return [];
+      return [{ ...result, rule: 'budget', tokensShown: limit }];
+    });
+    if (shrunk.every((result) => result === before.get(result.index))) return item;
+    const tokens = tokensShownOf(message, shrunk, item.kept);
+    return Object.assign(item.copy(), { shrunk, tokens });
+  };
 }
 
 export function tokensOf(items: readonly { readonly tokens: number }[]): number {

@@ -6,7 +6,7 @@
 import { leaveSteps } from './floor.ts';
 import { PartRole, rowParts } from './message.ts';
 import type { PartInfo, Place } from './message.ts';
-import { shrinkItems } from './shrink-results.ts';
+import { limiterOf, shrinkItems } from './shrink-results.ts';
 import { NONE_SHRUNK } from './window-items.ts';
 import type { WindowItem } from './window-items.ts';
 import type { Stripped, WindowState } from './window-state.ts';
@@ -32,12 +32,16 @@ interface Pair {
 }
 
 /** Sets how the window shows each item: its parts, its shrunk results and its tokens. */
-export function show(items: readonly WindowItem[], { stripped, shrink, stepsLeft }: Pick<WindowState, 'stripped' | 'shrink' | 'stepsLeft'>, leadingSeq: number): void {
+export function show(items: readonly WindowItem[], { stripped, shrink, reduced }: Pick<WindowState, 'stripped' | 'shrink' | 'reduced'>, leadingSeq: number): void {
   strip(items, stripped, leadingSeq);
   if (shrink !== undefined) shrinkItems(items, shrink);
-  for (const { seq, count } of stepsLeft ?? []) {
-    const item = items.find(({ place }) => place === seq);
-    if (item !== undefined) leaveSteps(item, count);
+  if (reduced === undefined) return;
+  const byPlace = new Map(items.map((item) => [item.place, item]));
+  for (const { seq, stepsLeft, resultTokensMax } of reduced) {
+    const item = byPlace.get(seq);
+    if (item === undefined || item.hidden) continue;
+    if (resultTokensMax > 0) Object.assign(item, limiterOf(item)(resultTokensMax), { resultTokensMax });
+    if (stepsLeft > 0) leaveSteps(item, stepsLeft);
   }
 }
 
@@ -52,6 +56,7 @@ function strip(items: readonly WindowItem[], runs: readonly Stripped[], leadingS
     item.shrunk = NONE_SHRUNK;
     item.hidden = false;
     item.stepsLeft = 0;
+    item.resultTokensMax = 0;
   }
   if (runs.length === 0) return;
   const before = Math.max(...runs.map((run) => run.before));

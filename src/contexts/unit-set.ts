@@ -3,9 +3,9 @@
  * share this order, so both keep the floor (floor.ts).
  */
 import type { Size } from './budget.ts';
-import { floorOf, shedSteps, type Floor } from './floor.ts';
-import { RoleKind, rowParts, type Place } from './message.ts';
-import { hasTextResult, shortenedTo, tokensOf } from './shrink-results.ts';
+import { floorOf, resultsByStep, shedSteps, type Floor } from './floor.ts';
+import { RoleKind, type Place } from './message.ts';
+import { shortenedTo, tokensOf } from './shrink-results.ts';
 import type { WindowItem } from './window-items.ts';
 
 /** Share of the budget that results keep if the floor cannot fit, however short they are. */
@@ -131,31 +131,45 @@ export class UnitSet {
    * Drops unpinned units, the oldest first, until the rest is within `target`. While the rest exceeds `keptMax`, units of the
    * newest turn go too, then pinned ones, the last first. The floor stays, even beyond both.
    */
-  dropTo(target: Size, keptMax: Size): void {
-    for (let unit = 0; unit < this.items.length && this.#exceeds(target); unit++) {
-      if (!this.isOfNewestTurn(unit)) this.#reduce(unit, target);
-    }
+  dropTo(target: Size, keptMax: Size, budget = keptMax.tokens): void {
+    const [goal, most] = [target, keptMax].map((size) => ({
+      ...size,
+      tokens: size.tokens + this.spare(size.tokens, budget),
+    })) as [Size, Size];
+    this.#dropUnpinned(goal, most);
     if (!this.#exceeds(keptMax)) return;
-    for (let unit = 0; unit < this.items.length && this.#exceeds(target); unit++) {
-      this.#reduce(unit, target);
-    }
-    if (this.count > keptMax.count) for (const unit of this.#earlierStep) this.#yield(unit);
-    if (!this.#exceeds(keptMax)) return;
-    // A summary is not lost for results that an answer can shorten to half the window.
-    const spare = Math.max(
-      0,
-      this.#resultTokens((unit) => this.isOfFloor(unit)) - keptMax.tokens / 2,
+    // A summary is not lost for any results that an answer can shorten.
+    this.#dropPinned({ ...keptMax, tokens: keptMax.tokens + this.spare(keptMax.tokens, 0) });
+  }
+
+  /**
+   * Results of the floor that exceed `budget` are shortened in any case. They then take half of
+   * `tokensMax` and push out no more; this is the rest of them.
+   */
+  spare(tokensMax: number, budget: number): number {
+    if (this.#floor === null || this.tokens <= budget) return 0;
+    const results = this.#floorResults();
+    return results > budget ? Math.max(0, results - tokensMax / 2) : 0;
+  }
+
+  /** Messages of steps whose results exceed `budget`, once the model has seen these. */
+  oversized(budget: number): WindowItem[] {
+    const large = this.items.filter(
+      (item) => this.keeps(item) && (this.#tokens[item.unit] ?? 0) > budget,
     );
-    const pinnedMax = { tokens: keptMax.tokens + spare, count: keptMax.count };
-    for (let unit = this.items.length - 1; unit >= 0 && this.#exceeds(pinnedMax); unit--) {
-      if (this.#mayDrop(unit, true)) this.drop(unit);
-    }
+    const units = this.#floor === null ? [] : [...Map.groupBy(large, ({ unit }) => unit)];
+    return units.flatMap(([unit, items]) => {
+      const isUnseen = this.isOfFloor(unit) && !this.#earlierStep.includes(unit);
+      const steps = items.map((item) => resultsByStep(item).slice(0, isUnseen ? -1 : undefined));
+      const largest = steps.map((sums) => sums.reduce((a, b) => Math.max(a, b), 0));
+      const isOversized = largest.reduce((a, b) => a + b, 0) > budget;
+      return items.filter((item, i) => isOversized && largest[i] && item.resultTokensMax === 0);
+    });
   }
 
   /** Drops a step before the question that no answer of `tokensMax` could show. Needs no texts. */
   dropEarlierStep(tokensMax: number): void {
-    if (this.tokens <= tokensMax || this.tokens - this.#resultTokens(() => true) <= tokensMax)
-      return;
+    if (this.tokens <= tokensMax || this.tokens - this.#floorResults() <= tokensMax) return;
     for (const unit of this.#earlierStep) this.#yield(unit);
   }
 
@@ -165,17 +179,40 @@ export class UnitSet {
    */
   fitFloor(tokensMax: number): void {
     if (this.#floor === null || this.tokens <= tokensMax) return;
-    const kept = (): WindowItem[] => this.items.filter((item) => this.keeps(item));
-    const shortest = shortenedTo(kept(), 0);
-    const least = (): number => tokensOf(shortest.filter((item) => this.keeps(item)));
+    const floor = (): WindowItem[] =>
+      this.items.filter((item) => this.keeps(item) && this.isOfFloor(item.unit));
+    const saving = (): number => tokensOf(floor()) - tokensOf(shortenedTo(floor(), 0));
+    // dropTo had only an estimate of it.
+    const most = { tokens: tokensMax + saving(), count: this.count };
+    this.#dropUnpinned(most, most);
+    this.#dropPinned({ ...most, tokens: tokensMax + saving() });
+    const excess = (): number => this.tokens - saving() - tokensMax;
     for (const units of [this.#earlierStep, ...this.#laterPrompts.map((unit) => [unit])]) {
-      if (least() > tokensMax) for (const unit of units) this.#yield(unit);
+      if (excess() > 0) for (const unit of units) this.#yield(unit);
     }
-    const room = least() > tokensMax ? least() + tokensMax * RESULTS_SHARE_MIN : tokensMax;
-    const items = kept();
+    const items = floor();
+    const extra = excess() > 0 ? excess() + tokensMax * RESULTS_SHARE_MIN : 0;
+    const room = tokensMax + extra - (this.tokens - tokensOf(items));
     for (const [i, shorter] of shortenedTo(items, room).entries()) {
       const item = items[i];
       if (item !== undefined && item !== shorter) this.#replace(item, shorter);
+    }
+  }
+
+  #dropUnpinned(target: Size, keptMax: Size): void {
+    for (let unit = 0; unit < this.items.length && this.#exceeds(target); unit++) {
+      if (!this.isOfNewestTurn(unit)) this.#reduce(unit, target);
+    }
+    if (!this.#exceeds(keptMax)) return;
+    for (let unit = 0; unit < this.items.length && this.#exceeds(target); unit++) {
+      this.#reduce(unit, target);
+    }
+    if (this.count > keptMax.count) for (const unit of this.#earlierStep) this.#yield(unit);
+  }
+
+  #dropPinned(keptMax: Size): void {
+    for (let unit = this.items.length - 1; unit >= 0 && this.#exceeds(keptMax); unit--) {
+      if (this.#mayDrop(unit, true)) this.drop(unit);
     }
   }
 
@@ -209,19 +246,10 @@ export class UnitSet {
     if (unit !== this.newest) this.drop(unit);
   }
 
-  /** Upper bound of the tokens that shortening can save in these units. */
-  #resultTokens(counts: (unit: number) => boolean): number {
-    let sum = 0;
-    for (const item of this.#floor === null ? [] : this.items) {
-      if (item.place < 0 || !this.keeps(item) || !counts(item.unit)) continue;
-      const shown = item.kept === null ? null : new Set(item.kept);
-      const parts = rowParts(item.row).filter(
-        (part, i) => hasTextResult(part) && shown?.has(i) !== false,
-      );
-      if (parts.length > 0)
-        sum += item.row.tokensGiven ? item.tokens : Math.min(item.tokens, tokensOf(parts));
-    }
-    return sum;
+  /** Tokens of the results of the floor that can be shortened, without those of steps that may leave. */
+  #floorResults(): number {
+    const floor = this.items.filter((item) => this.keeps(item) && this.isOfFloor(item.unit));
+    return floor.reduce((sum, item) => sum + (resultsByStep(item).at(-1) ?? 0), 0);
   }
 
   get pinnedTokens(): number {

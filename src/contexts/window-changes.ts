@@ -119,7 +119,8 @@ export class WindowChanges {
 
   /** Equal outputs are cut elsewhere once their parts count other tokens. */
   #shrinksAlike(before: MessageRow, now: MessageRow, seq: number): boolean {
-    const { shrink } = this.#read.view.window;
+    const { shrink, reduced } = this.#read.view.window;
+    if (reduced?.some((one) => one.seq === seq && one.resultTokensMax > 0)) return false;
     if (shrink === undefined) return true;
     const sizes = (row: MessageRow, isMasked: boolean): string =>
       shrunkResults(messageOf(row), shrink.resultTokensMax, () => isMasked)
@@ -353,8 +354,8 @@ function shownOf(items: readonly WindowItem[]): Shown[] {
   });
 }
 
-function partsKey({ stripped, shrink, stepsLeft }: WindowState): string {
-  return JSON.stringify([stripped, shrink, stepsLeft]);
+function partsKey({ stripped, shrink, reduced }: WindowState): string {
+  return JSON.stringify([stripped, shrink, reduced]);
 }
 
 function sizeOf({ index, rule, tokens, tokensShown }: ShrunkResult): string {

@@ -42,6 +42,8 @@ export class WindowItem {
   shrunk = NONE_SHRUNK;
   /** First steps that are not shown (floor.ts). */
   stepsLeft = 0;
+  /** As in Reduced (window-state.ts). */
+  resultTokensMax = 0;
   /** skip_parts left nothing of it. */
   hidden = false;
   /** It must leave the window whatever the limits are, e.g. with the late result of a call that left before. */
@@ -99,6 +101,11 @@ export class RowSource {
     this.#context = context;
     this.#heads = heads;
     this.#bytesMax = bytesMax;
+  }
+
+  /** A source whose rows have their texts. */
+  withTexts(): RowSource {
+    return new RowSource(this.#rows, this.#context, { bytesMax: this.#bytesMax, version: this.#version });
   }
 
   /** More than bytesMax was read: from then on every message is null. */

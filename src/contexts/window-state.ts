@@ -49,9 +49,16 @@ const BASE_STATE = record({
   /** Version of the last change other than an append: the window's beginning is the same since. */
   stableSinceVersion: UINT,
 });
-/** Messages that are shown without their first `count` steps (floor.ts). */
-const STEPS_LEFT = list(record({ seq: UINT, count: UINT }));
-export const WINDOW_STATE = withOptional(withOptional(BASE_STATE, 'shrink', SHRINK), 'stepsLeft', STEPS_LEFT, 1);
+/** A message that a cut has reduced instead of dropping it. */
+const REDUCED = record({
+  seq: UINT,
+  /** First steps that have left (floor.ts). */
+  stepsLeft: UINT,
+  /** Limit of each of its results, because they exceeded the whole budget. 0: none. */
+  resultTokensMax: UINT,
+});
+export interface Reduced extends ValueOf<typeof REDUCED> {}
+export const WINDOW_STATE = withOptional(withOptional(BASE_STATE, 'shrink', SHRINK), 'reduced', list(REDUCED), 1);
 export interface WindowState extends ValueOf<typeof WINDOW_STATE> {}
 
 /** The window with other results shrunk. Its sums stay. */
@@ -62,12 +69,12 @@ export function withShrink({ shrink: before = NO_SHRINK, ...window }: WindowStat
 
 /** The same messages with all their parts whole. Its sums stay. */
 export function withWholeParts(window: WindowState): WindowState {
-  return { ...withStepsLeft(withShrink(window, NO_SHRINK), []), stripped: [] };
+  return { ...withReduced(withShrink(window, NO_SHRINK), []), stripped: [] };
 }
 
-/** The window with other steps left out. Its sums stay. */
-export function withStepsLeft({ stepsLeft: _, ...window }: WindowState, stepsLeft: NonNullable<WindowState['stepsLeft']>): WindowState {
-  return stepsLeft.length === 0 ? window : { ...window, stepsLeft };
+/** The window with other messages reduced. Its sums stay. */
+export function withReduced({ reduced: _, ...window }: WindowState, reduced: readonly Reduced[]): WindowState {
+  return reduced.length === 0 ? window : { ...window, reduced };
 }
 
 /** Most log messages between the first of a window that has a policy and the newest one: a cut reads them all. */
@@ -135,7 +142,7 @@ export function sameSelection(a: WindowState, b: WindowState): boolean {
   return (
     a.firstSeq === b.firstSeq &&
     (a.shrink === b.shrink || JSON.stringify(a.shrink) === JSON.stringify(b.shrink)) &&
-    (a.stepsLeft === b.stepsLeft || JSON.stringify(a.stepsLeft) === JSON.stringify(b.stepsLeft)) &&
+    (a.reduced === b.reduced || JSON.stringify(a.reduced) === JSON.stringify(b.reduced)) &&
     a.replacementCount === b.replacementCount &&
     a.replacementFirst === b.replacementFirst &&
     sameNumbers(a.replacementExcluded, b.replacementExcluded) &&

@@ -227,7 +227,9 @@ export function replay(given: readonly Command[], budget: number): MemoryRows {
 /** After an append the window is within its limits, or all that may go has gone. */
 export function assertNotDue(rows: MemoryRows, why: string): void {
   const config = rows.config('c') ?? assert.fail();
-  if (compactionDue(config, rows.head.window, rows.head)) assertOnlyFloor(rows, rows.window(null, true), why);
+  // Results beyond the budget count as a read will shorten them.
+  const isShortened = rows.window().elements.some(({ shrunk }) => shrunk?.some(({ rule }) => rule === 'budget'));
+  if (compactionDue(config, rows.head.window, rows.head) && rows.head.window.tokens <= countedBudget(config.tokenBudget, rows.head) && !isShortened) assertOnlyFloor(rows, rows.window(null, true), why);
 }
 
 /** A window as it was answered, rows by their bytes. */
@@ -259,7 +261,7 @@ export function checkHistory(given: readonly Command[], budget: number): MemoryR
     const { version, window, lastSeq } = rows.head;
     const shown = new Map(rows.window(null, true).elements.filter((e) => e.source === 'message').map((e) => [e.seq, e.kept]));
     const answers = queries.map(({ budgetTokens, full }) => answered(rows.window(budgetTokens, full)));
-    lived.set(version, { answers, window, lastSeq, shown, hasReturns: rows.head.rules?.refilledVersion === version || window.stepsLeft !== undefined });
+    lived.set(version, { answers, window, lastSeq, shown, hasReturns: rows.head.rules?.refilledVersion === version || window.reduced !== undefined });
   }
   for (const [version, then] of lived) {
     const view = windowAt(rows, 'c', version);

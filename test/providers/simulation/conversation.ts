@@ -1,14 +1,16 @@
 /**
  * A random conversation of an application with the stand-ins: every request is a window of the store, and every answer is stored.
- * In between come cuts, edits, removals, rewinds, forks, compactions, late results and changes of provider.
+ * In between come cuts, edits, removals, rewinds, forks, compactions, late results, huge results, wild usage reports and changes of provider.
  */
 import assert from 'node:assert/strict';
-import { inWindow } from '../../../src/contexts/index.ts';
+import { countedBudget, Cuts, inWindow } from '../../../src/contexts/index.ts';
+import { stepStarts } from '../../../src/contexts/floor.ts';
 import { PROVIDERS } from '../../../src/providers/index.ts';
-import { compact, policy, put } from '../../unit/contexts-fixture.ts';
+import { compact, policy, put, usage } from '../../unit/contexts-fixture.ts';
 import { RULES } from '../rules/index.ts';
 import type { Request } from '../rules/json.ts';
 import { Dice } from './dice.ts';
+import { assertFilled, assertFloor } from './floor.ts';
 import { assertOnlyMarksDiffer } from './marks.ts';
 import { routesOf, type Route, type Step, type Verdict } from './routes.ts';
 import { newMessage, Store, type Message } from './store.ts';
@@ -26,7 +28,7 @@ interface Circumstances {
   readonly messages: readonly string[];
 }
 
-/** Throws if a provider refuses a request, or if valid reasoning is left out. `trace` gets a line for each event. */
+/** Throws if a provider refuses a request, if a window lacks its floor or is needlessly small, or if valid reasoning is left out. `trace` gets a line for each event. */
 export async function simulate(
   seed: number,
   tally: Tally,
@@ -60,8 +62,8 @@ class Conversation {
     this.#tally = tally;
     this.#trace = trace;
     this.#hasSavings = dice.chance(0.3);
-    const { claude, responses, chat, sdkClaude, sdkGpt } = routesOf(dice);
-    const direct = [claude, claude, responses, chat];
+    const { claude, responses, chat, sdkClaude, sdkGpt, ui, other } = routesOf(dice);
+    const direct = [claude, claude, responses, chat, other];
     this.#routes = dice.pick([
       [claude],
       [claude],
@@ -71,14 +73,14 @@ class Conversation {
       direct,
       direct,
       [sdkClaude, sdkClaude, sdkGpt],
-      [...direct, sdkClaude, sdkGpt],
+      [ui],
+      [...direct, sdkClaude, sdkGpt, ui],
     ]);
     this.#route = dice.pick(this.#routes);
   }
 
   async run(): Promise<void> {
     const dice = this.#dice;
-    if (this.#hasSavings) this.#store.resultTokens = 100;
     this.#configure();
     if (dice.chance(0.7)) this.#append(this.#said('system'));
     for (let turns = dice.between(3, 8); turns > 0; turns--) {
@@ -108,6 +110,7 @@ class Conversation {
       const budgetTokens = dice.chance(0.03) ? dice.between(40, 400) : null;
       const request = this.#read(budgetTokens);
       const window = { version: this.#store.version, budget_tokens: budgetTokens };
+      for (const check of assertFloor(this.#store, request, budgetTokens)) this.#note(check);
       if (request.messages.length === 0) return;
       let step = await this.#call(request);
       this.#judge(step.verdict, budgetTokens);
@@ -131,10 +134,12 @@ class Conversation {
           () => this.#edit(),
         ])();
       const signatures = JSON.stringify(written).match(/(sig|enc)_\d+/g) ?? [];
-      const circumstances = this.#circumstances(budgetTokens);
-      for (const signature of signatures) this.#written.set(signature, circumstances);
+      let circumstances: Circumstances | undefined;
+      for (const signature of signatures)
+        this.#written.set(signature, (circumstances ??= this.#circumstances(budgetTokens)));
       const named = isRaced || budgetTokens !== null ? { fastpaca_window: window } : {};
       this.#append(...written.map((one) => ({ ...one, metadata: { ...one.metadata, ...named } })));
+      if (dice.chance(0.15)) this.#report(window.version);
       for (const result of step.results) {
         if (dice.chance(0.1)) this.#late.push(result);
         else this.#append(result);
@@ -142,6 +147,13 @@ class Conversation {
       if (step.isPaused) this.#note('paused turns');
       if ((step.results.length === 0 && !step.isPaused) || dice.chance(0.15)) return;
     }
+  }
+
+  #report(version: number): void {
+    const { tokens } = this.#store.rows.head.window;
+    const charged = this.#dice.pick([1, tokens, tokens + 60, 2 * tokens, 5 * tokens, 1e6]);
+    this.#note('usage reports', version, charged);
+    this.#store.run(usage(version, Math.max(1, charged)));
   }
 
   /** One request in four has cache marks. */
@@ -171,13 +183,27 @@ class Conversation {
       else if (then.format !== now.format) this.#note('valid, left out: other format');
       else if (then.resultTokensMax !== now.resultTokensMax)
         this.#note('valid, left out: other max_result_tokens');
+      else if (this.#isShownInPart(signature, budgetTokens))
+        this.#note('valid, left out: a message is shown in part');
       else if (then.budget !== now.budget) this.#note('valid, left out: other budget');
       else if (then.messages.some((names, i) => now.messages[i]?.startsWith(names) !== true))
         this.#note('valid, left out: an unsent message changed');
       else if (this.#invalidAtFork.has(signature))
-        this.#note('valid, left out: invalid when it was forked');
+        this.#note('valid, left out: invalid or over budget when it was forked');
       else assert.fail(`valid thinking was left out: ${signature}`);
     }
+  }
+
+  /** Whether steps have left, a result fills what the budget leaves, or one is shortened in the signature's own message. */
+  #isShownInPart(signature: string, budgetTokens: number | null): boolean {
+    const { rows } = this.#store;
+    const { elements, truncated } = rows.window(budgetTokens);
+    const mayLackSteps = truncated || rows.head.window.reduced !== undefined;
+    return elements.some(({ row, kept, shrunk = [] }) => {
+      if (mayLackSteps && kept !== null && stepStarts(row).length > 0) return true;
+      if (shrunk.some(({ rule }) => rule === 'budget')) return true;
+      return shrunk.length > 0 && Buffer.from(row.bytes).includes(`"${signature}"`);
+    });
   }
 
   #circumstances(budgetTokens: number | null): Circumstances {
@@ -187,10 +213,11 @@ class Conversation {
         .map(({ parts }) => `${JSON.stringify(parts).match(/\b(?!sig|enc|rs)[a-zA-Z]+_\d+/g)};`)
         .join('');
     const held = store.log().filter(({ seq }) => inWindow(store.rows.head.window, seq));
-    const messages = [held, store.window({ full: true }), store.window({ budgetTokens })].map(
-      namesOf,
-    );
-    const budget = budgetTokens ?? store.rows.config('c')?.tokenBudget ?? 0;
+    const tokenBudget = budgetTokens ?? store.rows.config('c')?.tokenBudget ?? 0;
+    const budget = countedBudget(tokenBudget, store.rows.head);
+    const whole = store.window({ full: true });
+    const fitted = store.rows.head.window.tokens > budget ? store.window({ budgetTokens }) : whole;
+    const messages = [held, whole, fitted].map(namesOf);
     return {
       format: this.#route.format,
       resultTokensMax: store.rows.head.window.shrink?.resultTokensMax ?? 0,
@@ -214,8 +241,10 @@ class Conversation {
       rewinds: () => store.rewind(seq),
       forks: () => {
         const sent = store.text({ provider: 'anthropic' }) + store.text({ provider: 'ai-sdk' });
+        // The copy cannot tell what a read left out of the source's windows.
+        const { truncated } = store.rows.window();
         for (const signature of this.#written.keys())
-          if (!sent.includes(`"${signature}"`)) this.#invalidAtFork.add(signature);
+          if (truncated || !sent.includes(`"${signature}"`)) this.#invalidAtFork.add(signature);
         store.fork(dice.chance(0.5) ? null : seq);
         this.#undo = [];
       },
@@ -311,8 +340,14 @@ class Conversation {
   #append(...messages: readonly Message[]): void {
     const { cutCount, lastSeq } = this.#store.rows.head;
     this.#trace?.(`append ${lastSeq + 1} ${JSON.stringify(messages)}`);
+    this.#store.resultTokens = this.#dice.chance(0.05) ? 20_000 : this.#hasSavings ? 100 : 10;
     this.#store.append(...messages);
-    if (this.#store.rows.head.cutCount > cutCount) this.#note('cuts', this.#store.rows.head.window);
+    const { head } = this.#store.rows;
+    if (head.cutCount > cutCount) this.#note('cuts', head.window);
+    if (head.cutCount > cutCount && head.window.reduced?.some(({ stepsLeft }) => stepsLeft > 0))
+      this.#note('cuts of steps');
+    if (new Cuts(this.#store.rows, 'c').at(cutCount + 1)?.kind === 'refill') this.#note('refills');
+    for (const check of assertFilled(this.#store)) this.#note(check);
   }
 
   #note(event: string, ...details: readonly unknown[]): void {

@@ -24,7 +24,10 @@ export function assertOnlyMarksDiffer(store: Store, query: Partial<WindowQuery>)
   const plain = store.text({ ...query, cacheTtl: undefined });
   const marked = store.text(query);
   assert.equal(unmarked(marked), unmarked(plain));
-  assert.equal(store.text({ ...query, atVersion: store.version }), marked);
+  assert.equal(
+    store.text({ ...query, atVersion: store.version, revision: store.rows.head.configRevision }),
+    marked,
+  );
   assert.equal(store.text({ ...query, cacheTtl: undefined }), plain);
   const marks = marked.match(/"(ephemeral|prompt_cache_breakpoint)"/g)?.length ?? 0;
   assert.ok(marks <= 3, 'one mark is left for the caller');

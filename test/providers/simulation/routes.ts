@@ -12,7 +12,7 @@ import {
 } from 'ai';
 import type { Provider } from '../../../src/providers/index.ts';
 import { assertAiSdk, assertOpenAI } from '../rules/index.ts';
-import { objects, type Fields, type Json, type Request } from '../rules/json.ts';
+import { isFields, objects, type Fields, type Json, type Request } from '../rules/json.ts';
 import { Claude } from './claude.ts';
 import type { Dice } from './dice.ts';
 import { Gpt } from './gpt.ts';
@@ -45,7 +45,7 @@ Object.assign(globalThis, { AI_SDK_LOG_WARNINGS: false });
 
 export function routesOf(
   dice: Dice,
-): Record<'claude' | 'responses' | 'chat' | 'sdkClaude' | 'sdkGpt', Route> {
+): Record<'claude' | 'responses' | 'chat' | 'sdkClaude' | 'sdkGpt' | 'ui' | 'other', Route> {
   const claude = new Claude(dice);
   const gpt = new Gpt(dice);
   return {
@@ -54,6 +54,8 @@ export function routesOf(
     chat: toChat(dice),
     sdkClaude: sdkToClaude(claude, dice),
     sdkGpt: sdkToGpt(gpt, dice),
+    ui: asUiMessage(sdkToClaude(claude, dice), dice),
+    other: inOtherLayout(dice),
   };
 }
 
@@ -151,6 +153,81 @@ function toChat(dice: Dice): Route {
     };
   };
   return { name: 'chat', format: 'openai', call };
+}
+
+/** Calls and results of Pydantic AI, Gemini, Bedrock, the Agents SDK for JavaScript and LangChain. */
+const LAYOUTS: readonly ((id: string, text: string) => readonly [Fields, Fields])[] = [
+  (id, content) => [
+    { part_kind: 'tool-call', tool_name: 'find', tool_call_id: id, args: '{}' },
+    { part_kind: 'tool-return', tool_name: 'find', tool_call_id: id, content },
+  ],
+  (id, output) => [
+    { functionCall: { id, name: 'find', args: {} } },
+    { functionResponse: { id, name: 'find', response: { output } } },
+  ],
+  (toolUseId, text) => [
+    { toolUse: { toolUseId, name: 'find', input: {} } },
+    { toolResult: { toolUseId, content: [{ text }] } },
+  ],
+  (callId, text) => [
+    { type: 'function_call', callId, name: 'find', arguments: '{}' },
+    { type: 'function_call_result', callId, name: 'find', output: { type: 'text', text } },
+  ],
+  (id, output) => [
+    { type: 'tool_call', id, name: 'find', args: {} },
+    { type: 'tool_result', toolCallId: id, output },
+  ],
+];
+
+function inOtherLayout(dice: Dice): Route {
+  const layout = dice.pick(LAYOUTS);
+  const call = (request: Request): Step => {
+    assertOpenAI(request);
+    const pairs = Array.from({ length: dice.pick([0, 1, 1, 2]) }, () =>
+      layout(dice.name('call'), dice.name('Result')),
+    );
+    const text = { type: 'text', text: dice.name('Text') };
+    return {
+      verdict: NO_REASONING,
+      answer: [{ role: 'assistant', parts: [text, ...pairs.map(([part]) => part)] }],
+      results: pairs.map(([, part]) => ({ role: 'tool', parts: [part] })),
+      sent: [],
+      isPaused: false,
+    };
+  };
+  return { name: 'other', format: 'openai', call };
+}
+
+/** Runs several steps, and stores them as one UI message of the AI SDK. */
+function asUiMessage(route: Route, dice: Dice): Route {
+  const call = async (request: Request): Promise<Step> => {
+    const first = await route.call(request);
+    const parts: Fields[] = [];
+    let { messages } = request;
+    for (let step = first, left = 6; ; left--) {
+      const content = step.answer.flatMap((one) => one.parts);
+      if (content.some((part) => part['providerExecuted'] === true)) break;
+      const outputs = step.results.flatMap((one) => one.parts);
+      parts.push({ type: 'step-start' }, ...content.map((part) => uiPart(part, outputs)));
+      if (outputs.length === 0 || left === 0 || dice.chance(0.05)) break;
+      messages = [...messages, ...step.sent];
+      step = await route.call({ ...request, messages });
+    }
+    if (parts.length === 0) return first;
+    const answer = [{ role: 'assistant', parts }];
+    return { verdict: first.verdict, answer, results: [], sent: [], isPaused: false };
+  };
+  return { name: 'ui', format: 'ai-sdk', call };
+}
+
+function uiPart({ providerOptions, ...part }: Fields, results: readonly Fields[]): Fields {
+  const { type, toolCallId = '', input = {} } = part;
+  const named = type === 'tool-call' ? 'callProviderMetadata' : 'providerMetadata';
+  const options = providerOptions === undefined ? {} : { [named]: providerOptions };
+  if (type !== 'tool-call') return { ...part, ...options };
+  const result = results.find((one) => one['toolCallId'] === toolCallId)?.['output'];
+  const output = isFields(result) ? (result['value'] ?? null) : null;
+  return { type: 'tool-find', toolCallId, state: 'output-available', input, output, ...options };
 }
 
 function sdkToClaude(claude: Claude, dice: Dice): Route {

@@ -43,6 +43,8 @@ export class Store {
   rows = new MemoryRows();
   /** Tokens of each tool result from now on. */
   resultTokens = 10;
+  /** No compaction has taken a later message. */
+  compactedSeq = 0;
   #stampMs = 1_700_000_000_000;
   readonly #entry: { rendered: { readonly size: number } | null } = { rendered: null };
   readonly #cache = new RenderCache({ entry: () => this.#entry, keep: () => undefined });
@@ -56,6 +58,11 @@ export class Store {
     const model = this.rows.config('c')?.model ?? '';
     const counted = 'model' in command ? { ...command, model } : command;
     const { reply } = this.rows.run(counted, (this.#stampMs += 1000));
+    if (command.type === 'compact')
+      this.compactedSeq = Math.max(
+        this.compactedSeq,
+        command.keepFromSeq || this.rows.head.lastSeq,
+      );
     if (!reply.ok) assert.fail(`${command.type}: ${reply.code}`);
     if (this.rows.head.editedVersion !== edited) this.#entry.rendered = null;
   }
