@@ -4,6 +4,7 @@
  */
 import { firstWhere } from './binary-search.ts';
 import { membersOf, nameIn, type Span } from './json-members.ts';
+import { wholeBytes } from './large-texts.ts';
 import { messageOf, PartRole, TOKENS_MAX, type NewMessage, type PartInfo } from './message.ts';
 import { unmarked } from './part-marks.ts';
 import { NAME_FIELDS, NESTING } from './part-types.ts';
@@ -58,7 +59,9 @@ export function shrunkResults(
     const field = OUTPUT_FIELDS.find((name) => fields.has(name)) ?? '';
     const output = fields.get(field);
     if (field === '' || output === undefined) continue;
-    const otherBytes = part.end - part.start - (output.end - output.start);
+    const otherBytes =
+      wholeBytes(partsText, { start: part.start, end: output.start }) +
+      wholeBytes(partsText, { start: output.end, end: part.end });
     const tokens = part.tokens - Math.ceil(otherBytes / BYTES_PER_TOKEN);
     if (tokens > tokensShown) shrunk.push({ index, rule, field, output, tokens, tokensShown });
   }
