@@ -1,7 +1,7 @@
 /** The store's policies as subjects, on its state machine, and the usual hand-written window. */
 import { RoleKind, type ProjectionElement } from '../../src/contexts/index.ts';
 import { mergeSettings, parsePut } from '../../src/ingest/index.ts';
-import { withShrunk } from '../../src/providers/index.ts';
+import { shownRow } from '../../src/providers/index.ts';
 import { renderMessage } from '../../src/service/render.ts';
 import { append, MemoryRows, put } from '../../test/unit/contexts-fixture.ts';
 import type { Setting, Subject } from './bill.ts';
@@ -37,7 +37,7 @@ function shown(element: ProjectionElement, log: readonly Entry[]): Shown {
       key: `${seq} ${kept?.join()} ${tokens}`,
       tokens,
       get text() {
-        return renderMessage(seq, withShrunk(row, shrunk), kept).toString();
+        return renderMessage(seq, shownRow({ row, kept, shrunk }), kept).toString();
       },
     }
   );

@@ -93,8 +93,8 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   api.get('/contexts/:id/tail', { schema: getTail }, async (request, reply) => {
     const { offset, limit, attachments } = request.query;
     const { id } = request.params;
-    const answer = await answers.hold(request, reply, (client) => store.tail(id, { offset, limit: pageSize(limit) }, freshnessOf(request.query), client));
-    return sender.sendRead(reply, answer, store.attachments.render(id, answer, attachments));
+    const answer = await answers.hold(request, reply, (client) => store.tail(id, { offset, limit: pageSize(limit), withStandIns: true }, freshnessOf(request.query), client));
+    return sender.sendRead(reply, answer, store.attachments.renderTail(id, answer, attachments));
   });
 
   const getMessages = operation({

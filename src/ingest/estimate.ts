@@ -9,14 +9,17 @@
  *
  * A media block inside another part (a screenshot in a tool result) counts MEDIA_PART_TOKENS instead of its base64 if its
  * own JSON is longer than NESTED_MEDIA_CHARS or refers to an attachment. Others, such as a listing of {"type":"file"}, count as JSON.
+ *
+ * From FLOOR_FORMAT on, files in unknown places count MEDIA_PART_TOKENS too, a document of plain text counts as text, and items of
+ * OpenAI count without their bookkeeping.
  */
 import type { TiktokenBPE } from 'js-tiktoken/lite';
-import { Encoding, RankTable, buildRankTable, isPydanticFile, isPydanticPart, pydanticText, referenceText, type NewMessage } from '../contexts/index.ts';
+import { COMMAND_FORMAT, Encoding, FILE_TOKENS, FLOOR_FORMAT, INPUT_MEMBERS, PartRole, RankTable, buildRankTable, documentText, isPydanticFile, isPydanticPart, pydanticText, referenceText, replaceFiles, type NewMessage } from '../contexts/index.ts';
 import type { MessageDraft, PartDraft } from './messages.ts';
 import type { EncodingName } from './models.ts';
+import { isObject, type JsonObject } from './scanner.ts';
 
-/** About a 1024x1024 image with today's models. */
-export const MEDIA_PART_TOKENS = 1000;
+export const MEDIA_PART_TOKENS = FILE_TOKENS;
 export const NESTED_MEDIA_CHARS = 4000;
 /** The model reads the plain text: about 4 bytes a token, and base64 takes a third more. As text it would count three times as much. */
 const ENCRYPTED_CHARS_PER_TOKEN = 5;
@@ -24,15 +27,18 @@ const ENCRYPTED = /(?<="encrypted(?:_c|C)ontent":")[^"]*/g;
 const REFERENCE_START = referenceText('');
 
 export const MEDIA_TYPES: ReadonlySet<unknown> = new Set(['image', 'image_url', 'input_image', 'file', 'input_file', 'document', 'audio', 'input_audio', 'video', 'input_video', 'media', 'image-data', 'file-data', 'computer_screenshot']);
+/** Types of items of the Responses API and the Agents SDKs. `tool_call` and its relatives are LangChain's. */
+const ITEM = /^(?:message|reasoning|compaction|program|(?:program|tool_search)_output|mcp_(?:list_tools|approval_\w+)|(?!(?:invalid_|server_)?tool_call$)\w+_call(?:_output|_result)?)$/;
+const BOOKKEEPING: ReadonlySet<string> = new Set(['id', 'call_id', 'callId', 'status']);
 /** Cached pieces per generation and encoding: a few MB. */
 const CACHE_ENTRIES = 32_768;
 
 /** Completes drafts. Parts are counted even if the client sent a `token_count`, because skip_parts scales that by them. */
-export function estimate(drafts: readonly MessageDraft[], count: (text: string) => number): NewMessage[] {
+export function estimate(drafts: readonly MessageDraft[], count: (text: string) => number, format = COMMAND_FORMAT): NewMessage[] {
   return drafts.map(({ roleText, roleKind, idText, partsText, metadataText, parts, tokenCount, givenMs }) => {
     let sum = 0;
     const counted = parts.map((part) => {
-      const tokens = partTokens(part, count);
+      const tokens = partTokens(part, count, format < FLOOR_FORMAT);
       sum += tokens;
       return { start: part.start, end: part.end, kind: part.kind, role: part.role, callId: part.callId, tokens };
     });
@@ -41,22 +47,52 @@ export function estimate(drafts: readonly MessageDraft[], count: (text: string) 
   });
 }
 
-function partTokens(part: PartDraft, count: (text: string) => number): number {
-  if (isPydanticPart(part.value)) return pydanticTokens(part, count);
-  if (MEDIA_TYPES.has(part.kind)) return MEDIA_PART_TOKENS;
+function partTokens(part: PartDraft, count: (text: string) => number, isLegacy: boolean): number {
+  if (isPydanticPart(part.value)) return pydanticTokens(part, isLegacy || part.role !== PartRole.result ? count : (text) => tokensWithFiles(text, count));
+  if (MEDIA_TYPES.has(part.kind)) {
+    const document = isLegacy ? null : documentText(part.value);
+    return document === null ? MEDIA_PART_TOKENS : count(document);
+  }
   const text = plainText(part);
   if (text !== null) return count(text);
+  const value = !isLegacy && ITEM.test(part.kind) ? withoutBookkeeping(part.value) : part.value;
   if (part.kind === 'reasoning' || part.kind === 'compaction') {
-    const json = JSON.stringify(part.value);
+    const json = JSON.stringify(value);
     const readable = json.replace(ENCRYPTED, '');
     return count(readable) + Math.ceil((json.length - readable.length) / ENCRYPTED_CHARS_PER_TOKEN);
   }
-  if (part.end - part.start <= NESTED_MEDIA_CHARS) {
-    const json = JSON.stringify(part.value);
-    if (!json.includes(REFERENCE_START)) return count(json);
+  let json = part.end - part.start <= NESTED_MEDIA_CHARS ? JSON.stringify(value) : null;
+  const media = json === null || json.includes(REFERENCE_START) ? removeMedia(value, isLegacy) : 0;
+  if (json === null || media > 0) json = JSON.stringify(value);
+  const isText = isLegacy || part.role === PartRole.call || part.kind === 'message';
+  const hasFiles = !isText && replaceFiles(json, '').files > 0;
+  if (!hasFiles) return media * MEDIA_PART_TOKENS + count(json);
+  const memberTokens = ([name, member]: [string, unknown]): number => {
+    const text = JSON.stringify({ [name]: member });
+    return INPUT_MEMBERS.has(name) ? count(text) : tokensWithFiles(text, count);
+  };
+  return Object.entries(value).reduce((sum, member) => sum + memberTokens(member), media * MEDIA_PART_TOKENS);
+}
+
+function tokensWithFiles(whole: string, count: (text: string) => number): number {
+  const { text, files } = replaceFiles(whole, '');
+  return files * MEDIA_PART_TOKENS + count(text);
+}
+
+/** An item without ids, status and empty lists, which no model reads. Inputs and outputs keep theirs. */
+function withoutBookkeeping(item: JsonObject): JsonObject {
+  const inner = (value: unknown): unknown => (isObject(value) ? withoutBookkeeping(value) : value);
+  const kept: [string, unknown][] = [];
+  for (const [name, value] of Object.entries(item)) {
+    if (BOOKKEEPING.has(name) || (Array.isArray(value) && value.length === 0)) continue;
+    if (name === 'providerData' && isObject(value)) {
+      const data = withoutBookkeeping(value);
+      if (Object.keys(data).length > 0) kept.push([name, data]);
+    } else {
+      kept.push([name, name === 'content' && Array.isArray(value) ? value.map(inner) : value]);
+    }
   }
-  const media = removeMedia(part.value);
-  return media * MEDIA_PART_TOKENS + count(JSON.stringify(part.value));
+  return Object.fromEntries(kept);
 }
 
 /** Parts of Pydantic AI count by content: their JSON is mostly timestamps and empty fields, which no model reads. */
@@ -72,14 +108,14 @@ function pydanticTokens({ value, callId }: PartDraft, count: (text: string) => n
  * Removes the media blocks inside `part` and returns their number. Changes the parsed part, which is not used again: a
  * replacer for JSON.stringify takes ten times as long.
  */
-function removeMedia(part: object): number {
+function removeMedia(part: object, isLegacy: boolean): number {
   let media = 0;
   const open = [part];
   const visit = (holder: object, key: string | number, value: unknown): void => {
     if (typeof value !== 'object' || value === null) return;
     if (!('type' in value && MEDIA_TYPES.has(value.type))) {
       open.push(value);
-    } else if (isLong(JSON.stringify(value))) {
+    } else if ((isLegacy || documentText(value) === null) && isLong(JSON.stringify(value))) {
       Reflect.set(holder, key, undefined);
       media += 1;
     }

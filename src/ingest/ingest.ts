@@ -4,12 +4,13 @@
  */
 import { hash } from 'node:crypto';
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
-import { BODY_AT, GIVEN_TIME_FORMAT, PACKED_COMMAND, encodeCommand, formatOf, typeCodeOf } from '../contexts/index.ts';
+import { BODY_AT, FLOOR_FORMAT, GIVEN_TIME_FORMAT, PACKED_COMMAND, encodeCommand, formatOf, typeCodeOf, type NewMessage } from '../contexts/index.ts';
 import { stopping } from '../errors.ts';
 import { ATTACHMENT_CHARS_MIN, detach, escapeReferences, NO_ATTACHMENTS, referencesInText, type Attachment, type LinkedAttachments } from './attachments.ts';
 import { decodeClaimToken } from './claims-and-usage.ts';
 import { Encodings, estimate, type SharedTable } from './estimate.ts';
 import { FairQueue, type ClientName } from './fair-queue.ts';
+import { moveTexts, withStandIns } from './large-texts.ts';
 import { parseAppend, parseCompact, parseEdit, parseRewind, withoutTime, type IngestLimits, type MessageDraft } from './messages.ts';
 import { encodingOf, type EncodingName } from './models.ts';
 import { assertStorable } from './savings.ts';
@@ -70,7 +71,7 @@ export interface MadeCommand {
   readonly many: boolean;
   /** The body's `window`, not validated. */
   readonly window?: unknown;
-  /** Files of the messages, to be stored before the command is proposed. */
+  /** Files and large texts of the messages, to be stored before the command is proposed. */
   readonly attachments: readonly Attachment[];
 }
 
@@ -154,7 +155,7 @@ function startWorker(name: string, bytesAtOnce: number): Worker {
 export function makeCommand(sent: Buffer, request: CommandRequest, limits: IngestLimits, count: (text: string) => number): MadeCommand {
   const { linked = NO_ATTACHMENTS } = request;
   const body = escapeReferences(sent);
-  if (body.length < ATTACHMENT_CHARS_MIN && linked.size === 0) return { ...encodeRequest({ body, sent }, request, limits, count), attachments: [] };
+  if (body.length < ATTACHMENT_CHARS_MIN && linked.size === 0) return encodeRequest({ body, sent, files: [] }, request, limits, count);
   // The first pass takes out all base64. Text for the model, ids and settings must keep theirs: if they have some, a second pass
   // leaves it in place.
   const kept = new Set<string>();
@@ -165,27 +166,38 @@ export function makeCommand(sent: Buffer, request: CommandRequest, limits: Inges
     return count(text);
   };
   const first = detach(body, linked, kept);
-  const encoded = encodeRequest({ body: first.body, sent, keepPlain }, request, limits, countText);
-  if (kept.size === 0) return { ...encoded, attachments: first.attachments };
+  const encoded = encodeRequest({ body: first.body, sent, files: first.attachments, keepPlain }, request, limits, countText);
+  if (kept.size === 0) return encoded;
   const second = detach(body, linked, kept);
-  return { ...encodeRequest({ body: second.body, sent }, request, limits, count), attachments: second.attachments };
+  return encodeRequest({ body: second.body, sent, files: second.attachments }, request, limits, count);
 }
 
 interface RequestBody {
   readonly body: Buffer;
   /** As the client sent it. */
   readonly sent: Buffer;
+  /** Files that were taken out of it. */
+  readonly files: readonly Attachment[];
   /** Called with each text that must keep its base64. */
   readonly keepPlain?: (text: Uint8Array) => void;
 }
 
-function encodeRequest({ body, sent, keepPlain }: RequestBody, request: CommandRequest, limits: IngestLimits, count: (text: string) => number): Omit<MadeCommand, 'attachments'> {
+function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: CommandRequest, configured: IngestLimits, count: (text: string) => number): MadeCommand {
   const { kind, context, model, idempotencyKey, draft, message: name = { seq: 0, id: '' }, erase, format } = request;
+  // Older nodes would show the stand-ins of large texts to clients.
+  const limits = format < FLOOR_FORMAT ? configured : { ...configured, messageBytesMax: Infinity };
+  const attachments = [...files];
+  const complete = (drafts: readonly MessageDraft[]): NewMessage[] => {
+    // Before the count, which takes seconds for a text that is refused.
+    const moved = drafts.map((each) => moveTexts(each, configured.messageBytesMax));
+    for (const texts of moved) if (texts !== null) attachments.push(...texts.attachments);
+    return estimate(drafts, count, format).map((message, i) => withStandIns(message, moved[i] ?? null));
+  };
   if (kind === 'edit') {
     const { message, ifVersion } = parseEdit(body, limits);
-    const [counted = null] = estimate([message], count);
+    const [counted = null] = complete([message]);
     const command = encodeCommand({ type: 'edit', context, seq: name.seq, idText: idTextOf(name), message: counted, ifVersion, model, erase: false }, format);
-    return { command: packCommand(command), roles: [roleOf(message)], many: false };
+    return { command: packCommand(command), roles: [roleOf(message)], many: false, attachments };
   }
   if (kind === 'append' || kind === 'rewind') {
     const { messages, ifVersion, many, upsert, create, rewindTo, window } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
@@ -195,13 +207,13 @@ function encodeRequest({ body, sent, keepPlain }: RequestBody, request: CommandR
     // The digest tells whether a repeated key comes with the same request.
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: hash('sha256', digested, 'buffer').subarray(0, 16) };
-    const append = { messages: estimate(storable, count), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create };
+    const append = { messages: complete(storable), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create };
     const command = encodeCommand(draft === undefined ? { type: 'append', context, ...append } : { type: 'draft_finish', context, draft, append }, format);
-    return { command: packCommand(command), roles: messages.map(roleOf), many, window };
+    return { command: packCommand(command), roles: messages.map(roleOf), many, window, attachments };
   }
   const { replacement, ifVersion, keepFromSeq, claim } = parseCompact(body, limits);
-  const command = encodeCommand({ type: 'compact', context, replacement: estimate(replacement, count), ifVersion, keepFromSeq, claim: claim === null ? null : decodeClaimToken(claim) }, format);
-  return { command: packCommand(command), roles: replacement.map(roleOf), many: true };
+  const command = encodeCommand({ type: 'compact', context, replacement: complete(replacement), ifVersion, keepFromSeq, claim: claim === null ? null : decodeClaimToken(claim) }, format);
+  return { command: packCommand(command), roles: replacement.map(roleOf), many: true, attachments };
 }
 
 /** The bytes between the quotes. No known role has escapes. */

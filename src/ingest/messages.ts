@@ -41,6 +41,11 @@ export interface PartDraft {
 
 /** A valid message before its tokens are counted. The texts are views of the request body. */
 export interface MessageDraft {
+  /** Its place in the body, and that of a part, for errors. */
+  readonly path: string;
+  readonly partPath: (index: number) => string;
+  /** Of its JSON text. */
+  readonly bytes: number;
   readonly roleText: Uint8Array;
   readonly roleKind: RoleKind;
   readonly idText: Uint8Array;
@@ -307,6 +312,9 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
   if (parts !== undefined && content !== undefined) throw invalid(`${path}.content`, 'Send either parts or content, not both.');
   const tokenCount = integer(value['token_count'], `${path}.token_count`, { min: 0, max: TOKEN_COUNT_MAX, absent: -1 });
   return {
+    path,
+    partPath: (index) => (typeof content === 'string' ? `${path}.content` : `${path}.${content === undefined ? 'parts' : 'content'}[${index}]`),
+    bytes,
     roleText: spans.text(body, 'role'),
     roleKind: roleKindOf(role),
     idText: id === undefined || id === '' ? EMPTY : idLiteral(id, spans.text(body, 'id')),

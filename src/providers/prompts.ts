@@ -4,6 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import {
+  LargeTexts,
   PartRole,
   WindowChanges,
   decodeMessageRow,
@@ -35,11 +36,14 @@ interface AppendStart {
 
 export class Prompts {
   readonly read: WindowRead;
+  /** Reader of the window's large texts. */
+  readonly texts: LargeTexts;
   #changes: WindowChanges | null = null;
   readonly #starts = new Map<number, AppendStart>();
 
   constructor(read: WindowRead) {
     this.read = read;
+    this.texts = new LargeTexts(read.rows, read.context);
   }
 
   /** Indices of the signed parts of a message before which nothing has changed. Throws what reading rows throws. */

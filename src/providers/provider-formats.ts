@@ -8,7 +8,7 @@ import { omissionsOf, type Omission } from './omissions.ts';
 import { openai } from './openai.ts';
 import { openaiResponses } from './openai-responses.ts';
 import { signaturesOf, type Prompts } from './prompts.ts';
-import { withShrunk } from './shrunk-results.ts';
+import { shownRow } from './shrunk-results.ts';
 
 const FORMATS = { openai, anthropic, 'ai-sdk': aiSdk, 'openai-responses': openaiResponses } satisfies Record<string, ProviderFormat>;
 
@@ -35,7 +35,7 @@ export function omittedFor(provider: Provider, elements: readonly WindowElement[
 
 function arranged(format: ProviderFormat, elements: readonly WindowElement[], history: History): TurnBuilder {
   const builder = new TurnBuilder(format);
-  for (const element of elements) addTo(builder, element, unchangedOf(element, format, history), history);
+  for (const element of elements) addTo(builder, { ...element, row: shownRow(element, format) }, unchangedOf(element, format, history), history);
   return builder;
 }
 
@@ -43,7 +43,7 @@ function addTo(builder: TurnBuilder, element: WindowElement, unchanged: Readonly
   const first = element.shrunk?.[0];
   if (first === undefined) return builder.add(element, unchanged, read);
   // Thinking behind a result in its own message may have been written with all of that result.
-  builder.add({ ...element, row: withShrunk(element.row, element.shrunk) }, new Set([...unchanged].filter((index) => index < first.index)), read);
+  builder.add(element, new Set([...unchanged].filter((index) => index < first.index)), read);
 }
 
 function unchangedOf({ seq, row }: WindowElement, format: ProviderFormat, history: History): ReadonlySet<number> {
@@ -69,7 +69,7 @@ export class ProviderWindow {
 
   /** Throws what reading rows throws, before anything is added. */
   add(element: WindowElement, history = APPENDED): void {
-    addTo(this.builder, element, unchangedOf(element, this.format, history), history);
+    addTo(this.builder, { ...element, row: shownRow(element, this.format) }, unchangedOf(element, this.format, history), history);
   }
 
   /**

@@ -1,89 +1,227 @@
 /**
- * Writes masked and shortened tool results into their message, in the layout it was stored in, so
- * that every format renders them as it renders any result. src/contexts/shrink-results.ts chooses.
+ * Writes a message as a window shows it: large texts in place, tool results masked or shortened.
+ * It keeps the stored layout, so every format renders such a result as it renders any other.
+ * src/contexts/shrink-results.ts chooses the results.
  */
 import {
-  decodeMessageRow,
-  encodeMessageRow,
-  messageOf,
+  documentText,
+  FILE_CHARS_MIN,
+  FILE_TOKENS,
+  hasTextResult,
+  INPUT_MEMBERS,
+  isPydanticFile,
   NOTE_TOKENS,
-  rowLinks,
+  PartRole,
+  pydanticText,
+  replaceFiles,
+  rowParts,
+  splicedRow,
+  type LargeText,
+  type LargeTexts,
   type MessageRow,
+  type PartInfo,
+  type ProjectionElement,
   type ShrunkResult,
+  type Splice,
 } from '../contexts/index.ts';
-import type { Output } from './conversation.ts';
-import { quote } from './json.ts';
+import { readContent } from './content.ts';
+import type { ProviderFormat } from './conversation.ts';
+import { FILE, headAndTail, type Allowance } from './head-and-tail.ts';
+import { isItem } from './items.ts';
+import { elementTexts, isObject, memberText, quote, stringOf, withMembers } from './json.ts';
 import { partAt, type MessagePart } from './stored-parts.ts';
 import { contentOf, readOutput } from './tools.ts';
 
-/** Signed thinking depends on these texts: a change makes stored signatures invalid. */
+/** Signed thinking depends on this text: a change makes stored signatures invalid. */
 const MASK = '[This older tool result is no longer shown.]';
-const FILE = '[file not shown]';
-const gapNote = (characters: number): string => `\n[… ${characters} characters not shown …]\n`;
+/** A large text up to this size is read whole to be shortened. */
+const READ_BYTES_MAX = 64 * 1024;
+/** Tokens of text that a shortened result keeps before any file. */
+const TEXT_TOKENS_MIN = 200;
+const FILE_BLOCK =
+  /^(?:(?:input_)?(?:image|file|audio)(?:[_-](?:url|data))?|document|media|computer_screenshot)$/;
 
-/** A reference to an attachment, in JSON text or decoded. It must not be cut in two. */
-// oxlint-disable-next-line no-control-regex
-const REFERENCE = /(?:\\u0001|\u0001)[0-9a-f]{64}/g;
-
-/** The message as the window shows it. */
-export function withShrunk(row: MessageRow, shrunk: readonly ShrunkResult[] = []): MessageRow {
-  if (shrunk.length === 0) return row;
-  const message = messageOf(row);
-  const results = new Map(shrunk.map((result) => [result.index, result]));
-  const pieces: Uint8Array[] = [];
-  let copied = 0;
-  let shift = 0;
-  const parts = message.parts.map((info, index) => {
-    const start = info.start + shift;
-    const result = results.get(index);
-    if (result !== undefined) {
-      const value = Buffer.from(outputJson(partAt(row, info, index), result));
-      pieces.push(message.partsText.subarray(copied, result.output.start), value);
-      copied = result.output.end;
-      shift += value.length - (result.output.end - result.output.start);
-    }
-    return { ...info, start, end: info.end + shift };
-  });
-  const partsText = Buffer.concat([...pieces, message.partsText.subarray(copied)]);
-  const stored = { ...row, links: rowLinks(row) };
-  return decodeMessageRow(encodeMessageRow({ ...message, parts, partsText }, stored)) ?? row;
+export interface ShownElement extends Pick<
+  ProjectionElement,
+  'row' | 'kept' | 'shrunk' | 'isLegacy'
+> {
+  /** Absent: large texts keep their stand-ins. */
+  readonly texts?: LargeTexts;
 }
 
-function outputJson(part: MessagePart, result: ShrunkResult): string {
-  const output = readOutput(part);
-  const text = quote(result.rule === 'mask' ? MASK : headAndTail(textOf(output), result));
-  switch (`${part.kind} ${result.field}`) {
+/** Without `format`: for the window as stored. Throws what reading rows throws. */
+export function shownRow(element: ShownElement, format?: ProviderFormat): MessageRow {
+  const { kept, texts, isLegacy } = element;
+  const short = splicedRow(element.row, shrunkOutputs(element));
+  const parts = kept === null ? [] : rowParts(short);
+  const isShown = ({ start }: LargeText): boolean =>
+    kept === null || kept.includes(parts.findIndex(({ end }) => start < end));
+  const row = texts?.inlineParts(short, isShown) ?? short;
+  return format === undefined || isLegacy === true ? row : splicedRow(row, fileNotes(row, format));
+}
+
+function shrunkOutputs({ row, shrunk = [], texts, isLegacy }: ShownElement): Splice[] {
+  if (shrunk.length === 0) return [];
+  const readable = texts?.inlineParts(row, ({ bytes }) => bytes <= READ_BYTES_MAX) ?? row;
+  const results = new Map(shrunk.map((result) => [result.index, result]));
+  return rowParts(readable).flatMap((info, index) => {
+    const result = results.get(index);
+    if (result === undefined) return [];
+    const part = partAt(readable, info, index);
+    if (result.rule === 'mask') return { ...result.output, json: textOutput(part, result, MASK) };
+    const json = bytesOf(readable, info);
+    const sources = texts === undefined ? undefined : { texts, found: texts.find(json) };
+    const shorten = (text: string, allowance: Allowance): string =>
+      headAndTail(isLegacy === true ? text : replaceFiles(text, FILE).text, allowance, sources);
+    const room = Math.max(0, result.tokensShown - NOTE_TOKENS);
+    const allowance = { tokens: result.tokens, room };
+    const list = isLegacy === true ? null : listWithFiles(memberText(`${json}`, result.field));
+    const { text, files } = list === null ? plain(part, allowance) : fitFiles(list, allowance);
+    const short = shorten(text.whole, text.allowance);
+    const output = list !== null && files.size > 0 ? listOutput(list, files, short) : null;
+    return { ...result.output, json: output ?? textOutput(part, result, short) };
+  });
+}
+
+function textOutput(part: MessagePart, { field }: ShrunkResult, shown: string): Buffer {
+  const text = quote(shown);
+  switch (`${part.kind} ${field}`) {
     case 'tool-result output': {
+      const output = readOutput(part);
       const failed = output.form === 'denied' || output.failed;
-      return `{"type":"${failed ? 'error-text' : 'text'}","value":${text}}`;
+      return Buffer.from(`{"type":"${failed ? 'error-text' : 'text'}","value":${text}}`);
     }
     case 'function_call_result output':
-      return `{"type":"text","text":${text}}`;
+      return Buffer.from(`{"type":"text","text":${text}}`);
     case 'functionResponse response':
-      return `{"output":${text}}`;
+      return Buffer.from(`{"output":${text}}`);
     case 'toolResult content':
-      return `[{"text":${text}}]`;
+      return Buffer.from(`[{"text":${text}}]`);
     default:
-      return text;
+      return Buffer.from(text);
   }
 }
 
-function textOf(output: Output): string {
-  const texts = contentOf(output).map((item) => (item.type === 'text' ? item.text : FILE));
-  return texts.join('\n').replace(REFERENCE, FILE);
+interface Block {
+  readonly json: string;
+  readonly value: unknown;
+  readonly isFile: boolean;
 }
 
-/** Cuts by bytes, which follow tokens more closely than characters do in mixed scripts. */
-function headAndTail(text: string, { tokens, tokensShown }: ShrunkResult): string {
-  const bytes = Buffer.from(text);
-  const room = tokensShown - NOTE_TOKENS;
-  // Its files made the result long.
-  if (bytes.length <= room && text.includes(FILE)) return text;
-  const each = Math.floor((bytes.length * room) / tokens / 2);
-  const isInside = (at: number): boolean => ((bytes[at] ?? 0) & 0xc0) === 0x80;
-  let [headEnd, tailStart] = [each, bytes.length - each];
-  while (isInside(headEnd)) headEnd--;
-  while (isInside(tailStart)) tailStart++;
-  const [head, tail] = [bytes.toString('utf8', 0, headEnd), bytes.toString('utf8', tailStart)];
-  return head + gapNote(text.length - head.length - tail.length) + tail;
+/** An output that is a list of blocks. `wrap` makes the output of other blocks. */
+interface BlockList {
+  readonly blocks: readonly Block[];
+  readonly wrap: (blocks: readonly string[]) => string;
+}
+
+/** The files that a shortened result keeps, and its text with the tokens that remain for it. */
+interface Division {
+  readonly files: ReadonlySet<Block>;
+  readonly text: { readonly whole: string; readonly allowance: Allowance };
+}
+
+/** Null unless the output is a list with a block that is a file. */
+function listWithFiles(output: string | null): BlockList | null {
+  if (output === null) return null;
+  const isWrapped = output.startsWith('{') && memberText(output, 'type') === '"content"';
+  const list = isWrapped ? (memberText(output, 'value') ?? '') : output;
+  if (!list.startsWith('[')) return null;
+  const blocks = elementTexts(list).map((json) => {
+    const value: unknown = JSON.parse(json);
+    const isBlock = isObject(value) && FILE_BLOCK.test(stringOf(value, 'type'));
+    return { json, value, isFile: isBlock ? documentText(value) === null : isPydanticFile(value) };
+  });
+  if (!blocks.some(({ value, isFile }) => isFile || (isObject(value) && documentText(value))))
+    return null;
+  const wrap = (shown: readonly string[]): string =>
+    isWrapped ? `{"type":"content","value":[${shown.join()}]}` : `[${shown.join()}]`;
+  return { blocks, wrap };
+}
+
+function plain(part: MessagePart, allowance: Allowance): Division {
+  const texts = contentOf(readOutput(part)).map((item) =>
+    item.type === 'text' ? item.text : FILE,
+  );
+  return { files: new Set(), text: { whole: texts.join('\n'), allowance } };
+}
+
+/** The last files have priority: they show the newest state. */
+function fitFiles({ blocks }: BlockList, allowance: Allowance): Division {
+  const all = blocks.filter(({ isFile }) => isFile);
+  const tokens = all.reduce((left, file) => left - tokensOf(file), allowance.tokens);
+  const files = new Set<Block>();
+  let { room } = allowance;
+  for (const file of all.toReversed()) {
+    if (room - tokensOf(file) < Math.min(Math.max(0, tokens), TEXT_TOKENS_MIN)) break;
+    files.add(file);
+    room -= tokensOf(file);
+  }
+  const whole = blocks.flatMap((block) => (files.has(block) ? [] : textOf(block))).join('\n');
+  return { files, text: { whole, allowance: { tokens, room } } };
+}
+
+/** As src/ingest/estimate.ts counts: a block with only an address or an id counts as JSON. */
+function tokensOf({ json, value }: Block): number {
+  const hasContent = json.length >= FILE_CHARS_MIN || json.includes('\\u0001');
+  return hasContent || isPydanticFile(value) ? FILE_TOKENS : Math.ceil(json.length / 4);
+}
+
+function textOf({ value, isFile }: Block): string {
+  if (isFile) return FILE;
+  if (!isObject(value)) return pydanticText(value);
+  return documentText(value) ?? (stringOf(value, 'text') || pydanticText(value));
+}
+
+/** The text takes the place of the first block that is not kept. */
+function listOutput({ blocks, wrap }: BlockList, files: ReadonlySet<Block>, text: string): Buffer {
+  const values = blocks.map(({ value }) => value);
+  const isInput = values.some((one) => isObject(one) && stringOf(one, 'type').startsWith('input_'));
+  const block = values.some(isPydanticFile)
+    ? quote(text)
+    : `{"type":"${isInput ? 'input_text' : 'text'}","text":${quote(text)}}`;
+  const first = blocks.find((each) => !files.has(each));
+  const shown = blocks.filter((each) => each === first || files.has(each));
+  return Buffer.from(wrap(shown.map((each) => (each === first ? block : each.json))));
+}
+
+/** Notes in place of the files that `format` would send as text. They were counted as files. */
+function fileNotes(row: MessageRow, format: ProviderFormat): Splice[] {
+  if (row.partsEnd - row.partsStart < FILE_CHARS_MIN) return [];
+  return rowParts(row).flatMap((info, index) => {
+    if (info.end - info.start < FILE_CHARS_MIN || info.kind === 'text') return [];
+    if (info.role !== PartRole.none && !hasTextResult(info)) return [];
+    // Some JSON encoders escape slashes.
+    const json = `${bytesOf(row, info)}`.replace(/(\\\\)|\\(\/)/g, '$1$2');
+    if (replaceFiles(json, '').files === 0) return [];
+    const part = partAt(row, info, index);
+    if (!isSentAsText(part, format)) return [];
+    const hasMedia =
+      part.role !== PartRole.none &&
+      contentOf(readOutput(part)).some(({ type }) => type === 'media');
+    const noted = withMembers(json, (name, value) => {
+      if (INPUT_MEMBERS.has(name)) return value;
+      if (!hasMedia) return replaceFiles(value, FILE).text;
+      const list = listWithFiles(value);
+      if (list === null) return value;
+      return list.wrap(
+        list.blocks.map((one) => (one.isFile ? one.json : replaceFiles(one.json, FILE).text)),
+      );
+    });
+    return { start: info.start, end: info.end, json: Buffer.from(noted) };
+  });
+}
+
+function isSentAsText(part: MessagePart, format: ProviderFormat): boolean {
+  const { kind, value, role, text } = part;
+  if (role !== PartRole.none) return value['providerExecuted'] !== true;
+  const isOwnItem = format.itemsOf !== undefined && (isItem(value) || 'providerData' in value);
+  if (isOwnItem || kind === 'message' || kind === 'steering-message') return false;
+  return (
+    format.isVerbatim?.(part) !== true &&
+    readContent(part).some((item) => item.type === 'text' && item.text === text)
+  );
+}
+
+function bytesOf({ bytes, partsStart }: MessageRow, { start, end }: PartInfo): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset + partsStart + start, end - start);
 }

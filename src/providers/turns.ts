@@ -21,12 +21,13 @@ import { sentItems } from './omissions.ts';
 import { Opening } from './opening.ts';
 import { Origins } from './origins.ts';
 import { RequestFiles, retype, type Slot } from './request-files.ts';
+import type { ShownElement } from './shrunk-results.ts';
 import { SignedThinking } from './signed-thinking.ts';
 import { partAt, roleOf, speakerNamed, speakerOf } from './stored-parts.ts';
 import type { MessagePart, Speaker } from './stored-parts.ts';
 import { decisionOf, readCall, readOutput } from './tools.ts';
 
-export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept' | 'shrunk' | 'isLegacy'>;
+export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept' | 'shrunk' | 'isLegacy'> & ShownElement;
 
 /** The message that is being added. */
 interface Message {

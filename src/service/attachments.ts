@@ -3,7 +3,7 @@
  * while the client reads, or as links.
  */
 import { Readable } from 'node:stream';
-import { decodeCommand, decodePiece, decodeStoredAttachments, encodeCommand, findReferences, INLINE_BYTES, PIECE_BYTES, mediaTypeOf, plainId, type Reply } from '../contexts/index.ts';
+import { decodeCommand, decodePiece, decodeStoredAttachments, encodeCommand, findLargeTexts, findReferences, INLINE_BYTES, LargeTexts, PIECE_BYTES, piecesOf, mediaTypeOf, plainId, type LargeText, type Reply, type Rows } from '../contexts/index.ts';
 import { packCommand, unpackCommand, type LinkedAttachments, type MadeCommand } from '../ingest/index.ts';
 import { ApiError } from '../errors.ts';
 import type { ReadAnswer, ReadVerb } from './queries.ts';
@@ -50,7 +50,7 @@ export class Attachments {
 
   /** Copies the attachments that JSON text of context `from` refers to. */
   async copy(from: string, to: string, text: Uint8Array): Promise<void> {
-    for (const { sha } of findReferences(text)) {
+    for (const sha of new Set(findReferences(text).map((reference) => reference.sha))) {
       await this.sendPieces(to, sha, (number) => this.piece(from, sha, number));
     }
   }
@@ -88,6 +88,31 @@ export class Attachments {
     if (!mayHaveAttachments) return body;
     if (as === 'links') return withLinks(id, body);
     return findReferences(body).length === 0 ? body : Readable.from(this.inline(id, body), { objectMode: false });
+  }
+
+  /** As `render`, for a body with stand-ins. A tail cannot end early as other pages do, so its large texts are read while the client reads. */
+  renderTail(id: string, answer: ReadAnswer, as: AttachmentForm): Buffer | Readable {
+    const texts = answer.mayHaveAttachments === true ? findLargeTexts(answer.body) : [];
+    return texts.length === 0 ? this.render(id, answer, as) : Readable.from(this.inlineTexts(id, answer.body, texts, as), { objectMode: false });
+  }
+
+  private async *inlineTexts(id: string, body: Buffer, texts: readonly LargeText[], as: AttachmentForm): AsyncGenerator<Buffer> {
+    const withFiles = (json: Buffer): Iterable<Buffer> | AsyncIterable<Buffer> => (as === 'links' ? [withLinks(id, json)] : this.inline(id, json));
+    // Small values share a piece.
+    let last: { readonly key: string; readonly piece: Piece | null } | undefined;
+    let copied = 0;
+    for (const text of texts) {
+      const contents: Uint8Array[] = [body.subarray(copied, text.start)];
+      for (const { piece, start, end } of piecesOf(text)) {
+        const key = `${text.sha}/${piece}`;
+        if (last?.key !== key) last = { key, piece: await this.piece(id, text.sha, piece) };
+        if (last.piece === null) throw new Error(`attachment ${text.sha} of context ${JSON.stringify(id)} was erased while it was read`);
+        contents.push(last.piece.content.subarray(start, end));
+      }
+      yield* withFiles(Buffer.concat(contents));
+      copied = text.end;
+    }
+    yield* withFiles(body.subarray(copied));
   }
 
   /** JSON text with its files in place. */
@@ -130,6 +155,12 @@ export class Attachments {
     await this.access.propose(id, packCommand(encodeCommand({ type: 'put', context: id, settings: write.create, ifConfigRevision: -1, mustExist: false })));
     return true;
   }
+}
+
+/** A stored message as streams and listings show it. Throws what reading rows throws. */
+export function withTextsAndLinks(rows: Rows, id: string, stored: Uint8Array): Buffer {
+  const json = new LargeTexts(rows, id).inline(stored);
+  return withLinks(id, Buffer.from(json.buffer, json.byteOffset, json.length));
 }
 
 /** JSON text with a link in place of each string that holds a file. */

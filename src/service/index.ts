@@ -8,13 +8,13 @@ import type { Search } from './search.ts';
 import type { Tenants } from './tenants.ts';
 
 export type DraftApi = Pick<DraftService, 'open' | 'add' | 'finish' | 'stop' | 'remove' | 'list'>;
-export type AttachmentApi = Pick<Attachments, 'piece' | 'content' | 'render'>;
+export type AttachmentApi = Pick<Attachments, 'piece' | 'content' | 'render' | 'renderTail'>;
 export type StoreApi = Omit<ContextService, 'reads' | 'slice' | 'drafts' | 'attachments'> & { readonly drafts: DraftApi; readonly attachments: AttachmentApi };
 export type ListingApi = Pick<Listing, 'page'>;
 export type SearchApi = Pick<Search, 'page'>;
 export type TenantApi = Pick<Tenants, 'assertSupported' | 'count' | 'erase'>;
 export type ExportApi = Pick<MessageExporter, 'open'>;
-export { withLinks } from './attachments.ts';
+export { withLinks, withTextsAndLinks } from './attachments.ts';
 export type { AttachmentForm } from './attachments.ts';
 export { ContextService } from './contexts.ts';
 export { parseCostsCursor } from './costs.ts';

@@ -9,7 +9,7 @@ import { groupOf } from '../constants.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
 import { decoded, findContexts, SORTED_MAX, tooManyToSort, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, isPosition, readCursor, writeCursor, type Position } from './cursor.ts';
-import { withLinks } from './attachments.ts';
+import { withTextsAndLinks } from './attachments.ts';
 import type { RecentContexts } from './recent-contexts.ts';
 import { messageRow, renderContext, renderMessage } from './render.ts';
 import type { Consistency, ListQuery, ListSelection } from './queries.ts';
@@ -132,7 +132,7 @@ export class Listing {
     const rows: Rows = { header: () => header, config: () => config, get: (table, context, key) => this.options.rows.get(group, table, context, key) };
     const [seq = 0] = new Removals(rows, id).lastCurrent(header.lastSeq + 1, 1);
     const row = seq === 0 ? undefined : rows.get('message', id, seq);
-    return row === undefined ? NULL : withLinks(id, renderMessage(seq, messageRow(row)));
+    return row === undefined ? NULL : withTextsAndLinks(rows, id, renderMessage(seq, messageRow(row)));
   }
 }
 

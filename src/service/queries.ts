@@ -51,6 +51,8 @@ export interface CompactionsQuery {
 export type WindowAnswer = ReadAnswer & ReadResult;
 
 export interface TailQuery {
+  /** Large texts keep their stand-ins, for Attachments.renderTail. They then do not count towards the size of the page. */
+  readonly withStandIns?: boolean;
   /** Newest messages to skip. */
   readonly offset: number;
   readonly limit: number;

@@ -3,8 +3,9 @@
  * append extends a cached text, so a read renders only new messages. An edit, removal or rewind drops the context's entry.
  */
 import { createHash, type Hash } from 'node:crypto';
-import { decodeCompaction, firstWhere, inWindow, replacementPlaces, sameSelection, wholeElement, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
-import { marksFor, Prompts, ProviderWindow, withShrunk, type MarkRequest, type Marks, type Provider, type UnmarkedWindow } from '../providers/index.ts';
+import { ANSWER_BYTES_MAX, decodeCompaction, firstWhere, inWindow, replacementPlaces, sameSelection, wholeElement, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
+import { ApiError } from '../errors.ts';
+import { marksFor, Prompts, ProviderWindow, shownRow, type MarkRequest, type Marks, type Provider, type UnmarkedWindow } from '../providers/index.ts';
 import { messageRow, renderMessage, storedRow } from './render.ts';
 
 /** Limit of one text: a few larger ones would evict all others. */
@@ -75,8 +76,11 @@ class StoredWindow {
   readonly members = { system: 'system', messages: 'messages' };
   private messages: Buffer[] = [];
 
-  add({ source, seq, row, kept, shrunk, tokens }: ProjectionElement, _prompts: Prompts): void {
-    this.messages.push(renderMessage(source === 'message' ? seq : null, withShrunk(row, shrunk), kept, tokens));
+  add(element: ProjectionElement, { texts }: Prompts): void {
+    const { source, seq, kept, tokens } = element;
+    // The metadata may have large texts too.
+    const json = texts.inline(renderMessage(source === 'message' ? seq : null, shownRow(element), kept, tokens));
+    this.messages.push(Buffer.from(json.buffer, json.byteOffset, json.length));
   }
 
   take(): { readonly system: null; readonly settled: readonly Buffer[]; readonly open: readonly Buffer[] } {
@@ -116,9 +120,14 @@ export class RenderedWindow {
     return TEXT_OVERHEAD_BYTES + this.settled.size + 2 * this.openBytes;
   }
 
+  /** Throws what reading rows throws, and ApiError payload_too_large. */
   add(element: ProjectionElement, prompts: Prompts): void {
-    this.format.add(element, prompts);
-    this.openBytes += element.row.bytes.length;
+    const { texts } = prompts;
+    const { bytesRead } = texts;
+    const shown = { ...element, texts };
+    this.format.add(shown, prompts);
+    this.openBytes += element.row.bytes.length + texts.bytesRead - bytesRead;
+    if (texts.bytesRead > ANSWER_BYTES_MAX) throw new ApiError('payload_too_large', `The large texts of the window take more than ${ANSWER_BYTES_MAX} bytes. Ask for fewer tokens (budget_tokens), or set max_result_tokens.`);
   }
 
   /** False if too much must be rendered for each read, or the window from its first element. */

@@ -1,6 +1,6 @@
 /** Reads over the rows of one replica: settings and pages of messages. Windows are in windows.ts. */
 import { TieredRows, type ColdSource } from '../../archiver/index.ts';
-import { countOf, currentMessage, decodeConfig, encodeConfig, firstOf, firstWhere, formerMessages, isTrimmed, lastOf, needsCompaction, Removals, seqOfId, within, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isWhole, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type SeqRanges, type ForkSource } from '../contexts/index.ts';
+import { countOf, currentMessage, decodeConfig, encodeConfig, firstOf, firstWhere, formerMessages, isTrimmed, LargeTexts, lastOf, needsCompaction, Removals, seqOfId, within, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isWhole, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type SeqRanges, type ForkSource } from '../contexts/index.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../errors.ts';
 import { forkMarker, itemsOfMessage, type ItemMessage } from '../providers/index.ts';
@@ -34,7 +34,7 @@ export function read(rows: Rows, id: string, verb: ReadVerb, sources: ReadSource
 }
 
 function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetched, cache }: ReadSources & Pick<ForkSource, 'config' | 'header'>): ReadResult {
-  const log: Log = { rows, id, header, fetched, cache, removals: new Removals(rows, id) };
+  const log: Log = { rows, id, header, fetched, cache, removals: new Removals(rows, id), texts: new LargeTexts(rows, id) };
   switch (verb.verb) {
     case 'message':
       return plain(one(log, verb));
@@ -90,6 +90,7 @@ interface Log extends ReadSources {
   readonly id: string;
   readonly header: ContextHeader;
   readonly removals: Removals;
+  readonly texts: LargeTexts;
 }
 
 interface Page {
@@ -101,7 +102,7 @@ interface Page {
 }
 
 /** JSON of the messages in `ranges`, as many as `bytesMax` allows and at least one. `isAll`: with former contents. Throws ColdMiss. */
-function rendered(log: Log, ranges: SeqRanges, { bytesMax = PAGE_BYTES_MAX, isAll = false, replacedBefore = Infinity } = {}): Page {
+function rendered(log: Log, ranges: SeqRanges, { bytesMax = PAGE_BYTES_MAX, isAll = false, replacedBefore = Infinity, withStandIns = false } = {}): Page {
   const { rows, id, header, fetched } = log;
   const tiered = new TieredRows(rows, fetched);
   const page: Uint8Array[] = [];
@@ -112,7 +113,8 @@ function rendered(log: Log, ranges: SeqRanges, { bytesMax = PAGE_BYTES_MAX, isAl
     for (let seq = ranges[i] ?? 0; seq < end; seq++) {
       const cold = isTrimmed(header, seq) ? tiered.archived(id, seq, { to: Math.min(end - 1, header.trimmedSeq), bytesMax: bytesMax - bytes }) : undefined;
       if (cold === null) return { page, count };
-      const message = cold?.body ?? renderMessage(seq, messageRow(storedRow(rows, id, 'message', seq)));
+      const stored = cold?.body ?? renderMessage(seq, messageRow(storedRow(rows, id, 'message', seq)));
+      const message = withStandIns ? stored : log.texts.inline(stored);
       const shown: Page = isAll ? pastAndPresent({ ...log, rows: tiered }, seq, { message, replacedBefore, bytesMax: bytesMax - bytes }) : { page: [message], count: 1 };
       if (shown.nextReplacedBefore !== undefined) return count === 0 ? shown : { page, count };
       for (const { length } of shown.page) bytes += length;
@@ -132,13 +134,13 @@ interface PastInput {
 }
 
 /** A message after its newest former contents, as many as fit and at least one; those that are not current say since when. Throws ColdMiss. */
-function pastAndPresent({ rows, id, removals }: Log, seq: number, { message, replacedBefore, bytesMax }: PastInput): Page {
+function pastAndPresent({ rows, id, removals, texts }: Log, seq: number, { message, replacedBefore, bytesMax }: PastInput): Page {
   const removedAt = removals.versionOf(seq);
   const present = removedAt === 0 ? message : replaced(message, removedAt);
   const contents = [present];
   let bytes = present.length;
   for (const { row, replacedAt } of formerMessages(rows, id, seq, replacedBefore)) {
-    const content = replaced(renderMessage(seq, row), replacedAt);
+    const content = replaced(texts.inline(renderMessage(seq, row)), replacedAt);
     bytes += content.length;
     if (bytes > bytesMax && contents.length > 1) return { page: contents.reverse(), count: 1, nextReplacedBefore: replacedAt + 1 };
     contents.push(content);
@@ -151,22 +153,22 @@ function replaced(message: Uint8Array, version: number): Uint8Array {
 }
 
 /** Throws ColdMiss. */
-function one({ rows, id, header, fetched }: Log, message: MessageName): Buffer {
+function one({ rows, id, header, fetched, texts }: Log, message: MessageName): Buffer {
   const tiered = new TieredRows(rows, fetched);
   const seq = message.seq === 0 ? seqOfId(tiered, id, idTextOf(message)) : message.seq;
   const found = currentMessage(tiered, id, seq);
   if (found === null) throw messageNotFound(header.lastSeq);
-  return Buffer.concat([renderMessage(seq, found.row), LINE_END]);
+  return Buffer.concat([texts.inline(renderMessage(seq, found.row)), LINE_END]);
 }
 
-function tail(log: Log, { offset, limit, toSeq = null }: TailQuery): Buffer {
+function tail(log: Log, { offset, limit, toSeq = null, withStandIns = false }: TailQuery): Buffer {
   const newest = log.removals.lastCurrent(Math.min(toSeq ?? Infinity, log.header.lastSeq) + 1, offset + limit);
   const ranges = countOf(newest) <= offset ? [] : within(newest, 1, lastOf(newest, offset));
   const [from = 0, end = 0] = ranges;
   // Trimmed messages are read from the archive, even if they are cached.
   const cached = ranges.length === 2 && from > log.header.trimmedSeq ? log.cache.messages(log.rows, log.id, log.header, { from, to: end - 1 }) : null;
-  if (cached !== null) return Buffer.concat([MESSAGES, cached, Buffer.from(']}\n')]);
-  const { page, count } = rendered(log, ranges);
+  if (cached !== null && (withStandIns || log.texts.find(cached).length === 0)) return Buffer.concat([MESSAGES, cached, Buffer.from(']}\n')]);
+  const { page, count } = rendered(log, ranges, { withStandIns });
   // Clients add the limit to the offset, so after a short page they would skip messages.
   if (count < countOf(ranges)) {
     throw new ApiError('payload_too_large', `${limit} messages from offset ${offset} are more than ${PAGE_BYTES_MAX} bytes. Ask for a smaller limit.`);

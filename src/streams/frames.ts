@@ -2,8 +2,8 @@
  * Wire format of streams. Frames are grouped into batches, and a batch is encoded once per transport and shared by all
  * subscribers.
  */
-import type { MessageRow } from '../contexts/index.ts';
-import { renderMessage, withLinks } from '../service/index.ts';
+import type { MessageRow, Rows } from '../contexts/index.ts';
+import { renderMessage, withTextsAndLinks } from '../service/index.ts';
 
 export type FrameKind = 'message' | 'message_replaced' | 'message_removed' | 'rewound' | 'compaction' | 'context' | 'tombstoned' | 'purged' | 'reset' | 'gap';
 
@@ -24,6 +24,8 @@ const CLOSE_BRACE = Buffer.from('}');
 
 /** A message as of the version that gave it its content. */
 interface MessageVersion {
+  /** Has the large texts of the message. */
+  readonly rows: Rows;
   readonly context: string;
   readonly seq: number;
   readonly version: number;
@@ -48,12 +50,12 @@ export function rewoundFrame(toSeq: number, version: number): Frame {
 
 /** A message from the archive, which stores its JSON. */
 export function archivedFrame(at: MessageVersion, body: Uint8Array): Frame {
-  return wrapMessage('message', at, Buffer.from(body.buffer, body.byteOffset, body.length));
+  return wrapMessage('message', at, body);
 }
 
 /** Files are shown as links, so that frames stay small. */
-function wrapMessage(kind: 'message' | 'message_replaced', { context, seq, version }: MessageVersion, message: Buffer): Frame {
-  return { kind, version, json: Buffer.concat([Buffer.from(`{"type":"${kind}","version":${version},"seq":${seq},"message":`), withLinks(context, message), CLOSE_BRACE]) };
+function wrapMessage(kind: 'message' | 'message_replaced', { rows, context, seq, version }: MessageVersion, message: Uint8Array): Frame {
+  return { kind, version, json: Buffer.concat([Buffer.from(`{"type":"${kind}","version":${version},"seq":${seq},"message":`), withTextsAndLinks(rows, context, message), CLOSE_BRACE]) };
 }
 
 export function compactionFrame(version: number, fromSeq: number, toSeq: number): Frame {

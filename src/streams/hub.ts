@@ -272,13 +272,14 @@ export class StreamHub {
   /** null if the message cannot be read. */
   private frameOf(event: LogEvent): Frame | null {
     switch (event.type) {
-      case 'message': {
-        const message = this.attempt(event.context, (rows) => messageAt(rows, event.context, event.seq, event.version));
-        return message == null ? null : messageFrame(event, message);
-      }
+      case 'message':
       case 'message_replaced': {
-        const message = this.attempt(event.context, (rows) => messageAt(rows, event.context, event.seq, event.version));
-        return message == null ? null : replacedFrame(event, message);
+        const { type, context, seq, version } = event;
+        const frame = this.attempt(context, (rows) => {
+          const message = messageAt(rows, context, seq, version);
+          return message === null ? null : (type === 'message' ? messageFrame : replacedFrame)({ rows, context, seq, version }, message);
+        });
+        return frame ?? null;
       }
       case 'message_removed':
         return removedFrame(event.seq, event.version);

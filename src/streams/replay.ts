@@ -107,7 +107,7 @@ export class LogReplay {
       this.version = version;
       if (!this.withMessages) return null;
       const then = cold !== null && header.editedVersion > version ? this.archivedAt(cold, version) : message;
-      const at = { context: this.context, seq, version };
+      const at = { rows: this.rows, context: this.context, seq, version };
       return then === null && cold !== null ? archivedFrame(at, cold.body) : messageFrame(at, then as MessageRow);
     }
     const row = this.rows.get('compaction', this.context, version);
@@ -134,7 +134,7 @@ export class LogReplay {
         if (!this.withMessages) return null;
         if (isTrimmed(header, seq) && !this.hasArchive) return gapFrame(version, version + 1);
         const message = isTrimmed(header, seq) ? this.archivedAt(this.cold(seq, seq, bytes), version) : messageAt(rows, context, seq, version);
-        return message === null ? null : replacedFrame({ context, seq, version }, message);
+        return message === null ? null : replacedFrame({ rows, context, seq, version }, message);
       }
     }
   }

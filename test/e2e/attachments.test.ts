@@ -79,7 +79,7 @@ describe('files in messages', () => {
     await append('video', { ...message, id: 'm2' });
     const { bytes } = await content(`/v1/contexts/video/attachments/${hash('sha256', video)}`, 1);
     assert.ok(bytes.equals(video));
-    const larger = await call(url('video', '/messages'), 'POST', { message: { role: 'user', parts: [{ type: 'text', text: 'x'.repeat(2 * MiB) }] } });
+    const larger = await call(url('video', '/messages'), 'POST', { message: { role: 'user', parts: [{ type: 'text', text: 'x'.repeat(33 * MiB) }] } });
     assert.deepEqual([larger.status, larger.json['error']], [413, 'payload_too_large']);
   });
 

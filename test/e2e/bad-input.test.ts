@@ -59,7 +59,7 @@ const CASES: readonly Bad[] = [
   { name: 'another content type', method: 'POST', path: '/v1/contexts/bad/messages', body: 'hi', headers: { 'content-type': 'text/plain' }, status: 415, error: 'unsupported_media_type' },
   { name: 'nesting of 100', method: 'POST', path: '/v1/contexts/bad/messages', body: deep(100), status: 413, error: 'payload_too_large' },
   { name: 'nesting of 200,000', method: 'POST', path: '/v1/contexts/bad/messages', body: deep(200_000), status: 413, error: 'payload_too_large' },
-  { name: 'a message of over 1 MiB', method: 'POST', path: '/v1/contexts/bad/messages', body: message({ parts: [text('x'.repeat(1_100_000))] }), status: 413, error: 'payload_too_large' },
+  { name: 'a text of over 32 MiB', method: 'POST', path: '/v1/contexts/bad/messages', body: message({ parts: [text('x'.repeat(34_000_000))] }), status: 413, error: 'payload_too_large' },
   { name: 'a version that does not hold', method: 'POST', path: '/v1/contexts/bad/messages', body: { ...message(), if_version: 99 }, status: 409, error: 'conflict' },
   { name: 'a context that is not there', method: 'POST', path: '/v1/contexts/none/messages', body: message(), status: 404, error: 'context_not_found' },
   { name: 'reading a context that is not there', method: 'GET', path: '/v1/contexts/none/context', status: 404, error: 'context_not_found' },

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { PROVIDERS } from '../../src/providers/index.ts';
+import { RESULT_LAYOUTS } from '../providers/result-layouts.ts';
 import { RULES } from '../providers/rules/index.ts';
 import { call, ClusterProcesses } from './processes.ts';
 
@@ -14,54 +15,6 @@ const FILLER = 'größer 語 🚲 "word" '.repeat(100);
 const long = (tool: string): string =>
   `HEAD_${tool} ${FILLER} MIDDLE_${tool} ${FILLER} TAIL_${tool}`;
 const user = (text: string) => ({ role: 'user', parts: [{ type: 'text', text }] });
-
-/** A call and its result; the tool's name is the id too. */
-const LAYOUTS: Record<string, (name: string, text: string) => readonly object[]> = {
-  plain: (name, text) => [
-    { type: 'tool_call', id: name, name, input: {} },
-    { type: 'tool_result', toolCallId: name, output: { rows: [text] } },
-  ],
-  anthropic: (name, text) => [
-    { type: 'tool_use', id: name, name, input: {} },
-    { type: 'tool_result', tool_use_id: name, content: [{ type: 'text', text }] },
-  ],
-  chat: (name, text) => [
-    { type: 'function', id: name, function: { name, arguments: '{}' } },
-    { type: 'text', tool_call_id: name, text },
-  ],
-  responses: (name, output) => [
-    { type: 'function_call', call_id: name, name, arguments: '{}' },
-    { type: 'function_call_output', call_id: name, output },
-  ],
-  agents: (name, text) => [
-    { type: 'function_call', callId: name, name, arguments: '{}' },
-    { type: 'function_call_result', callId: name, name, output: { type: 'text', text } },
-  ],
-  model: (toolName, value) => [
-    { type: 'tool-call', toolCallId: toolName, toolName, input: {} },
-    {
-      type: 'tool-result',
-      toolCallId: toolName,
-      toolName,
-      output: { type: 'json', value: [value] },
-    },
-  ],
-  ui: (name, output) => [
-    { type: `tool-${name}`, toolCallId: name, state: 'output-available', input: {}, output },
-  ],
-  pydantic: (name, content) => [
-    { part_kind: 'tool-call', tool_call_id: name, tool_name: name, args: {} },
-    { part_kind: 'tool-return', tool_call_id: name, tool_name: name, content },
-  ],
-  gemini: (name, text) => [
-    { functionCall: { name, args: {} } },
-    { functionResponse: { name, response: { text } } },
-  ],
-  bedrock: (name, text) => [
-    { toolUse: { toolUseId: name, name, input: {} } },
-    { toolResult: { toolUseId: name, content: [{ text }] } },
-  ],
-};
 
 async function append(id: string, messages: readonly object[], create?: object): Promise<void> {
   // White space around every value.
@@ -88,7 +41,7 @@ async function rulesOf(id: string): Promise<string[]> {
   return messages.flatMap(({ rule }: { rule: string | null }) => rule ?? []);
 }
 
-for (const [layout, partsOf] of Object.entries(LAYOUTS)) {
+for (const [layout, partsOf] of Object.entries(RESULT_LAYOUTS)) {
   const use = (tool: string): object[] =>
     partsOf(tool, long(tool)).map((part, i) => ({ role: i ? 'tool' : 'assistant', parts: [part] }));
 

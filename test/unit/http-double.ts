@@ -65,7 +65,7 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
   };
   readonly #config: Config;
 
-  readonly attachments: StoreApi['attachments'] = { piece: async () => null, content: async function* () {}, render: (_id, { body }) => body };
+  readonly attachments: StoreApi['attachments'] = { piece: async () => null, content: async function* () {}, renderTail: (_id, { body }) => body, render: (_id, { body }) => body };
 
   constructor(config: Config) {
     this.#config = config;

@@ -213,8 +213,8 @@ test('a search arrives with its words, filters and page', async () => {
 
 test('queries arrive typed, with defaults, and limit clamped', async () => {
   const cases: [string, unknown, string][] = [
-    ['c/tail', { offset: 0, limit: 100 }, 'linearizable'],
-    ['c/tail?offset=007&limit=5000&consistency=stale', { offset: 7, limit: 1000 }, 'stale'],
+    ['c/tail', { offset: 0, limit: 100, withStandIns: true }, 'linearizable'],
+    ['c/tail?offset=007&limit=5000&consistency=stale', { offset: 7, limit: 1000, withStandIns: true }, 'stale'],
     ['c/messages', { fromSeq: 1, toSeq: null, afterVersion: null, all: false, asItems: false, limit: 100 }, 'linearizable'],
     ['c/messages?include=all&replaced_before=7', { fromSeq: 1, toSeq: null, afterVersion: null, all: true, asItems: false, limit: 100, replacedBefore: 7 }, 'linearizable'],
     ['c/messages?from_seq=2&to_seq=9&after_version=0&limit=3', { fromSeq: 2, toSeq: 9, afterVersion: 0, all: false, asItems: false, limit: 3 }, 'linearizable'],
