@@ -1,7 +1,7 @@
 /** Chats of the AI SDK: answered, saved by message ids, and resumed after a reload. Loads `ai` only to build an answer. */
 import type { ToolSet, UIMessage } from 'ai';
 import { answer, type AnswerOptions } from './chat/answer.ts';
-import { AnswerDrafts } from './chat/drafts.ts';
+import { AnswerDrafts, withShortChunks } from './chat/drafts.ts';
 import { isOwn, toChat, withFailedCalls } from './chat/messages.ts';
 import { respond } from './chat/response.ts';
 import { saveList } from './chat/save-list.ts';
@@ -77,7 +77,7 @@ export function createChatStore<M extends UIMessage = UIMessage>(client: Client 
 
     streamFor(id, options) {
       const chat = client.context(id);
-      const draft = chat.draft(undefined, options);
+      const draft = withShortChunks(chat.draft(undefined, options));
       const write = async (stream: ReadableStream<string>): Promise<void> => {
         // A draft needs its context, and this may be the first message.
         if ((await ifExists(() => chat.info(), null)) === null) await chat.update((await settingsOf(id)) ?? {});

@@ -16,7 +16,7 @@ import {
   prepare,
   upsert,
 } from './stores/contexts.ts';
-import { fitsMessage, pack, preview, unpack } from './stores/packing.ts';
+import { fitsMessage, packRest, preview, unpack } from './stores/packing.ts';
 import type { ContextEntry, Message, NewMessage, Settings } from './types.ts';
 
 export interface SessionKey {
@@ -137,7 +137,7 @@ async function toMessage(entry: SessionEntry): Promise<NewMessage> {
   const { role, parts, claude } = splitEntry(entry);
   const message = { id, role, parts, metadata: { [LAYOUT]: { claude } } };
   if (fitsMessage(message)) return message;
-  const packed: Layout = { gzip: await pack(entry) };
+  const packed: Layout = { gzip: await packRest(entry, `Entry ${String(entry['uuid'])}`) };
   return { id, role, parts: preview(parts), metadata: { [LAYOUT]: { claude: packed } } };
 }
 

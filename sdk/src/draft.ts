@@ -1,5 +1,6 @@
 /** Drafts: answers that are stored while they are written, and read from any offset. */
 import { FastpacaError } from './errors.ts';
+import { charsOf, isTooLarge, REQUEST_CHARS_MAX } from './oversize.ts';
 import { Subscription, type Feed, type ServerEvent } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
 import type { AppendOptions, AskWindow, Appended, AppendedList, CallOptions, DraftOptions, MessageInput, WindowRequest, WithWindow } from './types.ts';
@@ -20,6 +21,11 @@ export type Append = (path: string, messages: MessageInput | readonly MessageInp
 /** An answer that is stored while it is written, from `context.draft()`. */
 export class Draft {
   readonly id: string;
+  /**
+   * For adapters: makes a shorter chunk of one that the draft has no room for.
+   * @hidden
+   */
+  shorten: ((chunk: unknown) => unknown) | null = null;
   readonly #transport: Transport;
   readonly #append: Append;
   /** Path of the context's drafts. */
@@ -55,7 +61,7 @@ export class Draft {
 
   /**
    * Adds chunks, any JSON. They are sent in the background, those that come during a call together. A chunk that could not be
-   * stored fails the next `add` or `finish`.
+   * stored fails the next `add`, and `finish` unless it was too large.
    */
   async add(...chunks: readonly unknown[]): Promise<void> {
     this.#waiting.push(...chunks);
@@ -71,7 +77,10 @@ export class Draft {
   finish(message: MessageInput, options?: Omit<AppendOptions, 'upsert'>): Promise<Appended>;
   finish(messages: readonly MessageInput[], options?: Omit<AppendOptions, 'upsert'>): Promise<AppendedList>;
   async finish(messages: MessageInput | readonly MessageInput[], options: AppendOptions = {}): Promise<Appended | AppendedList> {
-    await this.#flush();
+    await this.#flush().catch((error: unknown) => {
+      // The final messages do not depend on the chunks.
+      if (!isTooLarge(error) || this.#offset === null) throw error;
+    });
     const appended = await this.#append(`${this.#path}/finish`, messages, options);
     this.#isEnded = true;
     return appended;
@@ -125,7 +134,7 @@ export class Draft {
       if (!this.#isWatched) void this.#watch();
       while (this.#waiting.length > 0) {
         const chunks = this.#waiting.splice(0, CHUNKS_MAX);
-        const answer: { readonly offset: number; readonly stop: boolean } = await this.#transport.send({ method: 'POST', path: this.#path, body: { offset: this.#offset, chunks }, signal });
+        const answer = await this.#sendChunks(chunks);
         this.#offset = answer.offset;
         if (answer.stop) this.#stop.abort();
       }
@@ -134,6 +143,14 @@ export class Draft {
     } finally {
       this.#writing = null;
     }
+  }
+
+  async #sendChunks(chunks: readonly unknown[]): Promise<{ readonly offset: number; readonly stop: boolean }> {
+    const { shorten } = this;
+    const send = (sent: readonly unknown[]) => this.#transport.send<{ offset: number; stop: boolean }>({ method: 'POST', path: this.#path, body: { offset: this.#offset, chunks: sent }, signal: this.#options.signal });
+    if (shorten === null) return send(chunks);
+    if (charsOf(chunks) > REQUEST_CHARS_MAX) return send(chunks.map(shorten));
+    return send(chunks).catch((error: unknown) => (isTooLarge(error) ? send(chunks.map(shorten)) : Promise.reject(error)));
   }
 
   /** While no chunks are written, asks for a stop and renews the draft. Never throws. */

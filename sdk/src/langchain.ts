@@ -6,6 +6,7 @@ import { contextOf, usesWindow, type ConversationByContext, type ConversationByI
 import { ifExists, readHistory, textOf, type ItemPart } from './history.ts';
 import { fromStored, isFromLangChain, toStored } from './langchain-messages.ts';
 import { readWindowHistory, type WindowEntry } from './window-history.ts';
+import { saveRest } from './oversize.ts';
 
 export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   lc_namespace = ['fastpaca', 'client'];
@@ -29,7 +30,7 @@ export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   }
 
   override async addMessages(messages: BaseMessage[]): Promise<void> {
-    if (messages.length > 0) await this.#context.append(messages.map((message) => fromStored(message.toDict())));
+    if (messages.length > 0) await saveRest(messages.map((message) => fromStored(message.toDict())), (stored) => this.#context.append(stored));
   }
 
   override async clear(): Promise<void> {

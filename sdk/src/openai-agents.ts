@@ -7,6 +7,7 @@ import type { Context } from './context.ts';
 import { contextOf, usesWindow, type ConversationByContext, type ConversationById } from './conversation.ts';
 import { hasCode } from './errors.ts';
 import { ifExists, LAYOUT, layoutOf, readHistory, textOf, type HistoryMessage, type Item, type ItemPart } from './history.ts';
+import { saveRest } from './oversize.ts';
 import type { Message, NewMessage, NewPart, Part } from './types.ts';
 
 const TAIL_MAX = 1000;
@@ -52,7 +53,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
   }
 
   async addItems(items: AgentInputItem[]): Promise<void> {
-    if (items.length > 0) await this.#context.append(items.map(fromItem));
+    if (items.length > 0) await saveRest(items.map(fromItem), (messages) => this.#context.append(messages));
   }
 
   /** The runner reads the model's history here. */
@@ -120,7 +121,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     const start = last_seq === 0 ? 1 : ((await historyStart(this.#context)) ?? last_seq + 1);
     const options = { idempotency_key: start === 1 ? operationId : `${operationId}@${start}` };
     if (transaction.type === 'append_items') {
-      if (transaction.items.length > 0) await this.#context.append(transaction.items.map(fromItem), options);
+      if (transaction.items.length > 0) await saveRest(transaction.items.map(fromItem), (messages) => this.#context.append(messages, options));
       return;
     }
     const { expectedSuffix, replacement } = transaction;
@@ -130,7 +131,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     const added = replacement.map(fromItem).map((message, i) => (kept + i === 0 ? { ...message, metadata: { ...message.metadata, [START]: start } } : message));
     try {
       // The store looks for the key before it compares the version.
-      await this.#context.rewind(messages[kept - 1]?.seq ?? 0, added, { ...options, if_version: isExpected ? version : NEVER });
+      await saveRest(added, (rest) => this.#context.rewind(messages[kept - 1]?.seq ?? 0, rest, { ...options, if_version: isExpected ? version : NEVER }));
     } catch (error) {
       if (hasCode(error, 'conflict')) throw new Error(`The last items of session ${this.#context.id} are no longer those that the run has stored. Start a new run from the session.`, { cause: error });
       const isRepeated = hasCode(error, 'idempotency_conflict') && canonical(await this.getItems(Infinity)).includes(canonical(replacement).slice(1, -1));

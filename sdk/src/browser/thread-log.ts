@@ -5,6 +5,7 @@
 import type { Client } from '../client.ts';
 import { contextPath } from '../context.ts';
 import { ifExists } from '../history.ts';
+import { saveRest } from '../oversize.ts';
 import type { Message, MessageInput, Part } from '../types.ts';
 
 /** Metadata field of the threads and messages that the adapter wrote. */
@@ -54,8 +55,10 @@ export class ThreadLog {
 
   /** Appends or replaces. Unlike `append` of a context, it never creates a deleted thread again. */
   async write(entry: ThreadEntry): Promise<void> {
-    const body = { message: toMessage(entry), upsert: true };
-    await this.#client.request({ method: 'POST', path: `${contextPath(this.#id)}/messages`, body });
+    const path = `${contextPath(this.#id)}/messages`;
+    await saveRest([toMessage(entry)], ([message]) =>
+      this.#client.request({ method: 'POST', path, body: { message, upsert: true } }),
+    );
   }
 
   /** The children of a removed message get its parent. */

@@ -145,7 +145,9 @@ async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
       return BROKE_OFF;
     });
     if (end.type !== 'finish') await emit(unfinished(end.type === 'abort' ? 'stopped' : 'failed'));
-    const saved = fence.signal.aborted ? null : await saveAnswer(chat, placement, [...chunks, end]);
+    const saved = fence.signal.aborted
+      ? null
+      : await saveAnswer(chat, placement, [...chunks, end], (error) => report(options, error));
     // The end comes after the save: a page that has seen it finds the answer in the chat.
     const last = saved === null ? BROKE_OFF : end;
     clearInterval(heartbeat);

@@ -8,6 +8,7 @@ import { contextPath, type Context } from '../context.ts';
 import type { Draft } from '../draft.ts';
 import { FastpacaError, hasCode } from '../errors.ts';
 import { ifExists } from '../history.ts';
+import { charsOf, withNote } from '../oversize.ts';
 import { pause } from '../transport.ts';
 import { indexOf, readLog } from './log.ts';
 import { NO_WINDOW } from './messages.ts';
@@ -18,6 +19,8 @@ import { digestOf, placementOf, saveAnswer, type Placement } from './save-answer
 export const HEARTBEAT = { type: 'message-metadata', messageMetadata: null } as const;
 export const HEARTBEAT_MS = 1000;
 export const BROKE_OFF = { type: 'error', errorText: 'The answer broke off.' } as const;
+/** Size of the chunks that a full draft still takes as they are. */
+const CHUNK_CHARS_MAX = 4096;
 const TTL_SECONDS = 86_400;
 /** Difference between this clock and the store's that does no harm. */
 const SKEW_MS = 60_000;
@@ -39,6 +42,19 @@ export function unfinished(reason: 'stopped' | 'failed' | 'interrupted'): UIMess
   return { type: 'message-metadata', messageMetadata: { unfinished: reason } };
 }
 
+/**
+ * A full draft gets notes in place of large chunks. Otherwise its heartbeats would end, and a reader
+ * would save the answer as interrupted. The writer saves the answer from its own chunks.
+ */
+export function withShortChunks(draft: Draft): Draft {
+  draft.shorten = (chunk) => {
+    if (charsOf(chunk) <= CHUNK_CHARS_MAX) return chunk;
+    const { type, ...fields } = chunk as UIMessageChunk;
+    return type.endsWith('file') ? HEARTBEAT : { type, ...withNote(fields) };
+  };
+  return draft;
+}
+
 export class AnswerDrafts {
   readonly #client: Client;
   readonly #chat: Context;
@@ -57,7 +73,7 @@ export class AnswerDrafts {
     // An open draft refuses other metadata, so only one writer gets this id.
     const metadata = { fastpaca_answer: placement, writer: crypto.randomUUID() };
     const open = (id?: string) =>
-      this.#chat.draft(id, { ttl_seconds: TTL_SECONDS, metadata }).open();
+      withShortChunks(this.#chat.draft(id, { ttl_seconds: TTL_SECONDS, metadata })).open();
     return open(idOf(placement)).catch((error: unknown) => {
       if (hasCode(error, 'conflict')) return null;
       if (hasCode(error, 'draft_ended')) return open();

@@ -1,6 +1,7 @@
 /** Saves an answer directly behind its question, once, and only while that question is unchanged. */
 import type { UIMessage, UIMessageChunk } from 'ai';
 import type { Context } from '../context.ts';
+import { saveRest, type Report } from '../oversize.ts';
 import type { Message, NewMessage } from '../types.ts';
 import { indexOf, readLog, retryRaces } from './log.ts';
 import { fromUi, jsonOf, NO_WINDOW, WINDOW } from './messages.ts';
@@ -30,6 +31,7 @@ export function saveAnswer(
   chat: Context,
   { anchor, digest, version }: Placement,
   chunks: readonly UIMessageChunk[],
+  report?: Report,
 ): Promise<UIMessage | null> {
   return retryRaces(async () => {
     const log = await readLog(chat, [anchor]);
@@ -40,7 +42,7 @@ export function saveAnswer(
     if (answer.parts.every(({ type }) => type === 'step-start')) return answer;
     const [message, if_version] = [fromUi(answer, version), log.version];
     if (answer.id === anchor) {
-      await chat.append(message, { if_version, upsert: true });
+      await saveRest([message], (own) => chat.append(own, { if_version, upsert: true }), report);
       return answer;
     }
     const next =
@@ -49,8 +51,11 @@ export function saveAnswer(
     const between = log.stored.filter(({ seq }) => seq > entry.seq && seq < next);
     if (between.some(({ role, id }) => role === 'assistant' && id != null)) return null;
     const later = log.stored.filter(({ seq }) => seq >= next).map(moved);
-    if (later.length === 0) await chat.append(message, { if_version });
-    else await chat.rewind(next - 1, [message, ...later], { if_version });
+    const write = (messages: readonly NewMessage[]) =>
+      later.length === 0
+        ? chat.append(messages, { if_version })
+        : chat.rewind(next - 1, messages, { if_version });
+    await saveRest([message, ...later], write, report);
     return answer;
   });
 }

@@ -1,6 +1,7 @@
 /** Saves a whole list of messages, merged with the turns that other writers have added. */
 import type { UIMessage } from 'ai';
 import type { Context } from '../context.ts';
+import { saveRest } from '../oversize.ts';
 import type { NewMessage } from '../types.ts';
 import { checkSeen, invalid, readLog, retryRaces, unseenConflict, type ChatLog } from './log.ts';
 import { fromUi, jsonOf, NO_WINDOW, withFailedCalls } from './messages.ts';
@@ -94,11 +95,17 @@ async function write(
   for (const [i, { seq, message: old }] of entries.slice(0, kept).entries()) {
     const message = merged[i];
     if (message === undefined || message === old) continue;
-    if_version = (await chat.replace(seq, fromUi(message), { if_version })).version;
+    const edited = fromUi(message);
+    const replace = ([by = edited]: readonly NewMessage[]) => chat.replace(seq, by, { if_version });
+    if_version = (await saveRest([edited], replace)).version;
   }
   const first = entries[kept];
-  if (first !== undefined) await chat.rewind(kept === 0 ? 0 : first.seq - 1, rest, { if_version });
-  else if (rest.length > 0) await chat.append(rest, { if_version });
+  if (first === undefined && rest.length === 0) return;
+  await saveRest(rest, (messages) =>
+    first === undefined
+      ? chat.append(messages, { if_version })
+      : chat.rewind(kept === 0 ? 0 : first.seq - 1, messages, { if_version }),
+  );
 }
 
 /** Whether `given` is the stored message, as it is or as `loadChat` shows it. */

@@ -8,7 +8,7 @@ import { ifExists, LAYOUT, layoutOf } from '../history.ts';
 import type { Message, NewMessage, NewPart } from '../types.ts';
 import { fromVersion4 } from './ai-sdk-4.ts';
 import { collect, messageIdOf } from './contexts.ts';
-import { fitsMessage, pack, PARTS_MAX, preview, unpack } from './packing.ts';
+import { fitsMessage, packRest, PARTS_MAX, preview, unpack } from './packing.ts';
 
 type Content = MastraDBMessage['content'];
 type Head = Omit<MastraDBMessage, 'content'>;
@@ -30,7 +30,7 @@ export async function encode({ content, ...head }: MastraDBMessage): Promise<New
   const parts = (content.parts ?? []).slice(0, PARTS_MAX).map(toPart);
   const message = { ...fields, parts, metadata: { [LAYOUT]: { mastra: { head, content } } } };
   if (fitsMessage(message)) return message;
-  const mastra: Layout = { head, gzip: await pack(content) };
+  const mastra: Layout = { head, gzip: await packRest(content, `Message ${head.id}`) };
   return { ...fields, parts: preview(parts), metadata: { [LAYOUT]: { mastra } } };
 }
 

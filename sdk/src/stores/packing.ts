@@ -2,6 +2,7 @@
  * Codec for values that exceed the limits of a message. They travel as base64 of gzip, which the
  * server stores as a file, beside a preview for the console and for windows.
  */
+import { charsOf, notSaved, withNote } from '../oversize.ts';
 import type { NewPart } from '../types.ts';
 
 export const PARTS_MAX = 1000;
@@ -39,6 +40,17 @@ export async function pack(value: unknown): Promise<string> {
     text += String.fromCharCode(...bytes.subarray(at, at + CHUNK));
   }
   return btoa(text);
+}
+
+/** As `pack`, with a note in place of each value that is too large. `name` is for the report. */
+export async function packRest(value: object, name: string): Promise<string> {
+  try {
+    return await pack(value);
+  } catch (error) {
+    if (!(error instanceof RangeError) || charsOf(value) <= FILE_BYTES_MAX / 2) throw error;
+    console.error(notSaved(name, charsOf(value), error));
+    return packRest(withNote(value), name);
+  }
 }
 
 export async function unpack<T>(base64: string): Promise<T> {

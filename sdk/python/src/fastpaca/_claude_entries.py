@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from ._frameworks import LAYOUT, layout_of
+from ._oversize import chars_of, report, with_note
 
 NAME = "claude"
 Json = dict[str, Any]
@@ -88,10 +89,8 @@ def _message_of(entry: Mapping[str, Any]) -> Json:
         return message
     packed = gzip.compress(json.dumps(entry, allow_nan=False).encode(), mtime=0)
     if len(packed) > FILE_BYTES_MAX:
-        raise ValueError(
-            f"The entry {entry.get('uuid')!r} has {len(packed)} bytes after compression; "
-            f"the limit is {FILE_BYTES_MAX}. Make the tool return less."
-        )
+        report(f"The entry {entry.get('uuid')!r}", chars_of(entry))
+        return _message_of(with_note(entry))
     preview = _shorten(parts, PLAIN_DEPTH_MAX // 2)
     metadata = {LAYOUT: {NAME: {"gzip": base64.b64encode(packed).decode()}}}
     return {"role": role, "parts": preview if _fits(preview) else [], "metadata": metadata}

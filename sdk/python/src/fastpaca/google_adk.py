@@ -11,6 +11,7 @@ import hashlib
 import uuid
 from collections.abc import Callable, Mapping
 from copy import deepcopy
+from functools import partial
 from typing import Any, NamedTuple
 from urllib.parse import quote
 from weakref import WeakValueDictionary
@@ -29,6 +30,7 @@ from ._client import AsyncClient
 from ._context import AsyncContext
 from ._errors import FastpacaError
 from ._frameworks import APPEND_MAX, LAYOUT, History, checked_history, ignore_missing, layout_of, read_log
+from ._oversize import save_rest
 from ._types import Message
 
 HEADER = "google-adk-session"
@@ -150,7 +152,8 @@ class FastpacaSessionService(BaseSessionService):
             attempts += 1
             version = await _version_if_current(context, session)
             try:
-                return (await context.append(message, if_version=version))["seq"]
+                written = await save_rest([message], partial(context.append, if_version=version))
+                return written["messages"][0]["seq"]
             except FastpacaError as error:
                 if error.code != "conflict" or attempts == APPEND_ATTEMPTS:
                     raise

@@ -12,6 +12,7 @@ from ._blocking import Client, Context
 from ._client import AsyncClient
 from ._context import AsyncContext
 from ._errors import FastpacaError
+from ._oversize import save_rest
 from ._types import Message, NewMessage
 
 if TYPE_CHECKING:
@@ -80,7 +81,7 @@ class FastpacaSession:
 
     async def add_items(self, items: list[TResponseInputItem]) -> None:
         if items:
-            await self._context.append([_from_item(cast("dict[str, Any]", item)) for item in items])
+            await save_rest([_from_item(cast("dict[str, Any]", item)) for item in items], self._context.append)
 
     async def pop_item(self) -> TResponseInputItem | None:
         while messages := await self._newest():

@@ -18,6 +18,7 @@ from ._blocking import Client, Context
 from ._client import AsyncClient
 from ._context import AsyncContext
 from ._frameworks import History, checked_history, ignore_missing, read_log
+from ._oversize import save_rest
 from ._pydantic_messages import decode, encode, is_claude_thinking, with_opening
 
 
@@ -53,7 +54,7 @@ class FastpacaHistory(AbstractCapability[Any]):
     async def add_messages(self, messages: Sequence[ModelMessage]) -> None:
         """Appends messages that no run with this capability has saved: all or none."""
         if stored := encode(list(messages), None):
-            await self._context.append(stored)
+            await save_rest(stored, self._context.append)
 
     async def clear(self) -> None:
         """Erases all messages. The id stays usable."""
@@ -131,7 +132,7 @@ class FastpacaHistory(AbstractCapability[Any]):
         stored = encode(self._unsaved(messages), self._window_version)
         # Before the call: an append that is cancelled or fails may have been applied.
         self._remember(messages)
-        return (await self._context.append(stored))["version"] if stored else None
+        return (await save_rest(stored, self._context.append))["version"] if stored else None
 
     def _unsaved(self, messages: list[ModelMessage]) -> list[ModelMessage]:
         """Everything behind the last known part."""

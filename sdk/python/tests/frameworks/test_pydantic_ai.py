@@ -58,6 +58,19 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
     async def ask(self, agent: Agent[None, Any], question: Any, **options: Any) -> Any:
         return await agent.run(question, capabilities=[self.history], **options)
 
+    async def test_a_large_result_is_saved_and_one_beyond_the_limit_becomes_a_note(self) -> None:
+        results = ["word    " * 131_072 * mebibytes for mebibytes in (2, 33)]
+        saved = []
+        with self.assertLogs("fastpaca", "ERROR") as logs:
+            for result in results:
+                call = ToolCallPart("weather", {}, "c")
+                returned = ModelRequest([ToolReturnPart("weather", result, "c")])
+                await self.history.add_messages([ModelResponse([call]), returned, ModelResponse([TextPart("Rain.")])])
+                saved += [message.parts[0].content for message in (await self.history.messages())[-2:]]
+        self.assertTrue(saved[0] == results[0])
+        self.assertRegex(" ".join(saved[1:]), r"^Rain\. \[Not saved: .*\] Rain\.$")
+        self.assertEqual(len(logs.output), 1)
+
     async def kinds(self) -> list[str]:
         return [part["part_kind"] async for message in self.context.messages() for part in message["parts"]]
 

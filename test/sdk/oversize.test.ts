@@ -1,0 +1,188 @@
+/** Adapters save large parts, and the rest of a turn whose part is too large. */
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { after, test } from 'node:test';
+import { AIMessage, ToolMessage } from '@langchain/core/messages';
+import { stepCountIs, tool, type UIMessage } from 'ai';
+import { z } from 'zod';
+import { createChatStore } from '../../sdk/src/ai-sdk.ts';
+import { ThreadLog } from '../../sdk/src/browser/thread-log.ts';
+import { createClient, type FastpacaError } from '../../sdk/src/index.ts';
+import { FastpacaChatMessageHistory } from '../../sdk/src/langchain.ts';
+import { FastpacaSession } from '../../sdk/src/openai-agents.ts';
+import { saveRest, withNote } from '../../sdk/src/oversize.ts';
+import { packRest, unpack } from '../../sdk/src/stores/packing.ts';
+import { calls, says, scripted } from '../chat/scripted-model.ts';
+import { ClusterProcesses, until } from '../e2e/processes.ts';
+
+const cluster = await ClusterProcesses.start(1);
+after(() => cluster.stop());
+const client = createClient({ baseUrl: cluster.node(0).url });
+const words = (mebibytes: number): string => 'word'.padEnd(8).repeat(mebibytes * 131_072);
+const NOTE = /\[Not saved: about \d+ characters, too large to store\.\]/;
+const question: UIMessage = { id: 'q', role: 'user', parts: [{ type: 'text', text: 'Export.' }] };
+const answer = (output: string): UIMessage => ({
+  id: 'a',
+  role: 'assistant',
+  parts: [
+    { type: 'tool-export', toolCallId: 'c', state: 'output-available', input: {}, output },
+    { type: 'text', text: 'Done.' },
+  ],
+});
+
+// Above the limit of a message, of a draft, and of a part.
+for (const size of [2, 5, 33]) {
+  test(`a chat saves the answer around a result of ${size} MiB`, async () => {
+    const [id, store, errors] = [`chat-${size}`, createChatStore(client), [] as FastpacaError[]];
+    const { promise: isRead, resolve } = Promise.withResolvers<void>();
+    const exported = tool({
+      inputSchema: z.object({}),
+      execute: async () => words(size),
+      toModelOutput: () => ({ type: 'text', value: 'exported' }),
+    });
+    const response = await store.answer({
+      id,
+      message: question,
+      model: scripted(calls('export'), [...says('Done.'), isRead]),
+      tools: { export: exported },
+      stopWhen: stepCountIs(2),
+      onError: ({ error }) => void errors.push(error as FastpacaError),
+    });
+    const page = response.text();
+    // A draft that stopped growing would be taken for that of a dead writer.
+    const signal = AbortSignal.timeout(60_000);
+    for await (const chunk of client.context(id).draft('latest').stream({ signal })) {
+      if (JSON.stringify(chunk).includes('Done.')) break;
+    }
+    assert.ok(!signal.aborted, 'the draft lacks the text');
+    resolve();
+    assert.doesNotMatch((await page).slice(-300), /"error"/);
+    const saved = JSON.stringify(await store.loadChat(id));
+    assert.ok(
+      saved.includes('Done.') && (size > 32 ? NOTE.test(saved) : saved.includes(words(size))),
+    );
+    assert.deepEqual(
+      errors.map(({ path }) => path),
+      size > 32 ? ['messages[0].parts[1]'] : [],
+    );
+  });
+}
+
+const WRITERS: Record<string, (id: string, output: string) => Promise<unknown>> = {
+  saveChat: (chatId, output) =>
+    createChatStore(client).saveChat({ chatId, messages: [question, answer(output)] }),
+  async 'assistant-ui'(id, output) {
+    await client.context(id).update({});
+    await new ThreadLog(client, id).write({
+      ...answer(output),
+      parentId: null,
+      format: 'ai',
+      rest: {},
+    });
+  },
+  'openai-agents': (id, text) =>
+    new FastpacaSession({ context: client.context(id) }).addItems([
+      {
+        type: 'function_call_result',
+        callId: 'c',
+        name: 'export',
+        status: 'completed',
+        output: { type: 'text', text },
+      },
+      { role: 'assistant', status: 'completed', content: [{ type: 'output_text', text: 'Done.' }] },
+    ]),
+  langchain: (id, content) =>
+    new FastpacaChatMessageHistory({ context: client.context(id) }).addMessages([
+      new ToolMessage({ content, tool_call_id: 'c' }),
+      new AIMessage('Done.'),
+    ]),
+};
+
+for (const [name, write] of Object.entries(WRITERS)) {
+  test(`${name} saves a note for a part that is too large, and reports it`, async (t) => {
+    const logged = t.mock.method(console, 'error', () => undefined);
+    // Above the limit of a part, of a body, and of what a node reads of a refused body.
+    for (const size of [33, 50, 70]) {
+      await write(`${name}-${size}`, words(size));
+      const saved = JSON.stringify(await client.context(`${name}-${size}`).getTail());
+      assert.ok(saved.length < 2000 && NOTE.test(saved), saved.slice(0, 300));
+      assert.match(saved, /"c".*Done\./);
+    }
+    const codes = logged.mock.calls.map((call) => (call.arguments[0] as FastpacaError).code);
+    assert.deepEqual(codes, Array(3).fill('payload_too_large'));
+  });
+}
+
+test('a refusal for another reason replaces nothing', async () => {
+  const chat = client.context('deep');
+  const deep = JSON.parse(`${'['.repeat(99)}${']'.repeat(99)}`);
+  const message = {
+    role: 'user',
+    parts: [
+      { type: 'text', text: words(2) },
+      { type: 'json', deep },
+    ],
+  };
+  const saving = saveRest([message], (messages) => chat.append(messages), assert.fail);
+  await assert.rejects(saving, { code: 'payload_too_large', message: /nests/ });
+});
+
+test('a note keeps the layout of its part', () => {
+  const [long, many] = ['x'.repeat(500), Array.from({ length: 200 }, (_, n) => ({ n }))];
+  const image = { type: 'input_image', image_url: long };
+  for (const [part, expected] of [
+    [
+      { type: 'file', url: long },
+      { type: 'text', text: 'N' },
+    ],
+    [
+      { call_id: 'c', output: [image] },
+      { call_id: 'c', output: [{ type: 'input_text', text: 'N' }] },
+    ],
+    [
+      { id: 'c', input: { path: 'a', rows: many } },
+      { id: 'c', input: { path: 'a', rows: ['N'] } },
+    ],
+    [
+      { id: 'c', input: { ...many } },
+      { id: 'c', input: { note: 'N' } },
+    ],
+    [
+      { id: 'c', arguments: JSON.stringify({ long }) },
+      { id: 'c', arguments: '{"note":"N"}' },
+    ],
+  ] as const) {
+    assert.equal(JSON.stringify(withNote(part)).replace(NOTE, 'N'), JSON.stringify(expected));
+  }
+});
+
+test('a packed message that is too large keeps its other parts', async (t) => {
+  const logged = t.mock.method(console, 'error', () => undefined);
+  const data = randomBytes(33 * 1024 * 1024).toString('base64');
+  const packed = await packRest(
+    {
+      parts: [
+        { type: 'file', data },
+        { type: 'text', text: 'Done.' },
+      ],
+    },
+    'm',
+  );
+  assert.match(JSON.stringify(await unpack(packed)), /Not saved.*Done\./);
+  assert.equal(logged.mock.callCount(), 1);
+});
+
+test('a draft whose chunk was refused for its size can be finished', async () => {
+  const chat = client.context('draft');
+  await chat.update({});
+  const draft = chat.draft();
+  await draft.add(words(5));
+  await until('the refusal', () =>
+    draft.add('more').then(
+      () => false,
+      () => true,
+    ),
+  );
+  await draft.finish({ role: 'assistant', content: words(5) });
+  assert.equal((await chat.info()).message_count, 1);
+});
