@@ -193,6 +193,19 @@ test('a photo in a large result stays a file, and both are erased with their mes
   }
 });
 
+test('a large file of Pydantic AI in URL-safe base64 is stored and sent as a file', async () => {
+  const photo = Buffer.concat([PHOTO, Buffer.alloc(MiB, 0xfb)]);
+  const file = { kind: 'binary', media_type: 'image/png', data: photo.toString('base64url') };
+  const parts = [{ part_kind: 'user-prompt', content: ['What is this?', file] }];
+  const written = await send('url-safe/messages', {
+    message: { role: 'user', parts },
+    create: true,
+  });
+  assert.ok(JSON.parse(written).token_estimate < 1100);
+  assert.ok((await read('url-safe/messages')).includes(JSON.stringify(parts)));
+  assert.ok((await read('url-safe/context?for=anthropic')).includes(photo.toString('base64')));
+});
+
 test('a text may have 32 MiB, and the refusal of a larger one names its part', async () => {
   const text = 'word '.repeat(7 * MiB).slice(0, 32 * MiB - 2);
   const step = (output: string) => toolStep(RESULT_LAYOUTS['responses']?.('read', output) ?? []);
