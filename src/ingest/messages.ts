@@ -310,7 +310,9 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
   if (id !== undefined && !isMessageId(id)) throw invalid(`${path}.id`, `id must be a string of at most ${ID_BYTES_MAX} bytes in valid Unicode, and not "." or "..".`);
   if (metadata !== undefined && !isObject(metadata)) throw invalid(`${path}.metadata`, 'metadata must be a JSON object.');
   if (parts !== undefined && content !== undefined) throw invalid(`${path}.content`, 'Send either parts or content, not both.');
-  const tokenCount = integer(value['token_count'], `${path}.token_count`, { min: 0, max: TOKEN_COUNT_MAX, absent: -1 });
+  // The count of a large text that was read from here may be higher.
+  const countMax = value['inserted_at'] === undefined ? TOKEN_COUNT_MAX : Number.MAX_SAFE_INTEGER;
+  const tokenCount = integer(value['token_count'], `${path}.token_count`, { min: 0, max: countMax, absent: -1 });
   return {
     path,
     partPath: (index) => (typeof content === 'string' ? `${path}.content` : `${path}.${content === undefined ? 'parts' : 'content'}[${index}]`),

@@ -5,6 +5,7 @@ import { decodeCommand, decodeMessageRow, FLOOR_FORMAT } from '../../src/context
 import { encodeMessageRow, type NewMessage } from '../../src/contexts/message.ts';
 import { shrunkResults } from '../../src/contexts/shrink-results.ts';
 import { makeCommand, unpackCommand } from '../../src/ingest/ingest.ts';
+import { parseAppend } from '../../src/ingest/messages.ts';
 import { renderFor, type Provider } from '../../src/providers/provider-formats.ts';
 import { shownRow } from '../../src/providers/shrunk-results.ts';
 import { partsOf } from '../../src/providers/stored-parts.ts';
@@ -115,6 +116,18 @@ test('an older command format has the counts and the size limit of its release',
   const format = FLOOR_FORMAT - 1;
   assert.ok(stored(ui({ scan: png(30_000) }), format).tokens > 10_000);
   assert.throws(() => stored(ui('word '.repeat(300_000)), format), { code: 'payload_too_large' });
+});
+
+test('a message with the count of a large text can be sent back as it was read', () => {
+  const message = {
+    role: 'user',
+    content: 'Hi',
+    token_count: 11_000_000,
+    inserted_at: '2026-01-05T09:30:00.000Z',
+  };
+  const limits = { messageBytesMax: 1 << 20, depthMax: 64 };
+  const { messages } = parseAppend(Buffer.from(JSON.stringify({ message })), limits);
+  assert.equal(messages[0]?.tokenCount, -1);
 });
 
 const PAGE = `HEAD ${'word '.repeat(5000)} TAIL`;
