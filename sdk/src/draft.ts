@@ -1,6 +1,5 @@
 /** Drafts: answers that are stored while they are written, and read from any offset. */
-import { FastpacaError } from './errors.ts';
-import { charsOf, isTooLarge, REQUEST_CHARS_MAX } from './oversize.ts';
+import { FastpacaError, hasCode } from './errors.ts';
 import { Subscription, type Feed, type ServerEvent } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
 import type { AppendOptions, AskWindow, Appended, AppendedList, CallOptions, DraftOptions, MessageInput, WindowRequest, WithWindow } from './types.ts';
@@ -22,10 +21,10 @@ export type Append = (path: string, messages: MessageInput | readonly MessageInp
 export class Draft {
   readonly id: string;
   /**
-   * For adapters: makes a shorter chunk of one that the draft has no room for.
+   * For adapters: may send other chunks in place of those that the draft has no room for.
    * @hidden
    */
-  shorten: ((chunk: unknown) => unknown) | null = null;
+  deliver = <T>(chunks: readonly unknown[], send: (chunks: readonly unknown[]) => Promise<T>): Promise<T> => send(chunks);
   readonly #transport: Transport;
   readonly #append: Append;
   /** Path of the context's drafts. */
@@ -79,7 +78,7 @@ export class Draft {
   async finish(messages: MessageInput | readonly MessageInput[], options: AppendOptions = {}): Promise<Appended | AppendedList> {
     await this.#flush().catch((error: unknown) => {
       // The final messages do not depend on the chunks.
-      if (!isTooLarge(error) || this.#offset === null) throw error;
+      if (!hasCode(error, 'payload_too_large') || this.#offset === null) throw error;
     });
     const appended = await this.#append(`${this.#path}/finish`, messages, options);
     this.#isEnded = true;
@@ -134,7 +133,7 @@ export class Draft {
       if (!this.#isWatched) void this.#watch();
       while (this.#waiting.length > 0) {
         const chunks = this.#waiting.splice(0, CHUNKS_MAX);
-        const answer = await this.#sendChunks(chunks);
+        const answer: { readonly offset: number; readonly stop: boolean } = await this.deliver(chunks, (sent) => this.#transport.send({ method: 'POST', path: this.#path, body: { offset: this.#offset, chunks: sent }, signal }));
         this.#offset = answer.offset;
         if (answer.stop) this.#stop.abort();
       }
@@ -143,14 +142,6 @@ export class Draft {
     } finally {
       this.#writing = null;
     }
-  }
-
-  async #sendChunks(chunks: readonly unknown[]): Promise<{ readonly offset: number; readonly stop: boolean }> {
-    const { shorten } = this;
-    const send = (sent: readonly unknown[]) => this.#transport.send<{ offset: number; stop: boolean }>({ method: 'POST', path: this.#path, body: { offset: this.#offset, chunks: sent }, signal: this.#options.signal });
-    if (shorten === null) return send(chunks);
-    if (charsOf(chunks) > REQUEST_CHARS_MAX) return send(chunks.map(shorten));
-    return send(chunks).catch((error: unknown) => (isTooLarge(error) ? send(chunks.map(shorten)) : Promise.reject(error)));
   }
 
   /** While no chunks are written, asks for a stop and renews the draft. Never throws. */

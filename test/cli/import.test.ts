@@ -124,7 +124,7 @@ test('a late fault stores nothing, also a limit that only the node knows', async
     [{ role: 'user' }, /late, line 2: message 2: a record with "role" is no message/],
     [
       { role: 'user', content: 'word '.repeat(7_000_000) },
-      /late, line 2: message 2: payload_too_large/,
+      /late, line 2, item 2: payload_too_large/,
     ],
   ] as const) {
     const { code, err } = await cli(

@@ -8,7 +8,7 @@ import { contextPath, type Context } from '../context.ts';
 import type { Draft } from '../draft.ts';
 import { FastpacaError, hasCode } from '../errors.ts';
 import { ifExists } from '../history.ts';
-import { charsOf, withNote } from '../oversize.ts';
+import { charsOf, isTooLarge, REQUEST_CHARS_MAX, withNote } from '../oversize.ts';
 import { pause } from '../transport.ts';
 import { indexOf, readLog } from './log.ts';
 import { NO_WINDOW } from './messages.ts';
@@ -47,12 +47,21 @@ export function unfinished(reason: 'stopped' | 'failed' | 'interrupted'): UIMess
  * would save the answer as interrupted. The writer saves the answer from its own chunks.
  */
 export function withShortChunks(draft: Draft): Draft {
-  draft.shorten = (chunk) => {
-    if (charsOf(chunk) <= CHUNK_CHARS_MAX) return chunk;
-    const { type, ...fields } = chunk as UIMessageChunk;
-    return type.endsWith('file') ? HEARTBEAT : { type, ...withNote(fields) };
+  draft.deliver = async (chunks, send) => {
+    try {
+      if (charsOf(chunks) <= REQUEST_CHARS_MAX) return await send(chunks);
+    } catch (error) {
+      if (!isTooLarge(error)) throw error;
+    }
+    return send(chunks.map(shortChunk));
   };
   return draft;
+}
+
+function shortChunk(chunk: unknown): unknown {
+  if (charsOf(chunk) <= CHUNK_CHARS_MAX) return chunk;
+  const { type, ...fields } = chunk as UIMessageChunk;
+  return type.endsWith('file') ? HEARTBEAT : { type, ...withNote(fields) };
 }
 
 export class AnswerDrafts {
