@@ -16,11 +16,11 @@ export const skip =
  * A folder with these paths of the release and today's packages, until this process ends. Its server
  * needs @fastify/cors, which is a dev dependency for that.
  */
-export function checkOutRelease(paths: readonly string[]): string {
+export function checkOutRelease(paths: readonly string[], release = RELEASE): string {
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-released-'));
   process.once('exit', () => rmSync(dir, { recursive: true, force: true }));
   const tar = join(dir, 'source.tar');
-  execFileSync('git', ['archive', '-o', tar, RELEASE, 'package.json', ...paths], { cwd: ROOT });
+  execFileSync('git', ['archive', '-o', tar, release, 'package.json', ...paths], { cwd: ROOT });
   execFileSync('tar', ['-xf', tar, '-C', dir]);
   symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));
   return dir;

@@ -8,7 +8,7 @@ import { Claude } from './simulation/claude.ts';
 import { simulate, type Tally } from './simulation/conversation.ts';
 import { Dice } from './simulation/dice.ts';
 
-it('no request is refused, and valid reasoning stays', async () => {
+it('no request is refused or lacks its floor, and valid reasoning stays', async () => {
   const tally: Tally = {};
   for (let seed = SEED; seed < SEED + 600; seed++) await simulate(seed, tally);
   const events = [
@@ -21,9 +21,16 @@ it('no request is refused, and valid reasoning stays', async () => {
     'paused turns',
     'reasoning kept',
     'marked requests',
+    'floor: the question',
+    'floor: the newest step',
+    'floor: the system prompt',
+    'floor: results shortened',
+    'filled after a cut',
   ];
   for (const event of [...events, ...PROVIDERS.map((provider) => `requests for=${provider}`)])
     assert.ok((tally[event] ?? 0) > 100, event);
+  for (const event of ['refills', 'filled after a refill', 'cuts of steps'])
+    assert.ok((tally[event] ?? 0) > 10, event);
 });
 
 it('the stand-in for Claude notices a changed prefix, a gap, and thinking that could have stayed', () => {

@@ -95,3 +95,16 @@ it('cuts within one long turn, and keeps its task', () => {
   assert.deepEqual(new Set(cutsOf(rows).map(([kind]) => kind)), new Set(['cache_cost']));
   assert.match(rows.shown(), /^1,2,[23]\d\d,/);
 });
+
+it('counts the lifetime from the start of a call, unless the application called late', () => {
+  const kindsAfter = (answeredMs: number, askedMs: number): string[] => {
+    const rows = talk(context(), 42);
+    rows.run(append([said('user')]), START);
+    rows.run(append([said('assistant')]), START + answeredMs);
+    rows.run(append([said('user')]), START + askedMs);
+    return cutsOf(rows).map(([kind]) => kind);
+  };
+  assert.deepEqual(kindsAfter(TTL_MS / 2, TTL_MS), []);
+  assert.deepEqual(kindsAfter(TTL_MS / 2, TTL_MS + 1), ['cache_expired']);
+  assert.deepEqual(kindsAfter(2 * TTL_MS, 2.5 * TTL_MS), []);
+});
