@@ -187,3 +187,57 @@ test('numbers keep their digits through import and export', async () => {
   await output('import', save('long', `{"id":"long","messages":[${message}]}`));
   assert.match(await output('export', 'long'), /"id":9007199254740993/);
 });
+
+const settingsOf = async (id: string): Promise<unknown[]> => {
+  const { token_budget, model, policy, trigger_ratio } = await client.context(id).info();
+  return [token_budget, model, policy.strategy, trigger_ratio];
+};
+
+test('--budget, --model and --policy are in force from the first message', async () => {
+  const messages = Array.from({ length: 40 }, () => ({ ...hello, content: 'wheel '.repeat(400) }));
+  const file = save('set.jsonl', [{ id: 'set', messages }]);
+  const flags = ['--budget', '200000', '--model', 'gpt-4o', '--policy', 'skip_parts'];
+  const preview = JSON.parse(await output('import', '--dry-run', '--json', file, ...flags));
+  assert.equal(preview.token_budget, 200_000);
+  await output('import', file, ...flags);
+  assert.deepEqual(await settingsOf('set'), [200_000, 'gpt-4o', 'skip_parts', 0.7]);
+  assert.equal((await windowOf('set')).length, 40);
+});
+
+test('a flag replaces that setting of an export and of an earlier import, and no other', async () => {
+  const own = { token_budget: 500, trigger_ratio: 0.9, model: 'gpt-4o', metadata: { user: 'u' } };
+  const file = save('own.jsonl', [{ id: 'own', ...own, messages: [hello] }]);
+  await output('import', file, '--policy', '{"strategy":"last_n","config":{"target_ratio":0.8}}');
+  assert.deepEqual(await settingsOf('own'), [500, 'gpt-4o', 'last_n', 0.9]);
+  await client.context('own').update({ model: 'gpt-5', policy: { strategy: 'manual' } });
+  await output('import', file, '--budget', '900');
+  await output('import', file);
+  assert.deepEqual(await settingsOf('own'), [900, 'gpt-5', 'manual', 0.9]);
+  assert.deepEqual((await client.context('own').info()).metadata, own.metadata);
+
+  const other = save('other.jsonl', [{ id: 'own', messages: [{ ...hello, content: 'Other' }] }]);
+  assert.equal((await cli('import', other, '--budget', '7')).code, 1);
+  assert.equal((await client.context('own').info()).token_budget, 900);
+});
+
+test('a bad setting is refused once, and nothing is stored', async () => {
+  const records = ['unset-1', 'unset-2'].map((id) => ({ id, messages: [hello] }));
+  const file = save('unset.jsonl', records);
+  for (const [flag, value, reason] of [
+    ['--budget', '8k', /whole number/],
+    ['--budget', '0', /token_budget/],
+    ['--budget', '100000001', /token_budget/],
+    ['--model', 'gpt 5', /not a model name/],
+    ['--model', '', /model/],
+    ['--policy', 'newest', /last_n, skip_parts, manual/],
+    ['--policy', '{"strategy":', /JSON/],
+    ['--policy', '{"strategy":"last_n","config":{"limt":3}}', /limt/],
+  ] as const) {
+    const { code, err } = await cli('import', file, flag, value);
+    assert.equal(code, 2, err);
+    assert.match(err, reason);
+    assert.equal(err.trim().split('\n').length, 1, err);
+  }
+  await assert.rejects(client.context('unset-1').info(), { code: 'context_not_found' });
+  await assert.rejects(client.context('unset-2').info(), { code: 'context_not_found' });
+});

@@ -2,9 +2,17 @@
 import { access, constants, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { InvalidArgumentError, Option, type Command } from 'commander';
+import type { Settings } from '../../../sdk/src/index.ts';
 import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import type { ImportOptions } from '../import/index.ts';
+import { wholeNumber } from './ls.ts';
+
+const STRATEGIES = ['last_n', 'skip_parts', 'manual'];
+
+interface Options extends ImportOptions, Pick<Settings, 'budget' | 'model' | 'policy'> {
+  readonly dryRun?: true;
+}
 
 const HELP = `
 Formats:
@@ -16,6 +24,9 @@ Formats:
   coding agents   Claude Code, Codex
   model calls     Langfuse, LangSmith, Bedrock invocation log, batch or request log,
                   preference pairs
+
+--budget, --model and --policy replace those settings of an export, and of
+conversations that were imported before.
 
 It checks all files before it stores anything.
 Run it again after an interruption: it continues without repeats.`;
@@ -33,13 +44,17 @@ export function importCommand(program: Command): void {
     .addOption(new Option('--dates <reading>', 'how to read 01/02/2025').choices(['day-first', 'month-first', 'ignore']))
     .addOption(new Option('--order <order>', 'order of the file; default: by its times').choices(['oldest-first', 'newest-first']))
     .option('--no-branches', 'store only the current branch of each conversation')
+    .option('--budget <tokens>', 'token budget of each window', wholeNumber)
+    .option('--model <name>', 'model whose tokenizer counts')
+    .option('--policy <policy>', `${STRATEGIES.join(', ')}, or a policy as JSON`, policyOf)
     .addHelpText('after', HELP)
-    .action(async (files: readonly string[], options: ImportOptions & { readonly dryRun?: true }) => {
+    .action(async (files: readonly string[], { budget, model, policy, ...options }: Options) => {
       if (options.id === '') throw new CliError(ExitCode.usage, '--id is empty: pass a name, or leave it out');
       const session = options.dryRun === true ? null : await authorize(command, { rights: ['read', 'write'], patient: true });
       const bytes = (await Promise.all(files.map(sizeOf))).reduce((sum, size) => sum + size, 0);
       const { importFiles } = await import('../import/index.ts');
-      await importFiles(files, { ...options, session, bytes, isJson: isJson(command) });
+      const settings = Object.fromEntries(Object.entries({ token_budget: budget, model, policy }).filter(([, value]) => value !== undefined));
+      await importFiles(files, { ...options, settings, session, bytes, isJson: isJson(command) });
     });
 }
 
@@ -47,6 +62,17 @@ function addRole(text: string, roles: ImportOptions['role']): ImportOptions['rol
   const [, name, role] = /^(.+)=\s*(user|assistant|system|tool)$/.exec(text.trim().toLowerCase()) ?? [];
   if (name !== undefined && role !== undefined) return new Map(roles).set(name.trim(), role);
   throw new InvalidArgumentError('Write it like agent=assistant; the roles are user, assistant, system and tool.');
+}
+
+/** The nodes check the fields. */
+function policyOf(text: string): unknown {
+  if (STRATEGIES.includes(text)) return { strategy: text };
+  try {
+    if (text.trimStart().startsWith('{')) return JSON.parse(text);
+  } catch {
+    // The message below shows valid JSON.
+  }
+  throw new InvalidArgumentError(`Pass ${STRATEGIES.join(', ')}, or JSON such as {"strategy":"last_n","config":{"limit":2000}}.`);
 }
 
 async function sizeOf(file: string): Promise<number> {

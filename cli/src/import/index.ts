@@ -1,5 +1,5 @@
 /** An import in two steps: read and check all files, then store or show their conversations. */
-import { FastpacaError } from '../../../sdk/src/index.ts';
+import { FastpacaError, type Settings } from '../../../sdk/src/index.ts';
 import { assertCovers } from '../access.ts';
 import type { Session } from '../connection.ts';
 import { CliError, ExitCode, failureOf } from '../errors.ts';
@@ -20,6 +20,8 @@ export type ImportOptions = FileOptions & OrderOptions;
 interface Job extends ImportOptions {
   /** Null: a dry run. */
   readonly session: Session | null;
+  /** Only those that the command line sets. */
+  readonly settings: Settings;
   /** Of all files. */
   readonly bytes: number;
   readonly isJson: boolean;
@@ -47,7 +49,7 @@ export async function importFiles(files: readonly string[], job: Job): Promise<v
       if (!job.isJson) print(`Would import ${sums}. Nothing was stored.`);
       return;
     }
-    const store = new Store(job.session, plan);
+    const store = new Store(job.session, plan, job.settings);
     await store.check(planned.lastId);
     printTotal(await storeAll(plan, store, new Progress('Importing', planned.messages)), job);
   } catch (error) {

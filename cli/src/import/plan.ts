@@ -53,10 +53,15 @@ export interface PlannedMessage extends ForeignMessage {
   readonly inserted_at?: string | undefined;
 }
 
+export interface PlanOptions extends OrderOptions {
+  /** Of the command line. They have priority over those of the files. */
+  readonly settings?: Settings;
+}
+
 export class Plan {
   /** Each note with the first place that it applies to. */
   readonly notes = new Map<string, string>();
-  readonly #options: OrderOptions;
+  readonly #options: PlanOptions;
   readonly #spool: Spool;
   /** Offset of the newest link by id. */
   readonly #links = new Map<string, number>();
@@ -64,7 +69,7 @@ export class Plan {
   readonly #extremes = new Map<string, { amount: number; place: string; offset: number }>();
   #copies = 0;
 
-  constructor(options: OrderOptions, spool = new Spool()) {
+  constructor(options: PlanOptions, spool = new Spool()) {
     this.#options = options;
     this.#spool = spool;
   }
@@ -97,7 +102,8 @@ export class Plan {
   *conversations(): Generator<Conversation, void> {
     for (const [id, offset] of this.#links) {
       const head = this.#copiesAt(offset).reduce((a, b) => this.#longer(id, a, b));
-      const { place, format, formerId, settings = {} } = head;
+      const { place, format, formerId } = head;
+      const settings = { ...head.settings, ...this.#options.settings };
       const branches = this.#branchesOf(head);
       for (;;) {
         const { done, value: branch } = at(place, () => branches.next());

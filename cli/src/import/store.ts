@@ -1,6 +1,6 @@
 /** Writes the conversations of a plan to the nodes. It compares positions, so it is safe to repeat. */
 import { GIVEN_TIME_FORMAT } from '../../../src/contexts/index.ts';
-import { FastpacaError, type Client, type Context } from '../../../sdk/src/index.ts';
+import { FastpacaError, type Client, type Context, type Settings } from '../../../sdk/src/index.ts';
 import { covers, type Access } from '../access.ts';
 import { ifFound, type Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
@@ -14,6 +14,7 @@ const BATCH_MESSAGES = 200;
 const BATCH_CHARACTERS = 1024 * 1024;
 /** A message that no conversation has. Nodes validate an edit before they look for it. */
 const ABSENT_SEQ = 2 ** 40;
+const ABSENT_VERSION = 2 ** 40;
 const TIMES_NOTE =
   'the cluster cannot store times until all nodes are upgraded; they are in metadata.inserted_at';
 
@@ -21,16 +22,20 @@ export class Store {
   readonly #client: Client;
   readonly #access: Access;
   readonly #plan: Plan;
+  /** Of the command line; null if it sets none. */
+  readonly #settings: Settings | null;
   #storesTimes = true;
 
-  constructor({ client, access }: Session, plan: Plan) {
+  constructor({ client, access }: Session, plan: Plan, settings: Settings) {
+    this.#settings = Object.keys(settings).length === 0 ? null : settings;
     this.#access = access;
     this.#client = client;
     this.#plan = plan;
   }
 
-  /** Asks for the limits that depend on the nodes, and changes nothing. Throws Refusal. */
+  /** Asks for the limits that depend on the nodes, and changes nothing. Throws Refusal, CliError. */
   async check(id: string): Promise<void> {
+    await this.#checkSettings(id);
     for (const { place, message } of this.#plan.extremes()) {
       await this.#client
         .context(id)
@@ -73,6 +78,7 @@ export class Store {
             'Import it under another name with --id, or remove it first.',
         );
       }
+      if (info !== null && this.#settings !== null) await context.update(this.#settings);
       try {
         for (const batch of batchesOf(missing)) {
           const messages = batch.map((message) => this.#withTime(message, conversation));
@@ -87,6 +93,21 @@ export class Store {
         if (error.code !== 'conflict') throw error;
       }
     }
+  }
+
+  /** Nodes validate the settings of an append before they compare its version. */
+  async #checkSettings(id: string): Promise<void> {
+    if (this.#settings === null) return;
+    // Each conversation has its own trigger, which bounds the target of a policy.
+    await this.#client
+      .context(id, { ...this.#settings, trigger_ratio: 1 })
+      .append({ role: 'user', content: '.' }, { if_version: ABSENT_VERSION })
+      .catch((error: unknown) => {
+        if (!isAnswer(error)) throw error;
+        if (error.status !== 400) return;
+        const reason = error.message.replaceAll('create.', '');
+        throw new CliError(ExitCode.usage, `${reason} Nothing was stored.`);
+      });
   }
 
   /** An import that began under the name of the file continues there. */
