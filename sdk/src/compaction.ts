@@ -1,18 +1,21 @@
 /** Compaction by a summary: claim, read the window, summarise its older turns, replace them. */
 import type { Context } from './context.ts';
 import { hasCode, type FastpacaError } from './errors.ts';
-import type { CompactWithOptions, Summarise, Window } from './types.ts';
+import type { CompactWithOptions, Summarise, Window, WindowMessage } from './types.ts';
 
 const SYSTEM_ROLES = new Set(['system', 'developer']);
 const USER_ROLES = new Set(['user', 'human']);
 /** Share of the claim's time that the summary may take. */
 const SUMMARY_SHARE = 0.75;
 const RELEASE_MS = 5000;
+const FILE_NOTE = '[file not shown]';
+/** Shorter strings may be ids or hashes, and cost little. */
+const FILE_CHARS_MIN = 1024;
 
 export async function compactWith(
   context: Context,
   summarise: Summarise,
-  { signal, keep_ratio = 0.3, ttl_seconds = 120 }: CompactWithOptions,
+  { signal, files, keep_ratio = 0.3, ttl_seconds = 120 }: CompactWithOptions,
 ): Promise<boolean> {
   if (typeof summarise !== 'function') {
     throw new TypeError('compactWith needs a function that returns the summary of its messages.');
@@ -36,7 +39,7 @@ export async function compactWith(
     // Summarising only the last summary again would gain nothing.
     if (!window.needs_compaction || older.every(({ seq }) => seq === undefined)) return false;
     const stop = signal === undefined ? timeout : AbortSignal.any([signal, timeout]);
-    const summary = await summarise(older, stop);
+    const summary = await summarise(withFiles(older, files), stop);
     // A model call that was aborted may return half a text.
     timeout.throwIfAborted();
     const content = `Summary of the conversation so far: ${checkSummary(summary)}`;
@@ -71,6 +74,31 @@ function split({ messages, segments, token_budget }: Window, keepRatio: number) 
     older: messages.slice(start, end),
     keep_from_seq: messages[end]?.seq ?? (segments.at(-1)?.to_seq ?? 0) + 1,
   };
+}
+
+/** Programs that do not choose may read the files, or may send them as text without knowing. */
+function withFiles(messages: WindowMessage[], files: boolean | undefined): WindowMessage[] {
+  if (files === true) return messages;
+  let hasFiles = false;
+  const noted = JSON.stringify(messages, (key, value: unknown) => {
+    // The model reads base64 in a text part as text.
+    if (key === 'text' || !isFile(value)) return value;
+    hasFiles = true;
+    return FILE_NOTE;
+  });
+  if (!hasFiles) return messages;
+  if (files === false) return JSON.parse(noted) as WindowMessage[];
+  console.warn(
+    'fastpaca: compactWith passes files as base64, which can overflow a text prompt. ' +
+      'Pass "files: false" for notes in their place, or "files: true" to keep them.',
+  );
+  return messages;
+}
+
+/** A data URL, or base64 in either alphabet. */
+function isFile(value: unknown): boolean {
+  if (typeof value !== 'string' || value.length < FILE_CHARS_MIN) return false;
+  return /^data:[^,]*;base64,/.test(value) || !/[^\w+/=-]/.test(value);
 }
 
 function checkSummary(summary: unknown): string {

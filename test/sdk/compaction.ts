@@ -1,11 +1,12 @@
 /** `compactWith`, while others write, compact and fail. */
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { createOpenAI } from '@ai-sdk/openai';
-import type { Context } from '../../sdk/src/index.ts';
+import type { Context, Summarise } from '../../sdk/src/index.ts';
 import { textOf, user } from './cases.ts';
 import { startModel } from './model.ts';
 import { compile } from './package.ts';
@@ -28,6 +29,26 @@ async function longChat(
       token_count: 400,
     })),
   ]);
+  return chat;
+}
+
+const base64 = (bytes: number): string =>
+  Buffer.from([0, ...randomBytes(bytes)]).toString('base64');
+/** Below and above the size from which the server stores a file beside its message. */
+const [SMALL, LARGE] = [base64(20_000), base64(300_000)];
+const filesOf = (large: string, small: string, url: string, urlSafe: string) => [
+  { type: 'text', text: 'ACGT'.repeat(300) },
+  { type: 'image', source: { type: 'base64', media_type: 'image/png', data: large } },
+  { type: 'document', source: { type: 'base64', media_type: 'application/pdf', data: small } },
+  { type: 'image_url', image_url: { url } },
+  { type: 'binary', data: urlSafe },
+];
+const URL_SAFE = SMALL.replaceAll('+', '-').replaceAll('/', '_');
+const FILES = filesOf(LARGE, SMALL, `data:image/png;base64,${SMALL}`, URL_SAFE);
+
+async function chatWithFiles(id: string): Promise<Context> {
+  const chat = await longChat(id);
+  await chat.replace(2, { role: 'user', parts: FILES });
   return chat;
 }
 
@@ -96,6 +117,23 @@ describe('compactWith', () => {
     assert.equal(await chat.compactWith(() => 'short'), true);
   });
 
+  test('passes notes or files as asked, and warns if nobody chose the files', async (t) => {
+    const warn = t.mock.method(console, 'warn', () => undefined);
+    const note = '[file not shown]';
+    for (const [files, parts, warnings] of [
+      [false, filesOf(note, note, note, note), 0],
+      [true, FILES, 0],
+      [undefined, FILES, 1],
+    ] as const) {
+      const summarise = t.mock.fn<Summarise>(() => 'short');
+      await (await chatWithFiles(`files ${files}`)).compactWith(summarise, { files });
+      assert.deepEqual(summarise.mock.calls[0]?.arguments[0][0]?.parts, parts);
+      assert.equal(warn.mock.callCount(), warnings);
+    }
+    await (await longChat('no files')).compactWith(() => 'short');
+    assert.equal(warn.mock.callCount(), 1);
+  });
+
   test('runs the code of docs/windows.md', async (t) => {
     const page = readFileSync(join(import.meta.dirname, '../../docs/windows.md'), 'utf8');
     await compile(app, 'windows', /^```ts\n([\s\S]*?)^```/m.exec(page)?.[1] ?? '', [
@@ -105,7 +143,14 @@ describe('compactWith', () => {
     const { server, baseUrl } = await startModel();
     t.after(() => void server.close());
     const chat = await longChat('documented', ['My name is Ada', 'a1', 'q2', 'a2']);
-    await compact(chat, createOpenAI({ baseURL: baseUrl, apiKey: 'none' }).chat('fake'));
+    await chat.replace(3, { role: 'assistant', parts: FILES });
+    const sent = t.mock.fn(fetch);
+    await compact(
+      chat,
+      createOpenAI({ baseURL: baseUrl, apiKey: 'none', fetch: sent }).chat('fake'),
+    );
+    assert.equal(sent.mock.callCount(), 1);
+    assert.ok(String(sent.mock.calls[0]?.arguments[1]?.body).length < SMALL.length);
     assert.deepEqual(await shown(chat), ['rules', `${SUMMARY}Hello Ada!`, 'q2', 'a2']);
   });
 });

@@ -1,5 +1,6 @@
 """``compact_with``, and sessions with settings and concurrent writers."""
 
+import base64
 import unittest
 
 import httpx
@@ -37,6 +38,32 @@ class CompactWithTest(unittest.IsolatedAsyncioTestCase):
         self.assertFalse(self.chat.compact_with(lambda _: str(self.chat.remove(2))))
         self.assertEqual(self.chat.info()["message_count"], 20)
         self.assertTrue(self.chat.compact_with(lambda _: "short"))
+
+    def test_it_passes_notes_or_files_as_asked_and_warns_if_nobody_chose_the_files(self) -> None:
+        def parts(large, small, url):
+            return [
+                {"type": "text", "text": "ACGT" * 300},
+                {"type": "image", "source": {"type": "base64", "media_type": "image/png", "data": large}},
+                {"type": "binary", "data": small},
+                {"type": "image_url", "image_url": {"url": url}},
+            ]
+
+        def summarised(**options):
+            chat = Client().context(new_id(), budget=4000, policy={"strategy": "manual"})
+            chat.append([{"role": "user", "parts": files}, *TURNS])
+            seen = []
+            chat.compact_with(lambda messages: seen.extend(messages) or "short", **options)
+            return seen[0]["parts"]
+
+        large = base64.b64encode(bytes(range(256)) * 1000).decode()
+        small = base64.urlsafe_b64encode(bytes(range(256)) * 80).decode()
+        files = parts(large, small, f"data:image/png;base64,{large}")
+        with self.assertNoLogs("fastpaca"):
+            self.assertEqual(summarised(files=False), parts(*["[file not shown]"] * 3))
+            self.assertEqual(summarised(files=True), files)
+            self.assertTrue(self.chat.compact_with(lambda _: "short"))
+        with self.assertLogs("fastpaca", "WARNING"):
+            self.assertEqual(summarised(), files)
 
     def test_it_reports_a_compaction_whose_answer_was_lost(self) -> None:
         proxy = Proxy(is_lossy=True)

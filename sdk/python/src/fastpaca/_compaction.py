@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import logging
+import re
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +15,10 @@ if TYPE_CHECKING:
 
 Messages = list[dict[str, Any]]
 Summarise = Callable[[Messages], Awaitable[str]]
+FILE = re.compile(r"data:[^,]*;base64,|[\w+/=-]+\Z", re.ASCII)
+"""A data URL, or base64 in either alphabet."""
+FILE_CHARS_MIN = 1024
+"""Shorter strings may be ids or hashes, and cost little."""
 
 
 async def compact_with(context: AsyncContext, summarise: Summarise, *, keep_ratio: float, ttl_seconds: int) -> bool:
@@ -78,3 +84,28 @@ def _first_kept(messages: Messages, tokens: float) -> int:
         if message["role"] in ("user", "human"):
             first = index
     return first
+
+
+def with_files(messages: Messages, files: bool | None) -> Messages:
+    """Programs that do not choose may read the files, or may send them as text without knowing."""
+    if files:
+        return messages
+    noted: Messages = _with_notes(messages)
+    if files is False:
+        return noted
+    if noted != messages:
+        logging.getLogger("fastpaca").warning(
+            "compact_with passes files as base64, which can overflow a text prompt. "
+            "Pass files=False for notes in their place, or files=True to keep them."
+        )
+    return messages
+
+
+def _with_notes(value: Any) -> Any:
+    if isinstance(value, list):
+        return [_with_notes(each) for each in value]
+    if isinstance(value, dict):
+        # The model reads base64 in a text part as text.
+        return {key: each if key == "text" else _with_notes(each) for key, each in value.items()}
+    is_file = isinstance(value, str) and len(value) >= FILE_CHARS_MIN and FILE.match(value)
+    return "[file not shown]" if is_file else value

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Literal, overload
 
 from ._append import append, given, keyed, write
-from ._compaction import Messages, compact_with
+from ._compaction import Messages, compact_with, with_files
 from ._draft import AsyncDraft
 from ._errors import FastpacaError
 from ._stream import AsyncStream, ContextFeed
@@ -269,14 +269,20 @@ class AsyncContext:
         )
 
     async def compact_with(
-        self, summarise: Callable[[Messages], Awaitable[str] | str], *, keep_ratio: float = 0.3, ttl_seconds: int = 120
+        self,
+        summarise: Callable[[Messages], Awaitable[str] | str],
+        *,
+        files: bool | None = None,
+        keep_ratio: float = 0.3,
+        ttl_seconds: int = 120,
     ) -> bool:
         """Replaces the older messages of the window with the text that ``summarise(messages)`` returns. The newest
         turns stay, up to ``keep_ratio`` of the budget. Other workers are kept out for ``ttl_seconds``. False if there
-        is no need, another worker is compacting, or a message was changed meanwhile."""
+        is no need, another worker is compacting, or a message was changed meanwhile. ``files=False``: a note stands
+        for the base64 of each file, as a text prompt needs it. Default: the files, with a warning."""
 
         async def text(messages: Messages) -> str:
-            summary = summarise(messages)
+            summary = summarise(with_files(messages, files))
             if not inspect.isawaitable(summary):
                 return summary
             if not self._transport.net.is_async:
