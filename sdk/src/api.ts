@@ -307,6 +307,8 @@ export interface components {
             over_budget: boolean;
             prefix_hash: string;
             stable_since_version: number;
+            /** With turns=true: seqs of the questions, which begin turns. */
+            turns?: number[];
         } & {
             [key: string]: unknown;
         };
@@ -492,7 +494,7 @@ export interface components {
                 /** @enum {string} */
                 state: "in" | "stripped" | "dropped" | "summarised";
                 /** @enum {string|null} */
-                rule: "compact" | "last_n" | "skip_parts" | "late_result" | "bounds" | "budget" | "cache_cost" | "cache_expired" | "mask" | "max_result_tokens" | null;
+                rule: "compact" | "last_n" | "skip_parts" | "late_result" | "bounds" | "budget" | "cache_cost" | "cache_expired" | "mask" | "max_result_tokens" | "steps" | null;
                 /** Version at which the rule took effect. */
                 at_version: number | null;
                 token_count: number;
@@ -502,11 +504,13 @@ export interface components {
                     type: string;
                     tokens: number;
                 }[];
+                /** Version at which a refill brought it back. */
+                returned_at_version?: number;
                 /** Tool results that are shown shorter, with the tokens of their output. */
                 parts_shrunk?: {
                     index: number;
                     /** @enum {string} */
-                    rule: "mask" | "max_result_tokens";
+                    rule: "mask" | "max_result_tokens" | "budget";
                     tokens: number;
                     tokens_shown: number;
                 }[];
@@ -570,7 +574,7 @@ export interface components {
         Compaction: {
             version: number;
             /** @enum {string} */
-            rule: "compact" | "last_n" | "skip_parts" | "late_result" | "bounds" | "cache_cost" | "cache_expired";
+            rule: "compact" | "last_n" | "skip_parts" | "late_result" | "bounds" | "cache_cost" | "cache_expired" | "refill";
             config_revision: number;
             /**
              * RFC 3339, UTC, milliseconds.
@@ -1911,8 +1915,12 @@ export interface operations {
                 full?: boolean;
                 /** Answer 409 unless the context is at this version. */
                 if_version?: number;
-                /** The window at this version, with the settings of that time. */
+                /** The window at this version, with the settings under which it was made. */
                 at_version?: number;
+                /** With at_version: a later revision of the settings at that version. */
+                config_revision?: number;
+                /** Adds the seqs at which turns begin. Not with for or explain. */
+                turns?: boolean;
                 /** Return the state of each message of the log, in pages. */
                 explain?: boolean;
                 /** With explain=true: first seq of the page; absent: 1. */
@@ -2109,6 +2117,14 @@ export interface operations {
                     cached_tokens?: number;
                     /** Tokens of tool definitions among input_tokens, if known. */
                     tool_tokens?: number;
+                    /** Tokens among input_tokens that were written to the prompt cache. */
+                    cache_write_tokens?: number;
+                    /** Model of this call. Shown in costs. */
+                    model?: string;
+                    /** false: a bill only, which says nothing about the size of the window; absent: true. */
+                    calibrate?: boolean;
+                    /** Number of a further call of the same answer, from 1. It is a bill only. */
+                    step?: number;
                 };
             };
         };
@@ -2176,6 +2192,9 @@ export interface operations {
                              * @enum {string|null}
                              */
                             cause: "first" | "expired" | "compact" | "cut" | "edit" | null;
+                            step?: number;
+                            model?: string;
+                            cache_write_tokens?: number;
                         }[];
                         total: {
                             calls: number;

@@ -1,9 +1,11 @@
 /** Compaction by a summary: claim, read the window, summarise its older turns, replace them. */
 import type { Context } from './context.ts';
 import { hasCode, type FastpacaError } from './errors.ts';
+import { withOptional } from './older-nodes.ts';
 import type { CompactWithOptions, Summarise, Window, WindowMessage } from './types.ts';
 
 const SYSTEM_ROLES = new Set(['system', 'developer']);
+/** Only for nodes that are too old to name the turns. */
 const USER_ROLES = new Set(['user', 'human']);
 /** Share of the claim's time that the summary may take. */
 const SUMMARY_SHARE = 0.75;
@@ -34,7 +36,9 @@ export async function compactWith(
   let isCompacted = false;
   try {
     const timeout = AbortSignal.timeout(ttl_seconds * 1000 * SUMMARY_SHARE);
-    const window = await context.window({ full: true, signal });
+    const window = await withOptional({ turns: true }, (turns) =>
+      context.window({ ...turns, full: true, signal }),
+    );
     const { system, older, keep_from_seq } = split(window, keep_ratio);
     // Summarising only the last summary again would gain nothing.
     if (!window.needs_compaction || older.every(({ seq }) => seq === undefined)) return false;
@@ -55,7 +59,7 @@ export async function compactWith(
 }
 
 /** Keeps the system prompt for the prompt cache, and whole turns from the end: at least one. */
-function split({ messages, segments, token_budget }: Window, keepRatio: number) {
+function split({ messages, segments, token_budget, turns }: Window, keepRatio: number) {
   const first = messages.findIndex(({ role }) => !SYSTEM_ROLES.has(role));
   const start = first === -1 ? messages.length : first;
   let end = messages.length;
@@ -65,7 +69,7 @@ function split({ messages, segments, token_budget }: Window, keepRatio: number) 
     if (message?.seq === undefined) break;
     tokens += message.token_count;
     if (tokens > token_budget * keepRatio && end < messages.length) break;
-    if (USER_ROLES.has(message.role)) end = i;
+    if (turns?.includes(message.seq) ?? USER_ROLES.has(message.role)) end = i;
   }
   return {
     system: messages

@@ -1,4 +1,5 @@
 /** One conversation: each method is one call of the API, with its names, see docs/api.md. */
+import type { components } from './api.ts';
 import { compactWith } from './compaction.ts';
 import { ContextFeed } from './context-feed.ts';
 import { Draft, type Append } from './draft.ts';
@@ -64,6 +65,14 @@ export class Context {
   context(options?: WindowOptions): Promise<Window>;
   context(options?: WindowOptions): Promise<Window | ProviderWindow | ResponsesWindow> {
     return this.window(options);
+  }
+
+  /**
+   * For adapters: the state of each message of the window.
+   * @hidden
+   */
+  explain(): Promise<components['schemas']['Explanation']> {
+    return this.#send({ path: '/context', query: { explain: true, fold: true } });
   }
 
   /** All messages in order, page by page. `limit`: at most so many. */
@@ -154,7 +163,7 @@ export class Context {
     return this.#send({ method: 'POST', path: '/compact/claim', body: { ttl_seconds, claim }, signal });
   }
 
-  /** Reports the tokens that the provider counted for a window, so that budgets use its tokens. */
+  /** Reports the tokens that the provider counted for a window, so that budgets use its tokens. `calibrate: false` and `step` make it a bill only. */
   usage(usage: Usage, { signal }: CallOptions = {}): Promise<Calibration> {
     return this.#send({ method: 'POST', path: '/usage', body: usage, signal });
   }

@@ -15,7 +15,8 @@ import { z } from 'zod';
 import { createChatStore, type AnswerOptions } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
 import { ClusterProcesses, until } from '../e2e/processes.ts';
-import { calls, counts, NEVER, says, scripted, thinks } from './scripted-model.ts';
+import { olderNode } from '../sdk/older-node.ts';
+import { calls, counts, NEVER, says, scripted, thinks, type Script } from './scripted-model.ts';
 
 const cluster = await ClusterProcesses.start(1);
 after(() => cluster.stop());
@@ -107,6 +108,79 @@ describe('answer', { concurrency: true }, () => {
     };
     assert.deepEqual(await reported('usage'), [[1, 40, 30]]);
     assert.deepEqual(await reported('no-usage', false), []);
+  });
+
+  const billed = (raw = {}) => ({
+    usage: { inputTokens: { total: 900, cacheRead: 30, cacheWrite: 50 }, outputTokens: {}, raw },
+  });
+  const search = { toolCallId: 's', toolName: 'search', providerExecuted: true, dynamic: true };
+  const SEVERAL_PASSES = {
+    tool: [
+      { type: 'tool-call', ...search, input: '{}' },
+      { type: 'tool-result', ...search, result: 'found' },
+      billed(),
+    ],
+    source: [{ type: 'source', sourceType: 'url', id: 's', url: 'https://news.example' }, billed()],
+    iterations: [billed({ iterations: [{ type: 'compaction' }, { type: 'message' }] })],
+  };
+
+  /** The reported calls of one answer, and whether the context learned from them. */
+  async function reportOf(id: string, script: Script, through = fetch) {
+    const work = Promise.withResolvers<void>();
+    const errors: unknown[] = [];
+    const response = await createChatStore(createClient({ baseUrl, fetch: through })).answer({
+      id,
+      message: ui('q1'),
+      model: scripted([...script, ...says('a1')]),
+      onError: ({ error }) => void errors.push(error),
+      waitUntil: work.resolve,
+    });
+    await Promise.all([response.text(), work.promise]);
+    assert.deepEqual(errors, []);
+    const chat = client.context(id);
+    return { bills: (await chat.costs()).calls, hasLearned: (await chat.info()).fixed_tokens > 0 };
+  }
+
+  test('reports model and cache writes, and a sum of several passes as a bill only', async () => {
+    for (const [name, script] of Object.entries({ one: [billed()], ...SEVERAL_PASSES })) {
+      const { bills, hasLearned } = await reportOf(`passes-${name}`, script);
+      const shown = bills.map((one) => [one.input_tokens, one.cache_write_tokens, one.model]);
+      assert.deepEqual(
+        [name, shown, hasLearned],
+        [name, [[900, 50, 'mock-model-id']], name === 'one'],
+      );
+    }
+  });
+
+  test('reports to an older node what it takes, and no sum that it would learn from', async () => {
+    const older = olderNode('calibrate', 'model', 'cache_write_tokens');
+    const one = await reportOf('older-one', [billed()], older);
+    assert.deepEqual([one.bills.map((bill) => bill.cached_tokens), one.hasLearned], [[30], true]);
+    const sum = await reportOf('older-sum', SEVERAL_PASSES.tool, older);
+    assert.deepEqual(sum, { bills: [], hasLearned: false });
+  });
+
+  test('reports the plain counts to a cluster that is being upgraded', async () => {
+    const refusal = { error: 'invalid_request', message: 'Finish the upgrade first.' };
+    const upgrading: typeof fetch = async (url, init) =>
+      String(init?.body).includes('cache_write_tokens')
+        ? Response.json(refusal, { status: 400 })
+        : fetch(url, init);
+    assert.equal((await reportOf('upgrading', [billed()], upgrading)).bills.length, 1);
+  });
+
+  test('answers a repeated question with the last settings before the next question', async () => {
+    const chat = client.context('repeated-later', { budget: 100_000 });
+    const long = ui('q1', 'word '.repeat(3000));
+    await store.saveChat({ chatId: chat.id, messages: [long, ui('a1'), ui('q2')] });
+    await chat.update({ budget: 1000 });
+    await chat.append(ui('q3'));
+    await chat.update({ budget: 100_000 });
+    const model = scripted(says('a2'));
+    const request = { id: chat.id, message: ui('q2'), trigger: 'submit-message', model } as const;
+    await (await store.answer(request)).text();
+    const prompt = JSON.stringify(model.doStreamCalls[0]?.prompt);
+    assert.deepEqual([...new Set(prompt.match(/word|q\d/g))], ['q2']);
   });
 
   test('stops while a tool runs, and the chat goes on without its result', async () => {

@@ -9,6 +9,7 @@ import { createOpenAI } from '@ai-sdk/openai';
 import type { Context, Summarise } from '../../sdk/src/index.ts';
 import { textOf, user } from './cases.ts';
 import { startModel } from './model.ts';
+import { olderNode } from './older-node.ts';
 import { compile } from './package.ts';
 import { app, client, sdk, url } from './setup.ts';
 
@@ -68,6 +69,25 @@ describe('compactWith', () => {
     assert.deepEqual(await shown(chat), ['rules', `${SUMMARY}3 messages`, 'q4']);
     assert.equal(await chat.compactWith(never), false);
     assert.equal(await (await longChat('one turn', ['q', 'a'])).compactWith(never), false);
+  });
+
+  test('takes no tool result in a user message for the question', async () => {
+    const chat = await longChat('results', ['q1', 'a1', 'q2']);
+    for (const id of ['t1', 't2']) {
+      await chat.append([
+        { role: 'assistant', parts: [{ type: 'tool_use', id, name: 'find', input: {} }] },
+        { role: 'user', parts: [{ type: 'tool_result', tool_use_id: id, content: 'ok' }] },
+      ]);
+    }
+    assert.equal(await chat.compactWith((messages) => messages.map(textOf).join()), true);
+    assert.deepEqual((await shown(chat)).slice(0, 3), ['rules', `${SUMMARY}q1,a1`, 'q2']);
+  });
+
+  test('finds the turns by their roles if the node is too old to name them', async () => {
+    const { id } = await longChat('older');
+    const chat = sdk.createClient({ baseUrl: url, fetch: olderNode('turns') }).context(id);
+    assert.equal(await chat.compactWith(() => 'short'), true);
+    assert.deepEqual(await shown(chat), ['rules', `${SUMMARY}short`, 'q3', 'a3']);
   });
 
   test('changes nothing and returns its claim after a failure', async () => {

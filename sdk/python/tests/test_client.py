@@ -82,6 +82,20 @@ class CallsTest(unittest.TestCase):
         self.assertEqual([(c["cause"], c["missed_tokens"]) for c in self.chat.costs()["calls"]], [("first", 100)])
         self.assertEqual(self.chat.costs(from_version=1000)["calls"], [])
 
+    def test_a_bill_is_listed_and_leaves_the_budget_alone(self) -> None:
+        version = self.chat.append({"role": "user", "content": "hi"})["version"]
+        bill = {"version": version, "input_tokens": 900, "model": "gpt-5", "cache_write_tokens": 50}
+        self.assertFalse(self.chat.usage(**bill, calibrate=False)["changed"])
+        self.assertFalse(self.chat.usage(**bill, step=1)["changed"])
+        calls = [(c.get("step"), c["model"], c["cache_write_tokens"]) for c in self.chat.costs()["calls"]]
+        self.assertEqual(calls, [(None, "gpt-5", 50), (1, "gpt-5", 50)])
+
+    def test_an_earlier_window_has_the_settings_of_a_revision(self) -> None:
+        version = self.chat.append({"role": "user", "content": "hi"})["version"]
+        revision = self.chat.update(budget=77)["config_revision"]
+        self.assertNotEqual(self.chat.window(at_version=version)["token_budget"], 77)
+        self.assertEqual(self.chat.window(at_version=version, config_revision=revision)["token_budget"], 77)
+
     def test_contexts_are_found_and_deleted(self) -> None:
         user = str(uuid.uuid4())
         for _ in range(3):

@@ -2,7 +2,8 @@
 import type { streamText, ToolSet, UIMessage, UIMessageChunk, UIMessageStreamOptions } from 'ai';
 import type { Context } from '../context.ts';
 import type { Draft } from '../draft.ts';
-import { FastpacaError } from '../errors.ts';
+import { FastpacaError, hasCode } from '../errors.ts';
+import { withOptional } from '../older-nodes.ts';
 import type { ProviderWindow, Settings } from '../types.ts';
 import { BROKE_OFF, HEARTBEAT, HEARTBEAT_MS, idOf, unfinished } from './drafts.ts';
 import type { AnswerDrafts, OpenDraft } from './drafts.ts';
@@ -97,7 +98,7 @@ export async function answer(
   const format = { for: 'ai-sdk', cache: options.cache } as const;
   let window = turn.window ?? (await chat.window(format));
   // Another tab's question may have come since.
-  if (window['version'] !== version) window = await chat.window({ ...format, at_version: version });
+  if (window['version'] !== version) window = await lastWindowAt(chat, version, format);
   const placement = await placementOf(anchor, version);
   const draft = await drafts.open(placement);
   if (draft === null)
@@ -117,6 +118,21 @@ export async function answer(
     options.waitUntil?.(work);
     await saving.catch(() => send({ type: 'error', errorText: 'The answer could not be saved.' }));
   });
+}
+
+/** The window as a read got it just before the next version, whose settings it therefore has. */
+async function lastWindowAt(
+  chat: Context,
+  version: number,
+  format: { readonly for: 'ai-sdk'; readonly cache: AnswerSettings['cache'] },
+): Promise<ProviderWindow> {
+  const next = await chat
+    .window({ at_version: version + 1, budget_tokens: 1, attachments: 'links' })
+    // A version with an erased message cannot be read.
+    .catch((error: unknown) => (hasCode(error, 'invalid_request') ? null : Promise.reject(error)));
+  return withOptional({ config_revision: next?.config_revision }, (revision) =>
+    chat.window({ ...format, at_version: version, ...revision }),
+  );
 }
 
 /** Runs to the end whether or not the page reads. If saving fails, the draft stays for recovery. */

@@ -47,10 +47,17 @@ async def compact_with(context: AsyncContext, summarise: Summarise, *, keep_rati
 
 
 async def _compact(context: AsyncContext, summarise: Summarise, *, claim: str, keep_ratio: float) -> bool:
-    window = await context.window(full=True)
+    try:
+        window = await context.window(full=True, turns=True)
+    except FastpacaError as error:
+        if error.path != "turns":
+            raise
+        window = await context.window(full=True)
     messages = window["messages"]
     start = next((i for i, each in enumerate(messages) if each["role"] not in ("system", "developer")), len(messages))
-    end = start + _first_kept(messages[start:], window["token_budget"] * keep_ratio)
+    # Older nodes do not name the turns.
+    turns = window.get("turns", [each.get("seq") for each in messages if each["role"] in ("user", "human")])
+    end = start + _first_kept(messages[start:], set(turns), window["token_budget"] * keep_ratio)
     # Summarising only the last summary again would gain nothing.
     if not window["needs_compaction"] or not any("seq" in each for each in messages[start:end]):
         return False
@@ -74,14 +81,14 @@ async def _compact(context: AsyncContext, summarise: Summarise, *, claim: str, k
     return True
 
 
-def _first_kept(messages: Messages, tokens: float) -> int:
+def _first_kept(messages: Messages, turns: set[int | None], tokens: float) -> int:
     """Keeps whole turns from the end, up to ``tokens``, and always the last one."""
     first = len(messages)
     for index, message in reversed(list(enumerate(messages))):
         tokens -= message["token_count"]
         if "seq" not in message or (tokens < 0 and first < len(messages)):
             break
-        if message["role"] in ("user", "human"):
+        if message["seq"] in turns:
             first = index
     return first
 

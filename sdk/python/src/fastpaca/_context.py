@@ -96,6 +96,8 @@ class AsyncContext:
         full: bool | None = None,
         if_version: int | None = None,
         at_version: int | None = None,
+        config_revision: int | None = None,
+        turns: bool | None = None,
         after_version: int | None = None,
         attachments: Attachments | None = None,
         consistency: str | None = None,
@@ -110,6 +112,8 @@ class AsyncContext:
                 "full": full,
                 "if_version": if_version,
                 "at_version": at_version,
+                "config_revision": config_revision,
+                "turns": turns,
                 "after_version": after_version,
                 "attachments": attachments,
                 "consistency": consistency,
@@ -307,15 +311,25 @@ class AsyncContext:
         input_tokens: int,
         output_tokens: int | None = None,
         cached_tokens: int | None = None,
+        cache_write_tokens: int | None = None,
         tool_tokens: int | None = None,
+        model: str | None = None,
+        step: int | None = None,
+        calibrate: bool | None = None,
     ) -> Calibration:
-        """Reports the tokens that the provider counted for a window, so that budgets use its tokens."""
+        """Reports the tokens that the provider counted for a window, so that budgets use its tokens. Only a bill:
+        ``calibrate=False``, for a call in which the provider ran tools, and ``step``, which numbers the further calls
+        of one answer from 1."""
         body = given(
             version=version,
             input_tokens=input_tokens,
             output_tokens=output_tokens,
             cached_tokens=cached_tokens,
+            cache_write_tokens=cache_write_tokens,
             tool_tokens=tool_tokens,
+            model=model,
+            step=step,
+            calibrate=calibrate,
         )
         return await self._transport.send("POST", f"{self._path}/usage", body=body)
 

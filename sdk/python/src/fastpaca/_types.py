@@ -78,6 +78,8 @@ class Window(_Window, total=False):
     prompt_cache_key: str
     """With ``cache``, for OpenAI's parameter of this name."""
     overhead_tokens: int
+    turns: list[int]
+    """With ``turns=True``: the seqs of the questions, each of which begins a turn."""
 
 
 class _Context(TypedDict):
@@ -159,6 +161,9 @@ class CallCost(_CostTokens):
     version: int
     at: str
     cause: Literal["first", "expired", "compact", "cut", "edit"] | None
+    step: NotRequired[int]
+    model: NotRequired[str]
+    cache_write_tokens: NotRequired[int]
 
 
 class CostSum(_CostTokens):

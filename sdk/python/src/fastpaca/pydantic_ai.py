@@ -20,6 +20,7 @@ from ._context import AsyncContext
 from ._frameworks import History, checked_history, ignore_missing, read_log
 from ._oversize import save_rest
 from ._pydantic_messages import decode, encode, is_claude_thinking, with_opening
+from ._types import Window
 
 
 class FastpacaHistory(AbstractCapability[Any]):
@@ -157,7 +158,7 @@ class FastpacaHistory(AbstractCapability[Any]):
         self._window_version = window["version"]
         stored = window["messages"]
         if any(is_claude_thinking(part) for message in stored for part in message["parts"]):
-            outdated = await self._outdated_thinking(window["version"])
+            outdated = await self._outdated_thinking(window)
             for message in stored:
                 # A summary's messages have no seq, and their thinking is never valid.
                 seq = message.get("seq")
@@ -168,10 +169,13 @@ class FastpacaHistory(AbstractCapability[Any]):
                 ]
         return decode(with_opening(stored))
 
-    async def _outdated_thinking(self, version: int) -> set[tuple[int, int]]:
+    async def _outdated_thinking(self, window: Window) -> set[tuple[int, int]]:
         """Seq and index of the blocks that Claude refuses, as something before them has changed."""
-        query = {"explain": True, "fold": True, "for": "anthropic", "at_version": version}
+        query = {"explain": True, "fold": True, "for": "anthropic", "at_version": window["version"]}
         explained = await self._context._get("/context", query)
+        # The newest window may have later settings than its version was made with.
+        if explained["config_revision"] < window["config_revision"]:
+            explained = await self._context._get("/context", {**query, "config_revision": window["config_revision"]})
         taken = {message["seq"]: message.get("parts_taken", []) for message in explained["messages"]}
         outdated = set()
         for part in explained.get("omitted", []):

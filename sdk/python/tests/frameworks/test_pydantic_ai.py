@@ -160,6 +160,15 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual((await self.ask(self.agent(), "word " * 100)).output, "Hello Bo!")
         self.assertNotIn("rain", self.model.last)
 
+    async def test_a_resumed_run_has_no_thinking_that_a_lower_budget_outdated(self) -> None:
+        agent = self.agent()
+        for text in ("word " * 300, "My name is Ada"):
+            await self.ask(agent, text)
+        await self.history.add_messages([ModelRequest.user_text_prompt("What is my name?")])
+        await self.context.update(budget=200)
+        self.assertEqual((await self.ask(agent, None)).output, "Your name is Ada.", self.model.last)
+        self.assertNotIn("signature", self.model.last)
+
     async def test_history_all_ignores_the_budget(self) -> None:
         self.history = FastpacaHistory(self.client.context(self.id(), budget=5), history="all")
         await self.ask(self.agent(), "My name is Ada")
