@@ -47,15 +47,13 @@ export function contextOf(options: Partial<ConversationById & ConversationByCont
 export async function usesWindow(context: Context, history: HistoryOptions['history']) {
   if (history !== undefined) return history === 'window';
   return ifExists(async () => {
-    const [info, { messages }] = await Promise.all([
-      context.info(),
-      context.window({ attachments: 'links' }),
-    ]);
-    if (messages.some(({ seq }) => seq === undefined)) return true;
+    const [info, { messages, arithmetic }] = await Promise.all([context.info(), context.explain()]);
+    if (arithmetic.replacement.messages > 0) return true;
     // While the window leaves nothing out, the log has the same messages, verbatim.
     const { strategy, config } = info.policy;
     const changesParts = strategy === 'skip_parts' || 'max_result_tokens' in { ...config };
-    if (messages.length === info.message_count && !changesParts) return false;
+    const whole = messages.filter(({ state }) => state === 'in');
+    if (whole.length === info.message_count && !changesParts) return false;
     const { budget, token_budget, trigger, trigger_ratio, policy } = context.settings ?? {};
     return (
       (budget ?? token_budget ?? trigger ?? trigger_ratio ?? policy) !== undefined ||

@@ -42,16 +42,30 @@ function rangesOf(seqs: readonly number[]): { from_seq: number; to_seq: number }
   return ranges;
 }
 
-/** The log still has the calls and results that the window left out, masked or shortened. */
+/** The log still has the steps, calls and results that the window left out, masked or shortened. */
 function shownItems(shown: WindowMessage, logged: Message | undefined): readonly Item[] {
   const items = (logged?.parts ?? []) as unknown as readonly Item[];
   if (shown.token_count === logged?.token_count) return items;
   const parts = JSON.stringify(shown.parts);
-  return items
+  return withoutLeftTexts(items, parts)
     .filter((item) => !('call_id' in item) || parts.includes(JSON.stringify(item.call_id)))
     .map((item) =>
       'output' in item ? { ...item, output: shrunkText(shown, item.call_id) ?? item.output } : item,
     );
+}
+
+/** The first steps of an answer leave first, and steps may repeat a text: so it matches from the end. */
+function withoutLeftTexts(items: readonly Item[], shownJson: string): Item[] {
+  let rest = shownJson;
+  const isShown = (item: Item): boolean => {
+    if (item.type !== 'message' || item.role !== 'assistant') return true;
+    const places = item.content
+      .map((part) => ('text' in part ? rest.lastIndexOf(JSON.stringify(part.text)) : -1))
+      .filter((place) => place >= 0);
+    if (places.length > 0) rest = rest.slice(0, Math.min(...places));
+    return places.length > 0;
+  };
+  return [...items].reverse().filter(isShown).reverse();
 }
 
 const OUTPUT_FIELDS = 'output errorText result content response value error text'.split(' ');

@@ -7,6 +7,7 @@ import { Agent, OpenAIChatCompletionsModel, Runner } from '@openai/agents';
 import OpenAI from 'openai';
 import type { ConversationByContext, ConversationById } from '../../sdk/src/index.ts';
 import { all, user } from './cases.ts';
+import { longAnswer } from './long-answer.ts';
 import { startModel } from './model.ts';
 import { importAdapters } from './package.ts';
 import { app, client } from './setup.ts';
@@ -45,6 +46,28 @@ describe('settings of adapters', () => {
     assert.deepEqual(await sizes(byId), [4, 4]);
     assert.deepEqual(await sizes({ context, history: 'all' }), [60, 60]);
     assert.equal((await new Session(byId).getItems(Infinity)).length, 60);
+  });
+
+  test('a history has only the steps and results of a long answer that the window shows', async () => {
+    const context = client.context('lc-steps', { budget: 2000 });
+    await context.append([user('Plan a trip.'), longAnswer(12)]);
+    const counts = async (budget: number) => {
+      await context.update({ budget });
+      const sides = [
+        await new History({ context }).getMessages(),
+        (await context.window()).messages,
+      ];
+      const [got, shown] = sides.map((side) =>
+        [/Let me look/g, /Result \d/g, /characters not shown/g].map(
+          (pattern) => JSON.stringify(side).match(pattern)?.length ?? 0,
+        ),
+      );
+      assert.deepEqual(got, shown);
+      return shown ?? [];
+    };
+    const [steps = 0] = await counts(2000);
+    assert.ok(steps > 0 && steps < 12, `${steps} steps`);
+    assert.deepEqual(await counts(300), [1, 1, 1]);
   });
 
   test('a history begins with its summary', async () => {
