@@ -12,6 +12,7 @@ export const LABELS: Readonly<Record<Verdict['state'], string>> = {
 const CAUSES: Readonly<Record<Cause, string>> = {
   last_n: 'The window was full, and a cut removed %',
   skip_parts: 'A cut removed the tool parts or reasoning of %',
+  steps: 'The window was full, and a cut removed the first steps of %',
   late_result: 'The window left out %, a result whose call had already left',
   bounds: 'The window reached a bound, and a cut removed %',
   compact: 'A compaction replaced % without keeping the phrase',
@@ -29,7 +30,9 @@ export const timeOf = (at: string): string =>
   new Date(at).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' });
 const placeOf = (seq: number | null): string => (seq === null ? 'the summary' : `message ${seq}`);
 
-function causeOf({ cause, seq }: Loss): string {
+function causeOf({ cause, seq, is_shortened }: Loss): string {
+  if (is_shortened)
+    return `To fit the budget, the window shortened the tool result in ${placeOf(seq)}`;
   // A newer server may have more rules.
   return (CAUSES[cause] ?? `The rule ${cause} removed %`).replace('%', placeOf(seq));
 }

@@ -6,21 +6,26 @@
 import type { components } from './api.ts';
 import type { Client } from './client.ts';
 import { hasCode } from './errors.ts';
+import { withOptional } from './older-nodes.ts';
 import { excerpt, textsOf, textWith } from './phrases.ts';
-import type { Message } from './types.ts';
+import type { ContextInfo, Message, Window } from './types.ts';
 
 type Explanation = components['schemas']['Explanation'];
+type Explained = Explanation['messages'][number];
+type Query = Readonly<Record<string, string | number | boolean>>;
 type Compaction = components['schemas']['Compaction'];
+type Reduction = Compaction & { readonly rule: Exclude<Compaction['rule'], 'refill'> };
 
 /** Bounds of one trace. It keeps the newest, and `next_to_seq` leads to older answers. */
 const MENTIONS_MAX = 100;
 const ANSWERS_MAX = 30;
 const SCANNED_MAX = 2000;
+const COMPACTIONS_PAGE = 1000;
 
 /** Roles by which stored messages name the model. */
 export const MODEL_ROLE = /^(assistant|model|ai|bot)$/;
 
-export type Cause = NonNullable<Explanation['messages'][number]['rule']> | 'edit' | 'removal';
+export type Cause = NonNullable<Explained['rule']> | 'edit' | 'removal';
 
 /** Whether one window had the phrase. A `seq` of null stands for a summary. */
 export type Verdict =
@@ -30,6 +35,8 @@ export type Verdict =
       readonly seq: number | null;
       readonly cause: Cause;
       readonly at_version: number;
+      /** With the cause `budget`: the message is in the window, with shortened results. */
+      readonly is_shortened?: true;
     }
   | { readonly state: 'unsaid' | 'unavailable' };
 
@@ -106,7 +113,7 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
     }));
   const mentions = [...unchanged, ...log.changed].sort((a, b) => a.seq - b.seq);
 
-  const windows = new Windows(client, query, mentions);
+  const windows = new Windows(client, query, { mentions, info });
   const now = toSeq === info.last_seq ? await windows.verdict(info.version, Infinity) : null;
   // Without a mention, only a summary can have the phrase.
   const firstSeq = mentions[0]?.seq ?? (now?.state === 'unsaid' ? Infinity : 0);
@@ -165,8 +172,15 @@ class Windows {
   readonly #query: TraceQuery;
   readonly #mentions: readonly Mention[];
   readonly #holders = new Map<number, number | null | undefined>();
+  readonly #info: ContextInfo;
+  #compactions: Promise<readonly Compaction[]> | undefined;
 
-  constructor(client: Client, query: TraceQuery, mentions: readonly Mention[]) {
+  constructor(
+    client: Client,
+    query: TraceQuery,
+    { mentions, info }: { readonly mentions: readonly Mention[]; readonly info: ContextInfo },
+  ) {
+    this.#info = info;
     this.#client = client;
     this.#query = query;
     this.#mentions = mentions;
@@ -181,10 +195,7 @@ class Windows {
       const newest = said.at(-1);
       if (newest === undefined) return { state: 'unsaid' };
       const verdict = await this.#fate(newest, version);
-      if (verdict.state !== 'lost') return verdict;
-      // A summary or an older message may have kept the phrase for longer.
-      const isKept = (await this.#holder(verdict.at_version)) !== undefined;
-      return isKept ? await this.#loss(verdict.at_version, version) : verdict;
+      return verdict.state === 'lost' ? await this.#latestLoss(verdict, version) : verdict;
     } catch (error) {
       // Windows with erased messages, and those from before a fork, cannot be read.
       if (hasCode(error, 'invalid_request')) return { state: 'unavailable' };
@@ -206,18 +217,46 @@ class Windows {
     return { seq, at, before: cut.before, after: cut.after, token_budget };
   }
 
-  async #compaction(version: number): Promise<Compaction | null> {
-    const page = { cursor: version, limit: 1 };
-    const [cut] = (await this.#get<{ compactions: Compaction[] }>('compactions', page)).compactions;
-    return cut?.version === version ? cut : null;
+  /** Corrects the loss of one message by what the windows up to `version` had. */
+  async #latestLoss(loss: Loss, version: number): Promise<Verdict> {
+    const { seq, cause, at_version: at } = loss;
+    const refills = (await this.#allCompactions())
+      .filter((one) => one.rule === 'refill' && at < one.version && one.version < version)
+      .map((one) => one.version);
+    // A summary or an older message may have kept the phrase for longer, or a refill returned one.
+    for (const later of [...refills.reverse(), at]) {
+      if ((await this.#holder(later)) !== undefined) return this.#loss(later, version);
+    }
+    if (seq === null || cause === 'budget') return loss;
+    // The step with the phrase may have left before other steps, or before its message.
+    const earlier = await this.verdict(at - 1, seq + 1);
+    const isStep = earlier.state === 'lost' && earlier.seq === seq && earlier.cause === 'steps';
+    return isStep ? earlier : loss;
+  }
+
+  async #compaction(version: number): Promise<Reduction | null> {
+    const all = await this.#allCompactions();
+    return (
+      all.find((one): one is Reduction => one.version === version && one.rule !== 'refill') ?? null
+    );
+  }
+
+  #allCompactions(): Promise<readonly Compaction[]> {
+    const from = async (cursor: string): Promise<Compaction[]> => {
+      const page = await this.#get<{ compactions: Compaction[]; next_cursor: string | null }>(
+        'compactions',
+        { cursor, limit: COMPACTIONS_PAGE },
+      );
+      return page.compactions.concat(page.next_cursor === null ? [] : await from(page.next_cursor));
+    };
+    return (this.#compactions ??= from('0'));
   }
 
   /** The newest message of a window that has the phrase: null for a summary, undefined for none. */
   async #holder(version: number): Promise<number | null | undefined> {
     if (!this.#holders.has(version)) {
-      const { id, phrase, signal } = this.#query;
-      const options = { at_version: version, attachments: 'links', signal } as const;
-      const { messages } = await this.#client.context(id).window(options);
+      const { phrase } = this.#query;
+      const { messages } = await this.#window<Window>(version, { attachments: 'links' });
       const holder = messages.reverse().find(({ parts }) => textWith(parts, phrase) !== undefined);
       this.#holders.set(version, holder && (holder.seq ?? null));
     }
@@ -228,14 +267,26 @@ class Windows {
   async #fate({ seq, ended }: Mention, version: number): Promise<Verdict> {
     const end = ended !== null && ended.at_version <= version ? ended : null;
     const at = end === null ? version : end.at_version - 1;
-    const query = { explain: true, at_version: at, from_seq: seq, limit: 1 };
-    const [one] = (await this.#get<Explanation>('context', query)).messages;
+    const query = { explain: true, from_seq: seq, limit: 1 };
+    const [one] = (await this.#window<Explanation>(at, query)).messages;
     // A stripped message may have kept the phrase until it was edited.
     const isEnded = end !== null && (await this.#holder(at)) !== undefined;
     if (isEnded) return { state: 'lost', seq, ...end };
     if (one === undefined) return { state: 'unavailable' };
     if (one.rule === null) return end ? { state: 'lost', seq, ...end } : { state: 'had', seq };
-    return { state: 'lost', seq, cause: one.rule, at_version: one.at_version ?? at };
+    const loss = { state: 'lost', seq, cause: one.rule, at_version: one.at_version ?? at } as const;
+    const shrunk = await this.#shrunkBy(one);
+    if (shrunk === 'budget') return { ...loss, cause: shrunk, at_version: at, is_shortened: true };
+    return { ...loss, cause: shrunk ?? loss.cause };
+  }
+
+  /** The rule that shortened a message; undefined if none did, or if a removed part has the phrase. */
+  async #shrunkBy({ seq, parts_taken: taken, parts_shrunk: shrunk = [] }: Explained) {
+    if (shrunk.length === 0 || taken.length === 0) return shrunk[0]?.rule;
+    const range = { from_seq: seq, to_seq: seq, attachments: 'links' };
+    const [message] = (await this.#get<{ messages: Message[] }>('messages', range)).messages;
+    const removed = taken.flatMap(({ index }) => message?.parts[index] ?? []);
+    return textWith(removed, this.#query.phrase) === undefined ? shrunk[0]?.rule : undefined;
   }
 
   /** Binary search between a version that had the phrase and a later one without it. */
@@ -248,12 +299,24 @@ class Windows {
     }
     const seq = (await this.#holder(low)) ?? null;
     const mention = this.#mentions.filter((one) => one.seq === seq && one.since <= low).at(-1);
-    if (mention !== undefined) return this.#fate(mention, high);
+    if (mention !== undefined) {
+      const verdict = await this.#fate(mention, high);
+      // A message that loses its steps in several cuts names only one of them.
+      return verdict.state === 'lost' ? { ...verdict, at_version: high } : verdict;
+    }
     const cause = (await this.#compaction(high))?.rule ?? 'budget';
     return { state: 'lost', seq, cause, at_version: high };
   }
 
-  #get<T>(name: string, query: Readonly<Record<string, number | boolean>>): Promise<T> {
+  /** The newest version has the settings of now, an earlier one those that it was made with. */
+  #window<T>(version: number, query: Query): Promise<T> {
+    const { version: newest, config_revision } = this.#info;
+    return withOptional(version === newest ? { config_revision } : {}, (revision) =>
+      this.#get<T>('context', { ...query, at_version: version, ...revision }),
+    );
+  }
+
+  #get<T>(name: string, query: Query): Promise<T> {
     const { id, signal } = this.#query;
     const path = `/contexts/${encodeURIComponent(id)}/${name}`;
     return this.#client.request<T>({ path, query, signal });

@@ -6,6 +6,7 @@ import { textWith } from '../../sdk/src/phrases.ts';
 import { tracePhrase } from '../../sdk/src/why.ts';
 import { ClusterProcesses } from '../e2e/processes.ts';
 import { execute, ROOT } from '../e2e/programs.ts';
+import { longAnswer } from '../sdk/long-answer.ts';
 
 const cluster = await ClusterProcesses.start(1, {});
 after(() => cluster.stop());
@@ -90,6 +91,77 @@ test('a shortened result keeps its head and loses its middle', async () => {
   await chat.append(ANSWER);
   assert.deepEqual(await verdicts('result', 'A-17'), ['3 had 2']);
   assert.deepEqual(await verdicts('result'), ['3 lost 2 max_result_tokens 2']);
+});
+
+test('a message that a refill returned is in the window again, until its next cut', async () => {
+  const chat = client.context('refill', { token_budget: 1000 });
+  const turn = async (text: string): Promise<void> => {
+    await chat.append({ ...user(text), token_count: 400 });
+    await chat.append(ANSWER);
+  };
+  for (const text of ['It is B-204.', 'Yes, B-204.']) await turn(text);
+  await chat.replace(3, { ...user('Yes.'), token_count: 400 });
+  await chat.update({ token_budget: 100_000 });
+  await turn('More');
+  assert.match(
+    (await cli('window', 'refill', '--explain')).out,
+    /#1 +in +400 +returned at version 6/,
+  );
+  await chat.update({ token_budget: 1000 });
+  await turn('My number?');
+  assert.deepEqual(await verdicts('refill'), [
+    '2 had 1',
+    '4 had 3',
+    '6 had 1',
+    '8 lost 1 last_n 8',
+  ]);
+});
+
+test('the newest window is traced and explained with the settings of now', async () => {
+  const chat = client.context('now', { token_budget: 100_000 });
+  const others = Array.from({ length: 1001 }, () => user('More'));
+  await chat.update({ policy: { strategy: 'manual' } });
+  await chat.append([user('It is B-204.'), ...others.slice(0, 500)]);
+  const { version } = await chat.append(others.slice(500));
+  const { config_revision: revision } = await chat.update({ token_budget: 100 });
+  assert.equal((await tracePhrase(client, { id: 'now', phrase: 'B-204' })).now?.state, 'lost');
+  const shown = async (...args: string[]) =>
+    (await cli('window', 'now', '--explain', ...args)).out.match(/^ *#\d+ +in /gm)?.length;
+  await chat.update({ token_budget: 1 });
+  assert.equal(await shown(), 1);
+  assert.equal(await shown('--at-version', `${version}`), 1002);
+  const { messages } = await chat.window({ at_version: version, config_revision: revision });
+  assert.equal(
+    await shown('--at-version', `${version}`, '--config-revision', `${revision}`),
+    messages.length,
+  );
+});
+
+test('the first steps of a long answer leave before the rest of it', async () => {
+  const chat = client.context('steps', { token_budget: 2000 });
+  await chat.append([user('Plan a trip.'), longAnswer(12)]);
+  await chat.append(ANSWER);
+  assert.deepEqual(await verdicts('steps', 'result 11.'), ['3 had 2']);
+  assert.deepEqual(await verdicts('steps', 'result 0.'), ['3 lost 2 steps 2']);
+  assert.match((await cli('why', 'steps', 'result 0.')).out, /the first steps of message 2/);
+  assert.match((await cli('window', 'steps', '--explain')).out, /#2 +in part .* first steps cut/);
+  await chat.compact([]);
+  await chat.append(ANSWER);
+  assert.equal((await verdicts('steps', 'result 0.')).at(-1), '4 lost 2 steps 2');
+});
+
+test('a newest result that exceeds the budget is shortened, not left out', async () => {
+  const chat = client.context('floor', { token_budget: 1000 });
+  const filler = 'Scanned at the depot. '.repeat(500);
+  const call = { toolCallId: 'call_1', name: 'track' };
+  await chat.append([
+    user('Where is it?'),
+    { role: 'assistant', parts: [{ type: 'tool_call', ...call, input: {} }] },
+    { role: 'tool', parts: [{ type: 'tool_result', ...call, output: `${filler}B-204 ${filler}` }] },
+  ]);
+  assert.match((await cli('window', 'floor', '--explain')).out, /#3 +in part .* shortened to fit/);
+  await chat.append(ANSWER);
+  assert.match((await cli('why', 'floor', 'B-204')).out, /shortened the tool result in message 3/);
 });
 
 test('a phrase matches the values of tool data as they are written', () => {

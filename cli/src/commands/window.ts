@@ -2,6 +2,7 @@
 import { Option, type Command } from 'commander';
 import type { components } from '../../../sdk/src/api.ts';
 import type { Client, Provider } from '../../../sdk/src/index.ts';
+import { withOptional } from '../../../sdk/src/older-nodes.ts';
 import { byReason, type Omitted } from '../../../sdk/src/omissions.ts';
 import { connect, isJson } from '../connection.ts';
 import { counted, print, printJson, style, table } from '../terminal.ts';
@@ -15,6 +16,7 @@ interface Options {
   readonly explain?: true;
   readonly for?: Provider | 'openai-responses';
   readonly atVersion?: number;
+  readonly configRevision?: number;
   readonly budget?: number;
   readonly full?: true;
 }
@@ -28,12 +30,13 @@ export function window(program: Command): void {
     .option('--explain', 'for each message whether the model sees it, and why not')
     .addOption(new Option('--for <provider>', 'print the JSON that this provider takes; with --explain, the parts that it leaves out').choices(['openai', 'anthropic', 'ai-sdk', 'openai-responses']))
     .option('--at-version <version>', 'as it was at this version', wholeNumber)
+    .option('--config-revision <revision>', 'with --at-version: with these later settings', wholeNumber)
     .option('--budget <tokens>', 'with another budget', wholeNumber)
     .option('--full', 'also the whole input and result of each tool call')
     .action(async (id: string, options: Options) => {
       const client = await connect(command);
       if (options.explain === true) return explain(client, id, options, isJson(command));
-      const query = { at_version: options.atVersion, budget_tokens: options.budget };
+      const query = { at_version: options.atVersion, config_revision: options.configRevision, budget_tokens: options.budget };
       const context = client.context(id);
       if (options.for === 'openai-responses') {
         const answer = await context.window({ ...query, for: options.for });
@@ -71,6 +74,7 @@ const STATES = {
 const REASONS = {
   skip_parts: 'old tool parts cut',
   last_n: 'oldest cut',
+  steps: 'first steps cut',
   late_result: 'result came too late',
   bounds: 'too many messages',
   compact: 'compacted',
@@ -81,7 +85,15 @@ const REASONS = {
   max_result_tokens: 'long result shortened',
 } as const;
 
-async function explain(client: Client, id: string, { atVersion, budget, for: provider }: Options, asJson: boolean): Promise<void> {
+function reasonOf({ state, rule, at_version: version, returned_at_version: returned, parts_shrunk: shrunk }: Explanation['messages'][number]): string {
+  const reasons = returned == null ? [] : [`returned at version ${returned}`];
+  if (rule === 'budget' && state === 'dropped') reasons.push(REASONS.budget);
+  if (rule !== null && rule !== 'budget') reasons.push(`${REASONS[rule]}${version === null ? '' : ` at version ${version}`}`);
+  if (shrunk?.some((part) => part.rule === 'budget') === true) reasons.push('result shortened to fit');
+  return reasons.join(', ');
+}
+
+async function explain(client: Client, id: string, { atVersion, configRevision, budget, for: provider }: Options, asJson: boolean): Promise<void> {
   const path = `/contexts/${encodeURIComponent(id)}/context`;
   const explained: Explanation['messages'] = [];
   const texts = new Map<number, string>();
@@ -89,10 +101,10 @@ async function explain(client: Client, id: string, { atVersion, budget, for: pro
   const transcript = new Transcript();
   let first: Explanation | null = null;
   for (let next: number | null = 1; next !== null; ) {
-    // All pages show one version.
-    const query: Record<string, number | boolean | undefined> = { explain: true, from_seq: next, limit: EXPLAINED_MAX, budget_tokens: budget, at_version: first?.version ?? atVersion };
-    // Each page would list the omitted parts of the whole window.
-    const page: Explanation = await client.request<Explanation>({ path, query: first === null ? { ...query, for: provider } : query });
+    const query = { explain: true, from_seq: next, limit: EXPLAINED_MAX, budget_tokens: budget, at_version: first?.version ?? atVersion };
+    const read = (more: object): Promise<Explanation> => client.request({ path, query: { ...query, ...more } });
+    // All pages show one version with the same settings. Each would list the omitted parts of the whole window.
+    const page: Explanation = await (first === null ? read({ config_revision: configRevision, for: provider }) : withOptional({ config_revision: first.config_revision }, read));
     if (asJson) page.messages.forEach(printJson);
     first ??= page;
     explained.push(...page.messages);
@@ -109,7 +121,7 @@ async function explain(client: Client, id: string, { atVersion, budget, for: pro
         { title: 'MESSAGE', cell: ({ seq }) => `#${seq}`, align: 'right' },
         { title: 'WINDOW', cell: ({ state }) => STATES[state].label, style: ({ state }) => STATES[state].format },
         { title: 'TOKENS', cell: ({ tokens_shown: shown, token_count: all }) => (shown === all ? String(scaled(all)) : `${scaled(shown)} of ${scaled(all)}`), align: 'right' },
-        { title: 'WHY', cell: ({ rule, at_version: version }) => (rule === null ? '' : `${REASONS[rule]}${version === null || rule === 'budget' ? '' : ` at version ${version}`}`) },
+        { title: 'WHY', cell: reasonOf },
         { title: 'TEXT', cell: ({ seq }) => texts.get(seq) ?? '', isText: true },
       ],
       explained,
