@@ -146,11 +146,12 @@ function appendedAt({ message, former }: Entry): number {
 function cutText({ rule, from_seq: from, to_seq: to, replacement_messages: summaries, before, after }: Compaction, info: ContextInfo): string {
   const [was, is] = [before, after].map(({ tokens }) => numberOf(windowTokens(tokens, info)));
   const range = to === 0 ? 'Messages' : from === to ? `Message ${from}` : `Messages ${numberOf(from)} to ${numberOf(to)}`;
+  if (rule === 'refill') return `${range} returned to the window: ${was} → ${is} tokens`;
   // Pinned messages in the range stay.
   const left = before.messages - after.messages;
   const isPart = rule !== 'compact' && rule !== 'skip_parts' && left > 0 && left <= to - from;
   const which = isPart ? `${numberOf(left)} of the messages up to #${to}` : range;
-  const what = rule === 'compact' && summaries > 0 ? 'were summarised' : rule === 'skip_parts' ? 'were shortened' : 'left the window';
+  const what = rule === 'compact' && summaries > 0 ? 'were summarised' : rule === 'skip_parts' || (rule !== 'compact' && left === 0) ? 'were shortened' : 'left the window';
   return `${which} ${what}: ${was} → ${is} tokens`;
 }
 

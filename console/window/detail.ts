@@ -43,15 +43,15 @@ function Stored({ id, version, explained }: { readonly id: string; readonly vers
   const { role, inserted_at: at, parts } = loaded.data;
   return html`
     <p class="quiet">${role}, <${Time} at=${at} />, ${numberOf(explained.token_count)} tokens</p>
-    <p>${sentenceOf(explained)}</p>
+    <p>${sentenceOf(explained)}${explained.returned_at_version == null ? '' : ` It had left the window, and returned at version ${numberOf(explained.returned_at_version)}.`}</p>
     ${parts.map((part, index) => html`<${Part} key=${index} part=${part} taken=${explained.parts_taken.find((one) => one.index === index)} />`)}`;
 }
 
-function sentenceOf({ state, rule, at_version: version, parts_taken: taken, tokens_shown: shown }: Explained): string {
+function sentenceOf({ state, rule, at_version: version, parts_taken: taken, parts_shrunk: shrunk, tokens_shown: shown }: Explained): string {
   if (rule === null) return 'Sent as stored.';
   const by = ruleOf({ rule, version: version ?? 0 });
-  if (state === 'stripped' && taken.length === 0) return `Sent with ${numberOf(shown)} tokens: ${REASONS[rule]} (${by}).`;
-  if (state === 'stripped') return `Sent with ${numberOf(shown)} tokens, without ${taken.length === 1 ? 'one part' : `${taken.length} parts`} (${by}).`;
+  if (state === 'stripped' && taken.length === 0) return `Sent with ${numberOf(shown)} tokens: ${REASONS[rule === 'budget' ? 'max_result_tokens' : rule]} (${by}).`;
+  if (state === 'stripped') return `Sent with ${numberOf(shown)} tokens, without ${taken.length === 1 ? 'one part' : `${taken.length} parts`} (${by})${shrunk?.length ? ', and with a shortened result' : ''}.`;
   return `This message was ${reasonOf({ state, rule })} (${by}).`;
 }
 

@@ -15,6 +15,7 @@ type Rule = NonNullable<Explained['rule']>;
 export const REASONS: Readonly<Record<Rule, string>> = {
   last_n: 'the window was full',
   skip_parts: 'only old tool calls, results or reasoning',
+  steps: 'the window was full, so the first steps left',
   late_result: 'the call of this result had left',
   bounds: 'the window reached a bound',
   compact: 'a compaction replaced the window',
@@ -88,16 +89,23 @@ function Line({ row, edge, isSelected, onSelect, onOpen }: LineProps): Html {
   return html`<button class="line ${row.type === 'unsent' ? 'unsent' : row.isReused ? 'reused' : 'new'}" aria-pressed=${isSelected} onClick=${onSelect}>${row.type === 'sent' ? sentCells(row) : unsentCells(row)}</button>`;
 }
 
+/** How a message that was sent differs from one that simply stayed. */
+function changesOf({ rule, at_version, returned_at_version: returned, parts_taken: { length: taken }, parts_shrunk: shrunk = [] }: Explained): string {
+  const version = at_version ?? 0;
+  const changes = returned == null ? [] : [`returned at version ${numberOf(returned)}`];
+  if (taken > 0) changes.push(`${taken === 1 ? '1 part' : `${taken} parts`} removed: ${ruleOf({ rule: rule === 'steps' ? rule : 'skip_parts', version })}`);
+  // Beside removed parts, the version is theirs.
+  if (shrunk[0] !== undefined) changes.push(`shortened: ${taken > 0 ? shrunk[0].rule : ruleOf({ rule: shrunk[0].rule, version })}`);
+  return changes.join('; ');
+}
+
 function sentCells({ seq, position, compaction, role, text, tokens, isEstimate, explained }: Sent): Html {
-  const taken = explained?.parts_taken.length ?? 0;
-  const rule = explained?.parts_shrunk?.[0]?.rule;
-  const shrunk = rule === undefined ? '' : `shortened: ${ruleOf({ rule, version: explained?.at_version ?? 0 })}`;
-  const removed = taken === 0 ? shrunk : `${taken === 1 ? '1 part' : `${taken} parts`} removed: ${ruleOf({ rule: 'skip_parts', version: explained?.at_version ?? 0 })}`;
+  const changes = explained === null ? '' : changesOf(explained);
   return html`
     <span class="place">${compaction === null ? numberOf(seq ?? position) : ''}</span>
     <span class="role">${role}</span>
     <span class="text" dir="auto">${text}</span>
-    <span class="why">${compaction === null ? removed : ruleOf({ rule: 'compact', version: compaction })}</span>
+    <span class="why">${compaction === null ? changes : ruleOf({ rule: 'compact', version: compaction })}</span>
     <span class="tokens">${isEstimate ? '≈ ' : ''}${tokensOf(tokens)}</span>`;
 }
 

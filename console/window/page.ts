@@ -47,7 +47,7 @@ function Versions({ info: { id, version: latest, config_revision: revision }, qu
   // While the slider moves, the next window is asked for when the last one has come.
   const [asked, ask] = useState(version);
   const since = numberIn(query, 'since');
-  const view = useLoaded((signal) => loadView(id, { version: asked, provider, since }, signal), [asked, provider, since, revision]);
+  const view = useLoaded((signal) => loadView(id, { version: asked, provider, since }, signal), [asked, provider, since]);
   useEffect(() => {
     if (asked !== version && (view.error !== null || view.data?.version === asked)) ask(version);
   }, [version, view.data, view.error]);
@@ -64,6 +64,7 @@ function Versions({ info: { id, version: latest, config_revision: revision }, qu
       <${CopyWindow} path=${contextPath(id)} version=${version} provider=${provider} />
     </div>
     <${Timeline} version=${version} latest=${latest} spans=${view.error === null ? spans : []} cuts=${cuts.data?.map((cut) => cut.version) ?? []} onMove=${setMoved} />
+    ${view.data?.version === latest && view.data.window.config_revision < revision ? html`<p class="quiet">Settings or calibration have changed since this version was made, so a read of now may differ.</p>` : null}
     ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} id=${id} window=${view.data.window} phrase=${query.get('q')?.trim() ?? ''} /><${WindowOf} id=${id} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} onSince=${(one: number) => go(linkOf({ since: one }), true)} />`}`;
 }
 
@@ -127,6 +128,11 @@ function Figures({ view: { version, since, before, window, explanation: { messag
   const { budget, trigger_tokens: trigger, target_tokens: target } = arithmetic;
   const total = leftOut.reduce((sum, run) => sum + run.messages, messages.length);
   const sizeOf = ({ tokens }: Compaction['before']): string => numberOf(windowTokens(tokens, arithmetic));
+  const cutText = ({ rule, version: at, before: was, after: is }: Compaction): string => {
+    const sizes = `at version ${numberOf(at)}, took it from ${sizeOf(was)} to ${sizeOf(is)} tokens`;
+    if (rule === 'refill') return ` A refill, ${sizes}, and from ${numberOf(was.messages)} to ${numberOf(is.messages)} messages.`;
+    return ` The last cut, ${sizes}, and kept ${numberOf(is.messages)} of ${numberOf(was.messages)} messages.`;
+  };
   const share = (tokens: number): number => Math.round((1000 * tokens) / Math.max(budget, used)) / 10;
   return html`
     <dl class="figures">
@@ -141,7 +147,7 @@ function Figures({ view: { version, since, before, window, explanation: { messag
       <rect class="reused" width=${share(reusedTokens)} height="10" />
       <path class="cut" d="M${share(trigger)} 0v10M${share(target)} 0v10" />
     </svg>
-    <p class="quiet">The window is full at ${numberOf(trigger)} tokens, and a cut keeps at most ${numberOf(target)}.${cut === undefined ? '' : ` The last cut, at version ${numberOf(cut.version)}, took it from ${sizeOf(cut.before)} to ${sizeOf(cut.after)} tokens, and kept ${numberOf(cut.after.messages)} of ${numberOf(cut.before.messages)} messages.`}</p>`;
+    <p class="quiet">The window is full at ${numberOf(trigger)} tokens, and a cut aims for ${numberOf(target)}.${cut === undefined ? '' : cutText(cut)}</p>`;
 }
 
 /** The window's messages by the versions that added them; runs with nothing left out between them, or closer than a pixel, are one. */

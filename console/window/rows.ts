@@ -144,6 +144,7 @@ function plain(value: unknown): string {
   if (Array.isArray(value)) return value.map(plain).join(' ');
   if (typeof value !== 'object' || value === null) return '';
   const part = value as Readonly<Record<string, unknown>>;
+  if (part['type'] === 'step-start') return '';
   if (typeof part['encrypted_content'] === 'string') return plain(part['summary']) || `Encrypted ${String(part['type'])}`;
   const name = part['name'] ?? part['toolName'] ?? part['tool_name'];
   const input = part['input'] ?? part['arguments'] ?? part['args'];

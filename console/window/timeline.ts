@@ -38,7 +38,7 @@ export function Timeline({ version, latest, spans, cuts, onMove }: TimelineProps
       </svg>
       <input type="range" min="0" max=${latest} value=${version} aria-label="Version" aria-valuetext="Version ${numberOf(version)} of ${numberOf(latest)}" onInput=${move} />
     </div>
-    <p class="legend"><span>in the window</span><span class="past">left out</span><span class="log">added later</span>${marks.length === 0 ? null : html`Ticks mark cuts, which remove old messages.`}</p>
+    <p class="legend"><span>in the window</span><span class="past">left out</span><span class="log">added later</span>${marks.length === 0 ? null : html`Ticks mark cuts, which remove old messages, and refills, which return them.`}</p>
     <div class="steps">
       <label>Version <input type="number" min="0" max=${latest} value=${version} onChange=${move} /> of ${numberOf(latest)} <span class="quiet">(each message or change makes one)</span></label>
       ${cuts.length === 0 ? null : html`

@@ -90,7 +90,7 @@ describe('why the model did not know a phrase', { skip }, () => {
       await page.getByText(/^× 1\.8\d, \+/).waitFor({ state: 'attached' });
       await page.getByText(`${shown} tokens`, { exact: true }).waitFor();
       await page.getByRole('link', { name: 'What the model saw' }).first().click();
-      await page.getByText('full at 2,700 tokens, and a cut keeps at most 1,500').waitFor();
+      await page.getByText('full at 2,700 tokens, and a cut aims for 1,500').waitFor();
       await page.getByRole('link', { name: 'OpenAI' }).click();
       await page.getByRole('button', { name: /On its way.*≈ \d+ tokens$/ }).waitFor();
     });

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
 import type { NewMessage } from '../../sdk/src/index.ts';
+import { longAnswer } from '../sdk/long-answer.ts';
 import { ConsoleBrowser, skip } from './setup.ts';
 
 const SYSTEM = 'You are the assistant of a bicycle shop. Be brief, quote prices in pounds, and never promise a date that the calendar does not show.';
@@ -61,6 +62,29 @@ describe('the pages of windows and calls', { skip }, () => {
       await page.getByRole('button', { name: '1 part removed' }).click();
       await page.getByRole('complementary').getByText('not sent, ').waitFor();
     });
+  });
+
+  test('shows messages that returned, steps that left, and a result that was shortened to fit', async () => {
+    const chat = browser.client.context('refilled', { token_budget: 1000 });
+    for (const content of ['It is B-204.', 'Thanks.']) await chat.append([{ role: 'user', content, token_count: 400 }, { role: 'assistant', content: 'Noted.' }]);
+    await chat.update({ token_budget: 2000 });
+    await chat.append({ role: 'user', content: 'Plan a trip.' });
+    await chat.append(longAnswer(12));
+    await chat.update({ token_budget: 300 });
+    await chat.append(longAnswer(1));
+    await chat.update({ token_budget: 400 });
+    await browser.inAllViews('window-refill', '#/conversations/refilled/window?version=5', async (page) => {
+      await page.getByText('A refill, at version 5,').waitFor();
+      await page.getByRole('button', { name: /B-204.*returned at version 5/ }).click();
+      await page.getByRole('complementary').getByText('It had left the window, and returned at version 5.').waitFor();
+    });
+    await browser.inAllViews('window-steps', '#/conversations/refilled/window?version=6', (page) => page.getByRole('button', { name: 'parts removed: steps, version 6' }).waitFor());
+    await browser.inAllViews('window-shortened', '#/conversations/refilled/window', async (page) => {
+      await page.getByText('Settings or calibration have changed since').waitFor();
+      await page.getByRole('button', { name: 'shortened: budget' }).click();
+      await page.getByRole('complementary').getByText('head and tail of the result (budget)').waitFor();
+    });
+    await browser.inAllViews('log-refill', '#/conversations/refilled?seq=5', (page) => page.getByText('returned to the window').waitFor());
   });
 
   test('goes back to any version, and links to it', async () => {
