@@ -213,7 +213,7 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   const ring = idempotency === null ? {} : rememberAnswer(target, idempotency.key, { digest: idempotency.digest, ...result, seqs, versions }, writes);
   const next = { ...header, version, lastSeq, hasIds, leadingSeq: growth.leadingSeq, updatedAt: stampMs, window, cutCount, ...ring };
   if (header.rules !== undefined && (isRefilled || (cut !== null && isByPolicy(cut.kind)))) {
-    const done = isRefilled ? { isRefillDue: refilled.isPending, refilledVersion: version } : { isRefillDue: refilled !== null || header.rules.isRefillDue };
+    const done = isRefilled ? { isRefillDue: refilled.isPending, isWaiting: refilled.isPending, refilledVersion: version } : { isRefillDue: refilled !== null || header.rules.isRefillDue };
     next.rules = { ...header.rules, ...done, cutTokens: Math.ceil(triggerTokens(config, header)) };
   }
   if (paced !== null) next.pace = { ...paced.pace, pinnedTokens: cut?.pinnedTokens ?? paced.pace.pinnedTokens };

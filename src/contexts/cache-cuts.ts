@@ -11,6 +11,7 @@
 import { cutTarget, type CachePrices, type Cost, type Limits, type Pace } from './budget.ts';
 import type { Rules } from './context-record.ts';
 import { PartRole, RoleKind, type NewMessage } from './message.ts';
+import { tokensOf } from './shrink-results.ts';
 import type { UnitSet } from './unit-set.ts';
 
 /** Above it both sums are halved, so that their ratio follows the conversation. */
@@ -78,7 +79,7 @@ export function paceAfter(
   const unsent =
     lastAnswer === -1
       ? (before.answerTokens ?? 0) + added
-      : Math.min(added, sumOf(messages.slice(lastAnswer)));
+      : Math.min(added, tokensOf(messages.slice(lastAnswer)));
   const start = answers === 1 && header.rules !== undefined ? startOfCall(growth, prices) : stampMs;
   const pace = {
     calledAt: answers > 0 || isExpired ? start : before.calledAt,
@@ -124,10 +125,6 @@ function pays({ kind, prices, pace, unsent }: EarlyCut, sizes: CutSizes): boolea
   const laterCalls = (surcharge * (kept - pinned - unsent)) / dropped - 1;
   const growth = pace.tokens / Math.max(1, pace.calls);
   return laterCalls <= 0 || 2 * growth * laterCalls * laterCalls <= surcharge * (target - pinned);
-}
-
-function sumOf(messages: readonly NewMessage[]): number {
-  return messages.reduce((sum, { tokens }) => sum + tokens, 0);
 }
 
 function beginsAnswer(message: NewMessage, i: number, messages: readonly NewMessage[]): boolean {

@@ -123,13 +123,16 @@ export const RULES = record({
   refilledVersion: UINT,
   /** Time before which a refill does not wait for the archive. */
   restoreAt: UINT,
+  /** The refill that is due lacks only archived messages. */
+  isWaiting: BOOL,
   /** Of a fork that begins with a compaction (fork.ts): the last message that the source's own compactions took. Else -1. */
   compactedSeq: UINT_OR_NONE,
   /** The window was last read with cache marks for one hour (cache-cuts.ts). */
   hasHourMarks: BOOL,
 });
 export interface Rules extends ValueOf<typeof RULES> {}
-export const NEW_RULES: Rules = { since: 0, cutTokens: 0, isRefillDue: false, refilledVersion: 0, restoreAt: 0, compactedSeq: -1, hasHourMarks: false };
+export const NEW_RULES: Rules = { since: 0, cutTokens: 0, isRefillDue: false, refilledVersion: 0, restoreAt: 0, isWaiting: false, compactedSeq: -1, hasHourMarks: false };
+export const REFILL_DUE = { isRefillDue: true, isWaiting: false } as const;
 
 /** The header with changed rules; the same one if it has none. */
 export function withRules(header: ContextHeader, change: Partial<Rules>): ContextHeader {

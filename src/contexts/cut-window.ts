@@ -2,16 +2,17 @@
  * Cuts the stored window: by its policy, and for late results, whose calls have left the window or lost parts of it. Describes
  * what is left as a WindowState; where that would exceed its bounds, the oldest units go until it fits.
  */
-import { AS_COUNTED, compactionDue, countedBudget, cutTarget, keptMax } from './budget.ts';
+import { AS_COUNTED, compactionDue, countedBudget, cutTarget, keptMax, triggerTokens } from './budget.ts';
 import type { Cost } from './budget.ts';
 import { dropAbove } from './cache-cuts.ts';
 import type { EarlyCut } from './cache-cuts.ts';
 import type { ContextConfig } from './context-record.ts';
+import { largeResultLimit } from './floor.ts';
 import { REPLACEMENT_SPAN } from './message.ts';
 import { PartialWindow } from './partial-window.ts';
 import { forEachSeq, gaps, lastOf, within, withRange } from './seq-ranges.ts';
 import type { SeqRanges } from './seq-ranges.ts';
-import { namesTools, NOTE_TOKENS, tokensOf } from './shrink-results.ts';
+import { namesTools, tokensOf } from './shrink-results.ts';
 import { addRun, isHiddenAlone, show } from './skip-parts.ts';
 import { floorIn, UnitSet } from './unit-set.ts';
 import type { CutKind } from './window-history.ts';
@@ -28,8 +29,6 @@ const PINNED_INSTEAD = 128;
 const UNIT_MESSAGES_MAX = 1024;
 /** Shrunk results count few tokens, but every cut and answer reads all their bytes. */
 const SHRUNK_BYTES_MAX = 16 * 1024 * 1024;
-/** Share of the budget that a result larger than all of it keeps after its step, so that older messages stay too. */
-const OVERSIZED_SHARE = 1 / 8;
 
 /** Whether the window lists too much: it must be cut shorter. */
 export function isFull({ pinned, excluded }: WindowState): boolean {
@@ -84,15 +83,16 @@ export function cutWindow(input: CutInput): CutWindow {
   const pinnedThrough = policy.pin ? leadingSeq : -1;
   const unitsOf = (through: number): UnitSet => new UnitSet(items, through, hasFloor ? floorIn(items) : null);
   const hasCache = policy.savings?.cache != null;
-  const budget = countedBudget(config.tokenBudget, cost);
   const target = cutTarget(config, cost);
 
   let units = unitsOf(pinnedThrough);
-  const oversized = policy.strategy === 'manual' ? [] : units.oversized(budget);
-  if (oversized.length > 0) {
-    for (const item of oversized) item.resultTokensMax = Math.max(NOTE_TOKENS, Math.floor(budget * OVERSIZED_SHARE));
+  // No cut could keep larger results, nor any message before them. With `cache` it keeps at least the target.
+  const largeFrom = hasCache ? triggerTokens(config, cost) : target.tokens;
+  const large = compactionDue(config, units, cost) ? units.withLargeResults(largeFrom) : [];
+  if (large.length > 0) {
+    for (const item of large) item.resultTokensMax = largeResultLimit(target.tokens);
     const cut = cutWindow({ ...input, source: input.source.withTexts(), window: { ...withReduced(input.window, reducedOf(items)), stableSinceVersion: version } });
-    return cut.kind === 'recount' && policy.strategy !== 'manual' ? { ...cut, kind: policy.strategy } : cut;
+    return cut.kind === 'recount' ? { ...cut, kind: policy.strategy === 'skip_parts' ? 'skip_parts' : 'last_n' } : cut;
   }
   // A policy with `cache` keeps the window near its target, far below the trigger.
   const due = compactionDue(config, units, cost) || (input.isRefill === true && hasCache && units.tokens > target.tokens);
@@ -103,12 +103,12 @@ export function cutWindow(input: CutInput): CutWindow {
   const runs = window.stripped;
   let changed = late.length > 0 || clipped || items.some((item, index) => !isShownAlike(item, shown[index] ?? item));
   // A window that changes anyway is cut at no further price.
-  if (hasCache && (due || early !== null)) dropAbove(units, target.tokens + units.spare(target.tokens, budget), due || changed ? null : early);
+  if (hasCache && (due || early !== null)) dropAbove(units, target.tokens + units.spare(target.tokens, largeFrom), due || changed ? null : early);
   if (hasCache ? compactionDue(config, units, cost) : due) {
     // Without `pin` the opening goes first, but not where the window is due only by what was reported.
     if (!policy.pin && !compactionDue(config, units, AS_COUNTED)) units = unitsOf(leadingSeq);
-    units.dropTo(target, keptMax(config, cost, hasFloor), budget);
-    units.dropEarlierStep(budget);
+    units.releaseEarlierStep(countedBudget(config.tokenBudget, cost));
+    units.dropTo(target, keptMax(config, cost, hasFloor), largeFrom);
     if (units.count > policy.limit) shortenNewestUnit(items, units);
   }
   const spanMax = policy.strategy === 'manual' ? Number.MAX_SAFE_INTEGER : SPAN_MAX;

@@ -3,11 +3,10 @@
  * (past-messages.ts), and a cut of the window's history records each change.
  */
 import { equalBytes } from './codec.ts';
-import { withRules } from './context-record.ts';
+import { REFILL_DUE, withRules } from './context-record.ts';
 import type { ContextHeader } from './context-record.ts';
 import { isOfModel, isQuestion } from './floor.ts';
-import type { Floor } from './floor.ts';
-import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, PartRole, replacementKey, RoleKind, rowParts } from './message.ts';
+import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, replacementKey, RoleKind } from './message.ts';
 import type { MessageRow, NewMessage, Place } from './message.ts';
 import { idsOf } from './message-ids.ts';
 import type { ContextEvent, Target } from './outcome.ts';
@@ -16,11 +15,12 @@ import { currentMessage, messageAt, Removals } from './past-messages.ts';
 import { countOf, forEachSeq, within, withRange } from './seq-ranges.ts';
 import { sumsOf } from './skip-parts.ts';
 import type { Rows, Write } from './tables.ts';
-import { CallTracker } from './tool-calls.ts';
+import { callsIn, CallTracker, isOrphan } from './tool-calls.ts';
 import { Cuts, encodeCut, versionOfSeq, windowAt } from './window-history.ts';
 import type { EditKind } from './window-history.ts';
 import { readWindow, RowSource, withWrites } from './window-items.ts';
-import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX } from './window-state.ts';
+import type { WindowItem } from './window-items.ts';
+import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withoutReduced } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
 
 /** Messages after the last one that a rewind keeps: calls that these answered become unanswered again. */
@@ -161,12 +161,13 @@ function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event,
   };
   // With nothing but system messages left, the next one belongs to the opening too.
   const isOpen = removals !== undefined && (removals.lastCurrent(lastSeq + 1, 1)[0] ?? 0) <= opening;
-  const { cutTokens = 0, refilledVersion = 0 } = header.rules ?? {};
-  // A rewind may take back a refill. After an edit, the newest question or step may be one that a cut has dropped.
-  const needsRefill = cutTokens > 0 && ((since > 0 && since <= refilledVersion) || (was !== undefined && inWindow(before, fromSeq) && leavesFloorCut(was, readFloor(new RowSource(after, context), window, lastSeq), before)));
+  const { cutTokens = 0, refilledVersion = 0, since: rulesSince = 0 } = header.rules ?? {};
+  // A rewind may take back a refill, or return to a window without a floor.
+  const isTakenBack = since > 0 && since <= Math.max(refilledVersion, rulesSince);
+  const needsRefill = cutTokens > 0 && (isTakenBack || (was !== undefined && leavesFloorCut(target, after, { seq: fromSeq, was, isRemoved: kind === 'removed', window })));
   return {
     header: {
-      ...(needsRefill ? withRules(header, { isRefillDue: true }) : header),
+      ...(needsRefill ? withRules(header, REFILL_DUE) : header),
       version,
       leadingSeq: isOpen ? lastSeq : opening,
       removedCount: header.removedCount + removed,
@@ -183,10 +184,16 @@ function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event,
   };
 }
 
-/** Whether the message was the window's only question, or the only step that cuts have left of the newest turn. */
-function leavesFloorCut(was: MessageRow, { question, step, isStepEarlier }: Floor, before: WindowState): boolean {
+/** Whether the newest question or step is now one that a cut has dropped. `window`: after the edit. */
+function leavesFloorCut({ context, header }: Target, after: Pick<Rows, 'get'>, { seq, was, isRemoved, window }: { seq: number; was: MessageRow; isRemoved: boolean; window: WindowState }): boolean {
+  const source = new RowSource(after, context);
+  const now = isRemoved ? null : source.message(seq);
+  // Most edits keep the kind of their message, and must not pay for reading the turn.
+  if (now !== null && isQuestion(now) === isQuestion(was) && isOfModel(now) === isOfModel(was)) return false;
+  const { question, step, isStepEarlier } = readFloor(source, window, header.lastSeq);
+  if (!inWindow(header.window, seq)) return now !== null && isQuestion(now) && seq > question;
   if (isQuestion(was)) return question === 0;
-  return isOfModel(was) && (step.length === 0 || isStepEarlier) && question > 0 && !inWindow(before, question + 1);
+  return isOfModel(was) && (step.length === 0 || isStepEarlier) && question > 0 && !inWindow(header.window, question + 1);
 }
 
 interface ChangedWindow {
@@ -208,7 +215,7 @@ function editedWindow({ rows, context, header }: Target, after: Pick<Rows, 'get'
   if (!inWindow(window, seq)) return { window, orphans: [] };
   const orphans = orphansOf(rows, after, { context, window, lastSeq: header.lastSeq, seq, isRemoved });
   const left = isRemoved ? [seq, ...orphans] : orphans;
-  const next = { ...without(window, left), stableSinceVersion: version + 1 };
+  const next = { ...withoutReduced(without(window, left), (other) => other === seq), stableSinceVersion: version + 1 };
   // skip_parts spares the opening, which an edit may end.
   const places = [seq, ...orphans];
   for (let other = leadingSeq + 1; other <= header.leadingSeq; other++) places.push(other);
@@ -240,6 +247,7 @@ function rewoundWindow({ rows, context, header }: Target, after: Pick<Rows, 'get
     next = without(next, cut.kind === 'removed' ? [cut.fromSeq, ...cut.late] : cut.late);
   }
   next = next.firstSeq > toSeq ? { ...next, firstSeq: end, excluded: [] } : { ...next, excluded: withRange(next.excluded, toSeq + 1, end) };
+  next = withoutReduced(next, (seq) => edited.has(seq));
   const source = new RowSource(after, context);
   const torn = edited.size === 0 ? [] : tornPlaces(source, next, header.lastSeq, edited);
   next = without(next, torn);
@@ -290,16 +298,12 @@ interface OrphanInput {
 /** Window messages that contain only results of calls removed from message `seq`. */
 function orphansOf(rows: Rows, after: Pick<Rows, 'get'>, { context, window, lastSeq, seq, isRemoved }: OrphanInput): number[] {
   const row = new RowSource(after, context).message(seq);
-  const calls = isRemoved || row === null ? [] : rowParts(row).flatMap(({ role, callId }) => (role === PartRole.call ? [callId] : []));
+  const calls = isRemoved || row === null ? new Set<string>() : callsIn(row);
   const partial = new PartialWindow(new RowSource(rows, context), window, lastSeq);
   partial.add(seq);
   partial.completeUnits();
-  return partial.items().flatMap(({ place, row: other, links }) => {
-    const answers = links.filter(({ target }) => target === seq);
-    const parts = rowParts(other);
-    const isOrphan = answers.length > 0 && answers.length === parts.length && answers.every(({ part }) => !calls.includes(parts[part]?.callId ?? ''));
-    return isOrphan && place !== seq ? [place] : [];
-  });
+  const isOrphaned = (item: WindowItem): boolean => item.links.every(({ target }) => target === seq) && isOrphan(item.row, () => calls);
+  return partial.items().flatMap((item) => (item.place !== seq && isOrphaned(item) ? [item.place] : []));
 }
 
 interface RecountInput {

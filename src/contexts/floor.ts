@@ -17,11 +17,19 @@ import {
   type Place,
 } from './message.ts';
 import { isReasoning, unmarked } from './part-marks.ts';
-import { hasTextResult, tokensOf, tokensShownOf } from './shrink-results.ts';
+import {
+  hasTextResult,
+  limiterOf,
+  NOTE_TOKENS,
+  tokensOf,
+  tokensShownOf,
+} from './shrink-results.ts';
 import type { WindowItem } from './window-items.ts';
 
 /** Messages of one step, without their results. */
 const STEP_MESSAGES_MAX = 64;
+/** A large result shrinks to this share (1/4) of the size that a cut leaves. */
+const LARGE_SHARE = 4;
 const STEP_START = 'step-start';
 /** Words of the user inside an answer of the AI SDK. They stay as long as their message does. */
 const STEERING = 'steering-message';
@@ -118,6 +126,20 @@ export function resultsByStep({ place, row, kept, tokens }: WindowItem): number[
       .filter((part, i) => hasTextResult(part) && shown?.has(start + i) !== false);
     return Math.min(tokens, scale * tokensOf(results));
   });
+}
+
+export function largeResultLimit(target: number): number {
+  return Math.max(NOTE_TOKENS, Math.floor(target / LARGE_SHARE));
+}
+
+/** Shows the message's results with at most `limit` tokens each. Of several steps, small ones stay whole. */
+export function limitResults(item: WindowItem, limit: number): void {
+  const starts = stepStarts(item.row);
+  const sums = resultsByStep(item);
+  const isLarge = (part: number): boolean =>
+    starts.length === 0 ||
+    (sums[firstWhere(0, starts.length, (i) => (starts[i] ?? 0) > part)] ?? 0) > limit * LARGE_SHARE;
+  Object.assign(item, limiterOf(item, isLarge)(limit), { resultTokensMax: limit });
 }
 
 /** Shows the message without its first `count` steps. Its last step always stays. */

@@ -149,6 +149,7 @@ function rulesOfCopy(source: ForkSource, rules: Rules, { seq, current, window }:
     ...rules,
     since: former === 0 ? 0 : former + 1 + compactions,
     isRefillDue: rules.isRefillDue || lacksRefill,
+    isWaiting: false,
     refilledVersion: 0,
     compactedSeq: isCompacted(window) ? rankOf(current, lastCompaction(rows, id, seq + 1).seq) : -1,
   };

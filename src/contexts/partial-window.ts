@@ -152,9 +152,11 @@ export function readWithin(input: BudgetInput): UnitSet {
   }
 }
 
-function unitsOf({ window, leadingSeq, pin, hasFloor }: BudgetInput, items: readonly WindowItem[], findFloor: (items: readonly WindowItem[]) => Floor | null): UnitSet {
+function unitsOf({ window, leadingSeq, pin, hasFloor, tokensMax }: BudgetInput, items: readonly WindowItem[], findFloor: (items: readonly WindowItem[]) => Floor | null): UnitSet {
   show(items, window, leadingSeq);
-  return new UnitSet(items, pin ? leadingSeq : -1, hasFloor ? findFloor(items) : null);
+  const units = new UnitSet(items, pin ? leadingSeq : -1, hasFloor ? findFloor(items) : null);
+  units.limitLargeResults(tokensMax);
+  return units;
 }
 
 /** The floor of a window, for which only its newest turn is read. */

@@ -2,7 +2,7 @@
 import { needsCompaction } from './budget.ts';
 import { equalBytes } from './codec.ts';
 import type { CommandOf } from './commands.ts';
-import { DEFAULT_CONFIG, encodeConfig, FLOOR_FORMAT, NEW_RULES, newHeader, validConfig, withRules } from './context-record.ts';
+import { DEFAULT_CONFIG, encodeConfig, FLOOR_FORMAT, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules } from './context-record.ts';
 import type { ContextConfig, ContextHeader } from './context-record.ts';
 import { indexWrites } from './metadata-index.ts';
 import { answer, refuse, windowEvent } from './outcome.ts';
@@ -41,8 +41,8 @@ export function changeSettings({ rows, context, header: before, config, stampMs 
 /** Settings that may leave room make a refill due. Reports of the former model say nothing about the next one. */
 function refitted(header: ContextHeader, before: ContextConfig, next: ContextConfig): ContextHeader {
   if (header.rules === undefined) return header;
-  const isRefillDue = header.rules.isRefillDue || (header.rules.cutTokens > 0 && mayLeaveRoom(before, next, header));
-  return { ...withRules(header, { isRefillDue }), reports: next.model === before.model ? header.reports : [] };
+  const isDue = header.rules.cutTokens > 0 && mayLeaveRoom(before, next, header);
+  return { ...withRules(header, isDue ? REFILL_DUE : {}), reports: next.model === before.model ? header.reports : [] };
 }
 
 /** Rows of the settings; `ttlBefore`: the ttl until now. */

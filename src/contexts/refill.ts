@@ -5,24 +5,18 @@
  * messages each round, until the policy drops some or none are left. So it has no rule of its own
  * for what fits. Messages that a compaction, a removal or a rewind took stay away.
  */
-import { cutTarget, triggerTokens, type Cost } from './budget.ts';
+import { countedBudget, cutTarget, triggerTokens, type Cost } from './budget.ts';
 import { NEW_RULES, type ContextConfig, type ContextHeader, type Rules } from './context-record.ts';
 import { cutWindow, type CutInput, type CutWindow } from './cut-window.ts';
 import { ANSWER_BYTES_MAX } from './fit-window.ts';
 import { floorOf } from './floor.ts';
-import {
-  PartRole,
-  replacementKey,
-  rowParts,
-  type Link,
-  type MessageRow,
-  type Place,
-} from './message.ts';
+import { replacementKey, type Place } from './message.ts';
 import type { Target } from './outcome.ts';
 import { readFloor } from './partial-window.ts';
 import { Removals } from './past-messages.ts';
 import { countOf, gaps, minus, rangesOf, union, within, type SeqRanges } from './seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
+import { callsIn, isOrphan } from './tool-calls.ts';
 import { Cuts, isEdit, revisionAt, type CutKind, type CutRecord } from './window-history.ts';
 import { readWindow, RowSource, withWrites, type WindowItem } from './window-items.ts';
 import { inWindow, logRanges, SPAN_MAX, withWholeParts, type WindowState } from './window-state.ts';
@@ -60,9 +54,11 @@ export function mayLeaveRoom(before: ContextConfig, next: ContextConfig, cost: C
   return kindOf(before) !== kindOf(next) || limitsOf(next).some((max, i) => max > (former[i] ?? 0));
 }
 
-export function isRefillDue({ header, config }: Target): boolean {
+export function isRefillDue({ header, config, stampMs }: Target): boolean {
   const { rules } = header;
   if (rules === undefined || rules.cutTokens === 0) return false;
+  // A refill has taken what hot storage has, and waits for the archive.
+  if (rules.isRefillDue && rules.isWaiting && stampMs < rules.restoreAt) return false;
   return rules.isRefillDue || triggerTokens(config, header) >= rules.cutTokens * ROOM_MIN;
 }
 
@@ -87,6 +83,10 @@ export function refill(
 ): Refill {
   const { rows, context, header, stampMs } = target;
   const { window: grown, lastSeq, leadingSeq } = input;
+  const config = refillConfig(input.config);
+  if (config !== input.config && grown.tokens >= countedBudget(config.tokenBudget, header)) {
+    return { cut: null, isPending: false };
+  }
   const held = logRanges(grown, lastSeq);
   const removals = new Removals(rows, context);
   const { seq: compacted, summary } = lastCompaction(rows, context, lastSeq + 1);
@@ -106,12 +106,19 @@ export function refill(
     const source = new RowSource(after, context, { bytesMax: ANSWER_BYTES_MAX });
     const items = readWindow(source, holding(base, union(held, hot), lastSeq), lastSeq);
     if (source.exhausted) break;
-    const round = widened({ ...input, source: new RowSource(after, context) }, base, items);
+    const round = widened({ ...input, config, source: new RowSource(after, context) }, base, items);
     cut = round.cut;
     if (isPending) return { cut, isPending };
     if (round.isFull || countOf(newest) < span || span === SPAN_MAX) break;
   }
   return { cut, isPending: false };
+}
+
+/** `manual` would take back the whole log, which no model could summarise: it fills the budget. */
+function refillConfig(config: ContextConfig): ContextConfig {
+  if (config.policy.strategy !== 'manual') return config;
+  const policy = { ...config.policy, strategy: 'last_n', targetRatio: 1, limit: SPAN_MAX } as const;
+  return { ...config, triggerRatio: 1, policy };
 }
 
 /** Runs the policy on `items`. `isFull`: older messages would not stay. */
@@ -121,17 +128,19 @@ function widened(
   items: readonly WindowItem[],
 ): { cut: CutWindow | null; isFull: boolean } {
   const { window: grown, lastSeq, leadingSeq, version } = input;
-  const rows = new Map(items.map(({ place, row }) => [place, row]));
+  const calls = new Map(items.map(({ place, row }) => [place, callsIn(row)]));
   // A result does not return without its call, nor does the rest of its unit.
   const torn = new Set<number>();
   for (const { place, row, links, unit } of items) {
     // The results of calls in the opening may lie before all that was read.
     const isTorn =
-      links.some(({ target }) => !rows.has(target)) || (row.calls && place <= leadingSeq);
+      links.some(({ target }) => !calls.has(target)) || (row.calls && place <= leadingSeq);
     if (isTorn && !inWindow(grown, place)) torn.add(unit);
   }
   const whole = items.filter(
-    (item) => inWindow(grown, item.place) || !(torn.has(item.unit) || isOrphan(item, rows)),
+    (item) =>
+      inWindow(grown, item.place) ||
+      !(torn.has(item.unit) || isOrphan(item.row, (place) => calls.get(place))),
   );
   const seqs = rangesOf(whole.flatMap(({ place }) => (place > 0 ? [place] : [])));
   const cut = cutWindow({ ...input, window: holding(base, seqs, lastSeq), isRefill: true });
@@ -147,16 +156,6 @@ function widened(
     cut: gains ? { ...cut, kind: 'refill', window } : null,
     isFull: cut.hasDropped === true && question !== 0,
   };
-}
-
-/** Whether the message only answers calls that an edit has taken out. */
-function isOrphan({ row, links }: WindowItem, rows: ReadonlyMap<Place, MessageRow>): boolean {
-  const parts = links.length === 0 ? [] : rowParts(row);
-  const isCalled = ({ part, target }: Link): boolean =>
-    rowParts(rows.get(target) ?? row).some(
-      ({ role, callId }) => role === PartRole.call && callId === parts[part]?.callId,
-    );
-  return links.length > 0 && links.length === parts.length && !links.some(isCalled);
 }
 
 /** The window with exactly these messages of the log. Its sums stay. */

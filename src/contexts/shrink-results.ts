@@ -110,14 +110,17 @@ export function shrinkItems(items: readonly WindowItem[], shrink: Shrink): void 
  * little as they can. All results get the same limit, the highest that fits. Needs their texts.
  */
 export function shortenedTo(items: readonly WindowItem[], tokensMax: number): WindowItem[] {
-  const limiters = items.map(limiterOf);
+  const limiters = items.map((item) => limiterOf(item));
   const at = (limit: number): WindowItem[] => limiters.map((limited) => limited(limit));
   const isOver = (limit: number): boolean => tokensOf(at(limit)) > tokensMax;
   return at(firstWhere(NOTE_TOKENS + 1, TOKENS_MAX, isOver) - 1);
 }
 
 /** Returns copies of the item with a limit for each result, or the item if that changes nothing. */
-export function limiterOf(item: WindowItem): (limit: number) => WindowItem {
+export function limiterOf(
+  item: WindowItem,
+  isLimited: (part: number) => boolean = () => true,
+): (limit: number) => WindowItem {
   const message = messageOf(item.row);
   const shown = item.kept === null ? null : new Set(item.kept);
   const results = item.place < 0 ? [] : shrunkResults(message, NOTE_TOKENS);
@@ -125,6 +128,7 @@ export function limiterOf(item: WindowItem): (limit: number) => WindowItem {
   return (limit) => {
     const shrunk = results.flatMap((result): ShrunkResult[] => {
       const present = before.get(result.index);
+      if (!isLimited(result.index)) return present === undefined ? [] : [present];
       if (present !== undefined && present.tokensShown <= limit) return [present];
       if (result.tokens <= limit || shown?.has(result.index) === false) return [];
       return [{ ...result, rule: 'budget', tokensShown: limit }];

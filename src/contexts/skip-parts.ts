@@ -3,10 +3,10 @@
  * either part stays, the other stays too. What an older run took out stays out: a result that arrives for a call that has
  * gone goes as well, even if a later run would keep the two.
  */
-import { leaveSteps } from './floor.ts';
+import { leaveSteps, limitResults } from './floor.ts';
 import { PartRole, rowParts } from './message.ts';
 import type { PartInfo, Place } from './message.ts';
-import { limiterOf, shrinkItems } from './shrink-results.ts';
+import { shrinkItems } from './shrink-results.ts';
 import { NONE_SHRUNK } from './window-items.ts';
 import type { WindowItem } from './window-items.ts';
 import type { Stripped, WindowState } from './window-state.ts';
@@ -40,7 +40,7 @@ export function show(items: readonly WindowItem[], { stripped, shrink, reduced }
   for (const { seq, stepsLeft, resultTokensMax } of reduced) {
     const item = byPlace.get(seq);
     if (item === undefined || item.hidden) continue;
-    if (resultTokensMax > 0) Object.assign(item, limiterOf(item)(resultTokensMax), { resultTokensMax });
+    if (resultTokensMax > 0) limitResults(item, resultTokensMax);
     if (stepsLeft > 0) leaveSteps(item, stepsLeft);
   }
 }

@@ -206,6 +206,17 @@ export function isDistant(call: Place, result: Place): boolean {
   return result > 0 && (call < 0 || result - call > NEAR_MESSAGES);
 }
 
+export function callsIn(message: MessageRow): Set<string> {
+  return new Set(rowParts(message).flatMap(({ role, callId }) => (role === PartRole.call ? [callId] : [])));
+}
+
+/** Whether the message has only results of calls that are gone. `callsAt`: the ids that a message has now. */
+export function isOrphan(message: MessageRow, callsAt: (place: Place) => ReadonlySet<string> | undefined): boolean {
+  if (message.linkCount === 0) return false;
+  const parts = rowParts(message);
+  return message.linkCount === parts.length && rowLinks(message).every(({ part, target }) => callsAt(target)?.has(parts[part]?.callId ?? '') !== true);
+}
+
 /** Row key of a place: log and replacement messages share one table. */
 export function answersKey(place: Place): number {
   return place < 0 ? -place * 2 + 1 : place * 2;

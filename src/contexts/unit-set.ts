@@ -3,7 +3,14 @@
  * share this order, so both keep the floor (floor.ts).
  */
 import type { Size } from './budget.ts';
-import { floorOf, resultsByStep, shedSteps, type Floor } from './floor.ts';
+import {
+  floorOf,
+  largeResultLimit,
+  limitResults,
+  resultsByStep,
+  shedSteps,
+  type Floor,
+} from './floor.ts';
 import { RoleKind, type Place } from './message.ts';
 import { shortenedTo, tokensOf } from './shrink-results.ts';
 import type { WindowItem } from './window-items.ts';
@@ -131,10 +138,10 @@ export class UnitSet {
    * Drops unpinned units, the oldest first, until the rest is within `target`. While the rest exceeds `keptMax`, units of the
    * newest turn go too, then pinned ones, the last first. The floor stays, even beyond both.
    */
-  dropTo(target: Size, keptMax: Size, budget = keptMax.tokens): void {
+  dropTo(target: Size, keptMax: Size, largeFrom = keptMax.tokens): void {
     const [goal, most] = [target, keptMax].map((size) => ({
       ...size,
-      tokens: size.tokens + this.spare(size.tokens, budget),
+      tokens: size.tokens + this.spare(size.tokens, largeFrom),
     })) as [Size, Size];
     this.#dropUnpinned(goal, most);
     if (!this.#exceeds(keptMax)) return;
@@ -143,34 +150,46 @@ export class UnitSet {
   }
 
   /**
-   * Results of the floor that exceed `budget` are shortened in any case. They then take half of
-   * `tokensMax` and push out no more; this is the rest of them.
+   * Results of the floor above `largeFrom` will be shortened, so they push older messages out of
+   * only half of `tokensMax`. Returns the rest of their tokens.
    */
-  spare(tokensMax: number, budget: number): number {
-    if (this.#floor === null || this.tokens <= budget) return 0;
+  spare(tokensMax: number, largeFrom: number): number {
+    if (this.#floor === null || this.tokens <= largeFrom) return 0;
     const results = this.#floorResults();
-    return results > budget ? Math.max(0, results - tokensMax / 2) : 0;
+    return results > largeFrom ? Math.max(0, results - tokensMax / 2) : 0;
   }
 
-  /** Messages of steps whose results exceed `budget`, once the model has seen these. */
-  oversized(budget: number): WindowItem[] {
+  /** Messages of steps whose results exceed `largeFrom`, once the model has seen these. */
+  withLargeResults(largeFrom: number): WindowItem[] {
+    if (this.#floor === null || this.tokens <= largeFrom) return [];
     const large = this.items.filter(
-      (item) => this.keeps(item) && (this.#tokens[item.unit] ?? 0) > budget,
+      (item) => this.keeps(item) && (this.#tokens[item.unit] ?? 0) > largeFrom,
     );
-    const units = this.#floor === null ? [] : [...Map.groupBy(large, ({ unit }) => unit)];
-    return units.flatMap(([unit, items]) => {
+    return [...Map.groupBy(large, ({ unit }) => unit)].flatMap(([unit, items]) => {
       const isUnseen = this.isOfFloor(unit) && !this.#earlierStep.includes(unit);
       const steps = items.map((item) => resultsByStep(item).slice(0, isUnseen ? -1 : undefined));
       const largest = steps.map((sums) => sums.reduce((a, b) => Math.max(a, b), 0));
-      const isOversized = largest.reduce((a, b) => a + b, 0) > budget;
-      return items.filter((item, i) => isOversized && largest[i] && item.resultTokensMax === 0);
+      const isLarge = largest.reduce((a, b) => a + b, 0) > largeFrom;
+      return items.filter((item, i) => isLarge && largest[i] && item.resultTokensMax === 0);
     });
   }
 
-  /** Drops a step before the question that no answer of `tokensMax` could show. Needs no texts. */
-  dropEarlierStep(tokensMax: number): void {
-    if (this.tokens <= tokensMax || this.tokens - this.#floorResults() <= tokensMax) return;
-    for (const unit of this.#earlierStep) this.#yield(unit);
+  /** Shortens seen results beyond the whole of `tokensMax`, as a cut does. Needs the texts. */
+  limitLargeResults(tokensMax: number): void {
+    for (const item of this.withLargeResults(tokensMax)) {
+      const shorter = item.copy();
+      limitResults(shorter, largeResultLimit(tokensMax / 2));
+      this.#replace(item, shorter);
+    }
+  }
+
+  /** Makes a step before the question an ordinary unit if no answer of `tokensMax` could show it. */
+  releaseEarlierStep(tokensMax: number): void {
+    if (this.tokens <= tokensMax || this.#earlierStep.length === 0) return;
+    const floor = this.#floorItems().map((item) => item.copy());
+    for (const item of floor) shedSteps(item, 0);
+    if (tokensOf(floor) - this.#floorResults() <= tokensMax) return;
+    for (const unit of this.#earlierStep) this.#floorUnits.delete(unit);
   }
 
   /**
@@ -179,19 +198,19 @@ export class UnitSet {
    */
   fitFloor(tokensMax: number): void {
     if (this.#floor === null || this.tokens <= tokensMax) return;
-    const floor = (): WindowItem[] =>
-      this.items.filter((item) => this.keeps(item) && this.isOfFloor(item.unit));
-    const saving = (): number => tokensOf(floor()) - tokensOf(shortenedTo(floor(), 0));
+    const saving = (): number => {
+      const floor = this.#floorItems();
+      return tokensOf(floor) - tokensOf(shortenedTo(floor, 0));
+    };
     // dropTo had only an estimate of it.
     const most = { tokens: tokensMax + saving(), count: this.count };
     this.#dropUnpinned(most, most);
     this.#dropPinned({ ...most, tokens: tokensMax + saving() });
-    const excess = (): number => this.tokens - saving() - tokensMax;
-    for (const units of [this.#earlierStep, ...this.#laterPrompts.map((unit) => [unit])]) {
-      if (excess() > 0) for (const unit of units) this.#yield(unit);
-    }
-    const items = floor();
-    const extra = excess() > 0 ? excess() + tokensMax * RESULTS_SHARE_MIN : 0;
+    if (this.tokens > tokensMax + saving()) for (const unit of this.#earlierStep) this.#yield(unit);
+    const fitting = tokensMax + saving();
+    for (const unit of this.#laterPrompts) if (this.tokens > fitting) this.#yield(unit);
+    const items = this.#floorItems();
+    const extra = this.tokens > fitting ? this.tokens - fitting + tokensMax * RESULTS_SHARE_MIN : 0;
     const room = tokensMax + extra - (this.tokens - tokensOf(items));
     for (const [i, shorter] of shortenedTo(items, room).entries()) {
       const item = items[i];
@@ -248,8 +267,11 @@ export class UnitSet {
 
   /** Tokens of the results of the floor that can be shortened, without those of steps that may leave. */
   #floorResults(): number {
-    const floor = this.items.filter((item) => this.keeps(item) && this.isOfFloor(item.unit));
-    return floor.reduce((sum, item) => sum + (resultsByStep(item).at(-1) ?? 0), 0);
+    return this.#floorItems().reduce((sum, item) => sum + (resultsByStep(item).at(-1) ?? 0), 0);
+  }
+
+  #floorItems(): WindowItem[] {
+    return this.items.filter((item) => this.keeps(item) && this.isOfFloor(item.unit));
   }
 
   get pinnedTokens(): number {

@@ -17,7 +17,7 @@ export const USAGE_TOKENS_MAX = 1_000_000_000;
 const REPORTS_MAX = 5;
 /** A cost that differs by less than this share (1/32) changes nothing, so that steady reports keep the revision. */
 const SLACK = 32;
-/** Reports that prove a factor above CALIBRATION_UNPROVEN_MAX: any two fit some factor. */
+/** Reports that prove a factor above CALIBRATION_UNPROVEN_MAX, unless two have the same ratio: any two fit some factor. */
 const PROVING_REPORTS = 3;
 /** A report below this share (1/4) of our count lacks its cached tokens. */
 const SHARE_MIN = 4;
@@ -48,11 +48,15 @@ function calibrate({ rows, context, header: before, config, stampMs }: Target, v
   const isBill = isWary && (isSame || !canBeSize(report, settings.tokenBudget) || lastUsage.details?.calibrate === false || hasServedCalls(rows, context, view));
   // A window without counted tokens tells nothing.
   if (counted === 0 || isBill) return { ...answerWith(header, false), header: isSame ? null : header };
-  const reports = isRepeated ? header.reports : [...header.reports.slice(1 - REPORTS_MAX), report];
-  const isAlarming = (sample?: UsageSample): boolean => sample !== undefined && sample.charged > Math.max(2 * usedTokens(sample.counted, header), config.tokenBudget * config.triggerRatio);
+  const isAlarming = (sample?: UsageSample): boolean => isWary && sample !== undefined && sample.charged > Math.max(2 * usedTokens(sample.counted, header), config.tokenBudget * config.triggerRatio);
+  // The report before has waited for this one, and was not confirmed.
+  const earlier = isAlarming(last) && !isAlarming(report) ? header.reports.slice(0, -1) : header.reports;
+  const reports = isRepeated ? header.reports : [...earlier.slice(1 - REPORTS_MAX), report];
+  const agrees = last !== undefined && hasSameRatio(last, report);
   // One report alone does not cut the window: it waits for the next one.
-  if (isWary && isAlarming(report) && !isAlarming(last)) return { ...answerWith(header, false), header: { ...header, reports } };
-  const learned = learnCost(reports, header.calibration, isWary && reports.length >= PROVING_REPORTS ? CALIBRATION_MAX : Math.max(CALIBRATION_UNPROVEN_MAX, header.calibration));
+  if (isAlarming(report) && !isAlarming(last) && !agrees) return { ...answerWith(header, false), header: { ...header, reports } };
+  const isProven = isWary && (agrees || reports.length >= PROVING_REPORTS);
+  const learned = learnCost(reports, header.calibration, isProven ? CALIBRATION_MAX : Math.max(CALIBRATION_UNPROVEN_MAX, header.calibration));
   const cost: Cost = { calibration: learned.calibration, fixedTokens: learned.fixedTokens + toolTokens };
   if (isNear(cost.calibration, header.calibration) && isNear(usedTokens(counted, cost), usedTokens(counted, header))) {
     return { ...answerWith(header, false), header: isRepeated && isSame ? null : { ...header, reports } };
@@ -65,6 +69,12 @@ function calibrate({ rows, context, header: before, config, stampMs }: Target, v
 /** Whether some tokenizer and some tool definitions could make the window this large. */
 function canBeSize({ counted, charged }: UsageSample, budget: number): boolean {
   return charged * SHARE_MIN >= counted && charged <= (counted * CALIBRATION_MAX) / CALIBRATION_ONE + budget;
+}
+
+/** Within a third: templates add a little to a small window. */
+function hasSameRatio(a: UsageSample, b: UsageSample): boolean {
+  const [x, y] = [a.charged * b.counted, b.charged * a.counted];
+  return 3 * Math.abs(x - y) <= Math.max(x, y);
 }
 
 function answerWith({ calibration, fixedTokens }: Cost, changed: boolean): Outcome {

@@ -120,13 +120,17 @@ export class WindowChanges {
   /** Equal outputs are cut elsewhere once their parts count other tokens. */
   #shrinksAlike(before: MessageRow, now: MessageRow, seq: number): boolean {
     const { shrink, reduced } = this.#read.view.window;
-    if (reduced?.some((one) => one.seq === seq && one.resultTokensMax > 0)) return false;
-    if (shrink === undefined) return true;
+    const limits = [
+      shrink?.resultTokensMax,
+      reduced?.find((one) => one.seq === seq)?.resultTokensMax,
+    ];
+    const tokensMax = Math.min(...limits.map((limit) => limit || Number.POSITIVE_INFINITY));
+    if (shrink === undefined && tokensMax === Number.POSITIVE_INFINITY) return true;
     const sizes = (row: MessageRow, isMasked: boolean): string =>
-      shrunkResults(messageOf(row), shrink.resultTokensMax, () => isMasked)
+      shrunkResults(messageOf(row), tokensMax, () => isMasked)
         .map(sizeOf)
         .join();
-    return [false, seq < shrink.maskedBefore].every(
+    return [false, seq < (shrink?.maskedBefore ?? 0)].every(
       (isMasked) => sizes(before, isMasked) === sizes(now, isMasked),
     );
   }

@@ -54,7 +54,7 @@ const REDUCED = record({
   seq: UINT,
   /** First steps that have left (floor.ts). */
   stepsLeft: UINT,
-  /** Limit of each of its results, because they exceeded the whole budget. 0: none. */
+  /** Limit of each of its results, because no cut could keep them whole. 0: none. */
   resultTokensMax: UINT,
 });
 export interface Reduced extends ValueOf<typeof REDUCED> {}
@@ -75,6 +75,11 @@ export function withWholeParts(window: WindowState): WindowState {
 /** The window with other messages reduced. Its sums stay. */
 export function withReduced({ reduced: _, ...window }: WindowState, reduced: readonly Reduced[]): WindowState {
   return reduced.length === 0 ? window : { ...window, reduced };
+}
+
+/** The window with these messages whole again. Its sums stay. */
+export function withoutReduced(window: WindowState, isWhole: (seq: number) => boolean): WindowState {
+  return window.reduced === undefined ? window : withReduced(window, window.reduced.filter(({ seq }) => !isWhole(seq)));
 }
 
 /** Most log messages between the first of a window that has a policy and the newest one: a cut reads them all. */

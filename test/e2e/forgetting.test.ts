@@ -78,6 +78,23 @@ test('a report that would cut the window counts only if the next one agrees', as
   assert.equal((await send('/usage', { version: 3, input_tokens: 7040 })).fixed_tokens, 4000);
 });
 
+test('a report that the next one contradicts is forgotten', async () => {
+  const { send, append } = await context('contradicted');
+  await append(say('user', 1000));
+  await send('/usage', { version: 1, input_tokens: 9000 });
+  await append(say('assistant', 2600));
+  const learned = await send('/usage', { version: 2, input_tokens: 3600 });
+  assert.deepEqual(learned, { calibration: 1, fixed_tokens: 0, changed: false });
+});
+
+test('two reports with the same ratio prove a high factor before a third call overflows', async () => {
+  const { send, append } = await context('two', { token_budget: 1900 });
+  await append(say('user', 110));
+  await send('/usage', { version: 1, input_tokens: 570 });
+  await append(say('assistant', 220));
+  assert.equal((await send('/usage', { version: 2, input_tokens: 1670 })).calibration, 5);
+});
+
 test('costs show the model, step and cache writes of a call', async () => {
   const { send, append } = await context('details');
   await append(say('user'));

@@ -58,13 +58,15 @@ async function windowsOf(id: string): Promise<string[]> {
 }
 
 async function streamed(path: string, end: string, opened = async () => {}): Promise<string> {
-  const { body } = await fetch(urlOf(path), { headers: { accept: 'text/event-stream' } });
-  await opened();
+  const { body, status } = await fetch(urlOf(path), { headers: { accept: 'text/event-stream' } });
+  assert.equal(status, 200);
+  // A client that does not read meanwhile is closed as too slow.
+  const writing = opened();
   let text = '';
   for await (const piece of body?.pipeThrough(new TextDecoderStream()) ?? []) {
-    if ((text += piece).includes(end)) break;
+    if ((text += piece).includes(end)) return writing.then(() => text);
   }
-  return text;
+  return assert.fail(`the stream ended with ${text.slice(-300)}`);
 }
 
 const rows = Array.from({ length: 40_000 }, (_, i) => `{"n": ${i}.0, "name":"caf\\u00e9"}`);

@@ -79,7 +79,8 @@ describe('a system note', () => {
 
   it('stays a note when a cut takes the messages before it', () => {
     const store = chat([PROMPT, QUESTION, answer(1), NOTE]);
-    store.run(put({ policy: policy({ limit: 3, targetRatio: 1 }) }));
+    store.run(put({ policy: policy({ limit: 4, targetRatio: 1 }) }));
+    store.append(QUESTION);
     store.append(QUESTION);
     assert.doesNotMatch(store.text({}), /Answer/);
     assertSystem(store, ['PROMPT']);
@@ -100,7 +101,8 @@ describe('a system note', () => {
     };
     assertSystem(compacted(NOTE, QUESTION), ['PROMPT', 'NOTE']);
     const store = compacted(QUESTION, answer(2), NOTE);
-    store.run(put({ policy: policy({ limit: 3, targetRatio: 1 }) }));
+    store.run(put({ policy: policy({ limit: 4, targetRatio: 1 }) }));
+    store.append(QUESTION);
     store.append(QUESTION);
     assert.doesNotMatch(store.text({}), /Answer/);
     assertSystem(store, ['PROMPT']);

@@ -174,7 +174,7 @@ describe('edits of archived conversations', () => {
         assert.deepEqual(await inPostgres(id), list);
         assert.deepEqual(await fromApi(id), list);
         for (const [atVersion, window] of windows) {
-          assert.equal((await node.store.window(id, { ...NOW, atVersion }, 'linearizable')).body.toString(), window, `version ${atVersion}`);
+          assert.equal((await node.store.window(id, { ...NOW, atVersion, revision: JSON.parse(window).config_revision }, 'linearizable')).body.toString(), window, `version ${atVersion}`);
         }
       }),
       { numRuns: 25, endOnFailure: true },

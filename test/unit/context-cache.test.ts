@@ -5,7 +5,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import fc from 'fast-check';
 import { EntryType } from '../../raft/types.ts';
 import { groupOf } from '../../src/constants.ts';
-import { encodeCommand, setStamp, type Command, type RowKey, type Table, type Write } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, encodeCommand, setStamp, type Command, type RowKey, type Table, type Write } from '../../src/contexts/index.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
 import { Machine } from '../../src/replication/machine.ts';
 import { MemoryRows, append, call, compact, message, policy, put, result, text, user } from './contexts-fixture.ts';
@@ -45,7 +45,7 @@ class MemoryStorage {
 function machineWith(bytesMax?: number, packedBytesMax?: number): { readonly storage: MemoryStorage; readonly machine: Machine; readonly run: (command: Command) => unknown } {
   const storage = new MemoryStorage();
   const machine = new Machine(storage, (_, reason) => assert.fail(reason), new ContextCache(bytesMax, packedBytesMax));
-  const run = (command: Command): unknown => machine.apply(groupOf(command.context), { term: 1, index: 1, type: EntryType.normal, data: Buffer.from(encodeCommand(command)) });
+  const run = (command: Command): unknown => machine.apply(groupOf(command.context), { term: 1, index: 1, type: EntryType.normal, data: Buffer.from(encodeCommand(command, COMMAND_FORMAT)) });
   return { storage, machine, run };
 }
 
@@ -105,7 +105,7 @@ it('pairs calls and replays keys as the rows say, across evictions, scans and ex
         else if (given === 'scan') await turn();
         else if (given === 'wait') now += 13 * 3_600_000;
         else {
-          const data = Buffer.from(encodeCommand(given));
+          const data = Buffer.from(encodeCommand(given, COMMAND_FORMAT));
           setStamp(data, now);
           assert.deepEqual(machine.apply(groupOf('c'), { term: 1, index: 1, type: EntryType.normal, data }), plain.run(given, now).reply);
         }

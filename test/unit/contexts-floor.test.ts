@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { explain, windowNow, type NewMessage, type Policy } from '../../src/contexts/index.ts';
+import { edit } from './contexts-edits-model.ts';
 import {
   append,
   assistant,
@@ -110,6 +111,12 @@ describe('the steps of one answer', () => {
     });
   }
 
+  it('are all shown again after an edit to a short answer', () => {
+    const rows = context(policy(), user(), longAnswer(12));
+    rows.run(edit(2, longAnswer(2)));
+    assert.equal(sent(rows), '1,2');
+  });
+
   it("leave also behind a server tool's result", () => {
     const parts: Part[] = [
       { type: 'server_tool_use', id: 'a' },
@@ -131,6 +138,30 @@ describe('a result beyond the budget', () => {
     rows.run(put({ tokenBudget: 100_000 }));
     rows.run(append([user()]));
     assert.equal(rows.window().elements[5]?.tokens, 50_000);
+  });
+
+  it('nor does one that only exceeds what a cut leaves', () => {
+    const rows = context(policy(), user(), assistant(), user(), ...step('a', 800));
+    assert.deepEqual([sent(rows), rows.window().usedTokens], ['1,2,3,4,5', 840]);
+    rows.run(append([assistant(), user()]));
+    assert.deepEqual([sent(rows), rows.window().usedTokens], ['1,2,3,4,5,6,7', 202]);
+  });
+
+  it('is shortened for a read under manual, and stays whole in the stored window', () => {
+    const rows = context(POLICIES['manual'], user(), assistant(), user(), ...step('a', 50_000));
+    rows.run(append(step('b', 10)));
+    assert.deepEqual([sent(rows), rows.window().usedTokens], ['1,2,3,4,5,6,7', 202]);
+    assert.equal(rows.window(null, true).usedTokens, 50_060);
+  });
+
+  it('leaves smaller results of the same answer whole', () => {
+    const answer = longAnswer(2);
+    const parts = answer.parts.map((part, i) => ({ ...part, tokens: [0, 5000, 0, 300][i] ?? 0 }));
+    const rows = context(policy(), user(), { ...answer, parts, tokens: 5300 });
+    assert.deepEqual(
+      rows.window().elements[1]?.shrunk?.map(({ index }) => index),
+      [1],
+    );
   });
 
   it('does not push a summary out', () => {

@@ -5,7 +5,7 @@
  */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { compactionDue } from '../../src/contexts/budget.ts';
+import { compactionDue, cutTarget, triggerTokens } from '../../src/contexts/budget.ts';
 import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Projection, projectView, rowParts, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../src/contexts/index.ts';
 import { stepStarts } from '../../src/contexts/floor.ts';
 import { REPLACEMENT_SPAN } from '../../src/contexts/message.ts';
@@ -143,6 +143,7 @@ export function reference(rows: MemoryRows, budgetTokens: number | null): { show
   const units = new UnitSet(items, settings.policy.pin || window.tokens <= budget ? leadingSeq : -1, floorIn(items));
   const target = countedBudget(budget, settings);
   const count = Number.MAX_SAFE_INTEGER;
+  units.limitLargeResults(target);
   units.dropTo({ tokens: target, count }, { tokens: target, count });
   units.fitFloor(target);
   const shown = items.filter((item) => units.keeps(item)).map((item) => `${item.place > 0 ? item.place : `r${-item.place % REPLACEMENT_SPAN}`}${item.kept === null ? '' : `[${item.kept.join(' ')}]`}`);
@@ -227,9 +228,12 @@ export function replay(given: readonly Command[], budget: number): MemoryRows {
 /** After an append the window is within its limits, or all that may go has gone. */
 export function assertNotDue(rows: MemoryRows, why: string): void {
   const config = rows.config('c') ?? assert.fail();
-  // Results beyond the budget count as a read will shorten them.
-  const isShortened = rows.window().elements.some(({ shrunk }) => shrunk?.some(({ rule }) => rule === 'budget'));
-  if (compactionDue(config, rows.head.window, rows.head) && rows.head.window.tokens <= countedBudget(config.tokenBudget, rows.head) && !isShortened) assertOnlyFloor(rows, rows.window(null, true), why);
+  const { window, lastSeq, leadingSeq } = rows.head;
+  const items = readWindow(new RowSource(rows, 'c'), window, lastSeq);
+  show(items, window, leadingSeq);
+  // Large results of the newest step count as they will be shortened.
+  const spare = new UnitSet(items, leadingSeq, floorIn(items)).spare(triggerTokens(config, rows.head), cutTarget(config, rows.head).tokens);
+  if (compactionDue(config, { ...window, tokens: window.tokens - spare }, rows.head)) assertOnlyFloor(rows, rows.window(null, true), why);
 }
 
 /** A window as it was answered, rows by their bytes. */

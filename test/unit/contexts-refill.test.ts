@@ -178,3 +178,21 @@ it('asks for archived messages, and again some time after the archive has failed
   assert.equal(isRefused(now + ARCHIVE_RETRY_MS - 1), false);
   assert.equal(isRefused(now + ARCHIVE_RETRY_MS), true);
 });
+
+it('fills no more than the budget under manual', () => {
+  const manual = { tokenBudget: 200, policy: policy({ strategy: 'manual' }) };
+  assert.equal(after(cut(), manual), `1,${seqs(24, 42)}`);
+});
+
+it('brings back the task after a rewind to a window from before the upgrade', () => {
+  const rows = Object.assign(new MemoryRows(), { format: 4 });
+  rows.run(put({ tokenBudget: 100 }));
+  rows.run(append([user()]));
+  for (let i = 0; i < 10; i++) rows.run(append([assistant(call(`${i}`)), tool(`${i}`)]));
+  assert.doesNotMatch(rows.shown(), /^1,/);
+  rows.run(append([user()]));
+  rows.format = 5;
+  rows.run(append([assistant()]));
+  rows.run(append([], { rewindTo: 21 }));
+  assert.match(rows.shown(), /^1,/);
+});

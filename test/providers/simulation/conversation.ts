@@ -81,6 +81,10 @@ class Conversation {
 
   async run(): Promise<void> {
     const dice = this.#dice;
+    const usual = this.#hasSavings ? 100 : 10;
+    // By the call's id, so that an edit counts the same.
+    this.#store.resultTokens = (id) =>
+      /_\d*[13]3$|_3$/.test(id) ? 20_000 : id.endsWith('7') ? 150 : usual;
     this.#configure();
     if (dice.chance(0.7)) this.#append(this.#said('system'));
     for (let turns = dice.between(3, 8); turns > 0; turns--) {
@@ -340,7 +344,6 @@ class Conversation {
   #append(...messages: readonly Message[]): void {
     const { cutCount, lastSeq } = this.#store.rows.head;
     this.#trace?.(`append ${lastSeq + 1} ${JSON.stringify(messages)}`);
-    this.#store.resultTokens = this.#dice.chance(0.05) ? 20_000 : this.#hasSavings ? 100 : 10;
     this.#store.append(...messages);
     const { head } = this.#store.rows;
     if (head.cutCount > cutCount) this.#note('cuts', head.window);

@@ -137,10 +137,18 @@ export function assertFilled(store: Store): string[] {
   }
   const size = Math.max(...sizes);
   const { tokens } = head.window;
-  const target = config.policy.strategy === 'manual' ? Infinity : cutTarget(config, head).tokens;
+  const target =
+    config.policy.strategy === 'manual'
+      ? countedBudget(config.tokenBudget, head)
+      : cutTarget(config, head).tokens;
   // The log does not tell what a compaction left, or what skip_parts has emptied.
   const isKnown = store.compactedSeq === 0 && (isRefill || config.policy.strategy === 'last_n');
-  if (!isKnown || size === 0) return [];
+  // No refill is made that would only exchange what former settings have kept.
+  const { pinned, excluded } = head.window;
+  const hasGaps =
+    excluded.length > 0 || pinned.some((seq) => seq > head.leadingSeq || !config.policy.pin);
+  const isExchange = isRefill && cut?.kind !== 'refill' && hasGaps;
+  if (!isKnown || size === 0 || isExchange) return [];
   assert.ok(tokens + size > target, `${tokens} tokens stay of ${target}, and ${size} more fit`);
   return [isRefill ? 'filled after a refill' : 'filled after a cut'];
 }

@@ -42,7 +42,7 @@ export function newMessage({ role, parts, metadata = {} }: Message): NewMessage 
 export class Store {
   rows = new MemoryRows();
   /** Tokens of each tool result from now on. */
-  resultTokens = 10;
+  resultTokens = (_callId: string): number => 10;
   /** No compaction has taken a later message. */
   compactedSeq = 0;
   #stampMs = 1_700_000_000_000;
@@ -75,7 +75,7 @@ export class Store {
     const plain = newMessage(given);
     const parts = plain.parts.map((part) =>
       part.role === PartRole.result || part.role === PartRole.both
-        ? { ...part, tokens: this.resultTokens }
+        ? { ...part, tokens: this.resultTokens(part.callId) }
         : part,
     );
     return { ...plain, parts, tokens: parts.reduce((sum, { tokens }) => sum + tokens, 0) };
