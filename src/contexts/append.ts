@@ -184,11 +184,12 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   // An upsert that changes nothing makes no version, so it must not change the window.
   const isNew = version !== before.version;
   const input = { config, window: grown, lastSeq, leadingSeq: growth.leadingSeq, version, late: growth.late, cost: header, hasFloor: header.rules !== undefined };
-  const refilled = isNew && isRefillDue(target) ? refill(target, { ...input, late: [] }, writes) : null;
-  if (refilled !== null && 'needed' in refilled) return answer({ ok: false, code: 'rows_needed', ranges: refilled.needed, erasedVersion: before.erasedVersion, isOptional: true });
+  const plain = cutIfDue(target, { ...input, early: isNew ? (paced?.cut ?? null) : null }, { doubtful: growth.doubtful, writes });
+  const isDue = isNew && isRefillDue(target);
   // Late results must leave first: the refill waits for the next append.
-  const isRefilled = refilled !== null && growth.late.length === 0;
-  const cut = (isRefilled ? refilled.cut : null) ?? cutIfDue(target, { ...input, early: isNew ? (paced?.cut ?? null) : null }, { doubtful: growth.doubtful, writes });
+  const refilled = isDue && growth.late.length === 0 ? refill(target, input, { plain: plain?.window ?? grown, writes }) : null;
+  if (refilled !== null && 'needed' in refilled) return answer({ ok: false, code: 'rows_needed', ranges: refilled.needed, erasedVersion: before.erasedVersion, isOptional: true });
+  const cut = refilled?.cut ?? plain;
   const window = cut?.window ?? grown;
   if (cut !== null && !sameWindow(grown, window)) {
     const record = {
@@ -212,8 +213,8 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   const result = { firstSeq: header.lastSeq + 1, firstVersion: answered?.firstVersion ?? header.version + 1, tokens: (answered?.messages ?? messages).map(({ tokens }) => tokens) };
   const ring = idempotency === null ? {} : rememberAnswer(target, idempotency.key, { digest: idempotency.digest, ...result, seqs, versions }, writes);
   const next = { ...header, version, lastSeq, hasIds, leadingSeq: growth.leadingSeq, updatedAt: stampMs, window, cutCount, ...ring };
-  if (header.rules !== undefined && (isRefilled || (cut !== null && isByPolicy(cut.kind)))) {
-    const done = isRefilled ? { isRefillDue: refilled.isPending, isWaiting: refilled.isPending, refilledVersion: version } : { isRefillDue: refilled !== null || header.rules.isRefillDue };
+  if (header.rules !== undefined && (refilled !== null || (cut !== null && isByPolicy(cut.kind)))) {
+    const done = refilled !== null ? { isRefillDue: refilled.isPending, isWaiting: refilled.isPending, refilledVersion: version } : { isRefillDue: isDue || header.rules.isRefillDue };
     next.rules = { ...header.rules, ...done, cutTokens: Math.ceil(triggerTokens(config, header)) };
   }
   if (paced !== null) next.pace = { ...paced.pace, pinnedTokens: cut?.pinnedTokens ?? paced.pace.pinnedTokens };

@@ -81,7 +81,11 @@ export function cutWindow(input: CutInput): CutWindow {
   if (window.shrink?.resultTokensMax !== stored.shrink?.resultTokensMax) show(items, window, leadingSeq);
   const late = removeJoined(items, input.late);
   const pinnedThrough = policy.pin ? leadingSeq : -1;
-  const unitsOf = (through: number): UnitSet => new UnitSet(items, through, hasFloor ? floorIn(items) : null);
+  const unitsOf = (through: number): UnitSet => {
+    const set = new UnitSet(items, through, hasFloor ? floorIn(items) : null);
+    if (policy.strategy !== 'manual') set.releaseEarlierStep(countedBudget(config.tokenBudget, cost));
+    return set;
+  };
   const hasCache = policy.savings?.cache != null;
   const target = cutTarget(config, cost);
 
@@ -107,7 +111,6 @@ export function cutWindow(input: CutInput): CutWindow {
   if (hasCache ? compactionDue(config, units, cost) : due) {
     // Without `pin` the opening goes first, but not where the window is due only by what was reported.
     if (!policy.pin && !compactionDue(config, units, AS_COUNTED)) units = unitsOf(leadingSeq);
-    units.releaseEarlierStep(countedBudget(config.tokenBudget, cost));
     units.dropTo(target, keptMax(config, cost, hasFloor), largeFrom);
     if (units.count > policy.limit) shortenNewestUnit(items, units);
   }

@@ -5,7 +5,7 @@
  * messages each round, until the policy drops some or none are left. So it has no rule of its own
  * for what fits. Messages that a compaction, a removal or a rewind took stay away.
  */
-import { countedBudget, cutTarget, triggerTokens, type Cost } from './budget.ts';
+import { cutTarget, triggerTokens, type Cost } from './budget.ts';
 import { NEW_RULES, type ContextConfig, type ContextHeader, type Rules } from './context-record.ts';
 import { cutWindow, type CutInput, type CutWindow } from './cut-window.ts';
 import { ANSWER_BYTES_MAX } from './fit-window.ts';
@@ -75,18 +75,14 @@ export function firstRules(rows: Rows, context: string, header: ContextHeader): 
   return rules;
 }
 
-/** `input`: of the cut that the append would make. `writes`: its rows so far. */
+/** `input`: of the append's own cut. `plain`: the window after that. `writes`: its rows so far. */
 export function refill(
   target: Target,
   input: Omit<CutInput, 'source'>,
-  writes: readonly Write[],
+  { plain, writes }: { readonly plain: WindowState; readonly writes: readonly Write[] },
 ): Refill {
   const { rows, context, header, stampMs } = target;
   const { window: grown, lastSeq, leadingSeq } = input;
-  const config = refillConfig(input.config);
-  if (config !== input.config && grown.tokens >= countedBudget(config.tokenBudget, header)) {
-    return { cut: null, isPending: false };
-  }
   const held = logRanges(grown, lastSeq);
   const removals = new Removals(rows, context);
   const { seq: compacted, summary } = lastCompaction(rows, context, lastSeq + 1);
@@ -106,7 +102,10 @@ export function refill(
     const source = new RowSource(after, context, { bytesMax: ANSWER_BYTES_MAX });
     const items = readWindow(source, holding(base, union(held, hot), lastSeq), lastSeq);
     if (source.exhausted) break;
-    const round = widened({ ...input, config, source: new RowSource(after, context) }, base, items);
+    const round = widened(
+      { ...input, source: new RowSource(after, context) },
+      { base, plain, items },
+    );
     cut = round.cut;
     if (isPending) return { cut, isPending };
     if (round.isFull || countOf(newest) < span || span === SPAN_MAX) break;
@@ -114,18 +113,23 @@ export function refill(
   return { cut, isPending: false };
 }
 
-/** `manual` would take back the whole log, which no model could summarise: it fills the budget. */
-function refillConfig(config: ContextConfig): ContextConfig {
-  if (config.policy.strategy !== 'manual') return config;
+/** The policy's cut of `wide`. `manual` would keep the whole log, which no model could summarise: it fills the budget. */
+function fill(input: CutInput, wide: WindowState): CutWindow {
+  const { config, window: grown, lastSeq } = input;
+  if (config.policy.strategy !== 'manual') {
+    return cutWindow({ ...input, window: wide, isRefill: true });
+  }
   const policy = { ...config.policy, strategy: 'last_n', targetRatio: 1, limit: SPAN_MAX } as const;
-  return { ...config, triggerRatio: 1, policy };
+  const filling = { ...config, triggerRatio: 1, policy };
+  const { window, hasDropped = false } = cutWindow({ ...input, config: filling, window: wide });
+  const seqs = union(logRanges(grown, lastSeq), logRanges(window, lastSeq));
+  return { ...cutWindow({ ...input, window: holding(wide, seqs, lastSeq) }), hasDropped };
 }
 
 /** Runs the policy on `items`. `isFull`: older messages would not stay. */
 function widened(
   input: CutInput,
-  base: WindowState,
-  items: readonly WindowItem[],
+  { base, plain, items }: { base: WindowState; plain: WindowState; items: readonly WindowItem[] },
 ): { cut: CutWindow | null; isFull: boolean } {
   const { window: grown, lastSeq, leadingSeq, version } = input;
   const calls = new Map(items.map(({ place, row }) => [place, callsIn(row)]));
@@ -143,14 +147,14 @@ function widened(
       !(torn.has(item.unit) || isOrphan(item.row, (place) => calls.get(place))),
   );
   const seqs = rangesOf(whole.flatMap(({ place }) => (place > 0 ? [place] : [])));
-  const cut = cutWindow({ ...input, window: holding(base, seqs, lastSeq), isRefill: true });
+  const cut = fill(input, holding(base, seqs, lastSeq));
   const { question, step } = floorOf(whole.toReversed());
   const pinned = whole.flatMap(({ place }) => (place <= leadingSeq ? [place] : []));
   const returns = (place: Place): boolean =>
-    place !== 0 && !inWindow(grown, place) && inWindow(cut.window, place);
+    place !== 0 && !inWindow(plain, place) && inWindow(cut.window, place);
   const { tokens, count } = cut.window;
   const gains =
-    tokens > grown.tokens || count > grown.count || [question, ...step, ...pinned].some(returns);
+    tokens > plain.tokens || count > plain.count || [question, ...step, ...pinned].some(returns);
   const window = { ...cut.window, stableSinceVersion: version };
   return {
     cut: gains ? { ...cut, kind: 'refill', window } : null,

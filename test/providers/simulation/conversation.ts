@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { countedBudget, Cuts, inWindow } from '../../../src/contexts/index.ts';
 import { stepStarts } from '../../../src/contexts/floor.ts';
+import { revisionAt } from '../../../src/contexts/window-history.ts';
 import { PROVIDERS } from '../../../src/providers/index.ts';
 import { compact, policy, put, usage } from '../../unit/contexts-fixture.ts';
 import { RULES } from '../rules/index.ts';
@@ -53,6 +54,8 @@ class Conversation {
   readonly #hasSavings: boolean;
   readonly #written = new Map<string, Circumstances>();
   readonly #invalidAtFork = new Set<string>();
+  /** Written after a read that the store cannot place before or after a change of the budget. */
+  readonly #ofTwoBudgets = new Set<string>();
   readonly #late: Message[] = [];
   /** Contents before the edits so far. */
   #undo: (readonly [seq: number, Message])[] = [];
@@ -116,6 +119,7 @@ class Conversation {
       const window = { version: this.#store.version, budget_tokens: budgetTokens };
       for (const check of assertFloor(this.#store, request, budgetTokens)) this.#note(check);
       if (request.messages.length === 0) return;
+      const hasTwoBudgets = this.#hasTwoBudgets(budgetTokens);
       let step = await this.#call(request);
       this.#judge(step.verdict, budgetTokens);
       const written = [...step.answer];
@@ -138,6 +142,7 @@ class Conversation {
           () => this.#edit(),
         ])();
       const signatures = JSON.stringify(written).match(/(sig|enc)_\d+/g) ?? [];
+      if (hasTwoBudgets) for (const signature of signatures) this.#ofTwoBudgets.add(signature);
       let circumstances: Circumstances | undefined;
       for (const signature of signatures)
         this.#written.set(signature, (circumstances ??= this.#circumstances(budgetTokens)));
@@ -151,6 +156,15 @@ class Conversation {
       if (step.isPaused) this.#note('paused turns');
       if ((step.results.length === 0 && !step.isPaused) || dice.chance(0.15)) return;
     }
+  }
+
+  #hasTwoBudgets(budgetTokens: number | null): boolean {
+    const { rows, version } = this.#store;
+    const budgets = [version - 1, version].map((at) => {
+      const settings = revisionAt(rows, 'c', at);
+      return settings === null ? 0 : countedBudget(budgetTokens ?? settings.tokenBudget, settings);
+    });
+    return budgets[0] !== budgets[1] && rows.head.window.tokens > Math.min(...budgets);
   }
 
   #report(version: number): void {
@@ -189,7 +203,8 @@ class Conversation {
         this.#note('valid, left out: other max_result_tokens');
       else if (this.#isShownInPart(signature, budgetTokens))
         this.#note('valid, left out: a message is shown in part');
-      else if (then.budget !== now.budget) this.#note('valid, left out: other budget');
+      else if (then.budget !== now.budget || this.#ofTwoBudgets.has(signature))
+        this.#note('valid, left out: other budget');
       else if (then.messages.some((names, i) => now.messages[i]?.startsWith(names) !== true))
         this.#note('valid, left out: an unsent message changed');
       else if (this.#invalidAtFork.has(signature))
@@ -245,11 +260,14 @@ class Conversation {
       rewinds: () => store.rewind(seq),
       forks: () => {
         const sent = store.text({ provider: 'anthropic' }) + store.text({ provider: 'ai-sdk' });
-        // The copy cannot tell what a read left out of the source's windows.
         const { truncated } = store.rows.window();
-        for (const signature of this.#written.keys())
-          if (truncated || !sent.includes(`"${signature}"`)) this.#invalidAtFork.add(signature);
         store.fork(dice.chance(0.5) ? null : seq);
+        // The copy cannot tell what a read left out of the source's windows, nor what returns.
+        const isWhole = !truncated && !store.rows.window().truncated;
+        const held = isWhole ? store.text({}) : '';
+        for (const signature of this.#written.keys())
+          if (![sent, held].every((text) => text.includes(`"${signature}"`)))
+            this.#invalidAtFork.add(signature);
         this.#undo = [];
       },
       compactions: () => this.#compact(),

@@ -144,10 +144,12 @@ export function assertFilled(store: Store): string[] {
   // The log does not tell what a compaction left, or what skip_parts has emptied.
   const isKnown = store.compactedSeq === 0 && (isRefill || config.policy.strategy === 'last_n');
   // No refill is made that would only exchange what former settings have kept.
-  const { pinned, excluded } = head.window;
+  const { pinned, excluded, reduced, stripped: runs, shrink } = head.window;
+  const isPartial = reduced !== undefined || runs.length > 0 || (shrink?.maskedBefore ?? 0) > 0;
   const hasGaps =
     excluded.length > 0 || pinned.some((seq) => seq > head.leadingSeq || !config.policy.pin);
-  const isExchange = isRefill && cut?.kind !== 'refill' && hasGaps;
+  const isExchange =
+    isRefill && !(cut?.kind === 'refill' && cut.version === head.version) && (hasGaps || isPartial);
   if (!isKnown || size === 0 || isExchange) return [];
   assert.ok(tokens + size > target, `${tokens} tokens stay of ${target}, and ${size} more fit`);
   return [isRefill ? 'filled after a refill' : 'filled after a cut'];
