@@ -208,7 +208,7 @@ class Conversation {
       else if (then.messages.some((names, i) => now.messages[i]?.startsWith(names) !== true))
         this.#note('valid, left out: an unsent message changed');
       else if (this.#invalidAtFork.has(signature))
-        this.#note('valid, left out: invalid or over budget when it was forked');
+        this.#note('valid, left out: invalid or unknown when it was forked');
       else assert.fail(`valid thinking was left out: ${signature}`);
     }
   }
@@ -261,13 +261,15 @@ class Conversation {
       forks: () => {
         const sent = store.text({ provider: 'anthropic' }) + store.text({ provider: 'ai-sdk' });
         const { truncated } = store.rows.window();
-        store.fork(dice.chance(0.5) ? null : seq);
-        // The copy cannot tell what a read left out of the source's windows, nor what returns.
-        const isWhole = !truncated && !store.rows.window().truncated;
-        const held = isWhole ? store.text({}) : '';
+        const { forkedFrom, cutCount, rules } = store.rows.head;
+        const atSeq = dice.chance(0.5) ? null : seq;
+        store.fork(atSeq);
+        // The copy cannot tell what a read left out, nor earlier windows of a fork or before a refill.
+        const isRewritten = (forkedFrom !== null && cutCount > 0) || rules?.refilledVersion !== 0;
+        const isKnown =
+          !truncated && !store.rows.window().truncated && (atSeq === null || !isRewritten);
         for (const signature of this.#written.keys())
-          if (![sent, held].every((text) => text.includes(`"${signature}"`)))
-            this.#invalidAtFork.add(signature);
+          if (!isKnown || !sent.includes(`"${signature}"`)) this.#invalidAtFork.add(signature);
         this.#undo = [];
       },
       compactions: () => this.#compact(),
