@@ -1,5 +1,6 @@
 /** Cuts the middle out of a text. Of the large texts inside it, only what is shown is read. */
 import { replaceFiles, type LargeText, type LargeTexts } from '../contexts/index.ts';
+import { fitTokens } from './token-guess.ts';
 
 /** Signed thinking depends on these texts: a change makes stored signatures invalid. */
 export const FILE = '[file not shown]';
@@ -16,11 +17,15 @@ const QUOTE = 0x22;
 const START_BYTES = 2048;
 /** Bounds what is shown of a large text whose count is low because of files inside it. */
 const BYTES_PER_TOKEN_MAX = 8;
+/** Share of the room for each end by estimate: above half, because the estimate is rough. */
+const END_SHARE_MAX = 0.52;
 
 /** Counted tokens of a text, and those to show. */
 export interface Allowance {
   readonly tokens: number;
   readonly room: number;
+  /** Earlier versions were shown without the estimate of head and tail. */
+  readonly isLegacy?: boolean | undefined;
 }
 
 /** The large texts that may stand in a text. */
@@ -46,11 +51,23 @@ export function headAndTail(text: string, allowance: Allowance, sources?: Source
   // Its files made the result long.
   if (tokens <= room || (bytes.length <= room && whole.includes(FILE))) return whole;
   const each = Math.floor((bytes.length * room) / tokens / 2);
-  const [head, tail] = [decode(bytes, 0, each), decode(bytes, bytes.length - each, bytes.length)];
+  const [head, tail] = fitEnds(
+    decode(bytes, 0, each),
+    decode(bytes, bytes.length - each, bytes.length),
+    allowance,
+  );
   return head + gapNote(`${whole.length - head.length - tail.length}`) + tail;
 }
 
-function cutSegments(segments: readonly Segment[], { tokens, room }: Allowance): string {
+/** The ends of a text may have more tokens per byte than its average. */
+function fitEnds(head: string, tail: string, { room, isLegacy }: Allowance): [string, string] {
+  if (isLegacy === true) return [head, tail];
+  const tokens = room * END_SHARE_MAX;
+  return [fitTokens(head, tokens, 'head'), fitTokens(tail, tokens, 'tail')];
+}
+
+function cutSegments(segments: readonly Segment[], allowance: Allowance): string {
+  const { tokens, room } = allowance;
   const bytes = segments.reduce((sum, segment) => sum + segment.bytes, 0);
   const between = (from: number, to: number): string => {
     let [text, at] = ['', 0];
@@ -63,9 +80,11 @@ function cutSegments(segments: readonly Segment[], { tokens, room }: Allowance):
   };
   if (tokens <= room || bytes <= room) return between(0, bytes);
   const each = Math.floor((Math.min(bytes / tokens, BYTES_PER_TOKEN_MAX) * room) / 2);
-  const [head, tail] = [between(0, each), between(bytes - each, bytes)];
-  const charactersPerByte = each === 0 ? 1 : (head.length + tail.length) / (2 * each);
-  return head + gapNote(`about ${Math.round((bytes - 2 * each) * charactersPerByte)}`) + tail;
+  const [start, end] = [between(0, each), between(bytes - each, bytes)];
+  const read = start.length + end.length;
+  const unread = Math.round((bytes - 2 * each) * (each === 0 ? 1 : read / (2 * each)));
+  const [head, tail] = fitEnds(start, end, allowance);
+  return head + gapNote(`about ${unread + read - head.length - tail.length}`) + tail;
 }
 
 function segmentsOf(text: string, { texts, found }: Sources): Segment[] {

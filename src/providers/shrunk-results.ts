@@ -72,7 +72,11 @@ function shrunkOutputs({ row, shrunk = [], texts, isLegacy }: ShownElement): Spl
     const json = bytesOf(readable, info);
     const sources = texts === undefined ? undefined : { texts, found: texts.find(json) };
     const shorten = (text: string, allowance: Allowance): string =>
-      headAndTail(isLegacy === true ? text : replaceFiles(text, FILE).text, allowance, sources);
+      headAndTail(
+        isLegacy === true ? text : replaceFiles(text, FILE).text,
+        { ...allowance, isLegacy },
+        sources,
+      );
     const room = Math.max(0, result.tokensShown - NOTE_TOKENS);
     const allowance = { tokens: result.tokens, room };
     const list = isLegacy === true ? null : listWithFiles(memberText(`${json}`, result.field));
