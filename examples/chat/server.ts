@@ -33,7 +33,7 @@ const routes: Readonly<Record<string, Handler>> = {
     const { id, messages, ...request } = body as ChatRequest & { id: string; messages: UIMessage[] };
     const response = await answerChat(id, messages, request, SETTINGS);
     // Runs beside the answer. If it fails, the next question tries again.
-    client.context(id).compactWith(summarise, { files: false }).catch(console.error);
+    client.context(id).compactWith(summarise, { shorten: true }).catch(console.error);
     return response;
   },
   /** The rest of an answer that is being written; 204 if there is none. */

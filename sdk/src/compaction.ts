@@ -13,11 +13,18 @@ const RELEASE_MS = 5000;
 const FILE_NOTE = '[file not shown]';
 /** Shorter strings may be ids or hashes, and cost little. */
 const FILE_CHARS_MIN = 1024;
+/** Characters of all tool results together, per token of the budget. */
+const RESULT_CHARS_PER_TOKEN = 2;
+/** Each result keeps this many characters, however many results there are. */
+const RESULT_CHARS_MIN = 500;
+const RESULT_TYPE = /tool|_(?:call|output|result)$/;
+const RESULT_FIELD =
+  /^(?:output|result|content|text|payload|toolResult|toolInvocation|functionResponse)$/;
 
 export async function compactWith(
   context: Context,
   summarise: Summarise,
-  { signal, files, keep_ratio = 0.3, ttl_seconds = 120 }: CompactWithOptions,
+  { signal, shorten, keep_ratio = 0.3, ttl_seconds = 120 }: CompactWithOptions,
 ): Promise<boolean> {
   if (typeof summarise !== 'function') {
     throw new TypeError('compactWith needs a function that returns the summary of its messages.');
@@ -43,7 +50,11 @@ export async function compactWith(
     // Summarising only the last summary again would gain nothing.
     if (!window.needs_compaction || older.every(({ seq }) => seq === undefined)) return false;
     const stop = signal === undefined ? timeout : AbortSignal.any([signal, timeout]);
-    const summary = await summarise(withFiles(older, files), stop);
+    const shown = withFiles(older, shorten);
+    const summary = await summarise(
+      shorten ? withShortResults(shown, window.token_budget) : shown,
+      stop,
+    );
     // A model call that was aborted may return half a text.
     timeout.throwIfAborted();
     const content = `Summary of the conversation so far: ${checkSummary(summary)}`;
@@ -81,8 +92,8 @@ function split({ messages, segments, token_budget, turns }: Window, keepRatio: n
 }
 
 /** Programs that do not choose may read the files, or may send them as text without knowing. */
-function withFiles(messages: WindowMessage[], files: boolean | undefined): WindowMessage[] {
-  if (files === true) return messages;
+function withFiles(messages: WindowMessage[], shorten: boolean | undefined): WindowMessage[] {
+  if (shorten === false) return messages;
   let hasFiles = false;
   const noted = JSON.stringify(messages, (key, value: unknown) => {
     // The model reads base64 in a text part as text.
@@ -90,12 +101,42 @@ function withFiles(messages: WindowMessage[], files: boolean | undefined): Windo
     hasFiles = true;
     return FILE_NOTE;
   });
+  if (shorten === true) return JSON.parse(noted) as WindowMessage[];
   if (!hasFiles) return messages;
-  if (files === false) return JSON.parse(noted) as WindowMessage[];
   console.warn(
     'fastpaca: compactWith passes files as base64, which can overflow a text prompt. ' +
-      'Pass "files: false" for notes in their place, or "files: true" to keep them.',
+      'Pass "shorten: true" for notes in their place, or "shorten: false" to keep them.',
   );
+  return messages;
+}
+
+/** Cuts the longest tool results to one length. A long value that is no text becomes JSON text. */
+function withShortResults(messages: WindowMessage[], budget: number): WindowMessage[] {
+  const results = messages.flatMap(({ role, parts }) =>
+    parts.flatMap((part: Record<string, unknown>) => {
+      // Parts of Gemini and Bedrock have no type.
+      const type = part['type'] ?? part['part_kind'] ?? ('text' in part ? 'text' : 'tool');
+      if (role !== 'tool' && !part['tool_call_id'] && !RESULT_TYPE.test(String(type))) return [];
+      return Object.entries(part)
+        .filter(([name]) => RESULT_FIELD.test(name))
+        .map(([name, value]) => ({
+          part,
+          name,
+          text: typeof value === 'string' ? value : JSON.stringify(value),
+        }));
+    }),
+  );
+  let left = budget * RESULT_CHARS_PER_TOKEN;
+  results.sort((a, b) => a.text.length - b.text.length);
+  for (const [i, { part, name, text }] of results.entries()) {
+    const chars = Math.max(RESULT_CHARS_MIN, left / (results.length - i));
+    left -= Math.min(chars, text.length);
+    if (text.length <= chars) continue;
+    const each = Math.floor(chars / 2);
+    const short = `${text.slice(0, each)}\n[… ${text.length - 2 * each} characters not shown …]\n${text.slice(-each)}`;
+    // Providers refuse half a surrogate pair.
+    part[name] = short.replace(/\p{Cs}/gu, '');
+  }
   return messages;
 }
 

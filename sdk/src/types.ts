@@ -120,8 +120,8 @@ export interface CompactOptions extends CallOptions, Omit<Optional<BodyOf<'compa
 /** Returns the summary of the messages, which begin with the last summary if there is one. It must stop on the signal. */
 export type Summarise = (messages: readonly WindowMessage[], signal: AbortSignal) => string | PromiseLike<string>;
 export interface CompactWithOptions extends CallOptions {
-  /** `false`: a note stands for the base64 of each file, as a text prompt needs it. Default: the files, with a warning. */
-  readonly files?: boolean | undefined;
+  /** `true`, for a text prompt: files become notes, and long tool results their head and tail. Default: as stored, with a warning about files. */
+  readonly shorten?: boolean | undefined;
   /** Share of the budget for the newest turns, which stay unchanged. The last turn always stays. Default: 0.3. */
   readonly keep_ratio?: number | undefined;
   /** Time of the claim, of which the summary may take three quarters. Default: 120. */

@@ -6,7 +6,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { createOpenAI } from '@ai-sdk/openai';
-import type { Context, Summarise } from '../../sdk/src/index.ts';
+import type { Context, MessageInput, Summarise } from '../../sdk/src/index.ts';
+import { RESULT_LAYOUTS, toolStep } from '../providers/result-layouts.ts';
 import { textOf, user } from './cases.ts';
 import { startModel } from './model.ts';
 import { olderNode } from './older-node.ts';
@@ -140,18 +141,45 @@ describe('compactWith', () => {
   test('passes notes or files as asked, and warns if nobody chose the files', async (t) => {
     const warn = t.mock.method(console, 'warn', () => undefined);
     const note = '[file not shown]';
-    for (const [files, parts, warnings] of [
-      [false, filesOf(note, note, note, note), 0],
-      [true, FILES, 0],
+    for (const [shorten, parts, warnings] of [
+      [true, filesOf(note, note, note, note), 0],
+      [false, FILES, 0],
       [undefined, FILES, 1],
     ] as const) {
       const summarise = t.mock.fn<Summarise>(() => 'short');
-      await (await chatWithFiles(`files ${files}`)).compactWith(summarise, { files });
+      await (await chatWithFiles(`files ${shorten}`)).compactWith(summarise, { shorten });
       assert.deepEqual(summarise.mock.calls[0]?.arguments[0][0]?.parts, parts);
       assert.equal(warn.mock.callCount(), warnings);
     }
     await (await longChat('no files')).compactWith(() => 'short');
     assert.equal(warn.mock.callCount(), 1);
+  });
+
+  test('shortens long tool results of every layout to the budget, if asked', async () => {
+    const long = `HEAD ${'word 🚲 '.repeat(9000)} TAIL`;
+    const asked = 'Read these. '.repeat(1000);
+    const steps = Object.entries(RESULT_LAYOUTS).flatMap(([name, layout]) =>
+      toolStep(layout(name, long)),
+    );
+    for (const shorten of [true, undefined]) {
+      const policy = { strategy: 'manual' } as const;
+      const chat = client.context(`results ${shorten}`, { budget: 8000, policy });
+      await chat.append([user(asked), ...(steps as MessageInput[]), user('Next.')]);
+      let prompt = '';
+      await chat.compactWith(
+        (messages) => {
+          prompt = JSON.stringify(messages.map(({ parts }) => parts));
+          return 'short';
+        },
+        { shorten },
+      );
+      const results = shorten
+        ? prompt.match(/HEAD.*?characters not shown.*?TAIL/g)
+        : prompt.split(long).slice(1);
+      assert.equal(results?.length, Object.keys(RESULT_LAYOUTS).length);
+      assert.ok(prompt.includes(asked) && !prompt.includes('\\ud'));
+      if (shorten) assert.ok(prompt.length < asked.length + 8000 * 4, `${prompt.length}`);
+    }
   });
 
   test('runs the code of docs/windows.md', async (t) => {

@@ -80,11 +80,35 @@ class CompactWithTest(unittest.IsolatedAsyncioTestCase):
         small = base64.urlsafe_b64encode(bytes(range(256)) * 80).decode()
         files = parts(large, small, f"data:image/png;base64,{large}")
         with self.assertNoLogs("fastpaca"):
-            self.assertEqual(summarised(files=False), parts(*["[file not shown]"] * 3))
-            self.assertEqual(summarised(files=True), files)
+            self.assertEqual(summarised(shorten=True), parts(*["[file not shown]"] * 3))
+            self.assertEqual(summarised(shorten=False), files)
             self.assertTrue(self.chat.compact_with(lambda _: "short"))
         with self.assertLogs("fastpaca", "WARNING"):
             self.assertEqual(summarised(), files)
+
+    def test_it_shortens_long_tool_results_to_the_budget_if_asked(self) -> None:
+        long = "HEAD " + "word " * 20_000 + "TAIL"
+        parts = [
+            {"type": "tool_result", "tool_use_id": "a", "content": [{"type": "text", "text": long}]},
+            {"type": "text", "tool_call_id": "b", "text": long},
+            {"type": "function_call_output", "call_id": "c", "output": long},
+            {"part_kind": "tool-return", "tool_call_id": "d", "tool_name": "read", "content": long},
+            {"functionResponse": {"name": "read", "response": {"text": long}}},
+        ]
+
+        def summarised(**options):
+            chat = Client().context(new_id(), budget=4000, policy={"strategy": "manual"})
+            chat.append([{"role": "user", "content": long}, {"role": "tool", "parts": parts}, LATE])
+            seen = []
+            chat.compact_with(lambda messages: seen.extend(messages) or "short", **options)
+            self.assertEqual(seen[0]["parts"][0]["text"], long)
+            return seen[1]["parts"]
+
+        self.assertEqual(summarised(), parts)
+        short = summarised(shorten=True)
+        self.assertLess(len(str(short)), 4000 * 4)
+        for part in short:
+            self.assertRegex(str(part), "HEAD.*characters not shown.*TAIL")
 
     def test_it_reports_a_compaction_whose_answer_was_lost(self) -> None:
         proxy = Proxy(is_lossy=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import logging
 import re
 from collections.abc import Awaitable, Callable
@@ -19,9 +20,17 @@ FILE = re.compile(r"data:[^,]*;base64,|[\w+/=-]+\Z", re.ASCII)
 """A data URL, or base64 in either alphabet."""
 FILE_CHARS_MIN = 1024
 """Shorter strings may be ids or hashes, and cost little."""
+RESULT_CHARS_PER_TOKEN = 2
+"""Characters of all tool results together, per token of the budget."""
+RESULT_CHARS_MIN = 500
+"""Each result keeps this many characters, however many results there are."""
+RESULT_TYPE = re.compile(r"tool|_(call|output|result)$")
+RESULT_FIELDS = {"output", "result", "content", "text", "payload", "toolResult", "toolInvocation", "functionResponse"}
 
 
-async def compact_with(context: AsyncContext, summarise: Summarise, *, keep_ratio: float, ttl_seconds: int) -> bool:
+async def compact_with(
+    context: AsyncContext, summarise: Summarise, *, shorten: bool | None, keep_ratio: float, ttl_seconds: int
+) -> bool:
     if not 0 <= keep_ratio < 1:
         raise ValueError(f"keep_ratio is {keep_ratio}. Pass a share of the budget from 0 to below 1.")
     if not 1 <= ttl_seconds <= 3600:
@@ -37,7 +46,7 @@ async def compact_with(context: AsyncContext, summarise: Summarise, *, keep_rati
         return False
     is_compacted = False
     try:
-        is_compacted = await _compact(context, summarise, claim=claim, keep_ratio=keep_ratio)
+        is_compacted = await _compact(context, summarise, claim=claim, shorten=shorten, keep_ratio=keep_ratio)
         return is_compacted
     finally:
         if not is_compacted:
@@ -46,7 +55,9 @@ async def compact_with(context: AsyncContext, summarise: Summarise, *, keep_rati
                 await context.claim(ttl_seconds=0, claim=claim)
 
 
-async def _compact(context: AsyncContext, summarise: Summarise, *, claim: str, keep_ratio: float) -> bool:
+async def _compact(
+    context: AsyncContext, summarise: Summarise, *, claim: str, shorten: bool | None, keep_ratio: float
+) -> bool:
     try:
         window = await context.window(full=True, turns=True)
     except FastpacaError as error:
@@ -61,7 +72,8 @@ async def _compact(context: AsyncContext, summarise: Summarise, *, claim: str, k
     # Summarising only the last summary again would gain nothing.
     if not window["needs_compaction"] or not any("seq" in each for each in messages[start:end]):
         return False
-    summary = await summarise(messages[start:end])
+    older = _with_files(messages[start:end], shorten)
+    summary = await summarise(_with_short_results(older, window["token_budget"]) if shorten else older)
     if not isinstance(summary, str) or not summary.strip():
         raise ValueError(f"summarise returned {summary!r}. Return the text of the summary.")
     # The system prompt stays unchanged, so that the prompt cache still covers it.
@@ -93,19 +105,45 @@ def _first_kept(messages: Messages, turns: set[int | None], tokens: float) -> in
     return first
 
 
-def with_files(messages: Messages, files: bool | None) -> Messages:
+def _with_files(messages: Messages, shorten: bool | None) -> Messages:
     """Programs that do not choose may read the files, or may send them as text without knowing."""
-    if files:
+    if shorten is False:
         return messages
     noted: Messages = _with_notes(messages)
-    if files is False:
+    if shorten:
         return noted
     if noted != messages:
         logging.getLogger("fastpaca").warning(
             "compact_with passes files as base64, which can overflow a text prompt. "
-            "Pass files=False for notes in their place, or files=True to keep them."
+            "Pass shorten=True for notes in their place, or shorten=False to keep them."
         )
     return messages
+
+
+def _with_short_results(messages: Messages, budget: int) -> Messages:
+    """Cuts the longest tool results to one length. A long value that is no text becomes JSON text."""
+    results = [
+        (value if isinstance(value, str) else json.dumps(value, ensure_ascii=False), part, name)
+        for message in messages
+        for part in message["parts"]
+        if message["role"] == "tool" or _is_tool_part(part)
+        for name, value in part.items()
+        if name in RESULT_FIELDS
+    ]
+    left = budget * RESULT_CHARS_PER_TOKEN
+    for index, (text, part, name) in enumerate(sorted(results, key=lambda result: len(result[0]))):
+        chars = max(RESULT_CHARS_MIN, left // (len(results) - index))
+        left -= min(chars, len(text))
+        if len(text) > chars:
+            each = chars // 2
+            part[name] = f"{text[:each]}\n[… {len(text) - 2 * each} characters not shown …]\n{text[-each:]}"
+    return messages
+
+
+def _is_tool_part(part: dict[str, Any]) -> bool:
+    # Parts of Gemini and Bedrock have no type.
+    kind = part.get("type") or part.get("part_kind") or ("text" if "text" in part else "tool")
+    return bool(part.get("tool_call_id") or RESULT_TYPE.search(str(kind)))
 
 
 def _with_notes(value: Any) -> Any:

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Literal, overload
 
 from ._append import append, given, keyed, write
-from ._compaction import Messages, compact_with, with_files
+from ._compaction import Messages, compact_with
 from ._draft import AsyncDraft
 from ._errors import FastpacaError
 from ._stream import AsyncStream, ContextFeed
@@ -276,24 +276,25 @@ class AsyncContext:
         self,
         summarise: Callable[[Messages], Awaitable[str] | str],
         *,
-        files: bool | None = None,
+        shorten: bool | None = None,
         keep_ratio: float = 0.3,
         ttl_seconds: int = 120,
     ) -> bool:
         """Replaces the older messages of the window with the text that ``summarise(messages)`` returns. The newest
         turns stay, up to ``keep_ratio`` of the budget. Other workers are kept out for ``ttl_seconds``. False if there
-        is no need, another worker is compacting, or a message was changed meanwhile. ``files=False``: a note stands
-        for the base64 of each file, as a text prompt needs it. Default: the files, with a warning."""
+        is no need, another worker is compacting, or a message was changed meanwhile. ``shorten=True``, for a text
+        prompt: files become notes, and long tool results their head and tail. Default: as stored, with a warning about
+        files."""
 
         async def text(messages: Messages) -> str:
-            summary = summarise(with_files(messages, files))
+            summary = summarise(messages)
             if not inspect.isawaitable(summary):
                 return summary
             if not self._transport.net.is_async:
                 raise TypeError("summarise is asynchronous. Use an AsyncClient, or a blocking function.")
             return await summary
 
-        return await compact_with(self, text, keep_ratio=keep_ratio, ttl_seconds=ttl_seconds)
+        return await compact_with(self, text, shorten=shorten, keep_ratio=keep_ratio, ttl_seconds=ttl_seconds)
 
     async def claim(self, *, ttl_seconds: int = 120, claim: str | None = None) -> Claim:
         """Claims the right to compact, so that one worker at a time summarises. Pass ``claim`` to extend one, and
