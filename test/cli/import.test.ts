@@ -204,6 +204,38 @@ test('--budget, --model and --policy are in force from the first message', async
   assert.equal((await windowOf('set')).length, 40);
 });
 
+test('--budget lifts the default limit of messages, and keeps one that was chosen', async () => {
+  const messages = Array.from({ length: 500 }, () => hello);
+  const policy = { strategy: 'last_n', config: { limit: 400 } };
+  const policyOf = async (id: string) => (await client.context(id).info()).policy;
+  const file = save('many.jsonl', [
+    { id: 'many', messages },
+    { id: 'limited', token_budget: 8000, policy, messages },
+  ]);
+  await output('import', file, '--budget', '200000');
+  assert.equal((await windowOf('many')).length, 500);
+  assert.partialDeepStrictEqual(await policyOf('limited'), policy);
+
+  for (const [stored, limit] of [
+    [400, 10_000],
+    [50, 50],
+  ] as const) {
+    await client
+      .context('many')
+      .update({ policy: { strategy: 'skip_parts', config: { limit: stored } } });
+    await output('import', file, '--budget', '200000');
+    assert.partialDeepStrictEqual(await policyOf('many'), {
+      strategy: 'skip_parts',
+      config: { limit },
+    });
+    assert.partialDeepStrictEqual(await policyOf('limited'), policy);
+  }
+  await output('import', file, '--budget', '200000', '--policy', 'last_n');
+  assert.partialDeepStrictEqual(await policyOf('many'), { config: { limit: 10_000 } });
+  await output('import', file, '--budget', '200000', '--policy', JSON.stringify(policy));
+  assert.partialDeepStrictEqual(await policyOf('many'), policy);
+});
+
 test('a flag replaces that setting of an export and of an earlier import, and no other', async () => {
   const own = { token_budget: 500, trigger_ratio: 0.9, model: 'gpt-4o', metadata: { user: 'u' } };
   const file = save('own.jsonl', [{ id: 'own', ...own, messages: [hello] }]);

@@ -1,5 +1,9 @@
 /** Writes the conversations of a plan to the nodes. It compares positions, so it is safe to repeat. */
-import { GIVEN_TIME_FORMAT } from '../../../src/contexts/index.ts';
+import {
+  DEFAULT_POLICY,
+  GIVEN_TIME_FORMAT,
+  POLICY_LIMIT_MAX,
+} from '../../../src/contexts/index.ts';
 import { FastpacaError, type Client, type Context, type Settings } from '../../../sdk/src/index.ts';
 import { covers, type Access } from '../access.ts';
 import { ifFound, type Session } from '../connection.ts';
@@ -17,6 +21,13 @@ const ABSENT_SEQ = 2 ** 40;
 const ABSENT_VERSION = 2 ** 40;
 const TIMES_NOTE =
   'the cluster cannot store times until all nodes are upgraded; they are in metadata.inserted_at';
+
+type Policy = NonNullable<Settings['policy']>;
+
+const limitOf = (policy?: Policy): unknown =>
+  (policy?.config as { limit?: unknown } | undefined)?.limit;
+const withLimitMax = (policy: Policy) =>
+  ({ ...policy, config: { ...policy.config, limit: POLICY_LIMIT_MAX } }) as Policy;
 
 export class Store {
   readonly #client: Client;
@@ -63,7 +74,8 @@ export class Store {
 
   /** Appends the messages that the conversation lacks, and returns their number. */
   async add(conversation: Conversation, onProgress: (messages: number) => void): Promise<number> {
-    const { settings, slots } = conversation;
+    const { slots } = conversation;
+    const settings = this.#withLimit(conversation.settings);
     const context = this.#client.context(await this.#idOf(conversation), settings);
     let added = 0;
     for (let attempt = 1; ; attempt++) {
@@ -78,7 +90,8 @@ export class Store {
             'Import it under another name with --id, or remove it first.',
         );
       }
-      if (info !== null && this.#settings !== null) await context.update(this.#settings);
+      if (info !== null && this.#settings !== null)
+        await context.update(this.#changes(this.#settings, conversation, info.policy as Policy));
       try {
         for (const batch of batchesOf(missing)) {
           const messages = batch.map((message) => this.#withTime(message, conversation));
@@ -93,6 +106,24 @@ export class Store {
         if (error.code !== 'conflict') throw error;
       }
     }
+  }
+
+  /** With --budget, the default limit of messages must not bind before the budget. */
+  #withLimit(settings: Settings): Settings {
+    const policy = settings.policy ?? { strategy: 'last_n' };
+    if (this.#settings?.token_budget === undefined || policy.strategy === 'manual') return settings;
+    if (limitOf(policy) !== undefined) return settings;
+    return { ...settings, policy: withLimitMax(policy) };
+  }
+
+  /** For a conversation that exists. A stored limit of 400 counts as the default. */
+  #changes(flags: Settings, { settings }: Conversation, stored: Policy): Settings {
+    if (flags.policy !== undefined) return this.#withLimit(flags);
+    const isDefault =
+      limitOf(stored) === DEFAULT_POLICY.limit && limitOf(settings.policy) === undefined;
+    return flags.token_budget !== undefined && isDefault
+      ? { ...flags, policy: withLimitMax(stored) }
+      : flags;
   }
 
   /** Nodes validate the settings of an append before they compare its version. */
