@@ -60,8 +60,12 @@ export async function saveRest<M extends MessageInput, T>(
 }
 
 export function notSaved(path: string, chars: number, cause?: unknown): FastpacaError {
+  const problem =
+    isTooLarge(cause) && cause.path === null
+      ? `and the request body with it was refused ("${cause.message}")`
+      : 'too many to store';
   const message =
-    `${path} has about ${chars} characters, too many to store. A note was saved in place of its ` +
+    `${path} has about ${chars} characters, ${problem}. A note was saved in place of its ` +
     'largest value. Store such content elsewhere, and refer to it.';
   return new FastpacaError(message, {
     code: 'payload_too_large',

@@ -113,6 +113,18 @@ for (const [name, write] of Object.entries(WRITERS)) {
   });
 }
 
+test('the report names the limit of the body if the parts exceed it together', async () => {
+  const [chat, errors] = [client.context('together'), [] as Error[]];
+  const parts = Array.from({ length: 3 }, () => ({ type: 'text', text: words(17) }));
+  await saveRest(
+    [{ role: 'user', parts }],
+    (messages) => chat.append(messages),
+    (error) => errors.push(error),
+  );
+  assert.match(errors.join(), /parts\[0\].*request body.*50331648 bytes/);
+  assert.doesNotMatch(errors.join(), /too many to store/);
+});
+
 test('a refusal for another reason replaces nothing', async () => {
   const chat = client.context('deep');
   const deep = JSON.parse(`${'['.repeat(99)}${']'.repeat(99)}`);

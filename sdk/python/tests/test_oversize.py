@@ -23,3 +23,10 @@ class OversizeTest(unittest.IsolatedAsyncioTestCase):
                 await session.add_items(items)
             self.assertRegex(logs.output[0], r"messages\[1\]\.parts\[0\] has about \d+ characters")
             self.assertRegex(json.dumps(await session.get_items()), r'"c", "output": "\[Not saved: .*Done\.')
+
+    async def test_the_report_names_the_limit_of_the_body_if_the_parts_exceed_it_together(self) -> None:
+        session = FastpacaSession(AsyncClient().context(new_id()))
+        item: Any = {"type": "function_call_output", "call_id": "c", "output": "word    " * 131_072 * 17}
+        with self.assertLogs("fastpaca", "ERROR") as logs:
+            await session.add_items([item] * 3)
+        self.assertRegex(logs.output[0], "request body.*50331648 bytes")

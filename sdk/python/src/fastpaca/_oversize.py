@@ -27,7 +27,7 @@ FILE_BLOCK = re.compile(r"(input_)?(image|file|audio|video)([_-](url|data))?|doc
 async def save_rest(given: Sequence[Any], write: Callable[[list[Any]], Awaitable[T]]) -> T:
     """Calls ``write``, and again with a note in place of each value that is too large."""
     messages = list(given)
-    lost: list[tuple[str, int]] = []
+    lost: list[tuple[str, int, FastpacaError | None]] = []
     while True:
         sizes = {
             (index, part): chars_of(value)
@@ -36,15 +36,17 @@ async def save_rest(given: Sequence[Any], write: Callable[[list[Any]], Awaitable
             if len(lost) < NOTES_MAX
         }
         place = next((place for place, chars in sizes.items() if chars > REQUEST_CHARS_MAX), None)
+        cause = None
         if place is None:
             try:
                 written = await write(messages)
             except FastpacaError as error:
                 if (place := _refused_place(error, sizes)) is None:
                     raise
+                cause = error
             else:
-                for path, chars in lost:
-                    report(path, chars)
+                for loss in lost:
+                    report(*loss)
                 return written
         index, part = place
         message = messages[index] = dict(messages[index])
@@ -52,15 +54,17 @@ async def save_rest(given: Sequence[Any], write: Callable[[list[Any]], Awaitable
             message["metadata"] = with_note(message["metadata"])
         else:
             message["parts"] = [with_note(each) if i == part else each for i, each in enumerate(message["parts"])]
-        lost.append((f"messages[{index}].{'metadata' if part == -1 else f'parts[{part}]'}", sizes[place]))
+        lost.append((f"messages[{index}].{'metadata' if part == -1 else f'parts[{part}]'}", sizes[place], cause))
 
 
-def report(path: str, chars: int) -> None:
+def report(path: str, chars: int, cause: FastpacaError | None = None) -> None:
+    is_body = cause is not None and cause.path is None
     logging.getLogger("fastpaca").error(
-        "%s has about %d characters, too many to store. A note was saved in place of its largest value. "
+        "%s has about %d characters, %s. A note was saved in place of its largest value. "
         "Store such content elsewhere, and refer to it.",
         path,
         chars,
+        f'and the request body with it was refused ("{cause}")' if is_body else "too many to store",
     )
 
 
