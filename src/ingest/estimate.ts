@@ -4,13 +4,13 @@
  * | type | counts |
  * |---|---|
  * | text, input_text, output_text, reasoning, thinking | the text in `text` (`thinking` for thinking) |
- * | image, image_url, input_image, file, input_file, document, audio, input_audio, video, input_video, media | MEDIA_PART_TOKENS |
+ * | image, image_url, input_image, file, input_file, document, audio, input_audio, video, input_video, media | FILE_TOKENS |
  * | anything else, and the first row without a text | its compact JSON, as JSON.stringify writes the parsed part |
  *
- * A media block inside another part (a screenshot in a tool result) counts MEDIA_PART_TOKENS instead of its base64 if its
+ * A media block inside another part (a screenshot in a tool result) counts FILE_TOKENS instead of its base64 if its
  * own JSON is longer than NESTED_MEDIA_CHARS or refers to an attachment. Others, such as a listing of {"type":"file"}, count as JSON.
  *
- * From FLOOR_FORMAT on, files in unknown places count MEDIA_PART_TOKENS too, a document of plain text counts as text, and items of
+ * From FLOOR_FORMAT on, files in unknown places count FILE_TOKENS too, a document of plain text counts as text, and items of
  * OpenAI count without their bookkeeping.
  */
 import type { TiktokenBPE } from 'js-tiktoken/lite';
@@ -19,13 +19,13 @@ import type { MessageDraft, PartDraft } from './messages.ts';
 import type { EncodingName } from './models.ts';
 import { isObject, type JsonObject } from './scanner.ts';
 
-export const MEDIA_PART_TOKENS = FILE_TOKENS;
 export const NESTED_MEDIA_CHARS = 4000;
 /** The model reads the plain text: about 4 bytes a token, and base64 takes a third more. As text it would count three times as much. */
 const ENCRYPTED_CHARS_PER_TOKEN = 5;
 const ENCRYPTED = /(?<="encrypted(?:_c|C)ontent":")[^"]*/g;
 const REFERENCE_START = referenceText('');
 
+/** Stored counts depend on this list. Unlike FILE_BLOCK of src/providers, it has video and no `image-url`. */
 export const MEDIA_TYPES: ReadonlySet<unknown> = new Set(['image', 'image_url', 'input_image', 'file', 'input_file', 'document', 'audio', 'input_audio', 'video', 'input_video', 'media', 'image-data', 'file-data', 'computer_screenshot']);
 /** Types of items of the Responses API and the Agents SDKs. `tool_call` and its relatives are LangChain's. */
 const ITEM = /^(?:message|reasoning|compaction|program|(?:program|tool_search)_output|mcp_(?:list_tools|approval_\w+)|(?!(?:invalid_|server_)?tool_call$)\w+_call(?:_output|_result)?)$/;
@@ -51,7 +51,7 @@ function partTokens(part: PartDraft, count: (text: string) => number, isLegacy: 
   if (isPydanticPart(part.value)) return pydanticTokens(part, isLegacy || part.role !== PartRole.result ? count : (text) => tokensWithFiles(text, count));
   if (MEDIA_TYPES.has(part.kind)) {
     const document = isLegacy ? null : documentText(part.value);
-    return document === null ? MEDIA_PART_TOKENS : count(document);
+    return document === null ? FILE_TOKENS : count(document);
   }
   const text = plainText(part);
   if (text !== null) return count(text);
@@ -66,17 +66,17 @@ function partTokens(part: PartDraft, count: (text: string) => number, isLegacy: 
   if (json === null || media > 0) json = JSON.stringify(value);
   const isText = isLegacy || part.role === PartRole.call || part.kind === 'message';
   const hasFiles = !isText && replaceFiles(json, '').files > 0;
-  if (!hasFiles) return media * MEDIA_PART_TOKENS + count(json);
+  if (!hasFiles) return media * FILE_TOKENS + count(json);
   const memberTokens = ([name, member]: [string, unknown]): number => {
     const text = JSON.stringify({ [name]: member });
     return INPUT_MEMBERS.has(name) ? count(text) : tokensWithFiles(text, count);
   };
-  return Object.entries(value).reduce((sum, member) => sum + memberTokens(member), media * MEDIA_PART_TOKENS);
+  return Object.entries(value).reduce((sum, member) => sum + memberTokens(member), media * FILE_TOKENS);
 }
 
 function tokensWithFiles(whole: string, count: (text: string) => number): number {
   const { text, files } = replaceFiles(whole, '');
-  return files * MEDIA_PART_TOKENS + count(text);
+  return files * FILE_TOKENS + count(text);
 }
 
 /** An item without ids, status and empty lists, which no model reads. Inputs and outputs keep theirs. */
@@ -101,7 +101,7 @@ function pydanticTokens({ value, callId }: PartDraft, count: (text: string) => n
   const items = [callId === '' ? [] : [value['tool_name'], callId], content].flat();
   const texts = items.filter((item) => !isPydanticFile(item)).map(pydanticText);
   const files = items.length - texts.length;
-  return files * MEDIA_PART_TOKENS + count(texts.filter((text) => text !== '').join('\n'));
+  return files * FILE_TOKENS + count(texts.filter((text) => text !== '').join('\n'));
 }
 
 /**

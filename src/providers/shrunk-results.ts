@@ -38,7 +38,8 @@ const MASK = '[This older tool result is no longer shown.]';
 const READ_BYTES_MAX = 64 * 1024;
 /** Tokens of text that a shortened result keeps before any file. */
 const TEXT_TOKENS_MIN = 200;
-const FILE_BLOCK =
+/** Types of the blocks of a tool result that hold a file or its address. */
+export const FILE_BLOCK =
   /^(?:(?:input_)?(?:image|file|audio)(?:[_-](?:url|data))?|document|media|computer_screenshot)$/;
 
 export interface ShownElement extends Pick<

@@ -1,4 +1,5 @@
 /** Extracts the searchable texts from parts of any layout: prose, and the values of tool data. */
+import { FILE_BLOCK } from '../providers/index.ts';
 
 export interface Text {
   /** The field of a value in tool data, as `name: `. Snippets show it; it is not searched. */
@@ -29,7 +30,7 @@ const DATA_FIELDS = namesOf(
 );
 /** Types of the blocks that wrap tool data, and their fields without content. */
 const TEXT_BLOCK = /^(?:(?:input_|output_|reasoning_|error-)?(?:text|json)|content)$/;
-const FILE_BLOCK = /^(?:(?:input_)?(?:image|audio|file)(?:[_-](?:url|data))?|media|base64|binary)$/;
+const FILE_SOURCE = /^(?:base64|binary)$/;
 const BLOCK_FIELDS = namesOf(
   'type kind mediaType media_type mimeType signature cache_control',
   'providerOptions providerMetadata providerData',
@@ -87,7 +88,7 @@ function partFields(part: Record<string, unknown>): Field[] {
 function dataFields(data: Record<string, unknown>): Field[] {
   const type = data['type'] ?? data['kind'];
   const isText = typeof type === 'string' && TEXT_BLOCK.test(type);
-  const isFile = typeof type === 'string' && FILE_BLOCK.test(type);
+  const isFile = typeof type === 'string' && (FILE_BLOCK.test(type) || FILE_SOURCE.test(type));
   const fields: Field[] = [];
   for (const [name, value] of Object.entries(data)) {
     if (OPAQUE_FIELD.test(name) || ((isText || isFile) && BLOCK_FIELDS.has(name))) continue;

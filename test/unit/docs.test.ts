@@ -6,7 +6,8 @@ import { parse } from 'yaml';
 import { VARIABLES } from '../../src/config.ts';
 import type { Variable } from '../../src/config.ts';
 import { ERROR_STATUS } from '../../src/errors.ts';
-import { MEDIA_PART_TOKENS, MEDIA_TYPES, NESTED_MEDIA_CHARS } from '../../src/ingest/estimate.ts';
+import { FILE_TOKENS } from '../../src/contexts/index.ts';
+import { MEDIA_TYPES, NESTED_MEDIA_CHARS } from '../../src/ingest/estimate.ts';
 import { TOKEN_COUNT_MAX } from '../../src/ingest/messages.ts';
 import { SLICE_BYTES } from '../../src/contexts/tokens.ts';
 import { createMetrics } from '../../src/metrics.ts';
@@ -80,8 +81,8 @@ function labelsOf(metric: unknown): string {
 test('docs/tokens.md states the figures and the part types of the code', () => {
   const text = page('docs/tokens.md');
   const media = [...MEDIA_TYPES].map((type) => `\`${String(type)}\``).join(', ');
-  assert.ok(text.includes(`| ${media} | ${MEDIA_PART_TOKENS}, whatever it holds |`));
-  assert.ok(text.includes(`longer than ${NESTED_MEDIA_CHARS} characters counts ${MEDIA_PART_TOKENS}`));
+  assert.ok(text.includes(`| ${media} | ${FILE_TOKENS}, whatever it holds |`));
+  assert.ok(text.includes(`longer than ${NESTED_MEDIA_CHARS} characters counts ${FILE_TOKENS}`));
   assert.ok(text.includes(`longer than ${SLICE_BYTES.toLocaleString('en')} bytes`));
   assert.ok(text.includes(`0 to ${TOKEN_COUNT_MAX.toLocaleString('en')}`));
   for (const model of ['gpt-4', 'gpt-4-turbo', 'gpt-35-turbo-0613', 'text-embedding-3-small', 'ft:gpt-4:org::id']) assert.equal(encodingOf(model), 'cl100k_base', model);

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import '../seed.ts';
-import { PartRole, RoleKind } from '../../src/contexts/index.ts';
+import { PartRole, RoleKind, FILE_TOKENS } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/errors.ts';
-import { MEDIA_PART_TOKENS, estimate } from '../../src/ingest/estimate.ts';
+import { estimate } from '../../src/ingest/estimate.ts';
 import { assertNumbersSurvive } from '../../src/ingest/settings.ts';
 import { CALLS_MAX, MESSAGES_MAX, PARTS_MAX, TOKEN_COUNT_MAX, parseAppend, parseCompact } from '../../src/ingest/messages.ts';
 import type { MessageDraft, ParsedAppend } from '../../src/ingest/messages.ts';
@@ -186,7 +186,7 @@ test('compact bodies carry replacement, keep_from_seq and claim', () => {
 test('a text part counts its text, media a figure, anything else its compact JSON', () => {
   assert.deepEqual(tokensOf('[{"type":"text","text":"abc","cache_control":{"type":"ephemeral"}}]'), [3]);
   assert.deepEqual(tokensOf('[{"type":"thinking","thinking":"abcd","signature":"xxxxxxxx"},{"type":"reasoning","text":"ab"}]'), [4, 2]);
-  assert.deepEqual(tokensOf(`[{"type":"image","data":"${'A'.repeat(9000)}"},{"type":"input_file"}]`), [MEDIA_PART_TOKENS, MEDIA_PART_TOKENS]);
+  assert.deepEqual(tokensOf(`[{"type":"image","data":"${'A'.repeat(9000)}"},{"type":"input_file"}]`), [FILE_TOKENS, FILE_TOKENS]);
   assert.deepEqual(tokensOf('[{"type":"tool_call" ,  "input":{ "a" : [1, 2] }}]'), ['{"type":"tool_call","input":{"a":[1,2]}}'.length]);
   assert.deepEqual(tokensOf('[{"type":"text","text":5}]'), ['{"type":"text","text":5}'.length]);
   assert.deepEqual(tokensOf(`[{"type":"reasoning","encrypted_content":"${'A'.repeat(5000)}"}]`), ['{"type":"reasoning","encrypted_content":""}'.length + 1000]);
@@ -195,7 +195,7 @@ test('a text part counts its text, media a figure, anything else its compact JSO
 test('media inside a tool result count the figure, short file entries their JSON', () => {
   const shot = `{"type":"image","source":{"type":"base64","data":"${'A'.repeat(100_000)}"}}`;
   const [withShot] = tokensOf(`[{"type":"tool_result","tool_use_id":"x","content":[${shot},{"type":"text","text":"ok"}]}]`);
-  assert.ok(withShot !== undefined && withShot > MEDIA_PART_TOKENS && withShot < MEDIA_PART_TOKENS + 200, String(withShot));
+  assert.ok(withShot !== undefined && withShot > FILE_TOKENS && withShot < FILE_TOKENS + 200, String(withShot));
   const listing = `{"type":"tool_result","content":[${Array(500).fill('{"type":"file","name":"a"}').join()}]}`;
   assert.deepEqual(tokensOf(`[${listing}]`), [listing.length]);
 });

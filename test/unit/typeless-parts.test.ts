@@ -1,8 +1,8 @@
 /** Parts without a `type` in appends. pydantic-parts.json is from ModelMessagesTypeAdapter.dump_json of pydantic-ai 2.82. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PartRole } from '../../src/contexts/index.ts';
-import { estimate, MEDIA_PART_TOKENS } from '../../src/ingest/estimate.ts';
+import { PartRole, FILE_TOKENS } from '../../src/contexts/index.ts';
+import { estimate } from '../../src/ingest/estimate.ts';
 import { parseAppend } from '../../src/ingest/messages.ts';
 import PARTS from './pydantic-parts.json' with { type: 'json' };
 
@@ -49,7 +49,7 @@ test('parts of Pydantic AI count what a model reads', () => {
     [PARTS.baseline, '', 0],
   ];
   for (const [part, text, files] of cases)
-    assert.equal(ingest(part).tokens, text.length + files * MEDIA_PART_TOKENS, text);
+    assert.equal(ingest(part).tokens, text.length + files * FILE_TOKENS, text);
 });
 
 test('calls and results of Gemini and Bedrock are known by their member', () => {
