@@ -10,6 +10,7 @@ import { COMMAND_FORMAT } from './commands.ts';
 import type { Command, CommandOf } from './commands.ts';
 import { compact } from './compact.ts';
 import { encodeHeader, FLOOR_FORMAT, isVisible, withRules } from './context-record.ts';
+import type { ContextHeader } from './context-record.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { copy } from './fork.ts';
 import { addToDraft, endDraft, finishDraft, openDraft, stopDraft } from './drafts.ts';
@@ -36,10 +37,12 @@ const STAMP_MAX = 8_640_000_000_000_000;
 export function apply(stored: Rows, stampMs: number, command: Command, format = COMMAND_FORMAT): Outcome {
   const { context } = command;
   if (context === '' || plainId(context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
-  const rows = format < FLOOR_FORMAT ? stored : upgraded(stored, context);
-  const header = rows.header(context);
+  const before = stored.header(context);
+  const isUpgrade = format >= FLOOR_FORMAT && isVisible(before) && before.rules === undefined;
+  const header = isUpgrade ? { ...before, rules: firstRules(stored, context, before) } : before;
+  const rows = isUpgrade ? withHeader(stored, context, header) : stored;
   const stamp = Number.isSafeInteger(stampMs) && stampMs <= STAMP_MAX ? stampMs : 0;
-  const outcome = decide(rows, Math.max(stamp, header?.updatedAt ?? 0), command, format);
+  const outcome = decide(rows, Math.max(stamp, header?.updatedAt ?? 0), command, { header, format });
   const writes = [...outcome.writes];
   if (outcome.header?.mayHaveAttachments === true) {
     const references = referenceWrites(rows, command, writes);
@@ -53,11 +56,8 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   return { ...outcome, writes };
 }
 
-/** The rows with the context's header under the rules of FLOOR_FORMAT. The command's own change of the header stores that. */
-function upgraded(rows: Rows, context: string): Rows {
-  const before = rows.header(context);
-  if (!isVisible(before) || before.rules !== undefined) return rows;
-  const header = { ...before, rules: firstRules(rows, context, before) };
+/** The rows with an upgraded header. The command's own change of the header stores it. */
+function withHeader(rows: Rows, context: string, header: ContextHeader | undefined): Rows {
   return {
     header: (id) => (id === context ? header : rows.header(id)),
     config: (id) => rows.config(id),
@@ -66,9 +66,8 @@ function upgraded(rows: Rows, context: string): Rows {
   };
 }
 
-function decide(rows: Rows, stampMs: number, command: Command, format: number): Outcome {
+function decide(rows: Rows, stampMs: number, command: Command, { header, format }: { readonly header: ContextHeader | undefined; readonly format: number }): Outcome {
   const { context } = command;
-  const header = rows.header(context);
   if (command.type === 'ack_archived') return ackArchived(rows, command, stampMs);
   if (command.type === 'expire') return expire(rows, context, header, stampMs);
   if (command.type === 'copy') return copy(rows, stampMs, command, header);

@@ -11,7 +11,7 @@ import type { Rows } from './tables.ts';
 import type { UnitSet } from './unit-set.ts';
 import { decodeCompaction } from './window-history.ts';
 import type { WindowView } from './window-history.ts';
-import { RowSource, WindowItem } from './window-items.ts';
+import { NONE_SHRUNK, RowSource, WindowItem } from './window-items.ts';
 import type { ShrunkResult } from './window-items.ts';
 
 export interface ProjectionQuery {
@@ -117,13 +117,15 @@ export function projectView(rows: Rows, context: string, view: WindowView, query
   };
 }
 
-function elementOf({ rulesSince }: WindowView, { place, row, kept, shrunk, tokens }: WindowItem): ProjectionElement {
+function elementOf({ rulesSince }: WindowView, { place, row, kept, shrunk, tokens }: Pick<WindowItem, 'place' | 'row' | 'kept' | 'shrunk' | 'tokens'>): ProjectionElement {
   if (place > 0) return { source: 'message', seq: place, position: 0, row, kept, shrunk, tokens, isLegacy: row.version < rulesSince };
   return { source: 'replacement', seq: 0, position: -place % REPLACEMENT_SPAN, row, kept, tokens, isLegacy: true };
 }
 
 /** One message of a window that fits its budget and has neither stripped nor masked parts: no other message affects it. */
 export function wholeElement(view: WindowView, place: Place, row: MessageRow): ProjectionElement {
+  const { shrink, reduced } = view.window;
+  if (shrink === undefined && reduced === undefined) return elementOf(view, { place, row, kept: null, shrunk: NONE_SHRUNK, tokens: row.tokens });
   const item = new WindowItem(place, row, 0);
   show([item], view.window, view.leadingSeq);
   return elementOf(view, item);

@@ -68,6 +68,7 @@ export class LargeTexts {
   /** Bytes of text that were read. */
   bytesRead = 0;
   readonly #rows: Pick<Rows, 'get' | 'header'>;
+  #mayHaveAny: boolean | undefined;
   readonly #context: string;
   /** Small values share a piece. */
   #last: { readonly key: string; readonly content: Uint8Array | undefined } | null = null;
@@ -78,8 +79,11 @@ export class LargeTexts {
   }
 
   find(json: Uint8Array): LargeText[] {
-    const mayHaveAny = this.#rows.header(this.#context)?.mayHaveAttachments === true;
-    return mayHaveAny ? findLargeTexts(json) : [];
+    return this.#isEmpty ? [] : findLargeTexts(json);
+  }
+
+  get #isEmpty(): boolean {
+    return !(this.#mayHaveAny ??= this.#rows.header(this.#context)?.mayHaveAttachments === true);
   }
 
   /** Null if the attachment was erased. */
@@ -109,6 +113,7 @@ export class LargeTexts {
 
   /** The row with the large texts of its parts in place, as far as they are wanted. */
   inlineParts(row: MessageRow, isWanted: (text: LargeText) => boolean): MessageRow {
+    if (this.#isEmpty) return row;
     const partsText = row.bytes.subarray(row.partsStart, row.partsEnd);
     return splicedRow(row, this.#splices(partsText, isWanted));
   }

@@ -35,8 +35,13 @@ export function omittedFor(provider: Provider, elements: readonly WindowElement[
 
 function arranged(format: ProviderFormat, elements: readonly WindowElement[], history: History): TurnBuilder {
   const builder = new TurnBuilder(format);
-  for (const element of elements) addTo(builder, { ...element, row: shownRow(element, format) }, unchangedOf(element, format, history), history);
+  for (const element of elements) addTo(builder, asShown(element, format), unchangedOf(element, format, history), history);
   return builder;
+}
+
+function asShown(element: WindowElement, format: ProviderFormat): WindowElement {
+  const row = shownRow(element, format);
+  return row === element.row ? element : { ...element, row };
 }
 
 function addTo(builder: TurnBuilder, element: WindowElement, unchanged: ReadonlySet<number>, { read }: History): void {
@@ -69,7 +74,7 @@ export class ProviderWindow {
 
   /** Throws what reading rows throws, before anything is added. */
   add(element: WindowElement, history = APPENDED): void {
-    addTo(this.builder, { ...element, row: shownRow(element, this.format) }, unchangedOf(element, this.format, history), history);
+    addTo(this.builder, asShown(element, this.format), unchangedOf(element, this.format, history), history);
   }
 
   /**

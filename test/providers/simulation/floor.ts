@@ -129,7 +129,8 @@ export function assertFilled(store: Store): string[] {
     ...units.filter(([first]) => (first?.seq ?? 0) <= head.leadingSeq),
   ].map((unit) => tokensOf(unit ?? []));
   for (const { seq, stepsLeft: count } of head.window.reduced ?? []) {
-    if (count === 0) continue;
+    const before = cut?.before.reduced?.find((one) => one.seq === seq)?.stepsLeft ?? 0;
+    if (count === (isRefill ? 0 : before)) continue;
     const { row } = log.find((one) => one.seq === seq) ?? {};
     const starts = row === undefined ? [] : stepStarts(row);
     const left = row === undefined ? [] : rowParts(row).slice(starts[count - 2], starts[count - 1]);
