@@ -183,11 +183,11 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   const paced = paceAfter(config, header, { messages: answered?.messages ?? messages, stampMs, askedAt: () => askedAt(target), tokensBefore: header.window.tokens, tokens: grown.tokens });
   // An upsert that changes nothing makes no version, so it must not change the window.
   const isNew = version !== before.version;
-  const input = { config, window: grown, lastSeq, leadingSeq: growth.leadingSeq, version, late: growth.late, cost: header, hasFloor: header.rules !== undefined };
-  const plain = cutIfDue(target, { ...input, early: isNew ? (paced?.cut ?? null) : null }, { doubtful: growth.doubtful, writes });
+  const input = { config, window: grown, lastSeq, leadingSeq: growth.leadingSeq, version, late: growth.late, cost: header, hasFloor: header.rules !== undefined, early: isNew ? (paced?.cut ?? null) : null };
+  const plain = cutIfDue(target, input, { doubtful: growth.doubtful, writes });
   const isDue = isNew && isRefillDue(target);
   // Late results must leave first: the refill waits for the next append.
-  const refilled = isDue && growth.late.length === 0 ? refill(target, input, { plain: plain?.window ?? grown, writes }) : null;
+  const refilled = isDue && growth.late.length === 0 ? refill(target, { ...input, early: null }, { plain: plain?.window ?? grown, writes }) : null;
   if (refilled !== null && 'needed' in refilled) return answer({ ok: false, code: 'rows_needed', ranges: refilled.needed, erasedVersion: before.erasedVersion, isOptional: true });
   const cut = refilled?.cut ?? plain;
   const window = cut?.window ?? grown;
@@ -243,7 +243,7 @@ function cutIfDue({ rows, context, header, config }: Target, given: Omit<CutInpu
   const mustShorten = isFull(grown) || hasNewLimit || early !== null;
   if (late.length === 0 && doubtful.length === 0 && !mustShorten && !compactionDue(config, grown, header)) return null;
   const source = new RowSource(withWrites(rows, writes), context, { heads: needsTexts(config, grown) ? undefined : rows.heads?.(context) });
-  const input = { ...given, source };
+  const input = { source, ...given };
   if (mustShorten || config.policy.strategy !== 'manual') return cutWindow(input);
   const cut = removeLateResults({ ...input, doubtful, lastSeqBefore: header.lastSeq });
   return isFull(cut.window) ? cutWindow(input) : cut;

@@ -371,9 +371,15 @@ export function record<F extends Fields>(fields: F): Codec<ValuesOf<F>> {
   const entries = Object.entries(fields);
   // Copies of an object that has all fields are as fast as literals; one that is filled field by field is not.
   const blank: Values = JSON.parse(`{${entries.map(([name]) => `"${name}":null`).join()}}`);
+  const [names, codecs] = [Object.keys(fields), Object.values(fields)];
   return {
     write(writer, value: Values) {
-      for (const [name, codec] of entries) codec.write(writer, value[name]);
+      for (let i = 0; i < names.length; i++) {
+        const [codec, field] = [codecs[i], value[names[i] ?? '']];
+        // Most fields are integers, and a call through the codec cannot be inlined.
+        if (codec === UINT) writer.uint(field as number);
+        else codec?.write(writer, field);
+      }
     },
     read(reader) {
       const value = { ...blank };

@@ -20,7 +20,13 @@ const RESULTS_SHARE_MIN = 0.25;
 
 /** The floor of a window that was read whole. */
 export function floorIn(items: readonly WindowItem[]): Floor {
-  return floorOf(items.filter(({ hidden, gone }) => !hidden && !gone).toReversed());
+  function* shown(): Generator<WindowItem> {
+    for (let i = items.length - 1; i >= 0; i--) {
+      const item = items[i];
+      if (item !== undefined && !item.hidden && !item.gone) yield item;
+    }
+  }
+  return floorOf(shown());
 }
 
 /** Units with their sums, those that were dropped left out. Arrays are indexed by unit (see WindowItem.unit). */
@@ -154,14 +160,14 @@ export class UnitSet {
    * only half of `tokensMax`. Returns the rest of their tokens.
    */
   spare(tokensMax: number, largeFrom: number): number {
-    if (this.#floor === null || this.tokens <= largeFrom) return 0;
+    if (this.#floor === null || this.#floorTokens() <= largeFrom) return 0;
     const results = this.#floorResults();
     return results > largeFrom ? Math.max(0, results - tokensMax / 2) : 0;
   }
 
   /** Messages of steps whose results exceed `largeFrom`, once the model has seen these. */
   withLargeResults(largeFrom: number): WindowItem[] {
-    if (this.#floor === null || this.tokens <= largeFrom) return [];
+    if (this.#floor === null || this.#tokens.every((tokens) => tokens <= largeFrom)) return [];
     const large = this.items.filter(
       (item) => this.keeps(item) && (this.#tokens[item.unit] ?? 0) > largeFrom,
     );
@@ -185,7 +191,7 @@ export class UnitSet {
 
   /** Makes a step before the question an ordinary unit if no answer of `tokensMax` could show it. */
   releaseEarlierStep(tokensMax: number): void {
-    if (this.tokens <= tokensMax || this.#earlierStep.length === 0) return;
+    if (this.#earlierStep.length === 0 || this.#floorTokens() <= tokensMax) return;
     const floor = this.#floorItems().map((item) => item.copy());
     for (const item of floor) shedSteps(item, 0);
     if (tokensOf(floor) - this.#floorResults() <= tokensMax) return;
@@ -268,6 +274,12 @@ export class UnitSet {
   /** Tokens of the results of the floor that can be shortened, without those of steps that may leave. */
   #floorResults(): number {
     return this.#floorItems().reduce((sum, item) => sum + (resultsByStep(item).at(-1) ?? 0), 0);
+  }
+
+  #floorTokens(): number {
+    let sum = 0;
+    for (const unit of this.#floorUnits) sum += this.#tokens[unit] ?? 0;
+    return this.#floorUnits.has(this.newest) ? sum : sum + (this.#tokens[this.newest] ?? 0);
   }
 
   #floorItems(): WindowItem[] {

@@ -152,7 +152,12 @@ export class WindowChanges {
   }
 
   #showsTruncated(seq: number, prompt: Prompt, then: WindowView): boolean {
-    const isOld = this.#read.view.version - then.version > TRUNCATED_AGE_MAX;
+    const { view, query } = this.#read;
+    // Such a request may have lacked earlier thinking that this one has (isUnchangedBefore).
+    const wasLarger = (prompt.budgetTokens ?? 0) > then.settings.tokenBudget;
+    if (wasLarger && prompt.budgetTokens !== query.budgetTokens && view.version >= view.rulesSince)
+      return false;
+    const isOld = view.version - then.version > TRUNCATED_AGE_MAX;
     const read =
       isOld || (seq > then.lastSeq && this.#hadRoom(prompt, then))
         ? null

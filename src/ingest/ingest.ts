@@ -185,9 +185,11 @@ interface RequestBody {
 function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: CommandRequest, configured: IngestLimits, count: (text: string) => number): MadeCommand {
   const { kind, context, model, idempotencyKey, draft, message: name = { seq: 0, id: '' }, erase, format } = request;
   // Older nodes would show the stand-ins of large texts to clients.
-  const limits = format < FLOOR_FORMAT ? configured : { ...configured, messageBytesMax: Infinity };
+  const isLarge = format >= FLOOR_FORMAT && body.length > configured.messageBytesMax;
+  const limits = !isLarge ? configured : { ...configured, messageBytesMax: Infinity };
   const attachments = [...files];
   const complete = (drafts: readonly MessageDraft[]): NewMessage[] => {
+    if (!isLarge) return estimate(drafts, count, format);
     // Before the count, which takes seconds for a text that is refused.
     const moved = drafts.map((each) => moveTexts(each, configured.messageBytesMax));
     for (const texts of moved) if (texts !== null) attachments.push(...texts.attachments);

@@ -57,3 +57,6 @@ it('the stand-in for Claude notices a changed prefix, a gap, and thinking that c
     answers[0]?.[0]?.['signature'],
   ]);
 });
+
+it('thinking of a request with a larger budget does not follow a block that this request lacked', () =>
+  simulate(51_383, {}));

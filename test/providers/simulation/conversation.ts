@@ -54,7 +54,7 @@ class Conversation {
   readonly #hasSavings: boolean;
   readonly #written = new Map<string, Circumstances>();
   readonly #invalidAtFork = new Set<string>();
-  /** Written after a read that the store cannot place before or after a change of the budget. */
+  /** Written after a read over budget, while the budget or the window changed. */
   readonly #ofTwoBudgets = new Set<string>();
   readonly #late: Message[] = [];
   /** Contents before the edits so far. */
@@ -119,6 +119,7 @@ class Conversation {
       const window = { version: this.#store.version, budget_tokens: budgetTokens };
       for (const check of assertFloor(this.#store, request, budgetTokens)) this.#note(check);
       if (request.messages.length === 0) return;
+      const wasTruncated = this.#store.rows.head.window.tokens > this.#room(budgetTokens);
       const hasTwoBudgets = this.#hasTwoBudgets(budgetTokens);
       let step = await this.#call(request);
       this.#judge(step.verdict, budgetTokens);
@@ -142,7 +143,8 @@ class Conversation {
           () => this.#edit(),
         ])();
       const signatures = JSON.stringify(written).match(/(sig|enc)_\d+/g) ?? [];
-      if (hasTwoBudgets) for (const signature of signatures) this.#ofTwoBudgets.add(signature);
+      if (hasTwoBudgets || (isRaced && wasTruncated))
+        for (const signature of signatures) this.#ofTwoBudgets.add(signature);
       let circumstances: Circumstances | undefined;
       for (const signature of signatures)
         this.#written.set(signature, (circumstances ??= this.#circumstances(budgetTokens)));
@@ -156,6 +158,11 @@ class Conversation {
       if (step.isPaused) this.#note('paused turns');
       if ((step.results.length === 0 && !step.isPaused) || dice.chance(0.15)) return;
     }
+  }
+
+  #room(budgetTokens: number | null): number {
+    const { rows } = this.#store;
+    return countedBudget(budgetTokens ?? rows.config('c')?.tokenBudget ?? 0, rows.head);
   }
 
   #hasTwoBudgets(budgetTokens: number | null): boolean {
@@ -232,8 +239,7 @@ class Conversation {
         .map(({ parts }) => `${JSON.stringify(parts).match(/\b(?!sig|enc|rs)[a-zA-Z]+_\d+/g)};`)
         .join('');
     const held = store.log().filter(({ seq }) => inWindow(store.rows.head.window, seq));
-    const tokenBudget = budgetTokens ?? store.rows.config('c')?.tokenBudget ?? 0;
-    const budget = countedBudget(tokenBudget, store.rows.head);
+    const budget = this.#room(budgetTokens);
     const whole = store.window({ full: true });
     const fitted = store.rows.head.window.tokens > budget ? store.window({ budgetTokens }) : whole;
     const messages = [held, whole, fitted].map(namesOf);
