@@ -399,10 +399,12 @@ const NO_LINKS: readonly Link[] = [];
 export function rowLinks(row: MessageRow): readonly Link[] {
   if (row.linkCount === 0) return NO_LINKS;
   const reader = new Reader(row.bytes, row.linksStart);
-  return Array.from({ length: row.linkCount }, () => {
+  const links: Link[] = [];
+  while (links.length < row.linkCount) {
     const [part, target] = readPlace(reader);
-    return { part, target, targetPart: reader.uint() };
-  });
+    links.push({ part, target, targetPart: reader.uint() });
+  }
+  return links;
 }
 
 /** The part table; offsets in it are relative to the parts text (`partsStart`). */

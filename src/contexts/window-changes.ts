@@ -203,6 +203,10 @@ export class WindowChanges {
   #answer(view: WindowView, query: ProjectionQuery): readonly Shown[] | null {
     const key = [view.version, view.settings.revision, query.budgetTokens].join();
     return cached(this.#answers, key, () => {
+      // All such prompts count as changed, however far each is read: a gap would break the run.
+      const now = this.#read.view;
+      const [before, after] = [view, now].map(({ window }) => logRanges(window, view.lastSeq));
+      if (now.version >= now.rulesSince && minus(before ?? [], after ?? []).length > 0) return null;
       const { units, source } = fitUnits(this.#read.rows, this.#read.context, view, query);
       return source.missing > 0 ? null : keptOf(units);
     });

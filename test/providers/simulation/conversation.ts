@@ -208,6 +208,10 @@ class Conversation {
       else if (then.format !== now.format) this.#note('valid, left out: other format');
       else if (then.resultTokensMax !== now.resultTokensMax)
         this.#note('valid, left out: other max_result_tokens');
+      else if (
+        this.#store.rows.head.window.stripped.some(({ kinds }) => kinds.join() === 'thinking')
+      )
+        this.#note('valid, left out: skip_parts took other blocks');
       else if (this.#isShownInPart(signature, budgetTokens))
         this.#note('valid, left out: a message is shown in part');
       else if (then.budget !== now.budget || this.#ofTwoBudgets.has(signature))
