@@ -53,6 +53,8 @@ export interface CutInput {
   readonly hasFloor: boolean;
   /** The window was widened by a refill. */
   readonly isRefill?: boolean;
+  /** The policy runs even if shortening large results has made room. */
+  readonly wasDue?: boolean;
 }
 
 /** Whether a cut must read the texts of messages, not only their heads. */
@@ -90,19 +92,19 @@ export function cutWindow(input: CutInput): CutWindow {
   const target = cutTarget(config, cost);
 
   let units = unitsOf(pinnedThrough);
-  // No cut could keep larger results, nor any message before them. With `cache` it keeps at least the target.
-  const largeFrom = hasCache ? triggerTokens(config, cost) : target.tokens;
-  const large = compactionDue(config, units, cost) ? units.withLargeResults(largeFrom) : [];
-  if (large.length > 0) {
-    for (const item of large) item.resultTokensMax = largeResultLimit(target.tokens);
-    const cut = cutWindow({ ...input, source: input.source.withTexts(), window: { ...withReduced(input.window, reducedOf(items)), stableSinceVersion: version } });
-    return cut.kind === 'recount' ? { ...cut, kind: policy.strategy === 'skip_parts' ? 'skip_parts' : 'last_n' } : cut;
-  }
   // A policy with `cache` keeps the window near its target, far below the trigger.
-  const due = compactionDue(config, units, cost) || (input.isRefill === true && hasCache && units.tokens > target.tokens);
+  const due = input.wasDue === true || compactionDue(config, units, cost) || (input.isRefill === true && hasCache && units.tokens > target.tokens);
   if ((due || early !== null) && policy.strategy === 'skip_parts') {
     window = skipParts(input, window, units);
     units = unitsOf(pinnedThrough);
+  }
+  // No cut could keep larger results, nor any message before them. With `cache` it keeps at least the target.
+  const largeFrom = hasCache ? triggerTokens(config, cost) : target.tokens;
+  const large = due ? units.withLargeResults(largeFrom) : [];
+  if (large.length > 0) {
+    for (const item of large) item.resultTokensMax = largeResultLimit(target.tokens);
+    const cut = cutWindow({ ...input, source: input.source.withTexts(), wasDue: policy.strategy === 'skip_parts', window: { ...withReduced(input.window, reducedOf(items)), stableSinceVersion: version } });
+    return cut.kind === 'recount' ? { ...cut, kind: 'last_n' } : cut;
   }
   const runs = window.stripped;
   let changed = late.length > 0 || clipped || items.some((item, index) => !isShownAlike(item, shown[index] ?? item));
