@@ -4,7 +4,7 @@ import { after, test } from 'node:test';
 import { createClient, type NewMessage } from '../../sdk/src/index.ts';
 import { textWith } from '../../sdk/src/phrases.ts';
 import { tracePhrase } from '../../sdk/src/why.ts';
-import { ClusterProcesses } from '../e2e/processes.ts';
+import { ClusterProcesses, until } from '../e2e/processes.ts';
 import { execute, ROOT } from '../e2e/programs.ts';
 import { longAnswer } from '../sdk/long-answer.ts';
 
@@ -196,6 +196,12 @@ test('a window with an erased message is unknown, and later ones are traced', as
   await chat.append([user('It is B-204.'), user('My card is 4111.'), ANSWER]);
   await chat.remove(2, { erase: true });
   await chat.append(ANSWER);
+  await until('the erasure', () =>
+    chat.window({ at_version: 2 }).then(
+      () => false,
+      () => true,
+    ),
+  );
   assert.deepEqual(await verdicts('erased'), ['3 unavailable', '4 had 1']);
   assert.deepEqual(await verdicts('erased', '4111'), []);
 });

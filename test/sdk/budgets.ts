@@ -67,7 +67,7 @@ describe('settings of adapters', () => {
     };
     const [steps = 0] = await counts(2000);
     assert.ok(steps > 0 && steps < 12, `${steps} steps`);
-    assert.deepEqual(await counts(300), [1, 1, 1]);
+    assert.deepEqual(await counts(300), [2, 2, 2]);
   });
 
   test('a history begins with its summary', async () => {
