@@ -104,7 +104,7 @@ describe('windows on three nodes', () => {
           const [first] = answers;
           assert.ok(first !== undefined && first.status === 200, first?.text ?? '');
           for (const answer of answers) assert.deepEqual([answer.text, answer.headers.get('etag')], [first.text, first.headers.get('etag')], path);
-          live.set(`agent/context?at_version=${version}${shape}`, { text: first.text, etag: first.headers.get('etag') });
+          live.set(`agent/context?at_version=${version}&config_revision=${first.json['config_revision']}${shape}`, { text: first.text, etag: first.headers.get('etag') });
         }
       }
       if (n === 9) await done('agent/compact', 'POST', { replacement: [{ role: 'user', parts: [{ type: 'text', text: 'So far: eight orders, all in Oslo.' }] }], keep_from_seq: Number((await done('agent')).json['last_seq']) - 3 });
@@ -276,7 +276,7 @@ describe('windows on three nodes', () => {
       assert.deepEqual([json['used_tokens'], json['config_revision']], [prior.used_tokens * 2, prior.config_revision + 1]);
     }
     // Answers at older versions stay the same.
-    const older = `agent/context?at_version=${versions[10]}`;
+    const older = `agent/context?at_version=${versions[10]}&config_revision=0`;
     assert.equal((await done(older)).text, live.get(older)?.text);
     for (const [body, path] of [[{ version: 999_999, input_tokens: 5 }, 'version'], [{ version: 1 }, 'input_tokens'], [{ version: 1, input_tokens: 0 }, 'input_tokens'], [{ version: -1, input_tokens: 5 }, 'version']] as const) {
       const refused = await ask('agent/usage', 'POST', body);
