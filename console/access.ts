@@ -9,6 +9,8 @@ import { apiKey } from './key.ts';
 const CHECK_MS = 15_000;
 /** The clocks of browser and node may disagree about an expiry. */
 const CHECK_MS_MIN = 1000;
+/** Calls that need only the right `append`. */
+const APPENDING = /^PUT \/v1\/contexts\/[^/]+$|^POST .*\/(messages|items|usage)$|\/drafts(\/|$)/;
 
 type Right = NodeAccess['rights'][number];
 
@@ -70,11 +72,17 @@ async function check(aborted: AbortSignal): Promise<void> {
 }
 
 export function may(right: Right): boolean {
-  return access.value?.rights.includes(right) === true;
+  const rights = access.value?.rights ?? [];
+  return rights.includes(right) || (right === 'append' && rights.includes('write'));
 }
 
 export function isOperator(): boolean {
   return access.value?.operator === true;
+}
+
+/** Whether the key acts in the tenant that each call names. */
+export function choosesTenant(): boolean {
+  return isOperator() || access.value?.tenant === '*';
 }
 
 export function covers(id: string): boolean {
@@ -103,14 +111,15 @@ export function mayCall({ method, path }: { method: string; path: string }): boo
   }
   if (path.startsWith('/v1/tenants/')) return may('admin') && scopeOf('').prefixes.includes('');
   if (path === '/v1/tokens') {
-    return ['key', 'open'].includes(access.value?.via ?? '') && (may('read') || may('write'));
+    return ['key', 'open'].includes(access.value?.via ?? '') && (may('read') || may('append'));
   }
   if (path === '/v1/contexts' || path.startsWith('/v1/search')) {
     return may('read') && scopeOf('').prefixes.length > 0;
   }
   if (path === '/v1/conversations') {
-    return may('write') && scopeOf('conv_').prefixes.includes('conv_');
+    return may('append') && scopeOf('').prefixes.length > 0;
   }
   if (path.endsWith('/fork')) return may('read') && may('write');
-  return may(method === 'GET' ? 'read' : 'write');
+  if (method === 'GET') return may('read');
+  return may(APPENDING.test(`${method} ${path}`) ? 'append' : 'write');
 }

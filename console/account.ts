@@ -1,13 +1,13 @@
 /** The caller in the header, its page with rights and tenant, and the question for a key. */
 import { html } from 'htm/preact';
-import { access, isOperator, may, type Access } from './access.ts';
+import { access, choosesTenant, isOperator, may, type Access } from './access.ts';
 import { apiKey, forgetKey, useKey } from './key.ts';
 import { go, linkTo, tenant } from './route.ts';
 import type { Html } from './ui.ts';
 
 /** As in src/contexts/tenants.ts. */
-const TENANT = '[A-Za-z0-9][A-Za-z0-9._:@\\-]{0,63}';
-const TENANT_RULE = '1 to 64 letters, digits or ._:@-, starting with a letter or digit';
+const TENANT = '[A-Za-z0-9][A-Za-z0-9._:@\\|\\-]{0,63}';
+const TENANT_RULE = '1 to 64 letters, digits or ._:@|-, starting with a letter or digit';
 const KINDS: Readonly<Record<Access['via'], string>> = {
   key: 'Key',
   jwt: 'JWT',
@@ -18,10 +18,14 @@ const KINDS: Readonly<Record<Access['via'], string>> = {
 
 /** Why the key cannot act in the tenant of the URL; null if it can. */
 export function tenantProblem({ via, operator, tenant: own }: Access): string | null {
+  if (tenant.value === '' && own === '*')
+    return 'This key acts in any tenant. Choose one under its name, at the top.';
   if (tenant.value === '' || tenant.value === own) return null;
   if (!new RegExp(`^${TENANT}$`).test(tenant.value)) return `A tenant has ${TENANT_RULE}.`;
   if (via === 'unknown') return 'This node is too old to have tenants.';
-  return operator ? null : `This link is for the tenant ${tenant.value}, and this key is not.`;
+  return operator || own === '*'
+    ? null
+    : `This link is for the tenant ${tenant.value}, and this key is not.`;
 }
 
 export function Caller({ of, isCurrent }: { of: Access; isCurrent: boolean }): Html {
@@ -36,7 +40,7 @@ export function AccessPage(): Html | null {
   const { via, name, rights, contexts, tenant: own, expires_at: expiry } = access.value;
   const facts = {
     Caller: `${KINDS[via]} ${name ?? ''}${isOperator() ? ' (operator)' : ''}`,
-    Tenant: own ?? (isOperator() && tenant.value !== '' ? `${tenant.value} (chosen)` : 'none'),
+    Tenant: choosesTenant() && tenant.value !== '' ? `${tenant.value} (chosen)` : (own ?? 'none'),
     Rights: rights.join(', ') || 'none',
     Conversations: contexts.includes('*') ? 'all' : contexts.join(', '),
     Expires: expiry === null ? 'never' : new Date(expiry).toLocaleString(),
@@ -48,7 +52,7 @@ export function AccessPage(): Html | null {
     <h1>Access</h1>
     <dl class="pairs">${pairs}</dl>
     ${may('read') || isOperator() ? null : html`<p class="notice">Conversations need the right to read, and the cluster an operator.</p>`}
-    ${isOperator() && may('read') && via !== 'unknown' ? html`<${TenantForm} />` : null}
+    ${choosesTenant() && may('read') && via !== 'unknown' ? html`<${TenantForm} />` : null}
     ${via === 'open' ? null : html`<${ChangeKey} />`}
   </div>`;
 }

@@ -35,9 +35,14 @@ auth:
     # Key set of the issuer: its URL, or the name of a Secret with the key jwks.json.
     jwksUrl: ""
     jwksSecret: ""
-    # Values that the claims iss and aud must have. Empty: any.
+    # Comma-separated values, one of which the claims iss and aud must have. Empty: any.
     issuer: ""
     audience: ""
+    # What every JWT may do, with claims in braces, such as "{sub}/*", "{org_id}" and "read,write".
+    # Empty: as its claims contexts, tenant and scope say.
+    contexts: ""
+    tenant: ""
+    rights: ""
 
 # Limits of each tenant, and of named ones: {requests: 6000, contexts: 10000, acme: {requests: 60000}}
 tenantLimits: {}

@@ -22,7 +22,7 @@ export function parseTenantLimits(text: string): TenantLimits | null {
   if (entries === null) return null;
   const all = new Map<string, Limits>();
   for (const entry of entries.filter((one) => one.trim() !== '')) {
-    const match = /^\s*(?:([\w.:@-]+|\*)\.)?(\w+)\s*=\s*([1-9]\d{0,14})\s*$/.exec(entry) ?? [];
+    const match = /^\s*(?:([\w.:@|-]+|\*)\.)?(\w+)\s*=\s*([1-9]\d{0,14})\s*$/.exec(entry) ?? [];
     const [, tenant = EVERY_TENANT, given, value] = match;
     const name = LIMIT_NAMES.find((known) => known === given?.toLowerCase());
     if (name === undefined || all.get(tenant)?.[name] !== undefined) return null;

@@ -72,8 +72,11 @@ export const VARIABLES = {
   FASTPACA_KEYS_FILE: { defaultText: '', meaning: 'JSON file of named keys with their rights. It is read again when it changes.', refuseEmpty: true },
   FASTPACA_JWT_SECRET: { defaultText: '', meaning: 'Comma-separated secrets, 16 characters or more each, that verify JWTs with HMAC.', isSecret: true, refuseEmpty: true },
   FASTPACA_JWT_JWKS: { defaultText: '', meaning: 'File or URL of the JSON Web Key Set that verifies JWTs with RSA, EC or Ed25519.', refuseEmpty: true },
-  FASTPACA_JWT_ISSUER: { defaultText: '', meaning: 'Value that the claim iss of a JWT must have. Unset: any.' },
-  FASTPACA_JWT_AUDIENCE: { defaultText: '', meaning: 'Value that the claim aud of a JWT must have or contain. Unset: any.' },
+  FASTPACA_JWT_ISSUER: { defaultText: '', meaning: 'Comma-separated values, one of which the claim iss of a JWT must have. Unset: any.' },
+  FASTPACA_JWT_AUDIENCE: { defaultText: '', meaning: 'Comma-separated values, one of which the claim aud of a JWT must have; without aud, client_id or azp. Unset: any.' },
+  FASTPACA_JWT_CONTEXTS: { defaultText: '', meaning: 'Comma-separated contexts of every JWT, with claims in braces: {sub}/* gives each user their own, * gives all. Unset: its claim contexts.', refuseEmpty: true },
+  FASTPACA_JWT_TENANT: { defaultText: '', meaning: 'Tenant of every JWT: a name, or a claim such as {org_id}. Unset: its claim tenant.', refuseEmpty: true },
+  FASTPACA_JWT_RIGHTS: { defaultText: '', meaning: 'Rights of every JWT, such as read,write, or a claim such as {scp}. Unset: its claim scope.', refuseEmpty: true },
   FASTPACA_TENANT_LIMITS: { defaultText: '', meaning: 'Limits of each tenant, and of named ones: requests=6000,bytes=100000000,contexts=10000,streams=50,acme.streams=200.' },
   FASTPACA_AUDIT: { defaultText: 'off', meaning: 'Destination of the audit trail: off, stdout, a path, or file for audit.jsonl in the data directory.' },
   FASTPACA_METRICS_TOKEN: { defaultText: '', meaning: 'Bearer token for GET /metrics, 16 characters or more. Unset: no authentication.', isSecret: true, refuseEmpty: true },
@@ -226,13 +229,19 @@ function tlsConfig(from: Reader): TlsConfig | null {
 function jwtConfig(from: Reader) {
   const secrets = from.secrets('FASTPACA_JWT_SECRET');
   const jwks = from.place('FASTPACA_JWT_JWKS');
-  const issuer = from.place('FASTPACA_JWT_ISSUER');
-  const audience = from.place('FASTPACA_JWT_AUDIENCE');
+  const issuers = from.claimValues('FASTPACA_JWT_ISSUER');
+  const audiences = from.claimValues('FASTPACA_JWT_AUDIENCE');
+  // Templates; src/access/claims.ts reads them.
+  const mapping = { contexts: from.place('FASTPACA_JWT_CONTEXTS'), tenant: from.place('FASTPACA_JWT_TENANT'), rights: from.place('FASTPACA_JWT_RIGHTS') };
   if (jwks?.includes('://') === true && !(/^https?:\/\/[^@/]+(\/|$)/i.test(jwks) && URL.canParse(jwks))) {
     throw from.bad('FASTPACA_JWT_JWKS', 'a path, or a URL that starts with https:// or http://, without a user name');
   }
-  if (secrets.length > 0 || jwks !== null) return Object.freeze({ secrets, jwks, issuer, audience });
-  if ((issuer ?? audience) !== null) throw missing('FASTPACA_JWT_JWKS', issuer === null ? 'FASTPACA_JWT_AUDIENCE' : 'FASTPACA_JWT_ISSUER');
+  if (secrets.length > 0 || jwks !== null) {
+    from.refuseEmpty('FASTPACA_JWT_AUDIENCE');
+    return Object.freeze({ secrets, jwks, issuers, audiences, ...mapping });
+  }
+  const needless = (['ISSUER', 'AUDIENCE', 'CONTEXTS', 'TENANT', 'RIGHTS'] as const).find((name) => from.given(`FASTPACA_JWT_${name}`) !== null);
+  if (needless !== undefined) throw missing('FASTPACA_JWT_JWKS', `FASTPACA_JWT_${needless}`);
   return null;
 }
 
@@ -302,11 +311,12 @@ class Reader {
   constructor(env: Readonly<Record<string, string | undefined>>) {
     this.#env = env;
     for (const [name, variable] of Object.entries<Variable>(VARIABLES)) {
-      const value = env[name];
-      if (value?.trim() === '' && variable.refuseEmpty === true) {
-        throw new ConfigError(name, `${name} is set but empty; give a value or leave it unset.`);
-      }
+      if (variable.refuseEmpty === true) this.refuseEmpty(name);
     }
+  }
+
+  refuseEmpty(name: string): void {
+    if (this.#env[name]?.trim() === '') throw new ConfigError(name, `${name} is set but empty; give a value or leave it unset.`);
   }
 
   /** Trimmed; null if unset or empty. */
@@ -336,6 +346,15 @@ class Reader {
   /** A path, URL or name; null if unset. */
   place(name: VariableName): string | null {
     return this.parsed(name, (text) => text, 'a plain value') || null;
+  }
+
+  /** The entries of a list, and last the whole text, since one value may contain commas; null if unset. */
+  claimValues(name: VariableName): string[] | null {
+    const text = this.place(name);
+    if (text === null) return null;
+    const entries = text.split(',').map((entry) => entry.trim()).filter((entry) => entry !== '');
+    if (entries.length === 0 || entries.some((entry) => /^["'[]/.test(entry))) throw this.bad(name, 'values with commas between them, without quotes and brackets');
+    return [...new Set([...entries, text])];
   }
 
   matching(name: VariableName, pattern: RegExp, allowed: string): string {

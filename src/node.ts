@@ -8,7 +8,7 @@ import { Storage, type StorageOptions } from './storage/index.ts';
 import { IdentityError, LINK_PATH, NodeTls, PEER_PATH, TlsError, openIdentity, ownAddress, type NodeIdentity } from './transport/index.ts';
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, openStore, stopServing } from './cluster/index.ts';
-import { AuditLog, Authenticator, Shares } from './access/index.ts';
+import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
 import { ContextService, Listing, LongReads, MessageExporter, RecentContexts, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
 import { CompactionWebhook, Erasure, Expiry, openNodeArchive } from './jobs/index.ts';
@@ -69,6 +69,7 @@ export class Node {
     try {
       const identity = await openIdentity(storage.facts, config.nodeName);
       logger.setNode(identity.name);
+      for (const warning of jwtWarnings(config.jwt)) logger.warn({ type: 'jwt_setting' }, warning);
       const { settings, warnings } = config.traces;
       if (warnings.length > 0) logger.warn({ type: 'traces_setting', warnings }, 'unsupported trace settings ignored');
       // Loaded only if configured: it takes 50 ms.

@@ -25,6 +25,9 @@ export function contextsOption(): Option {
         `Use 1 to ${PATTERN_BYTES_MAX} bytes without control characters.`,
       );
     }
+    if (text.slice(0, -1).includes('*')) {
+      throw new InvalidArgumentError('A pattern may have * only at its end, as in user-17/*.');
+    }
     if (before.length < PATTERNS_MAX) return [...before, text];
     throw new InvalidArgumentError(`At most ${PATTERNS_MAX} are allowed. Use a prefix.`);
   };

@@ -7,7 +7,7 @@ import {
 } from '../../sdk/src/index.ts';
 import { CliError, ExitCode, FORBIDDEN_REMEDY } from './errors.ts';
 
-export const RIGHTS = ['read', 'write', 'admin'] as const;
+export const RIGHTS = ['read', 'append', 'write', 'admin'] as const;
 export type Right = (typeof RIGHTS)[number];
 
 export interface Access extends Omit<NodeAccess, 'via'> {
@@ -20,7 +20,7 @@ const OLDER_NODE: Access = {
   name: null,
   tenant: null,
   contexts: ['*'],
-  rights: [...RIGHTS],
+  rights: ['read', 'write', 'admin'],
   operator: true,
   expires_at: null,
   limits: {},
@@ -55,7 +55,8 @@ export function forbidden({ via, name }: Access, fact: string): CliError {
 
 /** `job`: the command that needs them. */
 export function assertRights(access: Access, rights: readonly Right[], job: string): void {
-  const missing = rights.filter((right) => !access.rights.includes(right));
+  const held = access.rights.includes('write') ? [...access.rights, 'append'] : access.rights;
+  const missing = rights.filter((right) => !held.includes(right));
   if (missing.length === 0) return;
   const names = missing.map((right) => `"${right}"`).join(' and ');
   const noun = missing.length === 1 ? 'right' : 'rights';

@@ -8,7 +8,7 @@ import { CliError, ExitCode } from './errors.ts';
 /** A person waits for an answer: less than a second. */
 const RETRIES = 2;
 /** As in src/contexts/tenants.ts, whose room is too large to load for every command. */
-const TENANT_NAME = /^[A-Za-z0-9][\w.:@-]{0,63}$/;
+const TENANT_NAME = /^[A-Za-z0-9][\w.:@|-]{0,63}$/;
 
 interface Options {
   readonly url?: string;
@@ -25,7 +25,7 @@ export function addConnectionOptions(program: Command): void {
   program
     .addOption(new Option('--url <url>', 'a node, else localhost:4000').env('FASTPACA_URL'))
     .addOption(new Option('--api-key <key>', 'one of its API keys').env('FASTPACA_API_KEY'))
-    .option('--tenant <name>', 'tenant in which an operator acts', tenantName)
+    .option('--tenant <name>', 'tenant to act in, for a key that may choose', (text) => (text === '*' ? text : tenantName(text)))
     .addOption(new Option('--ca <file>', 'authority of its certificate').env('FASTPACA_TLS_CA'))
     .addOption(new Option('--cert <file>', 'client certificate').env('FASTPACA_TLS_CERT'))
     .addOption(new Option('--key <file>', 'key of the client certificate').env('FASTPACA_TLS_KEY'))
@@ -39,7 +39,7 @@ export function isJson(command: Command): boolean {
 /** Parser of arguments. An empty one, as of an unset variable, must not mean "no tenant". */
 export function tenantName(text: string): string {
   if (TENANT_NAME.test(text)) return text;
-  throw new InvalidArgumentError('A tenant has 1 to 64 letters, digits or "._:@-", starting with a letter or digit.');
+  throw new InvalidArgumentError('A tenant has 1 to 64 letters, digits or "._:@|-", starting with a letter or digit.');
 }
 
 export function tenantOf(command: Command): string | undefined {

@@ -31,7 +31,7 @@ DECLARE
   columns text;
   definition text;
 BEGIN
-  IF tenant !~ '^(-|[A-Za-z0-9][A-Za-z0-9_.:@-]{0,63})$' THEN
+  IF tenant !~ '^(-|[A-Za-z0-9][A-Za-z0-9_.:@|-]{0,63})$' THEN
     RAISE '"%" is not the name of a tenant', tenant
       USING HINT = 'Pass --set tenant=NAME, or tenant=- for the contexts without a tenant.';
   END IF;

@@ -12,6 +12,9 @@ auth:
     jwksUrl: https://login.example.com/.well-known/jwks.json
     issuer: https://login.example.com/
     audience: fastpaca
+    contexts: "{sub}/*"
+    tenant: "{org_id}"
+    rights: read,write
 tenantLimits: {requests: 6000, bytes: 100000000, contexts: 10000, acme: {requests: 60000}}
 corsOrigins: [https://chat.example.com, https://admin.example.com]
 audit: {enabled: true}

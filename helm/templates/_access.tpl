@@ -17,6 +17,11 @@ FASTPACA_JWT_ISSUER: {{ . | quote }}
 {{- with $jwt.audience }}
 FASTPACA_JWT_AUDIENCE: {{ . | quote }}
 {{- end }}
+{{- range $name, $value := pick $jwt "contexts" "tenant" "rights" }}
+{{- with $value }}
+FASTPACA_JWT_{{ upper $name }}: {{ . | quote }}
+{{- end }}
+{{- end }}
 {{- with .Values.tenantLimits }}
 FASTPACA_TENANT_LIMITS: {{ toJson . | quote }}
 {{- end }}
@@ -44,7 +49,7 @@ FASTPACA_AUDIT: stdout
 {{- $jwt := .Values.auth.jwt | default dict }}
 {{- $config := .Values.config | default dict }}
 {{- if and $jwt.jwksUrl $jwt.jwksSecret }}{{ fail "give auth.jwt.jwksUrl or auth.jwt.jwksSecret, not both" }}{{ end }}
-{{- if and (or $jwt.issuer $jwt.audience) (not (or $jwt.existingSecret $jwt.jwksUrl $jwt.jwksSecret)) }}{{ fail "auth.jwt.issuer and auth.jwt.audience need auth.jwt.existingSecret, jwksUrl or jwksSecret" }}{{ end }}
+{{- if and (or $jwt.issuer $jwt.audience $jwt.contexts $jwt.tenant $jwt.rights) (not (or $jwt.existingSecret $jwt.jwksUrl $jwt.jwksSecret)) }}{{ fail "auth.jwt.contexts, tenant, rights, issuer and audience need auth.jwt.existingSecret, jwksUrl or jwksSecret" }}{{ end }}
 {{- if and $jwt.existingSecret (hasKey $config "FASTPACA_JWT_SECRET") }}{{ fail "give auth.jwt.existingSecret or config.FASTPACA_JWT_SECRET, not both" }}{{ end }}
 {{- range $name, $_ := include "fastpaca.accessVariables" . | fromYaml }}
 {{- if hasKey $config $name }}{{ fail (printf "another value sets %s already: remove config.%s" $name $name) }}{{ end }}

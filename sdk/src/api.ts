@@ -2287,7 +2287,7 @@ export interface operations {
                         tenant: string | null;
                         /** Ids, and prefixes that end in *. */
                         contexts: string[];
-                        rights: ("read" | "write" | "admin")[];
+                        rights: ("read" | "append" | "write" | "admin")[];
                         /** May see and run the cluster, and act in any tenant. */
                         operator: boolean;
                         /**
@@ -2334,7 +2334,7 @@ export interface operations {
                      *       "read"
                      *     ]
                      */
-                    rights?: ("read" | "write")[];
+                    rights?: ("read" | "append" | "write")[];
                     /** @default 900 */
                     ttl_seconds?: number;
                     /** The user's name in the audit trail and in rate limits. */

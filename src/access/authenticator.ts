@@ -2,11 +2,13 @@
  * Finds the grant of a credential, and ends long calls whose grant has ended. A known credential
  * costs one lookup. Only a new JWT or token is verified, off the event loop.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { FairQueue } from '../ingest/index.ts';
 import { LruCache } from '../replication/index.ts';
 import { isOpen, type Config } from '../config.ts';
 import { ApiError, StartError } from '../errors.ts';
 import type { Logger } from '../log.ts';
+import { parseMapping, type Mapping } from './claims.ts';
 import { covers, OPEN, type Grant, type Key } from './grant.ts';
 import { looksLikeJwt, parseKeySet, verifyJwt, type KeySet } from './jwt.ts';
 import { apiKey, digestOf, parseKeys } from './keys.ts';
@@ -15,7 +17,7 @@ import { isToken, signToken, verifyToken, type TokenRequest } from './tokens.ts'
 
 /** Interval at which files are examined, and the grants of long calls. */
 const TICK_MS = 1000;
-/** A key set at a URL is fetched at this interval, and for an unknown key after the shorter one. */
+/** A key set at a URL is fetched at this interval. Unknown keys shorten it to the pause. */
 const FETCH_INTERVAL_MS = 60_000;
 const FETCH_PAUSE_MS = 1000;
 /** Characters of the verified credentials that are cached. */
@@ -41,6 +43,7 @@ export class Authenticator {
   readonly #options: AuthenticatorOptions;
   readonly #keysFile: Source<Key[]> | null;
   readonly #keySet: Source<KeySet> | null;
+  readonly #mapping: Mapping;
   /** By credential. A lookup compares only texts of equal hash, so its time tells nothing. */
   readonly #verified = new LruCache<[Grant, number]>(VERIFIED_SIZE_MAX, ([, size]) => size);
   readonly #watches = new Set<Watch>();
@@ -56,7 +59,9 @@ export class Authenticator {
   #byName = new Map<string, Key[]>();
   /** Rises when a key changes. */
   #revision = 0;
-  #fetch = { endedMs: -Infinity, done: Promise.resolve() };
+  /** The last read of the key set, and the one that waits for it to end. */
+  #read = { endedMs: -Infinity, done: Promise.resolve() };
+  #nextRead: Promise<void> | null = null;
   #timer: NodeJS.Timeout | undefined;
 
   private constructor(options: AuthenticatorOptions) {
@@ -66,9 +71,10 @@ export class Authenticator {
       keysFile === null ? null : new Source('FASTPACA_KEYS_FILE', keysFile, parseKeys);
     this.#keySet =
       jwt?.jwks == null ? null : new Source('FASTPACA_JWT_JWKS', jwt.jwks, parseKeySet);
+    this.#mapping = parseMapping(jwt ?? { tenant: null, contexts: null, rights: null });
   }
 
-  /** Throws StartError for a file that cannot be used. An issuer that is down stops no node. */
+  /** Throws StartError for an unusable file or setting. An issuer that is down stops no node. */
   static async open(options: AuthenticatorOptions): Promise<Authenticator> {
     const authenticator = new Authenticator(options);
     for (const file of authenticator.#files()) {
@@ -130,12 +136,15 @@ export class Authenticator {
 
   async #verifyFetching(credential: string, address: () => string): Promise<Grant> {
     const verify = () => this.#verifications.run(address, () => this.#verify(credential));
-    const grant = (await verify()) ?? (await this.#fetchKeySet(FETCH_PAUSE_MS).then(verify));
+    const grant = (await verify()) ?? (await this.#readKeySet().then(verify));
     if (grant !== null) return grant;
     if (this.#keySet?.isRemote === true && this.#keySet.problem !== null) {
       throw new ApiError('issuer_unavailable', "The issuer's keys could not be fetched. Retry.");
     }
-    throw new ApiError('unauthorized', 'The JWT is not valid: the key set lacks its key.');
+    throw new ApiError(
+      'unauthorized',
+      'The JWT is not valid: no key of the key set has signed it.',
+    );
   }
 
   /** null: the key set lacks the key. Rejects with ApiError. */
@@ -158,7 +167,7 @@ export class Authenticator {
       return verifyToken(credential, (name) => this.#byName.get(name) ?? [], this.#clusterKeys());
     }
     const keySet = this.#keySet === null ? null : (this.#keySet.value ?? parseKeySet({ keys: [] }));
-    return verifyJwt(credential, { ...jwt, keySet });
+    return verifyJwt(credential, { ...jwt, keySet, mapping: this.#mapping });
   }
 
   #clusterKeys(): readonly [Uint8Array, ...Uint8Array[]] {
@@ -199,21 +208,26 @@ export class Authenticator {
     }
   }
 
-  /** Joins the last fetch if that is running, or ended within `pauseMs`. */
-  #fetchKeySet(pauseMs: number): Promise<void> {
+  /** Resolves after a read that begins later than this call: an earlier one may lack a new key. */
+  #readKeySet(): Promise<void> {
     const keySet = this.#keySet;
-    if (keySet?.isRemote === true && performance.now() - this.#fetch.endedMs >= pauseMs) {
-      const fetch = { endedMs: Infinity, done: this.#refresh(keySet) };
-      this.#fetch = fetch;
-      void fetch.done.then(() => (fetch.endedMs = performance.now()));
-    }
-    return this.#fetch.done;
+    if (keySet === null) return Promise.resolve();
+    return (this.#nextRead ??= this.#read.done.then(async () => {
+      const pauseMs = this.#read.endedMs + FETCH_PAUSE_MS - performance.now();
+      if (keySet.isRemote && pauseMs > 0) await sleep(pauseMs);
+      this.#nextRead = null;
+      const read = { endedMs: Infinity, done: Promise.resolve() };
+      read.done = this.#refresh(keySet).then(() => void (read.endedMs = performance.now()));
+      this.#read = read;
+      await read.done;
+    }));
   }
 
   #schedule(): void {
     const tick = async (): Promise<void> => {
-      void this.#fetchKeySet(FETCH_INTERVAL_MS);
-      for (const file of this.#files()) await this.#refresh(file);
+      if (this.#keySet?.isRemote !== true) await this.#readKeySet();
+      else if (performance.now() - this.#read.endedMs >= FETCH_INTERVAL_MS) void this.#readKeySet();
+      if (this.#keysFile !== null) await this.#refresh(this.#keysFile);
       for (const watch of this.#watches) {
         if (watch.revision !== this.#revision) await this.#renew(watch);
         if (Date.now() >= watch.expiresAt && this.#watches.delete(watch)) watch.end();

@@ -1,8 +1,9 @@
 /** Grants: the holder of a credential, its rights, and the contexts that they apply to. */
+import { invalid } from '../ingest/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../constants.ts';
 
-/** None includes another. */
-export const RIGHTS = ['read', 'write', 'admin'] as const;
+/** `write` includes `append`. No other right includes one. */
+export const RIGHTS = ['read', 'append', 'write', 'admin'] as const;
 export type Right = (typeof RIGHTS)[number];
 
 export interface Grant {
@@ -12,7 +13,7 @@ export interface Grant {
   readonly name: string;
   /** Name of the key that asked for the token. */
   readonly issuer?: string;
-  /** '': none. */
+  /** '': none. ANY_TENANT: each request names one. */
   readonly tenant: string;
   /** Ids, and prefixes that end in `*`. */
   readonly contexts: readonly string[];
@@ -28,11 +29,12 @@ export interface Key extends Grant {
   readonly sha256: string;
 }
 
+export const ANY_TENANT = '*';
 export const ALL_CONTEXTS: readonly string[] = ['*'];
 export const ALL_RIGHTS = {
   tenant: '',
   contexts: ALL_CONTEXTS,
-  rights: RIGHTS,
+  rights: ['read', 'write', 'admin'],
   expiresAt: Infinity,
 } as const;
 export const OPEN: Key = { ...ALL_RIGHTS, via: 'open', name: '', client: '', sha256: '' };
@@ -47,12 +49,24 @@ export const CONTEXTS = {
   description: 'Context ids, and prefixes that end in *.',
 } as const;
 
-export function coversContext({ contexts }: Grant, id: string): boolean {
+/** Throws ApiError invalid_request for a `*` that would be taken for a letter of an id. */
+export function checkPatterns(patterns: readonly string[]): readonly string[] {
+  const wrong = patterns.findIndex((pattern) => pattern.slice(0, -1).includes('*'));
+  if (wrong === -1) return patterns;
+  const path = `contexts[${wrong}]`;
+  throw invalid(path, `${path} may have * only at its end, as in user-17/*.`);
+}
+
+export function hasRight({ rights }: Grant, right: Right): boolean {
+  return rights.includes(right) || (right === 'append' && rights.includes('write'));
+}
+
+export function coversContext({ contexts }: Pick<Grant, 'contexts'>, id: string): boolean {
   return contexts.some((own) => (own.endsWith('*') ? id.startsWith(own.slice(0, -1)) : own === id));
 }
 
 /** Whether the grant has every context of an id, or of a prefix that ends in `*`. */
-export function coversPattern(grant: Grant, pattern: string): boolean {
+export function coversPattern(grant: Pick<Grant, 'contexts'>, pattern: string): boolean {
   if (!pattern.endsWith('*')) return coversContext(grant, pattern);
   const prefix = pattern.slice(0, -1);
   return grant.contexts.some((own) => own.endsWith('*') && prefix.startsWith(own.slice(0, -1)));
@@ -66,14 +80,15 @@ export function isOperator(grant: Grant): boolean {
 /** The grant within a tenant; null if it may not act there. */
 export function inTenant<G extends Grant>(grant: G, tenant: string): G | null {
   if (grant.tenant === tenant) return grant;
-  return isOperator(grant) ? { ...grant, tenant } : null;
+  const mayChoose = grant.tenant === ANY_TENANT ? tenant !== '' : isOperator(grant);
+  return mayChoose ? { ...grant, tenant } : null;
 }
 
 /** Whether `outer` allows all that `inner` does. */
 export function covers(outer: Grant, inner: Grant): boolean {
   return (
     inTenant(outer, inner.tenant) !== null &&
-    inner.rights.every((right) => outer.rights.includes(right)) &&
+    inner.rights.every((right) => hasRight(outer, right)) &&
     inner.contexts.every((pattern) => coversPattern(outer, pattern))
   );
 }

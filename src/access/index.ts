@@ -5,8 +5,10 @@
 export { AuditLog } from './audit.ts';
 export type { AuditLine } from './audit.ts';
 export { Authenticator } from './authenticator.ts';
-export { coversContext, coversPattern, inTenant, isOperator, NOBODY, RIGHTS } from './grant.ts';
+export { ANY_TENANT, coversContext, coversPattern, hasRight, inTenant } from './grant.ts';
+export { isOperator, NOBODY, RIGHTS } from './grant.ts';
 export type { Grant, Right } from './grant.ts';
+export { jwtWarnings } from './jwt.ts';
 export { Shares } from './shares.ts';
 export type { Lane } from './shares.ts';
 export { TOKEN_BODY } from './tokens.ts';

@@ -3,11 +3,13 @@
  * public key can never serve as a secret.
  */
 import { createLocalJWKSet, decodeProtectedHeader, errors, jwtVerify } from 'jose';
-import type { CryptoKey, JSONWebKeySet, JWTPayload, JWTVerifyGetKey, JWTVerifyOptions } from 'jose';
-import { isTenantName, TENANT_NAMES } from '../contexts/index.ts';
-import { shorten, validate } from '../ingest/index.ts';
+import type { CryptoKey, JSONWebKeySet, JWTVerifyGetKey } from 'jose';
+import type { JWTVerifyOptions, JWTVerifyResult } from 'jose';
+import { shorten } from '../ingest/index.ts';
+import type { Config } from '../config.ts';
 import { ApiError, messageOf } from '../errors.ts';
-import { ALL_CONTEXTS, asList, CONTEXTS, RIGHTS, type Grant } from './grant.ts';
+import { grantOf, type Mapping } from './claims.ts';
+import type { Grant } from './grant.ts';
 
 const HMAC = ['HS256', 'HS384', 'HS512'];
 const SIGNATURES = [
@@ -17,6 +19,8 @@ const SIGNATURES = [
 ];
 /** For `nbf`: the issuer's clock may be ahead. `exp` is checked at each request, without it. */
 const CLOCK_TOLERANCE_SECONDS = 30;
+/** RFC 7518 §3.2. */
+const SECRET_BYTES_MIN = 32;
 
 export type KeySet = JWTVerifyGetKey;
 type VerifyingKey = KeySet | Uint8Array | CryptoKey;
@@ -24,8 +28,10 @@ type VerifyingKey = KeySet | Uint8Array | CryptoKey;
 export interface Issuer {
   readonly secrets: readonly string[];
   readonly keySet: KeySet | null;
-  readonly issuer: string | null;
-  readonly audience: string | null;
+  /** null: any. */
+  readonly issuers: readonly string[] | null;
+  readonly audiences: readonly string[] | null;
+  readonly mapping: Mapping;
 }
 
 export function looksLikeJwt(credential: string): boolean {
@@ -41,64 +47,74 @@ export function parseKeySet(json: unknown): KeySet {
   return createLocalJWKSet({ keys });
 }
 
-/** null: the key set lacks the key, and a newer one may have it. Throws ApiError unauthorized. */
+/** Settings that are valid, but let in more or fewer tokens than their author may think. */
+export function jwtWarnings(jwt: Config['jwt']): string[] {
+  if (jwt === null) return [];
+  const { secrets, issuers, audiences, contexts, tenant, rights } = jwt;
+  const warnings = [];
+  if (audiences === null) {
+    warnings.push('FASTPACA_JWT_AUDIENCE is not set: tokens for other applications are accepted');
+  }
+  for (const [name, values] of Object.entries({ ISSUER: issuers, AUDIENCE: audiences })) {
+    const joined = values?.find((value) => /^[^,]*[\s;][^,]*$/.test(value));
+    if (joined === undefined) continue;
+    warnings.push(`FASTPACA_JWT_${name} has the one value "${joined}": a list needs commas`);
+  }
+  if (secrets.some((secret) => secret.length < SECRET_BYTES_MIN)) {
+    const risk = 'anyone with a token can try to guess it';
+    warnings.push(`FASTPACA_JWT_SECRET is shorter than ${SECRET_BYTES_MIN} characters: ${risk}`);
+  }
+  if (rights === null && (contexts ?? tenant ?? '*') !== '*') {
+    warnings.push('FASTPACA_JWT_RIGHTS is not set: a token has only the rights in its scope');
+  }
+  return warnings;
+}
+
+/** null: no key has signed it, but one of a newer key set may have. Throws ApiError unauthorized. */
 export async function verifyJwt(jwt: string, from: Issuer): Promise<Grant | null> {
   try {
     const isHmac = HMAC.includes(decodeProtectedHeader(jwt).alg ?? '');
     const keySets = from.keySet === null ? [] : [from.keySet];
     const keys = isHmac ? from.secrets.map((secret) => Buffer.from(secret)) : keySets;
-    const claims = await verifiedClaims(jwt, keys, {
-      algorithms: isHmac ? HMAC : SIGNATURES,
-      ...(from.issuer === null ? {} : { issuer: from.issuer }),
-      ...(from.audience === null ? {} : { audience: from.audience }),
-    });
-    return grantOf(claims);
+    const verified = await verifiedBy(jwt, keys, { algorithms: isHmac ? HMAC : SIGNATURES });
+    if (verified === null && !isHmac && from.keySet !== null) return null;
+    if (verified === null) throw new Error('no key of this node has signed it');
+    const { iss, aud, client_id: client, azp } = verified.payload;
+    checkClaim('iss', iss, from.issuers, 'FASTPACA_JWT_ISSUER');
+    // Cognito and Clerk name only the application that asked for the token.
+    checkClaim('aud', aud ?? client ?? azp, from.audiences, 'FASTPACA_JWT_AUDIENCE');
+    return grantOf(verified, from.mapping);
   } catch (error) {
-    if (error instanceof errors.JWKSNoMatchingKey) return null;
-    const cause = shorten(messageOf(error)).replace(/\.$/, '');
-    throw new ApiError('unauthorized', `The JWT is not valid: ${cause}.`);
+    const cause = error instanceof errors.JOSEError ? shorten(error.message) : messageOf(error);
+    throw new ApiError('unauthorized', `The JWT is not valid: ${cause.replace(/\.$/, '')}.`);
   }
 }
 
-/** The claims if one of the keys has signed them, also after their expiry. Throws otherwise. */
-export async function verifiedClaims(
+function checkClaim(name: string, value: unknown, allowed: Issuer['issuers'], setting: string) {
+  if (allowed === null || allowed.some((one) => [value].flat().includes(one))) return;
+  const found = value === undefined ? 'missing' : shorten(JSON.stringify(value));
+  throw new Error(`its ${name} is ${found}, and must be one of ${setting}`);
+}
+
+/** The JWT, also after its expiry; null unless one of the keys has signed it. Throws if malformed. */
+export async function verifiedBy(
   jwt: string,
   keys: Iterable<VerifyingKey> | AsyncIterable<VerifyingKey>,
-  options: JWTVerifyOptions,
-): Promise<JWTPayload> {
+  options: Pick<JWTVerifyOptions, 'algorithms'>,
+): Promise<JWTVerifyResult | null> {
   const checks = { ...options, requiredClaims: ['exp'], clockTolerance: CLOCK_TOLERANCE_SECONDS };
   for await (const key of keys) {
     try {
-      return (await jwtVerify(jwt, key as KeySet, checks)).payload;
+      return await jwtVerify(jwt, key as KeySet, checks);
     } catch (error) {
-      if (error instanceof errors.JWTExpired) return error.payload;
-      // Keys without a `kid`, during a rotation.
-      if (error instanceof errors.JWKSMultipleMatchingKeys) {
-        return verifiedClaims(jwt, error, options);
+      if (error instanceof errors.JWTExpired) {
+        return { payload: error.payload, protectedHeader: decodeProtectedHeader(jwt) as never };
       }
+      // Keys without a `kid`, during a rotation.
+      if (error instanceof errors.JWKSMultipleMatchingKeys) return verifiedBy(jwt, error, options);
+      if (error instanceof errors.JWKSNoMatchingKey) return null;
       if (!(error instanceof errors.JWSSignatureVerificationFailed)) throw error;
     }
   }
-  throw new Error('no key of this node has signed it');
-}
-
-/** A claim that is present but unusable is refused: to ignore it would widen the grant. */
-function grantOf({ sub, tenant, contexts = ALL_CONTEXTS, scope = [], exp = 0 }: JWTPayload): Grant {
-  const tenantName = Number.isSafeInteger(tenant) ? String(tenant) : tenant;
-  if (tenantName !== undefined && (typeof tenantName !== 'string' || !isTenantName(tenantName))) {
-    throw new Error(`tenant must be ${TENANT_NAMES}`);
-  }
-  const patterns = asList(contexts);
-  validate({ ...CONTEXTS, minItems: 0 }, patterns, 'contexts');
-  const words: unknown[] = typeof scope === 'string' ? scope.split(' ') : [scope].flat();
-  const name = typeof sub === 'string' || typeof sub === 'number' ? String(sub) : '';
-  return {
-    via: 'jwt',
-    name,
-    tenant: tenantName ?? '',
-    contexts: patterns as string[],
-    rights: RIGHTS.filter((right) => words.includes(right)),
-    expiresAt: exp * 1000,
-    client: `jwt ${name}`,
-  };
+  return null;
 }

@@ -3,7 +3,8 @@ import { hash } from 'node:crypto';
 import { isTenantName, TENANT_NAMES } from '../contexts/index.ts';
 import { closed, isObject, parseFields } from '../ingest/index.ts';
 import { messageOf } from '../errors.ts';
-import { ALL_CONTEXTS, ALL_RIGHTS, asList, CONTEXTS, RIGHTS, type Key } from './grant.ts';
+import { ALL_CONTEXTS, ALL_RIGHTS, ANY_TENANT, asList, checkPatterns } from './grant.ts';
+import { CONTEXTS, RIGHTS, type Key } from './grant.ts';
 
 const KEYS_MAX = 100_000;
 const ENTRY = closed(
@@ -12,7 +13,7 @@ const ENTRY = closed(
     key_sha256: { type: 'string' },
     tenant: { type: 'string' },
     contexts: CONTEXTS,
-    rights: { type: 'array', minItems: 1, maxItems: 3, items: { type: 'string', enum: RIGHTS } },
+    rights: { type: 'array', minItems: 1, maxItems: 4, items: { type: 'string', enum: RIGHTS } },
     expires_at: { type: ['string', 'null'] },
   },
   ['name', 'key_sha256', 'rights'],
@@ -64,14 +65,14 @@ function parseKey(entry: unknown): Key {
   }
   if (sha256 === digestOf('')) throw new Error('key_sha256 is that of an empty key');
   // An empty or null tenant is more likely a template's mistake than a key for the operator.
-  if (fields.tenant !== undefined && !isTenantName(fields.tenant)) {
-    throw new Error(`tenant must be ${TENANT_NAMES}`);
+  if (fields.tenant !== undefined && fields.tenant !== ANY_TENANT && !isTenantName(fields.tenant)) {
+    throw new Error(`tenant must be ${TENANT_NAMES}; or * for any`);
   }
   return {
     via: 'key',
     name: fields.name,
     tenant: fields.tenant ?? '',
-    contexts: fields.contexts ?? ALL_CONTEXTS,
+    contexts: checkPatterns(fields.contexts ?? ALL_CONTEXTS),
     rights: fields.rights,
     expiresAt: fields.expires_at == null ? Infinity : parseInstant(fields.expires_at),
     client: sha256,

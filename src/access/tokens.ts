@@ -7,8 +7,8 @@ import { hkdfSync } from 'node:crypto';
 import { base64url, decodeJwt, SignJWT } from 'jose';
 import { closed, invalid, type ValueOf } from '../ingest/index.ts';
 import { ApiError } from '../errors.ts';
-import { CONTEXTS, covers, type Grant, type Key, type Right } from './grant.ts';
-import { verifiedClaims } from './jwt.ts';
+import { checkPatterns, CONTEXTS, covers, type Grant, type Key, type Right } from './grant.ts';
+import { verifiedBy } from './jwt.ts';
 
 const HEADER = { alg: 'HS256', typ: 'fastpaca+jwt' };
 const START = `${base64url.encode(JSON.stringify(HEADER))}.`;
@@ -23,8 +23,8 @@ export const TOKEN_BODY = {
       rights: {
         type: 'array',
         minItems: 1,
-        maxItems: 2,
-        items: { type: 'string', enum: ['read', 'write'] },
+        maxItems: 3,
+        items: { type: 'string', enum: ['read', 'append', 'write'] },
         default: ['read'],
       },
       ttl_seconds: TTL_SECONDS,
@@ -66,7 +66,7 @@ export async function signToken(
     iss: key.name,
     sub: subject,
     tenant: key.tenant || undefined,
-    contexts,
+    contexts: checkPatterns(contexts),
     scope: rights.join(' '),
     exp: Math.min(Date.now() + ttl * 1000, key.expiresAt) / 1000,
   };
@@ -94,9 +94,9 @@ export async function verifyToken(
   for (const key of keysNamed(issuerOf(token))) {
     const secrets = clusterKeys.map((clusterKey) => secretOf(clusterKey, key));
     const options = { algorithms: [HEADER.alg] };
-    const claims = await verifiedClaims(token, secrets, options).catch(() => null);
+    const claims = (await verifiedBy(token, secrets, options).catch(() => null))?.payload;
     // Signed by signToken, so it has that shape.
-    const grant = claims === null ? null : grantOf(claims as unknown as Claims);
+    const grant = claims === undefined ? null : grantOf(claims as unknown as Claims);
     if (grant !== null && covers(key, grant)) {
       return { ...grant, expiresAt: Math.min(grant.expiresAt, key.expiresAt) };
     }

@@ -1,6 +1,6 @@
 /** `--check`: finds the problems that would prevent a start, as many as possible at once. */
 import { connectionWarnings } from '../../archiver/index.ts';
-import { Authenticator } from '../access/index.ts';
+import { Authenticator, jwtWarnings } from '../access/index.ts';
 import { OfflineStore } from '../storage/index.ts';
 import { IdentityError, TlsError, checkStoredName, nameProblem, readCertificate } from '../transport/index.ts';
 import { ConfigError, isOpen, loadConfig } from '../config.ts';
@@ -19,7 +19,7 @@ export async function checkStart(environment: Environment): Promise<Findings> {
   const { config, problems } = checkVariables(environment);
   const notes = [...environment.files.map((file) => `read ${file}`), ...environment.warnings];
   if (config === null) return { problems, notes };
-  notes.push(...config.traces.warnings);
+  notes.push(...config.traces.warnings, ...jwtWarnings(config.jwt));
   await checkTls(config, problems, notes);
   await checkKeys(config, problems);
   await checkDirectory(config, problems, notes);

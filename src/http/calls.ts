@@ -1,11 +1,11 @@
 /**
  * The rights that each call under /v1 needs. A call about one context needs `read` for GET and
- * `write` otherwise. Any other call must be listed here, or the node does not start.
+ * `write` otherwise, unless it is listed here. Any other call must be listed here, or the node does not start.
  */
 import type { FastifyRequest, RouteOptions } from 'fastify';
-import { coversContext, coversPattern, isOperator } from '../access/index.ts';
+import { ANY_TENANT, coversContext, coversPattern, hasRight, isOperator } from '../access/index.ts';
 import type { Grant, Right } from '../access/index.ts';
-import { shorten } from '../ingest/index.ts';
+import { invalid, shorten } from '../ingest/index.ts';
 import { ApiError } from '../errors.ts';
 
 export interface Call {
@@ -23,19 +23,27 @@ export interface Call {
 }
 
 const STREAM = { lasting: 'stream', takesQueryToken: true } as const;
+const APPEND = { rights: ['append'] } as const;
 const CLUSTER = { on: 'cluster', rights: ['admin'] } as const;
 
 const SPECIAL: Readonly<Record<string, Partial<Call>>> = {
   listContexts: { on: 'own' },
   searchMessages: { on: 'own' },
   searchRecent: { on: 'own' },
-  createConversation: { on: 'own', creates: 'another' },
+  createConversation: { ...APPEND, on: 'own', creates: 'another' },
   getAccess: { on: 'own', rights: [] },
   createToken: { on: 'own', rights: [] },
   eraseTenant: { on: 'own', rights: ['admin'] },
-  putContext: { creates: 'this' },
-  appendMessages: { creates: 'this' },
-  finishDraft: { creates: 'this' },
+  // These three need `write` to change what is there: the handler tells the store.
+  putContext: { ...APPEND, creates: 'this' },
+  appendMessages: { ...APPEND, creates: 'this' },
+  finishDraft: { ...APPEND, creates: 'this' },
+  createItems: APPEND,
+  openDraft: APPEND,
+  addToDraft: APPEND,
+  stopDraft: APPEND,
+  deleteDraft: APPEND,
+  reportUsage: APPEND,
   forkContext: { rights: ['read', 'write'], creates: 'another' },
   getAttachment: { takesQueryToken: true },
   streamContext: STREAM,
@@ -77,6 +85,9 @@ export function lastingOf({ call, headers }: FastifyRequest): Call['lasting'] {
 /** Throws ApiError forbidden. */
 export function assertMayCall(grant: Grant, call: Call): void {
   for (const right of call.rights) assertRight(grant, right);
+  if (grant.tenant === ANY_TENANT && call.on !== 'cluster' && call.name !== 'getAccess') {
+    throw invalid('Fastpaca-Tenant', 'This key acts in any tenant. Name one in Fastpaca-Tenant.');
+  }
   if (call.on === 'cluster' && !isOperator(grant)) {
     throw forbidden(grant, 'has a tenant or only some contexts, so it cannot see the cluster');
   }
@@ -84,7 +95,13 @@ export function assertMayCall(grant: Grant, call: Call): void {
 
 /** Throws ApiError forbidden. */
 export function assertRight(grant: Grant, right: Right): void {
-  if (!grant.rights.includes(right)) throw forbidden(grant, `lacks the right "${right}"`);
+  if (hasRight(grant, right)) return;
+  throw forbidden(grant, `lacks the right ${right === 'append' ? '"write" or ' : ''}"${right}"`);
+}
+
+/** Whether the caller may add to a context, but not change what it has. */
+export function isAppendOnly({ grant }: FastifyRequest): boolean {
+  return !hasRight(grant, 'write');
 }
 
 /** Throws ApiError forbidden, whether or not the context exists. */
@@ -110,6 +127,14 @@ export function listedPrefix(grant: Grant, asked: string): string {
   const prefix = own.startsWith(asked) ? own : asked;
   assertPrefix(grant, prefix);
   return prefix;
+}
+
+/** `prefix`, or that within the caller's first prefix. Throws ApiError forbidden. */
+export function prefixToCreate(grant: Grant, prefix: string): string {
+  const own = grant.contexts.find((pattern) => pattern.endsWith('*'))?.slice(0, -1) ?? '';
+  const chosen = coversPattern(grant, `${prefix}*`) ? prefix : `${own}${prefix}`;
+  assertPrefix(grant, chosen);
+  return chosen;
 }
 
 export function forbidden({ via, name }: Grant, fact: string): ApiError {

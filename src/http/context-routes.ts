@@ -4,7 +4,7 @@ import { invalid, parseMetadataPatch, parsePut, PATCH_BODY } from '../ingest/ind
 import { metadataTerm, TERM_LENGTH_MAX, storedId } from '../contexts/index.ts';
 import { LIST_ORDERS, RecentSearch } from '../service/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../constants.ts';
-import { listedPrefix } from './calls.ts';
+import { isAppendOnly, listedPrefix } from './calls.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from './operation.ts';
 import { CONSISTENCY, CONTEXT, CURSOR, FRESHNESS, freshnessOf, LIMIT, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
 import { TIME_RANGE, timeRangeOf } from './time-range.ts';
@@ -103,7 +103,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     errors: WRITE_ERRORS,
   });
   api.put('/contexts/:id', { schema: putContext, ...smallBody(deps) }, async (request, reply) => {
-    const { created, body } = await store.put(request.params.id, parsePut(bodyOf(request), config));
+    const { created, body } = await store.put(request.params.id, parsePut(bodyOf(request), config), isAppendOnly(request));
     return sender.send(reply, created ? 201 : 200, body);
   });
 

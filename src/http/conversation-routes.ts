@@ -7,8 +7,9 @@ import type { FastifyReply } from 'fastify';
 import { plainId, quotedId, storedId } from '../contexts/index.ts';
 import { closed, ID_BYTES_MAX, invalid, parseFields, parsePut, type JsonObject, type MessageName } from '../ingest/index.ts';
 import { itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage } from '../providers/index.ts';
+import { checkContextId } from '../constants.ts';
 import { ApiError } from '../errors.ts';
-import { assertPrefix } from './calls.ts';
+import { prefixToCreate } from './calls.ts';
 import { sendError } from './error-answers.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { bodyOf, operation, refuseBody, toJson, type Api, type ApiRouteDeps, type SchemaTypes } from './operation.ts';
@@ -70,15 +71,14 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
   const createConversation = operation({
     id: 'createConversation',
     summary: 'Create a conversation (OpenAI)',
-    description: 'A context whose id begins with conv_.',
+    description: "A context whose id begins with conv_, after the caller's prefix if it has one.",
     body: CREATE_BODY,
     success: { 200: CONVERSATION },
     errors: WRITE_ERRORS,
   });
   api.post('/conversations', { schema: createConversation }, async (request, reply) => {
     const { items: given, metadata } = parseFields(bodyOf(request), CREATE_BODY, config.depthMax).fields as { items?: readonly unknown[] | null; metadata?: JsonObject | null };
-    assertPrefix(request.grant, 'conv_');
-    const id = storedId(request.grant.tenant, `conv_${randomUUID().replaceAll('-', '')}`);
+    const id = storedId(request.grant.tenant, checkContextId(`${prefixToCreate(request.grant, 'conv_')}${randomUUID().replaceAll('-', '')}`));
     request.audited = { to: plainId(id) };
     const settings = { metadata: metadata ?? {} };
     if (given == null || given.length === 0) return sender.send(reply, 200, conversationOf(id, (await store.put(id, parsePut(toJson(settings), config))).body));

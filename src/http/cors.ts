@@ -13,7 +13,7 @@ const READING_METHODS = 'GET, HEAD, OPTIONS';
 const ALL_METHODS = `${READING_METHODS}, POST, PUT, PATCH, DELETE`;
 const READING_HEADERS = 'Authorization, If-None-Match, Last-Event-ID';
 const EXPOSED_HEADERS =
-  'ETag, X-Applied-Index, Retry-After, X-Request-Id, Fastpaca-Node, Fastpaca-Leader, Idempotent-Replayed';
+  'ETag, X-Applied-Index, Retry-After, X-Request-Id, Fastpaca-Node, Fastpaca-Leader, Idempotent-Replayed, WWW-Authenticate';
 
 type Tokens = Pick<Authenticator, 'isForPages'>;
 

@@ -1,5 +1,6 @@
 /** Calls for drafts: answers that are stored while they are written. Their streams are in src/streams. */
 import { checkDraftId, CHUNKS_BODY, closed, DRAFT_BODY, parseChunks, parseDraft } from '../ingest/index.ts';
+import { isAppendOnly } from './calls.ts';
 import { APPEND_BODY, APPENDED, idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from './operation.ts';
 import { anyObject, CONSISTENCY, CONTEXT, count, instant, listOf, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
@@ -66,7 +67,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.post('/contexts/:id/drafts/:draft/finish', { schema: finishDraft }, async (request, reply) => {
     const { id, draft } = request.params;
-    const options = { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), client: () => clientOf(request) };
+    const options = { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), client: () => clientOf(request), isAppendOnly: isAppendOnly(request) };
     const written = await drafts.finish(id, checkDraftId(draft, 'draft'), bodyOf(request), options);
     await sendWritten(deps, reply.code(201), written);
     return reply;

@@ -10,6 +10,7 @@ import { ApiError } from '../errors.ts';
 import { loggedUrl, type Logger } from '../log.ts';
 import type { Metrics } from '../metrics.ts';
 import { EMPTY_STREAM_HEADERS, isEventSource } from '../streams/index.ts';
+import { credentialOf } from './callers.ts';
 
 export const JSON_TYPE = 'application/json; charset=utf-8';
 const CONTEXT_PATH = '/v1/contexts/';
@@ -27,7 +28,9 @@ export function sendError(error: unknown, request: FastifyRequest, reply: Fastif
   deps.metrics.requestAnswered(answer.status);
   reply.header('x-request-id', id);
   if (answer.retryAfterSeconds !== null) reply.header('retry-after', String(answer.retryAfterSeconds));
-  if (answer.status === 401) reply.header('www-authenticate', 'Bearer');
+  // RFC 6750 §3.1: clients renew a token that is called invalid.
+  if (answer.status === 401) reply.header('www-authenticate', credentialOf(request) === '' ? 'Bearer' : 'Bearer error="invalid_token"');
+  if (answer.status === 403) reply.header('www-authenticate', 'Bearer error="insufficient_scope"');
   // Closing the connection while the body arrives would reset it and lose the answer, so the rest is read and discarded.
   if (answer.code === 'payload_too_large' && Number(request.headers['content-length']) <= LEFTOVER_BYTES_MAX) reply.removeHeader('connection');
   reply.code(answer.status).header('content-type', JSON_TYPE).send(Buffer.from(`${JSON.stringify(deps.bodyOf?.(answer) ?? answer.toBody())}\n`));

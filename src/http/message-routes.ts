@@ -1,6 +1,6 @@
 /** Calls for the message log: append, read, replace, remove, rewind. */
 import { closed, ID_BYTES_MAX, invalid, MESSAGES_MAX, PUT_BODY, type MessageName } from '../ingest/index.ts';
-import { acceptsLines } from './calls.ts';
+import { acceptsLines, isAppendOnly } from './calls.ts';
 import { LineExports } from './line-exports.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from './operation.ts';
 import { CONSISTENCY, CONTEXT, count, EXAMPLE_MESSAGE, ATTACHMENTS, FRESHNESS, freshnessOf, LIMIT, listOf, pageSize, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
@@ -51,7 +51,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   api.post('/contexts/:id/messages', { schema: appendMessages }, async (request, reply) => {
     const started = performance.now();
     const { id } = request.params;
-    const written = await store.append(id, bodyOf(request), idempotencyKey(request.headers['idempotency-key']), () => clientOf(request));
+    const written = await store.append(id, bodyOf(request), idempotencyKey(request.headers['idempotency-key']), () => clientOf(request), isAppendOnly(request));
     await sendWritten(deps, reply.code(201), written);
     const elapsed = performance.now() - started;
     metrics.appendDuration.observe(elapsed);

@@ -5,7 +5,7 @@
 import { hash } from 'node:crypto';
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import { BODY_AT, FLOOR_FORMAT, GIVEN_TIME_FORMAT, PACKED_COMMAND, encodeCommand, formatOf, typeCodeOf, type NewMessage } from '../contexts/index.ts';
-import { stopping } from '../errors.ts';
+import { ApiError, stopping } from '../errors.ts';
 import { ATTACHMENT_CHARS_MIN, detach, escapeReferences, NO_ATTACHMENTS, referencesInText, type Attachment, type LinkedAttachments } from './attachments.ts';
 import { decodeClaimToken } from './claims-and-usage.ts';
 import { Encodings, estimate, type SharedTable } from './estimate.ts';
@@ -40,6 +40,8 @@ export interface CommandRequest {
   readonly model: string;
   /** Appends only. */
   readonly idempotencyKey: string | null;
+  /** Appends only: refuse `upsert`. */
+  readonly isAppendOnly?: boolean;
   /** Edits only: the message to replace. */
   readonly message?: MessageName;
   /** Rewinds only: erase what is taken back. */
@@ -203,6 +205,7 @@ function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: C
   }
   if (kind === 'append' || kind === 'rewind') {
     const { messages, ifVersion, many, upsert, create, rewindTo, window } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
+    if (upsert && request.isAppendOnly === true) throw new ApiError('forbidden', 'upsert replaces messages, which needs the right "write".');
     if (keepPlain !== undefined) for (const text of [create?.metadataText ?? NO_TEXT, ...messages.map(({ idText }) => idText)]) keepPlain(text);
     assertStorable(create?.policy, format);
     const storable = format < GIVEN_TIME_FORMAT ? messages.map(withoutTime) : messages;

@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { encodeCommand, FLOOR_FORMAT, SAVINGS_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
+import { encodeCommand, encodeConfig, FLOOR_FORMAT, SAVINGS_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, FairQueue, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type ClientName, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import type { Urgency } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
@@ -43,6 +43,7 @@ const NO_CLIENT: ClientName = () => '';
 interface CountedRequest {
   readonly kind: 'append' | 'rewind' | 'edit';
   readonly idempotencyKey: string | null;
+  readonly isAppendOnly?: boolean;
   readonly message?: MessageName;
   readonly erase?: boolean;
   /** Draft that the messages finish. */
@@ -81,11 +82,14 @@ export class ContextService {
     });
   }
 
-  /** Creates or updates a context. `body`: the context as `get` returns it. */
-  async put(id: string, settings: PutSettings): Promise<{ created: boolean; body: Buffer }> {
+  /** Creates or updates a context. `body`: the context as `get` returns it. `isAppendOnly`: an update must change nothing. */
+  async put(id: string, settings: PutSettings, isAppendOnly = false): Promise<{ created: boolean; body: Buffer }> {
     assertStorable(settings.policy, this.options.router.commandFormat);
     return this.changeSettings(id, (current) => {
       const merged = mergeSettings(current, settings);
+      if (isAppendOnly && current !== null && Buffer.compare(encodeConfig(current), encodeConfig(merged)) !== 0) {
+        throw new ApiError('forbidden', 'This context exists. To change its settings or metadata needs the right "write".');
+      }
       // The default of a new context's trigger depends on its policy.
       const hasOwnDefault = current === null && merged.policy.savings !== undefined;
       return changedSettings(hasOwnDefault ? { ...settings, triggerRatio: merged.triggerRatio } : settings, merged);
@@ -124,8 +128,8 @@ export class ContextService {
   }
 
   /** `body`: the request body, {"message":…} or {"messages":[…]}. */
-  append(id: string, body: Buffer, idempotencyKey: string | null, client: ClientName = NO_CLIENT): Promise<Written> {
-    return this.add(id, body, { kind: 'append', idempotencyKey }, client);
+  append(id: string, body: Buffer, idempotencyKey: string | null, client: ClientName = NO_CLIENT, isAppendOnly = false): Promise<Written> {
+    return this.add(id, body, { kind: 'append', idempotencyKey, isAppendOnly }, client);
   }
 
   /** Takes back all messages after one, and appends others. `body`: {"to_seq":…,"messages"?:[…]}. `erase`: also erases their content. */

@@ -16,7 +16,7 @@ interface DraftServiceOptions {
   /** For commands with content, which clients propose in turn. Throws ApiError. */
   readonly proposeInTurn: (command: Command, client: ClientName) => Promise<Reply>;
   /** Appends messages and ends the draft. Throws ApiError. */
-  readonly append: (id: string, body: Buffer, options: { idempotencyKey: string | null; draft: string; client: ClientName }) => Promise<Written>;
+  readonly append: (id: string, body: Buffer, options: { idempotencyKey: string | null; draft: string; client: ClientName; isAppendOnly?: boolean }) => Promise<Written>;
   readonly read: (id: string, consistency: Consistency) => Promise<ReadAnswer>;
 }
 
@@ -43,7 +43,7 @@ export class DraftService {
   }
 
   /** `body`: as of an append. */
-  finish(id: string, draft: string, body: Buffer, options: { idempotencyKey: string | null; client: ClientName }): Promise<Written> {
+  finish(id: string, draft: string, body: Buffer, options: { idempotencyKey: string | null; client: ClientName; isAppendOnly?: boolean }): Promise<Written> {
     return this.options.append(id, body, { ...options, draft });
   }
 

@@ -11,12 +11,21 @@ export interface Example {
   readonly body?: object | undefined;
   /** With the rights; on one node, changes of the cluster are refused for other reasons. */
   readonly status: number;
-  readonly needs: readonly ('read' | 'write' | 'admin' | 'operator' | 'key' | 'all contexts')[];
+  readonly needs: readonly (
+    | 'read'
+    | 'append'
+    | 'write'
+    | 'admin'
+    | 'operator'
+    | 'key'
+    | 'all contexts'
+  )[];
 }
 
 const FILE = Buffer.alloc(50_000, '%PDF-1.4 a file\0');
 const FILE_SHA = hash('sha256', FILE);
 const message = said('new');
+const upsert = { message: said('changed', { id: 'msg_1' }), upsert: true };
 
 /** Makes a context with a message `msg_1`, a file and an open draft `d`. `text` is in all. */
 export async function fill(ask: Ask, id: string, text = 'hello'): Promise<void> {
@@ -64,13 +73,29 @@ export const CALLS: readonly Example[] = [
     ],
   ),
   ...needing(
+    ['append'],
+    [
+      ['putContext', 'PUT ~', 200, { token_budget: 8000 }],
+      ['appendMessages', 'POST ~/messages', 201, { message }],
+      ['reportUsage', 'POST ~/usage', 200, { version: 1, input_tokens: 9 }],
+      ['openDraft', 'POST ~/drafts', 201, { id: 'e' }],
+      ['addToDraft', 'POST ~/drafts/d', 200, { offset: 0, chunks: ['a'] }],
+      ['finishDraft', 'POST ~/drafts/d/finish', 201, { message }],
+      ['stopDraft', 'POST ~/drafts/d/stop', 202],
+      ['deleteDraft', 'DELETE ~/drafts/d', 204],
+      ['createConversation', 'POST /conversations', 200, {}],
+      ['createItems', 'POST /conversations/{id}/items', 200, { items: [message] }],
+    ],
+  ),
+  ...needing(
     ['write'],
     [
       ['putContext', 'PUT ~', 200, { token_budget: 9000 }],
+      ['appendMessages', 'POST ~/messages', 201, upsert],
+      ['finishDraft', 'POST ~/drafts/d/finish', 201, upsert],
       ['patchMetadata', 'PATCH ~/metadata', 200, { metadata: { a: 1 } }],
       ['deleteContext', 'DELETE ~', 204],
       ['deleteContext', 'DELETE ~?purge=true', 202],
-      ['appendMessages', 'POST ~/messages', 201, { message }],
       ['rewindMessages', 'POST ~/rewind', 200, { to_seq: 1 }],
       ['replaceMessage', 'PUT ~/messages/1', 200, { message }],
       ['replaceMessageById', 'PUT ~/messages/by-id/msg_1', 200, { message }],
@@ -78,20 +103,12 @@ export const CALLS: readonly Example[] = [
       ['removeMessageById', 'DELETE ~/messages/by-id/msg_1', 200],
       ['compact', 'POST ~/compact', 200, { replacement: [] }],
       ['claimCompaction', 'POST ~/compact/claim', 200, { ttl_seconds: 1 }],
-      ['reportUsage', 'POST ~/usage', 200, { version: 1, input_tokens: 9 }],
-      ['openDraft', 'POST ~/drafts', 201, { id: 'e' }],
-      ['addToDraft', 'POST ~/drafts/d', 200, { offset: 0, chunks: ['a'] }],
-      ['finishDraft', 'POST ~/drafts/d/finish', 201, { message }],
-      ['stopDraft', 'POST ~/drafts/d/stop', 202],
-      ['deleteDraft', 'DELETE ~/drafts/d', 204],
       ['updateConversation', 'POST /conversations/{id}', 200, { metadata: {} }],
       ['deleteConversation', 'DELETE /conversations/{id}', 200],
-      ['createItems', 'POST /conversations/{id}/items', 200, { items: [message] }],
       ['deleteItem', 'DELETE /conversations/{id}/items/msg_1', 200],
     ],
   ),
   ...needing(['read', 'write'], [['forkContext', 'POST ~/fork', 201, { id: '{id}-fork' }]]),
-  ...needing(['write', 'all contexts'], [['createConversation', 'POST /conversations', 200, {}]]),
   ...needing(['key', 'read'], [['createToken', 'POST /tokens', 201, { contexts: ['own-1'] }]]),
   ...needing(['admin', 'all contexts'], [['eraseTenant', 'DELETE /tenants/acme', 202]]),
   ...needing(

@@ -65,11 +65,12 @@ test('an invalid keys file stops the start, names the cause and quotes no secret
     [changed({ tennant: 'acme' }), /tennant is not a known field/],
     [changed({ key_sha256: 'hunter2' }), /64 hex digits/],
     [changed({ key_sha256: hash('sha256', '') }), /empty key/],
-    [changed({ rights: ['reed'] }), /rights\[0\] must be one of read, write, admin/],
+    [changed({ rights: ['reed'] }), /rights\[0\] must be one of read, append, write, admin/],
     [changed({ rights: undefined }), /rights is missing/],
     [changed({ tenant: '' }), /tenant must be/],
     [changed({ tenant: null }), /tenant must be/],
     [changed({ contexts: [] }), /contexts must be/],
+    [changed({ contexts: 'user-*/chat' }), /contexts\[0\] may have \* only at its end/],
     [changed({ contexts: null }), /contexts must be/],
     [changed({ expires_at: '01/02/2030' }), /expires_at must be/],
     [changed({ expires_at: '2030-02-30' }), /expires_at must be/],
@@ -129,6 +130,7 @@ test('claims become the grant, and unusable ones are refused', async (t) => {
   const others = [
     { contexts: null },
     { contexts: [1] },
+    { contexts: 'user-*/chat' },
     { aud: 'web' },
     { iss: 'x' },
     { nbf: 3e9 },
@@ -150,13 +152,32 @@ test('a key set at a URL is fetched for a new key, and survives its server', asy
   const { status } = await open(t, { FASTPACA_JWT_JWKS: url });
   assert.equal(await status(first.token), 503);
   keys = [first.jwk];
-  await until('the first key', async () => (await status(first.token)) === 200);
+  assert.equal(await status(first.token), 200);
   keys = [second.jwk];
-  await until('the second key', async () => (await status(second.token)) === 200);
+  assert.equal(await status(second.token), 200);
   assert.equal(await status(first.token), 401);
   keys = null;
-  await until('a failed fetch', async () => (await status(first.token)) === 503);
+  assert.equal(await status(first.token), 503);
   assert.equal(await status(second.token), 200);
+});
+
+test('a new key in a file is accepted at once, also without a kid', async (t) => {
+  const [first, second] = [await signer('ES256'), await signer('ES256')];
+  const path = saved(JSON.stringify({ keys: [first.jwk] }));
+  const { status } = await open(t, { FASTPACA_JWT_JWKS: path });
+  writeFileSync(path, JSON.stringify({ keys: [second.jwk] }, null, 1));
+  assert.equal(await status(second.token), 200);
+});
+
+test('a refusal says whether the token is invalid, or lacks a right', async (t) => {
+  const { app } = await open(t, { FASTPACA_JWT_SECRET: SECRET });
+  const challenge = async (credential: string | null) =>
+    (await app.inject({ url: '/v1/contexts/c', headers: bearer(credential) })).headers[
+      'www-authenticate'
+    ];
+  assert.equal(await challenge(null), 'Bearer');
+  assert.equal(await challenge(await jwt({ exp: 1 })), 'Bearer error="invalid_token"');
+  assert.equal(await challenge(await jwt({})), 'Bearer error="insufficient_scope"');
 });
 
 test('CORS follows the token, and a forged one opens nothing', async (t) => {

@@ -15,7 +15,9 @@ const cluster = await GuardedCluster.start(
   {
     read: { tenant, rights: ['read'] },
     write: { tenant, rights: ['write'] },
+    append: { tenant, rights: ['append'] },
     admin: { tenant, rights: ['admin'] },
+    any: { tenant: '*', rights: ALL },
     owner: { tenant, rights: ALL },
     scoped: { tenant, rights: ALL, contexts: 'own-*' },
     other: { tenant: 'other', rights: ALL },
@@ -86,6 +88,18 @@ const CALLERS: Readonly<Record<string, Caller>> = {
   },
   read: { credential: keyOf('read'), has: ['key', 'read', 'all contexts'] },
   write: { credential: keyOf('write'), has: ['key', 'write', 'all contexts'] },
+  append: { credential: keyOf('append'), has: ['key', 'append', 'all contexts'] },
+  'key for any tenant': {
+    credential: keyOf('any'),
+    has: ['key', ...WHOLE],
+    headers: { 'fastpaca-tenant': tenant },
+  },
+  'key for any tenant, in another': {
+    credential: keyOf('any'),
+    has: ['key', ...WHOLE],
+    headers: { 'fastpaca-tenant': 'other' },
+    foreign: 404,
+  },
   admin: { credential: keyOf('admin'), has: ['key', 'admin', 'all contexts'] },
   'all rights in the tenant': { credential: keyOf('owner'), has: ['key', ...WHOLE] },
   'other contexts': {
@@ -111,12 +125,23 @@ const CALLERS: Readonly<Record<string, Caller>> = {
   },
   JWT: { credential: await jwt(claims, { alg: 'RS256' }, rsa.privateKey), has: WHOLE },
   'JWT without scope': { credential: await jwt({ tenant }), has: [] },
+  'JWT of a person, without a limit': { credential: await jwt({ scope: 'openid read write' }) },
+  'JWT of a person, with other contexts': {
+    credential: await jwt({ tenant, contexts: 'own-*', scope: 'openid read write' }),
+    has: ['read', 'write'],
+    foreign: 403,
+  },
+  'token that appends': {
+    credential: await cluster.token(keyOf('owner'), { ...everything, rights: ['read', 'append'] }),
+    has: ['read', 'append', 'all contexts'],
+  },
   token: { credential: token, has: ['read', 'write', 'all contexts'] },
 };
 
 function expected({ has, foreign }: Caller, { name, path, status, needs }: Example): number {
   if (has === undefined) return 401;
-  if (!needs.every((need) => has.includes(need))) return 403;
+  const held = has.includes('write') ? [...has, 'append'] : has;
+  if (!needs.every((need) => held.includes(need))) return 403;
   if (foreign === undefined) return status;
   if (name === 'eraseTenant') return has.includes('operator') ? status : 403;
   // It creates a context of the caller's own tenant.
@@ -288,9 +313,42 @@ test('a prefix limits forks, listings and tokens', async () => {
     assert.equal((await scoped('POST', '/tokens', { contexts })).status, 403);
   }
   assert.equal((await scoped('POST', '/tokens', { contexts: ['own-1'], rights: ALL })).status, 400);
+  assert.equal((await scoped('POST', '/tokens', { contexts: ['own-*/chat'] })).status, 400);
 });
 
-test('only an operator chooses a tenant', async () => {
+test('a key for any tenant must name one, and its tokens stay in it', async () => {
+  const any = cluster.as(keyOf('any'));
+  const id = await filled();
+  for (const example of CALLS.filter(({ name }) => name !== 'getAccess')) {
+    const { status, text } = await send(any, example, id);
+    assert.equal(status, example.needs.includes('operator') ? 403 : 400, example.name);
+    if (status === 400) assert.match(text, /Fastpaca-Tenant/);
+  }
+  const { json: own } = await any('GET', '/access');
+  assert.deepEqual([own['tenant'], own['operator']], ['*', false]);
+  assert.equal((await any('GET', '/contexts', undefined, { 'fastpaca-tenant': '*' })).status, 400);
+  const { json } = await any('POST', '/tokens', everything, { 'fastpaca-tenant': tenant });
+  const page = cluster.as(String(json['token']));
+  assert.equal((await page('GET', `/contexts/${id}`)).status, 200);
+  const elsewhere = await page('GET', '/contexts', undefined, { 'fastpaca-tenant': 'other' });
+  assert.equal(elsewhere.status, 403);
+});
+
+test('the right to append creates contexts with their settings, and changes none', async () => {
+  const page = cluster.as(keyOf('append'));
+  const settings = { token_budget: 500, metadata: { title: 'Trip' } };
+  assert.equal((await page('PUT', '/contexts/added', settings)).status, 201);
+  assert.equal((await page('PUT', '/contexts/added', settings)).status, 200);
+  assert.equal((await page('PUT', '/contexts/added', { ttl_seconds: 60 })).status, 403);
+  const again = { message: said('a'), create: { token_budget: 9 } };
+  assert.equal((await page('POST', '/contexts/added/messages', again)).status, 201);
+  assert.equal((await owner('GET', '/contexts/added')).json['token_budget'], 500);
+  const large = { message: said('word '.repeat(50_000)), upsert: true };
+  assert.equal((await page('POST', '/contexts/added/messages', large)).status, 403);
+  assert.equal((await page('POST', '/tokens', { ...everything, rights: ['write'] })).status, 403);
+});
+
+test('only an operator or a key for any tenant chooses one', async () => {
   for (const name of ['other', 'plain']) {
     const ask = cluster.as(keyOf(name));
     assert.equal(

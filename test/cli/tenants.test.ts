@@ -31,6 +31,16 @@ test('a generated key works with its rights, and gets narrower tokens', async ()
   assert.equal(fs.readFileSync(join(cwd, 'notes'), 'utf8'), 'a secret');
 });
 
+test('a key for any tenant appends in the one that it names, and removes nothing', async () => {
+  const key = (await output('', 'key any --rights append --tenant * --file keys.json')).trim();
+  const headers = { authorization: `Bearer ${key}` };
+  await until('the new key', async () => (await fetch(`${url}/v1/access`, { headers })).ok);
+  assert.match(await output(key, 'append new Hi --create --tenant auth0|17'), /^Added #1 to new/);
+  await assertRefused(key, 'append new Hi --create', /Name one in Fastpaca-Tenant/);
+  await assertRefused(key, 'rm new --yes --tenant auth0|17', /lacks the right "write"/);
+  await assertRefused('', 'key a --rights read --contexts u-*/chat', /only at its end/, 2);
+});
+
 test('a key with prefixes and ids lists, exports and checks each of its conversations once', async () => {
   const [listed, filtered, exported, checked] = await Promise.all([
     output('support', 'ls --json --order id --reverse'),

@@ -13,6 +13,7 @@ const KEYS = {
   support: { tenant: 'acme', rights: ['read'], contexts: ['t-*', 't-1*', 'u-*', 'chat'] },
   single: { tenant: 'acme', rights: ['read', 'write'], contexts: ['chat'] },
   'on-call': { rights: ['admin'] },
+  backend: { tenant: '*', rights: ['read'] },
   leaver: { tenant: 'acme', rights: ['read'] },
 };
 const PIXEL =
@@ -138,6 +139,17 @@ describe('the console with rights', { skip }, () => {
       await second.locator('.caller').click();
       await click(second, 'button', 'Sign out');
       await page.getByRole('heading', { name: 'API key' }).waitFor();
+    });
+  });
+
+  test('asks a key for any tenant to choose one', async () => {
+    await withKey(secretOf('backend'), '#/conversations', async (page) => {
+      await page.getByText('This key acts in any tenant').waitFor();
+      await page.locator('.caller').click();
+      await page.getByLabel('Tenant').fill('acme');
+      await click(page, 'button', 'Show its conversations');
+      await click(page, 'link', 'chat');
+      await page.getByText('chat of acme').waitFor();
     });
   });
 

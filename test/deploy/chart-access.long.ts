@@ -28,8 +28,11 @@ test('the production values reach the node', async (t) => {
   assert.deepEqual(config.jwt, {
     secrets: [],
     jwks: 'https://login.example.com/.well-known/jwks.json',
-    issuer: 'https://login.example.com/',
-    audience: 'fastpaca',
+    issuers: ['https://login.example.com/'],
+    audiences: ['fastpaca'],
+    contexts: '{sub}/*',
+    tenant: '{org_id}',
+    rights: 'read,write',
   });
   const limits = { requests: 60_000, bytes: 100_000_000, contexts: 10_000 };
   assert.deepEqual(limitsOf(config.tenantLimits, 'acme'), limits);

@@ -426,7 +426,7 @@ describe('five nodes with three replicas of each group, and an API key', () => {
   test('without the key the answer does not show whether the context exists', async () => {
     for (const headers of [{}, { authorization: 'Bearer wrong' }]) {
       const { status, json, headers: answered } = await refusal(streamUrl(urls[0] ?? '', 'nobody'), headers);
-      assert.deepEqual([status, json['error'], answered['www-authenticate']], [401, 'unauthorized', 'Bearer']);
+      assert.deepEqual([status, json['error'], answered['www-authenticate']], [401, 'unauthorized', 'authorization' in headers ? 'Bearer error="invalid_token"' : 'Bearer']);
       assert.equal((await call(`${urls[0]}/v1/contexts/nobody/stream`, 'GET', undefined, { accept: 'text/event-stream', ...headers })).status, 401);
     }
     assert.equal((await refusal(`${urls[0]}/_peer/stream/1?context=nobody`, KEY)).status, 404, 'a client key opens no peer connection');

@@ -89,7 +89,7 @@ test('every error of the catalogue keeps its status, code, message and fields', 
     assert.equal(response.statusCode, status, code);
     assert.deepEqual(response.json(), { error: code, message: `about ${code}`, expected: 83, found: 84, outcome: 'unknown' });
     assert.equal(response.headers['retry-after'], status === 429 || status === 503 ? '1' : undefined, code);
-    assert.equal(response.headers['www-authenticate'], status === 401 ? 'Bearer' : undefined, code);
+    assert.equal(response.headers['www-authenticate'], ({ 401: 'Bearer', 403: 'Bearer error="insufficient_scope"' })[status as number], code);
   }
   assert.deepEqual(logger.lines, [], 'answers meant for clients are not errors of the node');
 });

@@ -16,7 +16,7 @@ export function append(program: Command): void {
     .option('--role <role>', 'who says the text', 'user')
     .option('--create', 'begin the conversation if there is none')
     .action(async (id: string, argument: string | undefined, { role, create }: { readonly role: string; readonly create?: true }) => {
-      const { client, access } = await authorize(command, { rights: ['write'], ids: [id] });
+      const { client, access } = await authorize(command, { rights: ['append'], ids: [id] });
       if (create !== true) assertRights(access, ['read'], 'append without --create');
       const context = client.context(id);
       // A mistyped id is an error, not a new conversation.

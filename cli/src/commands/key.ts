@@ -10,7 +10,8 @@ import { note, print, printJson } from '../terminal.ts';
 
 const NAME_BYTES_MAX = 128;
 const HELP = `
-No right includes another. Without --tenant and --contexts, admin makes an operator.
+Only write includes another right, append. Without --tenant and --contexts, admin makes an
+operator. A key with --tenant '*' acts in the tenant that each call names.
 
 Example:
   KEY=$(fastpaca key backend --rights read,write --tenant acme --file keys.json)`;

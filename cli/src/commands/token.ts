@@ -26,7 +26,7 @@ export function token(program: Command): void {
     .summary('get a short-lived token')
     .description("Get a token with some of the key's rights. It ends with the key at the latest.")
     .addOption(contextsOption().makeOptionMandatory())
-    .addOption(rightsOption(['read', 'write']))
+    .addOption(rightsOption(['read', 'append', 'write']))
     .option('--expires <duration>', 'up to 24h; default: 15m', ttlOf)
     .option('--subject <name>', 'its holder in the audit trail')
     .addHelpText('after', HELP)

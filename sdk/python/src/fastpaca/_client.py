@@ -121,7 +121,7 @@ class AsyncClient:
         self,
         contexts: str | Sequence[str],
         *,
-        rights: Sequence[Literal["read", "write"]] | None = None,
+        rights: Sequence[Literal["read", "append", "write"]] | None = None,
         ttl_seconds: int | None = None,
         subject: str | None = None,
     ) -> Token:

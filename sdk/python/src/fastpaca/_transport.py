@@ -41,7 +41,7 @@ SILENCE_MAX = 75.0
 ANSWERS = ("application/json", "text/event-stream")
 """Other types come from something that is not a node."""
 TRANSIENT = (429, 502, 503, 504)
-TENANT = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@-]{0,63}")
+TENANT = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@|-]{0,63}")
 
 
 @dataclass(frozen=True)
@@ -89,7 +89,7 @@ class Transport:
                 raise ValueError(f"base_url must be the address of a node, such as http://localhost:4000, not {url!r}.")
         if tenant is not None and not TENANT.fullmatch(tenant):
             raise ValueError(
-                f'tenant must be 1 to 64 letters, digits or "._:@-", starting with a letter or digit, not {tenant!r}.'
+                f'tenant must be 1 to 64 letters, digits or "._:@|-", starting with a letter or digit, not {tenant!r}.'
             )
         self.net = net
         self._tenant = tenant

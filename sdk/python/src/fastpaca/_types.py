@@ -127,7 +127,7 @@ class Access(TypedDict):
     name: str | None
     tenant: str | None
     contexts: list[str]
-    rights: list[Literal["read", "write", "admin"]]
+    rights: list[Literal["read", "append", "write", "admin"]]
     operator: bool
     expires_at: str | None
     limits: dict[str, int]
