@@ -3,6 +3,7 @@
  * short bursts, so that a change of the machine's speed hits all alike. Each run starts new nodes,
  * and counts the median burst, which has no flush or compilation. Linux only.
  * `npm run bench:append-cpu -- [--against ../before] [--only TEXT] [--runs 5] [--bursts 60]`
+ * With `--turns`, it is the time of a turn: the window, a question, an answer with a tool call.
  */
 import { randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -28,6 +29,12 @@ const TEXT = 'The flight to Lisbon on the twelfth is full, so I moved your booki
 const BODIES = ['user', 'assistant'].map((role) =>
   JSON.stringify({ message: { role, parts: [{ type: 'text', text: TEXT }] } }),
 );
+const TOOL_PARTS = [
+  { type: 'tool_call', name: 'find_flight', payload: { to: 'Lisbon', day: 13 } },
+  { type: 'tool_result', name: 'find_flight', payload: { seats: 4, note: TEXT } },
+  { type: 'text', text: TEXT },
+];
+const ANSWER = JSON.stringify({ message: { role: 'assistant', parts: TOOL_PARTS } });
 const VARIANTS: readonly Variant[] = [
   { name: 'no settings' },
   { name: 'no settings, again' },
@@ -87,7 +94,12 @@ class Subject {
     for (let step = 0; step < STEPS_OF_BURST; step++) {
       const body = BODIES[step % BODIES.length] ?? '';
       const append = (_: unknown, client: number) => this.#send('POST', `${client}/messages`, body);
-      await Promise.all(Array.from({ length: CLIENTS }, append));
+      const turn = async (_: unknown, client: number) => {
+        await this.#send('GET', `${client}/context`, null);
+        await this.#send('POST', `${client}/messages`, BODIES[0] ?? '');
+        await this.#send('POST', `${client}/messages`, ANSWER);
+      };
+      await Promise.all(Array.from({ length: CLIENTS }, values.turns ? turn : append));
     }
     return (this.#cpuMicros() - before) / (STEPS_OF_BURST * CLIENTS);
   }
@@ -103,7 +115,7 @@ class Subject {
     return readdirSync(threads).reduce((sum, id) => sum + nanos(id), 0) / 1000;
   }
 
-  async #send(method: 'PUT' | 'POST', path: string, body: string): Promise<void> {
+  async #send(method: 'GET' | 'PUT' | 'POST', path: string, body: string | null): Promise<void> {
     const headers = this.#headers;
     const answer = await this.#pool.request({
       method,
@@ -145,6 +157,7 @@ const { values } = parseArgs({
   options: {
     against: { type: 'string' },
     only: { type: 'string', default: '' },
+    turns: { type: 'boolean', default: false },
     runs: { type: 'string', default: '5' },
     bursts: { type: 'string', default: '60' },
   },
