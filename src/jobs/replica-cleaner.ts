@@ -5,6 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { GroupId } from '../../raft/types.ts';
 import type { Logger } from '../log.ts';
+import { WorkTimer } from './work-timer.ts';
 
 /** Data to remove: all rows of the contexts, and the group's log up to an entry behind all commands about them. */
 export interface Trace {
@@ -52,6 +53,7 @@ export class ReplicaCleaner {
   private readonly options: ReplicaCleanerOptions;
   /** The newest task of each group, oldest first. */
   private readonly tasks = new Map<GroupId, Task>();
+  private readonly work = new WorkTimer();
   private readonly closing = new AbortController();
   private running: Promise<void> | null = null;
 
@@ -91,7 +93,6 @@ export class ReplicaCleaner {
 
   private async run(): Promise<void> {
     for (let task = this.next(); task !== undefined && !this.isClosed; task = this.next()) {
-      const startedAt = performance.now();
       try {
         task.isDone = await this.clean(task.trace);
       } catch (error) {
@@ -100,7 +101,7 @@ export class ReplicaCleaner {
       }
       // The next request starts a failed task again.
       if (!task.isDone && this.tasks.get(task.trace.group) === task) this.tasks.delete(task.trace.group);
-      await this.pause(Math.min(PAUSE_MS_MAX, (performance.now() - startedAt) * PAUSE_FACTOR));
+      await this.pause(Math.min(PAUSE_MS_MAX, this.work.take() * PAUSE_FACTOR));
     }
   }
 
@@ -115,7 +116,7 @@ export class ReplicaCleaner {
       const status = host.status(group);
       if (status === undefined) return false;
       if (status.firstIndex <= upTo) host.trimLog(group, upTo);
-      else if (!status.fetchingSnapshot && (await storage.purgeDeleted(group, contexts))) return true;
+      else if (!status.fetchingSnapshot && (await this.work.measure(() => storage.purgeDeleted(group, contexts)))) return true;
       await this.pause(POLL_MS);
     }
     return false;
