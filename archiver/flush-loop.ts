@@ -12,6 +12,7 @@ import type { ContextSlice, PendingContext, SliceStart } from './backlog.ts';
 import { prepareArchive } from './migrations.ts';
 import { ArchiveSetupError, Breaker, errorText, isTimeout } from './postgres.ts';
 import { checkSearchPath } from './setup-checks.ts';
+import { stopSampling } from './statistics.ts';
 import { writeBatch } from './writer.ts';
 
 const STATEMENT_MS = 30_000;
@@ -25,6 +26,8 @@ const RETRY_MS_MAX = 10_000;
 const REJECTED_MS = 60_000;
 /** Not below the largest batch: see `rejected`. */
 const REJECTED_MAX = 100_000;
+/** Pause before the statistics are tried again, after another session was in the way. */
+const STATISTICS_RETRY_MS = 600_000;
 /** close() lets a flush finish for this long. */
 const CLOSE_MS = 2000;
 /** Contexts with gauges of their own: those with the most unarchived messages. */
@@ -50,6 +53,7 @@ export class FlushLoop {
    */
   private readonly rejected = new Map<string, number>();
   private appended = 0;
+  private statisticsDueAt = 0;
   private isClosed = false;
   private running: Promise<void> | null = null;
   private wake: () => void = () => undefined;
@@ -111,7 +115,7 @@ export class FlushLoop {
   private async drain(clusterId: string): Promise<void> {
     this.appended = 0;
     // Connects even with nothing to flush: this creates the tables and detects recovery.
-    await this.connect(clusterId);
+    await this.checkStatistics(await this.connect(clusterId));
     if (this.breaker.isOpen) this.options.log.info({ type: 'archive_recovered', failures: this.breaker.failures }, 'archive is reachable again');
     this.breaker.succeeded();
     const batches = this.batches();
@@ -230,9 +234,17 @@ export class FlushLoop {
     if (searchPath !== undefined) await checkSearchPath(client, searchPath, log);
     // Checked on each new connection, because Postgres may have been set up again.
     await prepareArchive(client, { migrate: config.migrateOnBoot, clusterId });
+    this.statisticsDueAt = 0;
     const { rows } = await client.query<{ name: string }>(`SELECT name FROM pg_settings WHERE name IN ('fsync', 'full_page_writes') AND setting = 'off'`);
     for (const { name } of rows) log.warn({ type: 'archive_not_durable', setting: name }, `Postgres of the archive runs with ${name}=off: a crash loses messages that are trimmed here`);
     return client;
+  }
+
+  private async checkStatistics(client: pg.Client): Promise<void> {
+    const { config, log, needsStatistics } = this.options;
+    if (performance.now() < this.statisticsDueAt || needsStatistics?.() === true) return;
+    const isSettled = await stopSampling(client, { migrate: config.migrateOnBoot, log });
+    this.statisticsDueAt = isSettled ? Infinity : performance.now() + STATISTICS_RETRY_MS;
   }
 
   /** Ends the connection, even in the middle of a statement. */

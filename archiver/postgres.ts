@@ -18,6 +18,11 @@ export function isTimeout(error: unknown): boolean {
   return sqlState(error) === '57014' || (error instanceof Error && error.message === 'Query read timeout');
 }
 
+/** Another session holds a lock: a lock timeout or a deadlock. */
+export function isBlocked(error: unknown): boolean {
+  return ['55P03', '40P01'].includes(sqlState(error));
+}
+
 /** Never contains the connection URL, which holds a password. */
 export function errorText(error: unknown): string {
   if (error instanceof AggregateError) return error.errors.map(errorText).join(', ');

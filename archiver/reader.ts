@@ -6,6 +6,7 @@ import type pg from 'pg';
 import { decodeMessageHead, erasedRow, type MessageRow } from '../src/contexts/index.ts';
 import { splitRow, type ArchivedMessage } from './archived-rows.ts';
 import { Connector } from './connection.ts';
+import { IndexCleaner } from './index-cleaner.ts';
 import type { ArchiveOptions } from './options.ts';
 import { bytesArray, int8Array } from './parameters.ts';
 import { Breaker, errorText } from './postgres.ts';
@@ -61,8 +62,8 @@ const IS_PURGED = `SELECT FROM contexts WHERE id = $1 AND status = 'purged'`;
 const NEXT_DELETE = `SELECT max(seq)::float8 AS upto FROM (SELECT seq FROM messages WHERE context_id = $1 AND seq > $2 ORDER BY seq LIMIT ${DELETE_ROWS}) AS step`;
 const DELETE_MESSAGES = 'DELETE FROM messages WHERE context_id = $1 AND seq > $2 AND seq <= $3';
 
-/** Only messages without content have an empty role. */
-const NEXT_CONTENT = `SELECT seq::float8 AS seq, row_head AS "rowHead" FROM messages WHERE context_id = $1 AND seq BETWEEN $2 AND $3 AND role IS DISTINCT FROM '' ORDER BY seq LIMIT ${ERASE_ROWS}`;
+/** Only messages without content have an empty role. A flush writes them with empty parts; only NULL deletes their words. */
+const NEXT_CONTENT = `SELECT seq::float8 AS seq, row_head AS "rowHead" FROM messages WHERE context_id = $1 AND seq BETWEEN $2 AND $3 AND (role IS DISTINCT FROM '' OR parts IS NOT NULL) ORDER BY seq LIMIT ${ERASE_ROWS}`;
 const ERASE_MESSAGES = `
 UPDATE messages m SET role = '', id = NULL, parts = NULL, metadata = NULL, body = e.body, row_head = e.row_head
 FROM unnest($2::int8[], $3::bytea[], $4::bytea[]) AS e(seq, body, row_head) WHERE m.context_id = $1 AND m.seq = e.seq`;
@@ -70,11 +71,13 @@ FROM unnest($2::int8[], $3::bytea[], $4::bytea[]) AS e(seq, body, row_head) WHER
 export class ArchiveReader {
   private readonly pool: pg.Pool;
   private readonly breaker: Breaker;
+  private readonly indexCleaner: IndexCleaner;
   private readonly log: ArchiveOptions['log'];
 
   constructor({ config, log, random }: Pick<ArchiveOptions, 'log' | 'random'> & { readonly config: Pick<ArchiveOptions['config'], 'postgresUrl' | 'postgresEnv' | 'poolSize'> }) {
     this.log = log;
     this.breaker = new Breaker({ stepMs: 100, stepMsMax: 2000, random, now: () => performance.now() });
+    this.indexCleaner = new IndexCleaner({ config, log });
     // One connection is the flush loop's.
     this.pool = new Connector(config, { role: 'reader', statementMs: STATEMENT_MS }).pool(Math.max(1, config.poolSize - 1));
   }
@@ -136,8 +139,13 @@ export class ArchiveReader {
     });
   }
 
+  /** Takes erased words out of the index of words, as far as IndexCleaner does. Never rejects. */
+  cleanIndex(): Promise<void> {
+    return this.indexCleaner.clean();
+  }
+
   async close(): Promise<void> {
-    await this.pool.end();
+    await Promise.all([this.pool.end(), this.indexCleaner.close()]);
   }
 
   private async isPurged(context: string): Promise<boolean> {

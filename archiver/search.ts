@@ -84,19 +84,25 @@ const STEP_RANGES = 16;
 const INDEX_STEP = `
 WITH taken AS (
   DELETE FROM fastpaca_unindexed WHERE id IN (SELECT id FROM fastpaca_unindexed ORDER BY id LIMIT ${STEP_RANGES} FOR UPDATE SKIP LOCKED) RETURNING context_id, from_seq, to_seq
-), indexed AS (
-  INSERT INTO message_words (context_id, seq, words)
-  SELECT DISTINCT ON (m.context_id, m.seq) m.context_id, m.seq, to_tsvector('simple', fastpaca_spaced(content))
+), texts AS (
+  SELECT DISTINCT ON (m.context_id, m.seq) m.context_id, m.seq, content
   FROM (SELECT m.* FROM taken t JOIN messages m ON m.context_id = t.context_id AND m.seq BETWEEN t.from_seq AND t.to_seq FOR SHARE OF m) AS m
     CROSS JOIN fastpaca_texts(m.parts) AS content
-  WHERE content IS NOT NULL
+), emptied AS (
+  -- An edit can leave a message without text.
+  DELETE FROM message_words w USING texts t WHERE t.content IS NULL AND w.context_id = t.context_id AND w.seq = t.seq
+), indexed AS (
+  INSERT INTO message_words (context_id, seq, words)
+  SELECT context_id, seq, to_tsvector('simple', fastpaca_spaced(content)) FROM texts WHERE content IS NOT NULL
   ON CONFLICT (context_id, seq) DO UPDATE SET words = excluded.words
 )
 SELECT count(*)::int AS ranges FROM taken`;
 
 const SNIPPET_BEFORE = 60;
 const SNIPPET_LENGTH = 200;
-const FIND = `
+const HAS_METADATA = `NOT EXISTS (SELECT FROM unnest($2::text[], $3::text[]) AS f(key, value)
+        WHERE (jsonb_typeof(c.metadata->f.key) IN ('string', 'number', 'boolean') AND c.metadata->>f.key = f.value) IS NOT TRUE)`;
+const find = (hasMetadata: string): string => `
 SELECT context_id AS context, seq::float8 AS seq, score, round(extract(epoch FROM inserted_at) * 1000)::float8 AS "insertedAt",
   substr(content, greatest(1, (SELECT coalesce(min(nullif(strpos(lower(content), lower(phrase)), 0)), 1) FROM unnest($1::text[]) AS phrase) - ${SNIPPET_BEFORE}), ${SNIPPET_LENGTH}) AS snippet
 FROM (
@@ -106,12 +112,27 @@ FROM (
     WHERE w.words @@ fastpaca_query($1) AND m.replaced_at_version IS NULL AND c.status <> 'purged'
       AND starts_with(w.context_id, $9) AND w.context_id >= coalesce(nullif($9, ''), ' ')
       AND ($10::float8 IS NULL OR m.inserted_at >= to_timestamp($10 / 1000.0)) AND ($11::float8 IS NULL OR m.inserted_at < to_timestamp($11 / 1000.0))
-      AND NOT EXISTS (SELECT FROM unnest($2::text[], $3::text[]) AS f(key, value)
-        WHERE (jsonb_typeof(c.metadata->f.key) IN ('string', 'number', 'boolean') AND c.metadata->>f.key = f.value) IS NOT TRUE)
+      AND ${hasMetadata}
   ) AS page
   WHERE $4::float8 IS NULL OR (score, inserted_at, context_id, seq) < ($4, to_timestamp($5::float8 / 1000.0), $6::text, $7::bigint)
   ORDER BY score DESC, inserted_at DESC, context_id DESC, seq DESC LIMIT $8
 ) AS shown ORDER BY score DESC, inserted_at DESC, context_id DESC, seq DESC`;
+
+/**
+ * Postgres has no statistics of words (statistics.ts), so a search chooses its plan. The planner expects few contexts from the
+ * bare NOT EXISTS and starts with them; below an OR it expects half of them, and starts with the index of words.
+ */
+const FIND_BY_CONTEXTS = find(HAS_METADATA);
+const FIND_BY_WORDS = find(`(cardinality($2::text[]) = 0 OR ${HAS_METADATA})`);
+const SAMPLE_BYTES = 2 * 1024 * 1024;
+/** More than the sample has; the limit keeps the planner from compiling the statement. */
+const SAMPLE_ROWS = 40_000;
+/** A query that matches this share of a sample is common: a filter then narrows the search faster than its words. */
+const COMMON_SHARE = 0.001;
+const IS_COMMON = `
+SELECT FROM (
+  SELECT words FROM message_words TABLESAMPLE SYSTEM (least(100, 100.0 * ${SAMPLE_BYTES} / (pg_relation_size('message_words') + 1))) REPEATABLE (0) LIMIT ${SAMPLE_ROWS}
+) AS sample HAVING avg((words @@ fastpaca_query($1))::int) >= ${COMMON_SHARE}`;
 
 const FIND_MS = 4000;
 const INDEX_MS = 60_000;
@@ -164,7 +185,9 @@ export class ArchiveSearch {
     if (!this.breaker.enter()) return 'unavailable';
     try {
       const position = after === null ? [null, null, null, null] : [after.score, after.insertedAt, after.context, after.seq];
-      const { rows } = await this.pool.query<SearchHit>(FIND, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, prefix, range?.since ?? null, range?.until ?? null]);
+      const isFiltered = prefix !== '' || metadata.length > 0 || (range?.since ?? range?.until ?? null) !== null;
+      const isCommon = isFiltered && (await this.pool.query(IS_COMMON, [phrases])).rows.length > 0;
+      const { rows } = await this.pool.query<SearchHit>(isCommon ? FIND_BY_CONTEXTS : FIND_BY_WORDS, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, prefix, range?.since ?? null, range?.until ?? null]);
       this.breaker.succeeded();
       return rows;
     } catch (error) {

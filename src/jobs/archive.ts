@@ -9,6 +9,9 @@ import type { Metrics } from '../metrics.ts';
 import { policyText, renderMessage } from '../service/index.ts';
 import type { Storage } from '../storage/index.ts';
 
+/** Programs with this command format plan their searches without statistics of words. */
+const OWN_PLANS_FORMAT = 5;
+
 export interface NodeParts {
   readonly config: Config;
   readonly storage: Storage;
@@ -17,7 +20,7 @@ export interface NodeParts {
 }
 
 /** null where no archive is configured; nothing of Postgres is loaded then. */
-export async function openNodeArchive({ config, storage, metrics, logger }: NodeParts, { host, machine, router }: ClusterNode): Promise<Archive | null> {
+export async function openNodeArchive({ config, storage, metrics, logger }: NodeParts, { host, machine, router, view }: ClusterNode): Promise<Archive | null> {
   if (config.archiver === null) return null;
   const backlog = new Backlog({
     storage,
@@ -31,7 +34,8 @@ export async function openNodeArchive({ config, storage, metrics, logger }: Node
     tailKeep: config.tailKeep,
     trimmed: metrics.archive.trimmed,
   });
-  return openArchive({ config: config.archiver, backlog, metrics: metrics.archive, log: logger, random: Math.random });
+  const needsStatistics = (): boolean => (view.table?.formats.command ?? 0) < OWN_PLANS_FORMAT;
+  return openArchive({ config: config.archiver, backlog, metrics: metrics.archive, log: logger, needsStatistics, random: Math.random });
 }
 
 /** A message as the API returns it. */

@@ -53,6 +53,8 @@ export interface ErasureOptions {
 interface ErasedArchive {
   erase(context: string): Promise<{ readonly ok: boolean }>;
   eraseMessages(context: string, range: { readonly from: number; readonly to: number }, render: typeof renderBody): Promise<{ readonly ok: boolean }>;
+  /** Ends within seconds, and never rejects. */
+  cleanIndex(): Promise<void>;
 }
 
 interface Round {
@@ -61,6 +63,7 @@ interface Round {
   readonly erasures: ReadonlyMap<string, readonly ErasedRange[]>;
   readonly startedAt: number;
   isArchiveErased: boolean;
+  isIndexClean: boolean;
 }
 
 interface Obstacle {
@@ -146,10 +149,14 @@ export class Erasure {
     // A round may wait for a node for long. The content of further messages must not stay readable until then.
     if (this.fresh.delete(group)) for (const context of await this.listed(group)) await this.eraseMessages(group, context);
     const { contexts } = round.trace;
-    round.isArchiveErased ||= await this.eraseArchive(round);
+    if (!round.isArchiveErased && (await this.eraseArchive(round))) {
+      round.isArchiveErased = true;
+      // Not awaited, so that many groups share one rebuild.
+      void this.options.archive?.cleanIndex().then(() => (round.isIndexClean = true));
+    }
     const { isClean, reasons } = await this.checkReplicas(round);
     this.setObstacle(group, round.isArchiveErased ? reasons : [...reasons, 'the archive']);
-    if (!isClean || !round.isArchiveErased) return false;
+    if (!isClean || !round.isIndexClean) return false;
     for (const context of contexts) {
       const erasures = round.erasures.get(context);
       await router.propose(group, encodeCommand(erasures === undefined ? { type: 'purge_done', context } : { type: 'erase_done', context, version: Math.max(0, ...erasures.map(({ version }) => version)) }), 'essential');
@@ -174,7 +181,7 @@ export class Erasure {
       if (headerOf(storage, group, context)?.status === 'purged') for (const table of ERASED_TABLES) await this.deleteRows(group, context, table);
       else erasures.set(context, await this.eraseMessages(group, context));
     }
-    return { trace: { group, upTo: host.status(group)?.applied ?? 0, contexts }, erasures, startedAt: performance.now(), isArchiveErased: false };
+    return { trace: { group, upTo: host.status(group)?.applied ?? 0, contexts }, erasures, startedAt: performance.now(), isArchiveErased: false, isIndexClean: this.options.archive === null };
   }
 
   private listed(group: GroupId): Promise<readonly string[]> {

@@ -98,6 +98,10 @@ export class PostgresServer {
     return `postgres://postgres@127.0.0.1:${this.port}/postgres`;
   }
 
+  get dataDir(): string {
+    return join(this.dir, 'data');
+  }
+
   query<Row extends pg.QueryResultRow>(text: string, values: readonly unknown[] = []): Promise<Row[]> {
     return queryOnce(this.url, text, values);
   }

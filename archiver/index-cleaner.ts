@@ -1,0 +1,108 @@
+/**
+ * Rebuilds the index of words after erasures: VACUUM takes rows out of a GIN index, but never their
+ * words. A rebuild reads the whole table and blocks searches, so it serves all erasures since the
+ * last one, and a large index is left to deploy/postgres/fastpaca-scrub.sql.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type pg from 'pg';
+import { Connector } from './connection.ts';
+import type { DatabaseConfig } from './database-url.ts';
+import type { ArchiveOptions } from './options.ts';
+import { errorText, isBlocked } from './postgres.ts';
+
+/** Size of `message_words` up to which a rebuild takes about a second. */
+const TABLE_BYTES_MAX = 16 * 1024 * 1024;
+/** The rest after a rebuild grows with the table, which bounds the WAL of steady erasures. */
+const REST_BYTES_PER_MS = 100;
+/** Rest after a failure. */
+const RETRY_MS = 60_000;
+/** An erasure waits this long for the rebuild, which then follows in the background. */
+const WAIT_MS = 10_000;
+const POLL_MS = 200;
+const STATEMENT_MS = 4000;
+
+/** All deletions so far have a lower transaction id. */
+const SURVEY = `SELECT pg_current_xact_id()::text AS horizon, pg_table_size('message_words')::float8 AS bytes`;
+/** A rebuild includes deleted rows while an older transaction can still see them. */
+const IS_PAST = `
+SELECT WHERE pg_snapshot_xmin(pg_current_snapshot()) > $1::xid8 AND NOT EXISTS (
+  SELECT FROM pg_stat_activity
+  WHERE coalesce(datname = current_database(), true) AND age(backend_xmin) >= age(xid($1::xid8))
+    AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum))`;
+/**
+ * One transaction, so it passes a pooler and leaves nothing behind if it fails; CONCURRENTLY does
+ * neither. Autovacuum yields after a second. Searches wait less than their own time limit.
+ */
+const REBUILD = `
+SET LOCAL lock_timeout = '1500ms';
+SET LOCAL statement_timeout = '3s';
+REINDEX INDEX message_words_words`;
+
+interface IndexCleanerOptions {
+  readonly config: DatabaseConfig;
+  readonly log: ArchiveOptions['log'];
+  /** For tests. */
+  readonly waitMs?: number;
+}
+
+export class IndexCleaner {
+  private readonly options: IndexCleanerOptions;
+  private readonly pool: pg.Pool;
+  private readonly closing = new AbortController();
+  /** The newest rebuild; never rejects. */
+  private last: Promise<void> = Promise.resolve();
+  /** True until the newest rebuild begins: it then covers every erasure that has asked. */
+  private isQueued = false;
+  private restsUntil = 0;
+
+  constructor(options: IndexCleanerOptions) {
+    this.options = options;
+    const purpose = { role: 'search', statementMs: STATEMENT_MS } as const;
+    this.pool = new Connector(options.config, purpose).pool(1);
+  }
+
+  /** Call it after an erasure. Resolves after the rebuild, or without it if that is not near. */
+  async clean(): Promise<void> {
+    const { waitMs = WAIT_MS } = this.options;
+    if (!this.isQueued) this.last = this.last.then(() => this.run());
+    this.isQueued = true;
+    if (this.restsUntil - performance.now() > waitMs) return;
+    await Promise.race([this.last, sleep(waitMs, undefined, { ref: false })]);
+  }
+
+  async close(): Promise<void> {
+    this.closing.abort();
+    await this.last;
+    await this.pool.end();
+  }
+
+  private async run(): Promise<void> {
+    if (!(await this.pause(this.restsUntil - performance.now()))) return;
+    this.isQueued = false;
+    try {
+      await this.rebuild();
+    } catch (error) {
+      this.restsUntil = performance.now() + RETRY_MS;
+      this.options.log.warn(
+        { type: 'archive_reindex_failed', reason: errorText(error) },
+        'the index of words can keep erased words until its next rebuild',
+      );
+      if (isBlocked(error)) void this.clean();
+    }
+  }
+
+  private async rebuild(): Promise<void> {
+    const [table] = (await this.pool.query<{ horizon: string; bytes: number }>(SURVEY)).rows;
+    if (table === undefined || table.bytes > TABLE_BYTES_MAX) return;
+    while ((await this.pool.query(IS_PAST, [table.horizon])).rows.length === 0) {
+      if (!(await this.pause(POLL_MS))) return;
+    }
+    await this.pool.query(REBUILD);
+    this.restsUntil = performance.now() + table.bytes / REST_BYTES_PER_MS;
+  }
+
+  /** Returns false once the cleaner is closed. */
+  private pause(ms: number): Promise<boolean> {
+    return sleep(Math.max(0, ms), true, { signal: this.closing.signal }).catch(() => false);
+  }
+}
