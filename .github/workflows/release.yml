@@ -203,7 +203,7 @@ jobs:
         run: |
           mkdir build/release
           cp build/fastpaca-linux-{x64,arm64} build/npm/* build/wheels/* \
-            deploy/systemd/fastpaca.service deploy/postgres/fastpaca-tenant.sql \
+            deploy/systemd/fastpaca.service deploy/postgres/*.sql \
             fastpaca.example.env build/release
           cp build/chart/*.tgz "build/release/fastpaca-chart-${GITHUB_REF_NAME#v}.tgz"
           (cd build/release && sha256sum fastpaca* > SHA256SUMS)
