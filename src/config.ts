@@ -79,6 +79,7 @@ export const VARIABLES = {
   FASTPACA_JWT_RIGHTS: { defaultText: '', meaning: 'Rights of every JWT, such as read,write, or a claim such as {scp}. Unset: its claim scope.', refuseEmpty: true },
   FASTPACA_TENANT_LIMITS: { defaultText: '', meaning: 'Limits of each tenant, and of named ones: requests=6000,bytes=100000000,contexts=10000,streams=50,acme.streams=200.' },
   FASTPACA_AUDIT: { defaultText: 'off', meaning: 'Destination of the audit trail: off, stdout, a path, or file for audit.jsonl in the data directory.' },
+  FASTPACA_AUDIT_READS: { defaultText: 'operators', meaning: 'Reads in the audit trail: operators for those of operators and all streams, all, or off. Exports and refusals are always in it.' },
   FASTPACA_METRICS_TOKEN: { defaultText: '', meaning: 'Bearer token for GET /metrics, 16 characters or more. Unset: no authentication.', isSecret: true, refuseEmpty: true },
   FASTPACA_LOG_LEVEL: { defaultText: 'info', meaning: 'trace, debug, info, warn, error or silent.' },
   FASTPACA_STREAM_MAX_CONNECTIONS: { defaultText: '512', meaning: 'Maximum number of open streams.' },
@@ -152,6 +153,7 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     jwt: jwtConfig(from),
     tenantLimits: from.parsed('FASTPACA_TENANT_LIMITS', parseTenantLimits, TENANT_LIMITS_ALLOWED),
     audit: from.parsed('FASTPACA_AUDIT', (text) => parseAuditTarget(text, dataDir), AUDIT_ALLOWED),
+    auditReads: from.oneOf('FASTPACA_AUDIT_READS', ['operators', 'all', 'off']),
     metricsToken: from.secrets('FASTPACA_METRICS_TOKEN', 1)[0] ?? null,
     /** null: plain TCP. */
     tls: tlsConfig(from),

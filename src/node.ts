@@ -176,7 +176,7 @@ type Services = ReturnType<typeof buildServices> & Awaited<ReturnType<typeof ope
 async function openAccess({ config, logger, metrics, identity }: Base, { keys }: ClusterNode) {
   return {
     authenticator: await Authenticator.open({ config, logger, clusterKeys: () => keys.secrets }),
-    audit: AuditLog.open(config.audit, { node: identity.name, logger, onLost: () => metrics.auditLost.inc() }),
+    audit: AuditLog.open({ config, node: identity.name, logger, clusterKeys: () => keys.secrets, onLost: () => metrics.auditLost.inc() }),
   };
 }
 
@@ -283,6 +283,7 @@ async function serve({ config, logger, metrics, tls, traces, identity }: Base, c
     streams,
     authenticator,
     audit,
+    ingest: services.ingest,
   });
   const peers = await buildPeerApp({
     serverFactory: (handler) => cluster.door.createServer(handler),

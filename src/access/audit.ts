@@ -1,21 +1,30 @@
 /**
- * The audit trail: one JSON line for each call that it covers. A line is handed to the operating
- * system before its answer is sent, so a killed node loses none that a client has seen answered.
+ * The audit trail: one JSON line for each call that it covers, with the hash of the node's line
+ * before it. A line is handed to the operating system before its answer is sent, so a killed node
+ * loses none that a client has seen answered.
  */
-import { closeSync, fstatSync, openSync, statSync, writeSync } from 'node:fs';
+import { createHmac, hash } from 'node:crypto';
 import { pino } from 'pino';
-import type { AuditTarget } from '../access-settings.ts';
+import type { Config } from '../config.ts';
 import { messageOf, StartError } from '../errors.ts';
 import type { Logger } from '../log.ts';
+import { auditProblem, HeadFile, TrailFile, unwritable, type Head } from './audit-file.ts';
+import { AuditQuota, type Caller } from './audit-quota.ts';
+import type { Grant, Key } from './grant.ts';
 
-/** Interval at which a busy trail notices that its file was moved away. */
-const REOPEN_CHECK_MS = 1000;
+/** Time from the first line that is left out to the line that counts it; longer on a full disk. */
+const COUNT_AFTER_MS = { usual: 5000, withoutRoom: 3_600_000 } as const;
+/** Lines with a quota end this far above the free space at which appends are refused. */
+const SPARE_BYTES = 256 * 1024 * 1024;
+const KEY_ID_LENGTH = 12;
 
-/** The fields are described in docs/security.md. */
+/** The fields are described in docs/audit.md. */
 export interface AuditLine {
   readonly who: string | null;
   readonly via: string;
   readonly issuer?: string | undefined;
+  readonly key_id?: string | undefined;
+  readonly operator?: true | undefined;
   readonly tenant: string | null;
   readonly what: string;
   readonly context: string | null;
@@ -23,90 +32,130 @@ export interface AuditLine {
   readonly outcome: 'ok' | 'refused' | 'failed' | 'unknown';
   readonly status: number;
   readonly error?: string | undefined;
+  readonly reason?: string | undefined;
   readonly address: string;
   readonly forwarded_for?: string | undefined;
   readonly request_id?: string | undefined;
 }
 
 interface AuditOptions {
+  readonly config: Pick<Config, 'audit' | 'dataDir' | 'diskSoftFreeBytes'>;
   readonly node: string;
-  readonly logger: Logger;
+  readonly logger: Pick<Logger, 'error'>;
+  /** Keys that all nodes share, the preferred one first; none before the cluster is founded. */
+  readonly clusterKeys: () => readonly Uint8Array[];
   readonly onLost: () => void;
 }
 
-interface Output {
-  write(text: string): unknown;
-  close?(): void;
-}
+type Output = TrailFile | { write(text: string): unknown };
 
 export class AuditLog {
   readonly #output: Output;
+  readonly #headFile: HeadFile;
   readonly #options: AuditOptions;
+  readonly #quota = new AuditQuota(() => this.#hasRoom());
+  #head: Head;
+  #countTimer: NodeJS.Timeout | undefined;
+  #isClosed = false;
 
-  private constructor(output: Output, options: AuditOptions) {
+  private constructor(output: Output, headFile: HeadFile, head: Head, options: AuditOptions) {
     this.#output = output;
+    this.#headFile = headFile;
+    this.#head = head;
     this.#options = options;
   }
 
-  /** null for `off`. Throws StartError. */
-  static open(target: AuditTarget, options: AuditOptions): AuditLog | null {
+  /** null for `off`. The data directory must exist. Throws StartError. */
+  static open(options: AuditOptions): AuditLog | null {
+    const { audit: target, dataDir } = options.config;
     if (target === 'off') return null;
-    if (target === 'stdout') return new AuditLog(pino.destination({ sync: true }), options);
+    const problem = auditProblem(target, dataDir);
+    if (problem !== null) throw new StartError(problem);
     try {
-      return new AuditLog(new RotatedFile(target.path), options);
+      const file = target === 'stdout' ? null : new TrailFile(target.path);
+      const headFile = new HeadFile(dataDir);
+      const head = file?.resume(options.node, headFile.read()) ?? headFile.read();
+      const log = new AuditLog(file ?? pino.destination({ sync: true }), headFile, head, options);
+      log.#storeHead(head);
+      return log;
     } catch (error) {
-      throw new StartError(`FASTPACA_AUDIT cannot be written: ${messageOf(error)}.`);
+      throw new StartError(unwritable(messageOf(error)));
     }
   }
 
-  /** Never throws: the call has had its effect already. */
-  write(line: AuditLine): void {
+  /**
+   * Id of the grant's key, or of the key behind its token. It depends on the key of the cluster, so
+   * a reader of the trail cannot test guesses against it.
+   */
+  keyIdOf(grant: Grant): string | undefined {
+    const sha256 = (grant as Partial<Key>).sha256 ?? grant.issuerSha256;
+    const [clusterKey] = this.#options.clusterKeys();
+    if (!sha256 || clusterKey === undefined) return undefined;
+    const mac = createHmac('sha256', clusterKey).update(`fastpaca key id ${sha256}`);
+    return mac.digest('hex').slice(0, KEY_ID_LENGTH);
+  }
+
+  /** With `caller`, the line counts against its quota. Never throws: the call has had its effect. */
+  write(line: AuditLine, caller: Caller | null = null): void {
+    if (caller === null || this.#quota.admits(line, caller, performance.now())) {
+      return this.#append(line);
+    }
+    this.#countTimer ??= setTimeout(
+      () => this.#writeCount(),
+      this.#hasRoom() ? COUNT_AFTER_MS.usual : COUNT_AFTER_MS.withoutRoom,
+    ).unref();
+  }
+
+  close(): void {
+    this.#writeCount();
+    this.#isClosed = true;
+    this.#headFile.close();
+    if (this.#output instanceof TrailFile) this.#output.close();
+  }
+
+  #hasRoom(): boolean {
+    const free = this.#output instanceof TrailFile ? this.#output.freeBytes() : Infinity;
+    return free >= this.#options.config.diskSoftFreeBytes + SPARE_BYTES;
+  }
+
+  #writeCount(): void {
+    clearTimeout(this.#countTimer);
+    this.#countTimer = undefined;
+    const omitted = this.#quota.takeOmitted();
+    if (omitted === null) return;
+    const { count, since, callers } = omitted;
+    const details = { count, since, callers: [...callers.values()] };
+    this.#append({ who: null, via: 'none', tenant: null, what: 'omitted', context: null, details });
+  }
+
+  #append(fields: Partial<AuditLine>): void {
     const { node, logger, onLost } = this.#options;
-    const head = { time: new Date().toISOString(), node, type: 'audit' };
+    const before = this.#head;
+    const chain = { n: before.n + 1, prev: before.sha256, lost: before.lost || undefined };
+    const time = new Date().toISOString();
+    const text = JSON.stringify({ time, node, type: 'audit', ...chain, ...fields });
+    const head = { n: chain.n, sha256: hash('sha256', text), lost: 0 };
+    // A kill between the two writes must not give one number to two lines. A file shows its last
+    // line at the next start. Standard output does not, so there the line would show as missing.
+    const isFile = this.#output instanceof TrailFile;
     try {
-      this.#output.write(`${JSON.stringify({ ...head, ...line })}\n`);
+      if (!isFile) this.#storeHead(head);
+      this.#output.write(`${text}\n`);
+      if (isFile) this.#storeHead(head);
     } catch (error) {
+      this.#storeHead({ ...before, lost: before.lost + 1 });
       onLost();
       logger.error({ type: 'audit_failed', err: error }, 'audit line lost');
     }
   }
 
-  close(): void {
-    this.#output.close?.();
-  }
-}
-
-/** Appends to a path, and begins a new file once logrotate has moved the old one. */
-class RotatedFile implements Output {
-  readonly #path: string;
-  #fd: number;
-  #checkedMs = performance.now();
-  /** A full disk has left half a line. */
-  #isTorn = false;
-
-  constructor(path: string) {
-    this.#path = path;
-    this.#fd = openSync(path, 'a', 0o640);
-  }
-
-  write(text: string): void {
-    if (performance.now() - this.#checkedMs >= REOPEN_CHECK_MS) this.#reopenIfMoved();
-    const bytes = Buffer.from(this.#isTorn ? `\n${text}` : text);
-    this.#isTorn = writeSync(this.#fd, bytes) < bytes.length;
-    if (this.#isTorn) throw new Error('the disk took only a part of the line');
-  }
-
-  close(): void {
-    closeSync(this.#fd);
-    this.#fd = -1;
-  }
-
-  #reopenIfMoved(): void {
-    if (statSync(this.#path, { throwIfNoEntry: false })?.ino !== fstatSync(this.#fd).ino) {
-      const next = openSync(this.#path, 'a', 0o640);
-      closeSync(this.#fd);
-      this.#fd = next;
+  #storeHead(head: Head): void {
+    this.#head = head;
+    try {
+      if (!this.#isClosed) this.#headFile.write(head);
+    } catch (error) {
+      const fields = { type: 'audit_head_failed', err: error };
+      this.#options.logger.error(fields, 'head of the audit chain not stored');
     }
-    this.#checkedMs = performance.now();
   }
 }

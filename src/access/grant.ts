@@ -13,6 +13,8 @@ export interface Grant {
   readonly name: string;
   /** Name of the key that asked for the token. */
   readonly issuer?: string;
+  /** Digest of that key. */
+  readonly issuerSha256?: string;
   /** '': none. ANY_TENANT: each request names one. */
   readonly tenant: string;
   /** Ids, and prefixes that end in `*`. */

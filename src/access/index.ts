@@ -4,6 +4,8 @@
  */
 export { AuditLog } from './audit.ts';
 export type { AuditLine } from './audit.ts';
+export { auditProblem } from './audit-file.ts';
+export type { Caller as AuditCaller } from './audit-quota.ts';
 export { Authenticator } from './authenticator.ts';
 export { ANY_TENANT, coversContext, coversPattern, hasRight, inTenant } from './grant.ts';
 export { isOperator, NOBODY, RIGHTS } from './grant.ts';

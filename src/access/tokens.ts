@@ -98,7 +98,8 @@ export async function verifyToken(
     // Signed by signToken, so it has that shape.
     const grant = claims === undefined ? null : grantOf(claims as unknown as Claims);
     if (grant !== null && covers(key, grant)) {
-      return { ...grant, expiresAt: Math.min(grant.expiresAt, key.expiresAt) };
+      const expiresAt = Math.min(grant.expiresAt, key.expiresAt);
+      return { ...grant, expiresAt, issuerSha256: key.sha256 };
     }
   }
   throw new ApiError(

@@ -1,6 +1,6 @@
 /** `--check`: finds the problems that would prevent a start, as many as possible at once. */
 import { connectionWarnings } from '../../archiver/index.ts';
-import { Authenticator, jwtWarnings } from '../access/index.ts';
+import { auditProblem, Authenticator, jwtWarnings } from '../access/index.ts';
 import { OfflineStore } from '../storage/index.ts';
 import { IdentityError, TlsError, checkStoredName, nameProblem, readCertificate } from '../transport/index.ts';
 import { ConfigError, isOpen, loadConfig } from '../config.ts';
@@ -23,6 +23,7 @@ export async function checkStart(environment: Environment): Promise<Findings> {
   await checkTls(config, problems, notes);
   await checkKeys(config, problems);
   await checkDirectory(config, problems, notes);
+  checkAudit(config, problems, notes);
   for (const { type, message } of config.archiver === null ? [] : connectionWarnings(config.archiver)) {
     (type === 'archive_unusable' ? problems : notes).push(message);
   }
@@ -55,6 +56,12 @@ function checkVariables(environment: Environment): { config: Config | null; prob
 async function checkKeys(config: Config, problems: string[]): Promise<void> {
   const logger = { info: () => undefined, error: () => undefined };
   await Authenticator.open({ config, logger, clusterKeys: () => [] }).then((opened) => opened.close(), (error: unknown) => problems.push(messageOf(error)));
+}
+
+function checkAudit({ audit, auditReads, dataDir }: Config, problems: string[], notes: string[]): void {
+  const problem = auditProblem(audit, dataDir);
+  if (problem !== null) problems.push(problem);
+  if (audit === 'off' && auditReads === 'all') notes.push('FASTPACA_AUDIT_READS has no effect: FASTPACA_AUDIT is off');
 }
 
 async function checkTls({ tls, advertise, clusterSeeds }: Config, problems: string[], notes: string[]): Promise<void> {

@@ -4,6 +4,7 @@ import type { Duplex } from 'node:stream';
 import swagger, { type FastifyDynamicSwaggerOptions } from '@fastify/swagger';
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
 import type { AuditLog } from '../access/index.ts';
+import type { Ingest } from '../ingest/index.ts';
 import type { ServerTls } from '../transport/index.ts';
 import { limitsOf } from '../access-settings.ts';
 import { PEER_PROTOCOL } from '../constants.ts';
@@ -12,7 +13,7 @@ import type { RequestSpan, RequestTraces } from '../tracing.ts';
 import { mountAccessRoutes } from './access-routes.ts';
 import { Access, checking, limitRate, requireCertificates } from './access.ts';
 import { mountAttachmentRoutes } from './attachment-routes.ts';
-import { auditCalls } from './audit-hook.ts';
+import { auditCalls, type Recorder } from './audit-hook.ts';
 import { authorizeCallers, clientOf, identifyCallers } from './callers.ts';
 import { Connections } from './connections.ts';
 import { mountConsole } from './console-routes.ts';
@@ -37,6 +38,8 @@ import { mountWindowRoutes } from './window-routes.ts';
 export interface AppDeps extends RouteDeps {
   readonly streams?: Streams;
   readonly audit?: AuditLog | null;
+  /** Outlines bodies for the audit trail. */
+  readonly ingest?: Pick<Ingest, 'outline'>;
   readonly leaders?: Leaders;
   readonly traces?: RequestTraces | null;
   /** null: plain TCP. */
@@ -49,8 +52,8 @@ export interface AppDeps extends RouteDeps {
 interface Streams {
   /** Open ones on this node. */
   readonly max: number;
-  /** Mounts their routes under /v1. */
-  mount(api: FastifyInstance): void;
+  /** Mounts their routes under /v1. Calls `onOpen` before the first frame of each stream. */
+  mount(api: FastifyInstance, onOpen?: Recorder): void;
   /** Closes the stream on a socket; false if there is none. */
   revoke(socket: Duplex): boolean;
 }
@@ -109,7 +112,7 @@ async function mountApi(api: FastifyInstance, deps: AppDeps): Promise<void> {
   const pages = new Access([], config);
   const callers = { ...deps, checkPage: (request: FastifyRequest) => pages.check(request), endStream: (socket: Duplex) => streams?.revoke(socket) ?? false };
   if (deps.traces != null) traceRequests(api, deps.traces);
-  if (deps.audit != null) auditCalls(api, deps.audit);
+  const record = deps.audit == null ? undefined : auditCalls(api, deps.audit, deps);
   identifyCallers(api, callers);
   // Before refusals, so that guesses count. A tenant's own limit replaces this one.
   const isExempt = ({ grant: { tenant }, failure }: FastifyRequest): boolean => tenant !== '' && failure === null && limitsOf(config.tenantLimits, tenant).requests !== undefined;
@@ -125,7 +128,7 @@ async function mountApi(api: FastifyInstance, deps: AppDeps): Promise<void> {
   const routeDeps: ApiRouteDeps = { ...deps, clientOf, sender: new Sender(deps.metrics), answers: new LargeAnswers(limits) };
   const typed = api.withTypeProvider<SchemaTypes>();
   for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountConversationRoutes, mountAccessRoutes, mountClusterRoutes]) mount(typed, routeDeps);
-  streams?.mount(api);
+  streams?.mount(api, record);
 }
 
 function createApp({ config, logger, metrics, tls, timeouts = TIMEOUTS, connections = new Connections() }: AppDeps): FastifyInstance {

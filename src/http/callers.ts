@@ -5,7 +5,7 @@
 import type { Duplex } from 'node:stream';
 import { normalizeIP } from '@fastify/rate-limit';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { inTenant, NOBODY, type Authenticator, type Grant } from '../access/index.ts';
+import { inTenant, isOperator, NOBODY, type Authenticator, type Grant } from '../access/index.ts';
 import { isTenantName, storedId, TENANT_NAMES } from '../contexts/index.ts';
 import { invalid } from '../ingest/index.ts';
 import type { TenantApi } from '../service/index.ts';
@@ -24,6 +24,8 @@ declare module 'fastify' {
     failure: Error | null;
     /** Facts that a handler adds to the audit line. */
     audited: object | null;
+    /** The credential is an operator's, in whichever tenant it acts. */
+    byOperator: boolean | null;
   }
   interface FastifyContextConfig {
     call?: Call;
@@ -61,6 +63,7 @@ function queryTokenOf({ query }: FastifyRequest): string {
 /** Sets `request.grant`. It refuses nothing yet, so that a rate limit can count guesses. */
 export function identifyCallers(api: FastifyInstance, { authenticator }: CallerDeps): void {
   for (const field of ['call', 'grant', 'failure', 'audited']) api.decorateRequest(field, null);
+  api.decorateRequest('byOperator', null);
   api.addHook('onRoute', (route) => {
     route.config = { ...route.config, call: describeCall(route) };
   });
@@ -93,6 +96,7 @@ export function identifyCallers(api: FastifyInstance, { authenticator }: CallerD
 /** Throws ApiError. */
 function accept(request: FastifyRequest, grant: Grant): void {
   request.grant = grant;
+  request.byOperator = isOperator(grant);
   if (grant.expiresAt !== Infinity && Date.now() >= grant.expiresAt) {
     const at = new Date(Math.max(0, grant.expiresAt)).toISOString();
     const kind = grant.via === 'key' ? 'key' : 'token';

@@ -13,7 +13,9 @@ import { FairQueue, type ClientName } from './fair-queue.ts';
 import { moveTexts, withStandIns } from './large-texts.ts';
 import { parseAppend, parseCompact, parseEdit, parseRewind, withoutTime, type IngestLimits, type MessageDraft } from './messages.ts';
 import { encodingOf, type EncodingName } from './models.ts';
+import { OUTLINE_SYNC_BYTES_MAX, outlineOf } from './outline.ts';
 import { assertStorable } from './savings.ts';
+import type { JsonObject } from './scanner.ts';
 import { ServiceThread } from './threads.ts';
 
 /** Largest body for the main thread: 3 ms for the worst text (random characters of rare scripts) on a busy core. */
@@ -91,6 +93,8 @@ export interface ThreadAnswer {
   /** null: the main thread has the table. */
   readonly table: SharedTable | null;
   readonly made: MadeCommand;
+  /** Of a body that is too large to outline on the main thread. */
+  readonly outline?: JsonObject | undefined;
 }
 
 interface Worker {
@@ -102,6 +106,7 @@ export class Ingest {
   private readonly limits: IngestLimits;
   private readonly defaultEncoding: EncodingName;
   private readonly encodings = new Encodings();
+  private readonly outlines = new WeakMap<Buffer, JsonObject>();
   /** Takes two bodies, so that it is not idle while the main thread handles an answer. */
   private readonly moderate = startWorker('moderate', 2 * MODERATE_BYTES_MAX);
   /** Takes one body at a time. */
@@ -126,10 +131,16 @@ export class Ingest {
     return queue.run(client, async () => {
       // Copied and transferred: structured clone would copy the whole buffer that the body is a view of.
       const copy = new Uint8Array(body);
-      const { made, table } = await thread.ask({ encoding: name, table: this.encodings.table(name), body: copy, request, limits: this.limits }, [copy.buffer]);
+      const { made, table, outline } = await thread.ask({ encoding: name, table: this.encodings.table(name), body: copy, request, limits: this.limits }, [copy.buffer]);
       if (table !== null) this.encodings.add(table);
+      if (outline !== undefined) this.outlines.set(body, outline);
       return made;
     }, body.length);
+  }
+
+  /** The parameters in a body. Empty for a large one that `command` has not accepted. */
+  outline(body: Buffer): JsonObject {
+    return body.length <= OUTLINE_SYNC_BYTES_MAX ? outlineOf(body) : (this.outlines.get(body) ?? {});
   }
 
   /** Stops the workers and refuses their requests. */

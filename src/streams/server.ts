@@ -59,6 +59,9 @@ interface StreamServerOptions extends HubSource {
 /** Source of a stream's frames. */
 type Origin = { readonly at: 'here' } | { readonly at: 'peer'; readonly ws: WebSocket };
 
+/** Reports the status of an answer that bypasses fastify's hooks. */
+type OnOpen = (reply: FastifyReply, status: number) => void;
+
 export class StreamServer {
   readonly hub: StreamHub;
   private readonly options: StreamServerOptions;
@@ -72,6 +75,8 @@ export class StreamServer {
   private readonly sinks = new WeakMap<Duplex, Sink>();
   /** fastify's router; set by `mount`. */
   private route: ((request: IncomingMessage, response: ServerResponse) => void) | null = null;
+  /** Set by `mount`. */
+  private onOpen: OnOpen | undefined;
   private relaysEvicted = 0;
   private isClosing = false;
   private readonly ticker: NodeJS.Timeout;
@@ -139,7 +144,8 @@ export class StreamServer {
   }
 
   /** Mounts the route of both transports. */
-  mount(api: FastifyInstance): void {
+  mount(api: FastifyInstance, onOpen?: OnOpen): void {
+    this.onOpen = onOpen;
     this.route = (request, response) => api.routing(request, response);
     api.get<{ Params: { id: string } }>('/contexts/:id/stream', { schema: { hide: true, operationId: 'streamContext' }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
       const head = this.upgrades.get(request.raw);
@@ -164,6 +170,7 @@ export class StreamServer {
     }
     reply.hijack();
     this.options.requestAnswered(200);
+    this.onOpen?.(reply, 200);
     const response = reply.raw;
     for (const [name, value] of Object.entries(reply.getHeaders())) if (value !== undefined) response.setHeader(name, value);
     response.once('close', () => this.clients.delete(socket));
@@ -191,9 +198,11 @@ export class StreamServer {
     this.server.handleUpgrade(request, socket, head, (ws) => {
       isOpen = true;
       this.options.requestAnswered(101);
+      this.onOpen?.(reply, 101);
       this.start(this.sinkOf(socket, new SocketSink(ws, socket, 'client')), stream, origin);
     });
     // The handshake was refused, or the client has disconnected.
+    if (!isOpen) this.onOpen?.(reply, 400);
     if (!isOpen && origin.at === 'peer') origin.ws.terminate();
     // Without its socket the response does not emit `close`, which ends its trace.
     response.statusCode = isOpen ? 101 : 400;

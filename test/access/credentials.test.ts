@@ -206,11 +206,12 @@ test('CORS follows the token, and a forged one opens nothing', async (t) => {
 test('a refused client certificate is answered 401, with a line in the audit trail', async (t) => {
   const lines: object[] = [];
   const tls = { refusal: () => 'No certificate.', createServer };
-  const audit = { write: ({ what, status }: AuditLine) => lines.push({ what, status }) };
+  const write = ({ what, status, reason }: AuditLine) => lines.push({ what, status, reason });
+  const audit = { write, keyIdOf: () => undefined };
   const { app } = await startApp({}, { tls, audit } as never);
   t.after(() => app.close());
   assert.equal((await app.inject('/v1/contexts/c')).json().message, 'No certificate.');
-  assert.deepEqual(lines, [{ what: 'getContext', status: 401 }]);
+  assert.deepEqual(lines, [{ what: 'getContext', status: 401, reason: 'No certificate.' }]);
 });
 
 test('limits and the audit trail are set as people write them, or refused', () => {

@@ -18,6 +18,9 @@ import { addMetadataOption } from './ls.ts';
 /** Conversations are private. */
 const OWNER_ONLY = 0o600;
 
+/** Puts a read into the audit trail, whatever the key. */
+const AS_EXPORT = { 'fastpaca-purpose': 'export' };
+
 const FORMAT_NAMES: readonly Format[] = ['fastpaca', 'openai', 'responses', 'langchain', 'ai-sdk'];
 
 interface Options {
@@ -92,7 +95,7 @@ async function read(client: Client, id: string): Promise<Exported | null> {
   if (info === null) return null;
   const messages: Message[] = [];
   for (let next: number | null = 1; next !== null; ) {
-    const page: { messages: Message[]; next_seq: number | null } = await client.request({ path: `${path}/messages`, query: { from_seq: next }, reviver });
+    const page: { messages: Message[]; next_seq: number | null } = await client.request({ path: `${path}/messages`, query: { from_seq: next }, headers: AS_EXPORT, reviver });
     messages.push(...page.messages);
     next = page.next_seq;
   }

@@ -1,0 +1,34 @@
+/** The `details` of an audit line that come from its URL. Those of the body are in src/ingest. */
+import type { FastifyRequest } from 'fastify';
+
+/** Of text that the client chose. A context id has at most as many characters. */
+const TEXT_MAX = 256;
+const FILTERS_MAX = 8;
+/** Flags and numbers of the query. No valid one is longer. */
+const QUERY = ['purge', 'keep_id', 'erase', 'from_seq', 'to_seq', 'at_version'];
+const NUMBER_MAX = 20;
+
+export function clip(value: unknown): string | undefined {
+  return value === undefined ? undefined : String(value).slice(0, TEXT_MAX);
+}
+
+/** Parameters that change what a call destroys or hands out, as strings. */
+export function urlDetails(request: FastifyRequest): Record<string, unknown> {
+  const { id: _id, ...params } = request.params as Record<string, string>;
+  const query = request.query as Record<string, unknown>;
+  const filters = filtersOf(query).slice(0, FILTERS_MAX);
+  const texts = [...Object.entries(params), ['prefix', query['prefix'] || null], ...filters];
+  const shown = (entries: readonly (readonly unknown[])[], length: number) =>
+    entries
+      .filter(([, value]) => value != null && value !== false)
+      .map(([name, value]) => [clip(name), String(value).slice(0, length)]);
+  const numbers = QUERY.map((name) => [name, query[name]]);
+  return Object.fromEntries([...shown(texts, TEXT_MAX), ...shown(numbers, NUMBER_MAX)]);
+}
+
+/** Validation collects the filters in a map. A request that was refused before has none. */
+function filtersOf(query: Record<string, unknown>): (readonly [string, unknown])[] {
+  const filters = query['metadata.KEY'];
+  if (!(filters instanceof Map)) return [];
+  return [...filters].map(([key, value]) => [`metadata.${key}`, value]);
+}

@@ -1,0 +1,119 @@
+/** The writer of the trail: its chain after each kind of interruption, its quota, and --check. */
+import assert from 'node:assert/strict';
+import { hash } from 'node:crypto';
+import * as fs from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { AuditQuota } from '../../src/access/audit-quota.ts';
+import { until } from '../e2e/processes.ts';
+import { execute } from '../e2e/programs.ts';
+import { folderFor, LINE, Trail } from './audit-trail.ts';
+
+const REFUSAL = { ...LINE, outcome: 'refused', status: 401 } as const;
+
+type Interruption = (trail: Trail, headAfterTwo: Buffer) => void;
+const cut = ({ path }: Trail, bytes: number) =>
+  fs.truncateSync(path, fs.statSync(path).size - bytes);
+
+/** What happens after three lines; the number of the next line, and its `lost`. */
+const INTERRUPTIONS: Record<string, [Interruption, n: number, lost?: number]> = {
+  'a restart': [() => undefined, 4],
+  'a move': [({ path }) => fs.renameSync(path, `${path}.1`), 4],
+  'a truncation': [({ path }) => fs.truncateSync(path), 4],
+  'an emptied data directory': [({ dataDir }) => fs.rmSync(dataDir, { recursive: true }), 4],
+  'a damaged head': [({ dataDir }) => fs.writeFileSync(join(dataDir, 'audit.head'), '9 x'), 4],
+  'a kill before the head was stored': [
+    ({ dataDir }, head) => fs.writeFileSync(join(dataDir, 'audit.head'), head),
+    4,
+  ],
+  'a missing line break': [(trail) => cut(trail, 1), 4],
+  'a torn fourth line': [({ path }) => fs.appendFileSync(path, '{"time":"20'), 4, 1],
+  'a power loss that tore the third line': [(trail) => cut(trail, 30), 3, 1],
+  'the removal of the third line': [
+    (trail) => fs.writeFileSync(trail.path, `${trail.texts().slice(0, 2).join('\n')}\n`),
+    4,
+  ],
+  'lines of another node': [({ path }) => new Trail(join(path, '..'), 'node-2').run(9), 4],
+};
+
+for (const [name, [interrupt, n, lost]] of Object.entries(INTERRUPTIONS)) {
+  test(`the chain goes on after ${name}`, (t) => {
+    const trail = new Trail(folderFor(t));
+    trail.run(2);
+    const head = fs.readFileSync(join(trail.dataDir, 'audit.head'));
+    trail.run(1);
+    const before = trail.texts()[n - 2] ?? '';
+    interrupt(trail, head);
+    trail.run(0);
+    trail.run(1);
+    const line = trail.last();
+    assert.deepEqual([line.n, line.prev, line.lost], [n, hash('sha256', before), lost]);
+  });
+}
+
+test('the next line counts those that were lost, also after a restart', async (t) => {
+  const trail = new Trail(folderFor(t));
+  const log = trail.open();
+  fs.renameSync(trail.path, `${trail.path}.1`);
+  fs.mkdirSync(trail.path);
+  await until('two lost lines', () => {
+    log.write(LINE);
+    return trail.lost === 2;
+  });
+  log.close();
+  fs.rmdirSync(trail.path);
+  trail.run(2);
+  assert.deepEqual(
+    trail.texts().map((text) => JSON.parse(text).lost),
+    [2, undefined],
+  );
+});
+
+test('many addresses share one quota, which leaves that of known callers, and renews', () => {
+  const quota = new AuditQuota(() => true);
+  const admits = (i: number, nowMs: number) =>
+    quota.admits(REFUSAL, { kind: 'anonymous', name: String(i) }, nowMs);
+  assert.equal(Array.from({ length: 5000 }, (_, i) => admits(i, 0)).filter(Boolean).length, 120);
+  assert.ok(quota.admits(REFUSAL, { kind: 'known', name: 'ada' }, 0));
+  const omitted = quota.takeOmitted();
+  assert.deepEqual([omitted?.count, omitted?.callers.size], [4880, 10]);
+  assert.deepEqual([admits(0, 59_999), admits(0, 60_000)], [false, true]);
+});
+
+test('on a disk that is nearly full, refusals are only counted, once an hour', (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const trail = new Trail(folderFor(t));
+  const log = trail.open(2 ** 60);
+  for (let i = 0; i < 3; i++) log.write(REFUSAL, { kind: 'anonymous', name: 'a' });
+  t.mock.timers.tick(3_599_999);
+  log.write(LINE);
+  t.mock.timers.tick(1);
+  const lines = trail.texts().map((text) => JSON.parse(text));
+  log.close();
+  assert.deepEqual(
+    lines.map(({ what, details }) => [what, details?.count]),
+    [
+      ['putContext', undefined],
+      ['omitted', 3],
+    ],
+  );
+});
+
+test('--check refuses the paths that stop a start, and creates nothing', async (t) => {
+  const cwd = folderFor(t);
+  fs.writeFileSync(join(cwd, 'plain'), '');
+  fs.symlinkSync('absent/audit.jsonl', join(cwd, 'link.jsonl'));
+  const check = (path: string) => {
+    const env = { FASTPACA_AUDIT: path, FASTPACA_RAFT_DATA_DIR: 'new/data' };
+    return execute('src/main.ts', ['--check'], { cwd, env });
+  };
+  for (const path of ['absent/a.jsonl', cwd, 'plain/a.jsonl', 'link.jsonl', 'new/data', 'logs/']) {
+    const { code, err } = await check(path);
+    assert.equal(code, 1, path);
+    assert.match(err, /FASTPACA_AUDIT cannot be written: /);
+  }
+  for (const path of ['file', 'stdout', 'a.jsonl', './plain', 'new/a.jsonl']) {
+    assert.equal((await check(path)).code, 0, path);
+  }
+  assert.deepEqual(fs.readdirSync(cwd).sort(), ['link.jsonl', 'plain']);
+});

@@ -1,0 +1,65 @@
+/** Trails that the node's own writer makes in a temporary folder. */
+import assert from 'node:assert/strict';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { TestContext } from 'node:test';
+import { AuditLog, type AuditLine } from '../../src/access/index.ts';
+
+export const LINE: AuditLine = {
+  who: 'zoë',
+  via: 'key',
+  tenant: null,
+  what: 'putContext',
+  context: 'c',
+  outcome: 'ok',
+  status: 200,
+  address: '127.0.0.1',
+};
+
+export function folderFor(t: TestContext): string {
+  const folder = fs.mkdtempSync(join(tmpdir(), 'fastpaca-audit-'));
+  t.after(() => fs.rmSync(folder, { recursive: true }));
+  return folder;
+}
+
+export class Trail {
+  readonly path: string;
+  readonly dataDir: string;
+  readonly #node: string;
+  lost = 0;
+
+  constructor(folder: string, node = 'node-1') {
+    this.path = join(folder, 'audit.jsonl');
+    this.dataDir = join(folder, node);
+    this.#node = node;
+  }
+
+  open(diskSoftFreeBytes = 0): AuditLog {
+    fs.mkdirSync(this.dataDir, { recursive: true });
+    const log = AuditLog.open({
+      config: { audit: { path: this.path }, dataDir: this.dataDir, diskSoftFreeBytes },
+      node: this.#node,
+      logger: { error: () => undefined },
+      clusterKeys: () => [],
+      onLost: () => this.lost++,
+    });
+    assert.ok(log !== null);
+    return log;
+  }
+
+  /** Starts, writes and stops. */
+  run(count: number): void {
+    const log = this.open();
+    for (let i = 0; i < count; i++) log.write(LINE);
+    log.close();
+  }
+
+  texts(): string[] {
+    return fs.readFileSync(this.path, 'utf8').trimEnd().split('\n');
+  }
+
+  last() {
+    return JSON.parse(this.texts().at(-1) ?? '');
+  }
+}

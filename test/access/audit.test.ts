@@ -1,0 +1,268 @@
+/** The lines that a real node writes, and its chain across restarts. */
+import assert from 'node:assert/strict';
+import { hash } from 'node:crypto';
+import * as fs from 'node:fs';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { call, until } from '../e2e/processes.ts';
+import { execute } from '../e2e/programs.ts';
+import { StreamClient, streamUrl } from '../e2e/stream-client.ts';
+import { bearer, GuardedCluster, jwt, keyOf, OPERATOR, said, SECRET } from './setup.ts';
+
+const OLD_KEY = 'the-old-key-of-the-operator';
+const cluster = await GuardedCluster.start(
+  1,
+  {
+    app: { tenant: 'acme', rights: ['read', 'write'] },
+    expired: { rights: ['read'], expires_at: '2020-01-01' },
+  },
+  {
+    env: {
+      FASTPACA_API_KEY: `${OPERATOR},${OLD_KEY}`,
+      FASTPACA_AUDIT: '{folder}/audit.jsonl',
+      FASTPACA_JWT_SECRET: SECRET,
+      FASTPACA_DISK_SOFT_FREE_BYTES: '0',
+      FASTPACA_DISK_HARD_FREE_BYTES: '0',
+    },
+  },
+);
+after(() => cluster.stop());
+
+const node = cluster.processes.node(0);
+const path = join(cluster.folder, 'audit.jsonl');
+const app = cluster.as(keyOf('app'));
+const ACME = { 'fastpaca-tenant': 'acme' };
+const fill = (id: string) =>
+  app('POST', `/contexts/${id}/messages`, { messages: [said('private'), said('b')], create: true });
+const cli = (key: string, ...args: string[]) => {
+  const env = { FASTPACA_URL: node.url, FASTPACA_API_KEY: key };
+  return execute('cli/fastpaca.js', args, { cwd: cluster.folder, env });
+};
+
+async function linesOf(calls: () => Promise<unknown>) {
+  const start = fs.statSync(path).size;
+  await calls();
+  const text = fs.readFileSync(path).subarray(start).toString();
+  assert.doesNotMatch(text, /private|the-key|the-old-key/);
+  return text.split('\n').flatMap((line) => (line === '' ? [] : [JSON.parse(line)]));
+}
+
+async function restart(signal: NodeJS.Signals, env = {}, meanwhile = () => {}): Promise<void> {
+  await node.kill(signal);
+  meanwhile();
+  node.start(env);
+  await node.ready();
+}
+
+async function read(): Promise<void> {
+  await app('GET', '/contexts/c/tail');
+  await cluster.as(OPERATOR)('GET', '/contexts/c/context', undefined, ACME);
+}
+
+await fill('c');
+
+test('fastpaca export leaves a line for each conversation, with any key', async () => {
+  for (const [key, who] of [
+    [OPERATOR, 'FASTPACA_API_KEY'],
+    [keyOf('app'), 'app'],
+  ] as const) {
+    const lines = await linesOf(async () => {
+      assert.match((await cli(key, 'export', '--all', '--tenant', 'acme')).out, /private/);
+    });
+    const exports = lines.filter(({ details }) => details?.export);
+    assert.deepEqual(
+      exports.map((line) => [line.who, line.tenant, line.context]),
+      [[who, 'acme', 'c']],
+    );
+  }
+});
+
+test('reads of operators have a line, also in a tenant, and those of others none', async () => {
+  const lines = await linesOf(async () => {
+    await read();
+    await cluster.as(OPERATOR)('GET', '/contexts/none');
+    await cluster.as(OPERATOR)('GET', '/search/recent?q=private&prefix=c&metadata.user=u-1');
+  });
+  assert.deepEqual(
+    lines.map((line) => [line.what, line.tenant, line.operator, line.status, line.details]),
+    [
+      ['getWindow', 'acme', true, 200, undefined],
+      ['getContext', null, true, 404, undefined],
+      ['searchRecent', null, true, 200, { prefix: 'c', 'metadata.user': 'u-1' }],
+    ],
+  );
+});
+
+test('a stream has its line when it opens', async () => {
+  const headers = bearer(keyOf('app'));
+  const open: { close(): unknown }[] = [];
+  const lines = await linesOf(async () => {
+    open.push(await StreamClient.open(streamUrl(node.url, 'c'), headers));
+    const { body } = await fetch(`${node.url}/v1/contexts/c/stream`, {
+      headers: { ...headers, accept: 'text/event-stream' },
+    });
+    open.push({ close: () => body?.cancel() });
+    // Both streams have opened once a later call is answered.
+    await app('GET', '/access');
+  });
+  for (const stream of open) await stream.close();
+  assert.deepEqual(
+    lines.map(({ who, what, context, status }) => [who, what, context, status]),
+    [101, 200].map((status) => ['app', 'streamContext', 'c', status]),
+  );
+});
+
+test('details tell a call that destroys from a harmless one, without text', async () => {
+  const large = said('private '.repeat(40_000));
+  const policy = { strategy: 'last_n', config: { limit: 1 } };
+  const cases: [method: string, path: string, body: unknown, details: object][] = [
+    ['POST', '/rewind', { to_seq: 2 }, { to_seq: 2 }],
+    ['POST', '/rewind?erase=true', { to_seq: 0 }, { erase: 'true', to_seq: 0 }],
+    ['POST', '/rewind', { messages: [large], to_seq: 1 }, { messages: 1, to_seq: 1 }],
+    ['POST', '/rewind', ' { "\\u0074o_seq" : 0 }', { to_seq: 0 }],
+    ['POST', '/compact', { replacement: [] }, { replacement: 0 }],
+    [
+      'POST',
+      '/compact',
+      { replacement: [said('private')], keep_from_seq: 2 },
+      { replacement: 1, keep_from_seq: 2 },
+    ],
+    [
+      'POST',
+      '/messages',
+      { message: said('private', { id: 'm' }), upsert: true, window: true },
+      { upsert: true, window: true },
+    ],
+    [
+      'POST',
+      '/messages',
+      { message: said('private'), create: { ttl_seconds: 900, metadata: { a: 'private' } } },
+      { create: { ttl_seconds: 900, metadata: true } },
+    ],
+    ['PUT', '/messages/1', { message: said('private') }, { message: '1' }],
+    ['DELETE', '/messages/1?erase=true', undefined, { message: '1', erase: 'true' }],
+    ['PUT', '', { ttl_seconds: 900, policy }, { ttl_seconds: 900, policy }],
+    ['PATCH', '/metadata', { metadata: { limit: 'private' } }, { metadata: true }],
+    ['POST', '/fork', { id: 'copy', at_seq: 1 }, { at_seq: 1, to: 'copy' }],
+  ];
+  for (const [i, [method, rest, body, details]] of cases.entries()) {
+    await fill(`d${i}`);
+    const lines = await linesOf(() => app(method, `/contexts/d${i}${rest}`, body));
+    assert.deepEqual(
+      lines.map((line) => [line.outcome, line.details]),
+      [['ok', details]],
+      `${method} ${rest}`,
+    );
+  }
+  for (const body of [
+    { to_seq: 'private', policy: { strategy: 'private' } },
+    '{"to_seq":private',
+  ]) {
+    const [line] = await linesOf(() => app('POST', '/contexts/c/rewind', body));
+    assert.equal(line.status, 400);
+  }
+});
+
+test('the keys of a rotation differ in key_id, which their tokens share', async () => {
+  const ids = [];
+  for (const key of [OPERATOR, OLD_KEY]) {
+    const lines = await linesOf(async () => {
+      const token = await cluster.token(key, { contexts: ['k'], rights: ['write'] });
+      await cluster.as(token)('PUT', '/contexts/k', {});
+    });
+    const id = (await cluster.as(key)('GET', '/access')).headers.get('fastpaca-key-id') ?? '';
+    assert.deepEqual(
+      lines.map((line) => [line.via, line.key_id]),
+      ['key', 'token'].map((via) => [via, id]),
+    );
+    assert.ok(!hash('sha256', key).includes(id));
+    ids.push(id);
+  }
+  assert.notEqual(ids[0], ids[1]);
+});
+
+test('a 401 has its reason', async () => {
+  const forged = await jwt({}, { alg: 'HS256' }, Buffer.from(`other-${SECRET}`));
+  const cases: [headers: Record<string, string>, query: string, reason: RegExp][] = [
+    [{}, '', /^The credential is missing/],
+    [{ authorization: 'Basic the-key' }, '', /^Authorization has no Bearer/],
+    [bearer('the-key-of-nobody'), '', /^The key is unknown/],
+    [bearer(keyOf('expired')), '', /expired at 2020-01-01T00:00:00\.000Z/],
+    [{}, `?access_token=${keyOf('app')}`, /access_token is only for tokens/],
+    [bearer(forged), '', /no key of this node has signed it/],
+  ];
+  for (const [headers, query, reason] of cases) {
+    const url = `${node.url}/v1/contexts/c${query}`;
+    const [line] = await linesOf(() => call(url, 'GET', undefined, headers));
+    assert.equal(line.status, 401);
+    assert.match(line.reason, reason);
+    assert.ok(!JSON.stringify(line).includes(forged.slice(-20)));
+  }
+});
+
+test('an answer of 50 chunks has two lines, and one for a refused chunk', async () => {
+  const lines = await linesOf(async () => {
+    await app('POST', '/contexts/c/drafts', { id: 'a' });
+    const add = (offset: number) => app('POST', '/contexts/c/drafts/a', { offset, chunks: ['x'] });
+    for (let offset = 0; offset < 50; offset++) await add(offset);
+    await add(99);
+    await app('POST', '/contexts/c/drafts/a/finish', { message: said('private') });
+  });
+  assert.deepEqual(
+    lines.map(({ what, status }) => `${what} ${status}`),
+    ['openDraft 201', 'addToDraft 409', 'finishDraft 201'],
+  );
+});
+
+test('floods without a key are bounded and counted, and hide no change', async () => {
+  const reader = await cluster.token(keyOf('app'), { contexts: ['*'], subject: 'reader' });
+  const ended = await cluster.token(keyOf('app'), { contexts: ['*'], ttl_seconds: 1 });
+  await until('the expiry', async () => (await cluster.as(ended)('GET', '/access')).status === 401);
+  const asExport = (id: string) =>
+    cluster.as(reader)('GET', `/contexts/${id}/messages`, undefined, {
+      accept: 'application/x-ndjson',
+    });
+  const lines = await linesOf(async () => {
+    for (let i = 0; i < 200; i++) {
+      for (const who of [null, ended, reader]) await cluster.as(who)('DELETE', `/contexts/${i}`);
+      await asExport('c');
+    }
+    await asExport('copy');
+    await app('PUT', '/contexts/amid', {});
+    await restart('SIGTERM');
+  });
+  const { counts = [], calls = [] } = Object.groupBy(lines, ({ what }) =>
+    what === 'omitted' ? 'counts' : 'calls',
+  );
+  // The flood may span two minutes of the quota.
+  assert.ok(calls.length <= 2 * 4 * 60 + 2, `${calls.length} lines`);
+  assert.equal(calls.length + counts.reduce((sum, line) => sum + line.details.count, 0), 802);
+  assert.deepEqual(
+    calls.slice(-2).map(({ context }) => context),
+    ['copy', 'amid'],
+  );
+  assert.ok(JSON.stringify(counts).includes('"who":"reader"'));
+});
+
+test('FASTPACA_AUDIT_READS adds all reads or none, and the chain outlasts kills', async () => {
+  const whats = async () => (await linesOf(read)).map(({ what }) => what);
+  await restart('SIGKILL', { FASTPACA_AUDIT_READS: 'all' });
+  assert.deepEqual(await whats(), ['getTail', 'getWindow']);
+  await restart('SIGKILL', { FASTPACA_AUDIT_READS: 'off' }, () => fs.renameSync(path, `${path}.1`));
+  assert.deepEqual(await whats(), []);
+  assert.equal((await linesOf(() => cli(keyOf('app'), 'export', 'c'))).length, 1);
+  const { code, out } = await cli('', 'audit', 'verify', path, `${path}.1`);
+  assert.equal(code, 0, out);
+  assert.match(out, /^node-1: \d+ lines verified, n=1 to/);
+});
+
+test('on standard output the chain goes on after a kill', async () => {
+  for (const id of ['s1', 's2']) {
+    await restart('SIGKILL', { FASTPACA_AUDIT: 'stdout' });
+    await fill(id);
+    await until('the line', async () => (await node.log()).includes(`"context":"${id}"`));
+  }
+  const { code, out } = await cli('', 'audit', 'verify', node.logFile, `${path}.1`, path);
+  assert.equal(code, 0, out);
+  assert.match(out, /skipped \d+ other lines\nnode-1: \d+ lines verified, n=1 to/);
+});
