@@ -5,6 +5,7 @@ import { addConnectionOptions, tenantOf } from './connection.ts';
 import { CliError, ExitCode, failureOf } from './errors.ts';
 import { VERSION } from './installation.ts';
 import { append } from './commands/append.ts';
+import { audit } from './commands/audit.ts';
 import { backupCommand } from './commands/backup.ts';
 import { cluster } from './commands/cluster.ts';
 import { compact } from './commands/compact.ts';
@@ -31,11 +32,11 @@ const COMMANDS: Readonly<Record<string, readonly ((program: Command) => void)[]>
   'Change conversations:': [append, compact, rm, doctor],
   'Move conversations:': [exportCommand, importCommand],
   'Keys and tenants:': [whoami, key, token, eraseTenant],
-  'Operate:': [start, cluster, backupCommand, restore, addCompletion],
+  'Operate:': [start, cluster, backupCommand, restore, audit, addCompletion],
 };
 
 /** They refuse --tenant: a backup with it would seem to hold one tenant. */
-const OF_ALL_TENANTS = ['start', 'cluster', 'backup', 'restore'];
+const OF_ALL_TENANTS = ['start', 'cluster', 'backup', 'restore', 'audit'];
 
 const EXAMPLES = `
 Examples:

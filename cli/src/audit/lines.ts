@@ -1,0 +1,108 @@
+/** Reads the lines of a file with an audit trail, and tells audit lines from others. */
+import { createHash } from 'node:crypto';
+import { decompress, headOf, openBytes } from '../files/bytes.ts';
+import { toUtf8 } from '../files/encoding.ts';
+import { MIB, refusal, type Chunks } from '../files/records.ts';
+import { packingOf, refuseKnownBinary } from '../files/signatures.ts';
+
+const LF = 0x0a;
+const CR = 0x0d;
+const BOM = Buffer.from('\ufeff');
+/** Far above the longest audit line. Of a longer line only the end is kept. */
+const LINE_BYTES_MAX = MIB;
+const START = '{"time":"';
+
+export interface ChainedLine {
+  readonly kind: 'chained';
+  readonly node: string;
+  readonly n: number;
+  readonly prev: string;
+  readonly sha256: string;
+  readonly time: string;
+  /** Lines that the node could not write before this one. */
+  readonly lost: number;
+}
+
+/** `torn`: the start of an audit line. `invalid`: an audit line that no node writes. */
+export type Line =
+  | ChainedLine
+  | { readonly kind: 'unchained'; readonly node: string }
+  | { readonly kind: 'empty' | 'other' | 'torn' | 'invalid' };
+
+/** Calls `take` with each line of a file, or of standard input for `-`. Throws CliError. */
+export async function eachLine(
+  file: string,
+  label: string,
+  take: (line: Line, number: number) => void,
+): Promise<void> {
+  const bytes = await openBytes(file, label);
+  try {
+    const chunks = await textOf(() => bytes.read(0, bytes.size), label);
+    const head = await headOf(chunks);
+    const lineBreak = head.includes(CR) && !head.includes(LF) ? CR : LF;
+    let rest: Buffer = Buffer.alloc(0);
+    let number = 0;
+    for await (const chunk of chunks()) {
+      rest = Buffer.concat([rest.subarray(-LINE_BYTES_MAX), chunk]);
+      for (let end = rest.indexOf(lineBreak); end >= 0; end = rest.indexOf(lineBreak)) {
+        take(lineOf(rest.subarray(0, end)), ++number);
+        rest = rest.subarray(end + 1);
+      }
+    }
+    if (rest.length > 0) take(lineOf(rest), ++number);
+  } finally {
+    await bytes.close();
+  }
+}
+
+/** UTF-8 is not validated: a line may be torn within a character, and the hash is of its bytes. */
+async function textOf(stored: Chunks, label: string): Promise<Chunks> {
+  const packing = packingOf(await headOf(stored));
+  if (packing === 'zip') throw refusal(`${label} is a zip archive. Unpack it first.`);
+  const isCompressed = packing === 'gzip' || packing === 'zstd';
+  const raw = isCompressed ? decompress(stored, packing, label) : stored;
+  const head = await headOf(raw);
+  const isUtf16 = /^(fffe|feff|7b00|007b)/.test(head.toString('hex', 0, 2));
+  if (isUtf16) return (await toUtf8(raw, label)).chunks;
+  refuseKnownBinary(head, label);
+  return raw;
+}
+
+function lineOf(raw: Buffer): Line {
+  let bytes = raw.subarray(0, BOM.length).equals(BOM) ? raw.subarray(BOM.length) : raw;
+  while (bytes.at(-1) === CR) bytes = bytes.subarray(0, -1);
+  if (bytes[0] === LF) bytes = bytes.subarray(1);
+  const text = bytes.toString();
+  if (text.trim() === '') return { kind: 'empty' };
+  const fields = text.trimStart().startsWith('{') ? parse(text) : null;
+  if (fields !== null) return classify(fields, bytes);
+  // Collectors of logs put a time or a name before each line.
+  const start = bytes.lastIndexOf(START);
+  if (start > 0) return lineOf(bytes.subarray(start));
+  return { kind: start === 0 || START.startsWith(text) ? 'torn' : 'other' };
+}
+
+function parse(text: string): Record<string, unknown> | null {
+  try {
+    return JSON.parse(text) as Record<string, unknown>;
+  } catch {
+    return null;
+  }
+}
+
+function classify(fields: Record<string, unknown>, bytes: Buffer): Line {
+  const { type, node, n, prev, time, lost } = fields;
+  if (type !== 'audit') return { kind: 'other' };
+  if (typeof node !== 'string' || !/^[\x21-\x7e]{1,256}$/.test(node)) return { kind: 'invalid' };
+  if (n === undefined && prev === undefined) return { kind: 'unchained', node };
+  if (!isCount(n) || typeof prev !== 'string' || !/^[0-9a-f]{64}$/.test(prev)) {
+    return { kind: 'invalid' };
+  }
+  const sha256 = createHash('sha256').update(bytes).digest('hex');
+  const at = typeof time === 'string' ? time.slice(0, 32) : '';
+  return { kind: 'chained', node, n, prev, sha256, time: at, lost: isCount(lost) ? lost : 0 };
+}
+
+function isCount(value: unknown): value is number {
+  return Number.isSafeInteger(value) && Number(value) > 0;
+}
