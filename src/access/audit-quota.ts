@@ -2,7 +2,7 @@
  * Bounds the audit lines of calls that anyone can repeat without end and that change nothing, and
  * counts those that it leaves out. All bounds are for one minute on one node.
  */
-import type { AuditLine } from './audit.ts';
+import type { AuditLine } from './audit-line.ts';
 
 const WINDOW_MS = 60_000;
 const CALLER_LINES_MAX = 60;

@@ -9,6 +9,7 @@ import type { Config } from '../config.ts';
 import { messageOf, StartError } from '../errors.ts';
 import type { Logger } from '../log.ts';
 import { auditProblem, HeadFile, TrailFile, unwritable, type Head } from './audit-file.ts';
+import type { AuditLine } from './audit-line.ts';
 import { AuditQuota, type Caller } from './audit-quota.ts';
 import type { Grant, Key } from './grant.ts';
 
@@ -17,26 +18,6 @@ const COUNT_AFTER_MS = { usual: 5000, withoutRoom: 3_600_000 } as const;
 /** Lines with a quota end this far above the free space at which appends are refused. */
 const SPARE_BYTES = 256 * 1024 * 1024;
 const KEY_ID_LENGTH = 12;
-
-/** The fields are described in docs/audit.md. */
-export interface AuditLine {
-  readonly who: string | null;
-  readonly via: string;
-  readonly issuer?: string | undefined;
-  readonly key_id?: string | undefined;
-  readonly operator?: true | undefined;
-  readonly tenant: string | null;
-  readonly what: string;
-  readonly context: string | null;
-  readonly details?: object | undefined;
-  readonly outcome: 'ok' | 'refused' | 'failed' | 'unknown';
-  readonly status: number;
-  readonly error?: string | undefined;
-  readonly reason?: string | undefined;
-  readonly address: string;
-  readonly forwarded_for?: string | undefined;
-  readonly request_id?: string | undefined;
-}
 
 interface AuditOptions {
   readonly config: Pick<Config, 'audit' | 'dataDir' | 'diskSoftFreeBytes'>;

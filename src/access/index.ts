@@ -3,7 +3,7 @@
  * trail. Knows neither HTTP nor storage.
  */
 export { AuditLog } from './audit.ts';
-export type { AuditLine } from './audit.ts';
+export type { AuditLine } from './audit-line.ts';
 export { auditProblem } from './audit-file.ts';
 export type { Caller as AuditCaller } from './audit-quota.ts';
 export { Authenticator } from './authenticator.ts';

@@ -15,7 +15,7 @@ type Interruption = (trail: Trail, headAfterTwo: Buffer) => void;
 const cut = ({ path }: Trail, bytes: number) =>
   fs.truncateSync(path, fs.statSync(path).size - bytes);
 
-/** What happens after three lines; the number of the next line, and its `lost`. */
+/** An event after three lines; the number of the next line, and its `lost`. */
 const INTERRUPTIONS: Record<string, [Interruption, n: number, lost?: number]> = {
   'a restart': [() => undefined, 4],
   'a move': [({ path }) => fs.renameSync(path, `${path}.1`), 4],
