@@ -59,6 +59,8 @@ test('a changed, removed, inserted or reordered line is named with file and line
     [lines.with(2, `${at(3)} `), /^a, line 3: changed/],
     [lines.with(2, at(3).replace('"n":3', '"n":"3"')), /^a, line 3: changed/],
     [lines.with(2, at(3).slice(0, 50)), /^a, line 4: removed or moved: n=3 /],
+    [lines.with(0, at(1).replace('"audit"', '"Audit"')), /^a, line 1: changed/],
+    [lines.with(5, at(6).replace(/\}$/, ',}')), /^a, line 6: changed/],
     [lines.toSpliced(2, 2), /^a, line 3: removed or moved: n=3 to 4 /],
     [lines.toSpliced(2, 0, forged), /^a, line 4: inserted: .* and in a, line 3/],
     [lines.toSpliced(3, 0, at(1)), /^a, line 4: reordered or inserted/],

@@ -112,7 +112,7 @@ export class Verifier {
       case 'torn':
         return this.notes.add(place, 'incomplete line, as after a crash: NOT verified');
       case 'invalid':
-        return this.problems.add(place, 'changed or inserted: node, n or prev is not valid');
+        return this.problems.add(place, 'changed or inserted: no node writes such a line');
       case 'unchained':
         this.counts.unchained++;
         unchained.set(line.node, place);

@@ -79,6 +79,10 @@ function lineOf(raw: Buffer): Line {
   // Collectors of logs put a time or a name before each line.
   const start = bytes.lastIndexOf(START);
   if (start > 0) return lineOf(bytes.subarray(start));
+  // No object follows `outcome`, so a torn line does not end like this.
+  if (start === 0 && text.includes(',"outcome":"') && /\}[\s,]*$/.test(text.slice(-64))) {
+    return { kind: 'invalid' };
+  }
   return { kind: start === 0 || START.startsWith(text) ? 'torn' : 'other' };
 }
 
@@ -92,7 +96,8 @@ function parse(text: string): Record<string, unknown> | null {
 
 function classify(fields: Record<string, unknown>, bytes: Buffer): Line {
   const { type, node, n, prev, time, lost } = fields;
-  if (type !== 'audit') return { kind: 'other' };
+  if (type !== 'audit')
+    return { kind: n === undefined || prev === undefined ? 'other' : 'invalid' };
   if (typeof node !== 'string' || !/^[\x21-\x7e]{1,256}$/.test(node)) return { kind: 'invalid' };
   if (n === undefined && prev === undefined) return { kind: 'unchained', node };
   if (!isCount(n) || typeof prev !== 'string' || !/^[0-9a-f]{64}$/.test(prev)) {
