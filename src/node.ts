@@ -191,7 +191,7 @@ function buildServices({ config, logger, metrics, storage, identity }: Base, clu
   const longReads = new LongReads();
   const cold = new ColdReads(archive?.reader ?? null);
   const timeoutMs = config.requestTimeoutMs;
-  const store = new ContextService({ machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex: (group) => host.status(group)?.applied ?? 0 });
+  const store = new ContextService({ commandFormat: (deadline) => cluster.formats.commandFormat(deadline), machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex: (group) => host.status(group)?.applied ?? 0 });
   const recent = new RecentContexts(storage);
   const listing = new Listing({ rows: storage, recent, router, network, timeoutMs });
   const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), timeoutMs });

@@ -19,6 +19,7 @@ import { ClusterClock, MACHINE_TIME, PeerDialer, PeerDoor, PeerKeys, PeerLinks, 
 import { admitNode } from './admission.ts';
 import { ClusterApi } from './cluster-api.ts';
 import { ClusterEvents } from './cluster-events.ts';
+import { FormatGate } from './format-gate.ts';
 import { FOUNDING_FORMATS, tooOldFor } from './formats.ts';
 import { Founding } from './founding.ts';
 import { handOverAll } from './graceful-stop.ts';
@@ -71,6 +72,7 @@ export class ClusterNode {
   readonly dialer: PeerDialer;
   /** Accepts the connections of other nodes. */
   readonly door: PeerDoor;
+  readonly formats: FormatGate;
   readonly health: Health;
   readonly history: History;
   readonly host: RaftHost;
@@ -147,6 +149,7 @@ export class ClusterNode {
       fatal,
     });
     const { host, view, statuses, membership, links: network } = this;
+    this.formats = new FormatGate({ view, router: this.router, isSettled: () => membership.hasSettledFormats() });
     this.history = new History({
       self: identity.name,
       metrics,

@@ -1,7 +1,7 @@
 /** Finds the other nodes: polls the seeds, and every address learned from them, for their hello. */
 import { Client } from 'undici';
 import { messageOf } from '../errors.ts';
-import { MEMBER_FIELDS, NoCommonKeyError, asCount, asList, asMembers, asNullable, asObject, asString, asText, hostOf, recordDigest, resolveAddress, type FoundingRecord, type Member, type PeerDialer } from '../transport/index.ts';
+import { MEMBER_FIELDS, NoCommonKeyError, asCount, asFormats, asList, asMembers, asNullable, asObject, asOptional, asString, asText, hostOf, recordDigest, resolveAddress, type Formats, type FoundingRecord, type Member, type PeerDialer } from '../transport/index.ts';
 
 export const HELLO_PATH = '/hello';
 const POLL_MS = 200;
@@ -35,6 +35,8 @@ export interface NodeHello extends Member {
   readonly blocked: string | null;
   /** Addresses of other nodes. */
   readonly known: readonly string[];
+  /** Of its program. Older versions send none. */
+  readonly formats?: Formats;
 }
 
 export const asNodeHello = asObject<NodeHello>({
@@ -46,6 +48,7 @@ export const asNodeHello = asObject<NodeHello>({
   promised: asNullable(asString),
   blocked: asNullable(asString),
   known: asList(asText),
+  formats: asOptional(asFormats),
 });
 
 export function publicRecord(record: FoundingRecord): PublicRecord {

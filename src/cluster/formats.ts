@@ -5,12 +5,9 @@
  */
 import { COMMAND_FORMAT } from '../contexts/index.ts';
 import { DISK_FORMAT, WIRE_FORMAT } from '../constants.ts';
+import type { Formats } from '../transport/index.ts';
 
-export interface Formats {
-  readonly disk: number;
-  readonly wire: number;
-  readonly command: number;
-}
+export type { Formats };
 
 interface FormatsTable {
   readonly formats: Formats;
@@ -19,17 +16,23 @@ interface FormatsTable {
 
 /** Formats of this program. */
 export const OWN_FORMATS: Formats = { disk: DISK_FORMAT, wire: WIRE_FORMAT, command: COMMAND_FORMAT };
-/** Formats of every new cluster and member: founders of different versions must make the same table. */
+/** Formats of a member that has not told its own, and of a cluster with such a founder. */
 export const FOUNDING_FORMATS: Formats = { disk: 1, wire: 1, command: 1 };
 
 export function isSameFormats(a: Formats, b: Formats): boolean {
   return a.disk === b.disk && a.wire === b.wire && a.command === b.command;
 }
 
+/** The highest formats that all of several programs speak. */
+export function commonFormats(spoken: readonly Formats[]): Formats {
+  const lowest = (kind: keyof Formats): number => Math.min(...spoken.map((formats) => formats[kind]));
+  return { disk: lowest('disk'), wire: lowest('wire'), command: lowest('command') };
+}
+
 /** The highest formats that every member speaks, never lower than those in use. */
 function highestFormats({ nodes, formats }: FormatsTable): Formats {
-  const members = nodes.filter((node) => node.state !== 'removed');
-  const highest = (kind: keyof Formats): number => Math.max(formats[kind], Math.min(...members.map((node) => node.formats[kind])));
+  const common = commonFormats(nodes.filter((node) => node.state !== 'removed').map((node) => node.formats));
+  const highest = (kind: keyof Formats): number => Math.max(formats[kind], common[kind]);
   return { disk: highest('disk'), wire: highest('wire'), command: highest('command') };
 }
 

@@ -13,6 +13,7 @@ import type { NodeFacts } from '../storage/index.ts';
 import { DocumentError, asFoundingRecord, asObject, asText, compareNames, encodeDocument, readFact, readFounded, recordDigest, writeFounded, type FoundingRecord, type Member, type NodeIdentity, type PeerDialer, type PeerKeys } from '../transport/index.ts';
 import { asAdmission, asJoinRequest, type Admission } from './admission.ts';
 import { Discovery, HELLO_PATH, asNodeHello, publicRecord, type NodeHello, type PublicRecord } from './discovery.ts';
+import { commonFormats, OWN_FORMATS } from './formats.ts';
 import { readRejoin, type Rejoin } from './store-replacement.ts';
 import { writeTableCopy } from './topology-machine.ts';
 
@@ -128,6 +129,7 @@ export class Founding {
       promised: this.#promise === null ? null : recordDigest(this.#promise),
       blocked: this.#blocked ?? (this.#state === 'joiner' ? this.#joinReason() : null),
       known: [...(this.#record?.members ?? []), ...this.discovery.seen()].map(({ address }) => address),
+      formats: OWN_FORMATS,
     };
   }
 
@@ -230,7 +232,10 @@ export class Founding {
   #createRecord(others: readonly NodeHello[]): FoundingRecord {
     const members = [this.#options.self, ...others].map(({ name, storeId, address, zone }): Member => ({ name, storeId, address, ...(zone === undefined ? {} : { zone }) }));
     members.sort((a, b) => compareNames(a.name, b.name));
-    return { clusterId: randomUUID(), members, mintedKey: this.#options.keys.isOpen ? randomBytes(32).toString('hex') : '' };
+    const record = { clusterId: randomUUID(), members, mintedKey: this.#options.keys.isOpen ? randomBytes(32).toString('hex') : '' };
+    const spoken = others.flatMap(({ formats }) => formats ?? []);
+    // An older founder ignores `formats`, and all founders must make the same table.
+    return spoken.length < others.length ? record : { ...record, formats: commonFormats([OWN_FORMATS, ...spoken]) };
   }
 
   /** Asks every member that has not promised, and commits once all have. */

@@ -123,7 +123,7 @@ export class Membership {
     links.setPeers(view.members());
     this.replicas.update(topology);
     this.mover.update(topology);
-    if (before?.nodes !== topology.nodes) this.nodesChanged(topology);
+    if (before?.nodes !== topology.nodes || before.formats !== topology.formats) this.nodesOrFormatsChanged(topology);
     if (this.isPlanScheduled) return;
     this.isPlanScheduled = true;
     setImmediate(() => {
@@ -202,7 +202,7 @@ export class Membership {
     this.requests.send(node, {}, FETCH_MS).then(({ table }) => table !== null && this.update(table), () => undefined);
   }
 
-  private nodesChanged(topology: Topology): void {
+  private nodesOrFormatsChanged(topology: Topology): void {
     const { self, storage, onRemoved } = this.options;
     // A write that fails stops the node by itself.
     writeTableCopy(storage.facts, topology).catch(() => undefined);

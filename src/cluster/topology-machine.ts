@@ -3,8 +3,7 @@ import type { StateMachine } from '../../raft/ports.ts';
 import type { Entry } from '../../raft/types.ts';
 import { GROUP_COUNT, TOPOLOGY_GROUP } from '../constants.ts';
 import { DamageError, type NodeFacts, type Storage } from '../storage/index.ts';
-import { DocumentError, MEMBER_FIELDS, asBoolean, asCount, asList, asNullable, asObject, asText, decodeDocument, encodeDocument, type Decoder } from '../transport/index.ts';
-import type { Formats } from './formats.ts';
+import { DocumentError, MEMBER_FIELDS, asBoolean, asCount, asFormats, asList, asNullable, asObject, asText, decodeDocument, encodeDocument, type Decoder } from '../transport/index.ts';
 import { applyTopology, type Move, type SettledGroup, type Topology, type TopologyCommand } from './topology.ts';
 
 /** Row of the table in the state of the topology group. */
@@ -95,7 +94,6 @@ export function writeTableCopy(facts: NodeFacts, table: Topology): Promise<void>
   return facts.put(TABLE_FACT, encodeDocument(table));
 }
 
-const asFormats = asObject<Formats>({ disk: asCount, wire: asCount, command: asCount });
 const asRoles = asList(asObject({ id: asCount, voter: asBoolean }));
 
 type Fields<T extends TopologyCommand['type']> = Omit<Extract<TopologyCommand, { readonly type: T }>, 'type'>;

@@ -105,6 +105,7 @@ export type TopologyReply = { readonly ok: true; readonly epoch: number } | { re
 /** The first table of a cluster. Every founding member computes the same. */
 export function foundingTopology(record: FoundingRecord): Topology {
   const names = record.members.map((member) => member.name);
+  const formats = record.formats ?? FOUNDING_FORMATS;
   const rendezvous = new Rendezvous();
   const hosts = Array.from({ length: GROUP_COUNT }, (_, group) => rendezvous.order(record.members, group).slice(0, REPLICATION_FACTOR));
   const voters = rendezvous.order(record.members, TOPOLOGY_GROUP).slice(0, topologyVoterCount(names.length));
@@ -114,14 +115,14 @@ export function foundingTopology(record: FoundingRecord): Topology {
     revision: 1,
     clusterId: record.clusterId,
     coordinator: names[0] ?? '',
-    nodes: record.members.map((member) => ({ ...member, state: 'active', formats: FOUNDING_FORMATS })),
+    nodes: record.members.map((member) => ({ ...member, state: 'active', formats })),
     retired: [],
     groups: [...hosts, names].map((nodes, group) => ({
       replicas: [...nodes].sort().map((node, i) => ({ id: i + 1, node, voter: group !== TOPOLOGY_GROUP || voters.includes(node), phase: 'settled' })),
       nextReplica: nodes.length + 1,
       preferred: preferred[group] ?? '',
     })),
-    formats: FOUNDING_FORMATS,
+    formats,
   };
 }
 

@@ -4,7 +4,7 @@
  */
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId } from '../../raft/types.ts';
-import { COMMAND_FORMAT_MIN, formatOf, setStamp } from '../contexts/index.ts';
+import { formatOf, setStamp } from '../contexts/index.ts';
 import { Deadline, RequestKind, TimeoutWheel, type PeerNetwork } from '../transport/index.ts';
 import { TOPOLOGY_GROUP } from '../constants.ts';
 import { ApiError } from '../errors.ts';
@@ -71,9 +71,10 @@ export class Router {
     return this.pendingCalls;
   }
 
-  /** The command format that the cluster uses. */
-  get commandFormat(): number {
-    return this.options.placement()?.formats.command ?? COMMAND_FORMAT_MIN;
+  /** True if the cluster is known to use this command format or a later one. False proves nothing: the table may be missing or old. */
+  hasFormat(format: number): boolean {
+    const placement = this.options.placement();
+    return placement !== null && placement.formats.command >= format;
   }
 
   /** True if this node has a replica of the group that votes and serves. */
@@ -213,7 +214,7 @@ export class Router {
     if (urgency === 'normal' && this.host.isLeader(group) && this.options.isReadOnly(group)) return done({ status: 'not_applied', reason: 'read_only', leaderNode: null });
     if (group !== TOPOLOGY_GROUP) {
       // The proposer may know of a newer format before this node does. It retries.
-      if (formatOf(command) > this.commandFormat) return done({ status: 'not_applied', reason: 'format', leaderNode: null });
+      if (!this.hasFormat(formatOf(command))) return done({ status: 'not_applied', reason: 'format', leaderNode: null });
       setStamp(command, this.options.now());
     }
     const span = trace === null ? null : (this.options.traces?.lead(group, trace) ?? null);

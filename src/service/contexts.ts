@@ -53,6 +53,8 @@ interface CountedRequest {
 interface ContextServiceOptions extends ContextReadsOptions {
   readonly ingest: Ingest;
   readonly metrics: Metrics;
+  /** The command format of the cluster. Waits while it is not known, and rejects with ApiError at the deadline. */
+  readonly commandFormat: (deadline: number) => number | Promise<number>;
   /** Bounds of a draft, and of the open drafts of a context. */
   readonly drafts: { readonly bytesMax: number; readonly openMax: number };
 }
@@ -76,7 +78,10 @@ export class ContextService {
     this.drafts = new DraftService({
       ...options.drafts,
       propose: (command, urgency) => this.propose(command, urgency),
-      proposeInTurn: (command, client) => this.proposeInTurn(command.context, packCommand(encodeCommand(command, options.router.commandFormat)), client),
+      proposeInTurn: async (command, client) => {
+        const deadline = this.newDeadline();
+        return this.proposeInTurn(command.context, await this.encode(command, deadline), client, deadline);
+      },
       append: (id, body, { client, ...fields }) => this.add(id, body, { kind: 'append', ...fields }, client),
       read: (id, consistency) => this.reads.read(id, { verb: 'drafts' }, consistency, NO_CLIENT),
     });
@@ -84,7 +89,7 @@ export class ContextService {
 
   /** Creates or updates a context. `body`: the context as `get` returns it. `isAppendOnly`: an update must change nothing. */
   async put(id: string, settings: PutSettings, isAppendOnly = false): Promise<{ created: boolean; body: Buffer }> {
-    assertStorable(settings.policy, this.options.router.commandFormat);
+    assertStorable(settings.policy, await this.options.commandFormat(this.newDeadline()));
     return this.changeSettings(id, (current) => {
       const merged = mergeSettings(current, settings);
       if (isAppendOnly && current !== null && Buffer.compare(encodeConfig(current), encodeConfig(merged)) !== 0) {
@@ -155,7 +160,8 @@ export class ContextService {
     // Apply cannot check the model of this command, so it is read first: the count must not depend on the node.
     const current = await this.settings(id);
     if (current === null) throw await this.absent(id);
-    const { command } = await this.prepare(id, body, { kind: 'compact', model: current.config.model, idempotencyKey: null }, client);
+    const format = await this.options.commandFormat(this.newDeadline());
+    const { command } = await this.prepare(id, body, { kind: 'compact', model: current.config.model, idempotencyKey: null, format }, client);
     const { version } = accepted(id, 'compact', await this.proposeInTurn(id, command, client));
     return { body: Buffer.from(`{"version":${version}}\n`) };
   }
@@ -168,18 +174,20 @@ export class ContextService {
 
   /** Calibrates the context's token estimate, and stores the call once all nodes can. */
   async usage(id: string, report: Usage): Promise<{ body: Buffer }> {
-    const { commandFormat } = this.options.router;
+    const deadline = this.newDeadline();
+    const commandFormat = await this.options.commandFormat(deadline);
     const type = commandFormat >= SAVINGS_FORMAT ? 'model_call' : 'usage';
     if (report.details !== undefined && commandFormat < FLOOR_FORMAT) {
       throw new ApiError('invalid_request', 'calibrate, step, model and cache_write_tokens need a newer version on every node. Finish the upgrade first.');
     }
-    const { calibration, fixedTokens, changed } = accepted(id, 'usage', await this.propose({ type, context: id, ...report }));
+    const { calibration, fixedTokens, changed } = accepted(id, 'usage', await this.propose({ type, context: id, ...report }, 'normal', deadline));
     return { body: Buffer.from(`{"calibration":${calibrationRatio(calibration)},"fixed_tokens":${fixedTokens},"changed":${changed}}\n`) };
   }
 
   /** The reported model calls, oldest first, and their sums. */
   async costs(id: string, query: CostsQuery, consistency: Consistency, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
-    assertCostsStored(this.options.router.commandFormat);
+    // A stale read needs no majority if the table here has the format.
+    if (!this.options.router.hasFormat(SAVINGS_FORMAT)) assertCostsStored(await this.options.commandFormat(this.newDeadline()));
     return this.reads.read(id, { verb: 'costs', query }, consistency, client);
   }
 
@@ -296,14 +304,18 @@ export class ContextService {
 
   /** Counts tokens for the model in the local settings. If apply finds another one, counts again for that. */
   private async proposeCounted(id: string, body: Buffer, request: CountedRequest, client: ClientName): Promise<{ reply: Reply; made: MadeCommand; window: WindowRequest | null }> {
+    const askedAt = performance.now();
+    const known = this.options.commandFormat(askedAt + this.options.timeoutMs);
+    const format = known instanceof Promise ? await known : known;
+    const waitedMs = performance.now() - askedAt;
     let model = this.localModel(id);
     let deadline: number | undefined;
     for (let attempt = 1; ; attempt++) {
-      const prepared = this.prepare(id, body, { ...request, model }, client);
+      const prepared = this.prepare(id, body, { ...request, model, format }, client);
       const made = prepared instanceof Promise ? await prepared : prepared;
       const window = windowRequest(made.window);
       // Files take as long as they take: each of their pieces has a deadline.
-      if (deadline === undefined || made.attachments.length > 0) deadline = this.newDeadline();
+      if (deadline === undefined || made.attachments.length > 0) deadline = this.newDeadline() - waitedMs;
       const reply = await this.proposeInTurn(id, made.command, client, deadline);
       if (reply.ok || attempt === WRITE_ATTEMPTS) return { reply, made, window };
       if (reply.code === 'model_mismatch') model = reply.model;
@@ -316,9 +328,9 @@ export class ContextService {
    * Encodes the command of a body and stores its attachments. Most appends are short: they are encoded at once, without a promise,
    * and have no attachments.
    */
-  private prepare(id: string, body: Buffer, request: Omit<CommandRequest, 'context' | 'format' | 'linked'>, client: ClientName): MadeCommand | Promise<MadeCommand> {
-    const { ingest, router } = this.options;
-    const complete = { ...request, context: id, format: router.commandFormat };
+  private prepare(id: string, body: Buffer, request: Omit<CommandRequest, 'context' | 'linked'>, client: ClientName): MadeCommand | Promise<MadeCommand> {
+    const { ingest } = this.options;
+    const complete = { ...request, context: id };
     const links = linksIn(body);
     const encoded = links.length === 0 ? ingest.command(body, complete, client) : this.attachments.findStored(id, links).then((linked) => ingest.command(body, { ...complete, linked }, client));
     return encoded instanceof Promise ? encoded.then((command) => this.attachments.store(id, command).then(() => command)) : encoded;
@@ -335,8 +347,12 @@ export class ContextService {
     }
   }
 
-  private propose(command: Command, urgency: Urgency = 'normal'): Promise<Reply> {
-    return this.proposeEncoded(command.context, packCommand(encodeCommand(command, this.options.router.commandFormat)), urgency, this.newDeadline());
+  private async propose(command: Command, urgency: Urgency = 'normal', deadline = this.newDeadline()): Promise<Reply> {
+    return this.proposeEncoded(command.context, await this.encode(command, deadline), urgency, deadline);
+  }
+
+  private async encode(command: Command, deadline: number): Promise<Uint8Array> {
+    return packCommand(encodeCommand(command, await this.options.commandFormat(deadline)));
   }
 
   /** One deadline covers the queue, every proposal and the archive. */
@@ -370,8 +386,8 @@ export class ContextService {
   private proposeEncoded(id: string, command: Uint8Array, urgency: Urgency, deadline: number): Promise<Reply> {
     const { router, cold } = this.options;
     const propose = (bytes: Uint8Array): Promise<Reply> => router.propose(groupOf(id), bytes, urgency, deadline) as Promise<Reply>;
-    const restore = (messages: Omit<CommandOf<'restore_messages'>, 'type' | 'context'>): Promise<Reply> =>
-      propose(packCommand(encodeCommand({ type: 'restore_messages', context: id, ...messages }, router.commandFormat)));
+    const restore = async (messages: Omit<CommandOf<'restore_messages'>, 'type' | 'context'>): Promise<Reply> =>
+      propose(await this.encode({ type: 'restore_messages', context: id, ...messages }, deadline));
     return proposeRestoring(id, () => propose(command), { cold, deadline, restore });
   }
 }

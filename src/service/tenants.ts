@@ -18,7 +18,7 @@ interface TenantsOptions {
       range: { after: string; limit: number },
     ): Promise<string[]>;
   };
-  readonly router: GroupRouter & { readonly commandFormat: number };
+  readonly router: GroupRouter & { hasFormat(format: number): boolean };
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly purge: (id: string) => Promise<unknown>;
   readonly timeoutMs: number;
@@ -54,7 +54,7 @@ export class Tenants {
 
   /** An older node would show a tenant's contexts to others. Throws ApiError raft_unavailable. */
   assertSupported(): void {
-    if (this.#options.router.commandFormat >= TENANT_FORMAT) return;
+    if (this.#options.router.hasFormat(TENANT_FORMAT)) return;
     throw new ApiError(
       'raft_unavailable',
       'Tenants need a running cluster with a newer version on every node. Retry, or finish the upgrade.',

@@ -56,8 +56,18 @@ export interface FoundingRecord {
   readonly members: readonly Member[];
   /** Hex key of the connections between members; empty if the cluster was founded with a secret. */
   readonly mintedKey: string;
+  /** The highest that all founders speak; absent if one did not tell. Not in the digest, which older versions compute too. */
+  readonly formats?: Formats;
 }
 
+/** Versions of the formats on disk, between nodes and in the log. */
+export interface Formats {
+  readonly disk: number;
+  readonly wire: number;
+  readonly command: number;
+}
+
+export const asFormats = asObject<Formats>({ disk: asCount, wire: asCount, command: asCount });
 export const MEMBER_FIELDS = { name: asText, storeId: asText, address: asText, zone: asOptional(asText) };
 export const asLineage = asList(asObject<Generation>({ nonce: asText, checkpoint: asCount }));
 
@@ -71,7 +81,7 @@ export const asMembers: Decoder<Member[]> = (value, path) => {
   return members;
 };
 
-export const asFoundingRecord = asObject<FoundingRecord>({ clusterId: asText, members: asMembers, mintedKey: asString });
+export const asFoundingRecord = asObject<FoundingRecord>({ clusterId: asText, members: asMembers, mintedKey: asString, formats: asOptional(asFormats) });
 
 type StoredIdentity = Pick<NodeIdentity, 'name' | 'storeId' | 'generation' | 'lineage'>;
 const asStoredIdentity = asObject<StoredIdentity>({ name: asText, storeId: asText, generation: asCount, lineage: asLineage });

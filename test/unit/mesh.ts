@@ -205,6 +205,7 @@ export class MeshNode {
       longReads: this.longReads,
       cold: mesh.options.cold ?? new ColdReads(null),
       metrics: createMetrics(),
+      commandFormat: () => mesh.topology.formats.command,
       timeoutMs,
       drafts: { bytesMax: 65_536, openMax: 16 },
       appliedIndex: (group) => this.host.status(group)?.applied ?? 0,
