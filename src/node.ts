@@ -173,9 +173,11 @@ async function openStorage(config: Config, logger: Logger, events: Pick<StorageO
 type Services = ReturnType<typeof buildServices> & Awaited<ReturnType<typeof openAccess>>;
 
 /** Throws StartError. */
-async function openAccess({ config, logger, metrics, identity }: Base, { keys }: ClusterNode) {
+async function openAccess({ config, logger, metrics, identity }: Base, { keys, view }: ClusterNode) {
+  // Before it has joined, a node may lack the key that signed a valid token.
+  const clusterKeys = (): readonly Uint8Array[] => (view.table === null ? [] : keys.secrets);
   return {
-    authenticator: await Authenticator.open({ config, logger, clusterKeys: () => keys.secrets }),
+    authenticator: await Authenticator.open({ config, logger, clusterKeys }),
     audit: AuditLog.open({ config, node: identity.name, logger, clusterKeys: () => keys.secrets, onLost: () => metrics.auditLost.inc() }),
   };
 }

@@ -1,7 +1,9 @@
 /** Calls of operators about the cluster: GET /v1/cluster, drain, remove and transfer. */
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
+import { TOPOLOGY_GROUP } from '../constants.ts';
 import { ApiError } from '../errors.ts';
+import type { Router } from '../replication/index.ts';
 import type { PeerNetwork } from '../transport/index.ts';
 import type { ClusterEvent, ClusterEvents } from './cluster-events.ts';
 import type { Formats } from './formats.ts';
@@ -72,6 +74,7 @@ interface ClusterApiOptions {
   readonly self: NodeId;
   readonly host: RaftHost;
   readonly network: PeerNetwork;
+  readonly router: Pick<Router, 'barrier'>;
   readonly view: TopologyView;
   readonly membership: Membership;
   readonly statuses: PeerStatuses;
@@ -139,13 +142,13 @@ export class ClusterApi {
 
   /** Moves a node's leaderships and replicas away, or lets it have some again. */
   async drain(name: NodeId, drain: boolean): Promise<void> {
-    this.tableWith(name);
+    await this.tableWith(name);
     await this.propose({ type: 'drain', name, drain }, name);
   }
 
   /** Removes a node for good, if it hosts nothing or is down. */
   async remove(name: NodeId): Promise<void> {
-    const topology = this.tableWith(name);
+    const topology = await this.tableWith(name);
     const isDown = name !== this.options.self && (this.options.membership.planner.silentMs(name) ?? 0) >= DOWN_MS;
     if (hostsData(topology, name)) {
       if (!isDown) throw notDrained(name);
@@ -156,7 +159,7 @@ export class ClusterApi {
 
   /** Makes `to` the preferred leader of the group, and so its leader. */
   async transfer(group: GroupId, to: NodeId): Promise<void> {
-    const topology = this.tableWith(to);
+    const topology = await this.tableWith(to);
     const placement = topology.groups[group];
     if (placement === undefined) throw new ApiError('not_found', `There is no group ${group}.`);
     const isAble = placement.replicas.some(({ node, voter, phase }) => node === to && voter && phase === 'settled');
@@ -178,11 +181,14 @@ export class ClusterApi {
     return { state, reason: refused.length === 0 ? null : refused.join('; ') };
   }
 
-  private tableWith(name: NodeId): Topology {
-    const { table } = this.options.view;
-    if (table === null) throw new ApiError('raft_unavailable', 'This node belongs to no cluster yet. Nothing was changed; retry.', { outcome: 'not_applied' });
-    if (!table.nodes.some((node) => node.name === name && node.state !== 'removed')) throw unknownNode(name);
-    return table;
+  private async tableWith(name: NodeId): Promise<Topology> {
+    const { view, router } = this.options;
+    const isMember = (): boolean => view.members().has(name);
+    // Only a current table proves that a node is no member.
+    const isKnown = isMember() || (await router.barrier(TOPOLOGY_GROUP).catch(() => false));
+    if (view.table === null || !isKnown) throw new ApiError('raft_unavailable', 'This node does not know the current members of its cluster yet. Nothing was changed; retry.', { outcome: 'not_applied' });
+    if (!isMember()) throw unknownNode(name);
+    return view.table;
   }
 
   /** Throws would_lose_quorum if a group could not replace its replica on `name`, which is down. */

@@ -8,7 +8,7 @@ import { ApiError } from '../errors.ts';
 import type { Attachments } from './attachments.ts';
 import type { ContextReads } from './reads.ts';
 import type { CopyQuery } from './queries.ts';
-import { accepted } from './reply-errors.ts';
+import { accepted, notApplied } from './reply-errors.ts';
 
 interface ForkAccess {
   readonly reads: Pick<ContextReads, 'read'>;
@@ -27,7 +27,7 @@ export async function fork({ reads, propose, attachments }: ForkAccess, source: 
   const start: CopyQuery = { to: id, atSeq, version: null, fromSeq: 1, metadata };
   for (let query = start; ; ) {
     const { body, mayHaveAttachments = false } = await reads.read(source, { verb: 'copy', query }, 'linearizable', client).catch((error: unknown) => {
-      if (query.version === null) throw error;
+      if (query.version === null) throw notApplied(error);
       return cancel(error);
     });
     const slice = mayHaveAttachments ? copyOf(body) : null;
