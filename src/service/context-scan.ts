@@ -1,9 +1,9 @@
 /**
  * Finds the contexts of a page in groups on this node. In id order it reads a few rows of each group, and more only of those that
  * run out. By time it reads the headers of all contexts that the metadata index names, so their number is bounded. Without a filter, see
- * recent-contexts.ts.
+ * recent-contexts.ts. Contexts outside the prefix may be another user's: they are neither read nor counted.
  */
-import { decodeListedHeader, decodeTerm, type ListedHeader, type RowKey, type Table, type TermRow } from '../contexts/index.ts';
+import { decodeListedHeader, decodeTerm, plainId, type ListedHeader, type RowKey, type Table, type TermRow } from '../contexts/index.ts';
 import { ApiError } from '../errors.ts';
 import { compareIds, comparePositions, type Position } from './cursor.ts';
 import type { ListSelection } from './queries.ts';
@@ -63,17 +63,20 @@ export function findContexts(rows: ListedRows, groups: readonly number[], query:
   return query.order === 'id' ? findById(rows, groups, query) : findByTime(rows, groups, query);
 }
 
-/** The refusal of a listing by time; `matching`: contexts that the rarest filter matches. */
+/** The refusal of a listing by time; `matching`: contexts of the prefix that the rarest filter matches. */
 export function tooManyToSort(matching: number): ApiError {
   return new ApiError('invalid_request', `At least ${matching} contexts match, and at most ${SORTED_MAX} can be ordered by time. Add a metadata filter that fewer contexts match, or use order=id.`, { path: 'order' });
 }
 
 async function findById(rows: ListedRows, groups: readonly number[], query: ScanQuery): Promise<Found> {
-  const { after, limit, terms } = query;
+  const { after, limit, prefix, terms } = query;
   const first = Math.min(READ_ROWS_MAX, Math.ceil((limit * 1.5) / groups.length) + 2);
-  const scans = groups.map((group): GroupScan => {
-    const own = terms.length === 0 ? null : GroupTerms.read(rows, group, terms);
-    return { group, terms: own, found: [], after: after?.id ?? null, limit: first, isEnded: own === null && terms.length > 0 };
+  const scans: GroupScan[] = [];
+  await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
+    let own = terms.length === 0 ? null : GroupTerms.read(rows, group, terms);
+    // Pages end differently for each term, which would show which is rarer outside the prefix.
+    if (own !== null && terms.length > 1 && plainId(prefix) !== '') own = (await own.rarestWithin(prefix, READ_ROWS_MAX)).match;
+    scans.push({ group, terms: own, found: [], after: after?.id ?? null, limit: first, isEnded: own === null && terms.length > 0 });
   });
   const compare = (a: string, b: string): number => (query.descending ? compareIds(b, a) : compareIds(a, b));
   const positions: Position[] = [];
@@ -112,12 +115,22 @@ async function readMore(rows: ListedRows, scan: GroupScan, { prefix, descending,
 async function findByTime(rows: ListedRows, groups: readonly number[], query: ScanQuery): Promise<Found> {
   const { after, limit, status, prefix, terms, order } = query;
   const matches = groups.flatMap((group) => GroupTerms.read(rows, group, terms) ?? []);
-  const sorted = matches.reduce((sum, { count }) => sum + count, 0);
+  // The index counts whole tenants, so only their listings can be refused without a read.
+  const known = plainId(prefix) === '' ? matches.reduce((sum, { count }) => sum + count, 0) : 0;
+  if (known > SORTED_MAX) throw tooManyToSort(known);
+  const candidates: { match: GroupTerms; ids: readonly string[] }[] = [];
+  let sorted = 0;
+  await inTurns(matches, GROUPS_AT_ONCE, async (match) => {
+    if (sorted > SORTED_MAX) return;
+    const found = await match.rarestWithin(prefix, SORTED_MAX + 1 - sorted);
+    candidates.push(found);
+    sorted += found.ids.length;
+  });
   if (sorted > SORTED_MAX) throw tooManyToSort(sorted);
   const positions: Position[] = [];
   let read = 0;
-  for (const match of matches) {
-    for (const id of await match.contexts({ prefix, descending: false, limit: SORTED_MAX })) {
+  for (const { match, ids } of candidates) {
+    for (const id of ids) {
       if (++read % HEADERS_AT_ONCE === 0) await new Promise<void>((resolve) => setImmediate(resolve));
       const header = match.hasOthers(id) ? headerOf(rows, match.group, id) : null;
       if (!hasStatus(header, status)) continue;
@@ -169,13 +182,27 @@ export class GroupTerms {
     return contexts.filter((id) => id.startsWith(prefix) && (after === undefined || compare(id, after) > 0)).sort(compare).slice(0, limit);
   }
 
+  /** The same terms by the one that is rarest within a prefix, and up to `max` of its contexts there. */
+  async rarestWithin(prefix: string, max: number): Promise<{ match: GroupTerms; ids: readonly string[] }> {
+    const range = { prefix, descending: false };
+    if (plainId(prefix) === '' || this.others.length === 0) return { match: this, ids: await this.contexts({ ...range, limit: max }) };
+    const terms = [this.rarest, ...this.others].sort((a, b) => compareIds(a.term, b.term));
+    const matches = terms.map((first) => new GroupTerms(this.rows, this.group, [first, ...terms.filter((term) => term !== first)]));
+    // Growing reads of all terms, so that a common one costs little more than the rarest.
+    for (let limit = Math.min(max, READ_ROWS_MAX); ; limit = Math.min(max, limit * 4)) {
+      const found = await Promise.all(matches.map(async (match) => ({ match, ids: await match.contexts({ ...range, limit }) })));
+      const fewest = found.reduce((a, b) => (b.ids.length < a.ids.length ? b : a));
+      if (fewest.ids.length < limit || limit === max) return fewest;
+    }
+  }
+
   /** Whether a context has the other terms too. */
   hasOthers(id: string): boolean {
     return this.others.every(({ term, contexts }) => contexts?.includes(id) ?? this.rows.get(this.group, 'metadata', term, id) !== undefined);
   }
 }
 
-function headerOf(rows: ListedRows, group: number, id: string): ListedHeader | null {
+export function headerOf(rows: ListedRows, group: number, id: string): ListedHeader | null {
   const row = rows.get(group, 'header', id, '');
   return row === undefined ? null : decoded(decodeListedHeader(row));
 }

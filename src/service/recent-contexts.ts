@@ -1,10 +1,10 @@
 /**
  * Listing by time without a filter. The contexts of each group that changed last are kept in memory from the first such listing on,
- * which reads the headers of all contexts. Before it, appends pay nothing. Each tenant has lists of its own.
+ * which reads the headers of all contexts. Before it, appends pay nothing. Each tenant has lists of its own, and so has
+ * a prefix with many contexts: no listing depends on contexts outside its prefix.
  */
 import { setImmediate } from 'node:timers/promises';
-import { decodeListedHeader, isVisible, storedId, tenantOf, type ContextHeader, type ListedHeader } from '../contexts/index.ts';
-import { LruCache } from '../replication/index.ts';
+import { decodeListedHeader, isVisible, plainId, tenantOf, type ContextHeader, type ListedHeader } from '../contexts/index.ts';
 import { ApiError } from '../errors.ts';
 import { decoded, hasStatus, inTurns, type Found, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, type Position } from './cursor.ts';
@@ -15,8 +15,8 @@ const KEPT_MIN = 80;
 /** Headers of one read of one group, and groups read at a time. */
 const READ_ROWS = 500;
 const GROUPS_AT_ONCE = 4;
-/** Tenants with lists, the most recent ones. Others read their headers again. */
-const TENANTS_MAX = 16;
+/** Tenants and prefixes with lists, the most recent ones. Others read their headers again. */
+const PREFIXES_MAX = 32;
 
 /** All contexts of a group that changed after `floor`. */
 class NewestContexts {
@@ -28,6 +28,11 @@ class NewestContexts {
 
   get isThin(): boolean {
     return this.floor > 0 && this.headers.size < KEPT_MIN;
+  }
+
+  update(context: string, header: ContextHeader): void {
+    if (isVisible(header)) this.set(context, header);
+    else this.headers.delete(context);
   }
 
   set(context: string, { status, createdAt, updatedAt }: ListedHeader): void {
@@ -46,7 +51,8 @@ export class RecentContexts {
   private readonly rows: Pick<ListedRows, 'contexts'>;
   /** Lists of the contexts without a tenant. */
   private readonly plain: Lists = new Map();
-  private readonly tenants = new LruCache<Lists>(TENANTS_MAX, () => 1);
+  /** By prefix of stored ids, least recently listed first. */
+  private readonly prefixes = new Map<string, Lists>();
 
   constructor(rows: Pick<ListedRows, 'contexts'>) {
     this.rows = rows;
@@ -54,17 +60,14 @@ export class RecentContexts {
 
   /** A command changed the header of a context. */
   applied(group: number, context: string, header: ContextHeader): void {
-    const tenant = tenantOf(context);
-    const newest = (tenant === '' ? this.plain : this.tenants.get(tenant))?.get(group);
-    if (newest === undefined) return;
-    if (isVisible(header)) newest.set(context, header);
-    else newest.headers.delete(context);
+    if (tenantOf(context) === '') this.plain.get(group)?.update(context, header);
+    for (const [prefix, lists] of this.prefixes) if (context.startsWith(prefix)) lists.get(group)?.update(context, header);
   }
 
   /** The rows of a group were replaced or removed. */
   forget(group: number): void {
     this.plain.delete(group);
-    this.tenants.clear();
+    for (const lists of this.prefixes.values()) lists.delete(group);
   }
 
   /**
@@ -94,34 +97,41 @@ export class RecentContexts {
     return { positions, through: first.length > limit ? (positions.at(-1) ?? null) : end, sorted: 0 };
   }
 
-  /** A prefix with few contexts in the group is read whole, so that the chats of a quiet user are found among many newer ones. */
+  /** A prefix with few contexts in the group is read whole, so that single users evict no lists. */
   private async newestWith(prefix: string, group: number): Promise<NewestContexts> {
-    const tenant = tenantOf(prefix);
-    const newest = await this.newest(tenant, group);
-    if (newest.floor === 0 || prefix === storedId(tenant, '')) return newest;
+    if (plainId(prefix) === '' || this.prefixes.get(prefix)?.has(group) === true) return this.newest(prefix, group);
     const rows = await this.rows.contexts(group, { prefix, descending: false, limit: KEPT });
-    if (rows.length === KEPT) return newest;
+    if (rows.length === KEPT) return this.newest(prefix, group);
     const whole = new NewestContexts();
     for (const { context, header } of rows) whole.set(context, decoded(decodeListedHeader(header)));
     return whole;
   }
 
-  private async newest(tenant: string, group: number): Promise<NewestContexts> {
-    const lists: Lists = tenant === '' ? this.plain : (this.tenants.get(tenant) ?? new Map());
-    if (tenant !== '') this.tenants.keep(tenant, lists);
+  private listsOf(prefix: string): Lists {
+    if (prefix === '') return this.plain;
+    const lists: Lists = this.prefixes.get(prefix) ?? new Map();
+    this.prefixes.delete(prefix);
+    this.prefixes.set(prefix, lists);
+    const [oldest = ''] = this.prefixes.keys();
+    if (this.prefixes.size > PREFIXES_MAX) this.prefixes.delete(oldest);
+    return lists;
+  }
+
+  private async newest(prefix: string, group: number): Promise<NewestContexts> {
+    const lists = this.listsOf(prefix);
     for (;;) {
       const known = lists.get(group);
-      const newest = known === undefined || known.isThin ? this.read(lists, tenant, group) : known;
+      const newest = known === undefined || known.isThin ? this.read(lists, prefix, group) : known;
       await newest.isRead;
       // Otherwise the rows were replaced meanwhile.
       if (lists.get(group) === newest) return newest;
     }
   }
 
-  private read(lists: Lists, tenant: string, group: number): NewestContexts {
+  private read(lists: Lists, prefix: string, group: number): NewestContexts {
     const newest = new NewestContexts();
     lists.set(group, newest);
-    newest.isRead = this.fill(group, storedId(tenant, ''), newest).catch((error: unknown) => {
+    newest.isRead = this.fill(group, prefix, newest).catch((error: unknown) => {
       if (lists.get(group) === newest) lists.delete(group);
       throw error;
     });
