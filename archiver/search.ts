@@ -98,19 +98,30 @@ WITH taken AS (
 )
 SELECT count(*)::int AS ranges FROM taken`;
 
+/** Indexed messages of a prefix that a search reads one by one. With more, the planner chooses. */
+export const SCANNED_MAX = 20_000;
+/** Postgres 14 derives a range of keys from LIKE, but not from starts_with. */
+const beginning = (prefix: string): string => `regexp_replace(${prefix}, '[\\\\%_]', '\\\\\\&', 'g') || '%'`;
+const IS_LARGE_PREFIX = `SELECT FROM message_words WHERE context_id LIKE ${beginning('$1')} ORDER BY context_id OFFSET ${SCANNED_MAX} LIMIT 1`;
+const ALL_ROWS = 'message_words w JOIN messages m ON m.context_id = w.context_id AND m.seq = w.seq JOIN contexts c ON c.id = m.context_id';
+/** OFFSET 0 fixes the plan: the index of words and hash joins would read the rows of all other users. */
+const PREFIX_ROWS = `(SELECT * FROM message_words WHERE context_id LIKE ${beginning('$9')} ORDER BY context_id OFFSET 0) AS w
+      CROSS JOIN LATERAL (SELECT * FROM messages WHERE context_id = w.context_id AND seq = w.seq OFFSET 0) AS m
+      CROSS JOIN LATERAL (SELECT * FROM contexts WHERE id = m.context_id OFFSET 0) AS c`;
+
 const SNIPPET_BEFORE = 60;
 const SNIPPET_LENGTH = 200;
 const HAS_METADATA = `NOT EXISTS (SELECT FROM unnest($2::text[], $3::text[]) AS f(key, value)
         WHERE (jsonb_typeof(c.metadata->f.key) IN ('string', 'number', 'boolean') AND c.metadata->>f.key = f.value) IS NOT TRUE)`;
-const find = (hasMetadata: string): string => `
+const find = (hasMetadata: string, rows = ALL_ROWS): string => `
 SELECT context_id AS context, seq::float8 AS seq, score, round(extract(epoch FROM inserted_at) * 1000)::float8 AS "insertedAt",
   substr(content, greatest(1, (SELECT coalesce(min(nullif(strpos(lower(content), lower(phrase)), 0)), 1) FROM unnest($1::text[]) AS phrase) - ${SNIPPET_BEFORE}), ${SNIPPET_LENGTH}) AS snippet
 FROM (
   SELECT page.*, left(fastpaca_texts(parts), ${TEXT_MAX}) AS content FROM (
     SELECT m.context_id, m.seq, m.inserted_at, m.parts, ts_rank(w.words, fastpaca_query($1))::float8 AS score
-    FROM message_words w JOIN messages m ON m.context_id = w.context_id AND m.seq = w.seq JOIN contexts c ON c.id = m.context_id
+    FROM ${rows}
     WHERE w.words @@ fastpaca_query($1) AND m.replaced_at_version IS NULL AND c.status <> 'purged'
-      AND starts_with(w.context_id, $9) AND w.context_id >= coalesce(nullif($9, ''), ' ')
+      AND w.context_id LIKE ${beginning('$9')} AND w.context_id >= coalesce(nullif($9, ''), ' ')
       AND ($10::float8 IS NULL OR m.inserted_at >= to_timestamp($10 / 1000.0)) AND ($11::float8 IS NULL OR m.inserted_at < to_timestamp($11 / 1000.0))
       AND ${hasMetadata}
   ) AS page
@@ -124,6 +135,7 @@ FROM (
  */
 const FIND_BY_CONTEXTS = find(HAS_METADATA);
 const FIND_BY_WORDS = find(`(cardinality($2::text[]) = 0 OR ${HAS_METADATA})`);
+const FIND_IN_PREFIX = find(HAS_METADATA, PREFIX_ROWS);
 const SAMPLE_BYTES = 2 * 1024 * 1024;
 /** More than the sample has; the limit keeps the planner from compiling the statement. */
 const SAMPLE_ROWS = 40_000;
@@ -186,8 +198,10 @@ export class ArchiveSearch {
     try {
       const position = after === null ? [null, null, null, null] : [after.score, after.insertedAt, after.context, after.seq];
       const isFiltered = prefix !== '' || metadata.length > 0 || (range?.since ?? range?.until ?? null) !== null;
-      const isCommon = isFiltered && (await this.pool.query(IS_COMMON, [phrases])).rows.length > 0;
-      const { rows } = await this.pool.query<SearchHit>(isCommon ? FIND_BY_CONTEXTS : FIND_BY_WORDS, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, prefix, range?.since ?? null, range?.until ?? null]);
+      const isSmall = prefix !== '' && (await this.pool.query(IS_LARGE_PREFIX, [prefix])).rows.length === 0;
+      const isCommon = isFiltered && !isSmall && (await this.pool.query(IS_COMMON, [phrases])).rows.length > 0;
+      const planned = isCommon ? FIND_BY_CONTEXTS : FIND_BY_WORDS;
+      const { rows } = await this.pool.query<SearchHit>(isSmall ? FIND_IN_PREFIX : planned, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, prefix, range?.since ?? null, range?.until ?? null]);
       this.breaker.succeeded();
       return rows;
     } catch (error) {
