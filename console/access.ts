@@ -114,7 +114,7 @@ export function mayCall({ method, path }: { method: string; path: string }): boo
     return ['key', 'open'].includes(access.value?.via ?? '') && (may('read') || may('append'));
   }
   if (path === '/v1/contexts' || path.startsWith('/v1/search')) {
-    return may('read') && scopeOf('').prefixes.length > 0;
+    return may(method === 'GET' ? 'read' : 'write') && scopeOf('').prefixes.length > 0;
   }
   if (path === '/v1/conversations') {
     return may('append') && scopeOf('').prefixes.length > 0;

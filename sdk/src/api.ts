@@ -658,6 +658,47 @@ export interface operations {
             };
         };
     };
+    eraseContexts: {
+        parameters: {
+            query?: {
+                /** Only contexts whose id starts with it. Not empty. */
+                prefix?: string;
+                /** Only contexts with this metadata, as in a listing. Not empty. */
+                "metadata.KEY"?: string;
+                /** Must be true. */
+                purge?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** Accepted. */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        /** @enum {string} */
+                        status: "purging";
+                        /** Contexts that this call purged. */
+                        purged: number;
+                        /** At least so many are not purged yet. 0: none can be read any more. */
+                        contexts: number;
+                    };
+                };
+            };
+            /** Done; no body. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
     searchMessages: {
         parameters: {
             query?: {

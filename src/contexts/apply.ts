@@ -69,7 +69,7 @@ function withHeader(rows: Rows, context: string, header: ContextHeader | undefin
 function decide(rows: Rows, stampMs: number, command: Command, { header, format }: { readonly header: ContextHeader | undefined; readonly format: number }): Outcome {
   const { context } = command;
   if (command.type === 'ack_archived') return ackArchived(rows, command, stampMs);
-  if (command.type === 'expire') return expire(rows, context, header, stampMs);
+  if (command.type === 'expire') return expire(rows, context, header, { stampMs, format });
   if (command.type === 'copy') return copy(rows, stampMs, command, header);
   if (header === undefined) {
     if (command.type === 'append' && command.create !== null) return createAndAppend(rows, stampMs, { ...command, create: command.create }, format);
@@ -78,9 +78,9 @@ function decide(rows: Rows, stampMs: number, command: Command, { header, format 
   const isPurged = header.status === 'purged';
   switch (command.type) {
     case 'purge':
-      return purge(rows, context, header, stampMs);
+      return purge(rows, context, header, { stampMs, format });
     case 'cancel_copy':
-      return header.status === 'copying' ? purge(rows, context, header, stampMs) : answer({ ok: true, type: 'purge', complete: true });
+      return header.status === 'copying' ? purge(rows, context, header, { stampMs, format }) : answer({ ok: true, type: 'purge', complete: true });
     case 'erase_rows':
       return isVisible(header) ? eraseRows(rows, header, command) : refuse('invalid_command');
     case 'erase_done':

@@ -46,7 +46,7 @@ export { isReasoning, marked, marksOf } from './part-marks.ts';
 export { isWholeWindow, WindowChanges } from './window-changes.ts';
 export type { Prompt, WindowRead } from './window-changes.ts';
 export { expiresAt, PURGE_STEP_ROWS_MAX } from './purge.ts';
-export { decodeTerm, metadataTerm, TERM_LENGTH_MAX, TERMS_MAX } from './metadata-index.ts';
+export { decodeTerm, FINGERPRINT_FORMAT, mayHaveHadTerms, metadataTerm, TERM_LENGTH_MAX, TERMS_MAX } from './metadata-index.ts';
 export type { TermRow } from './metadata-index.ts';
 export { hasTextResult, NOTE_TOKENS } from './shrink-results.ts';
 export type { ShrunkResult } from './window-items.ts';

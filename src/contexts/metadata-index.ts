@@ -26,6 +26,10 @@ export const { encode: encodeTerm, decode: decodeTerm } = row(TERM);
 
 const HAS_TERM = new Uint8Array([1]);
 
+/** The command format from which a purge leaves fingerprints. */
+export const FINGERPRINT_FORMAT = 5;
+const FINGERPRINTS = row(list(UINT));
+
 /** Numbers and booleans count as their text. JSON leaves no control characters, which storage keys cannot hold. */
 export function metadataTerm(key: string, value: string): string | null {
   return key.length + value.length > TERM_LENGTH_MAX ? null : JSON.stringify([key, value]);
@@ -38,6 +42,27 @@ export function indexWrites(rows: Rows, context: string, before: Uint8Array | nu
   const next = storedTerms(tenant, after);
   const removed = [...old].filter((term) => !next.has(term)).flatMap((term) => removal(rows, term, context));
   return [...removed, ...[...next].filter((term) => !old.has(term)).flatMap((term) => addition(rows, term, context))];
+}
+
+/**
+ * Row of a purged context in the table `purging`: 16 bits of each of its terms, too few to restore one. An erasure by metadata thus
+ * waits for the contexts that it matched, and not for all purges of a busy store.
+ */
+export function termFingerprints(context: string, metadata: Uint8Array | null): Uint8Array {
+  return FINGERPRINTS.encode([...storedTerms(tenantOf(context), metadata)].map(fingerprintOf));
+}
+
+/** False only if the purged context with this row lacked one of the terms. Rows of earlier formats have no fingerprints. */
+export function mayHaveHadTerms(purgingRow: Uint8Array, terms: readonly string[]): boolean {
+  const fingerprints = FINGERPRINTS.decode(purgingRow);
+  return fingerprints === null || terms.every((term) => fingerprints.includes(fingerprintOf(term)));
+}
+
+/** FNV-1a, folded. */
+function fingerprintOf(term: string): number {
+  let hash = 0x811c9dc5;
+  for (let i = 0; i < term.length; i++) hash = Math.imul(hash ^ term.charCodeAt(i), 0x01000193);
+  return (hash ^ (hash >>> 16)) & 0xffff;
 }
 
 function storedTerms(tenant: string, metadata: Uint8Array | null): ReadonlySet<string> {

@@ -7,7 +7,7 @@ import type { CommandOf } from './commands.ts';
 import { newHeader } from './context-record.ts';
 import type { ContextConfig, ContextHeader } from './context-record.ts';
 import { isDrafting } from './draft-rows.ts';
-import { indexWrites } from './metadata-index.ts';
+import { FINGERPRINT_FORMAT, indexWrites, termFingerprints } from './metadata-index.ts';
 import { answer, refuse } from './outcome.ts';
 import type { Outcome, Reply } from './outcome.ts';
 import { listing } from './tables.ts';
@@ -18,9 +18,15 @@ export const PURGE_STEP_ROWS_MAX = 1000;
 /** An unfinished fork expires this long after its last copied messages. */
 const COPYING_MS_MAX = 3_600_000;
 
-export function purge(rows: Rows, context: string, header: ContextHeader, stampMs: number): Outcome {
+/** Stamp and format of a command. */
+interface Proposal {
+  readonly stampMs: number;
+  readonly format: number;
+}
+
+export function purge(rows: Rows, context: string, header: ContextHeader, proposal: Proposal): Outcome {
   if (header.status === 'purged') return answer({ ok: true, type: 'purge', complete: rows.get('purging', context, '') === undefined });
-  return erase(rows, context, header, stampMs, { ok: true, type: 'purge', complete: false });
+  return erase(rows, context, header, proposal, { ok: true, type: 'purge', complete: false });
 }
 
 /** Time at which the context expires, in milliseconds since the epoch; infinite if it does not. */
@@ -29,10 +35,11 @@ export function expiresAt({ status, updatedAt }: ContextHeader, config: ContextC
   return status === 'purged' || config === null || config.ttlSeconds === 0 ? Number.POSITIVE_INFINITY : updatedAt + config.ttlSeconds * 1000;
 }
 
-export function expire(rows: Rows, context: string, header: ContextHeader | undefined, stampMs: number): Outcome {
+export function expire(rows: Rows, context: string, header: ContextHeader | undefined, proposal: Proposal): Outcome {
+  const { stampMs } = proposal;
   const isDue = header !== undefined && stampMs >= expiresAt(header, rows.config(context) ?? null);
   // An answer that is being written counts as a write.
-  return isDue && !isDrafting(rows, context, stampMs) ? erase(rows, context, header, stampMs, { ok: true, type: 'expire', purged: true }) : answer({ ok: true, type: 'expire', purged: false });
+  return isDue && !isDrafting(rows, context, stampMs) ? erase(rows, context, header, proposal, { ok: true, type: 'expire', purged: true }) : answer({ ok: true, type: 'expire', purged: false });
 }
 
 /** For a purged context. */
@@ -48,7 +55,8 @@ export function purgeDone(context: string, { forkedFrom }: ContextHeader): Outco
   return { ...answer({ ok: true, type: 'purge_done' }), writes };
 }
 
-function erase(rows: Rows, context: string, before: ContextHeader, stampMs: number, reply: Reply): Outcome {
+function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, format }: Proposal, reply: Reply): Outcome {
+  const metadata = rows.config(context)?.metadataText ?? null;
   const version = before.version + 1;
   return {
     reply,
@@ -57,8 +65,8 @@ function erase(rows: Rows, context: string, before: ContextHeader, stampMs: numb
       { table: 'config', context, key: '', value: null },
       listing('unarchived', context, false),
       listing('expiring', context, false),
-      listing('purging', context, true),
-      ...indexWrites(rows, context, rows.config(context)?.metadataText ?? null, null),
+      format >= FINGERPRINT_FORMAT ? { table: 'purging', context, key: '', value: termFingerprints(context, metadata) } : listing('purging', context, true),
+      ...indexWrites(rows, context, metadata, null),
     ],
     header: { ...newHeader(stampMs), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
     config: null,

@@ -23,7 +23,7 @@ export type Table =
   | 'revision' // key config revision (window-history.ts)
   | 'unarchived' // key ''. Lists contexts that the archive lacks something of, or that can be trimmed
   | 'expiring' // key ''. Lists contexts with a ttl
-  | 'purging' // key ''. Lists purged contexts that still have rows
+  | 'purging' // key ''. Lists purged contexts that still have rows, with fingerprints of their terms (metadata-index.ts)
   | 'draft' // key draft id; '' lists the context's drafts (drafts.ts)
   | 'draftChunk' // key draft id/row number
   | 'attachment' // key SHA-256; '' lists those that wait for their message (attachments.ts)

@@ -28,6 +28,7 @@ const CLUSTER = { on: 'cluster', rights: ['admin'] } as const;
 
 const SPECIAL: Readonly<Record<string, Partial<Call>>> = {
   listContexts: { on: 'own' },
+  eraseContexts: { on: 'own' },
   searchMessages: { on: 'own' },
   searchRecent: { on: 'own' },
   createConversation: { ...APPEND, on: 'own', creates: 'another' },

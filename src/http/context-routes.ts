@@ -1,12 +1,12 @@
-/** Calls for contexts: list, search, create, update, read, delete. */
+/** Calls for contexts: list, search, create, update, read, delete, erase by filter. */
 import type { Grant } from '../access/index.ts';
-import { invalid, parseMetadataPatch, parsePut, PATCH_BODY } from '../ingest/index.ts';
+import { closed, invalid, parseMetadataPatch, parsePut, PATCH_BODY } from '../ingest/index.ts';
 import { metadataTerm, TERM_LENGTH_MAX, storedId } from '../contexts/index.ts';
 import { LIST_ORDERS, RecentSearch } from '../service/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../constants.ts';
 import { isAppendOnly, listedPrefix } from './calls.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from './operation.ts';
-import { CONSISTENCY, CONTEXT, CURSOR, FRESHNESS, freshnessOf, LIMIT, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
+import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
 import { TIME_RANGE, timeRangeOf } from './time-range.ts';
 
 /** Metadata filters of one call. */
@@ -15,7 +15,7 @@ const QUERY_BYTES_MAX = 1024;
 const PREFIX = { prefix: { type: 'string', default: '', description: 'Only contexts whose id starts with it.' } } as const;
 
 export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
-  const { store, listing, search, answers, sender, config } = deps;
+  const { store, listing, search, tenants, answers, sender, config } = deps;
 
   const listContexts = operation({
     id: 'listContexts',
@@ -42,6 +42,40 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const descending = direction === null ? order !== 'id' : direction === 'desc';
     const query = { limit: pageSize(limit), cursor, prefix: storedPrefix(grant, prefix), status, terms, order, descending, lastMessage: include !== null };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await listing.page(query, consistency, client), appliedIndex: null })));
+  });
+
+  const eraseContexts = operation({
+    id: 'eraseContexts',
+    summary: 'Purge the contexts with some metadata or prefix',
+    description: 'Needs at least one filter, and all must hold. Each call purges contexts for a few seconds, tombstoned ones too. Repeat it until it answers 204.',
+    query: {
+      prefix: { type: 'string', description: 'Only contexts whose id starts with it. Not empty.' },
+      'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing. Not empty.' },
+      purge: { type: 'boolean', description: 'Must be true.' },
+    },
+    success: {
+      202: closed({
+        status: { type: 'string', enum: ['purging'] },
+        purged: { ...count, description: 'Contexts that this call purged.' },
+        contexts: { ...count, description: 'At least so many are not purged yet. 0: none can be read any more.' },
+      }),
+      204: null,
+    },
+    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'overloaded', 'raft_unavailable', 'timeout', 'internal'],
+  });
+  api.delete('/contexts', { schema: eraseContexts }, async (request, reply) => {
+    const { prefix, purge, 'metadata.KEY': metadata } = request.query;
+    const { grant } = request;
+    refuseBody(request);
+    assertNarrowing(prefix, metadata);
+    if (purge !== true) throw invalid('purge', 'This call erases permanently, and cannot tombstone. Add purge=true.');
+    const terms = metadataTerms(metadata).map((term) => storedId(grant.tenant, term));
+    const named = { prefix: prefix?.slice(0, CONTEXT_ID_BYTES_MAX), metadata: metadata.size === 0 ? undefined : Object.fromEntries(metadata) };
+    request.audited = named;
+    const { complete, purged, contexts } = await tenants.erase(grant.tenant, { prefix: storedPrefix(grant, prefix ?? ''), terms });
+    request.audited = { ...named, purged };
+    if (complete) return sender.sendEmpty(reply, 204);
+    return sender.sendValue(reply, 202, { status: 'purging', purged, contexts });
   });
 
   const searchMessages = operation({
@@ -146,6 +180,15 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const { body } = await store.patchMetadata(request.params.id, parseMetadataPatch(bodyOf(request), config));
     return sender.send(reply, 200, body);
   });
+}
+
+/** An empty filter, as of an unset variable, would erase the contexts of other users. Throws ApiError invalid_request. */
+function assertNarrowing(prefix: string | null, metadata: ReadonlyMap<string, string>): void {
+  if (prefix === '') throw invalid('prefix', 'The query parameter prefix is empty. Give the start of the ids to erase, or leave it out.');
+  if (prefix === null && metadata.size === 0) throw invalid('metadata', 'An erasure needs at least one filter: metadata.KEY or prefix. To erase one context, put its id into the path.');
+  for (const [key, value] of metadata) {
+    if (key === '' || value === '') throw invalid(`metadata.${key}`, 'A metadata filter of an erasure needs a key and a value, such as metadata.user_id=u-17.');
+  }
 }
 
 function checkFilters(filters: ReadonlyMap<string, string>): [string, string][] {

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../constants.ts';
-import { decodeConfig, decodeHeader, draftDueAt, encodeCommand, expiresAt, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
+import { decodeConfig, decodeHeader, draftDueAt, encodeCommand, FINGERPRINT_FORMAT, expiresAt, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
 import type { Logger } from '../log.ts';
 
 const SCAN_INTERVAL_MS = 5000;
@@ -26,7 +26,7 @@ export interface ExpiryOptions {
     get(group: GroupId, table: Table, context: string, key: RowKey): Uint8Array | undefined;
   };
   /** Rejects unless the command is committed. */
-  readonly router: { propose(group: GroupId, command: Uint8Array, urgency: 'essential'): Promise<unknown> };
+  readonly router: { hasFormat(format: number): boolean; propose(group: GroupId, command: Uint8Array, urgency: 'essential'): Promise<unknown> };
   readonly logger: Pick<Logger, 'warn'>;
   readonly now: () => number;
   /** For tests. */
@@ -126,7 +126,7 @@ export class Expiry {
     if (this.options.now() < endsAt) return endsAt;
     const rows = { get: (table: Table, id: string, key: RowKey) => this.options.storage.get(group, table, id, key) };
     const isRenewed = (id: string): boolean => this.renewedUntil(context, id, readDraft(rows, context, id)) > this.options.now();
-    if (!listDrafts(rows, context).open.some(isRenewed)) await this.options.router.propose(group, encodeCommand({ type: 'expire', context }), 'essential');
+    if (!listDrafts(rows, context).open.some(isRenewed)) await this.options.router.propose(group, encodeCommand({ type: 'expire', context }, this.options.router.hasFormat(FINGERPRINT_FORMAT) ? FINGERPRINT_FORMAT : undefined), 'essential');
     return endsAt;
   }
 

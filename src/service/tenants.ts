@@ -1,37 +1,54 @@
-/** Operations on all contexts of a tenant: counting and erasing. They read the metadata index. */
-import { storedId, TENANT_FORMAT, tenantTerm } from '../contexts/index.ts';
+/** Operations on many contexts of a tenant: counting all, and erasing all or those of a filter. */
+import {
+  decodeListedHeader,
+  FINGERPRINT_FORMAT,
+  mayHaveHadTerms,
+  storedId,
+  TENANT_FORMAT,
+  tenantTerm,
+} from '../contexts/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { ApiError } from '../errors.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
-import { GroupTerms, inTurns, type ListedRows } from './context-scan.ts';
+import { decoded, GroupTerms, headerOf, inTurns, type ListedRows } from './context-scan.ts';
+import type { ListSelection } from './queries.ts';
 
 /** Contexts of each group that one round of an erasure purges, and purges at a time. */
-const IDS_PER_GROUP = 4;
+const IDS_PER_GROUP = 32;
 const PURGES_AT_ONCE = 16;
 const GROUPS_AT_ONCE = 8;
+/** Rows of one read of one group. */
+const READ_ROWS = 128;
+
+type Rows = ListedRows & {
+  listed(
+    group: number,
+    table: 'purging',
+    range: { after: string; limit: number },
+  ): Promise<string[]>;
+};
 
 interface TenantsOptions {
-  readonly rows: ListedRows & {
-    listed(
-      group: number,
-      table: 'purging',
-      range: { after: string; limit: number },
-    ): Promise<string[]>;
-  };
+  readonly rows: Rows;
   readonly router: GroupRouter & { hasFormat(format: number): boolean };
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly purge: (id: string) => Promise<unknown>;
   readonly timeoutMs: number;
 }
 
+type Filter = Pick<ListSelection, 'prefix' | 'terms'>;
+
 interface CensusQuery {
+  /** '': the contexts without a tenant, which need a filter. */
   readonly tenant: string;
+  /** Absent: all contexts of the tenant. Nodes before FINGERPRINT_FORMAT ignore it. */
+  readonly filter?: Filter | undefined;
   /** Also find `ids` and `isPurging`. */
   readonly isForErasure: boolean;
 }
 
 interface Census {
-  /** Contexts that are not purged. */
+  /** Contexts that are not purged; with a filter, only those in `ids`. */
   readonly count: number;
   /** Stored ids of some of them. */
   readonly ids: readonly string[];
@@ -40,6 +57,15 @@ interface Census {
 }
 
 type CensusRequest = CensusQuery & { readonly groups: readonly number[] };
+
+interface ErasureProgress {
+  /** Nothing is left on any replica. */
+  readonly complete: boolean;
+  /** Contexts that are not purged yet; with a filter, a lower bound. */
+  readonly contexts: number;
+  /** Contexts that this call purged. */
+  readonly purged: number;
+}
 
 export class Tenants {
   readonly #options: TenantsOptions;
@@ -54,12 +80,7 @@ export class Tenants {
 
   /** An older node would show a tenant's contexts to others. Throws ApiError raft_unavailable. */
   assertSupported(): void {
-    if (this.#options.router.hasFormat(TENANT_FORMAT)) return;
-    throw new ApiError(
-      'raft_unavailable',
-      'Tenants need a running cluster with a newer version on every node. Retry, or finish the upgrade.',
-      { outcome: 'not_applied' },
-    );
+    this.#assertFormat(TENANT_FORMAT, 'Tenants');
   }
 
   /** Contexts that are not purged. Throws ApiError. */
@@ -67,18 +88,32 @@ export class Tenants {
     return (await this.#census({ tenant, isForErasure: false })).count;
   }
 
-  /** Purges contexts for about one request timeout. `complete`: nothing is left on any replica. */
-  async erase(tenant: string): Promise<{ complete: boolean; contexts: number }> {
-    this.assertSupported();
-    const { purge, timeoutMs } = this.#options;
-    const end = performance.now() + timeoutMs;
-    for (;;) {
-      const { count, ids, isPurging } = await this.#census({ tenant, isForErasure: true });
-      if (count === 0 || performance.now() > end) {
-        return { complete: count === 0 && !isPurging, contexts: count };
-      }
-      await inTurns(ids, PURGES_AT_ONCE, async (id) => void (await purge(id)));
+  /** Purges contexts for about one request timeout. `filter` has the tenant's stored forms. */
+  async erase(tenant: string, filter?: Filter): Promise<ErasureProgress> {
+    if (filter === undefined) this.assertSupported();
+    else this.#assertFormat(FINGERPRINT_FORMAT, 'Erasures by metadata or prefix');
+    const query = { tenant, filter, isForErasure: true };
+    let census = await this.#census(query);
+    let purged = 0;
+    const end = performance.now() + this.#options.timeoutMs;
+    while (census.ids.length > 0 && performance.now() < end) {
+      await inTurns(census.ids, PURGES_AT_ONCE, async (id) => {
+        if (performance.now() >= end) return;
+        await this.#options.purge(id).catch(unlessGone);
+        purged += 1;
+      });
+      census = await this.#census(query);
     }
+    return { complete: census.count === 0 && !census.isPurging, contexts: census.count, purged };
+  }
+
+  #assertFormat(format: number, feature: string): void {
+    if (this.#options.router.hasFormat(format)) return;
+    throw new ApiError(
+      'raft_unavailable',
+      `${feature} need a running cluster with a newer version on every node. Retry, or finish the upgrade.`,
+      { outcome: 'not_applied' },
+    );
   }
 
   async #census(query: CensusQuery): Promise<Census> {
@@ -94,21 +129,70 @@ export class Tenants {
     };
   }
 
-  #censusHere({ tenant, groups, isForErasure }: CensusRequest, deadline: number): Promise<Census> {
+  #censusHere(request: CensusRequest, deadline: number): Promise<Census> {
+    const { tenant, filter, groups, isForErasure } = request;
     const { rows, router } = this.#options;
-    const prefix = storedId(tenant, '');
+    const { prefix, terms } = filter ?? { prefix: storedId(tenant, ''), terms: [] };
+    // Unlike the headers, a tenant's term names no purged contexts.
+    const indexed = terms.length === 0 && tenant !== '' ? [tenantTerm(tenant)] : terms;
     return readHostedGroups(router, { groups, deadline }, async () => {
       const census = { count: 0, ids: [] as string[], isPurging: false };
       await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
-        const own = GroupTerms.read(rows, group, [tenantTerm(tenant)]);
-        census.count += own?.count ?? 0;
-        if (!isForErasure) return;
-        const ids = await own?.contexts({ prefix, descending: false, limit: IDS_PER_GROUP });
-        census.ids.push(...(ids ?? []));
-        const [purging] = await rows.listed(group, 'purging', { after: prefix, limit: 1 });
-        if (purging?.startsWith(prefix) === true) census.isPurging = true;
+        const all = filter === undefined ? (GroupTerms.read(rows, group, indexed)?.count ?? 0) : 0;
+        const ids = isForErasure ? await unpurged(rows, group, { prefix, terms: indexed }) : [];
+        census.count += Math.max(all, ids.length);
+        census.ids.push(...ids);
+        // After the ids, so that a context that is purged meanwhile is found by one of the two.
+        const isOpen = isForErasure && !census.isPurging;
+        if (isOpen && (await hasPurging(rows, group, { prefix, terms }))) census.isPurging = true;
       });
       return census;
     });
+  }
+}
+
+/** An unfinished fork that is cancelled meanwhile leaves no header. */
+function unlessGone(error: unknown): void {
+  if (!(error instanceof ApiError) || error.code !== 'context_not_found') throw error;
+}
+
+/** The first matching contexts of a group, with tombstoned ones and unfinished forks. */
+async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): Promise<string[]> {
+  const index = GroupTerms.read(rows, group, terms);
+  if (index === null && terms.length > 0) return [];
+  const ids: string[] = [];
+  for (let from: { after?: string } = {}; ;) {
+    const range = { ...from, prefix, descending: false, limit: READ_ROWS };
+    const read =
+      index === null
+        ? (await rows.contexts(group, range)).map(({ context, header }) => ({
+            id: context,
+            matches: decoded(decodeListedHeader(header)).status !== 'purged',
+          }))
+        : (await index.contexts(range)).map((id) => ({ id, matches: index.hasOthers(id) }));
+    ids.push(...read.filter(({ matches }) => matches).map(({ id }) => id));
+    const last = read[READ_ROWS - 1];
+    if (last === undefined || ids.length >= IDS_PER_GROUP) return ids.slice(0, IDS_PER_GROUP);
+    from = { after: last.id };
+  }
+}
+
+/** Whether the erasure of a context that may have matched is still under way in a group. */
+async function hasPurging(rows: Rows, group: number, { prefix, terms }: Filter): Promise<boolean> {
+  const matches = (id: string): boolean => {
+    const row = id.startsWith(prefix) ? rows.get(group, 'purging', id, '') : undefined;
+    // The table also lists contexts of which only some messages are erased.
+    if (row === undefined || headerOf(rows, group, id)?.status !== 'purged') return false;
+    return mayHaveHadTerms(row, terms);
+  };
+  // Ids without a tenant begin at a space.
+  let after = prefix || ' ';
+  if (matches(after)) return true;
+  for (;;) {
+    const ids = await rows.listed(group, 'purging', { after, limit: READ_ROWS });
+    if (ids.some(matches)) return true;
+    const last = ids[READ_ROWS - 1];
+    if (last?.startsWith(prefix) !== true) return false;
+    after = last;
   }
 }

@@ -96,6 +96,7 @@ export const CALLS: readonly Example[] = [
       ['patchMetadata', 'PATCH ~/metadata', 200, { metadata: { a: 1 } }],
       ['deleteContext', 'DELETE ~', 204],
       ['deleteContext', 'DELETE ~?purge=true', 202],
+      ['eraseContexts', 'DELETE /contexts?metadata.user=nobody&purge=true', 204],
       ['rewindMessages', 'POST ~/rewind', 200, { to_seq: 1 }],
       ['replaceMessage', 'PUT ~/messages/1', 200, { message }],
       ['replaceMessageById', 'PUT ~/messages/by-id/msg_1', 200, { message }],

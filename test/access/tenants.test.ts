@@ -16,6 +16,7 @@ const names = [
   'a',
   'b',
   'gone',
+  'users',
   'few',
   'slow',
   'small',
@@ -130,6 +131,64 @@ test('a tenant is erased, and no other', async () => {
   );
   assert.deepEqual([await listed(as('gone')), await rows()], [[], 0]);
   assert.equal((await as('b')('GET', '/contexts/c1/messages/1')).status, 200);
+});
+
+test('one user is erased on all nodes and in the archive, within the scope of the caller', async () => {
+  const users = as('users');
+  const mine = Array.from({ length: 12 }, (_, i) => `app/mine-${i}`);
+  const add = (ask: Ask, id: string, user: string, text: string) =>
+    ask('POST', `/contexts/${encodeURIComponent(id)}/messages`, {
+      message: said(text),
+      create: { metadata: { user } },
+    });
+  for (const id of mine) await add(users, id, 'u-17', 'vanishing');
+  await users('DELETE', '/contexts/app%2Fmine-0');
+  await add(users, 'app/theirs', 'u-170', 'staying');
+  await add(users, 'outside', 'u-17', 'staying');
+  await add(as('b'), 'app/mine-1', 'u-17', 'staying');
+  const rows = async (word: string) =>
+    (await postgres.query(`SELECT 1 FROM messages WHERE parts::text LIKE '%${word}%'`)).length;
+  await until(
+    'the archive',
+    async () => (await rows('vanishing')) + (await rows('staying')) === 15,
+  );
+  const token = await cluster.token(keyOf('users'), { contexts: ['app/*'], rights: ['write'] });
+  const erase = (query: string, node = 0) => cluster.as(token, node)('DELETE', `/contexts${query}`);
+  for (const query of [
+    '',
+    '?purge=true',
+    '?purge=true&prefix=',
+    '?purge=true&prefix=&metadata.user=u-17',
+    '?purge=true&prefix=app&metadata.user=',
+    '?purge=true&prefix=app&metadata.user',
+    '?purge=true&prefix=app&metadata.=u-17',
+    '?purge=true&prefix=app&metdata.user=u-17',
+    '?purge=true&prefix=app&metadata[user]=u-17',
+    '?purge=true&prefix=app&status=tombstoned',
+    '?purge=true&metadata.user=u-17&metadata.user=u-170',
+    `?purge=true&prefix=app&metadata.user=${'u'.repeat(300)}`,
+    '?metadata.user=u-17',
+    '?metadata.user=u-17&purge=false',
+  ]) {
+    assert.equal((await erase(query)).status, 400, query);
+  }
+  assert.equal((await erase('?purge=true&prefix=out')).status, 403);
+  const query = '?metadata.user=u-17&purge=true';
+  const first = await erase(query);
+  assert.deepEqual(
+    [first.status, first.json],
+    [202, { status: 'purging', purged: 12, contexts: 0 }],
+  );
+  await until('the erasure', async () => (await erase(query, 3)).status === 204);
+  for (const id of mine) {
+    const path = `/contexts/${encodeURIComponent(id)}?purge=true`;
+    assert.equal((await users('DELETE', path)).status, 204, id);
+  }
+  assert.deepEqual(await listed(users), ['app/theirs', 'outside']);
+  assert.deepEqual([await rows('vanishing'), await rows('staying')], [0, 3]);
+  const line = /"eraseContexts".*"metadata":\{"user":"u-17"\},"purged":12/;
+  const audit = `${cluster.processes.node(0).dir}/audit.jsonl`;
+  await until('the audit line', async () => line.test(await readFile(audit, 'utf8')));
 });
 
 test('a tenant at its limit of contexts can use them, and creates no more', async () => {

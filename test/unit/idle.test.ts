@@ -104,7 +104,7 @@ it('a group in which nothing was applied is searched for expired contexts and dr
       isLeader: () => true,
       status: () => ({ applied }),
     },
-    router: { propose: async () => undefined },
+    router: { hasFormat: () => false, propose: async () => undefined },
     logger: { warn: () => undefined },
     now: () => 0,
     scanIntervalMs: 1,
