@@ -2,18 +2,24 @@
 import { Context, contextPath } from './context.ts';
 import { pages } from './pages.ts';
 import { pause, Transport, type Call, type ClientOptions } from './transport.ts';
-import type { Access, CallOptions, ContextEntry, ContextsQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
+import type { Access, CallOptions, ContextEntry, ContextsQuery, EraseQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
 
 /** The address and the key come from the options, or from FASTPACA_URL and FASTPACA_API_KEY. */
 export function createClient(options: ClientOptions = {}): Client {
-  return new Client(options);
+  return new Client(new Transport(options));
 }
 
 export class Client {
   readonly #transport: Transport;
 
-  constructor(options: ClientOptions) {
-    this.#transport = new Transport(options);
+  constructor(transport: Transport) {
+    this.#transport = transport;
+  }
+
+  /** The client for one tenant. It shares key and connections, so call it for each request. Throws if the name is missing. */
+  forTenant(name: string): Client {
+    assertTenant(name);
+    return new Client(this.#transport.forTenant(name));
   }
 
   /** A conversation. Makes no call: the first append creates it, with these settings. */
@@ -41,6 +47,11 @@ export class Client {
     return (await this.#transport.send<{ status: 'purging' } | null>({ method: 'DELETE', path: contextPath(id), query, signal, repeat })) ?? { status: 'done' };
   }
 
+  /** Erases all contexts that match, for example those of a user: `{ metadata: { user_id } }`. Returns when nothing of them is left. */
+  async eraseContexts({ signal, ...query }: EraseQuery): Promise<void> {
+    await this.#erase({ path: '/contexts', query: { purge: true, ...erasureFilters(query) }, signal });
+  }
+
   /** The rights, contexts and tenant of this client's key or token. */
   access({ signal }: CallOptions = {}): Promise<Access> {
     return this.#transport.send({ path: '/access', signal });
@@ -53,8 +64,12 @@ export class Client {
 
   /** Erases all contexts of a tenant, and returns when nothing is left. Remove its keys first. */
   async eraseTenant(name: string, { signal }: CallOptions = {}): Promise<void> {
-    if (typeof name !== 'string' || name === '') throw new TypeError(`The name of the tenant is ${JSON.stringify(name)}. Pass a string that is not empty.`);
-    while ((await this.#transport.send({ method: 'DELETE', path: `/tenants/${encodeURIComponent(name)}`, signal })) !== null) await pause(200, signal);
+    assertTenant(name);
+    await this.#erase({ path: `/tenants/${encodeURIComponent(name)}`, signal });
+  }
+
+  async #erase(call: Call): Promise<void> {
+    while ((await this.#transport.send({ ...call, method: 'DELETE' })) !== null) await pause(200, call.signal);
   }
 
   /** Any other call of the API, with the same retries: `request({ path: '/cluster' })`. */
@@ -70,4 +85,21 @@ export class Client {
   [Symbol.for('nodejs.util.inspect.custom')](): object {
     return this.toJSON();
   }
+}
+
+function assertTenant(name: unknown): void {
+  if (typeof name !== 'string' || name === '') throw new TypeError(`The name of the tenant is ${JSON.stringify(name)}. Pass a string that is not empty.`);
+}
+
+/** A query leaves out missing values, and the other filters would then erase more. The node refuses unknown names. */
+function erasureFilters(query: Omit<EraseQuery, 'signal'>): Record<string, string | number | boolean> {
+  const filters = Object.entries(query).flatMap(([name, value]): [string, unknown][] => {
+    const fields = name === 'metadata' && typeof value === 'object' && value !== null ? Object.entries(value) : [];
+    return fields.length === 0 ? [[name, value]] : fields.map(([key, field]) => [`metadata.${key}`, field]);
+  });
+  for (const [name, value] of filters) {
+    const isValue = typeof value === 'string' ? value !== '' : typeof value === 'boolean' || Number.isFinite(value);
+    if (!isValue) throw new TypeError(`The filter ${name} is ${typeof value === 'number' ? value : JSON.stringify(value)}. Pass a value that is not empty, or leave the filter out.`);
+  }
+  return Object.fromEntries(filters) as Record<string, string | number | boolean>;
 }

@@ -8,7 +8,7 @@ export interface ClientOptions {
   readonly baseUrl?: string | readonly string[] | undefined;
   /** A key or token, or a function that returns the current one: it is called for each attempt, and again after a 401. Default: `FASTPACA_API_KEY`. */
   readonly apiKey?: string | (() => string | Promise<string>) | undefined;
-  /** The tenant in which an operator's key acts. Other keys and tokens have their own. */
+  /** The tenant in which a key for several tenants acts; `undefined` means none. For a name from a variable, use `forTenant`, which refuses that. */
   readonly tenant?: string | undefined;
   /** Replaces the global `fetch`. */
   readonly fetch?: typeof globalThis.fetch | undefined;
@@ -64,8 +64,11 @@ export class Transport {
   readonly #timeoutMs: number;
   readonly #retries: number;
   readonly #routes: Routes;
+  readonly #options: ClientOptions;
 
-  constructor({ baseUrl = environment('FASTPACA_URL')?.split(','), apiKey = environment('FASTPACA_API_KEY')?.split(',')[0] ?? '', tenant, fetch = globalThis.fetch, timeoutMs = 30_000, retries = 20 }: ClientOptions) {
+  /** `routes`: those of a transport to the same addresses. */
+  constructor({ baseUrl = environment('FASTPACA_URL')?.split(','), apiKey = environment('FASTPACA_API_KEY')?.split(',')[0] ?? '', tenant, fetch = globalThis.fetch, timeoutMs = 30_000, retries = 20 }: ClientOptions, routes?: Routes) {
+    if (tenant === null || tenant === '') throw new TypeError(`tenant is ${JSON.stringify(tenant)}. Pass the name of a tenant, or leave the option out.`);
     this.urls = [baseUrl ?? []].flat().map((url) => url.trim().replace(/\/+(v1\/*)?$/, ''));
     for (const url of this.urls) if (!URL.canParse(url)) throw new TypeError(`baseUrl must be the address of a node, such as http://localhost:4000, not ${JSON.stringify(url)}.`);
     if (this.urls.length === 0) throw new TypeError('The address of the store is missing: pass baseUrl to createClient, or set FASTPACA_URL, for example to http://localhost:4000.');
@@ -76,7 +79,13 @@ export class Transport {
     this.#dispatcher = dispatcherOf(fetch);
     this.#timeoutMs = timeoutMs;
     this.#retries = retries;
-    this.#routes = new Routes(this.urls.length);
+    this.#routes = routes ?? new Routes(this.urls.length);
+    this.#options = { baseUrl: this.urls, apiKey, fetch, timeoutMs, retries };
+  }
+
+  /** The same nodes, key and known leaders in another tenant. Connections belong to `fetch`, so they are shared too. */
+  forTenant(tenant: string): Transport {
+    return new Transport({ ...this.#options, tenant }, this.#routes);
   }
 
   /** The parsed answer; null without a body. Throws FastpacaError, or the reason of the signal. */

@@ -135,6 +135,13 @@ type Filter = { readonly metadata?: Readonly<Record<string, string | number | bo
 type ListQuery<O extends keyof operations> = CallOptions & Filter & Omit<QueryOf<O>, 'metadata.KEY' | 'cursor' | 'q'>;
 export interface ContextsQuery extends ListQuery<'listContexts'> {}
 export interface SearchQuery extends ListQuery<'searchMessages'> {}
+/** At least one filter; all must hold. One that is `undefined` or empty is refused. */
+export interface EraseQuery extends CallOptions {
+  /** Top-level fields, as in a listing. */
+  readonly metadata?: Readonly<Record<string, string | number | boolean>>;
+  /** The start of the ids. */
+  readonly prefix?: string;
+}
 
 export interface Access extends AnswerOf<'getAccess', 200> {}
 export interface Token extends AnswerOf<'createToken', 201> {}

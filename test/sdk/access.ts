@@ -57,6 +57,52 @@ describe('access with the client', { concurrency: true }, () => {
     assert.equal(calls, 2);
   });
 
+  test('forTenant keeps key and fetch, and refuses a missing name', async () => {
+    let requests = 0;
+    const counted: typeof fetch = (...call) => (requests++, fetch(...call));
+    const backend = sdk.createClient({
+      baseUrl: url,
+      apiKey: () => KEY,
+      fetch: counted,
+      tenant: undefined,
+    });
+    const clients = [backend.forTenant('one'), backend.forTenant('two'), backend];
+    const tenants = await Promise.all(clients.map(async (each) => (await each.access()).tenant));
+    assert.deepEqual([tenants, requests], [['one', 'two', null], 3]);
+    for (const name of [undefined, null, '', {}] as never[]) {
+      assert.throws(() => backend.forTenant(name), /The name of the tenant is/);
+    }
+    for (const tenant of [null, ''] as never[]) {
+      assert.throws(() => sdk.createClient({ baseUrl: url, tenant }), /^TypeError: tenant is/);
+    }
+  });
+
+  test('eraseContexts erases one user, and no missing filter widens it', async () => {
+    const users = client.forTenant('users');
+    for (const user of [0, 1]) await users.context(`app/${user}`).update({ metadata: { user } });
+    const prefix = 'app/';
+    for (const metadata of [
+      undefined,
+      null,
+      {},
+      { user: undefined },
+      { user: '' },
+      { user: NaN },
+    ]) {
+      await assert.rejects(users.eraseContexts({ prefix, metadata } as never), TypeError);
+    }
+    await assert.rejects(
+      users.eraseContexts({ prefix: undefined, metadata: { user: 1 } } as never),
+      TypeError,
+    );
+    await assert.rejects(users.eraseContexts({ prefix, metdata: { user: 1 } } as never), /metdata/);
+    await assert.rejects(users.eraseContexts({}), { code: 'invalid_request' });
+    await users.eraseContexts({ prefix, metadata: { user: 0 } });
+    await assert.rejects(users.context('app/0').info(), { code: 'context_not_found' });
+    assert.deepEqual(await users.deleteContext('app/0', { purge: true }), { status: 'done' });
+    assert.equal((await users.context('app/1').info()).status, 'active');
+  });
+
   test('a full tenant is not asked again, and has room after its erasure', async () => {
     let requests = 0;
     const counted: typeof fetch = (...call) => (requests++, fetch(...call));

@@ -55,6 +55,37 @@ class AccessTest(unittest.TestCase):
             with self.assertRaisesRegex(ValueError, "tenant must be"):
                 Client(tenant=name)
 
+    def test_for_tenant_shares_connections_and_refuses_a_missing_name(self) -> None:
+        created = []
+
+        def http() -> httpx.Client:
+            created.append(httpx.Client())
+            return created[-1]
+
+        backend = self.client(tenant=None, http_client=http)
+        for name in ("one", "two"):
+            with backend.for_tenant(name) as client:
+                self.assertEqual(client.access()["tenant"], name)
+        self.assertEqual((backend.access()["tenant"], len(created)), (None, 1))
+        for client in (backend, AsyncClient(self.server.url)):
+            for name in (None, "", 17):
+                with self.assertRaisesRegex(ValueError, "tenant must be"):
+                    client.for_tenant(name)
+
+    def test_one_user_is_erased_and_no_missing_filter_widens_it(self) -> None:
+        users = self.client().for_tenant("users")
+        for user in (0, 1):
+            users.context(f"app/{user}", metadata={"user": user}).append(HELLO)
+        for metadata in (None, {}, {"user": None}, {"user": ""}):
+            with self.assertRaisesRegex(ValueError, "None or empty"):
+                users.erase_contexts(prefix="app/", metadata=metadata)
+        with self.assertRaisesRegex(ValueError, "None or empty"):
+            users.erase_contexts(prefix=None, metadata={"user": 1})
+        with self.assertRaisesRegex(FastpacaError, "at least one filter"):
+            users.erase_contexts()
+        run.until("the erasure", lambda: users.erase_contexts(prefix="app/", metadata={"user": 0}))
+        self.assertEqual([info["id"] for info in users.contexts()], ["app/1"])
+
     def test_a_token_has_its_contexts_and_rights(self) -> None:
         async def sign() -> str:
             async with AsyncClient(self.server.url, tenant="pages") as backend:

@@ -177,6 +177,13 @@ class Client:
     def __repr__(self) -> str:
         return repr(self._inner).removeprefix("Async")
 
+    def for_tenant(self, name: str) -> Client:
+        """The client for one tenant. It shares key and connections, so call it for each request; only the first
+        client needs closing. Raises ValueError if the name is missing."""
+        client = object.__new__(Client)
+        client._inner = self._inner.for_tenant(name)
+        return client
+
     def context(self, context_id: str, **settings: Any) -> Context:
         """A conversation. Makes no call: the first append creates it, with these settings: ``budget``, ``trigger``,
         ``policy``, ``metadata``, ``model``, ``ttl_seconds``."""
@@ -185,6 +192,7 @@ class Client:
     contexts = iterating(AsyncClient.contexts)
     search = iterating(AsyncClient.search)
     delete_context = blocking(AsyncClient.delete_context)
+    erase_contexts = blocking(AsyncClient.erase_contexts)
     access = blocking(AsyncClient.access)
     create_token = blocking(AsyncClient.create_token)
     erase_tenant = blocking(AsyncClient.erase_tenant)

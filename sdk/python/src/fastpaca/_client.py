@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from types import EllipsisType
 from typing import Any, Literal
 
 import httpx
@@ -25,7 +26,8 @@ class AsyncClient:
     several. ``api_key`` is a key, or a function that returns the current one; by default ``FASTPACA_API_KEY``. An
     attempt without a complete answer is given up after ``timeout`` seconds. Each node is asked again up to
     ``retries`` times, which takes about 17 seconds. ``ssl_context`` replaces the default one, for example to trust a
-    private certificate authority. ``tenant`` is the tenant in which an operator's key acts; other keys have their own.
+    private certificate authority. ``tenant`` is the tenant in which a key for several tenants acts; None means no
+    tenant. For a name from a variable, use ``for_tenant``, which refuses None.
 
     ``http_client`` is a function that creates an httpx client, for proxies, transports and event hooks. It is called
     in each process and event loop. An httpx client itself serves only one of them, and you close it.
@@ -61,6 +63,13 @@ class AsyncClient:
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self._transport.urls!r}, api_key='[redacted]')"
+
+    def for_tenant(self, name: str) -> AsyncClient:
+        """The client for one tenant. It shares key and connections, so call it for each request; only the first
+        client needs closing. Raises ValueError if the name is missing."""
+        client = object.__new__(AsyncClient)
+        client._transport = self._transport.for_tenant(name)
+        return client
 
     def context(self, context_id: str, **settings: Any) -> AsyncContext:
         """A conversation. Makes no call: the first append creates it, with these settings: ``budget``, ``trigger``,
@@ -111,6 +120,24 @@ class AsyncClient:
             await self._transport.send("DELETE", context_path(context_id), query={"purge": purge, "keep_id": keep_id})
             is None
         )
+
+    async def erase_contexts(
+        self,
+        *,
+        metadata: Mapping[str, str | int | float | bool] | EllipsisType = ...,
+        prefix: str | EllipsisType = ...,
+    ) -> bool:
+        """Erases all contexts that match, for example those of a user: ``metadata={"user_id": …}``. It needs at least
+        one filter, and refuses one that is None or empty. Each call works for a few seconds: repeat it until it
+        returns True."""
+        filters: dict[str, Any] = {} if prefix is ... else {"prefix": prefix}
+        if metadata is not ...:
+            filters |= {f"metadata.{key}": metadata[key] for key in metadata} if metadata else {"metadata": ""}
+        # A query leaves out None, and the other filters would then erase more.
+        for name, value in filters.items():
+            if value is None or value == "":
+                raise ValueError(f"The filter {name} is None or empty. Pass a value, or leave the filter out.")
+        return await self._transport.send("DELETE", "/contexts", query={**filters, "purge": True}) is None
 
     async def access(self) -> Access:
         """The tenant, contexts, rights and limits of this client."""

@@ -63,6 +63,8 @@ class AttemptFailed(Exception):
 
 
 class Transport:
+    _borrows_pools = False
+
     def __init__(
         self,
         net: Net,
@@ -87,12 +89,8 @@ class Transport:
         for url in self.urls:
             if urlsplit(url).scheme not in ("http", "https") or not urlsplit(url).hostname:
                 raise ValueError(f"base_url must be the address of a node, such as http://localhost:4000, not {url!r}.")
-        if tenant is not None and not TENANT.fullmatch(tenant):
-            raise ValueError(
-                f'tenant must be 1 to 64 letters, digits or "._:@|-", starting with a letter or digit, not {tenant!r}.'
-            )
         self.net = net
-        self._tenant = tenant
+        self._tenant = None if tenant is None else _checked_tenant(tenant)
         self._key = os.environ.get("FASTPACA_API_KEY", "").split(",")[0] if key is None else key
         self._timeout = timeout
         self._retries = retries
@@ -108,6 +106,13 @@ class Transport:
         """The same nodes, key and pools for the other kind of caller."""
         transport = copy.copy(self)
         transport.net = net
+        return transport
+
+    def for_tenant(self, name: str) -> Transport:
+        """The same nodes, key and pools in another tenant."""
+        transport = copy.copy(self)
+        transport._tenant = _checked_tenant(name)
+        transport._borrows_pools = True
         return transport
 
     async def send(
@@ -141,7 +146,8 @@ class Transport:
 
     async def close(self) -> None:
         """Closes idle connections."""
-        await self._pools.close(self.net.is_async)
+        if not self._borrows_pools:
+            await self._pools.close(self.net.is_async)
 
     async def _repeat(self, request: Request, read: Read[T], repeat: Repeat, retries: int | None) -> T:
         urls, first = self.urls, self._nodes.first(request.group)
@@ -218,6 +224,14 @@ class Transport:
         if any(re.search(r"[\0\n-\r]", value) for value in headers.values()):
             raise ValueError("A key or an idempotency key must not contain line breaks.")
         return {name.encode(): value.strip().encode("latin-1") for name, value in headers.items()}
+
+
+def _checked_tenant(name: object) -> str:
+    if isinstance(name, str) and TENANT.fullmatch(name):
+        return name
+    raise ValueError(
+        f'tenant must be 1 to 64 letters, digits or "._:@|-", starting with a letter or digit, not {name!r}.'
+    )
 
 
 def _is_untrusted(error: BaseException | None) -> bool:
