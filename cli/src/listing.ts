@@ -17,7 +17,7 @@ interface Scope {
 }
 
 /** The key's contexts that begin with `asked`. */
-function scopeOf(access: Access, asked = ''): Scope {
+export function scopeOf(access: Access, asked = ''): Scope {
   const patterns = [...new Set(access.contexts)];
   const own = patterns.filter((each) => each.endsWith('*')).map((each) => each.slice(0, -1));
   if (own.some((prefix) => asked.startsWith(prefix))) return { prefixes: [asked], ids: [] };

@@ -10,6 +10,7 @@ import { backupCommand } from './commands/backup.ts';
 import { cluster } from './commands/cluster.ts';
 import { compact } from './commands/compact.ts';
 import { doctor } from './commands/doctor.ts';
+import { erase } from './commands/erase.ts';
 import { eraseTenant } from './commands/erase-tenant.ts';
 import { exportCommand } from './commands/export.ts';
 import { importCommand } from './commands/import.ts';
@@ -29,7 +30,7 @@ import { window } from './commands/window.ts';
 /** As in the help. Each function adds the command of its file. */
 const COMMANDS: Readonly<Record<string, readonly ((program: Command) => void)[]>> = {
   'Read conversations:': [ls, show, tail, window, why, search],
-  'Change conversations:': [append, compact, rm, doctor],
+  'Change conversations:': [append, compact, rm, erase, doctor],
   'Move conversations:': [exportCommand, importCommand],
   'Keys and tenants:': [whoami, key, token, eraseTenant],
   'Operate:': [start, cluster, backupCommand, restore, audit, addCompletion],

@@ -1,17 +1,12 @@
 /** `fastpaca erase-tenant`: purges all conversations of a tenant, and waits until no disk has them. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
-import type { Client } from '../../../sdk/src/index.ts';
 import { coversAll, forbidden } from '../access.ts';
 import { authorize, isJson, tenantName, tenantOf, type Session } from '../connection.ts';
+import { eraseAll } from '../erasure.ts';
 import { CliError, ExitCode } from '../errors.ts';
-import { Progress } from '../progress.ts';
-import { counted, note, print, printJson } from '../terminal.ts';
+import { counted, print, printJson } from '../terminal.ts';
 import { assertConfirmed } from './rm.ts';
 
-const POLL_MS = 500;
-/** Answers without a conversation left, after which the command says what it waits for. */
-const QUIET_POLLS = 20;
 const HELP = `
 Remove the keys with which the tenant writes first. The ids cannot be used again in this tenant.
 Run it again after an interruption: it continues.`;
@@ -37,7 +32,7 @@ export function eraseTenant(program: Command): void {
       if (yes !== true) {
         await assertConfirmed(command, `Erase ${what} of the tenant ${tenant} for good?`);
       }
-      await erase(session.client, tenant, count);
+      await eraseAll(session.client, { path: `/tenants/${encodeURIComponent(tenant)}` }, count);
       if (isJson(command)) printJson({ tenant, conversations: count, status: 'done' });
       else if (count === 0) print(`The tenant ${tenant} has no conversations. Check its name.`);
       else print(`Erased ${what} of the tenant ${tenant} from all replicas and the archive.`);
@@ -51,27 +46,4 @@ async function countOf({ client, access }: Session): Promise<number | null> {
   const contexts = client.contexts();
   while ((await contexts.next()).done !== true) count += 1;
   return count;
-}
-
-async function erase(client: Client, tenant: string, count: number | null): Promise<void> {
-  const path = `/tenants/${encodeURIComponent(tenant)}`;
-  let left = count;
-  let progress = count === null ? null : new Progress('Erasing', count);
-  try {
-    for (let polls = 0; ;) {
-      const answer = await client.request<{ contexts: number } | null>({ method: 'DELETE', path });
-      if (answer === null) return;
-      progress ??= new Progress('Erasing', answer.contexts);
-      if (left !== null && left > answer.contexts) progress.add(left - answer.contexts);
-      left = Math.min(left ?? Infinity, answer.contexts);
-      if (answer.contexts > 0) continue;
-      if (++polls === QUIET_POLLS) {
-        progress.clear();
-        note('nothing can be read any more; waiting for all replicas and the archive to erase it');
-      }
-      await sleep(POLL_MS);
-    }
-  } finally {
-    progress?.clear();
-  }
 }

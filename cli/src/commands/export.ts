@@ -21,6 +21,10 @@ const OWNER_ONLY = 0o600;
 /** Puts a read into the audit trail, whatever the key. */
 const AS_EXPORT = { 'fastpaca-purpose': 'export' };
 
+/** A node keeps no list of tenants, so the notes cannot name them. */
+const TENANTS_NOTE = "conversations of tenants, if there are any, are left out: export each tenant with its own key, or with an operator's key and --tenant NAME";
+const OPERATOR_NOTE = "conversations of tenants, if there are any, are left out: export each with --tenant NAME, or save all with 'fastpaca backup'";
+
 const FORMAT_NAMES: readonly Format[] = ['fastpaca', 'openai', 'responses', 'langchain', 'ai-sdk'];
 
 interface Options {
@@ -41,7 +45,7 @@ export function exportCommand(program: Command): void {
     .summary('save conversations')
     .description('Save conversations as JSON, one a line.')
     .argument('[id...]', 'conversations')
-    .option('-a, --all', 'every conversation')
+    .option('-a, --all', 'every conversation of the tenant, or all without a tenant')
     .addOption(new Option('--format <name>', 'messages as stored, or as another tool takes them').choices(FORMAT_NAMES).default('fastpaca'))
     .option('-o, --output <file>', 'default: standard output');
   addMetadataOption(command)
@@ -50,6 +54,7 @@ export function exportCommand(program: Command): void {
       if ((ids.length > 0) === (all === true || metadata !== undefined)) throw new CliError(ExitCode.usage, 'name the conversations, or pass --all or --metadata');
       const { client, access } = await authorize(command, { rights: ['read'], ids, patient: true });
       if (ids.length === 0 && !coversAll(access)) note(`the key covers only ${access.contexts.join(', ')}`);
+      if (all === true && access.tenant === null && access.via !== 'unknown') note(access.operator ? OPERATOR_NOTE : TENANTS_NOTE);
       const { FORMATS } = await import('../export-formats.ts');
       const wanted = ids.length > 0 ? await Promise.all(ids.map(async (id) => listed(await client.context(id).info()))) : await list({ client, access }, metadata);
       // Another tenant may have the same ids, and must not continue this file.

@@ -9,10 +9,15 @@ type Metadata = Readonly<Record<string, string>>;
 /** For `--metadata KEY=VALUE`, which may be given several times. */
 export function addMetadataOption(command: Command): Command {
   return command.option('-m, --metadata <key=value>', 'only those with this field; all of several must match', (text, before: Metadata = {}) => {
-    const at = text.indexOf('=');
-    if (at < 1) throw new InvalidArgumentError('Write it as KEY=VALUE, such as user_id=u-17.');
-    return { ...before, [text.slice(0, at)]: text.slice(at + 1) };
+    const [key, value] = metadataField(text);
+    return { ...before, [key]: value };
   });
+}
+
+export function metadataField(text: string): [key: string, value: string] {
+  const at = text.indexOf('=');
+  if (at < 1) throw new InvalidArgumentError('Write it as KEY=VALUE, such as user_id=u-17.');
+  return [text.slice(0, at), text.slice(at + 1)];
 }
 
 /** Parser of options that take a number. */

@@ -1,0 +1,118 @@
+/** `fastpaca erase`: purges the conversations of one user, and waits until no disk has them. */
+import { InvalidArgumentError, type Command } from 'commander';
+import { coversAll, forbidden } from '../access.ts';
+import { authorize, isJson, type Session } from '../connection.ts';
+import { eraseAll } from '../erasure.ts';
+import { CliError, ExitCode } from '../errors.ts';
+import { scopeOf } from '../listing.ts';
+import { counted, note, oneLine, print, printJson } from '../terminal.ts';
+import { metadataField } from './ls.ts';
+import { assertConfirmed } from './rm.ts';
+
+const HELP = `
+Deleted conversations are erased too. Their ids cannot be used again.
+Run it again after an interruption: it continues.
+
+Examples:
+  fastpaca erase --metadata user_id=u-17
+  fastpaca erase --prefix u-17/ --tenant acme --yes`;
+
+type Metadata = Readonly<Record<string, string>>;
+
+interface Options {
+  readonly metadata?: Metadata;
+  readonly prefix?: string;
+  readonly yes?: true;
+}
+
+export function erase(program: Command): void {
+  const command = program
+    .command('erase')
+    .summary('erase the conversations of a user')
+    .description('Erase all conversations that match, and wait until they have left all disks.')
+    .option('-m, --metadata <key=value>', 'those with this field; all must match', addField)
+    .option('--prefix <text>', 'those whose id begins with it', onePrefix)
+    .option('-y, --yes', 'do not ask')
+    .addHelpText('after', HELP)
+    .action((options: Options) => run(command, options));
+}
+
+async function run(command: Command, { metadata = {}, prefix, yes }: Options): Promise<void> {
+  const fields = Object.entries(metadata);
+  if (prefix === undefined && fields.length === 0) {
+    throw new CliError(ExitCode.usage, 'pass --metadata or --prefix; rm --purge erases by id');
+  }
+  const session = await authorize(command, { rights: ['write'], patient: true });
+  const { client, access } = session;
+  const prefixes = prefixesOf(session, prefix);
+  const ids = access.rights.includes('read') ? await idsOf(session, prefixes, metadata) : null;
+  const which = describe({ metadata, prefix, tenant: access.tenant });
+  if (yes !== true) {
+    const what = ids === null ? 'all conversations' : counted(ids.length, 'conversation');
+    await assertConfirmed(command, `Erase ${what} ${which} for good?`);
+  }
+  const filters = Object.fromEntries(fields.map(([key, value]) => [`metadata.${key}`, value]));
+  let purged = 0;
+  for (const each of prefixes) {
+    const query = { ...filters, prefix: each || undefined, purge: true };
+    const expected = ids?.filter((id) => id.startsWith(each)).length ?? null;
+    purged += await eraseAll(client, { path: '/contexts', query }, expected);
+  }
+  // A lost answer takes its number with it.
+  const count = Math.max(purged, ids?.length ?? 0);
+  if (count === 0 && access.operator) note('tenants are left out: pass --tenant NAME for one');
+  if (isJson(command)) return printJson({ conversations: count, ids, status: 'done' });
+  if (count === 0) return print(`There are no conversations ${which}.`);
+  for (const id of ids ?? []) print(oneLine(id));
+  print(`Erased ${counted(count, 'conversation')} ${which} from all replicas and the archive.`);
+}
+
+/** The prefixes of the key that the erasure covers. A node takes one in a call. */
+function prefixesOf({ access }: Session, asked: string | undefined): readonly string[] {
+  const { prefixes, ids } = scopeOf(access, asked);
+  if (ids.length > 0) {
+    throw forbidden(access, 'has single ids, which erase cannot cover: pass one of its prefixes');
+  }
+  if (!coversAll(access)) note(`the key covers only ${access.contexts.join(', ')}`);
+  return prefixes;
+}
+
+async function idsOf(
+  { client }: Session,
+  prefixes: readonly string[],
+  metadata: Metadata,
+): Promise<string[]> {
+  const ids: string[] = [];
+  for (const prefix of prefixes) {
+    for await (const { id } of client.contexts({ metadata, prefix })) ids.push(id);
+  }
+  return ids;
+}
+
+/** Such as `with user_id=u-17 in the tenant acme`. */
+function describe(scope: {
+  readonly metadata: Metadata;
+  readonly prefix: string | undefined;
+  readonly tenant: string | null;
+}): string {
+  const filters = Object.entries(scope.metadata).map(([key, value]) => `${key}=${value}`);
+  if (scope.prefix !== undefined) filters.push(`the prefix ${scope.prefix}`);
+  const place = scope.tenant === null ? '' : ` in the tenant ${scope.tenant}`;
+  return `with ${filters.join(' and ')}${place}`;
+}
+
+/** An empty value, as of an unset variable, names no user. A second one would replace the first. */
+function addField(text: string, before: Metadata = {}): Metadata {
+  const [key, value] = metadataField(text);
+  if (value === '') throw new InvalidArgumentError('The value is empty.');
+  if (Object.hasOwn(before, key)) {
+    throw new InvalidArgumentError(`${key} is given twice. Run the command once for each value.`);
+  }
+  return { ...before, [key]: value };
+}
+
+function onePrefix(text: string, before: string | undefined): string {
+  if (text === '') throw new InvalidArgumentError('It is empty.');
+  if (before === undefined) return text;
+  throw new InvalidArgumentError('It is given twice. Run the command once for each prefix.');
+}

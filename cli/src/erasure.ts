@@ -1,0 +1,41 @@
+/** Repeats a call that erases many conversations until no disk has them, and shows its progress. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Call, Client } from '../../sdk/src/index.ts';
+import { Progress } from './progress.ts';
+import { note } from './terminal.ts';
+
+const POLL_MS = 500;
+/** Answers without a conversation left, after which the command says what it waits for. */
+const QUIET_POLLS = 20;
+
+interface Purging {
+  readonly contexts: number;
+  /** Absent in the erasure of a tenant. */
+  readonly purged?: number;
+}
+
+/** Resolves to the number of purges that the node reported. `count` null: it is not known. */
+export async function eraseAll(client: Client, call: Call, count: number | null): Promise<number> {
+  let left = count;
+  let total = 0;
+  let progress = count === null ? null : new Progress('Erasing', count);
+  try {
+    for (let polls = 0; ;) {
+      const answer = await client.request<Purging | null>({ ...call, method: 'DELETE' });
+      if (answer === null) return total;
+      const { contexts, purged = Math.max(0, (left ?? 0) - contexts) } = answer;
+      progress ??= new Progress('Erasing', contexts + purged);
+      if (purged > 0) progress.add(purged);
+      total += purged;
+      left = Math.min(left ?? Infinity, contexts);
+      if (contexts > 0) continue;
+      if (++polls === QUIET_POLLS) {
+        progress.clear();
+        note('nothing can be read any more; waiting for all replicas and the archive to erase it');
+      }
+      await sleep(POLL_MS);
+    }
+  } finally {
+    progress?.clear();
+  }
+}

@@ -1,0 +1,63 @@
+/** `fastpaca erase` on a node with keys and tenants, and the note of `export --all`. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import {
+  acme,
+  assertRefused,
+  cli,
+  contentOf,
+  inTenant,
+  OPERATOR,
+  output,
+} from './tenants-setup.ts';
+
+test('erase refuses what could erase more or less than was meant', async () => {
+  const before = await contentOf(acme);
+  for (const [line, reason] of [
+    ['--yes', /pass --metadata or --prefix/],
+    ['--yes --prefix=', /is empty/],
+    ['--yes --prefix t --metadata user_id=', /is empty/],
+    ['--yes --prefix t --prefix u', /given twice/],
+    ['--yes -m user_id=u-1 -m user_id=u-17', /given twice/],
+    ['--yes --prefix t u-1', /too many arguments/],
+    ['--prefix t', /needs --yes/],
+  ] as const) {
+    await assertRefused('acme', `erase ${line}`, reason, 2);
+  }
+  await assertRefused('reader', 'erase --yes --prefix t', /lacks the right "write"/);
+  await assertRefused('support', 'erase --yes --prefix e', /covers no conversation/);
+  await assertRefused('support', 'erase --yes -m user_id=u-17', /has single ids/);
+  assert.deepEqual(await contentOf(acme), before);
+});
+
+test('erase waits, names what it erased, and spares other users and tenants', async () => {
+  const globex = inTenant('globex');
+  for (const client of [acme, globex]) {
+    await client.context('deleted').update({ metadata: { user_id: 'u-17' } });
+    await client.deleteContext('deleted');
+  }
+  assert.match((await cli(OPERATOR, 'erase -m user_id=u-17 -y')).err, /pass --tenant NAME/);
+  assert.equal(
+    await output(OPERATOR, 'erase --metadata user_id=u-17 --tenant acme --yes'),
+    'chat\ndeleted\nErased 2 conversations with user_id=u-17 in the tenant acme from all replicas and the archive.\n',
+  );
+  assert.deepEqual(await acme.deleteContext('chat', { purge: true }), { status: 'done' });
+  assert.match(await output('acme', 'erase -m user_id=u-17 -y'), /^There are no conversations/);
+  assert.deepEqual(JSON.parse(await output('support', 'erase --prefix t --yes --json')), {
+    conversations: 2,
+    ids: ['t-1', 't-2'],
+    status: 'done',
+  });
+  assert.deepEqual(
+    (await contentOf(acme)).map(({ id }) => id),
+    ['empty', 'u-1'],
+  );
+  assert.match(await output('writer', 'erase -m user_id=u-17 -y'), /^Erased 1 conversation with/);
+  assert.equal((await contentOf(globex)).length, 2);
+});
+
+test('export --all says that it leaves out tenants, unless it acts in one', async () => {
+  assert.match((await cli(OPERATOR, 'export --all')).err, /tenants.*left out.*--tenant NAME/);
+  assert.equal((await cli(OPERATOR, 'export --all --tenant globex')).err, '');
+  assert.equal((await cli('reader', 'export --all')).err, '');
+});
