@@ -1,7 +1,8 @@
 /** Erasure by metadata and prefix: what is purged, and when the erasure is complete. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { COMMAND_FORMAT, metadataTerm, storedId } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, formatOf, metadataTerm, storedId } from '../../src/contexts/index.ts';
+import { Expiry } from '../../src/jobs/index.ts';
 import { Tenants } from '../../src/service/index.ts';
 import { ALONE, OneGroup } from './listed-rows.ts';
 
@@ -101,3 +102,20 @@ for (const tenant of ['', 'acme']) {
     assert.deepEqual(purged, []);
   });
 }
+
+test('an expiry is proposed in the format that leaves fingerprints', async () => {
+  const rows = new OneGroup();
+  rows.create('old', {}, 1);
+  const { promise: proposed, resolve } = Promise.withResolvers<Uint8Array>();
+  const expiry = new Expiry({
+    host: { groups: () => [0], isLeader: () => true, status: () => ({ applied: 1 }) },
+    storage: rows,
+    router: { commandFormat: COMMAND_FORMAT, propose: async (_group, bytes) => resolve(bytes) },
+    logger: { warn: () => undefined },
+    now: () => 1_800_000_000_000,
+  });
+  expiry.open();
+  const command = await proposed;
+  await expiry.close();
+  assert.equal(formatOf(command), COMMAND_FORMAT);
+});
