@@ -48,6 +48,8 @@ type Likeness = (before: MessageRow, now: MessageRow, seq: number) => boolean;
 interface Shown {
   readonly place: Place;
   readonly parts: string;
+  /** Number of reasoning parts that were taken out, which `parts` omits. */
+  readonly thoughtsTaken: number;
 }
 
 const NOWHERE = Number.POSITIVE_INFINITY;
@@ -167,7 +169,7 @@ export class WindowChanges {
     const { window } = this.#grownAfter(prompt.storedAfter);
     forEachSeq(
       within(logRanges(window, seq), then.lastSeq + 1, seq),
-      (place) => void sent.push({ place, parts: '' }),
+      (place) => void sent.push({ place, parts: '', thoughtsTaken: 0 }),
     );
     return firstDifference(sent, keptOf(this.#units)) >= seq;
   }
@@ -353,7 +355,6 @@ function heldRows({ rows, view: { window } }: WindowRead): Rows {
   };
 }
 
-/** Reasoning beside other parts is not compared: providers let the oldest be left out. */
 function shownOf(items: readonly WindowItem[]): Shown[] {
   return items.map(({ place, row, kept, hidden, shrunk }) => {
     const shown = new Set(kept);
@@ -363,7 +364,8 @@ function shownOf(items: readonly WindowItem[]): Shown[] {
         : rowParts(row).flatMap(({ kind }, index) =>
             shown.has(index) || (isReasoning(kind) && !hidden) ? [] : [index],
           );
-    return { place, parts: [...taken, ...shrunk.map(sizeOf)].join() };
+    const thoughtsTaken = kept === null ? 0 : rowParts(row).length - kept.length - taken.length;
+    return { place, parts: [...taken, ...shrunk.map(sizeOf)].join(), thoughtsTaken };
   });
 }
 
@@ -379,8 +381,12 @@ function keptOf(units: UnitSet): Shown[] {
   return shownOf(units.items.filter((item) => !units.isDropped(item.unit)));
 }
 
+/** From `a` to the later `b`, the oldest reasoning may leave. None may return: later blocks lacked it. */
 function firstDifference(a: readonly Shown[], b: readonly Shown[]): Place {
-  const found = a.findIndex(({ place, parts }, i) => b[i]?.place !== place || b[i].parts !== parts);
+  const found = a.findIndex(
+    ({ place, parts, thoughtsTaken }, i) =>
+      b[i]?.place !== place || b[i].parts !== parts || b[i].thoughtsTaken < thoughtsTaken,
+  );
   const index = found === -1 ? a.length : found;
   return Math.min(a[index]?.place ?? NOWHERE, b[index]?.place ?? NOWHERE);
 }

@@ -61,5 +61,8 @@ it('the stand-in for Claude notices a changed prefix, a gap, and thinking that c
 it('thinking of a request with a larger budget does not follow a block that this request lacked', () =>
   simulate(51_383, {}));
 
+it('thinking that a refill returns does not precede blocks that were written without it', () =>
+  simulate(28_298, {}));
+
 it('a cut of a message that no request had leaves no gap between blocks', () =>
   simulate(15_003, {}));
