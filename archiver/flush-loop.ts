@@ -52,6 +52,8 @@ export class FlushLoop {
    * the archive lacks messages below the acknowledged one.
    */
   private readonly rejected = new Map<string, number>();
+  /** null until `start`. */
+  clusterId: string | null = null;
   private appended = 0;
   private statisticsDueAt = 0;
   private isClosed = false;
@@ -69,6 +71,7 @@ export class FlushLoop {
 
   /** Starts flushing; Postgres may be down. An archive that another cluster has claimed is never written. */
   start(clusterId: string): void {
+    this.clusterId = clusterId;
     this.running ??= this.run(clusterId);
   }
 

@@ -6,7 +6,7 @@ import type { FlushLoop } from './flush-loop.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { ArchiveReader } from './reader.ts';
 import type { ArchiveSearch } from './search.ts';
-import { connectionWarnings } from './setup-checks.ts';
+import { connectionWarnings, ownerCheck } from './setup-checks.ts';
 
 export { Backlog } from './backlog.ts';
 export { joinRow } from './archived-rows.ts';
@@ -30,9 +30,10 @@ export interface Archive {
 export async function openArchive(options: ArchiveOptions): Promise<Archive> {
   const [{ FlushLoop }, { ArchiveReader }, { ArchiveSearch }] = await Promise.all([import('./flush-loop.ts'), import('./reader.ts'), import('./search.ts')]);
   for (const { type, message } of connectionWarnings(options.config)) options.log.warn({ type }, message);
-  const search = new ArchiveSearch(options);
-  const flushes = new FlushLoop(options, () => search.index());
-  const reader = new ArchiveReader(options);
+  const checkOwner = ownerCheck(() => flushes.clusterId);
+  const search = new ArchiveSearch(options, checkOwner);
+  const flushes: FlushLoop = new FlushLoop(options, () => search.index());
+  const reader = new ArchiveReader(options, checkOwner);
   return {
     reader,
     search,

@@ -9,7 +9,8 @@ import { Connector } from './connection.ts';
 import { IndexCleaner } from './index-cleaner.ts';
 import type { ArchiveOptions } from './options.ts';
 import { bytesArray, int8Array } from './parameters.ts';
-import { Breaker, errorText } from './postgres.ts';
+import { ArchiveSetupError, Breaker, errorText } from './postgres.ts';
+import type { OwnerCheck } from './setup-checks.ts';
 
 const STATEMENT_MS = 4000;
 /** Calls waiting for a connection; more fail at once. */
@@ -71,10 +72,12 @@ FROM unnest($2::int8[], $3::bytea[], $4::bytea[]) AS e(seq, body, row_head) WHER
 export class ArchiveReader {
   private readonly pool: pg.Pool;
   private readonly breaker: Breaker;
+  private readonly checkOwner: OwnerCheck | undefined;
   private readonly indexCleaner: IndexCleaner;
   private readonly log: ArchiveOptions['log'];
 
-  constructor({ config, log, random }: Pick<ArchiveOptions, 'log' | 'random'> & { readonly config: Pick<ArchiveOptions['config'], 'postgresUrl' | 'postgresEnv' | 'poolSize'> }) {
+  constructor({ config, log, random }: Pick<ArchiveOptions, 'log' | 'random'> & { readonly config: Pick<ArchiveOptions['config'], 'postgresUrl' | 'postgresEnv' | 'poolSize'> }, checkOwner?: OwnerCheck) {
+    this.checkOwner = checkOwner;
     this.log = log;
     this.breaker = new Breaker({ stepMs: 100, stepMsMax: 2000, random, now: () => performance.now() });
     this.indexCleaner = new IndexCleaner({ config, log });
@@ -108,6 +111,7 @@ export class ArchiveReader {
    */
   erase(context: string): Promise<ArchiveRead<number>> {
     return this.attempt(async () => {
+      await this.checkOwner?.(this.pool);
       await this.pool.query(MARK_PURGED, [context]);
       await this.pool.query('DELETE FROM compactions WHERE context_id = $1', [context]);
       let erased = 0;
@@ -125,6 +129,7 @@ export class ArchiveReader {
   /** Replaces archived messages by rows without content. May be repeated. The value is the number of messages that had any. */
   eraseMessages(context: string, { from, to }: { readonly from: number; readonly to: number }, render: (seq: number, row: MessageRow) => Uint8Array): Promise<ArchiveRead<number>> {
     return this.attempt(async () => {
+      await this.checkOwner?.(this.pool);
       for (let erased = 0; ; ) {
         const { rows } = await this.pool.query<{ seq: number; rowHead: Uint8Array }>(NEXT_CONTENT, [context, from, to]);
         if (rows.length === 0) return erased;
@@ -161,6 +166,11 @@ export class ArchiveReader {
       this.breaker.succeeded();
       return { ok: true, value };
     } catch (error) {
+      // The flush loop logs the cause.
+      if (error instanceof ArchiveSetupError) {
+        this.breaker.succeeded();
+        return unavailable(errorText(error), 60);
+      }
       if (error instanceof MissingRowsError) {
         this.breaker.succeeded();
         if (await this.isPurged(error.context)) return unavailable('This context was purged during the read. Try again.', 1);

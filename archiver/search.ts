@@ -9,6 +9,7 @@ import type pg from 'pg';
 import { Connector } from './connection.ts';
 import type { ArchiveOptions } from './options.ts';
 import { Breaker, errorText, isDataError, isTimeout } from './postgres.ts';
+import type { OwnerCheck } from './setup-checks.ts';
 
 /** Characters of a message that are indexed. */
 const TEXT_MAX = 20_000;
@@ -181,10 +182,12 @@ export class ArchiveSearch {
   private readonly indexer: pg.Pool;
   private readonly breaker: Breaker;
   private readonly log: ArchiveOptions['log'];
+  private readonly checkOwner: OwnerCheck | undefined;
   private indexing: Promise<void> | null = null;
   private isClosed = false;
 
-  constructor({ config, log, random }: Pick<ArchiveOptions, 'log' | 'random'> & { readonly config: Pick<ArchiveOptions['config'], 'postgresUrl' | 'postgresEnv'> }) {
+  constructor({ config, log, random }: Pick<ArchiveOptions, 'log' | 'random'> & { readonly config: Pick<ArchiveOptions['config'], 'postgresUrl' | 'postgresEnv'> }, checkOwner?: OwnerCheck) {
+    this.checkOwner = checkOwner;
     this.log = log;
     this.breaker = new Breaker({ stepMs: 100, stepMsMax: 2000, random, now: () => performance.now() });
     const pool = (statementMs: number, max: number): pg.Pool => new Connector(config, { role: 'search', statementMs }).pool(max);
@@ -196,6 +199,7 @@ export class ArchiveSearch {
   async find({ phrases, prefix, metadata, range, after, limit }: SearchQuery): Promise<SearchAnswer> {
     if (!this.breaker.enter()) return 'unavailable';
     try {
+      await this.checkOwner?.(this.pool);
       const position = after === null ? [null, null, null, null] : [after.score, after.insertedAt, after.context, after.seq];
       const isFiltered = prefix !== '' || metadata.length > 0 || (range?.since ?? range?.until ?? null) !== null;
       const isSmall = prefix !== '' && (await this.pool.query(IS_LARGE_PREFIX, [prefix])).rows.length === 0;

@@ -1,5 +1,5 @@
 /** Checks for settings of the connection that do less than an operator expects. */
-import type { Client } from 'pg';
+import type { Client, Pool } from 'pg';
 import { parseDatabase, type DatabaseConfig } from './database-url.ts';
 import type { ArchiveOptions } from './options.ts';
 import { ArchiveSetupError, errorText } from './postgres.ts';
@@ -58,4 +58,18 @@ export async function checkSearchPath(
 function firstSchema(searchPath: string): string {
   const first = searchPath.split(',', 1)[0]?.trim() ?? '';
   return first.startsWith('"') ? first.slice(1, -1) : first.toLowerCase();
+}
+
+/** Throws ArchiveSetupError if another cluster may have claimed the archive. */
+export type OwnerCheck = (pool: Pool) => Promise<void>;
+
+/** A node that does not know its cluster yet owns no archive. */
+export function ownerCheck(clusterId: () => string | null): OwnerCheck {
+  return async (pool) => {
+    const { rows } = await pool.query<{ id: string }>(
+      'SELECT cluster_id AS id FROM fastpaca_archive',
+    );
+    if (rows[0]?.id === clusterId()) return;
+    throw new ArchiveSetupError('the archive does not belong to the cluster of this node');
+  };
 }

@@ -208,6 +208,18 @@ describe('flushing', () => {
     assert.equal(metrics.of('attempted'), 0);
     assert.equal(source.done, false);
   });
+
+  test('nor is it searched or erased, also before the node knows its cluster', async () => {
+    await server.query(`INSERT INTO contexts (id, status, version, config_revision, last_seq) VALUES ('theirs', 'active', 0, 0, 0)`);
+    const { reader, search, flushes } = (archive = await open());
+    for (const clusterId of [null, 'another']) {
+      if (clusterId !== null) flushes.start(clusterId);
+      assert.equal((await reader.erase('theirs')).ok, false);
+      assert.equal((await reader.eraseMessages('theirs', { from: 1, to: 1 }, () => Buffer.from('{}'))).ok, false);
+      assert.equal(await search.find({ phrases: ['a'], prefix: '', metadata: [], after: null, limit: 1 }), 'unavailable');
+    }
+    assert.deepEqual(await server.query('SELECT status FROM contexts'), [{ status: 'active' }]);
+  });
 });
 
 describe('Postgres trouble', () => {
