@@ -23,6 +23,7 @@ export type Tally = Record<string, number>;
 interface Circumstances {
   readonly format: string;
   readonly resultTokensMax: number;
+  readonly skipsThinking: boolean;
   /** Null if the whole window fits. */
   readonly budget: number | null;
   /** Names in each message of the stored window: before skip_parts, after it, and within the budget. */
@@ -208,9 +209,7 @@ class Conversation {
       else if (then.format !== now.format) this.#note('valid, left out: other format');
       else if (then.resultTokensMax !== now.resultTokensMax)
         this.#note('valid, left out: other max_result_tokens');
-      else if (
-        this.#store.rows.head.window.stripped.some(({ kinds }) => kinds.join() === 'thinking')
-      )
+      else if (then.skipsThinking || now.skipsThinking)
         this.#note('valid, left out: skip_parts took other blocks');
       else if (this.#isShownInPart(signature, budgetTokens))
         this.#note('valid, left out: a message is shown in part');
@@ -250,6 +249,9 @@ class Conversation {
     return {
       format: this.#route.format,
       resultTokensMax: store.rows.head.window.shrink?.resultTokensMax ?? 0,
+      skipsThinking: store.rows.head.window.stripped.some(
+        ({ kinds }) => kinds.join() === 'thinking',
+      ),
       budget: store.rows.head.window.tokens > budget ? budget : null,
       messages,
     };
