@@ -23,7 +23,8 @@ export type Tally = Record<string, number>;
 interface Circumstances {
   readonly format: string;
   readonly resultTokensMax: number;
-  readonly skipsThinking: boolean;
+  /** Kinds of parts that each run of skip_parts took. */
+  readonly skipped: readonly string[];
   /** Null if the whole window fits. */
   readonly budget: number | null;
   /** Names in each message of the stored window: before skip_parts, after it, and within the budget. */
@@ -209,8 +210,13 @@ class Conversation {
       else if (then.format !== now.format) this.#note('valid, left out: other format');
       else if (then.resultTokensMax !== now.resultTokensMax)
         this.#note('valid, left out: other max_result_tokens');
-      else if (then.skipsThinking || now.skipsThinking)
+      else if (now.skipped.includes('thinking'))
         this.#note('valid, left out: skip_parts took other blocks');
+      else if (
+        /thinking|reasoning/.test(then.skipped.join()) &&
+        now.skipped.join() !== then.skipped.join()
+      )
+        this.#note('valid, left out: blocks that skip_parts took have returned');
       else if (this.#isShownInPart(signature, budgetTokens))
         this.#note('valid, left out: a message is shown in part');
       else if (then.budget !== now.budget || this.#ofTwoBudgets.has(signature))
@@ -249,9 +255,7 @@ class Conversation {
     return {
       format: this.#route.format,
       resultTokensMax: store.rows.head.window.shrink?.resultTokensMax ?? 0,
-      skipsThinking: store.rows.head.window.stripped.some(
-        ({ kinds }) => kinds.join() === 'thinking',
-      ),
+      skipped: store.rows.head.window.stripped.map(({ kinds }) => kinds.join()),
       budget: store.rows.head.window.tokens > budget ? budget : null,
       messages,
     };
