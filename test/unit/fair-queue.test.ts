@@ -116,3 +116,16 @@ test('requests without weight, such as empty bodies, take nobody out of the queu
   await new Promise((resolve) => setImmediate(resolve));
   assert.ok(isIn);
 });
+
+test('the clients of a group together leave a quarter of the places', async () => {
+  const queue = new FairQueue({ ...BOUNDS, running: 4, runningPerClient: 1, waiting: 4, waitingPerClient: 1 });
+  const leaves = await Promise.all([1, 2, 3].map((i) => queue.enter(() => `group\n${i}`)));
+  const begun: string[] = [];
+  const passes = [4, 5, 6].map((i) => pass(queue, `group\n${i}`, begun));
+  await assert.rejects(queue.enter(() => 'group\n7'), refusedFor(/Too many things/));
+  assert.equal(queue.tryEnter(() => 'group'), null);
+  await pass(queue, 'other', begun);
+  leaves[0]?.();
+  await Promise.all(passes);
+  assert.deepEqual(begun, ['other', 'group\n4', 'group\n5', 'group\n6']);
+});
