@@ -90,7 +90,7 @@ export const VARIABLES = {
   FASTPACA_MAX_DRAFTS: { defaultText: '16', meaning: 'Maximum number of open drafts of a context.' },
   FASTPACA_MAX_DEPTH: { defaultText: '64', meaning: 'Maximum nesting of objects and arrays in a body.' },
   FASTPACA_REQUEST_TIMEOUT_MS: { defaultText: '5000', meaning: 'Time that a request waits for a quorum before it answers 503.' },
-  FASTPACA_RATE_LIMIT: { defaultText: '0', meaning: 'Requests per minute under /v1 for each tenant, else each key or subject, else each IP address. 0: no limit.' },
+  FASTPACA_RATE_LIMIT: { defaultText: '0', meaning: 'Requests per minute under /v1 for each subject or key, else each IP address. The keys of a tenant count as one. 0: no limit.' },
   FASTPACA_CORS_ORIGINS: { defaultText: '', meaning: 'Comma-separated origins whose pages may call the API, or *. Unset: pages of any origin, with a token or JWT only.' },
   FASTPACA_ALLOWED_HOSTS: { defaultText: '', meaning: 'Comma-separated host names at which a node without an API key is served. .example.com includes subdomains, * is any name. Unset: IP addresses and names that nobody can register, such as localhost.' },
   OTEL_EXPORTER_OTLP_ENDPOINT: { defaultText: '', meaning: 'Base URL of an OpenTelemetry collector (OTLP over HTTP). Unset: no traces.', isSecret: true },

@@ -1,159 +1,161 @@
 /**
- * Shares of a node's time. While other tenants are active, each tenant earns time at the rate of
- * its share and spends it on its work; without credit its work waits, in order. A queue alone would
- * not do: a node that one tenant keeps busy answers all others late, whatever the order.
+ * Shares of a node's time. Beside other active callers, a tenant pays for its work from savings,
+ * which the node's idle time refills. Without savings its work waits. A fair queue alone would not
+ * do: a node that one tenant keeps busy answers all others late, whatever the order.
  */
+import timers from 'node:timers/promises';
 import { limitsOf, type TenantLimits } from '../access-settings.ts';
 import { ApiError } from '../errors.ts';
+import { FairQueue } from '../ingest/index.ts';
+import { LruCache } from '../replication/index.ts';
 
 const SHARE_PERCENT_DEFAULT = 10;
-/** Parts of a share, each with a queue of its own: long reads or uploads delay no append. */
-const LANES = { reads: 1 / 3, writes: 1 / 3, bodies: 1 / 6, scans: 1 / 6 } as const;
-export type Lane = keyof typeof LANES;
-/** A tenant counts as active for this long after a request. */
-const ACTIVE_MS = 10_000;
-/** An idle tenant saves up what it earns in this time. Others wait while it spends that at once. */
-const SAVING_MS = 600;
-/** Longest wait that one measured duration causes. It may include a stall of the node. */
-const METERED_WAIT_MS_MAX = 4000;
-const WAITING_MAX = 1024;
+/** Two accounts, so that a tenant's uploads and scans delay none of its short calls. */
+const SAVINGS_MS = { short: 250, long: 1000 } as const;
+export type Lane = keyof typeof SAVINGS_MS;
+/** A tenant is active for this long after two calls in half this time. One call holds up nobody. */
+const ACTIVE_MS = 1000;
+/** Credit per idle millisecond, beside a tenant within its share and beside only busy ones. */
+const IDLE_GAIN = { quiet: 0.5, busy: 4 } as const;
+/** Long work stalls the event loop and the disk, so its debt counts several times. */
+const DEBT_WEIGHT = { short: 1, long: 4 } as const;
+const DEBT_MS_MAX = 4000;
+/** Savings are full again after this time, or a steady load might never repay one burst. */
+const HOLD_MS_MAX = 180_000;
+const POLL_MS = 20;
+const TENANTS_MAX = 10_000;
+/** Connections and deadlines bound the waiters. */
+const TURNS = { running: 1, runningPerClient: 1, waiting: Infinity, waitingPerClient: Infinity };
 
-interface Work {
-  /** Paid at the start. */
-  readonly costMs: number;
-  /** Refused if it has not started by then, in performance.now(). */
-  readonly deadline: number;
-}
-
-interface Waiter extends Work {
-  /** With null, or with the refusal. */
-  readonly start: (refusal: ApiError | null) => void;
-}
+/** The clients of a tenant take turns. Without `waitMs`, work is never refused. */
+type Work = Readonly<{ costMs: number; client?: () => string; waitMs?: number }>;
+type Tenant = Readonly<Record<Lane, Account>> & { readonly isFree: boolean; calledAt: number };
 
 class Account {
-  /** Milliseconds of credit earned per millisecond. */
-  readonly #rate: number;
-  readonly #creditMsMax: number;
-  readonly #waiters: Waiter[] = [];
-  #creditMs: number;
-  #earnedAt = performance.now();
-  #timer: NodeJS.Timeout | undefined;
+  readonly turns = new FairQueue({ what: 'calls', ...TURNS });
+  readonly #lane: Lane;
+  readonly #share: number;
+  readonly debtRate: number;
+  waiting = 0;
+  creditMs = 0;
+  paidUntil = 0;
+  /** The share alone would have paid for all work by then. */
+  #coveredAt = 0;
+  #fullAt = -Infinity;
+  #earned = { at: 0, idle: 0 };
 
-  constructor(percent: number) {
-    this.#rate = percent / 100;
-    this.#creditMsMax = this.#creditMs = SAVING_MS * this.#rate;
+  constructor(lane: Lane, percent: number) {
+    this.#lane = lane;
+    this.#share = percent / 100;
+    this.debtRate = this.#share / DEBT_WEIGHT[lane];
   }
 
-  get isIdle(): boolean {
-    return this.#waiters.length === 0 && this.#credit() === this.#creditMsMax;
+  isBusy(now: number): boolean {
+    return this.waiting > 0 || this.#coveredAt > now + DEBT_MS_MAX / 2;
   }
 
-  enter(work: Work): Promise<void> | null {
-    if (this.#waiters.length === 0 && this.#credit() > 0) {
-      this.#pay(work.costMs);
-      return null;
-    }
-    if (this.#waiters.length >= WAITING_MAX && work.deadline < Infinity) throw this.#refusal();
-    return new Promise((resolve, reject) => {
-      this.#waiters.push({ ...work, start: (refusal) => (refusal ? reject(refusal) : resolve()) });
-      if (this.#waiters.length === 1) this.#next();
-    });
+  earn(at: number, beside: keyof typeof IDLE_GAIN): this {
+    const { idle } = performance.eventLoopUtilization();
+    const [ms, spareMs] = [at - this.#earned.at, IDLE_GAIN[beside] * (idle - this.#earned.idle)];
+    const isHeld = this.#lane === 'long' && beside === 'quiet' && this.creditMs < 0;
+    this.#earned = { at, idle };
+    this.creditMs += isHeld ? ms * this.debtRate : Math.max(ms * this.#share, spareMs);
+    if (this.creditMs < SAVINGS_MS[this.#lane] && at - this.#fullAt < HOLD_MS_MAX) return this;
+    [this.creditMs, this.#fullAt] = [SAVINGS_MS[this.#lane], at];
+    return this;
   }
 
-  settle(costMs: number): void {
-    this.#pay(Math.min(costMs, METERED_WAIT_MS_MAX * this.#rate));
-    if (this.#waiters.length > 0) this.#next();
-  }
-
-  #pay(ms: number): void {
-    this.#creditMs = this.#credit() - ms;
-  }
-
-  #credit(): number {
+  pay(ms: number): void {
     const now = performance.now();
-    const earnedMs = (now - this.#earnedAt) * this.#rate;
-    this.#creditMs = Math.min(this.#creditMsMax, this.#creditMs + earnedMs);
-    this.#earnedAt = now;
-    return this.#creditMs;
-  }
-
-  #next(): void {
-    clearTimeout(this.#timer);
-    for (let [first] = this.#waiters; first !== undefined; [first] = this.#waiters) {
-      const now = performance.now();
-      const waitMs = -this.#credit() / this.#rate;
-      if (waitMs > 0 && now < first.deadline) {
-        this.#timer = setTimeout(() => this.#next(), Math.min(waitMs, first.deadline - now));
-        return;
-      }
-      this.#waiters.shift();
-      if (waitMs <= 0) this.#pay(first.costMs);
-      first.start(waitMs > 0 ? this.#refusal() : null);
-    }
-  }
-
-  #refusal(): ApiError {
-    const seconds = Math.max(1, Math.ceil(-this.#credit() / this.#rate / 1000));
-    return new ApiError(
-      'rate_limited',
-      `This tenant has used its share of this node, which serves others too. Retry in ${seconds} s.`,
-      { limit: 'share', outcome: 'not_applied' },
-      seconds,
-    );
+    const coveredAt = Math.max(now, this.#coveredAt) + ms / this.#share;
+    this.#coveredAt = Math.min(coveredAt, now + DEBT_MS_MAX);
+    this.creditMs = Math.max(this.creditMs - ms, -DEBT_MS_MAX * this.debtRate);
   }
 }
 
 export class Shares {
   readonly #limits: TenantLimits;
-  readonly #accounts = new Map<string, Account>();
-  /** The tenant of the last request, and the time of the last request of any other. */
-  #last = { tenant: '', at: -Infinity, otherAt: -Infinity };
-  #sweepAt = 0;
+  readonly #tenants = new LruCache<Tenant>(TENANTS_MAX, () => 1);
+  /** Until when, the earliest first. */
+  readonly #active = new Map<Tenant, number>();
 
   constructor(limits: TenantLimits) {
     this.#limits = limits;
   }
 
-  /** Notes a request about contexts. `tenant` '': callers without one, who never wait. */
-  touch(tenant: string): void {
-    const last = this.#last;
-    if (last.tenant !== tenant) Object.assign(last, { tenant, otherAt: last.at });
-    last.at = performance.now();
+  /** Notes a call. `name` '': callers without a tenant, who never wait. */
+  touch(name: string): void {
+    const [tenant, now] = [this.#tenants.get(name) ?? this.#add(name), performance.now()];
+    if (now - tenant.calledAt <= ACTIVE_MS / 2) {
+      this.#active.delete(tenant);
+      this.#active.set(tenant, now + ACTIVE_MS);
+    }
+    tenant.calledAt = now;
   }
 
-  /** null: the work may start at once. Throws or rejects with ApiError rate_limited. */
-  enter(tenant: string, lane: Lane, work: Work): Promise<void> | null {
-    return this.#accountOf(tenant, lane)?.enter(work) ?? null;
+  /** Pays `costMs` when the work may start; null: at once. Rejects with ApiError rate_limited. */
+  enter(name: string, lane: Lane, work: Work): Promise<void> | null {
+    const { costMs, client = () => '', waitMs } = work;
+    const account = this.#accountOf(name, lane);
+    if (account === null || (account.waiting === 0 && account.creditMs >= 0)) {
+      account?.pay(costMs);
+      return null;
+    }
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
+    let isLate = false;
+    const refuse = (): void => {
+      isLate = true;
+      reject(refusal(Math.max(1, Math.ceil(-account.creditMs / account.debtRate / 1000))));
+    };
+    const timer = waitMs === undefined ? undefined : setTimeout(refuse, waitMs);
+    const mustWait = () => !isLate && (this.#accountOf(name, lane)?.creditMs ?? 0) < 0;
+    account.waiting++;
+    void account.turns.run(client, async () => {
+      while (mustWait()) {
+        // A tenant that waits makes no new calls, and still competes.
+        this.touch(name);
+        await timers.setTimeout(Math.min(POLL_MS, -account.creditMs));
+      }
+      account.waiting--;
+      clearTimeout(timer);
+      if (!isLate) this.pay(name, lane, costMs);
+      resolve();
+    });
+    return promise;
   }
 
-  /** Pays for work that has run. A negative cost returns what `enter` took too much. */
-  settle(tenant: string, lane: Lane, costMs: number): void {
-    this.#accountOf(tenant, lane)?.settle(costMs);
+  /** Also pays for the time `since` then, once for calls that overlap. `costMs` may be a refund. */
+  pay(name: string, lane: Lane, costMs: number, since = Infinity): void {
+    const [account, now] = [this.#accountOf(name, lane), performance.now()];
+    if (account === null) return;
+    account.pay(costMs + Math.max(0, now - Math.max(since, account.paidUntil)));
+    if (since <= now) account.paidUntil = now;
   }
 
-  /** As `enter`, for a step of work that has begun, which is never refused. */
-  nextStep(tenant: string, lane: Lane, costMs: number): Promise<void> | null {
-    return this.enter(tenant, lane, { costMs, deadline: Infinity });
+  /** null: no other tenant is active, or this one never waits. */
+  #accountOf(name: string, lane: Lane): Account | null {
+    const [tenant, now] = [this.#tenants.get(name) ?? this.#add(name), performance.now()];
+    let isContended = false;
+    for (const [other, until] of this.#active) {
+      if (now > until) this.#active.delete(other);
+      else if (tenant.isFree) return null;
+      else if (other === tenant) continue;
+      else if (other.short.isBusy(now) || other.long.isBusy(now)) isContended = true;
+      else return tenant[lane].earn(now, 'quiet');
+    }
+    return isContended ? tenant[lane].earn(now, 'busy') : null;
   }
 
-  /** null: the tenant has the node to itself, or no limit. */
-  #accountOf(tenant: string, lane: Lane): Account | null {
-    if (tenant === '') return null;
-    const now = performance.now();
-    const { tenant: last, at, otherAt } = this.#last;
-    if (now - (last === tenant ? otherAt : at) > ACTIVE_MS) return null;
-    if (now >= this.#sweepAt) this.#sweep(now);
-    const known = this.#accounts.get(`${lane} ${tenant}`);
-    if (known !== undefined) return known;
-    const { share = SHARE_PERCENT_DEFAULT } = limitsOf(this.#limits, tenant);
-    if (share >= 100) return null;
-    const account = new Account(share * LANES[lane]);
-    this.#accounts.set(`${lane} ${tenant}`, account);
-    return account;
+  #add(name: string): Tenant {
+    const { share = SHARE_PERCENT_DEFAULT } = limitsOf(this.#limits, name);
+    const accounts = { short: new Account('short', share), long: new Account('long', share) };
+    const tenant = { ...accounts, isFree: name === '' || share >= 100, calledAt: -Infinity };
+    this.#tenants.keep(name, tenant);
+    return tenant;
   }
+}
 
-  #sweep(now: number): void {
-    this.#sweepAt = now + ACTIVE_MS;
-    for (const [name, account] of this.#accounts) if (account.isIdle) this.#accounts.delete(name);
-  }
+function refusal(seconds: number): ApiError {
+  const message = `This tenant has used its share of this node, which serves others too. Retry in ${seconds} s.`;
+  return new ApiError('rate_limited', message, { limit: 'share', outcome: 'not_applied' }, seconds);
 }

@@ -41,12 +41,20 @@ interface CallerDeps {
   readonly endStream: (socket: Duplex) => boolean;
 }
 
-/** Name of the caller in queues and rate limits. All callers of a tenant are one client. */
+/**
+ * Name of the caller in queues and rate limits. All keys of a tenant are one client, its backend.
+ * Each subject of its tokens and JWTs is another, in the same group of a FairQueue.
+ */
 export function clientOf(request: Pick<FastifyRequest, 'grant' | 'failure' | 'ip'>): string {
   const { tenant, client } = request.grant;
   // An expired credential must not use up the share of its tenant.
   if (request.failure !== null) return normalizeIP(request.ip);
-  return tenant === '' ? client || normalizeIP(request.ip) : `tenant ${tenant}`;
+  if (tenant === '') return client || normalizeIP(request.ip);
+  return isUser(request.grant) ? `tenant ${tenant}\n${client}` : `tenant ${tenant}`;
+}
+
+export function isUser({ via }: Grant): boolean {
+  return via === 'token' || via === 'jwt';
 }
 
 /** '' if there is none. */

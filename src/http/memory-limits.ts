@@ -5,9 +5,10 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { FairQueue, type ClientName } from '../ingest/index.ts';
 import { ApiError } from '../errors.ts';
+import { isReading } from './calls.ts';
 import { unsupportedMediaType } from './error-answers.ts';
 
-const SMALL_BYTES = 64 * 1024;
+export const SMALL_BYTES = 64 * 1024;
 /** All running bodies together: so many of the largest size, up to this sum. Half of it per client. A larger body runs alone. */
 const BODIES_MAX = 8;
 const BODIES_BYTES_MAX = 64 * 1024 * 1024;
@@ -44,10 +45,10 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
     waitingPerClient: (BODIES_WAITING_MAX / 4) * running,
   });
   api.addHook('onRequest', (request, reply, done) => {
-    // A body of unknown length may have any.
-    const announced = request.headers['transfer-encoding'] === undefined ? Number(request.headers['content-length'] ?? 0) : Infinity;
-    const bytes = Math.min(announced, request.routeOptions.bodyLimit ?? bodyBytesMax);
-    if (bytes <= SMALL_BYTES) return done();
+    const bytesMax = request.routeOptions.bodyLimit ?? bodyBytesMax;
+    const bytes = announcedBytes(request) ?? bytesMax;
+    // fastify refuses a larger body unread.
+    if (bytes <= SMALL_BYTES || bytes > bytesMax) return done();
     queue.enterWithin(waitMs, () => clientOf(request), bytes).then((leave) => {
       if (reply.raw.closed) return leave();
       reply.raw.once('close', leave);
@@ -57,6 +58,12 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
       done(error);
     });
   });
+}
+
+/** Length of the body that the node will read; null: unknown. It reads none of a GET, whatever the headers say. */
+export function announcedBytes({ method, headers }: FastifyRequest): number | null {
+  if (isReading(method)) return 0;
+  return headers['transfer-encoding'] === undefined ? Number(headers['content-length'] ?? 0) : null;
 }
 
 /**

@@ -1,13 +1,22 @@
 /** Limits of FASTPACA_TENANT_LIMITS, and the metrics of each tenant. */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { coversPattern } from '../access/index.ts';
 import { limitsOf, type Limits } from '../access-settings.ts';
 import { ApiError } from '../errors.ts';
 import { checking } from './access.ts';
-import { onceEnded } from './callers.ts';
+import { clientOf, isUser, onceEnded } from './callers.ts';
+import { isReading } from './calls.ts';
 import { ContextQuota } from './context-quota.ts';
+import { announcedBytes } from './memory-limits.ts';
 import { bodyOf, type RouteDeps } from './operation.ts';
 
 const MINUTE_MS = 60_000;
+/** All users of a tenant together get its `requests` and `bytes` so many times. */
+const USERS_TIMES = 10;
+
+type Counted = 'requests' | 'bytes';
+/** Of one minute. It may reach `times` the limit; `who` begins the refusal. */
+type Count = Record<Counted, number> & { readonly who: string; readonly times: number };
 
 interface Usage {
   readonly limits: Limits;
@@ -15,9 +24,10 @@ interface Usage {
   readonly counts: ReturnType<RouteDeps['metrics']['ofTenant']>;
   /** End of the minute that `requests` and `bytes` count, in performance.now(). */
   endsMs: number;
-  requests: number;
-  bytes: number;
+  readonly minute: Map<string, Count>;
   streams: number;
+  /** Open streams of each user who has some. */
+  readonly userStreams: Map<string, number>;
   /** Requests that have not ended, streams among them. */
   open: number;
 }
@@ -34,10 +44,9 @@ export function limitTenants(api: FastifyInstance, deps: LimitDeps): void {
     if (request.grant.tenant !== '') usages.admit(request, reply);
   };
   api.addHook('onRequest', checking(admit));
-  const limits = [...deps.config.tenantLimits.values()];
-  if (limits.every(({ bytes, contexts }) => bytes === undefined && contexts === undefined)) return;
-  api.addHook('preHandler', async (request, reply) => {
-    if (request.grant.tenant !== '') await usages.admitBody(request, reply);
+  api.addHook('preHandler', (request, reply, done) => {
+    if (request.grant.tenant === '' || isReading(request.method)) return done();
+    usages.admitBody(request, reply).then(() => done(), done);
   });
 }
 
@@ -51,36 +60,61 @@ class TenantUsages {
   }
 
   /** Throws ApiError rate_limited, payload_too_large. */
-  admit({ grant: { tenant }, call, headers }: FastifyRequest, reply: FastifyReply): void {
-    const usage = this.#usageOf(tenant);
-    const { counts } = usage;
-    const { requests = Infinity, streams = this.#deps.streamsMax } = usage.limits;
-    let held = 0;
+  admit(request: FastifyRequest, reply: FastifyReply): void {
+    const usage = this.#usageOf(request.grant.tenant);
+    const { raw } = reply;
     usage.open++;
     onceEnded(reply, () => {
       usage.open--;
-      usage.streams -= held;
-      counts.streams -= held;
-      counts.answered(reply.raw.statusCode);
-      held = 0;
+      usage.counts.answered(raw.statusCode);
     });
-    if (usage.requests++ >= requests) throw usedUp(usage, `${requests} requests`);
-    addBytes(usage, Number(headers['content-length'] ?? 0));
-    if (call.lasting !== 'stream' || reply.raw.req.socket.destroyed) return;
-    if (usage.streams >= streams) {
-      const message = `This tenant has ${streams} open streams on this node, its limit. Close one.`;
-      throw new ApiError('rate_limited', message, { limit: 'streams' });
+    if (usage.limits.requests !== undefined || usage.limits.bytes !== undefined) {
+      const counts = countsOf(usage, request);
+      const refund = charge(usage, counts, ['requests', 1]);
+      onceEnded(reply, () => {
+        // "Not found" answers the question.
+        const isRefused = raw.statusCode >= 400 && raw.statusCode !== 404;
+        if (isRefused || (announcedBytes(request) !== 0 && request.body === undefined)) refund();
+      });
+      assertRoom(usage, counts, ['bytes', announcedBytes(request) ?? 0]);
     }
-    held = 1;
-    usage.streams++;
-    counts.streams++;
+    if (request.call.lasting === 'stream') this.#admitStream(usage, request, reply);
   }
 
-  /** Rejects with ApiError rate_limited, payload_too_large. */
+  #admitStream(usage: Usage, request: FastifyRequest, reply: FastifyReply): void {
+    const { grant } = request;
+    const { streams = this.#deps.streamsMax } = usage.limits;
+    const { userStreams, counts } = usage;
+    const user = isUser(grant) && !coversPattern(grant, '*') ? clientOf(request) : null;
+    const own = user === null ? 0 : (userStreams.get(user) ?? 0);
+    if (usage.streams >= streams || own >= streams / 2) {
+      const [who, open] = usage.streams >= streams ? ['tenant', streams] : ['user', own];
+      const message = `This ${who} has ${open} open streams on this node, its limit. Close one.`;
+      throw new ApiError('rate_limited', message, { limit: 'streams' });
+    }
+    const add = (count: number): void => {
+      usage.streams += count;
+      counts.streams += count;
+      if (user === null) return;
+      userStreams.set(user, (userStreams.get(user) ?? 0) + count);
+      if (userStreams.get(user) === 0) userStreams.delete(user);
+    };
+    add(1);
+    onceEnded(reply, () => add(-1));
+  }
+
+  /** Counts a body once it has arrived. Rejects with ApiError rate_limited, payload_too_large. */
   async admitBody(request: FastifyRequest, reply: FastifyReply): Promise<void> {
-    const { grant, call, headers, params } = request;
+    const { grant, call, params } = request;
     const usage = this.#usageOf(grant.tenant);
-    if (headers['content-length'] === undefined) addBytes(usage, bodyOf(request).length);
+    const bytes = bodyOf(request).length;
+    usage.counts.bytes += bytes;
+    if (usage.limits.bytes !== undefined) {
+      const refund = charge(usage, countsOf(usage, request), ['bytes', bytes]);
+      onceEnded(reply, () => {
+        if (reply.raw.statusCode >= 400) refund();
+      });
+    }
     const { quota } = usage;
     if (quota === null || call.creates === undefined) return;
     const id = call.creates === 'this' ? (params as { id: string }).id : null;
@@ -96,11 +130,14 @@ class TenantUsages {
       const max = limits.contexts;
       const quota = max === undefined ? null : new ContextQuota({ ...this.#deps, tenant, max });
       const counts = this.#deps.metrics.ofTenant(tenant);
-      usage = { limits, quota, counts, endsMs: 0, requests: 0, bytes: 0, streams: 0, open: 0 };
+      const [minute, userStreams] = [new Map(), new Map()];
+      usage = { limits, quota, counts, endsMs: 0, minute, streams: 0, userStreams, open: 0 };
       this.#usages.set(tenant, usage);
     }
-    if (now >= usage.endsMs)
-      Object.assign(usage, { endsMs: now + MINUTE_MS, requests: 0, bytes: 0 });
+    if (now >= usage.endsMs) {
+      usage.endsMs = now + MINUTE_MS;
+      usage.minute.clear();
+    }
     return usage;
   }
 
@@ -113,20 +150,37 @@ class TenantUsages {
   }
 }
 
-/** Throws ApiError rate_limited, payload_too_large. */
-function addBytes(usage: Usage, bytes: number): void {
-  const { bytes: max = Infinity } = usage.limits;
-  if (bytes > max) {
-    const message = `The body has ${bytes} bytes, and this tenant may send ${max} in a minute.`;
-    throw new ApiError('payload_too_large', message);
-  }
-  if (usage.bytes + bytes > max) throw usedUp(usage, `${max} bytes`);
-  usage.bytes += bytes;
-  usage.counts.bytes += bytes;
+/** The counts that a request adds to: of its client, and for a user also of all users together. */
+function countsOf({ minute }: Usage, request: FastifyRequest): Count[] {
+  const countOf = (name: string, who: string, times: number): Count => {
+    const count = minute.get(name) ?? { who, times, requests: 0, bytes: 0 };
+    minute.set(name, count);
+    return count;
+  };
+  if (!isUser(request.grant)) return [countOf('keys', 'This tenant has used its', 1)];
+  const users = countOf('users', 'The users of this tenant have used their', USERS_TIMES);
+  return [countOf(clientOf(request), 'This user has used its', 1), users];
 }
 
-function usedUp({ endsMs }: Usage, amount: `${number} ${'requests' | 'bytes'}`): ApiError {
-  const seconds = Math.max(1, Math.ceil((endsMs - performance.now()) / 1000));
-  const message = `This tenant has used its ${amount} of this minute. Retry in ${seconds} s.`;
-  return new ApiError('rate_limited', message, { limit: amount.split(' ')[1] ?? '' }, seconds);
+/** Throws ApiError rate_limited, payload_too_large. */
+function assertRoom(usage: Usage, counts: Count[], [limit, amount]: [Counted, number]): void {
+  const max = usage.limits[limit] ?? Infinity;
+  if (amount > max) {
+    const message = `The body has ${amount} bytes, and this tenant may send ${max} in a minute.`;
+    throw new ApiError('payload_too_large', message);
+  }
+  const full = counts.find((count) => count[limit] + amount > max * count.times);
+  if (full === undefined) return;
+  const seconds = Math.max(1, Math.ceil((usage.endsMs - performance.now()) / 1000));
+  const message = `${full.who} ${max * full.times} ${limit} of this minute. Retry in ${seconds} s.`;
+  throw new ApiError('rate_limited', message, { limit }, seconds);
+}
+
+/** Returns a function that takes it back. Throws as assertRoom. */
+function charge(usage: Usage, counts: Count[], [limit, amount]: [Counted, number]): () => void {
+  assertRoom(usage, counts, [limit, amount]);
+  for (const count of counts) count[limit] += amount;
+  return () => {
+    for (const count of counts) count[limit] -= amount;
+  };
 }

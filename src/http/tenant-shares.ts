@@ -2,85 +2,79 @@
 import { pipeline, Readable, Transform } from 'node:stream';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { Lane, Shares } from '../access/index.ts';
+import { clientOf, onceEnded } from './callers.ts';
 import { isReading, lastingOf } from './calls.ts';
-import { leaveUnread } from './memory-limits.ts';
+import { announcedBytes, leaveUnread, SMALL_BYTES } from './memory-limits.ts';
+import { bodyOf } from './operation.ts';
 
-/** About the CPU time of a small call, of counting and storing a byte, and of sending one. */
-const REQUEST_MS = 0.2;
-const BODY_BYTE_MS = 0.0001;
-const SENT_BYTE_MS = 0.00002;
-/** Bodies and answers up to this size cost no measured time: such calls only wait for the leader. */
-const SMALL_BYTES = 64 * 1024;
-/** Deposits for calls whose cost is known only at their end, so that few of them run at once. */
-const DEPOSIT_MS: Readonly<Record<Lane, number>> = { reads: 8, writes: 0, bodies: 0, scans: 20 };
+/** About the CPU time of a short call, of a byte in its body, and of sending a byte from disk. */
+const PRICE_MS = { call: 0.2, bodyByte: 0.0001, sentByte: 0.00002 } as const;
+/** A long call pays its duration at its end, and until then this, so that few start at once. */
+const DEPOSIT_MS = 10;
+const LARGE_KINDS_MAX = 10_000;
 /** Calls that work long for a short answer. */
-const SCANS = new Set([
-  'listContexts',
-  'searchMessages',
-  'searchRecent',
-  'findMessages',
-  'forkContext',
-]);
+const SCANS = /^(listContexts|searchMessages|searchRecent|findMessages|forkContext)$/;
 
 /** Covers every route registered on `api` afterwards. `waitMs`: longest wait for a share. */
 export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number): void {
-  const starts = new WeakMap<FastifyRequest, number>();
+  const calls = new WeakMap<FastifyRequest, { readonly lane: Lane; start?: number }>();
+  // Calls of unknown size that were large, and likely will be again.
+  const large = new Set<string>();
+  const laneOf = (request: FastifyRequest, bytes: number | null): Lane => {
+    if (SCANS.test(request.call.name) || lastingOf(request) === 'export') return 'long';
+    const isKnown = bytes !== null && !isReading(request.method);
+    return (isKnown ? bytes > SMALL_BYTES : large.has(kindOf(request))) ? 'long' : 'short';
+  };
   api.addHook('onRequest', (request, reply, done) => {
-    const { grant, call, method, headers } = request;
-    if (call.on === 'context') shares.touch(grant.tenant);
-    if (grant.tenant === '') return done();
-    const lane = laneOf(request);
-    const costMs = REQUEST_MS + Number(headers['content-length'] ?? 0) * BODY_BYTE_MS;
-    // Streams pay for each step of their replay.
-    const isMetered = (isReading(method) && call.lasting !== 'stream') || SCANS.has(call.name);
+    const { tenant } = request.grant;
+    if (tenant !== '' || request.call.on === 'context') shares.touch(tenant);
+    if (tenant === '') return done();
+    const bytes = announcedBytes(request);
+    const lane = laneOf(request, bytes);
+    const costMs = lane === 'long' ? DEPOSIT_MS : PRICE_MS.call;
     const start = (): void => {
-      if (isMetered) starts.set(request, performance.now());
-      done();
+      calls.set(request, { lane });
+      if (lane === 'long') onceEnded(reply, () => shares.pay(tenant, lane, -costMs));
+      if (!request.raw.socket.destroyed) done();
     };
-    const turn = shares.enter(grant.tenant, lane, {
-      costMs: costMs + (isMetered ? DEPOSIT_MS[lane] : 0),
-      deadline: performance.now() + waitMs,
-    });
+    const turn = shares.enter(tenant, lane, { costMs, waitMs, client: () => clientOf(request) });
     if (turn === null) return start();
     turn.then(start, (refusal: Error) => {
-      if (lane === 'bodies') leaveUnread(request, reply);
+      if ((bytes ?? Infinity) > SMALL_BYTES) leaveUnread(request, reply);
       done(refusal);
     });
   });
-  api.addHook('onSend', (request, _reply, payload, done) => {
-    const { grant, headers, body } = request;
-    if (grant.tenant === '') return done(null, payload);
-    const start = starts.get(request);
-    if (start !== undefined) {
-      const lane = laneOf(request);
-      const costMs = paysByTime(request, payload) ? performance.now() - start : 0;
-      shares.settle(grant.tenant, lane, costMs - DEPOSIT_MS[lane]);
-    } else if (Buffer.isBuffer(body) && headers['content-length'] === undefined) {
-      shares.settle(grant.tenant, laneOf(request), body.length * BODY_BYTE_MS);
-    }
-    done(null, payload instanceof Readable ? paced(payload, request, shares) : payload);
+  // The body has arrived.
+  api.addHook('preHandler', (request, _reply, done) => {
+    const call = calls.get(request);
+    if (call !== undefined) call.start = performance.now();
+    const costMs = bodyOf(request).length * PRICE_MS.bodyByte;
+    if (call?.lane === 'short' && costMs > 0) shares.pay(request.grant.tenant, 'short', costMs);
+    done();
+  });
+  api.addHook('onSend', (request, reply, payload, done) => {
+    const call = calls.get(request);
+    // From 429 on, the time has passed in a queue, or without a leader.
+    if (call?.start === undefined || reply.statusCode >= 429) return done(null, payload);
+    const { tenant } = request.grant;
+    const sized = isReading(request.method) ? payload : request.body;
+    const isLarge = Buffer.isBuffer(sized) ? sized.length > SMALL_BYTES : sized instanceof Readable;
+    if (large.size >= LARGE_KINDS_MAX) large.clear();
+    if (isLarge && call.lane === 'short') large.add(kindOf(request));
+    if (isLarge || SCANS.test(request.call.name)) shares.pay(tenant, call.lane, 0, call.start);
+    done(null, payload instanceof Readable ? paced(payload, tenant, shares) : payload);
   });
 }
 
-function paysByTime(request: FastifyRequest, payload: unknown): boolean {
-  if (SCANS.has(request.call.name)) return true;
-  // An export pays for its chunks.
-  if (payload === undefined || lastingOf(request) === 'export') return false;
-  return !Buffer.isBuffer(payload) || payload.length > SMALL_BYTES;
-}
-
-function laneOf(request: FastifyRequest): Lane {
-  if (SCANS.has(request.call.name) || lastingOf(request) === 'export') return 'scans';
-  if (isReading(request.method)) return 'reads';
-  return Number(request.headers['content-length']) > SMALL_BYTES ? 'bodies' : 'writes';
+function kindOf({ method, call, grant, params }: FastifyRequest): string {
+  return `${call.name} ${isReading(method) ? (params as { id?: string }).id : ''} ${grant.tenant}`;
 }
 
 /** An answer that is read from disk as it goes, such as an export or a file: each chunk in turn. */
-function paced(answer: Readable, request: FastifyRequest, shares: Shares): Readable {
-  const lane = laneOf(request) === 'scans' ? 'scans' : 'reads';
+function paced(answer: Readable, tenant: string, shares: Shares): Readable {
   const inTurn = new Transform({
     transform(chunk: Buffer, _encoding, next) {
-      const turn = shares.nextStep(request.grant.tenant, lane, chunk.length * SENT_BYTE_MS);
+      const turn = shares.enter(tenant, 'long', { costMs: chunk.length * PRICE_MS.sentByte });
       void Promise.resolve(turn).then(() => next(null, chunk));
     },
   });

@@ -42,7 +42,7 @@ export interface HubSource {
   readonly takeAccepted: () => boolean;
   readonly archive: ColdReads;
   /** Paces the replays of tenants. */
-  readonly shares?: Pick<Shares, 'settle' | 'nextStep'>;
+  readonly shares?: Pick<Shares, 'pay' | 'enter'>;
   /** Called if a context cannot be read; its streams are closed. */
   readonly readFailed: (context: string, error: unknown) => void;
 }
@@ -231,8 +231,8 @@ export class StreamHub {
     const tenant = tenantOf(stream.topic.context);
     const stepMs = Math.min(performance.now() - start, STEP_MS_MAX);
     // A stream that was current is closed if it stays behind.
-    if (stream.state !== 'filling' || stream.wasCurrent) return this.source.shares?.settle(tenant, 'reads', stepMs);
-    const turn = this.source.shares?.nextStep(tenant, 'scans', stepMs);
+    if (stream.state !== 'filling' || stream.wasCurrent) return this.source.shares?.pay(tenant, 'short', stepMs);
+    const turn = this.source.shares?.enter(tenant, 'long', { costMs: stepMs });
     if (turn == null) return;
     this.fills.delete(stream);
     stream.isPaused = true;

@@ -1,101 +1,187 @@
-/** Shares of a node's time, on a simulated clock. */
+/** Shares of a node's time, on a simulated node with one core and a simulated clock. */
 import assert from 'node:assert/strict';
-import { Readable } from 'node:stream';
 import { test, type TestContext } from 'node:test';
-import { Shares } from '../../src/access/index.ts';
-import { startApp } from '../unit/http-double.ts';
+import { setImmediate as settled } from 'node:timers/promises';
+import { Shares, type Lane } from '../../src/access/index.ts';
+import type { ApiError } from '../../src/errors.ts';
+
+interface Load {
+  readonly tenant: string;
+  readonly lane: Lane;
+  readonly costMs: number;
+  readonly client?: string;
+}
+const QUIET: Load = { tenant: 'quiet', lane: 'short', costMs: 0.2 };
+const SHORT: Load = { tenant: 'a', lane: 'short', costMs: 1 };
+const LONG: Load = { tenant: 'a', lane: 'long', costMs: 50 };
 
 function simulate(t: TestContext, limits = {}) {
-  let now = 0;
+  let [now, idle] = [0, 0];
   t.mock.timers.enable({ apis: ['setTimeout'] });
-  t.mock.method(performance, 'now', () => now);
+  // Plain functions: a mock would record every call.
+  Object.assign(performance, { now: () => now, eventLoopUtilization: () => ({ idle }) });
+  t.after(() => ['now', 'eventLoopUtilization'].map((f) => Reflect.deleteProperty(performance, f)));
   const shares = new Shares(new Map([['*', limits]]));
-  /** Times at which work started, or its refusal. */
-  const log: (number | string)[] = [];
-  const enter = (tenant: string, costMs: number): void => {
+  const running: { leftMs: number; readonly end: () => void }[] = [];
+  const paces = new Map<() => void, number>();
+  const seen = { waits: 0, refusals: [] as ApiError[], usedMs: {} as Record<string, number> };
+
+  const call = async ({ tenant, lane, costMs, client = tenant }: Load): Promise<void> => {
     shares.touch(tenant);
-    const turn = shares.enter(tenant, 'reads', { costMs, deadline: now + 5000 });
-    if (turn === null) log.push(now);
-    else
-      turn.then(
-        () => log.push(now),
-        (error: Error) => log.push(`${now} ${error.message.slice(0, 30)}`),
-      );
-  };
-  const pass = async (ms: number): Promise<void> => {
-    for (const end = now + ms; now < end; await Promise.resolve()) {
-      now += 10;
-      t.mock.timers.tick(10);
+    const turn = shares.enter(tenant, lane, { costMs, client: () => client, waitMs: 5000 });
+    if (turn !== null) seen.waits++;
+    try {
+      await turn;
+    } catch (error) {
+      return void seen.refusals.push(error as ApiError);
     }
+    await new Promise<void>((end) => running.push({ leftMs: costMs, end }));
+    seen.usedMs[client] = (seen.usedMs[client] ?? 0) + costMs;
   };
-  return { shares, log, enter, pass };
+  const every = (ms: number, load: Load): (() => void) => {
+    const send = () => void call(load);
+    paces.set(send, ms);
+    return () => void paces.delete(send);
+  };
+  const flood = (clients: number, load: Load): void => {
+    const again = (): void => void call(load).then(again);
+    for (let i = 0; i < clients; i++) again();
+  };
+  const tick = (): void => {
+    for (const [send, ms] of paces) if (now % ms === 0) send();
+    let freeMs = 1;
+    for (let [first] = running; first !== undefined && freeMs > 0; [first] = running) {
+      const ms = Math.min(freeMs, first.leftMs);
+      [freeMs, first.leftMs] = [freeMs - ms, first.leftMs - ms];
+      if (first.leftMs <= 0) running.shift()?.end();
+    }
+    [now, idle] = [now + 1, idle + freeMs];
+    t.mock.timers.tick(1);
+  };
+  /** Resolves to the percent of this time that each client got. */
+  const pass = async (ms: number): Promise<(client: string) => number> => {
+    seen.usedMs = {};
+    for (let i = 0; i < ms; i++) await settled(tick());
+    const { usedMs } = seen;
+    return (client) => (100 * (usedMs[client] ?? 0)) / ms;
+  };
+  return { shares, seen, call, every, flood, pass };
 }
 
-test('a tenant that is alone never waits, nor do callers without a tenant', async (t) => {
-  const { shares, log, enter, pass } = simulate(t);
-  shares.touch('b');
-  await pass(10_010);
-  for (const tenant of ['a', 'a', 'a', '', '', '']) enter(tenant, 1000);
-  assert.deepEqual(new Set(log), new Set([10_010]));
-  assert.equal(log.length, 6);
+function assertWithin(value: number, least: number, most: number): void {
+  assert.ok(value >= least && value <= most, `${value} is not within ${least} and ${most}`);
+}
+
+test('beside a tenant with one call in 5 s, another has the whole node', async (t) => {
+  const { seen, every, flood, pass } = simulate(t);
+  every(5000, QUIET);
+  flood(8, LONG);
+  flood(8, SHORT);
+  assertWithin((await pass(11_000))('a'), 99, 100);
+  assert.equal(seen.waits, 0);
 });
 
-test('beside another, a tenant gets its share, and is refused at the deadline', async (t) => {
-  // Reads get a third: 250 ms a second, and 150 ms are saved up.
-  const { shares, log, enter, pass } = simulate(t, { share: 75 });
-  shares.touch('b');
-  for (let i = 0; i < 5; i++) enter('a', 500);
-  enter('b', 1);
+test('nobody waits on a node with time to spare, also beyond the share', async (t) => {
+  const { seen, every, pass } = simulate(t, { share: 5 });
+  every(5, QUIET);
+  every(5, SHORT);
+  every(250, LONG);
+  assertWithin((await pass(20_000))('a'), 39, 40);
+  assert.equal(seen.waits, 0);
+});
+
+for (const [who, tenant, share] of [
+  ['callers without a tenant', '', 10],
+  ['tenants with a share of 100', 'a', 100],
+] as const) {
+  test(`${who} never wait`, async (t) => {
+    const { seen, every, flood, pass } = simulate(t, { share });
+    every(5, QUIET);
+    flood(8, { ...LONG, tenant });
+    await pass(5000);
+    assert.equal(seen.waits, 0);
+  });
+}
+
+test('on a node without idle time, a tenant gets its share', async (t) => {
+  const { flood, pass } = simulate(t, { share: 20 });
+  flood(2, { ...SHORT, tenant: '' });
+  flood(64, SHORT);
+  await pass(2000);
+  assertWithin((await pass(5000))('a'), 19, 21);
+});
+
+test('beside a quiet tenant, short calls leave most of the node idle', async (t) => {
+  const { every, flood, pass } = simulate(t);
+  every(5, QUIET);
+  flood(64, SHORT);
+  await pass(2000);
+  assertWithin((await pass(5000))('a'), 10, 35);
+});
+
+test('beside a quiet tenant, long work gets a quarter of the share, until that one leaves', async (t) => {
+  const { every, flood, pass } = simulate(t);
+  const leave = every(100, QUIET);
+  flood(2, LONG);
+  await pass(2000);
+  assertWithin((await pass(20_000))('a'), 2, 3);
+  leave();
+  await pass(1100);
+  assertWithin((await pass(1000))('a'), 95, 100);
+});
+
+for (const load of [SHORT, { ...LONG, costMs: 10 }]) {
+  test(`two busy tenants halve the node for ${load.lane} calls, whatever their clients`, async (t) => {
+    const { flood, pass } = simulate(t);
+    flood(64, load);
+    flood(4, { ...load, tenant: 'b' });
+    await pass(10_000);
+    const percentOf = await pass(10_000);
+    for (const tenant of ['a', 'b']) assertWithin(percentOf(tenant), 40, 50);
+  });
+}
+
+test('the clients of a tenant take turns', async (t) => {
+  const { every, flood, pass } = simulate(t);
+  every(5, QUIET);
+  flood(64, { ...SHORT, client: 'browser' });
+  flood(2, { ...SHORT, client: 'backend' });
+  await pass(2000);
+  const percentOf = await pass(2000);
+  assertWithin(percentOf('backend') / percentOf('browser'), 0.9, 1.1);
+});
+
+test('no debt lasts more than 4 s, and a refused call adds none', async (t) => {
+  const { shares, seen, call, every, pass } = simulate(t);
+  every(5, QUIET);
+  await pass(10);
+  shares.pay('a', 'long', 1e9);
+  for (let i = 0; i < 100; i++) void call({ ...LONG, costMs: 100 });
+  assert.equal((await pass(3900))('a'), 0);
+  assert.equal((await pass(1000))('a'), 10);
+  await pass(3200);
+  const retries = new Set(seen.refusals.map((error) => error.retryAfterSeconds));
+  assert.deepEqual([seen.refusals.length, [...retries]], [99, [4]]);
+  assert.equal(shares.enter('a', 'long', { costMs: 1 }), null);
+});
+
+test('calls that overlap pay for their time once', async (t) => {
+  const { shares, every, pass } = simulate(t);
+  every(5, QUIET);
+  await pass(900);
+  for (let i = 0; i < 10; i++) shares.pay('a', 'long', 0, 0);
+  assert.equal(shares.enter('a', 'long', { costMs: 101 }), null);
+  assert.notEqual(shares.enter('a', 'long', { costMs: 1 }), null);
+});
+
+test('a steady load that fell into debt is free again within three minutes', async (t) => {
+  const { shares, seen, every, pass } = simulate(t);
+  every(250, QUIET);
+  every(250, { ...LONG, costMs: 25 });
+  await pass(1000);
+  shares.pay('a', 'long', 2000);
+  await pass(182_000);
+  const { waits } = seen;
   await pass(5000);
-  const refusal = '5000 This tenant has used its share';
-  assert.deepEqual(log, [0, 0, 1400, 3400, refusal, refusal]);
-});
-
-test('a deposit holds up the next call until it is returned, less the cost', async (t) => {
-  const { shares, log, enter, pass } = simulate(t, { share: 75 });
-  shares.touch('b');
-  for (let i = 0; i < 3; i++) enter('a', 200);
-  await pass(100);
-  assert.deepEqual(log, [0]);
-  shares.settle('a', 'reads', -200);
-  await Promise.resolve();
-  await pass(100);
-  shares.settle('a', 'reads', 300 - 200);
-  await pass(600);
-  assert.deepEqual(log, [0, 100, 700]);
-});
-
-test('a request beyond the share gets 429 with Retry-After, and reaches no store', async (t) => {
-  const env = { FASTPACA_TENANT_LIMITS: 'share=1', FASTPACA_REQUEST_TIMEOUT_MS: '100' };
-  const { app, store } = await startApp(env);
-  t.after(() => app.close());
-  const append = (tenant: string, bytes: number) =>
-    app.inject({
-      method: 'POST',
-      url: '/v1/contexts/c/messages',
-      headers: { 'fastpaca-tenant': tenant, 'content-type': 'application/json' },
-      payload: '{"message":{"role":"user","content":"a"}}'.padEnd(bytes),
-    });
-  await append('b', 0);
-  await append('a', 4_000_000);
-  const { statusCode, headers, json } = await append('a', 100_000);
-  assert.deepEqual([statusCode, json().limit, 'retry-after' in headers], [429, 'share', true]);
-  assert.equal((await append('a', 0)).statusCode, 201, 'small calls have a queue of their own');
-  assert.equal(headers.connection, 'close', 'the body is not read');
-  assert.equal(store.calls.length, 3);
-});
-
-test('an answer that is sent as it is read is paid for by its size', async (t) => {
-  const env = { FASTPACA_TENANT_LIMITS: 'share=1', FASTPACA_REQUEST_TIMEOUT_MS: '100' };
-  const { app, store } = await startApp(env);
-  t.after(() => app.close());
-  const lines = Buffer.alloc(4_000_000, '\n');
-  store.slices = () => Readable.from([lines]);
-  const exported = (tenant: string) => {
-    const headers = { 'fastpaca-tenant': tenant, accept: 'application/x-ndjson' };
-    return app.inject({ url: '/v1/contexts/c/messages', headers });
-  };
-  await exported('b');
-  assert.ok((await exported('a')).rawPayload.equals(lines));
-  assert.equal((await exported('a')).statusCode, 429);
+  assert.deepEqual([waits > 0, seen.waits], [true, waits]);
 });

@@ -38,7 +38,7 @@ const cluster = await GuardedCluster.start(
     env: {
       FASTPACA_AUDIT: 'file',
       FASTPACA_TENANT_LIMITS:
-        'share=100,paced.share=80,few.contexts=3,slow.requests=2,small.bytes=200,quiet.streams=1',
+        'share=100,paced.share=80,paced.streams=4,few.contexts=3,slow.requests=2,small.bytes=200,quiet.streams=1',
       FASTPACA_ARCHIVER_ENABLED: 'true',
       FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '100',
       DATABASE_URL: postgres.url,
@@ -210,10 +210,11 @@ test('a tenant at its limit of contexts can use them, and creates no more', asyn
   assert.equal((await few('PUT', '/contexts/new', {})).status, 201);
 });
 
-test('requests, bytes and streams are limited for all callers of a tenant together', async () => {
+test('requests, bytes and streams of a tenant are limited', async () => {
   const token = await cluster.token(keyOf('slow'), { contexts: ['*'] });
   assert.equal((await as('slow')('GET', '/contexts')).status, 200);
-  const refused = await cluster.as(token)('GET', '/contexts');
+  const refused = await as('slow')('GET', '/contexts');
+  assert.equal((await cluster.as(token)('GET', '/contexts')).status, 200);
   assert.deepEqual([refused.status, refused.json['limit']], [429, 'requests']);
   assert.ok(Number(refused.headers.get('retry-after')) >= 1);
 
@@ -238,10 +239,22 @@ test('requests, bytes and streams are limited for all callers of a tenant togeth
   (await StreamClient.open(url, headers)).close();
 });
 
-test('exports and replays that wait for their share are complete', async () => {
+test("one user gets half of its tenant's streams", async () => {
+  await fill(as('paced'), 'c');
+  const url = streamUrl(cluster.url(1), 'c');
+  const user = bearer(await cluster.token(keyOf('paced'), { contexts: ['c'] }));
+  const streams = [await StreamClient.open(url, user), await StreamClient.open(url, user)];
+  assert.match(String((await refusal(url, user)).json['message']), /^This user has 2 open streams/);
+  streams.push(await StreamClient.open(url, bearer(keyOf('paced'))));
+  for (const stream of streams) stream.close();
+});
+
+test('exports and replays that wait for their share are complete', async (t) => {
   const messages = Array.from({ length: 1000 }, (_, i) => said(`${i} `.repeat(50)));
   const append = () => as('paced')('POST', '/contexts/long/messages', { messages, create: true });
-  await Promise.all([append(), append(), as('a')('GET', '/contexts/copy')]);
+  await Promise.all([append(), append()]);
+  const neighbour = setInterval(() => void as('a')('GET', '/contexts/copy').catch(() => {}), 100);
+  t.after(() => clearInterval(neighbour));
   const read = async (): Promise<number[]> => {
     const url = streamUrl(cluster.url(), 'long', '?cursor=0');
     const stream = await StreamClient.open(url, bearer(keyOf('paced')));
