@@ -11,14 +11,14 @@ import { LruCache } from '../replication/index.ts';
 
 const SHARE_PERCENT_DEFAULT = 10;
 /** Two accounts, so that a tenant's uploads and scans delay none of its short calls. */
-const SAVINGS_MS = { short: 250, long: 1000 } as const;
+const SAVINGS_MS = { short: 500, long: 1000 } as const;
 export type Lane = keyof typeof SAVINGS_MS;
 /** A tenant is active for this long after two calls in half this time. One call holds up nobody. */
 const ACTIVE_MS = 1000;
 /** Credit per idle millisecond, beside a tenant within its share and beside only busy ones. */
 const IDLE_GAIN = { quiet: 0.5, busy: 4 } as const;
 /** Long work stalls the event loop and the disk, so its debt counts several times. */
-const DEBT_WEIGHT = { short: 1, long: 4 } as const;
+const DEBT_WEIGHT = { short: 1, long: 6 } as const;
 const DEBT_MS_MAX = 4000;
 /** Savings are full again after this time, or a steady load might never repay one burst. */
 const HOLD_MS_MAX = 180_000;
@@ -57,7 +57,7 @@ class Account {
   earn(at: number, beside: keyof typeof IDLE_GAIN): this {
     const { idle } = performance.eventLoopUtilization();
     const [ms, spareMs] = [at - this.#earned.at, IDLE_GAIN[beside] * (idle - this.#earned.idle)];
-    const isHeld = this.#lane === 'long' && beside === 'quiet' && this.creditMs < 0;
+    const isHeld = beside === 'quiet' && this.creditMs < 0;
     this.#earned = { at, idle };
     this.creditMs += isHeld ? ms * this.debtRate : Math.max(ms * this.#share, spareMs);
     if (this.creditMs < SAVINGS_MS[this.#lane] && at - this.#fullAt < HOLD_MS_MAX) return this;

@@ -8,7 +8,7 @@ import { announcedBytes, leaveUnread, SMALL_BYTES } from './memory-limits.ts';
 import { bodyOf } from './operation.ts';
 
 /** About the CPU time of a short call, of a byte in its body, and of sending a byte from disk. */
-const PRICE_MS = { call: 0.2, bodyByte: 0.0001, sentByte: 0.00002 } as const;
+const PRICE_MS = { call: 0.3, bodyByte: 0.0001, sentByte: 0.00002 } as const;
 /** A long call pays its duration at its end, and until then this, so that few start at once. */
 const DEPOSIT_MS = 10;
 const LARGE_KINDS_MAX = 10_000;

@@ -111,20 +111,20 @@ test('on a node without idle time, a tenant gets its share', async (t) => {
   assertWithin((await pass(5000))('a'), 19, 21);
 });
 
-test('beside a quiet tenant, short calls leave most of the node idle', async (t) => {
+test('beside a quiet tenant, short calls at full throttle get the share', async (t) => {
   const { every, flood, pass } = simulate(t);
   every(5, QUIET);
   flood(64, SHORT);
   await pass(2000);
-  assertWithin((await pass(5000))('a'), 10, 35);
+  assertWithin((await pass(5000))('a'), 9, 11);
 });
 
-test('beside a quiet tenant, long work gets a quarter of the share, until that one leaves', async (t) => {
+test('beside a quiet tenant, long work gets a sixth of the share, until that one leaves', async (t) => {
   const { every, flood, pass } = simulate(t);
   const leave = every(100, QUIET);
   flood(2, LONG);
   await pass(2000);
-  assertWithin((await pass(20_000))('a'), 2, 3);
+  assertWithin((await pass(20_000))('a'), 1.4, 2);
   leave();
   await pass(1100);
   assertWithin((await pass(1000))('a'), 95, 100);
