@@ -48,14 +48,15 @@ async function prepare(cluster: GuardedCluster): Promise<Record<string, Work>> {
   const chat = texts.map((text, i) => said(text, { role: i % 2 === 0 ? 'user' : 'assistant' }));
   let turn = 0;
   return {
+    // First, because the node compacts its files for a while after the others.
+    '10 listings at once': (tenant) =>
+      Promise.all(tokens[tenant].map((token) => send(token, '/contexts', null))),
     '10 photos of 4 MB at once': (tenant) =>
       Promise.all(
         tokens[tenant].map((token, user) =>
           send(token, `/contexts/u${user}%2F${turn % CHATS_OF_A_USER}/messages`, withFile(turn++)),
         ),
       ),
-    '10 listings at once': (tenant) =>
-      Promise.all(tokens[tenant].map((token) => send(token, '/contexts', null))),
     'import of 20 MB': async (tenant) => {
       const line = () => JSON.stringify({ id: `i${turn++}`, messages: chat });
       await cluster.write('chats.jsonl', Array.from({ length: conversations }, line).join('\n'));
@@ -69,7 +70,7 @@ async function prepare(cluster: GuardedCluster): Promise<Record<string, Work>> {
 /** Mean milliseconds of `work`: a median would hide a wait in every fifth second. */
 async function measure(work: Work): Promise<Record<Tenant, number>> {
   const sums = { usual: { ms: 0, count: 0 }, free: { ms: 0, count: 0 } };
-  await work('free');
+  await work('usual');
   for (const tenant of ORDER) {
     await pause(GAP_MS);
     const start = performance.now();

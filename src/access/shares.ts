@@ -17,8 +17,8 @@ export type Lane = keyof typeof SAVINGS_MS;
 const ACTIVE_MS = 1000;
 /** Credit per idle millisecond, beside a tenant within its share and beside only busy ones. */
 const IDLE_GAIN = { quiet: 0.5, busy: 4 } as const;
-/** Long work stalls the event loop and the disk, so its debt counts several times. */
-const DEBT_WEIGHT = { short: 1, long: 6 } as const;
+/** Work also costs others garbage collections and disk time, so debts count several times. */
+const DEBT_WEIGHT = { short: 2, long: 6 } as const;
 const DEBT_MS_MAX = 4000;
 /** Savings are full again after this time, or a steady load might never repay one burst. */
 const HOLD_MS_MAX = 180_000;

@@ -103,20 +103,20 @@ for (const [who, tenant, share] of [
   });
 }
 
-test('on a node without idle time, a tenant gets its share', async (t) => {
+test('on a node without idle time, a tenant gets its share, at twice the price', async (t) => {
   const { flood, pass } = simulate(t, { share: 20 });
   flood(2, { ...SHORT, tenant: '' });
   flood(64, SHORT);
   await pass(2000);
-  assertWithin((await pass(5000))('a'), 19, 21);
+  assertWithin((await pass(5000))('a'), 9, 11);
 });
 
-test('beside a quiet tenant, short calls at full throttle get the share', async (t) => {
+test('beside a quiet tenant, short calls at full throttle get half the share', async (t) => {
   const { every, flood, pass } = simulate(t);
   every(5, QUIET);
   flood(64, SHORT);
   await pass(2000);
-  assertWithin((await pass(5000))('a'), 9, 11);
+  assertWithin((await pass(5000))('a'), 4.5, 6);
 });
 
 test('beside a quiet tenant, long work gets a sixth of the share, until that one leaves', async (t) => {
