@@ -18,7 +18,9 @@ const TURN_MS = 1800;
 /** The two measured tenants must not be each other's active neighbour. */
 const GAP_MS = 1100;
 /** Cancels a drift of the node's speed. */
-const ORDER = ['usual', 'free', 'free', 'usual', 'free', 'usual', 'usual', 'free'] as const;
+const ROUND = ['usual', 'free', 'free', 'usual', 'free', 'usual', 'usual', 'free'] as const;
+/** In one round, the flushes of the storage make equal tenants differ by more than the goal. */
+const ORDER = [...ROUND, ...ROUND.toReversed(), ...ROUND];
 const CLI = join(import.meta.dirname, '../../cli/fastpaca.js');
 
 type Tenant = (typeof ORDER)[number];
