@@ -4,7 +4,16 @@ import { savingsJson, tokenizerOf } from '../ingest/index.ts';
 
 /** RFC 3339 in UTC with milliseconds. */
 export function timestamp(ms: number): string {
-  return new Date(ms).toISOString();
+  const at = new Date(ms);
+  const year = at.getUTCFullYear();
+  // Only for odd years: toISOString is slow enough to show in the CPU time of a turn.
+  if (!(year >= 1000 && year <= 9999)) return at.toISOString();
+  const time = `${two(at.getUTCHours())}:${two(at.getUTCMinutes())}:${two(at.getUTCSeconds())}.${String(at.getUTCMilliseconds()).padStart(3, '0')}`;
+  return `${year}-${two(at.getUTCMonth() + 1)}-${two(at.getUTCDate())}T${time}Z`;
+}
+
+function two(value: number): string {
+  return value < 10 ? `0${value}` : `${value}`;
 }
 
 /** Decodes a message row. It passed its checksum, so this program wrote it: a row that does not decode is a bug. */
