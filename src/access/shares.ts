@@ -13,8 +13,8 @@ const SHARE_PERCENT_DEFAULT = 10;
 /** Two accounts, so that a tenant's uploads and scans delay none of its short calls. */
 const SAVINGS_MS = { short: 500, long: 1000 } as const;
 export type Lane = keyof typeof SAVINGS_MS;
-/** A tenant is active for this long after two calls in half this time. One call holds up nobody. */
-const ACTIVE_MS = 1000;
+/** A tenant is active for this long after so many calls in this time. Fewer hold up nobody. */
+const [ACTIVE_MS, ACTIVE_CALLS] = [1000, 8];
 /** Credit per idle millisecond, beside a tenant within its share and beside only busy ones. */
 const IDLE_GAIN = { quiet: 0.5, busy: 4 } as const;
 /** Work also costs others garbage collections and disk time, so debts count several times. */
@@ -29,7 +29,7 @@ const TURNS = { running: 1, runningPerClient: 1, waiting: Infinity, waitingPerCl
 
 /** The clients of a tenant take turns. Without `waitMs`, work is never refused. */
 type Work = Readonly<{ costMs: number; client?: () => string; waitMs?: number }>;
-type Tenant = Readonly<Record<Lane, Account>> & { readonly isFree: boolean; calledAt: number };
+type Tenant = Readonly<Record<Lane, Account>> & Readonly<{ isFree: boolean; calls: number[] }>;
 
 class Account {
   readonly turns = new FairQueue({ what: 'calls', ...TURNS });
@@ -86,11 +86,10 @@ export class Shares {
   /** Notes a call. `name` '': callers without a tenant, who never wait. */
   touch(name: string): void {
     const [tenant, now] = [this.#tenants.get(name) ?? this.#add(name), performance.now()];
-    if (now - tenant.calledAt <= ACTIVE_MS / 2) {
-      this.#active.delete(tenant);
-      this.#active.set(tenant, now + ACTIVE_MS);
-    }
-    tenant.calledAt = now;
+    const { calls } = tenant;
+    if (calls.push(now) < ACTIVE_CALLS || now - (calls.shift() ?? 0) > ACTIVE_MS) return;
+    this.#active.delete(tenant);
+    this.#active.set(tenant, now + ACTIVE_MS);
   }
 
   /** Pays `costMs` when the work may start; null: at once. Rejects with ApiError rate_limited. */
@@ -149,7 +148,7 @@ export class Shares {
   #add(name: string): Tenant {
     const { share = SHARE_PERCENT_DEFAULT } = limitsOf(this.#limits, name);
     const accounts = { short: new Account('short', share), long: new Account('long', share) };
-    const tenant = { ...accounts, isFree: name === '' || share >= 100, calledAt: -Infinity };
+    const tenant = { ...accounts, isFree: name === '' || share >= 100, calls: [] };
     this.#tenants.keep(name, tenant);
     return tenant;
   }

@@ -1,6 +1,6 @@
 /** Calls for contexts: list, search, create, update, read, delete, erase by filter. */
 import type { Grant } from '../access/index.ts';
-import { closed, invalid, parseMetadataPatch, parsePut, PATCH_BODY } from '../ingest/index.ts';
+import { closed, FairQueue, invalid, parseMetadataPatch, parsePut, PATCH_BODY } from '../ingest/index.ts';
 import { metadataTerm, TERM_LENGTH_MAX, storedId } from '../contexts/index.ts';
 import { LIST_ORDERS, RecentSearch } from '../service/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../constants.ts';
@@ -11,6 +11,8 @@ import { TIME_RANGE, timeRangeOf } from './time-range.ts';
 
 /** Metadata filters of one call. */
 const FILTERS_MAX = 8;
+/** Each reads all groups, as a listing does. */
+const ERASURES = { what: 'erasures', running: 8, runningPerClient: 2, waiting: 256, waitingPerClient: 64 };
 const QUERY_BYTES_MAX = 1024;
 const PREFIX = { prefix: { type: 'string', default: '', description: 'Only contexts whose id starts with it.' } } as const;
 
@@ -44,6 +46,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await listing.page(query, consistency, client), appliedIndex: null })));
   });
 
+  const erasures = new FairQueue(ERASURES);
   const eraseContexts = operation({
     id: 'eraseContexts',
     summary: 'Purge the contexts with some metadata or prefix',
@@ -70,10 +73,9 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     assertNarrowing(prefix, metadata);
     if (purge !== true) throw invalid('purge', 'This call erases permanently, and cannot tombstone. Add purge=true.');
     const terms = metadataTerms(metadata).map((term) => storedId(grant.tenant, term));
-    const named = { prefix: prefix?.slice(0, CONTEXT_ID_BYTES_MAX), metadata: metadata.size === 0 ? undefined : Object.fromEntries(metadata) };
-    request.audited = named;
-    const { complete, purged, contexts } = await tenants.erase(grant.tenant, { prefix: storedPrefix(grant, prefix ?? ''), terms });
-    request.audited = { ...named, purged };
+    const filter = { prefix: storedPrefix(grant, prefix ?? ''), terms };
+    const { complete, purged, contexts } = await erasures.run(() => deps.clientOf(request), () => tenants.erase(grant.tenant, filter));
+    request.audited = { purged };
     if (complete) return sender.sendEmpty(reply, 204);
     return sender.sendValue(reply, 202, { status: 'purging', purged, contexts });
   });

@@ -13,6 +13,8 @@ import { bodyOf, type RouteDeps } from './operation.ts';
 const MINUTE_MS = 60_000;
 /** All users of a tenant together get its `requests` and `bytes` so many times. */
 const USERS_TIMES = 10;
+/** The node turns these away. Other errors come after the work, and would be free without end. */
+const REFUSALS: ReadonlySet<number> = new Set([413, 429, 503]);
 
 type Counted = 'requests' | 'bytes';
 /** Of one minute. It may reach `times` the limit; `who` begins the refusal. */
@@ -72,9 +74,8 @@ class TenantUsages {
       const counts = countsOf(usage, request);
       const refund = charge(usage, counts, ['requests', 1]);
       onceEnded(reply, () => {
-        // "Not found" answers the question.
-        const isRefused = raw.statusCode >= 400 && raw.statusCode !== 404;
-        if (isRefused || (announcedBytes(request) !== 0 && request.body === undefined)) refund();
+        const isUnsent = announcedBytes(request) !== 0 && request.body === undefined;
+        if (isUnsent || REFUSALS.has(raw.statusCode)) refund();
       });
       assertRoom(usage, counts, ['bytes', announcedBytes(request) ?? 0]);
     }
@@ -112,7 +113,7 @@ class TenantUsages {
     if (usage.limits.bytes !== undefined) {
       const refund = charge(usage, countsOf(usage, request), ['bytes', bytes]);
       onceEnded(reply, () => {
-        if (reply.raw.statusCode >= 400) refund();
+        if (REFUSALS.has(reply.raw.statusCode)) refund();
       });
     }
     const { quota } = usage;

@@ -47,7 +47,7 @@ async function start(t: TestContext, env: Record<string, string> = {}) {
   };
   /** Another tenant is active from now on. */
   const contend = async (): Promise<void> => {
-    for (let i = 0; i < 2; i++) await read(backend('other'));
+    for (let i = 0; i < 8; i++) await read(backend('other'));
   };
   return { ...node, clock, read, post, append, tokenOf, contend };
 }
@@ -91,9 +91,8 @@ test('all users of a tenant together get ten times the limit, and leave its back
 
 test('a refused request uses up neither requests nor bytes', async (t) => {
   const env = { FASTPACA_TENANT_LIMITS: 'requests=2,bytes=200' };
-  const { append, post, store, clock } = await start(t, env);
+  const { append, store, clock } = await start(t, env);
   assert.equal((await append(ACME, 201)).statusCode, 413);
-  assert.equal((await post(ACME, PATH, '{'.padEnd(200))).statusCode, 400);
   store.failure = new ApiError('overloaded', 'Too many appends.');
   assert.equal((await append(ACME, 200)).json().error, 'overloaded');
   store.failure = null;
@@ -103,6 +102,13 @@ test('a refused request uses up neither requests nor bytes', async (t) => {
   assert.equal((await append(ACME)).json().limit, 'requests');
   clock.now += 60_000;
   assert.equal((await append(ACME, 200)).statusCode, 201);
+});
+
+test('a request that the node has worked on counts, also if it fails', async (t) => {
+  const { append, post } = await start(t, { FASTPACA_TENANT_LIMITS: 'requests=2,bytes=200' });
+  assert.equal((await post(ACME, PATH, '{'.padEnd(190))).statusCode, 400);
+  assert.equal((await append(ACME)).json().limit, 'bytes');
+  assert.deepEqual(await statuses(2, () => post(ACME, PATH, '{')), [400, 429]);
 });
 
 test('a body that never arrives costs nothing', async (t) => {
@@ -172,7 +178,7 @@ test("one user's exports leave room for those of its tenant's backend", async (t
 });
 
 test('long work beyond the share gets 429, reaches no store, and delays no short call', async (t) => {
-  const { append, read, contend, store } = await start(t);
+  const { app, append, read, contend, store } = await start(t);
   await contend();
   const exported = Buffer.alloc(60_000_000, '\n');
   store.slices = () => Readable.from([exported]);
@@ -183,6 +189,8 @@ test('long work beyond the share gets 429, reaches no store, and delays no short
   assert.deepEqual([statusCode, json().limit, headers['retry-after']], [429, 'share', '4']);
   assert.equal(headers.connection, 'close', 'the body is not read');
   assert.equal((await read(ACME, '/v1/contexts')).statusCode, 429);
+  const url = '/v1/contexts?prefix=u&purge=true';
+  assert.equal((await app.inject({ method: 'DELETE', url, headers: ACME })).statusCode, 429);
   assert.equal(store.calls.length, calls);
   assert.equal((await append(ACME)).statusCode, 201);
   assert.equal((await read(ACME)).statusCode, 200);
@@ -196,7 +204,7 @@ test('a read is long work once its context has given a large answer', async (t) 
     return { ...(await messages.apply(store, query)), body: Buffer.alloc(100_000, ' ') };
   });
   const answers = await statuses(6, async () => {
-    for (let i = 0; i < 2; i++) await read(backend('other'), '/v1/contexts/c');
+    for (let i = 0; i < 8; i++) await read(backend('other'), '/v1/contexts/c');
     return read(ACME);
   });
   assert.deepEqual([answers[0], answers[1], answers[5]], [200, 200, 429]);

@@ -72,14 +72,16 @@ function assertWithin(value: number, least: number, most: number): void {
   assert.ok(value >= least && value <= most, `${value} is not within ${least} and ${most}`);
 }
 
-test('beside a tenant with one call in 5 s, another has the whole node', async (t) => {
-  const { seen, every, flood, pass } = simulate(t);
-  every(5000, QUIET);
-  flood(8, LONG);
-  flood(8, SHORT);
-  assertWithin((await pass(11_000))('a'), 99, 100);
-  assert.equal(seen.waits, 0);
-});
+for (const pauseMs of [5000, 200]) {
+  test(`beside a tenant with one call in ${pauseMs} ms, another has the whole node`, async (t) => {
+    const { seen, every, flood, pass } = simulate(t);
+    every(pauseMs, QUIET);
+    flood(8, LONG);
+    flood(8, SHORT);
+    assertWithin((await pass(11_000))('a'), 99, 100);
+    assert.equal(seen.waits, 0);
+  });
+}
 
 test('nobody waits on a node with time to spare, also beyond the share', async (t) => {
   const { seen, every, pass } = simulate(t, { share: 5 });
@@ -121,7 +123,7 @@ test('beside a quiet tenant, short calls at full throttle get half the share', a
 
 test('beside a quiet tenant, long work gets a sixth of the share, until that one leaves', async (t) => {
   const { every, flood, pass } = simulate(t);
-  const leave = every(100, QUIET);
+  const leave = every(50, QUIET);
   flood(2, LONG);
   await pass(2000);
   assertWithin((await pass(20_000))('a'), 1.4, 2);
@@ -154,7 +156,7 @@ test('the clients of a tenant take turns', async (t) => {
 test('no debt lasts more than 4 s, and a refused call adds none', async (t) => {
   const { shares, seen, call, every, pass } = simulate(t);
   every(5, QUIET);
-  await pass(10);
+  await pass(50);
   shares.pay('a', 'long', 1e9);
   for (let i = 0; i < 100; i++) void call({ ...LONG, costMs: 100 });
   assert.equal((await pass(3900))('a'), 0);
@@ -176,7 +178,7 @@ test('calls that overlap pay for their time once', async (t) => {
 
 test('a steady load that fell into debt is free again within three minutes', async (t) => {
   const { shares, seen, every, pass } = simulate(t);
-  every(250, QUIET);
+  every(100, QUIET);
   every(250, { ...LONG, costMs: 25 });
   await pass(1000);
   shares.pay('a', 'long', 2000);

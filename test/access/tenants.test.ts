@@ -186,7 +186,7 @@ test('one user is erased on all nodes and in the archive, within the scope of th
   }
   assert.deepEqual(await listed(users), ['app/theirs', 'outside']);
   assert.deepEqual([await rows('vanishing'), await rows('staying')], [0, 3]);
-  const line = /"eraseContexts".*"metadata":\{"user":"u-17"\},"purged":12/;
+  const line = /"eraseContexts".*"metadata.user":"u-17".*"purged":12/;
   const audit = `${cluster.processes.node(0).dir}/audit.jsonl`;
   await until('the audit line', async () => line.test(await readFile(audit, 'utf8')));
 });
