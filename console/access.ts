@@ -117,7 +117,10 @@ export function mayCall({ method, path }: { method: string; path: string }): boo
     return may(method === 'GET' ? 'read' : 'write') && scopeOf('').prefixes.length > 0;
   }
   if (path === '/v1/conversations') {
-    return may('append') && scopeOf('').prefixes.length > 0;
+    return (
+      may('append') &&
+      scopeOf(access.value?.contexts.length === 1 ? '' : 'conv_').prefixes.length > 0
+    );
   }
   if (path.endsWith('/fork')) return may('read') && may('write');
   if (method === 'GET') return may('read');

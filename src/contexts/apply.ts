@@ -103,7 +103,7 @@ function decide(rows: Rows, stampMs: number, command: Command, { header, format 
   if (header.status !== 'active') return refuse('context_tombstoned');
   switch (command.type) {
     case 'put':
-      return changeSettings(target, command);
+      return changeSettings(target, command, format);
     case 'compact':
       return compact(target, command);
     case 'claim':

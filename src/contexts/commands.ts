@@ -58,7 +58,7 @@ export interface RowRef extends ValueOf<typeof ROW_REF> {}
 
 const APPEND = record({
   messages: NEW_MESSAGES,
-  /** -1: unconditional. */
+  /** -1: unconditional. From format 5, 0 without `mustExist` only creates. */
   ifVersion: UINT_OR_NONE,
   /** null without an Idempotency-Key. `digest`: 16 bytes over the request body. */
   idempotency: nullable(record({ key: STRING, digest: BYTES })),

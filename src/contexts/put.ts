@@ -22,9 +22,10 @@ export function create(rows: Rows, stampMs: number, { context, settings, ifConfi
   return { reply: { ok: true, type: 'put', created: true }, events: [], writes, header, config };
 }
 
-export function changeSettings({ rows, context, header: before, config, stampMs }: Target, { settings, ifConfigRevision }: CommandOf<'put'>): Outcome {
+export function changeSettings({ rows, context, header: before, config, stampMs }: Target, { settings, ifConfigRevision, mustExist }: CommandOf<'put'>, format: number): Outcome {
   const { configRevision, window } = before;
-  if (ifConfigRevision >= 0 && ifConfigRevision !== configRevision) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: configRevision });
+  const expectsNone = format >= FLOOR_FORMAT && ifConfigRevision === 0 && !mustExist;
+  if (expectsNone || (ifConfigRevision >= 0 && ifConfigRevision !== configRevision)) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: configRevision });
   const next = { ...config, ...settings };
   if (!validConfig(next)) return refuse('invalid_command');
   const reply = { ok: true, type: 'put', created: false } as const;

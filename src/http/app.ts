@@ -17,7 +17,7 @@ import { auditCalls, type Recorder } from './audit-hook.ts';
 import { authorizeCallers, clientOf, identifyCallers } from './callers.ts';
 import { Connections } from './connections.ts';
 import { mountConsole } from './console-routes.ts';
-import { mountConversationRoutes } from './conversation-routes.ts';
+import { encodeConversationId, mountConversationRoutes } from './conversation-routes.ts';
 import { mountContextRoutes } from './context-routes.ts';
 import { allowOrigins } from './cors.ts';
 import { mountCostRoutes } from './cost-routes.ts';
@@ -155,6 +155,7 @@ function createApp({ config, logger, metrics, tls, timeouts = TIMEOUTS, connecti
     forceCloseConnections: 'idle',
     // No id is longer, so one that is too long is refused as an id and not as an unknown path.
     routerOptions: { maxParamLength: HEADER_BYTES_MAX },
+    rewriteUrl: encodeConversationId,
     frameworkErrors: onError,
     clientErrorHandler: answerClientError,
     serverFactory: (handler) => {

@@ -123,19 +123,22 @@ export function assertPrefix(grant: Grant, prefix: string): void {
  * cursor names another context. Throws ApiError forbidden.
  */
 export function listedPrefix(grant: Grant, asked: string): string {
-  const [only = '', other] = grant.contexts;
-  const own = other === undefined && only.endsWith('*') ? only.slice(0, -1) : '';
+  const own = ownPrefix(grant);
   const prefix = own.startsWith(asked) ? own : asked;
   assertPrefix(grant, prefix);
   return prefix;
 }
 
-/** `prefix`, or that within the caller's first prefix. Throws ApiError forbidden. */
+/** `prefix`, or that within the caller's only prefix. Throws ApiError forbidden. */
 export function prefixToCreate(grant: Grant, prefix: string): string {
-  const own = grant.contexts.find((pattern) => pattern.endsWith('*'))?.slice(0, -1) ?? '';
-  const chosen = coversPattern(grant, `${prefix}*`) ? prefix : `${own}${prefix}`;
+  const chosen = coversPattern(grant, `${prefix}*`) ? prefix : `${ownPrefix(grant)}${prefix}`;
   assertPrefix(grant, chosen);
   return chosen;
+}
+
+/** '' unless the grant is one prefix: of several, one may be shared with other users. */
+function ownPrefix({ contexts: [only = '', other] }: Grant): string {
+  return other === undefined && only.endsWith('*') ? only.slice(0, -1) : '';
 }
 
 export function forbidden({ via, name }: Grant, fact: string): ApiError {

@@ -20,6 +20,8 @@ const ITEMS_DEFAULT = 20;
 const ITEMS_MAX = 100;
 /** Id of an item without one of its own: the seq of its message and its index there. */
 const POSITION = /^[a-z]+_seq([1-9]\d{0,14})(?:_(\d+))?$/;
+const CONVERSATIONS_PATH = '/v1/conversations/';
+const PREFIXED_ID = /(?<=^\/v1\/conversations\/)(?:(?!\/items\/)[^?])+\/conv_[0-9a-f]{32}/;
 const ITEM = { item: { type: 'string', minLength: 1, description: 'Item id.' } } as const;
 /** Sent by the packages; items are always complete. */
 const INCLUDE = { include: listOf(text), 'include[]': listOf(text) } as const;
@@ -48,6 +50,11 @@ export function mountConversationRoutes(parent: Api, deps: ApiRouteDeps): void {
     mountConversations(api, deps);
     mountItems(api, deps);
   });
+}
+
+/** Older Python packages of OpenAI do not encode the `/` of a caller's prefix in an id. */
+export function encodeConversationId({ url = '' }: { readonly url?: string | undefined }): string {
+  return url.startsWith(CONVERSATIONS_PATH) ? url.replace(PREFIXED_ID, (id) => id.replaceAll('/', '%2F')) : url;
 }
 
 function errorBody({ code, status, message, fields }: ApiError): object {

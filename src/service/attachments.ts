@@ -3,7 +3,7 @@
  * while the client reads, or as links.
  */
 import { Readable } from 'node:stream';
-import { decodeCommand, decodePiece, decodeStoredAttachments, encodeCommand, findLargeTexts, findReferences, INLINE_BYTES, LargeTexts, PIECE_BYTES, piecesOf, mediaTypeOf, plainId, type LargeText, type Reply, type Rows } from '../contexts/index.ts';
+import { decodeCommand, decodePiece, decodeStoredAttachments, encodeCommand, formatOf, findLargeTexts, findReferences, INLINE_BYTES, LargeTexts, PIECE_BYTES, piecesOf, mediaTypeOf, plainId, type LargeText, type Reply, type Rows } from '../contexts/index.ts';
 import { packCommand, unpackCommand, type LinkedAttachments, type MadeCommand } from '../ingest/index.ts';
 import { ApiError } from '../errors.ts';
 import type { ReadAnswer, ReadVerb } from './queries.ts';
@@ -152,7 +152,7 @@ export class Attachments {
   private async create(id: string, command: Uint8Array): Promise<boolean> {
     const write = decodeCommand(unpackCommand(command) ?? command);
     if (write?.type !== 'append' || write.create === null || write.ifVersion > 0) return false;
-    await this.access.propose(id, packCommand(encodeCommand({ type: 'put', context: id, settings: write.create, ifConfigRevision: -1, mustExist: false })));
+    await this.access.propose(id, packCommand(encodeCommand({ type: 'put', context: id, settings: write.create, ifConfigRevision: 0, mustExist: false }, formatOf(command))));
     return true;
   }
 }

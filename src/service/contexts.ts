@@ -98,7 +98,7 @@ export class ContextService {
       // The default of a new context's trigger depends on its policy.
       const hasOwnDefault = current === null && merged.policy.savings !== undefined;
       return changedSettings(hasOwnDefault ? { ...settings, triggerRatio: merged.triggerRatio } : settings, merged);
-    });
+    }, isAppendOnly);
   }
 
   /** Applies a JSON merge patch (RFC 7396) to the metadata. `body`: the context. */
@@ -251,11 +251,11 @@ export class ContextService {
   }
 
   /** Reads the settings, computes the change and applies it if nobody changed them in between. */
-  private async changeSettings(id: string, change: (current: ContextConfig | null) => Partial<ContextConfig> | Promise<Partial<ContextConfig>>): Promise<{ created: boolean; body: Buffer }> {
+  private async changeSettings(id: string, change: (current: ContextConfig | null) => Partial<ContextConfig> | Promise<Partial<ContextConfig>>, isAppendOnly = false): Promise<{ created: boolean; body: Buffer }> {
     for (let attempt = 0; attempt < SETTINGS_ATTEMPTS; attempt++) {
       const current = await this.settings(id);
       const settings = await change(current?.config ?? null);
-      const reply = await this.propose({ type: 'put', context: id, settings, ifConfigRevision: current?.revision ?? -1, mustExist: current !== null });
+      const reply = await this.propose({ type: 'put', context: id, settings, ifConfigRevision: current?.revision ?? (isAppendOnly ? 0 : -1), mustExist: current !== null });
       if (!reply.ok && reply.code === 'revision_conflict') continue;
       const { created } = accepted(id, 'put', reply);
       return { created, body: await this.readBack(id) };

@@ -348,6 +348,22 @@ test('the right to append creates contexts with their settings, and changes none
   assert.equal((await page('POST', '/tokens', { ...everything, rights: ['write'] })).status, 403);
 });
 
+test('of two calls that create one context, that with the right to append changes nothing', async () => {
+  for (let i = 0; i < 10; i++) {
+    const put = (key: string) =>
+      cluster.as(keyOf(key))('PUT', `/contexts/raced-${i}`, { metadata: { by: key } });
+    await Promise.all([put('write'), put('append')]);
+    assert.deepEqual((await owner('GET', `/contexts/raced-${i}`)).json['metadata'], {
+      by: 'write',
+    });
+  }
+});
+
+test('a caller with two prefixes creates no conversation, which might land in a shared one', async () => {
+  const two = await cluster.token(keyOf('owner'), { ...everything, contexts: ['all/*', 'u/*'] });
+  assert.equal((await cluster.as(two)('POST', '/conversations', {})).status, 403);
+});
+
 test('only an operator or a key for any tenant chooses one', async () => {
   for (const name of ['other', 'plain']) {
     const ask = cluster.as(keyOf(name));

@@ -72,14 +72,7 @@ export class GuardedCluster {
       text.replace('{folder}', folder),
     ]);
     const processes = await ClusterProcesses.start(count, Object.fromEntries(placed));
-    const cluster = new GuardedCluster(processes, folder, keys);
-    // A new cluster begins with the oldest formats.
-    for (const node of processes.nodes.keys()) {
-      const ask = cluster.as(OPERATOR, node);
-      const probe = () => ask('GET', '/access', undefined, { 'fastpaca-tenant': 'probe' });
-      await until('tenants', async () => (await probe()).status === 200);
-    }
-    return cluster;
+    return new GuardedCluster(processes, folder, keys);
   }
 
   url(node = 0): string {

@@ -73,6 +73,9 @@ test("OpenAI's package keeps a user's conversations under their prefix", async (
   assert.match(id, /^auth0\|1\/conv_[0-9a-f]{32}$/);
   await conversations.items.create(id, { items: [said('Again') as never] });
   assert.equal((await conversations.items.list(id)).data.length, 2);
+  // Older Python packages do not encode the id.
+  assert.equal((await first.ask('GET', `/conversations/${id}/items?limit=1`)).status, 200);
+  assert.equal((await second.ask('GET', `/conversations/${id}`)).status, 403);
   await assert.rejects(second.openai.conversations.items.list(id), { status: 403 });
 });
 

@@ -127,6 +127,13 @@ describe('put', () => {
     assert.equal(rows.config('c')?.tokenBudget, 500);
   });
 
+  it('a put that expects no context changes none that exists', () => {
+    const rows = new MemoryRows();
+    assert.equal(rows.run(put({}, { ifConfigRevision: 0 })).reply.ok, true);
+    assert.equal(codeOf(rows.run(put({ model: 'm' }, { ifConfigRevision: 0 })).reply), 'revision_conflict');
+    assert.equal(rows.run(put({ model: 'm' }, { ifConfigRevision: 0, mustExist: true })).reply.ok, true);
+  });
+
   it('compares the revision, must find what must exist, refuses the tombstoned and the senseless', () => {
     const rows = new MemoryRows();
     assert.equal(codeOf(rows.run(put({}, { mustExist: true })).reply), 'context_not_found');
