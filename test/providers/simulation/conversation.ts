@@ -31,6 +31,12 @@ interface Circumstances {
   readonly messages: readonly string[];
 }
 
+/** Whether the system message just before the question was not within the budget. */
+function lacksLastNote({ messages: [, whole = '', fitted = ''] }: Circumstances): boolean {
+  const note = /;(system_\d+;)user_\d+;$/.exec(whole)?.[1];
+  return note !== undefined && !fitted.includes(note);
+}
+
 /** Throws if a provider refuses a request, if a window lacks its floor or is needlessly small, or if valid reasoning is left out. `trace` gets a line for each event. */
 export async function simulate(
   seed: number,
@@ -223,6 +229,8 @@ class Conversation {
         this.#note('valid, left out: other budget');
       else if (then.messages.some((names, i) => now.messages[i]?.startsWith(names) !== true))
         this.#note('valid, left out: an unsent message changed');
+      else if (lacksLastNote(then))
+        this.#note('valid, left out: a system message left with a step');
       else if (this.#invalidAtFork.has(signature))
         this.#note('valid, left out: invalid or unknown when it was forked');
       else assert.fail(`valid thinking was left out: ${signature}`);
