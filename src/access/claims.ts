@@ -66,6 +66,7 @@ function parsePattern(text: string): Template {
     throw new Error('it must be patterns such as {sub}/*, with commas between them');
   }
   checkPatterns([sample]);
+  if (sample.endsWith('/')) throw new Error('a prefix ends in *, as {sub}/* does');
   if (template.length > 1 && template.at(-1) === '*') {
     throw new Error('put / before the *, or the user "u1" would get the contexts of "u17"');
   }

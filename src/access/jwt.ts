@@ -67,6 +67,11 @@ export function jwtWarnings(jwt: Config['jwt']): string[] {
   if (rights === null && (contexts ?? tenant ?? '*') !== '*') {
     warnings.push('FASTPACA_JWT_RIGHTS is not set: a token has only the rights in its scope');
   }
+  const limits = `${contexts ?? ''}${tenant ?? ''}`;
+  if ((rights ?? contexts ?? tenant) !== null && contexts !== '*' && !limits.includes('{')) {
+    const names = 'FASTPACA_JWT_CONTEXTS and FASTPACA_JWT_TENANT';
+    warnings.push(`${names} have no claim in braces: JWTs share their contexts`);
+  }
   return warnings;
 }
 

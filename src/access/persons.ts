@@ -6,6 +6,8 @@ const SCOPES = ['openid', 'profile', 'email', 'offline_access', 'aws.cognito.sig
 const SESSION = ['sid', 'session_id', 'session_state'];
 const SIGN_IN = ['auth_time', 'amr', 'nonce', 'at_hash'];
 const PROFILE = ['email', 'preferred_username', 'upn', 'username', 'given_name', 'phone_number'];
+const ID_TOKEN = ['iss', 'sub', 'aud', 'iat'];
+const PURPOSE = ['scope', 'scp', 'roles', 'permissions'];
 
 export function isForPerson({ payload: claims, protectedHeader }: JWTVerifyResult): boolean {
   if (isForClient(claims)) return false;
@@ -15,6 +17,11 @@ export function isForPerson({ payload: claims, protectedHeader }: JWTVerifyResul
   // RFC 9068 §2.2: the subject is the client, unless a person has authorized it.
   const isAccessToken = /^(application\/)?at\+jwt$/i.test(protectedHeader.typ ?? '');
   if (isAccessToken && claims.sub !== undefined && 'client_id' in claims) return true;
+  // Delegated scopes of Entra ID and Okta.
+  if ('scp' in claims && ('tid' in claims || 'uid' in claims)) return true;
+  // An ID token may have nothing more. An access token says what it is for.
+  if (ID_TOKEN.every((name) => name in claims) && !PURPOSE.some((name) => name in claims))
+    return true;
   // Auth0 names a user CONNECTION|ID.
   return 'azp' in claims && String(claims.sub).includes('|');
 }

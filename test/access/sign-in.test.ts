@@ -74,7 +74,8 @@ test('any claim or setting that limits a person lets the token in, as does *', a
 });
 
 test('a person shows without the scope openid too', async (t) => {
-  const access = await open(t, {});
+  const access = await open(t, { RIGHTS: 'read' });
+  const identity = { iss: 'i', sub: 'ada', aud: 'web', iat: 1 };
   const named = { sub: '1', preferred_username: 'service-account-web' };
   for (const [claims, typ, via] of [
     [{ sub: 'backend', scope: 'read admin' }, 'JWT', 'jwt'],
@@ -82,6 +83,10 @@ test('a person shows without the scope openid too', async (t) => {
     [{ sub: 'ada', client_id: 'web' }, 'at+jwt', undefined],
     [{ sub: 'google-oauth2|17', azp: 'web' }, 'JWT', undefined],
     [{ sub: 'ada', scp: ['offline_access'] }, 'JWT', undefined],
+    [{ sub: 'ada', oid: 'o', tid: 't', scp: 'access_as_user' }, 'JWT', undefined],
+    [{ sub: 'ada', uid: 'u', cid: 'web', scp: ['chat'] }, 'JWT', undefined],
+    [identity, 'JWT', undefined],
+    [{ ...identity, roles: ['read'] }, 'JWT', 'jwt'],
     [named, 'JWT', 'jwt'],
     [{ ...named, sid: 's' }, 'JWT', undefined],
   ] as const) {
@@ -139,6 +144,7 @@ test('a setting that cannot mean what it seems to stops the start', async () => 
     ['CONTEXTS', '{a}{b}/*', /separator/],
     ['CONTEXTS', '*/{sub}', /only at its end/],
     ['CONTEXTS', '{sub}/* shared', /commas between/],
+    ['CONTEXTS', '{sub}/', /ends in \*/],
     ['TENANT', '*', /a claim such as/],
     ['RIGHTS', 'read wirte', /words of read/],
     ['RIGHTS', '{a}d', /words of read/],
@@ -159,4 +165,7 @@ test('doubtful settings get a warning', () => {
   assert.match(warnings({ AUDIENCE: 'a b' }), /"a b": a list needs commas/);
   assert.match(warnings({ SECRET: 'sixteen-letters!' }), /shorter than 32/);
   assert.match(warnings({ CONTEXTS: '{sub}/*' }), /RIGHTS is not set/);
+  for (const shared of [{}, { TENANT: 'org_id' }, { CONTEXTS: 'sub/*' }]) {
+    assert.match(warnings({ RIGHTS: 'read', ...shared }), /share their contexts/);
+  }
 });

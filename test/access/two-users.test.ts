@@ -90,11 +90,14 @@ test('tokens for another application are refused', async () => {
 });
 
 test("without a limit, the provider's users are refused and its clients are not", async (t) => {
-  const { app } = await startApp(issuer);
+  const audience = { FASTPACA_JWT_AUDIENCE: `${STORE},web`, FASTPACA_JWT_RIGHTS: 'read' };
+  const { app } = await startApp({ ...issuer, ...audience });
   t.after(() => app.close());
   const access = async (token = '') =>
     (await app.inject({ url: '/v1/access', headers: bearer(token) })).json();
-  assert.match((await access(first.token)).message, /FASTPACA_JWT_CONTEXTS/);
+  for (const token of [first.token, (await provider.signIn('ada'))['id_token']]) {
+    assert.match((await access(token)).message, /FASTPACA_JWT_CONTEXTS/);
+  }
   const { contexts, rights } = await access((await provider.machine())['access_token']);
   assert.deepEqual([contexts, rights], [['*'], ['read']]);
 });
