@@ -69,7 +69,7 @@ export class Client {
   }
 
   async #erase(call: Call): Promise<void> {
-    while ((await this.#transport.send({ ...call, method: 'DELETE' })) !== null) await pause(200, call.signal);
+    for (let ms = 200; (await this.#transport.send({ ...call, method: 'DELETE' })) !== null; ms = Math.min(1.2 * ms, 2000)) await pause(ms, call.signal);
   }
 
   /** Any other call of the API, with the same retries: `request({ path: '/cluster' })`. */
@@ -88,7 +88,7 @@ export class Client {
 }
 
 function assertTenant(name: unknown): void {
-  if (typeof name !== 'string' || name === '') throw new TypeError(`The name of the tenant is ${JSON.stringify(name)}. Pass a string that is not empty.`);
+  if (typeof name !== 'string' || !/^[!-~]+$/.test(name)) throw new TypeError(`The name of the tenant is ${JSON.stringify(name)}. Pass a string that is not empty, in ASCII without spaces.`);
 }
 
 /** A query leaves out missing values, and the other filters would then erase more. The node refuses unknown names. */

@@ -111,7 +111,7 @@ export class Tenants {
     if (this.#options.router.hasFormat(format)) return;
     throw new ApiError(
       'raft_unavailable',
-      `${feature} need a running cluster with a newer version on every node. Retry, or finish the upgrade.`,
+      `${feature} need a cluster that this node has joined, and this version on every node. Retry; during an upgrade, finish it first.`,
       { outcome: 'not_applied' },
     );
   }

@@ -69,11 +69,18 @@ describe('access with the client', { concurrency: true }, () => {
     const clients = [backend.forTenant('one'), backend.forTenant('two'), backend];
     const tenants = await Promise.all(clients.map(async (each) => (await each.access()).tenant));
     assert.deepEqual([tenants, requests], [['one', 'two', null], 3]);
-    for (const name of [undefined, null, '', {}] as never[]) {
+    for (const name of [undefined, null, '', {}, ' acme', '日本'] as never[]) {
       assert.throws(() => backend.forTenant(name), /The name of the tenant is/);
     }
     for (const tenant of [null, ''] as never[]) {
       assert.throws(() => sdk.createClient({ baseUrl: url, tenant }), /^TypeError: tenant is/);
+    }
+  });
+
+  test('a missing value of a filter lists and searches nobody', async () => {
+    for (const user of [undefined, null] as never[]) {
+      await assert.rejects(client.contexts({ metadata: { user } }).next(), /metadata.user is/);
+      await assert.rejects(client.search('a', { metadata: { user } }).next(), /metadata.user is/);
     }
   });
 

@@ -61,6 +61,8 @@ async function run(command: Command, { metadata = {}, prefix, yes }: Options): P
   // A lost answer takes its number with it.
   const count = Math.max(purged, ids?.length ?? 0);
   if (count === 0 && access.operator) note('tenants are left out: pass --tenant NAME for one');
+  if (count === 0 && which.includes('*'))
+    note('a * in a filter is an ordinary character: leave it out of a prefix');
   if (isJson(command)) return printJson({ conversations: count, ids, status: 'done' });
   if (count === 0) return print(`There are no conversations ${which}.`);
   for (const id of ids ?? []) print(oneLine(id));

@@ -76,9 +76,11 @@ class AccessTest(unittest.TestCase):
         users = self.client().for_tenant("users")
         for user in (0, 1):
             users.context(f"app/{user}", metadata={"user": user}).append(HELLO)
-        for metadata in (None, {}, {"user": None}, {"user": ""}):
-            with self.assertRaisesRegex(ValueError, "None or empty"):
+        for metadata in (None, {}, {"user": None}, {"user": ""}, {"user": [0, 1]}):
+            with self.assertRaisesRegex(ValueError, "leave the filter out"):
                 users.erase_contexts(prefix="app/", metadata=metadata)
+        with self.assertRaisesRegex(ValueError, "metadata.user is None"):
+            list(users.contexts(metadata={"user": None}))
         with self.assertRaisesRegex(ValueError, "None or empty"):
             users.erase_contexts(prefix=None, metadata={"user": 1})
         with self.assertRaisesRegex(FastpacaError, "at least one filter"):

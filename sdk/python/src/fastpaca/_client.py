@@ -19,6 +19,14 @@ PAGE_MAX = 1000
 """Entries of one page; more count as so many."""
 
 
+def _metadata_filters(metadata: Mapping[str, Any]) -> dict[str, Any]:
+    """A query would leave out None, and then match the conversations of all users."""
+    for key, value in metadata.items():
+        if value is None or isinstance(value, (list, tuple, set, dict)):
+            raise ValueError(f"The filter metadata.{key} is {value!r}. Pass one value, or leave the filter out.")
+    return {f"metadata.{key}": value for key, value in metadata.items()}
+
+
 class AsyncClient:
     """A client for asyncio. ``async with`` and ``aclose`` close its connections.
 
@@ -132,7 +140,7 @@ class AsyncClient:
         returns True."""
         filters: dict[str, Any] = {} if prefix is ... else {"prefix": prefix}
         if metadata is not ...:
-            filters |= {f"metadata.{key}": metadata[key] for key in metadata} if metadata else {"metadata": ""}
+            filters |= _metadata_filters(metadata) if metadata else {"metadata": ""}
         # A query leaves out None, and the other filters would then erase more.
         for name, value in filters.items():
             if value is None or value == "":
@@ -181,7 +189,7 @@ class AsyncClient:
     async def _pages(
         self, path: str, name: str, query: Mapping[str, Any], metadata: Mapping[str, Any] | None, limit: int | None
     ) -> AsyncIterator[Any]:
-        filters = {f"metadata.{key}": value for key, value in (metadata or {}).items()}
+        filters = _metadata_filters(metadata or {})
         cursor, left = None, limit
         while left is None or left > 0:
             page = await self._transport.send(
