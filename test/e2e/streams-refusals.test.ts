@@ -79,7 +79,8 @@ describe('a node with a key and room for one stream', () => {
     test(`${name}: ${status} ${error}, the same over REST, SSE and the upgrade`, async () => {
       const [called, sse, upgraded] = [await rest(url + path, headers), await events(url + stream, headers), await upgrade(url + stream, headers)];
       assert.deepEqual([upgraded.status, upgraded.body['error'], upgraded.body['path']], [status, error, at]);
-      assert.equal(upgraded.authenticate, status === 401 ? 'Bearer' : null);
+      const challenge = name === 'a wrong key' ? 'Bearer error="invalid_token"' : 'Bearer';
+      assert.equal(upgraded.authenticate, status === 401 ? challenge : null);
       assert.deepEqual(sse, upgraded);
       if (callAt === undefined) assert.deepEqual(called, upgraded);
       else assert.deepEqual({ ...called, body: [called.body['error'], called.body['path']] }, { ...upgraded, body: [error, callAt] });
