@@ -105,6 +105,7 @@ export class LargeTexts {
 
   /** Stored JSON text with its large texts in place. */
   inline(json: Uint8Array): Uint8Array {
+    if (this.#isEmpty) return json;
     return spliced(
       json,
       this.#splices(json, () => true),

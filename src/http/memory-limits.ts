@@ -45,8 +45,10 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
     waitingPerClient: (BODIES_WAITING_MAX / 4) * running,
   });
   api.addHook('onRequest', (request, reply, done) => {
+    const announced = announcedBytes(request);
+    if (announced !== null && announced <= SMALL_BYTES) return done();
     const bytesMax = request.routeOptions.bodyLimit ?? bodyBytesMax;
-    const bytes = announcedBytes(request) ?? bytesMax;
+    const bytes = announced ?? bytesMax;
     // fastify refuses a larger body unread.
     if (bytes <= SMALL_BYTES || bytes > bytesMax) return done();
     queue.enterWithin(waitMs, () => clientOf(request), bytes).then((leave) => {

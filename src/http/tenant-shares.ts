@@ -25,9 +25,11 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
     const isKnown = bytes !== null && !isReading(request.method);
     return (isKnown ? bytes > SMALL_BYTES : large.has(kindOf(request))) ? 'long' : 'short';
   };
+  let hasTenants = false;
   api.addHook('onRequest', (request, reply, done) => {
     const { tenant } = request.grant;
-    if (tenant !== '' || request.call.on === 'context') shares.touch(tenant);
+    hasTenants ||= tenant !== '';
+    if (tenant !== '' || (hasTenants && request.call.on === 'context')) shares.touch(tenant);
     if (tenant === '') return done();
     const bytes = announcedBytes(request);
     const lane = laneOf(request, bytes);
@@ -46,14 +48,15 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
   });
   // The body has arrived.
   api.addHook('preHandler', (request, _reply, done) => {
-    const call = calls.get(request);
-    if (call !== undefined) call.start = performance.now();
+    const call = hasTenants ? calls.get(request) : undefined;
+    if (call === undefined) return done();
+    call.start = performance.now();
     const costMs = bodyOf(request).length * PRICE_MS.bodyByte;
-    if (call?.lane === 'short' && costMs > 0) shares.pay(request.grant.tenant, 'short', costMs);
+    if (call.lane === 'short' && costMs > 0) shares.pay(request.grant.tenant, 'short', costMs);
     done();
   });
   api.addHook('onSend', (request, reply, payload, done) => {
-    const call = calls.get(request);
+    const call = hasTenants ? calls.get(request) : undefined;
     // From 429 on, the time has passed in a queue, or without a leader.
     if (call?.start === undefined || reply.statusCode >= 429) return done(null, payload);
     const { tenant } = request.grant;

@@ -307,7 +307,7 @@ export class ContextService {
     const askedAt = performance.now();
     const known = this.options.commandFormat(askedAt + this.options.timeoutMs);
     const format = known instanceof Promise ? await known : known;
-    const waitedMs = performance.now() - askedAt;
+    const waitedMs = known instanceof Promise ? performance.now() - askedAt : 0;
     let model = this.localModel(id);
     let deadline: number | undefined;
     for (let attempt = 1; ; attempt++) {
