@@ -20,7 +20,7 @@ export interface NodeParts {
 }
 
 /** null where no archive is configured; nothing of Postgres is loaded then. */
-export async function openNodeArchive({ config, storage, metrics, logger }: NodeParts, { host, machine, router, view }: ClusterNode): Promise<Archive | null> {
+export async function openNodeArchive({ config, storage, metrics, logger }: NodeParts, { host, machine, router }: ClusterNode): Promise<Archive | null> {
   if (config.archiver === null) return null;
   const backlog = new Backlog({
     storage,
@@ -34,7 +34,7 @@ export async function openNodeArchive({ config, storage, metrics, logger }: Node
     tailKeep: config.tailKeep,
     trimmed: metrics.archive.trimmed,
   });
-  const needsStatistics = (): boolean => (view.table?.formats.command ?? 0) < OWN_PLANS_FORMAT;
+  const needsStatistics = (): boolean => !router.hasFormat(OWN_PLANS_FORMAT);
   return openArchive({ config: config.archiver, backlog, metrics: metrics.archive, log: logger, needsStatistics, random: Math.random });
 }
 
