@@ -189,7 +189,7 @@ function buildServices({ config, logger, metrics, storage, identity }: Base, clu
   const now = (): number => clock.now();
   const places = connectionPlaces(config, logger);
   const connections = new Connections({ placesMax: places.connections, logger, onAnswered: metrics.requestAnswered });
-  const ingest = new Ingest({ defaultModel: config.tokenModel, limits: { messageBytesMax: config.messageBytesMax, depthMax: config.depthMax } });
+  const ingest = new Ingest({ defaultModel: config.tokenModel, limits: { messageBytesMax: config.messageBytesMax, depthMax: config.depthMax }, isAudited: config.audit !== 'off' });
   const longReads = new LongReads();
   const cold = new ColdReads(archive?.reader ?? null);
   const timeoutMs = config.requestTimeoutMs;

@@ -33,6 +33,8 @@ interface IngestOptions {
   /** Counts tokens for requests without a model. */
   readonly defaultModel: string;
   readonly limits: IngestLimits;
+  /** Workers also outline large bodies, which scans them again. */
+  readonly isAudited?: boolean;
 }
 
 export interface CommandRequest {
@@ -87,6 +89,7 @@ export interface ThreadRequest {
   readonly body: Uint8Array;
   readonly request: CommandRequest;
   readonly limits: IngestLimits;
+  readonly isOutlined: boolean;
 }
 
 export interface ThreadAnswer {
@@ -104,6 +107,7 @@ interface Worker {
 
 export class Ingest {
   private readonly limits: IngestLimits;
+  private readonly isAudited: boolean;
   private readonly defaultEncoding: EncodingName;
   private readonly encodings = new Encodings();
   private readonly outlines = new WeakMap<Buffer, JsonObject>();
@@ -112,7 +116,8 @@ export class Ingest {
   /** Takes one body at a time. */
   private readonly large = startWorker('large', 1);
 
-  constructor({ defaultModel, limits }: IngestOptions) {
+  constructor({ defaultModel, limits, isAudited = false }: IngestOptions) {
+    this.isAudited = isAudited;
     this.limits = limits;
     this.defaultEncoding = encodingOf(defaultModel);
   }
@@ -131,7 +136,8 @@ export class Ingest {
     return queue.run(client, async () => {
       // Copied and transferred: structured clone would copy the whole buffer that the body is a view of.
       const copy = new Uint8Array(body);
-      const { made, table, outline } = await thread.ask({ encoding: name, table: this.encodings.table(name), body: copy, request, limits: this.limits }, [copy.buffer]);
+      const isOutlined = this.isAudited && body.length > OUTLINE_SYNC_BYTES_MAX;
+      const { made, table, outline } = await thread.ask({ encoding: name, table: this.encodings.table(name), body: copy, request, limits: this.limits, isOutlined }, [copy.buffer]);
       if (table !== null) this.encodings.add(table);
       if (outline !== undefined) this.outlines.set(body, outline);
       return made;
