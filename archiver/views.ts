@@ -157,7 +157,7 @@ COMMENT ON VIEW tool_call_stats IS 'Calls, errors and latency by tool name';`;
 const IS_PYDANTIC = `(jsonb_typeof(part->'part_kind') = 'string' AND coalesce(part->'type', part->'part_kind') = part->'part_kind')`;
 const MEMBERS = ['functionCall', 'functionResponse', 'toolUse', 'toolResult'].map((name) => `WHEN jsonb_typeof(part->'${name}') = 'object' THEN '${name}'`);
 
-/** Adds the parts without a `type` (src/contexts/part-types.ts). */
+/** Adds the parts without a `type` (src/contexts/records/part-types.ts). */
 export const TYPELESS_VIEWS = `CREATE OR REPLACE VIEW tool_parts AS ${toolParts({
   type: `CASE WHEN part ? 'type' THEN ${TYPE} WHEN ${IS_PYDANTIC} THEN part->>'part_kind' ${MEMBERS.join(' ')} END`,
   filter: `CASE WHEN ${IS_PYDANTIC} THEN jsonb_typeof(part->'tool_name') = 'string' ELSE NOT part ? 'type' OR ${MAY_BE_TOOL} END`,

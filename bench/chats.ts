@@ -2,8 +2,10 @@
  * Conversations for benchmarks: from a JSONL file, or long synthetic ones from a seed. Messages have real token counts.
  */
 import o200k from 'js-tiktoken/ranks/o200k_base';
-import { Encoding, RoleKind, buildRankTable, type NewMessage } from '../src/contexts/index.ts';
-import { estimate } from '../src/ingest/estimate.ts';
+import { Encoding } from '../src/ingest/tokenizer/tokens.ts';
+import { RoleKind, type NewMessage } from '../src/contexts/index.ts';
+import { buildRankTable } from '../src/ingest/tokenizer/tokens-table.ts';
+import { estimate } from '../src/ingest/tokenizer/estimate.ts';
 import { parseAppend } from '../src/ingest/messages.ts';
 import { readConversations } from '../scripts/replay-file.ts';
 import { seeded } from '../test/property/texts.ts';

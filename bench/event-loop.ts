@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
 import { Agent, request } from 'undici';
-import { loadConfig } from '../src/config.ts';
-import type { LogFields, NodeLogger } from '../src/log.ts';
+import { loadConfig } from '../src/config/config.ts';
+import type { LogFields, NodeLogger } from '../src/telemetry/log.ts';
 
 const ROUNDS = 2;
 const PORT = 45_107;

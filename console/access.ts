@@ -103,7 +103,7 @@ export function scopeOf(asked: string): { prefixes: string[]; ids: string[] } {
   };
 }
 
-/** Whether the key may make a call of the API for some context. Follows src/http/calls.ts. */
+/** Whether the key may make a call of the API for some context. Follows src/http/hooks/rights.ts. */
 export function mayCall({ method, path }: { method: string; path: string }): boolean {
   if (!path.startsWith('/v1/') || path === '/v1/access') return true;
   if (path.startsWith('/v1/cluster')) {

@@ -5,7 +5,7 @@ import { apiKey, forgetKey, useKey } from './key.ts';
 import { go, linkTo, tenant } from './route.ts';
 import type { Html } from './ui.ts';
 
-/** As in src/contexts/tenants.ts. */
+/** As in src/contexts/records/tenants.ts. */
 const TENANT = '[A-Za-z0-9][A-Za-z0-9._:@\\|\\-]{0,63}';
 const TENANT_RULE = '1 to 64 letters, digits or ._:@|-, starting with a letter or digit';
 const KINDS: Readonly<Record<Access['via'], string>> = {

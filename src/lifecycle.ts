@@ -2,13 +2,16 @@
  * Process lifecycle: command line, signals, start, restart and exit. Exit codes: 0 after a clean stop; 1 after a failure, also
  * of --check or --restore; 2 if the command line, the configuration or the data prevent the start.
  */
-import { checkCommand, createTerminalLogger, loadEnvironment, localUrl, placedMessage, readArguments, restoreCommand, type CommandResult, type Environment, type Settings } from './admin/index.ts';
-import { ConfigError, isOpen, loadConfig } from './config.ts';
-import type { Config } from './config.ts';
-import { PROGRAM_VERSION } from './constants.ts';
-import { StartError } from './errors.ts';
-import { createLogger } from './log.ts';
-import type { Logger, NodeLogger } from './log.ts';
+import { checkCommand, readArguments, restoreCommand, type CommandResult } from './admin/index.ts';
+import { createTerminalLogger, localUrl } from './telemetry/terminal-log.ts';
+import { loadEnvironment, placedMessage, type Environment } from './config/environment.ts';
+import type { Settings } from './config/setting-options.ts';
+import { ConfigError, isOpen, loadConfig } from './config/config.ts';
+import type { Config } from './config/config.ts';
+import { PROGRAM_VERSION } from './base/constants.ts';
+import { StartError } from './base/errors.ts';
+import { createLogger } from './telemetry/log.ts';
+import type { Logger, NodeLogger } from './telemetry/log.ts';
 import type { Node as RunningNode } from './node.ts';
 
 /** After this time, a stop fails and the process exits. */

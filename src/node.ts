@@ -13,11 +13,11 @@ import { ContextService, Listing, LongReads, MessageExporter, RecentContexts, Se
 import { StreamServer } from './streams/index.ts';
 import { CompactionWebhook, Erasure, Expiry, openNodeArchive } from './jobs/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
-import type { Config } from './config.ts';
-import { StartError } from './errors.ts';
-import type { Logger, NodeLogger } from './log.ts';
-import { createMetrics, type Metrics, type NodeSample } from './metrics.ts';
-import type { OtlpTraces } from './tracing.ts';
+import type { Config } from './config/config.ts';
+import { StartError } from './base/errors.ts';
+import type { Logger, NodeLogger } from './telemetry/log.ts';
+import { createMetrics, type Metrics, type NodeSample } from './telemetry/metrics.ts';
+import type { OtlpTraces } from './telemetry/tracing.ts';
 
 const SCRUB_ROWS_PER_SECOND = 1000;
 /** Delay before applied state is written, so that several changes of a row are one write. */
@@ -73,7 +73,7 @@ export class Node {
       const { settings, warnings } = config.traces;
       if (warnings.length > 0) logger.warn({ type: 'traces_setting', warnings }, 'unsupported trace settings ignored');
       // Loaded only if configured: it takes 50 ms.
-      const traces = settings === null ? null : new (await import('./tracing.ts')).OtlpTraces(settings, { node: identity.name, logger, counters: metrics.spans });
+      const traces = settings === null ? null : new (await import('./telemetry/tracing.ts')).OtlpTraces(settings, { node: identity.name, logger, counters: metrics.spans });
       const tls = config.tls === null ? null : await NodeTls.open(config.tls, { logger, reachedAt: config.clusterSeeds.length === 0 ? null : address });
       const base: Base = { config, logger, metrics, storage, identity, tls, traces };
       cluster = new ClusterNode({ ...base, address, fatal, restart });

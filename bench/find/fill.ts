@@ -2,7 +2,7 @@
 import { cp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { encodeCommand, setStamp, type Command } from '../../src/contexts/index.ts';
-import { groupOf } from '../../src/constants.ts';
+import { groupOf } from '../../src/base/constants.ts';
 import { Machine } from '../../src/replication/index.ts';
 import { openDatabase, type Database } from '../../src/storage/database.ts';
 import { Space } from '../../src/storage/disk-format.ts';

@@ -1,6 +1,6 @@
 /** Fastpaca as a subject: nodes of this or another checkout, or a running cluster. */
 import { join, resolve } from 'node:path';
-import { groupOf } from '../../src/constants.ts';
+import { groupOf } from '../../src/base/constants.ts';
 import type { ContextSet, Endpoint } from '../load/job.ts';
 import { freePorts, Processes } from './processes.ts';
 import { endpointOf } from './types.ts';

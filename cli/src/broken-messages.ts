@@ -1,6 +1,6 @@
 /** Finds messages that providers refuse or models misread, and mends them through the edits of the API. */
 import { classifyPart, PartRole, partType } from '../../src/contexts/index.ts';
-import { LAYOUT, layoutOf } from '../../sdk/src/history.ts';
+import { LAYOUT, layoutOf } from '../../sdk/src/adapters/history.ts';
 import type { Context, Message, NewPart } from '../../sdk/src/index.ts';
 
 /** A repetition after a longer time is meant. */

@@ -1,7 +1,7 @@
 /** Events, advice and health of a cluster as text, and the wait for a drain. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { InvalidArgumentError } from 'commander';
-import type { components } from '../../sdk/src/api.ts';
+import type { components } from '../../sdk/src/client/api.ts';
 import { FastpacaError, type Client } from '../../sdk/src/index.ts';
 import { CliError, ExitCode } from './errors.ts';
 import { counted, note, oneLine, style } from './terminal.ts';

@@ -7,7 +7,7 @@ import { CliError, ExitCode } from './errors.ts';
 
 /** A person waits for an answer: less than a second. */
 const RETRIES = 2;
-/** As in src/contexts/tenants.ts, whose room is too large to load for every command. */
+/** As in src/contexts/records/tenants.ts, whose room is too large to load for every command. */
 const TENANT_NAME = /^[A-Za-z0-9][\w.:@|-]{0,63}$/;
 
 interface Options {

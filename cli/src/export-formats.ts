@@ -1,6 +1,6 @@
 /** Whole conversations in the formats of other tools. Windows, which fit a budget, come from the server. */
 import { itemsOfMessage } from '../../src/providers/index.ts';
-import { isFromLangChain, toStored } from '../../sdk/src/langchain-messages.ts';
+import { isFromLangChain, toStored } from '../../sdk/src/adapters/langchain/langchain-messages.ts';
 import type { Message } from '../../sdk/src/index.ts';
 import { fileNote, Transcript, type Call, type Turn } from './transcript.ts';
 

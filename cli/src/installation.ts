@@ -3,7 +3,6 @@
  * and the binary have scripts/build/installation.ts instead.
  */
 import { existsSync, readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 
 /** Entry modules that run when they are loaded. null: not installed. */
 export type Entries = Readonly<Record<'node' | 'cluster', (() => Promise<unknown>) | null>>;
@@ -13,11 +12,9 @@ const PACKAGE = new URL(import.meta.url.endsWith('.ts') ? '../' : '../../../', i
 const manifest = readFileSync(new URL('package.json', PACKAGE), 'utf8');
 
 export const VERSION = (JSON.parse(manifest) as { readonly version: string }).version;
-/** Arguments with which process.execPath runs `fastpaca`. */
-export const PROGRAM_ARGUMENTS = [fileURLToPath(new URL('fastpaca.js', PACKAGE))];
 export const ENTRIES: Entries = {
   node: entryAt('src/main.ts'),
-  cluster: entryAt('scripts/cluster.ts'),
+  cluster: entryAt('src/admin/local-cluster.ts'),
 };
 
 function entryAt(path: string): Entries['node'] {

@@ -1,6 +1,6 @@
 /** Results of the search box: conversations by id or metadata, and messages by their text. */
 import { FastpacaError } from 'client/errors.ts';
-import { timeOf } from 'client/why-text.ts';
+import { timeOf } from 'diagnostics/why-text.ts';
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
 import { covers, scopeOf } from '../access.ts';

@@ -2,7 +2,7 @@
 import type { operations } from 'client/api.ts';
 import { FastpacaError } from 'client/errors.ts';
 import type { SearchResult } from 'client/types.ts';
-import { timeOf } from 'client/why-text.ts';
+import { timeOf } from 'diagnostics/why-text.ts';
 import { call } from '../api.ts';
 import { numberOf } from '../ui.ts';
 

@@ -1,7 +1,7 @@
 /** The answer that the model wrote from a window, and whether the window has a phrase. */
-import { textWith } from 'client/phrases.ts';
+import { textWith } from 'diagnostics/phrases.ts';
 import type { Message, Window } from 'client/types.ts';
-import { MODEL_ROLE } from 'client/why.ts';
+import { MODEL_ROLE } from 'diagnostics/why.ts';
 import { html } from 'htm/preact';
 import { call, contextPath } from '../api.ts';
 import { linkTo } from '../route.ts';

@@ -1,7 +1,7 @@
 /** Calls of the window page: the window at a version, the window before, and the reasons. */
 import { FastpacaError } from 'client/errors.ts';
 import type { Message, Provider, ProviderWindow, ResponsesWindow, Window } from 'client/types.ts';
-import { MODEL_ROLE } from 'client/why.ts';
+import { MODEL_ROLE } from 'diagnostics/why.ts';
 import { call, contextPath } from '../api.ts';
 import { calibrated, type Explanation, type Range, type Unsent } from './rows.ts';
 

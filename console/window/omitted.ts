@@ -1,5 +1,5 @@
 /** Parts of the window that a provider's format leaves out: one folded line for each reason. */
-import { byReason, type Omitted } from 'client/omissions.ts';
+import { byReason, type Omitted } from 'diagnostics/omissions.ts';
 import { html } from 'htm/preact';
 import { numberOf, type Html } from '../ui.ts';
 

@@ -1,6 +1,6 @@
 /** Page "Why didn't it know this?": a phrase, and whether each later answer had it in its window. */
-import { historyOf, LABELS, reasonOf, summaryOf, timeOf } from 'client/why-text.ts';
-import { tracePhrase, type Answer, type Mention, type Trace } from 'client/why.ts';
+import { historyOf, LABELS, reasonOf, summaryOf, timeOf } from 'diagnostics/why-text.ts';
+import { tracePhrase, type Answer, type Mention, type Trace } from 'diagnostics/why.ts';
 import { html } from 'htm/preact';
 import { client } from '../api.ts';
 import { marked } from '../marked.ts';

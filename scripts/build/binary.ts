@@ -7,7 +7,7 @@ import * as fs from 'node:fs';
 import { join, relative } from 'node:path';
 import { parseArgs } from 'node:util';
 import { build } from 'rolldown';
-import { messageOf } from '../../src/errors.ts';
+import { messageOf } from '../../src/base/errors.ts';
 import { bundle, ROOT } from './bundle.ts';
 import { licensesOf, section } from './licenses.ts';
 

@@ -4,7 +4,7 @@
  */
 import { basename, dirname, join } from 'node:path';
 import { build, type Plugin } from 'rolldown';
-import { consoleFiles, LIBRARIES } from '../../src/http/console-files.ts';
+import { consoleFiles, LIBRARIES } from '../../src/http/routes/console-files.ts';
 
 export const ROOT = join(import.meta.dirname, '../..');
 /** Optional addons, which ws and pg look for. */
@@ -25,7 +25,7 @@ export async function bundle(dir: string, { external = [], replaced }: Options):
   );
   const replacements = replace({
     'cli/src/installation.ts': "export * from '../../scripts/build/installation.ts';",
-    'src/http/console-files.ts': `export const consoleFiles = () => new Map([${texts.join()}]);`,
+    'src/http/routes/console-files.ts': `export const consoleFiles = () => new Map([${texts.join()}]);`,
     ...replaced,
   });
   const { output } = await build({

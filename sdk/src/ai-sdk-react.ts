@@ -2,7 +2,7 @@
 import { useChat, type Chat, type UseChatHelpers } from '@ai-sdk/react';
 import { convertFileListToFileUIParts, DefaultChatTransport, generateId, type UIMessage } from 'ai';
 import { useEffect, useMemo, useReducer } from 'react';
-import { ChatTab, type TabHost } from './chat/tab.ts';
+import { ChatTab, type TabHost } from './adapters/ai-sdk/tab.ts';
 import { useConversation, type Conversation, type LiveStore } from './react.ts';
 
 export interface StoredChatOptions<M extends UIMessage = UIMessage> extends Omit<

@@ -1,17 +1,17 @@
 /** Chats of the AI SDK: answered, saved by message ids, and resumed after a reload. Loads `ai` only to build an answer. */
 import type { ToolSet, UIMessage } from 'ai';
-import { answer, type AnswerOptions } from './chat/answer.ts';
-import { AnswerDrafts, withShortChunks } from './chat/drafts.ts';
-import { isOwn, toChat, withFailedCalls } from './chat/messages.ts';
-import { respond } from './chat/response.ts';
-import { saveList } from './chat/save-list.ts';
-import { createClient, type Client } from './client.ts';
-import type { Context } from './context.ts';
-import { ifExists, readHistory } from './history.ts';
-import type { DraftOptions, Settings } from './types.ts';
+import { answer, type AnswerOptions } from './adapters/ai-sdk/answer.ts';
+import { AnswerDrafts, withShortChunks } from './adapters/ai-sdk/drafts.ts';
+import { isOwn, toChat, withFailedCalls } from './adapters/ai-sdk/messages.ts';
+import { respond } from './adapters/ai-sdk/response.ts';
+import { saveList } from './adapters/ai-sdk/save-list.ts';
+import { createClient, type Client } from './client/client.ts';
+import type { Context } from './client/context.ts';
+import { ifExists, readHistory } from './adapters/history.ts';
+import type { DraftOptions, Settings } from './client/types.ts';
 
-export type { AnswerOptions, AnswerSettings } from './chat/answer.ts';
-export type { ChatRequest } from './chat/question.ts';
+export type { AnswerOptions, AnswerSettings } from './adapters/ai-sdk/answer.ts';
+export type { ChatRequest } from './adapters/ai-sdk/question.ts';
 
 export interface ChatStream {
   /** Aborted by `stop`. Pass it to `streamText` as `abortSignal`. */

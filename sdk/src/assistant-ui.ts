@@ -7,11 +7,16 @@ import {
   type ThreadMessage,
 } from '@assistant-ui/react';
 import { useEffect, useMemo, useRef } from 'react';
-import { FIELD, ThreadLog, type StoredEntry, type ThreadEntry } from './browser/thread-log.ts';
-import { createBrowserClient, type BrowserClientOptions } from './browser/token-client.ts';
-import type { Client } from './client.ts';
-import { contextPath, randomId } from './context.ts';
-import type { ContextInfo, Part, Settings } from './types.ts';
+import {
+  FIELD,
+  ThreadLog,
+  type StoredEntry,
+  type ThreadEntry,
+} from './adapters/assistant-ui/thread-log.ts';
+import { createBrowserClient, type BrowserClientOptions } from './adapters/browser/token-client.ts';
+import type { Client } from './client/client.ts';
+import { contextPath, randomId } from './client/context.ts';
+import type { ContextInfo, Part, Settings } from './client/types.ts';
 
 export interface ThreadListOptions extends BrowserClientOptions {
   /** Beginning of the ids of the user's threads, such as `user-17/`. The token needs `read` and `write` for it. */

@@ -2,10 +2,10 @@
  * A SessionStore of the Claude Agent SDK. A transcript is one context, an entry one message.
  * The Python client has the same layout: change both together.
  */
-import { createClient, type Client } from './client.ts';
-import type { Context } from './context.ts';
-import { ifExists, LAYOUT, layoutOf } from './history.ts';
-import { splitEntry, type EntryLayout } from './stores/claude-entries.ts';
+import { createClient, type Client } from './client/client.ts';
+import type { Context } from './client/context.ts';
+import { ifExists, LAYOUT, layoutOf } from './adapters/history.ts';
+import { splitEntry, type EntryLayout } from './adapters/claude-agent-sdk/claude-entries.ts';
 import {
   collect,
   erase,
@@ -15,9 +15,9 @@ import {
   nameOf,
   prepare,
   upsert,
-} from './stores/contexts.ts';
-import { fitsMessage, packRest, preview, unpack } from './stores/packing.ts';
-import type { ContextEntry, Message, NewMessage, Settings } from './types.ts';
+} from './adapters/contexts.ts';
+import { fitsMessage, packRest, preview, unpack } from './adapters/packing.ts';
+import type { ContextEntry, Message, NewMessage, Settings } from './client/types.ts';
 
 export interface SessionKey {
   projectKey: string;

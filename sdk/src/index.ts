@@ -1,10 +1,10 @@
 /** Client of the Fastpaca Context Store. Runs wherever there is fetch: Node.js, Bun, Deno, edge runtimes, browsers. */
 /// <reference lib="esnext.disposable" preserve="true" />
-export { createClient, type Client } from './client.ts';
-export type { Context } from './context.ts';
-export type { ConversationByContext, ConversationById, HistoryOptions } from './conversation.ts';
-export type { Draft } from './draft.ts';
-export { FastpacaError, type ErrorCode } from './errors.ts';
-export type { Subscription } from './subscription.ts';
-export type { Call, ClientOptions } from './transport.ts';
-export type * from './types.ts';
+export { createClient, type Client } from './client/client.ts';
+export type { Context } from './client/context.ts';
+export type { ConversationByContext, ConversationById, HistoryOptions } from './adapters/conversation.ts';
+export type { Draft } from './client/draft.ts';
+export { FastpacaError, type ErrorCode } from './client/errors.ts';
+export type { Subscription } from './client/subscription.ts';
+export type { Call, ClientOptions } from './client/transport.ts';
+export type * from './client/types.ts';

@@ -1,12 +1,12 @@
 /** A message history of LangChain. */
 import { BaseListChatMessageHistory } from '@langchain/core/chat_history';
 import { AIMessage, HumanMessage, mapStoredMessageToChatMessage, SystemMessage, ToolMessage, type BaseMessage, type StoredMessage } from '@langchain/core/messages';
-import type { Context } from './context.ts';
-import { contextOf, usesWindow, type ConversationByContext, type ConversationById, type HistoryOptions } from './conversation.ts';
-import { ifExists, readHistory, textOf, type ItemPart } from './history.ts';
-import { fromStored, isFromLangChain, toStored } from './langchain-messages.ts';
-import { readWindowHistory, type WindowEntry } from './window-history.ts';
-import { saveRest } from './oversize.ts';
+import type { Context } from './client/context.ts';
+import { contextOf, usesWindow, type ConversationByContext, type ConversationById, type HistoryOptions } from './adapters/conversation.ts';
+import { ifExists, readHistory, textOf, type ItemPart } from './adapters/history.ts';
+import { fromStored, isFromLangChain, toStored } from './adapters/langchain/langchain-messages.ts';
+import { readWindowHistory, type WindowEntry } from './adapters/window-history.ts';
+import { saveRest } from './adapters/oversize.ts';
 
 export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   lc_namespace = ['fastpaca', 'client'];

@@ -6,11 +6,11 @@ import {
   BaseCheckpointSaver, compareWritesSortKeys, getCheckpointId, maxChannelVersion, TASKS, uuid5, WRITES_IDX_MAP, writesSortKey,
   type ChannelVersions, type Checkpoint, type CheckpointListOptions, type CheckpointMetadata, type CheckpointPendingWrite, type CheckpointTuple, type PendingWrite, type SerializerProtocol,
 } from '@langchain/langgraph-checkpoint';
-import { createClient, type Client } from './client.ts';
-import type { Context } from './context.ts';
-import { FastpacaError, hasCode } from './errors.ts';
-import { ifExists } from './history.ts';
-import type { Message, NewMessage, NewPart, Settings } from './types.ts';
+import { createClient, type Client } from './client/client.ts';
+import type { Context } from './client/context.ts';
+import { FastpacaError, hasCode } from './client/errors.ts';
+import { ifExists } from './adapters/history.ts';
+import type { Message, NewMessage, NewPart, Settings } from './client/types.ts';
 
 type Config = CheckpointTuple['config'];
 

@@ -3,9 +3,9 @@
  * Mastra is not installed with this repository; `npm run test:frameworks` checks the types.
  */
 import { MastraCompositeStore } from '@mastra/core/storage';
-import { createClient, type Client } from './client.ts';
-import { FastpacaMemory } from './stores/mastra-memory.ts';
-import type { Settings } from './types.ts';
+import { createClient, type Client } from './client/client.ts';
+import { FastpacaMemory } from './adapters/mastra/mastra-memory.ts';
+import type { Settings } from './client/types.ts';
 
 export interface FastpacaStoreOptions {
   readonly client?: Client;

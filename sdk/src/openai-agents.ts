@@ -3,12 +3,12 @@ import type {
   AgentInputItem, OpenAIResponsesCompactionArgs, OpenAIResponsesCompactionAwareSession, OpenAIResponsesCompactionResult, OpenAIResponsesCompactionSessionOptions,
   SessionHistoryTransactionArgs, SessionHistoryTransactionAwareSession,
 } from '@openai/agents';
-import type { Context } from './context.ts';
-import { contextOf, usesWindow, type ConversationByContext, type ConversationById } from './conversation.ts';
-import { hasCode } from './errors.ts';
-import { ifExists, LAYOUT, layoutOf, readHistory, textOf, type HistoryMessage, type Item, type ItemPart } from './history.ts';
-import { saveRest } from './oversize.ts';
-import type { Message, NewMessage, NewPart, Part } from './types.ts';
+import type { Context } from './client/context.ts';
+import { contextOf, usesWindow, type ConversationByContext, type ConversationById } from './adapters/conversation.ts';
+import { hasCode } from './client/errors.ts';
+import { ifExists, LAYOUT, layoutOf, readHistory, textOf, type HistoryMessage, type Item, type ItemPart } from './adapters/history.ts';
+import { saveRest } from './adapters/oversize.ts';
+import type { Message, NewMessage, NewPart, Part } from './client/types.ts';
 
 const TAIL_MAX = 1000;
 /** Metadata field of a message that replaced a whole history: the seq at which that history began. */

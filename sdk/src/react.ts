@@ -1,11 +1,15 @@
 /** React hook that shows a conversation live. The page reads from the store itself, with a token. */
 import { useCallback, useMemo, useSyncExternalStore } from 'react';
-import { LOADING, type ConversationState } from './browser/live-conversation.ts';
-import type { LiveStore } from './browser/live-store.ts';
+import { LOADING, type ConversationState } from './adapters/browser/live-conversation.ts';
+import type { LiveStore } from './adapters/browser/live-store.ts';
 
-export type { ConversationState, LiveDraft } from './browser/live-conversation.ts';
-export { createLiveStore, type LiveStore, type LiveStoreOptions } from './browser/live-store.ts';
-export { createBrowserClient, type BrowserClientOptions } from './browser/token-client.ts';
+export type { ConversationState, LiveDraft } from './adapters/browser/live-conversation.ts';
+export {
+  createLiveStore,
+  type LiveStore,
+  type LiveStoreOptions,
+} from './adapters/browser/live-store.ts';
+export { createBrowserClient, type BrowserClientOptions } from './adapters/browser/token-client.ts';
 
 export interface Conversation extends ConversationState {
   /** Adds the previous page to `messages`, if `hasOlder`. */

@@ -1,8 +1,8 @@
 /** A tool with which a model looks up what has left its window. Needs no package of a provider. */
-import type { Context } from './context.ts';
-import { hasCode } from './errors.ts';
-import { ifExists } from './history.ts';
-import type { CallOptions } from './types.ts';
+import type { Context } from './client/context.ts';
+import { hasCode } from './client/errors.ts';
+import { ifExists } from './adapters/history.ts';
+import type { CallOptions } from './client/types.ts';
 
 const DESCRIPTION =
   'Finds text in this whole conversation, also in earlier messages and tool results that are no ' +

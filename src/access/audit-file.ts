@@ -2,8 +2,8 @@
 import { hash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { dirname, join, resolve, sep } from 'node:path';
-import type { AuditTarget } from '../access-settings.ts';
-import { messageOf } from '../errors.ts';
+import type { AuditTarget } from '../config/access-settings.ts';
+import { messageOf } from '../base/errors.ts';
 
 const HEAD_FILE = 'audit.head';
 /** Padded to this length, so that one write replaces it and needs no new block of a full disk. */

@@ -5,9 +5,9 @@
  */
 import { createHmac, hash } from 'node:crypto';
 import { pino } from 'pino';
-import type { Config } from '../config.ts';
-import { messageOf, StartError } from '../errors.ts';
-import type { Logger } from '../log.ts';
+import type { Config } from '../config/config.ts';
+import { messageOf, StartError } from '../base/errors.ts';
+import type { Logger } from '../telemetry/log.ts';
 import { auditProblem, HeadFile, TrailFile, unwritable, type Head } from './audit-file.ts';
 import type { AuditLine } from './audit-line.ts';
 import { AuditQuota, type Caller } from './audit-quota.ts';

@@ -5,9 +5,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FairQueue } from '../ingest/index.ts';
 import { LruCache } from '../replication/index.ts';
-import { isOpen, type Config } from '../config.ts';
-import { ApiError, StartError } from '../errors.ts';
-import type { Logger } from '../log.ts';
+import { isOpen, type Config } from '../config/config.ts';
+import { ApiError, StartError } from '../base/errors.ts';
+import type { Logger } from '../telemetry/log.ts';
 import { parseMapping, type Mapping } from './claims.ts';
 import { covers, OPEN, type Grant, type Key } from './grant.ts';
 import { looksLikeJwt, parseKeySet, verifyJwt, type KeySet } from './jwt.ts';

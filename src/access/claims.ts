@@ -5,7 +5,7 @@
 import type { JWTVerifyResult, JWTPayload } from 'jose';
 import { isTenantName, TENANT_NAMES } from '../contexts/index.ts';
 import { isObject, validate } from '../ingest/index.ts';
-import { messageOf, StartError } from '../errors.ts';
+import { messageOf, StartError } from '../base/errors.ts';
 import { ALL_CONTEXTS, asList, checkPatterns, CONTEXTS, coversPattern } from './grant.ts';
 import { RIGHTS, type Grant } from './grant.ts';
 import { isForPerson } from './persons.ts';

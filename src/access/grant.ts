@@ -1,6 +1,6 @@
 /** Grants: the holder of a credential, its rights, and the contexts that they apply to. */
 import { invalid } from '../ingest/index.ts';
-import { CONTEXT_ID_BYTES_MAX } from '../constants.ts';
+import { CONTEXT_ID_BYTES_MAX } from '../base/constants.ts';
 
 /** `write` includes `append`. No other right includes one. */
 export const RIGHTS = ['read', 'append', 'write', 'admin'] as const;

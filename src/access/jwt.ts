@@ -6,8 +6,8 @@ import { createLocalJWKSet, decodeProtectedHeader, errors, jwtVerify } from 'jos
 import type { CryptoKey, JSONWebKeySet, JWTVerifyGetKey } from 'jose';
 import type { JWTVerifyOptions, JWTVerifyResult } from 'jose';
 import { shorten } from '../ingest/index.ts';
-import type { Config } from '../config.ts';
-import { ApiError, messageOf } from '../errors.ts';
+import type { Config } from '../config/config.ts';
+import { ApiError, messageOf } from '../base/errors.ts';
 import { grantOf, type Mapping } from './claims.ts';
 import type { Grant } from './grant.ts';
 

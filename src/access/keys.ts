@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import { isTenantName, TENANT_NAMES } from '../contexts/index.ts';
 import { closed, isObject, parseFields } from '../ingest/index.ts';
-import { messageOf } from '../errors.ts';
+import { messageOf } from '../base/errors.ts';
 import { ALL_CONTEXTS, ALL_RIGHTS, ANY_TENANT, asList, checkPatterns } from './grant.ts';
 import { CONTEXTS, RIGHTS, type Key } from './grant.ts';
 

@@ -4,8 +4,8 @@
  * do: a node that one tenant keeps busy answers all others late, whatever the order.
  */
 import timers from 'node:timers/promises';
-import { limitsOf, type TenantLimits } from '../access-settings.ts';
-import { ApiError } from '../errors.ts';
+import { limitsOf, type TenantLimits } from '../config/access-settings.ts';
+import { ApiError } from '../base/errors.ts';
 import { FairQueue } from '../ingest/index.ts';
 import { LruCache } from '../replication/index.ts';
 

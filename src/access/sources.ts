@@ -3,8 +3,8 @@
  * A document that cannot be read or is invalid leaves the last valid one in force.
  */
 import { readFile, stat } from 'node:fs/promises';
-import { messageOf } from '../errors.ts';
-import { decodeText } from '../text-files.ts';
+import { messageOf } from '../base/errors.ts';
+import { decodeText } from '../base/text-files.ts';
 
 const DOCUMENT_BYTES_MAX = 32 * 1024 * 1024;
 const FETCH_MS = 4000;

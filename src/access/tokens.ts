@@ -6,7 +6,7 @@
 import { hkdfSync } from 'node:crypto';
 import { base64url, decodeJwt, SignJWT } from 'jose';
 import { closed, invalid, type ValueOf } from '../ingest/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { checkPatterns, CONTEXTS, covers, type Grant, type Key, type Right } from './grant.ts';
 import { verifiedBy } from './jwt.ts';
 

@@ -3,10 +3,10 @@ import { connectionWarnings } from '../../archiver/index.ts';
 import { auditProblem, Authenticator, jwtWarnings } from '../access/index.ts';
 import { OfflineStore } from '../storage/index.ts';
 import { IdentityError, TlsError, checkStoredName, nameProblem, readCertificate } from '../transport/index.ts';
-import { ConfigError, isOpen, loadConfig } from '../config.ts';
-import type { Config } from '../config.ts';
-import { messageOf } from '../errors.ts';
-import { placedMessage, type Environment } from './environment.ts';
+import { ConfigError, isOpen, loadConfig } from '../config/config.ts';
+import type { Config } from '../config/config.ts';
+import { messageOf } from '../base/errors.ts';
+import { placedMessage, type Environment } from '../config/environment.ts';
 
 interface Findings {
   /** They prevent a start, or joining the cluster. */

@@ -10,7 +10,7 @@ import { COMMAND_FORMAT } from '../contexts/index.ts';
 import { DamageError, OfflineStore, type FreshGroup, type KeptGroup, type NodeFacts, type SoundGroup, type Survey } from '../storage/index.ts';
 import { CHECKPOINT_FACT, DocumentError, FENCED_FACT, IdentityError, PEERS_FACT, encodeDocument, readFounded, renewIdentity, storedIdentity, writeFounded, type FoundingRecord } from '../transport/index.ts';
 import { PROMISE_FACT, REJOIN_FACT, TOPOLOGY_ROW, decodeTopology, foundingTopology, placedOn, readTableCopy, tooOldFor, writeHighest, writeTableCopy, type Placement, type Topology, type TopologyNode } from '../cluster/index.ts';
-import { TOPOLOGY_GROUP } from '../constants.ts';
+import { TOPOLOGY_GROUP } from '../base/constants.ts';
 
 /** The directory cannot be restored and was not changed. The message is one line. */
 export class RestoreError extends Error {}

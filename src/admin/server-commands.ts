@@ -1,8 +1,8 @@
 /** Command line of the server, and its commands that run without a node. */
 import { parseArgs } from 'node:util';
-import { ConfigError, loadConfig } from '../config.ts';
-import type { Environment } from './environment.ts';
-import { describeSettings, takeSettings, type Settings } from './setting-options.ts';
+import { ConfigError, loadConfig } from '../config/config.ts';
+import type { Environment } from '../config/environment.ts';
+import { describeSettings, takeSettings, type Settings } from '../config/setting-options.ts';
 
 type Invocation =
   | { readonly do: 'help'; readonly text: string }

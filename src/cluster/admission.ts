@@ -1,5 +1,5 @@
 /** Admission of a node with an empty disk to this cluster: a new member, or one whose disk was replaced. */
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { DocumentError, MEMBER_FIELDS, asFoundingRecord, asObject, type Decoder, type FoundingRecord, type Member, type PeerNetwork } from '../transport/index.ts';
 import type { Membership } from './membership.ts';
 import type { PeerStatuses } from './peer-status.ts';

@@ -1,8 +1,8 @@
 /** Calls of operators about the cluster: GET /v1/cluster, drain, remove and transfer. */
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
-import { TOPOLOGY_GROUP } from '../constants.ts';
-import { ApiError } from '../errors.ts';
+import { TOPOLOGY_GROUP } from '../base/constants.ts';
+import { ApiError } from '../base/errors.ts';
 import type { Router } from '../replication/index.ts';
 import type { PeerNetwork } from '../transport/index.ts';
 import type { ClusterEvent, ClusterEvents } from './cluster-events.ts';

@@ -1,6 +1,6 @@
 /** Finds the other nodes: polls the seeds, and every address learned from them, for their hello. */
 import { Client } from 'undici';
-import { messageOf } from '../errors.ts';
+import { messageOf } from '../base/errors.ts';
 import { MEMBER_FIELDS, NoCommonKeyError, asCount, asFormats, asList, asMembers, asNullable, asObject, asOptional, asString, asText, hostOf, recordDigest, resolveAddress, type Formats, type FoundingRecord, type Member, type PeerDialer } from '../transport/index.ts';
 
 export const HELLO_PATH = '/hello';

@@ -11,8 +11,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { COMMAND_FORMAT } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
-import { TOPOLOGY_GROUP } from '../constants.ts';
-import { ApiError } from '../errors.ts';
+import { TOPOLOGY_GROUP } from '../base/constants.ts';
+import { ApiError } from '../base/errors.ts';
 import type { TopologyView } from './topology-view.ts';
 
 const RETRY_MS = 20;

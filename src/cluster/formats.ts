@@ -4,7 +4,7 @@
  * lowered. New fields and kinds of commands, frames and rows need a higher format, and are used only once it is in use.
  */
 import { COMMAND_FORMAT } from '../contexts/index.ts';
-import { DISK_FORMAT, WIRE_FORMAT } from '../constants.ts';
+import { DISK_FORMAT, WIRE_FORMAT } from '../base/constants.ts';
 import type { Formats } from '../transport/index.ts';
 
 export type { Formats };

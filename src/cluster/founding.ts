@@ -7,8 +7,8 @@
  * a promise that meets a founded cluster never founds: it asks to join.
  */
 import { randomBytes, randomUUID } from 'node:crypto';
-import { ApiError, messageOf } from '../errors.ts';
-import type { Logger } from '../log.ts';
+import { ApiError, messageOf } from '../base/errors.ts';
+import type { Logger } from '../telemetry/log.ts';
 import type { NodeFacts } from '../storage/index.ts';
 import { DocumentError, asFoundingRecord, asObject, asText, compareNames, encodeDocument, readFact, readFounded, recordDigest, writeFounded, type FoundingRecord, type Member, type NodeIdentity, type PeerDialer, type PeerKeys } from '../transport/index.ts';
 import { asAdmission, asJoinRequest, type Admission } from './admission.ts';

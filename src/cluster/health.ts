@@ -6,8 +6,8 @@
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId } from '../../raft/types.ts';
 import type { Router } from '../replication/index.ts';
-import { TOPOLOGY_GROUP } from '../constants.ts';
-import type { Logger } from '../log.ts';
+import { TOPOLOGY_GROUP } from '../base/constants.ts';
+import type { Logger } from '../telemetry/log.ts';
 
 const PROVE_MS = 100;
 /** The node counts as cut off after this time without proof of a topology majority. */

@@ -3,7 +3,7 @@
  * those of its peers. Samples are taken at multiples of the interval in the cluster's time, so those of all nodes line up.
  */
 import type { NodeId } from '../../raft/types.ts';
-import type { Metrics } from '../metrics.ts';
+import type { Metrics } from '../telemetry/metrics.ts';
 import { PeerRequests, RequestKind, type Every, type PeerNetwork } from '../transport/index.ts';
 
 const INTERVAL_MS = 10_000;

@@ -4,7 +4,7 @@
  */
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId } from '../../raft/types.ts';
-import type { Logger } from '../log.ts';
+import type { Logger } from '../telemetry/log.ts';
 import type { PeerNetwork } from '../transport/index.ts';
 import { placedOn, type Topology } from './topology.ts';
 import type { TopologyView } from './topology-view.ts';

@@ -4,9 +4,9 @@
  */
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId } from '../../raft/types.ts';
-import { TOPOLOGY_GROUP } from '../constants.ts';
-import { StartError } from '../errors.ts';
-import type { Logger } from '../log.ts';
+import { TOPOLOGY_GROUP } from '../base/constants.ts';
+import { StartError } from '../base/errors.ts';
+import type { Logger } from '../telemetry/log.ts';
 import { StateComparison, type Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
 import { PeerRequests, RequestKind, compareNames, encodeDocument, type Every, type FoundingRecord, type Member, type PeerLinks } from '../transport/index.ts';

@@ -4,8 +4,8 @@
  */
 import type { RaftHost } from '../../raft/host.ts';
 import type { NodeId } from '../../raft/types.ts';
-import type { Config } from '../config.ts';
-import type { Logger } from '../log.ts';
+import type { Config } from '../config/config.ts';
+import type { Logger } from '../telemetry/log.ts';
 import type { PeerNetwork } from '../transport/index.ts';
 import {
   daysUntilFull,

@@ -8,7 +8,7 @@
 import type { RaftHost } from '../../raft/host.ts';
 import { ConfChangeType } from '../../raft/types.ts';
 import type { ConfChange, GroupId, RaftStatus, ReplicaId } from '../../raft/types.ts';
-import type { Logger } from '../log.ts';
+import type { Logger } from '../telemetry/log.ts';
 import { REPLICATION_FACTOR } from './placement.ts';
 import type { PlacedReplica, Placement, SettledGroup, Topology, TopologyCommand } from './topology.ts';
 

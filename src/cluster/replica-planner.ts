@@ -4,8 +4,8 @@
  * its group only after its successor has caught up.
  */
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
-import { TOPOLOGY_GROUP } from '../constants.ts';
-import type { Logger } from '../log.ts';
+import { TOPOLOGY_GROUP } from '../base/constants.ts';
+import type { Logger } from '../telemetry/log.ts';
 import { acrossZones, balancedLeaders, Rendezvous, REPLICATION_FACTOR, topologyVoterCount } from './placement.ts';
 import type { Move, PlaceCommand, PlacedReplica, Placement, Topology, TopologyCommand, TopologyNode } from './topology.ts';
 

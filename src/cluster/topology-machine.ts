@@ -1,7 +1,7 @@
 /** Replicated state machine of the topology group: applies commands to the topology table and stores it, as JSON. */
 import type { StateMachine } from '../../raft/ports.ts';
 import type { Entry } from '../../raft/types.ts';
-import { GROUP_COUNT, TOPOLOGY_GROUP } from '../constants.ts';
+import { GROUP_COUNT, TOPOLOGY_GROUP } from '../base/constants.ts';
 import { DamageError, type NodeFacts, type Storage } from '../storage/index.ts';
 import { DocumentError, MEMBER_FIELDS, asBoolean, asCount, asFormats, asList, asNullable, asObject, asText, decodeDocument, encodeDocument, type Decoder } from '../transport/index.ts';
 import { applyTopology, type Move, type SettledGroup, type Topology, type TopologyCommand } from './topology.ts';

@@ -4,7 +4,7 @@
  * compare-and-set on `epoch`, so that two coordinators cannot undo each other. Pure functions.
  */
 import type { ConfState, GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
-import { GROUP_COUNT, TOPOLOGY_GROUP } from '../constants.ts';
+import { GROUP_COUNT, TOPOLOGY_GROUP } from '../base/constants.ts';
 import { compareNames, type FoundingRecord, type Member } from '../transport/index.ts';
 import { FOUNDING_FORMATS, mayRaise, type Formats } from './formats.ts';
 import { REPLICATION_FACTOR, Rendezvous, spreadLeaders, topologyVoterCount, type PreferredLeader } from './placement.ts';

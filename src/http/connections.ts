@@ -8,9 +8,9 @@
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { normalizeIP } from '@fastify/rate-limit';
-import { ApiError } from '../errors.ts';
-import type { Config } from '../config.ts';
-import type { Logger } from '../log.ts';
+import { ApiError } from '../base/errors.ts';
+import type { Config } from '../config/config.ts';
+import type { Logger } from '../telemetry/log.ts';
 import { answerEarly } from './error-answers.ts';
 
 /** A new connection without a byte for this long is idle. */

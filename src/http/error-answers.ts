@@ -6,11 +6,11 @@ import { randomUUID } from 'node:crypto';
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyError, FastifyReply, FastifyRequest } from 'fastify';
-import { ApiError } from '../errors.ts';
-import { loggedUrl, type Logger } from '../log.ts';
-import type { Metrics } from '../metrics.ts';
+import { ApiError } from '../base/errors.ts';
+import { loggedUrl, type Logger } from '../telemetry/log.ts';
+import type { Metrics } from '../telemetry/metrics.ts';
 import { EMPTY_STREAM_HEADERS, isEventSource } from '../streams/index.ts';
-import { credentialOf } from './callers.ts';
+import { credentialOf } from './hooks/callers.ts';
 
 export const JSON_TYPE = 'application/json; charset=utf-8';
 const CONTEXT_PATH = '/v1/contexts/';

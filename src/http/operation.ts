@@ -8,12 +8,12 @@ import { Readable } from 'node:stream';
 import type { Authenticator, Shares } from '../access/index.ts';
 import { closed, expected, invalid, matches, SETTINGS_BODY_BYTES_MAX, shorten, type JsonObject, type Schema, type ValueOf } from '../ingest/index.ts';
 import type { ExportApi, ListingApi, ReadAnswer, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
-import type { Config } from '../config.ts';
-import { ERROR_STATUS, type ErrorCode } from '../errors.ts';
-import type { Logger } from '../log.ts';
-import type { Metrics } from '../metrics.ts';
+import type { Config } from '../config/config.ts';
+import { ERROR_STATUS, type ErrorCode } from '../base/errors.ts';
+import type { Logger } from '../telemetry/log.ts';
+import type { Metrics } from '../telemetry/metrics.ts';
 import { JSON_TYPE } from './error-answers.ts';
-import { limitStalls, type LargeAnswers } from './memory-limits.ts';
+import { limitStalls, type LargeAnswers } from './hooks/memory-limits.ts';
 
 const MEANING: Readonly<Record<string, string>> = { 200: 'Done.', 201: 'Created.', 202: 'Accepted.', 204: 'Done; no body.', 304: 'Not modified.', 503: 'Not ready.' };
 

@@ -1,6 +1,6 @@
 /**
  * Takes files out of request bodies. A file is a long string that is base64 or a data URL; a reference stays in its place (see
- * src/contexts/attachments.ts), so that the rest of the program handles short texts.
+ * src/contexts/records/attachments.ts), so that the rest of the program handles short texts.
  */
 import { hash } from 'node:crypto';
 import { ATTACHMENT_BYTES_MAX, findReferences, INLINE_BYTES, referenceText, mediaTypeOf } from '../contexts/index.ts';

@@ -1,7 +1,7 @@
 /** Drafts: the request bodies that open one and add chunks to it. The body that finishes one is that of an append. */
 import { randomUUID } from 'node:crypto';
 import { DRAFT_METADATA_BYTES_MAX, DRAFT_TTL_SECONDS_MAX, isDraftId } from '../contexts/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { JsonScanner } from './scanner.ts';
 import { closed, invalid, parseFields } from './validation.ts';
 

@@ -5,14 +5,14 @@
 import { hash } from 'node:crypto';
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import { BODY_AT, FLOOR_FORMAT, GIVEN_TIME_FORMAT, PACKED_COMMAND, encodeCommand, formatOf, typeCodeOf, type NewMessage } from '../contexts/index.ts';
-import { ApiError, stopping } from '../errors.ts';
+import { ApiError, stopping } from '../base/errors.ts';
 import { ATTACHMENT_CHARS_MIN, detach, escapeReferences, NO_ATTACHMENTS, referencesInText, type Attachment, type LinkedAttachments } from './attachments.ts';
 import { decodeClaimToken } from './claims-and-usage.ts';
-import { Encodings, estimate, type SharedTable } from './estimate.ts';
+import { Encodings, estimate, type SharedTable } from './tokenizer/estimate.ts';
 import { FairQueue, type ClientName } from './fair-queue.ts';
 import { moveTexts, withStandIns } from './large-texts.ts';
 import { parseAppend, parseCompact, parseEdit, parseRewind, withoutTime, type IngestLimits, type MessageDraft } from './messages.ts';
-import { encodingOf, type EncodingName } from './models.ts';
+import { encodingOf, type EncodingName } from './tokenizer/models.ts';
 import { OUTLINE_SYNC_BYTES_MAX, outlineOf } from './outline.ts';
 import { assertStorable } from './savings.ts';
 import type { JsonObject } from './scanner.ts';

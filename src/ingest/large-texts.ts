@@ -1,6 +1,6 @@
 /**
  * Moves the largest values of a message into attachments, until the message fits the size limit.
- * src/contexts/large-texts.ts has the stored form.
+ * src/contexts/records/large-texts.ts has the stored form.
  */
 import { hash } from 'node:crypto';
 import {
@@ -12,7 +12,7 @@ import {
   type NewMessage,
   type Splice,
 } from '../contexts/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import type { Attachment } from './attachments.ts';
 import type { MessageDraft } from './messages.ts';
 import { JsonScanner } from './scanner.ts';

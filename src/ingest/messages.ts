@@ -3,7 +3,7 @@
  * check, and the stored text is what the client sent. Replicas can apply everything that passes.
  */
 import { PartRole, RoleKind, classifyPart, partType, type ContextConfig } from '../contexts/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { givenTime } from './given-time.ts';
 import { isObject, JsonScanner, parseJson, type JsonObject } from './scanner.ts';
 import { mergeSettings, parsePut } from './settings.ts';

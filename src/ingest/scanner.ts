@@ -3,7 +3,7 @@
  * follows structure and bounds nesting; JSON.parse, which always runs after it, decides whether the text is valid.
  */
 import { isUtf8 } from 'node:buffer';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;

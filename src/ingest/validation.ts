@@ -2,7 +2,7 @@
  * Validation of client values against JSON Schema. The same schemas type the values and make the OpenAPI document.
  * Supports the keywords of `Schema`; `pattern` and `oneOf` are left to the code that decodes the value.
  */
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { isObject, JsonScanner, parseJson, type JsonObject } from './scanner.ts';
 
 type Type = 'integer' | 'number' | 'string' | 'boolean' | 'array' | 'object';

@@ -1,5 +1,5 @@
 /** Worker thread of Ingest: makes commands from bodies. */
-import { Encodings } from './estimate.ts';
+import { Encodings } from './tokenizer/estimate.ts';
 import { makeCommand, type ThreadAnswer, type ThreadRequest } from './ingest.ts';
 import { outlineOf } from './outline.ts';
 import { serveRequests } from './threads.ts';

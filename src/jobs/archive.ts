@@ -2,10 +2,10 @@
 import { Backlog, openArchive, type Archive } from '../../archiver/index.ts';
 import type { ClusterNode } from '../cluster/index.ts';
 import type { MessageRow } from '../contexts/index.ts';
-import type { Config } from '../config.ts';
-import { groupOf, TOPOLOGY_GROUP } from '../constants.ts';
-import type { Logger } from '../log.ts';
-import type { Metrics } from '../metrics.ts';
+import type { Config } from '../config/config.ts';
+import { groupOf, TOPOLOGY_GROUP } from '../base/constants.ts';
+import type { Logger } from '../telemetry/log.ts';
+import type { Metrics } from '../telemetry/metrics.ts';
 import { policyText, renderMessage } from '../service/index.ts';
 import type { Storage } from '../storage/index.ts';
 

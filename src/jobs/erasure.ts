@@ -6,10 +6,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
-import { GROUP_COUNT } from '../constants.ts';
+import { GROUP_COUNT } from '../base/constants.ts';
 import { ERASED_TABLES, PURGE_STEP_ROWS_MAX, encodeCommand, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
-import { ApiError } from '../errors.ts';
-import type { Logger } from '../log.ts';
+import { ApiError } from '../base/errors.ts';
+import type { Logger } from '../telemetry/log.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { renderBody } from './archive.ts';
 import { eraseMessages, headerOf, type ErasedRows } from './message-erasure.ts';

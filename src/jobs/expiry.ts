@@ -4,9 +4,9 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { GroupId } from '../../raft/types.ts';
-import { GROUP_COUNT } from '../constants.ts';
+import { GROUP_COUNT } from '../base/constants.ts';
 import { decodeConfig, decodeHeader, draftDueAt, encodeCommand, FINGERPRINT_FORMAT, expiresAt, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
-import type { Logger } from '../log.ts';
+import type { Logger } from '../telemetry/log.ts';
 
 const SCAN_INTERVAL_MS = 5000;
 /** Contexts read at once, and the pause after them: some 10,000 a second. */

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { GroupId } from '../../raft/types.ts';
-import type { Logger } from '../log.ts';
+import type { Logger } from '../telemetry/log.ts';
 import { WorkTimer } from './work-timer.ts';
 
 /** Data to remove: all rows of the contexts, and the group's log up to an entry behind all commands about them. */

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import type { GroupId } from '../../raft/types.ts';
 import { decodeConfig, decodeHeader, needsCompaction, usedTokens, plainId, tenantOf } from '../contexts/index.ts';
-import type { Logger } from '../log.ts';
+import type { Logger } from '../telemetry/log.ts';
 
 export const SIGNATURE_HEADER = 'x-fastpaca-signature';
 

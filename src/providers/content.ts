@@ -262,7 +262,7 @@ interface MediaFields {
 
 const MEDIA_TYPE = /^[a-z]+\/[a-z0-9.+-]+$/;
 const BASE64 = /^[A-Za-z0-9+/]+={0,2}$/;
-/** Start of the base64 of an attachment, with a reference to the rest (src/contexts/attachments.ts). */
+/** Start of the base64 of an attachment, with a reference to the rest (src/contexts/records/attachments.ts). */
 const ATTACHED = /^[A-Za-z0-9+/]+\u0001[0-9a-f]{64}$/;
 const WEB = /^https?:\/\/[^\s]+$/i;
 const SLASHES: Readonly<Record<string, string>> = { '-': '+', _: '/' };

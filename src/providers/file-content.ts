@@ -1,5 +1,5 @@
 /** Reads the type and the dimensions of a file from its first bytes, and corrects stored types. */
-import { hasSettings } from './anthropic-blocks.ts';
+import { hasSettings } from './formats/anthropic-blocks.ts';
 import type { MediaContent } from './conversation.ts';
 import { isObject, partOf, type StoredPart } from './json.ts';
 

@@ -1,4 +1,4 @@
-/** Marks the parts that a fork copies with what only the history of the source tells (src/contexts/part-marks.ts). */
+/** Marks the parts that a fork copies with what only the history of the source tells (src/contexts/records/part-marks.ts). */
 import { inWindow, marked, type CopiedMessage, type WindowRead } from '../contexts/index.ts';
 import { mayOpen } from './opening.ts';
 import { copyName, Prompts, signaturesOf } from './prompts.ts';

@@ -9,7 +9,7 @@ const gapNote = (characters: string): string => `\n[… ${characters} characters
 /** A reference to an attachment, in JSON text or decoded. It must not be cut in two. */
 // oxlint-disable-next-line no-control-regex
 const REFERENCE = /(?:\\u0001|\u0001)[0-9a-f]{64}/g;
-/** A stand-in (src/contexts/large-texts.ts) in JSON text, or decoded. */
+/** A stand-in (src/contexts/records/large-texts.ts) in JSON text, or decoded. */
 // oxlint-disable-next-line no-control-regex
 const STAND_IN = /"\\u0001([0-9a-f]{64}:\d+)[^"]*"|\u0001([0-9a-f]{64}:\d+):\d+(?: \u0001\w{64})*/g;
 const QUOTE = 0x22;

@@ -50,7 +50,7 @@ export function objectsOf(object: JsonObject, name: string): JsonObject[] {
   return Array.isArray(value) ? value.filter(isObject) : [];
 }
 
-/** An attachment (src/contexts/attachments.ts) inside JSON that is sent as text, where no model can read its base64. */
+/** An attachment (src/contexts/records/attachments.ts) inside JSON that is sent as text, where no model can read its base64. */
 const FILE_IN_TEXT = /[A-Za-z0-9+/]{16}\\u0001[0-9a-f]{64}/g;
 
 /** JSON string literal of `text`. Lone surrogates become U+FFFD, since providers refuse them. */

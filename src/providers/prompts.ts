@@ -8,7 +8,6 @@ import {
   PartRole,
   WindowChanges,
   decodeMessageRow,
-  firstWhere,
   formerKey,
   isReasoning,
   marksOf,
@@ -18,6 +17,7 @@ import {
   type Prompt,
   type WindowRead,
 } from '../contexts/index.ts';
+import { firstWhere } from '../base/binary-search.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import { objectOf } from './json.ts';
 import { metadataOf, partAt, partsOf, speakerOf } from './stored-parts.ts';

@@ -1,12 +1,12 @@
 /** Table of the provider formats, and the windows rendered with them. The rules are in docs/providers.md. */
-import { aiSdk } from './ai-sdk.ts';
-import { anthropic } from './anthropic.ts';
+import { aiSdk } from './formats/ai-sdk.ts';
+import { anthropic } from './formats/anthropic.ts';
 import { TurnBuilder, type WindowElement } from './turns.ts';
 import { Sent } from './conversation.ts';
 import type { Origin, ProviderFormat, Rendering } from './conversation.ts';
 import { omissionsOf, type Omission } from './omissions.ts';
-import { openai } from './openai.ts';
-import { openaiResponses } from './openai-responses.ts';
+import { openai } from './formats/openai.ts';
+import { openaiResponses } from './formats/openai-responses.ts';
 import { signaturesOf, type Prompts } from './prompts.ts';
 import { shownRow } from './shrunk-results.ts';
 

@@ -1,7 +1,7 @@
 /**
  * Writes a message as a window shows it: large texts in place, tool results masked or shortened.
  * It keeps the stored layout, so every format renders such a result as it renders any other.
- * src/contexts/shrink-results.ts chooses the results.
+ * src/contexts/window/shrink-results.ts chooses the results.
  */
 import {
   documentText,
@@ -165,7 +165,7 @@ function fitFiles({ blocks }: BlockList, allowance: Allowance): Division {
   return { files, text: { whole, allowance: { tokens, room } } };
 }
 
-/** As src/ingest/estimate.ts counts: a block with only an address or an id counts as JSON. */
+/** As src/ingest/tokenizer/estimate.ts counts: a block with only an address or an id counts as JSON. */
 function tokensOf({ json, value }: Block): number {
   const hasContent = json.length >= FILE_CHARS_MIN || json.includes('\\u0001');
   return hasContent || isPydanticFile(value) ? FILE_TOKENS : Math.ceil(json.length / 4);

@@ -7,9 +7,9 @@ import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import type { Storage } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
-import { TOPOLOGY_GROUP } from '../constants.ts';
-import { ApiError } from '../errors.ts';
-import type { Logger } from '../log.ts';
+import { TOPOLOGY_GROUP } from '../base/constants.ts';
+import { ApiError } from '../base/errors.ts';
+import type { Logger } from '../telemetry/log.ts';
 
 /** Hash of a replica's state at one log index. */
 type StateMark = NonNullable<ReturnType<Storage['stateMarks']>>['marks'][number];

@@ -10,7 +10,7 @@ import { commandBytes, unpackCommand } from '../ingest/index.ts';
 import { DamageError, type Storage } from '../storage/index.ts';
 import { ContextCache } from './context-cache.ts';
 import { isFiltered } from './key-filter.ts';
-import { groupOf } from '../constants.ts';
+import { groupOf } from '../base/constants.ts';
 
 /** Rows with the content of clients. */
 const CONTENT_TABLES: ReadonlySet<Table> = new Set(['message', 'draftChunk', 'attachmentPiece']);

@@ -6,9 +6,9 @@ import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId } from '../../raft/types.ts';
 import { formatOf, setStamp } from '../contexts/index.ts';
 import { Deadline, RequestKind, TimeoutWheel, type PeerNetwork } from '../transport/index.ts';
-import { TOPOLOGY_GROUP } from '../constants.ts';
-import { ApiError } from '../errors.ts';
-import type { CommandTraces } from '../tracing.ts';
+import { TOPOLOGY_GROUP } from '../base/constants.ts';
+import { ApiError } from '../base/errors.ts';
+import type { CommandTraces } from '../telemetry/tracing.ts';
 import { decodeOutcome, decodeProposal, encodeOutcome, encodeProposal, type Outcome, type Proposal, type Urgency } from './proposal-codec.ts';
 
 /** Interval at which waiting requests look for a leader again; a leader change wakes them earlier. */

@@ -9,7 +9,7 @@ import type { FastifyInstance } from 'fastify';
 import { Agent, request } from 'undici';
 import type { SnapshotFetcher } from '../../raft/ports.ts';
 import type { ConfState, GroupId, NodeId, SnapshotMeta } from '../../raft/types.ts';
-import type { Logger } from '../log.ts';
+import type { Logger } from '../telemetry/log.ts';
 import { DamageError, DamagedChunkError, SnapshotError, type StagedSnapshot, type Storage } from '../storage/index.ts';
 import { asBoolean, asCount, asList, asObject, decodeDocument, type PeerDialer } from '../transport/index.ts';
 

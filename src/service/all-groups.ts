@@ -1,7 +1,7 @@
 /** Reads that cover all groups, each on a node that has a replica of it. */
 import { DamageError } from '../storage/index.ts';
-import { GROUP_COUNT } from '../constants.ts';
-import { ApiError } from '../errors.ts';
+import { GROUP_COUNT } from '../base/constants.ts';
+import { ApiError } from '../base/errors.ts';
 
 export interface GroupRouter {
   hosts(group: number): boolean;

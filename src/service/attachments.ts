@@ -5,7 +5,7 @@
 import { Readable } from 'node:stream';
 import { decodeCommand, decodePiece, decodeStoredAttachments, encodeCommand, formatOf, findLargeTexts, findReferences, INLINE_BYTES, LargeTexts, PIECE_BYTES, piecesOf, mediaTypeOf, plainId, type LargeText, type Reply, type Rows } from '../contexts/index.ts';
 import { packCommand, unpackCommand, type LinkedAttachments, type MadeCommand } from '../ingest/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import type { ReadAnswer, ReadVerb } from './queries.ts';
 import { accepted, notApplied } from './reply-errors.ts';
 

@@ -4,7 +4,7 @@
  * recent-contexts.ts. Contexts outside the prefix may be another user's: they are neither read nor counted.
  */
 import { decodeListedHeader, decodeTerm, plainId, type ListedHeader, type RowKey, type Table, type TermRow } from '../contexts/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { compareIds, comparePositions, type Position } from './cursor.ts';
 import type { ListSelection } from './queries.ts';
 

@@ -6,13 +6,13 @@ import { encodeCommand, encodeConfig, FLOOR_FORMAT, SAVINGS_FORMAT, type Command
 import { assertStorable, FairQueue, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type ClientName, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import type { Urgency } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
-import { groupOf } from '../constants.ts';
-import { ApiError } from '../errors.ts';
-import type { Metrics } from '../metrics.ts';
+import { groupOf } from '../base/constants.ts';
+import { ApiError } from '../base/errors.ts';
+import type { Metrics } from '../telemetry/metrics.ts';
 import { Attachments } from './attachments.ts';
 import { assertCostsStored } from './costs.ts';
 import { DraftService } from './drafts.ts';
-import { Finder, type FindQuery } from './find.ts';
+import { Finder, type FindQuery } from './search/find.ts';
 import { fork } from './fork.ts';
 import { ContextReads, type ContextReadsOptions } from './reads.ts';
 import { calibrationRatio, timestamp } from './render.ts';

@@ -9,7 +9,7 @@ import {
   type Rows,
 } from '../contexts/index.ts';
 import { invalid } from '../ingest/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { timestamp } from './render.ts';
 
 /** Nodes of an earlier command format neither store calls nor know this read. */

@@ -1,6 +1,6 @@
 /** Order of a listing, and cursors of pages: opaque to clients, and valid only for the query that returned them. */
 import { createHash } from 'node:crypto';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import type { ListSelection } from './queries.ts';
 
 const VERSION = 1;

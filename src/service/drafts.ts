@@ -1,6 +1,6 @@
 /** Operations on drafts: messages under way, which a writer adds to chunk by chunk. Streams read them from the replicas. */
 import { listDrafts, readDraft, type Command, type Reply, type Rows } from '../contexts/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import type { ChunksRequest, ClientName, DraftRequest } from '../ingest/index.ts';
 import type { Urgency } from '../replication/index.ts';
 import type { Consistency, ReadAnswer } from './queries.ts';

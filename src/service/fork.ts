@@ -4,7 +4,7 @@
  */
 import { decodeCommand, encodeCommand, findReferences, quotedId, type CommandOf, type Reply } from '../contexts/index.ts';
 import { packCommand, type ClientName, type ForkRequest } from '../ingest/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import type { Attachments } from './attachments.ts';
 import type { ContextReads } from './reads.ts';
 import type { CopyQuery } from './queries.ts';

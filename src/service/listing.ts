@@ -5,7 +5,7 @@
 import { decodeConfig, decodeHeader, needsCompaction, Removals, type ContextConfig, type ContextHeader, type ContextStatus, type Rows } from '../contexts/index.ts';
 import { FairQueue, type ClientName } from '../ingest/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
-import { groupOf } from '../constants.ts';
+import { groupOf } from '../base/constants.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
 import { decoded, findContexts, SORTED_MAX, tooManyToSort, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, isPosition, readCursor, writeCursor, type Position } from './cursor.ts';

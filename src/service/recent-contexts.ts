@@ -5,7 +5,7 @@
  */
 import { setImmediate } from 'node:timers/promises';
 import { decodeListedHeader, isVisible, plainId, tenantOf, type ContextHeader, type ListedHeader } from '../contexts/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { decoded, hasStatus, inTurns, type Found, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, type Position } from './cursor.ts';
 

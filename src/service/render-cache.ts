@@ -3,8 +3,9 @@
  * append extends a cached text, so a read renders only new messages. An edit, removal or rewind drops the context's entry.
  */
 import { createHash, type Hash } from 'node:crypto';
-import { ANSWER_BYTES_MAX, decodeCompaction, firstWhere, inWindow, replacementPlaces, sameSelection, wholeElement, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
-import { ApiError } from '../errors.ts';
+import { ANSWER_BYTES_MAX, decodeCompaction, inWindow, replacementPlaces, sameSelection, wholeElement, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
+import { firstWhere } from '../base/binary-search.ts';
+import { ApiError } from '../base/errors.ts';
 import { marksFor, Prompts, ProviderWindow, shownRow, type MarkRequest, type Marks, type Provider, type UnmarkedWindow } from '../providers/index.ts';
 import { messageRow, renderMessage, storedRow } from './render.ts';
 

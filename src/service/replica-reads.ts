@@ -1,8 +1,10 @@
 /** Reads over the rows of one replica: settings and pages of messages. Windows are in windows.ts. */
 import { TieredRows, type ColdSource } from '../../archiver/index.ts';
-import { countOf, currentMessage, decodeConfig, encodeConfig, firstOf, firstWhere, formerMessages, isTrimmed, LargeTexts, lastOf, needsCompaction, Removals, seqOfId, within, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isWhole, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type SeqRanges, type ForkSource } from '../contexts/index.ts';
+import { countOf, firstOf, lastOf, within, type SeqRanges } from '../base/seq-ranges.ts';
+import { currentMessage, decodeConfig, encodeConfig, formerMessages, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isWhole, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
+import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { forkMarker, itemsOfMessage, type ItemMessage } from '../providers/index.ts';
 import { costsAnswer } from './costs.ts';
 import { renderDrafts } from './drafts.ts';

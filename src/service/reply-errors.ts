@@ -1,6 +1,6 @@
 /** Refusals of the state machine as the documented API errors. */
 import { ERASURES_MAX, KEPT_MAX, quotedId, type DraftEnd, type Reply } from '../contexts/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { timestamp } from './render.ts';
 
 /** The files of a replica are rewritten within about this time. */

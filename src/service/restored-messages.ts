@@ -3,8 +3,9 @@
  * are read from the archive, restored in hot storage, and the change is proposed again.
  */
 import { joinRow, type ColdReads } from '../../archiver/index.ts';
-import { countOf, type CommandOf, type Reply } from '../contexts/index.ts';
-import { ApiError } from '../errors.ts';
+import { countOf } from '../base/seq-ranges.ts';
+import type { CommandOf, Reply } from '../contexts/index.ts';
+import { ApiError } from '../base/errors.ts';
 import { notApplied } from './reply-errors.ts';
 
 type Restored = Omit<CommandOf<'restore_messages'>, 'type' | 'context'>;

@@ -8,7 +8,7 @@ import {
   tenantTerm,
 } from '../contexts/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
 import { decoded, GroupTerms, headerOf, inTurns, type ListedRows } from './context-scan.ts';
 import type { ListSelection } from './queries.ts';

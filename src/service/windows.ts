@@ -1,6 +1,6 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
 import { ANSWER_BYTES_MAX, explain, followsHourMarks, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextConfig, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { omittedFor, promptCacheKey, Prompts, type CacheTtl } from '../providers/index.ts';
 import { calibrationRatio, timestamp } from './render.ts';
 import { RenderedWindow, type RenderCache, type WindowText } from './render-cache.ts';

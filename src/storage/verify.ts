@@ -4,7 +4,7 @@
  */
 import { entryBytes } from '../../raft/log.ts';
 import type { GroupId } from '../../raft/types.ts';
-import { DISK_FORMAT } from '../constants.ts';
+import { DISK_FORMAT } from '../base/constants.ts';
 import { readRange, readSpace } from './database.ts';
 import type { Database } from './database.ts';
 import { addChecksum, DamageError, entryTerm, GROUP_MAX, isIntact, NODE_KEY, readEntry, readGroup, readLogIndex, readRecord, readSlot, readU32, slotKey, Space, stripChecksum, writeU32 } from './disk-format.ts';

@@ -4,7 +4,7 @@
  */
 import { findDraftRow, listDrafts, readDraft, readDraftChunks, type Draft, type Rows } from '../contexts/index.ts';
 import { LATEST_DRAFT } from '../ingest/index.ts';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { encodeFrame, type Encoding } from './frames.ts';
 import type { DraftSelection } from './request.ts';
 

@@ -5,7 +5,7 @@
 import type { IncomingMessage } from 'node:http';
 import type { createConnection } from 'node:net';
 import { WebSocket } from 'ws';
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { decodePeerFrame, encodeFrame } from './frames.ts';
 import { BUFFERED_BYTES_MAX, CloseCode, PEER_HEARTBEAT, type Sink } from './sinks.ts';
 

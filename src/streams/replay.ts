@@ -3,7 +3,8 @@
  * compaction or the tombstone, so a missing version is noticed. Synchronous, so a chunk matches the header it was read with. For messages
  * that only the archive has, it returns the state `cold`, and continues once they are fetched.
  */
-import { decodeCompaction, decodeMessageRow, editAt, firstWhere, isTrimmed, messageAt, needsCompaction, usedTokens, type ContextHeader, type MessageRow, type Rows } from '../contexts/index.ts';
+import { decodeCompaction, decodeMessageRow, editAt, isTrimmed, messageAt, needsCompaction, usedTokens, type ContextHeader, type MessageRow, type Rows } from '../contexts/index.ts';
+import { firstWhere } from '../base/binary-search.ts';
 import { ColdMiss, ColdPages, joinRow, TieredRows, type ArchivedMessage, type ColdNeed } from '../../archiver/index.ts';
 import { archivedFrame, compactionFrame, contextFrame, gapFrame, messageFrame, purgedFrame, removedFrame, replacedFrame, rewoundFrame, tombstonedFrame } from './frames.ts';
 import type { Frame } from './frames.ts';

@@ -2,8 +2,8 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { plainId } from '../contexts/index.ts';
 import { checkDraftId, invalid, LATEST_DRAFT, shorten } from '../ingest/index.ts';
-import { checkContextId } from '../constants.ts';
-import { ApiError } from '../errors.ts';
+import { checkContextId } from '../base/constants.ts';
+import { ApiError } from '../base/errors.ts';
 
 export interface StreamRequest {
   readonly context: string;

@@ -13,7 +13,7 @@ import type { createConnection, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { connect as connectTls, createSecureContext, type SecureContext, type TLSSocket } from 'node:tls';
 import { buildConnector } from 'undici';
-import { PEER_PROTOCOL } from '../constants.ts';
+import { PEER_PROTOCOL } from '../base/constants.ts';
 
 export const PEER_PATH = '/_peer';
 /** The keys that the asking node has; in the answer the one to use. */

@@ -5,7 +5,7 @@
  */
 import { uptime } from 'node:os';
 import type { NodeId } from '../../raft/types.ts';
-import type { Logger } from '../log.ts';
+import type { Logger } from '../telemetry/log.ts';
 
 /** The clock of a peer that was silent for longer is ignored. */
 const HEARD_MS = 1000;

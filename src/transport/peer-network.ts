@@ -1,5 +1,5 @@
 /** Network between nodes: its interface, and typed requests over it with one codec for replies and errors. */
-import { ApiError } from '../errors.ts';
+import { ApiError } from '../base/errors.ts';
 
 export const RequestKind = {
   /** A command for the leader of its group; the only kind with a codec of its own (replication/proposal-codec.ts). */

@@ -5,7 +5,7 @@
  * Peers share what they know for this case: A and X acknowledge an entry while B is down, and then X is rolled back.
  * B never saw the entry and would elect a leader with X. A tells B, and X itself.
  */
-import { messageOf } from '../errors.ts';
+import { messageOf } from '../base/errors.ts';
 import type { NodeFacts } from '../storage/index.ts';
 import { asCount, asList, asObject, asText, encodeDocument } from './documents.ts';
 import { STORES_MAX, asStores, checkLineage, type Announcement, type Refusal, type StoreState } from './fencing.ts';

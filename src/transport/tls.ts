@@ -11,11 +11,11 @@ import { isIP } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { createSecureContext, TLSSocket } from 'node:tls';
 import type { SecureContext } from 'node:tls';
-import type { TlsConfig } from '../config.ts';
+import type { TlsConfig } from '../config/config.ts';
 import { hostOf } from './addresses.ts';
 import { refuseUpgrade } from './channel.ts';
-import { messageOf } from '../errors.ts';
-import type { Logger } from '../log.ts';
+import { messageOf } from '../base/errors.ts';
+import type { Logger } from '../telemetry/log.ts';
 
 /** Callers of a route. */
 export type Audience = 'peer' | 'probe' | 'client';

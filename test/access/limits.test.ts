@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { test, type TestContext } from 'node:test';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { get, listening } from '../unit/http-wire.ts';
 import { until } from '../unit/mesh.ts';
 import { jwt, OPERATOR, SECRET } from './setup.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { setImmediate as settled } from 'node:timers/promises';
 import { Shares, type Lane } from '../../src/access/index.ts';
-import type { ApiError } from '../../src/errors.ts';
+import type { ApiError } from '../../src/base/errors.ts';
 
 interface Load {
   readonly tenant: string;

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test, type TestContext } from 'node:test';
 import { jwtWarnings } from '../../src/access/index.ts';
-import { loadConfig } from '../../src/config.ts';
+import { loadConfig } from '../../src/config/config.ts';
 import { startApp } from '../unit/http-double.ts';
 import { bearer, jwt, SECRET } from './setup.ts';
 import { STOCK } from './stock-tokens.ts';

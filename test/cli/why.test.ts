@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { createClient, type NewMessage } from '../../sdk/src/index.ts';
-import { textWith } from '../../sdk/src/phrases.ts';
-import { tracePhrase } from '../../sdk/src/why.ts';
+import { textWith } from '../../sdk/src/diagnostics/phrases.ts';
+import { tracePhrase } from '../../sdk/src/diagnostics/why.ts';
 import { ClusterProcesses, until } from '../e2e/processes.ts';
 import { execute, ROOT } from '../e2e/programs.ts';
 import { longAnswer } from '../sdk/long-answer.ts';

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { parse, stringify } from 'yaml';
-import { limitsOf } from '../../src/access-settings.ts';
-import { isOpen, loadConfig, type Config } from '../../src/config.ts';
+import { limitsOf } from '../../src/config/access-settings.ts';
+import { isOpen, loadConfig, type Config } from '../../src/config/config.ts';
 import { CHART, podEnv, podSpec, render, startApiServer, the, type Manifest } from './chart.ts';
 import { needTools } from './tools.ts';
 

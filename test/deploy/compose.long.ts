@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
-import { loadConfig, VARIABLES } from '../../src/config.ts';
+import { loadConfig, VARIABLES } from '../../src/config/config.ts';
 import { parseDockerfile } from './dockerfile.ts';
 import { Hosts } from './hosts.ts';
 import { needNamespaces, needTools, ROOT } from './tools.ts';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { parse, parseAllDocuments } from 'yaml';
-import { loadConfig, VARIABLES } from '../../src/config.ts';
+import { loadConfig, VARIABLES } from '../../src/config/config.ts';
 import { STOP_MS } from '../../src/lifecycle.ts';
 import { CHART, holdToKubernetes, podEnv, podSpec, render, startApiServer, the } from './chart.ts';
 import type { Manifest, PodSpec } from './chart.ts';

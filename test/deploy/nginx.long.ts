@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { Agent, fetch as fetchWith } from 'undici';
 import { WebSocket } from 'ws';
-import { VARIABLES } from '../../src/config.ts';
+import { VARIABLES } from '../../src/config/config.ts';
 import { CLIENT_HEARTBEAT } from '../../src/streams/sinks.ts';
 import { freePort } from '../e2e/ports.ts';
 import { ClusterProcesses } from '../e2e/processes.ts';

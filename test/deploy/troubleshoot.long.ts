@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { Level } from 'level';
 import { READINESS_LEVELS } from '../../src/cluster/health.ts';
-import { DISK_FORMAT } from '../../src/constants.ts';
+import { DISK_FORMAT } from '../../src/base/constants.ts';
 import { addChecksum, NODE_KEY, writeU32 } from '../../src/storage/disk-format.ts';
 import { freePort } from '../e2e/ports.ts';
 import { until } from '../e2e/processes.ts';

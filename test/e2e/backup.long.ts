@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { backup } from '../../cli/src/backup.ts';
 import { restoreCommand } from '../../src/admin/index.ts';
-import { groupOf } from '../../src/constants.ts';
+import { groupOf } from '../../src/base/constants.ts';
 import { answersAbout, assertReplayed, createKinds } from './conversation-kinds.ts';
 import { call, ClusterProcesses, type NodeProcess, until } from './processes.ts';
 import { execute, ROOT } from './programs.ts';

@@ -5,7 +5,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { groupOf } from '../../src/constants.ts';
+import { groupOf } from '../../src/base/constants.ts';
 import { openDatabase, type TestDatabase } from '../unit/archiver-postgres.ts';
 import { ClusterProcesses, call, until } from './processes.ts';
 import type { NodeProcess } from './processes.ts';

@@ -1,7 +1,7 @@
 /** Five nodes with three replicas of each group: calls to any node, and the loss of one or two nodes. */
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
-import { groupOf } from '../../src/constants.ts';
+import { groupOf } from '../../src/base/constants.ts';
 import { type Answer, call, ClusterProcesses, type NodeProcess, until } from './processes.ts';
 
 interface Group {

@@ -1,7 +1,7 @@
 /** Parts that a node loads on demand, and that a build could lose (TEST_PROGRAM). */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { consoleFiles } from '../../src/http/console-files.ts';
+import { consoleFiles } from '../../src/http/routes/console-files.ts';
 import { call, ClusterProcesses } from './processes.ts';
 
 const cluster = await ClusterProcesses.start(1);

@@ -10,11 +10,11 @@ import type { WebSocket } from 'ws';
 import { encodeDocument } from '../../src/transport/documents.ts';
 import { type PeerHello, encodeFrame, FRAME_BYTES_MAX, FrameKind } from '../../src/transport/link-frames.ts';
 import { LINK_PATH } from '../../src/transport/link-dialer.ts';
-import { WIRE_FORMAT, WIRE_FORMAT_MIN } from '../../src/constants.ts';
+import { WIRE_FORMAT, WIRE_FORMAT_MIN } from '../../src/base/constants.ts';
 import { PeerCaller } from './peers.ts';
 import { call, ClusterProcesses, until } from './processes.ts';
 import type { NodeProcess } from './processes.ts';
-import { PEER_REFUSALS, type PeerRefusal } from '../../src/metrics.ts';
+import { PEER_REFUSALS, type PeerRefusal } from '../../src/telemetry/metrics.ts';
 
 const SECRET = 'the-secret-of-this-cluster';
 const peer = new PeerCaller(SECRET);

@@ -4,7 +4,7 @@ import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { call, ClusterProcesses, type NodeProcess, until } from './processes.ts';
-import { groupOf } from '../../src/constants.ts';
+import { groupOf } from '../../src/base/constants.ts';
 import { History } from './history.ts';
 import { createContexts, textsOf } from './retrying.ts';
 import { SmallDisk } from './small-disk.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { after, before, describe, test } from 'node:test';
-import { groupOf } from '../../src/constants.ts';
+import { groupOf } from '../../src/base/constants.ts';
 import { call, ClusterProcesses, noise, until } from './processes.ts';
 import { refusal, SseClient, StreamClient, streamUrl } from './stream-client.ts';
 import type { StreamFrame } from './stream-client.ts';

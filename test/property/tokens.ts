@@ -13,7 +13,8 @@ import cl100k from 'js-tiktoken/ranks/cl100k_base';
 import gpt2 from 'js-tiktoken/ranks/gpt2';
 import o200k from 'js-tiktoken/ranks/o200k_base';
 import p50kEdit from 'js-tiktoken/ranks/p50k_edit';
-import { Encoding, buildRankTable } from '../../src/contexts/index.ts';
+import { Encoding } from '../../src/ingest/tokenizer/tokens.ts';
+import { buildRankTable } from '../../src/ingest/tokenizer/tokens-table.ts';
 import { TEXT_KINDS, mixedText, seeded, textOf } from './texts.ts';
 
 interface Pair {

@@ -9,7 +9,7 @@ import { ChatOpenAI } from '@langchain/openai';
 import { Agent, OpenAIChatCompletionsModel, OpenAIConversationsSession, Runner, type Session } from '@openai/agents';
 import { convertToModelMessages, generateText, type UIMessage } from 'ai';
 import OpenAI from 'openai';
-import type { Message, NewMessage } from '../../sdk/src/types.ts';
+import type { Message, NewMessage } from '../../sdk/src/client/types.ts';
 import { importAdapters } from './package.ts';
 import { app, client, KEY, url } from './setup.ts';
 

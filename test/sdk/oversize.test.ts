@@ -6,12 +6,12 @@ import { AIMessage, ToolMessage } from '@langchain/core/messages';
 import { stepCountIs, tool, type UIMessage } from 'ai';
 import { z } from 'zod';
 import { createChatStore } from '../../sdk/src/ai-sdk.ts';
-import { ThreadLog } from '../../sdk/src/browser/thread-log.ts';
+import { ThreadLog } from '../../sdk/src/adapters/assistant-ui/thread-log.ts';
 import { createClient, type FastpacaError } from '../../sdk/src/index.ts';
 import { FastpacaChatMessageHistory } from '../../sdk/src/langchain.ts';
 import { FastpacaSession } from '../../sdk/src/openai-agents.ts';
-import { saveRest, withNote } from '../../sdk/src/oversize.ts';
-import { packRest, unpack } from '../../sdk/src/stores/packing.ts';
+import { saveRest, withNote } from '../../sdk/src/adapters/oversize.ts';
+import { packRest, unpack } from '../../sdk/src/adapters/packing.ts';
 import { calls, says, scripted } from '../chat/scripted-model.ts';
 import { ClusterProcesses, until } from '../e2e/processes.ts';
 

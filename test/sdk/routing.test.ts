@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
-import { groupIn } from '../../sdk/src/routes.ts';
-import { groupOf } from '../../src/constants.ts';
+import { groupIn } from '../../sdk/src/client/routes.ts';
+import { groupOf } from '../../src/base/constants.ts';
 import { ClusterProcesses, until } from '../e2e/processes.ts';
 import { user } from './cases.ts';
 

@@ -26,7 +26,7 @@ function used(document: { readonly paths: Record<string, Record<string, Operatio
   return { ...document, paths: Object.fromEntries(paths) };
 }
 
-test('sdk/src/api.ts is in step with the OpenAPI document', async (t) => {
+test('sdk/src/client/api.ts is in step with the OpenAPI document', async (t) => {
   const { app } = await startApp();
   t.after(() => app.close());
   const nodes = await generate(JSON.stringify(used((await app.inject('/openapi.json')).json())), { defaultNonNullable: false, silent: true });

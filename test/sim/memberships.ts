@@ -5,7 +5,7 @@
 import type { ConfState, GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { foundingTopology, type Topology, type TopologyCommand } from '../../src/cluster/topology.ts';
 import { Rendezvous } from '../../src/cluster/placement.ts';
-import { TOPOLOGY_GROUP } from '../../src/constants.ts';
+import { TOPOLOGY_GROUP } from '../../src/base/constants.ts';
 import { expect } from './history.ts';
 import type { SimNode } from './node.ts';
 

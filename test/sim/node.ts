@@ -10,7 +10,7 @@ import { decodeFrame } from '../../raft/wire.ts';
 import { ClusterClock } from '../../src/transport/clock.ts';
 import { IDLE_TICKS } from '../../src/transport/timers.ts';
 import { applyTopology, type Topology } from '../../src/cluster/topology.ts';
-import { TOPOLOGY_GROUP } from '../../src/constants.ts';
+import { TOPOLOGY_GROUP } from '../../src/base/constants.ts';
 import type { Claims } from './claims.ts';
 import type { Chance, Clock } from './clock.ts';
 import type { DiskFaults } from './disk.ts';

@@ -5,7 +5,7 @@
 import type { ConfState, GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { ConfChangeType, MessageType } from '../../raft/types.ts';
 import { foundingConf, hostsData, type TopologyCommand } from '../../src/cluster/topology.ts';
-import { TOPOLOGY_GROUP } from '../../src/constants.ts';
+import { TOPOLOGY_GROUP } from '../../src/base/constants.ts';
 import { Claims } from './claims.ts';
 import { Chance, Clock } from './clock.ts';
 import type { DiskFaults } from './disk.ts';

@@ -8,7 +8,7 @@ import type { GroupId, NodeId } from '../../raft/types.ts';
 import { planReplicas, type DamagedReplica, type Plan } from '../../src/cluster/replica-planner.ts';
 import { nextStep } from '../../src/cluster/replica-mover.ts';
 import { placedOn, type SettledGroup, type Topology, type TopologyCommand } from '../../src/cluster/topology.ts';
-import { TOPOLOGY_GROUP } from '../../src/constants.ts';
+import { TOPOLOGY_GROUP } from '../../src/base/constants.ts';
 import { RENDEZVOUS } from './memberships.ts';
 import type { Life, SimNode, World } from './node.ts';
 import { proposal } from './node.ts';

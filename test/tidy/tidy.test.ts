@@ -139,7 +139,7 @@ describe('imports run one way', () => {
 
   test('console/ imports only itself, the client, and its libraries', async () => {
     for (const { path, text } of await sources('console')) {
-      for (const specifier of importsOf(text)) assert.match(specifier, /^(\.\.?\/|client\/|preact\b|htm\/preact$|@preact\/signals$|uplot$)/, `${path} imports ${specifier}: browsers load only what src/http/console-routes.ts serves`);
+      for (const specifier of importsOf(text)) assert.match(specifier, /^(\.\.?\/|client\/|preact\b|htm\/preact$|@preact\/signals$|uplot$)/, `${path} imports ${specifier}: browsers load only what src/http/routes/console-routes.ts serves`);
     }
   });
 
@@ -235,7 +235,7 @@ describe('habits', () => {
   });
 
   test('files stay readable', async () => {
-    const licensed: Record<string, number> = { 'raft/raft.ts': 1600, 'raft/host.ts': 900, 'sdk/src/api.ts': Infinity };
+    const licensed: Record<string, number> = { 'raft/raft.ts': 1600, 'raft/host.ts': 900, 'sdk/src/client/api.ts': Infinity };
     for (const { path, text } of await sources('src', 'raft', 'archiver', 'console', 'sdk/src', 'cli/src')) {
       const lines = text.split('\n').length;
       assert.ok(lines <= (licensed[path] ?? 600), `${path} has ${lines} lines: one concept a file, split it`);

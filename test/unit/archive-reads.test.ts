@@ -6,7 +6,7 @@ import { joinRow, splitRow, type ArchivedMessage, type ArchiveMessage } from '..
 import { ColdPages, ColdReads } from '../../archiver/index.ts';
 import type { ArchiveRead, ArchiveReader, RangeQuery } from '../../archiver/reader.ts';
 import type { Command, NewMessage } from '../../src/contexts/index.ts';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { renderBody } from '../../src/jobs/archive.ts';
 import { LongReads } from '../../src/service/long-reads.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';

@@ -11,7 +11,7 @@ import { prepareArchive } from '../../archiver/migrations.ts';
 import { ArchiveSearch } from '../../archiver/search.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { PartRole, classifyPart, type PartInfo } from '../../src/contexts/index.ts';
-import { CallTracker } from '../../src/contexts/tool-calls.ts';
+import { CallTracker } from '../../src/contexts/records/tool-calls.ts';
 import { until } from '../e2e/processes.ts';
 import { KeptLog, MemoryBacklog } from './archiver-memory.ts';
 import { openDatabase, type TestDatabase } from './archiver-postgres.ts';

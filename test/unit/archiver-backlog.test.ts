@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Backlog, TRIM_ROWS_AT_ONCE, type ContextSlice, type PendingContext } from '../../archiver/backlog.ts';
-import { groupOf } from '../../src/constants.ts';
+import { groupOf } from '../../src/base/constants.ts';
 import type { ArchiveAck } from '../../src/contexts/index.ts';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { renderBody } from '../../src/jobs/archive.ts';
 import { policyText } from '../../src/service/render.ts';
 import { Mesh, type MeshNode } from './mesh.ts';

@@ -12,7 +12,7 @@ import { encodeDocument } from '../../src/transport/documents.ts';
 import { recordDigest, openIdentity, readFounded, type FoundingRecord } from '../../src/transport/identity.ts';
 import { readTableCopy } from '../../src/cluster/topology-machine.ts';
 import { foundingTopology } from '../../src/cluster/topology.ts';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { Crash, FileFacts } from './cluster-facts.ts';
 import type { CrashPoint } from './cluster-facts.ts';
 

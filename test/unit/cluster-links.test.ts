@@ -7,7 +7,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
-import type { PeerRefusal } from '../../src/metrics.ts';
+import type { PeerRefusal } from '../../src/telemetry/metrics.ts';
 import { PeerDialer, PeerDoor, PeerKeys } from '../../src/transport/channel.ts';
 import type { ClockReading } from '../../src/transport/clock.ts';
 import { StoreFence } from '../../src/transport/fencing.ts';

@@ -13,7 +13,7 @@ import { balancedLeaders, Rendezvous, topologyVoterCount, zoneOf } from '../../s
 import { MOVES_MAX, MOVES_PER_NODE, planReplicas, type DamagedReplica } from '../../src/cluster/replica-planner.ts';
 import { nextStep } from '../../src/cluster/replica-mover.ts';
 import { applyTopology, foundingConf, foundingTopology, type Placement, type SettledGroup, type Topology, type TopologyCommand, type TopologyReply } from '../../src/cluster/topology.ts';
-import { TOPOLOGY_GROUP } from '../../src/constants.ts';
+import { TOPOLOGY_GROUP } from '../../src/base/constants.ts';
 
 const NAMES = ['a', 'b', 'c', 'd', 'e', 'f', 'g'];
 /** Shared: weights only depend on names, and they are what a plan costs. */

@@ -7,7 +7,7 @@ import { after, before, test } from 'node:test';
 import { HOST_DEFAULTS, RaftHost } from '../../raft/host.ts';
 import { Replicas } from '../../src/cluster/replicas.ts';
 import { foundingTopology, type Topology } from '../../src/cluster/topology.ts';
-import { createLogger } from '../../src/log.ts';
+import { createLogger } from '../../src/telemetry/log.ts';
 import { Machine } from '../../src/replication/machine.ts';
 import { Storage } from '../../src/storage/storage.ts';
 

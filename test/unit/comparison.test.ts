@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { EntryType } from '../../raft/types.ts';
 import { foundingConf, foundingTopology } from '../../src/cluster/topology.ts';
 import { compareMarks, StateComparison } from '../../src/replication/comparison.ts';
-import type { Logger } from '../../src/log.ts';
+import type { Logger } from '../../src/telemetry/log.ts';
 import { Storage } from '../../src/storage/storage.ts';
 import type { RequestHandler } from '../../src/transport/peer-network.ts';
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { ConfigError, loadConfig, VARIABLES } from '../../src/config.ts';
-import type { Variable } from '../../src/config.ts';
+import { ConfigError, loadConfig, VARIABLES } from '../../src/config/config.ts';
+import type { Variable } from '../../src/config/config.ts';
 
 const SECRET = 'sixteen-or-more-characters';
 const EXAMPLE = new URL('../../fastpaca.example.env', import.meta.url);

@@ -1,8 +1,8 @@
 /** Commands on a context: versions, checks and their order, idempotency, settings. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { LISTED_MAX } from '../../src/contexts/cut-window.ts';
-import { KEYED_AGE_MS_MAX, KEYED_MAX } from '../../src/contexts/idempotency.ts';
+import { LISTED_MAX } from '../../src/contexts/window/cut-window.ts';
+import { KEYED_AGE_MS_MAX, KEYED_MAX } from '../../src/contexts/records/idempotency.ts';
 import { KEPT_MAX, decodeCompaction, decodeMessageRow } from '../../src/contexts/index.ts';
 import { MemoryRows, TOMBSTONE, append, assistant, call, codeOf, compact, message, policy, put, system, text, textOf, tool, user } from './contexts-fixture.ts';
 

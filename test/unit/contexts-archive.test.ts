@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { RESTORED_MS, TRIM_ROWS_MAX, isPending } from '../../src/contexts/archive-marks.ts';
+import { RESTORED_MS, TRIM_ROWS_MAX, isPending } from '../../src/contexts/records/archive-marks.ts';
 import { ACKS_MAX, decodeMessageRow, inWindow, type ArchiveAck, type Command, type Outcome, type RowKey, type Table } from '../../src/contexts/index.ts';
-import { countOf, forEachSeq } from '../../src/contexts/seq-ranges.ts';
-import { isRefillDue } from '../../src/contexts/refill.ts';
-import { logRanges } from '../../src/contexts/window-state.ts';
+import { countOf, forEachSeq } from '../../src/base/seq-ranges.ts';
+import { isRefillDue } from '../../src/contexts/window/refill.ts';
+import { logRanges } from '../../src/contexts/records/window-state.ts';
 import { anyEdit, anyErasure, edit, edits, rewind, runRestoring } from './contexts-edits-model.ts';
 import { assistant, MemoryRows, TOMBSTONE, append, call, codeOf, compact, message, policy, put, result, system, text, usage, user } from './contexts-fixture.ts';
 import { anyMessage, commands } from './contexts-model.ts';

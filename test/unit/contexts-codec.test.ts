@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { decodeKeyed, encodeKeyed } from '../../src/contexts/idempotency.ts';
+import { decodeKeyed, encodeKeyed } from '../../src/contexts/records/idempotency.ts';
 import { classifyPart, type Command, type ContextHeader, type CutRecord, decodeCommand, decodeCompaction, decodeConfig, decodeHeader, decodeMessageRow, encodeCommand, encodeConfig, encodeHeader, encodeMessageRow, ERASED_TABLES, type NewMessage, type PartInfo, PartRole, rowLinks, rowParts, setStamp, stampOf, type WindowState } from '../../src/contexts/index.ts';
-import { decodeAnswers, encodeAnswers } from '../../src/contexts/tool-calls.ts';
-import { decodeCut, decodeRevision, encodeCut, encodeRevision, type Revision } from '../../src/contexts/window-history.ts';
+import { decodeAnswers, encodeAnswers } from '../../src/contexts/records/tool-calls.ts';
+import { decodeCut, decodeRevision, encodeCut, encodeRevision, type Revision } from '../../src/contexts/records/window-history.ts';
 import { append, message, text, textOf } from './contexts-fixture.ts';
 
 const count = fc.oneof(fc.nat(200), fc.maxSafeNat());

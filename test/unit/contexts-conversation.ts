@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { decodeMessageRow, inWindow, PartRole, projectView, rowLinks, rowParts, windowAt, type Command, type ContextEvent } from '../../src/contexts/index.ts';
-import { versionOfSeq } from '../../src/contexts/window-history.ts';
+import { versionOfSeq } from '../../src/contexts/records/window-history.ts';
 import { PROVIDERS, renderFor } from '../../src/providers/provider-formats.ts';
 import { renderMessage } from '../../src/service/render.ts';
 import { LogReplay } from '../../src/streams/replay.ts';

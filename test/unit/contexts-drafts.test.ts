@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { readDraft, type Command } from '../../src/contexts/index.ts';
-import { DRAFT_STEP_ROWS_MAX } from '../../src/contexts/drafts.ts';
+import { DRAFT_STEP_ROWS_MAX } from '../../src/contexts/commands/drafts.ts';
 import { codeOf, MemoryRows, put, TOMBSTONE } from './contexts-fixture.ts';
 import { add, anyDraftCommand, at, DraftsModel, end, finish, KEPT_SECONDS, open } from './contexts-drafts-model.ts';
 

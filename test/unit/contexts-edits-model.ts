@@ -4,9 +4,9 @@ import fc from 'fast-check';
 import { append, codeOf, compact, textOf, type MemoryRows } from './contexts-fixture.ts';
 import { anyMessage, anyPut } from './contexts-model.ts';
 import { PartRole, Removals, copyCommand, decodeCommand, decodeMessageRow, rowParts, type Command, type CommandOf, type NewMessage, type Outcome, type RowKey, type Table } from '../../src/contexts/index.ts';
-import { forEachSeq } from '../../src/contexts/seq-ranges.ts';
-import { show } from '../../src/contexts/skip-parts.ts';
-import { RowSource, readWindow, type WindowItem } from '../../src/contexts/window-items.ts';
+import { forEachSeq } from '../../src/base/seq-ranges.ts';
+import { show } from '../../src/contexts/window/skip-parts.ts';
+import { RowSource, readWindow, type WindowItem } from '../../src/contexts/window/window-items.ts';
 import { eraseMessages } from '../../src/jobs/message-erasure.ts';
 
 const encoder = new TextEncoder();

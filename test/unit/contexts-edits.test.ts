@@ -7,7 +7,7 @@ import { Log, checkWindow, current, edit, edits, rewind, runRestoring, withId } 
 import { conversations, converse } from './contexts-conversation.ts';
 import { CachingRows, answered, explainedBothWays } from './contexts-model.ts';
 import { decodeMessageRow, projectView, rowLinks, windowAt, windowNow, type NewMessage } from '../../src/contexts/index.ts';
-import { versionOfSeq } from '../../src/contexts/window-history.ts';
+import { versionOfSeq } from '../../src/contexts/records/window-history.ts';
 
 const encoder = new TextEncoder();
 

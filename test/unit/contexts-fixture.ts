@@ -2,7 +2,7 @@
 import '../seed.ts';
 import assert from 'node:assert/strict';
 import { COMMAND_FORMAT, RoleKind, apply, classifyPart, decodeCommand, decodeConfig, decodeHeader, encodeCommand, encodeHeader, partType, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type NewMessage, type Outcome, type Policy, type Projection, type Reply, type RowKey, type Rows, type Table } from '../../src/contexts/index.ts';
-import { withRules } from '../../src/contexts/context-record.ts';
+import { withRules } from '../../src/contexts/records/context-record.ts';
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();

@@ -5,14 +5,14 @@
  */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { compactionDue, cutTarget, triggerTokens } from '../../src/contexts/budget.ts';
+import { compactionDue, cutTarget, triggerTokens } from '../../src/contexts/records/budget.ts';
 import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Projection, projectView, rowParts, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../src/contexts/index.ts';
-import { stepStarts } from '../../src/contexts/floor.ts';
-import { REPLACEMENT_SPAN } from '../../src/contexts/message.ts';
-import { hasTextResult } from '../../src/contexts/shrink-results.ts';
-import { show } from '../../src/contexts/skip-parts.ts';
-import { floorIn, UnitSet } from '../../src/contexts/unit-set.ts';
-import { readWindow, RowSource } from '../../src/contexts/window-items.ts';
+import { stepStarts } from '../../src/contexts/window/floor.ts';
+import { REPLACEMENT_SPAN } from '../../src/contexts/records/message.ts';
+import { hasTextResult } from '../../src/contexts/window/shrink-results.ts';
+import { show } from '../../src/contexts/window/skip-parts.ts';
+import { floorIn, UnitSet } from '../../src/contexts/window/unit-set.ts';
+import { readWindow, RowSource } from '../../src/contexts/window/window-items.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
 import { append, call, compact, MemoryRows, message, policy, put, reasoning, result, text } from './contexts-fixture.ts';
 import type { Part } from './contexts-fixture.ts';

@@ -10,7 +10,7 @@ import {
   windowNow,
   type ContextConfig,
 } from '../../src/contexts/index.ts';
-import { ARCHIVE_RETRY_MS } from '../../src/contexts/refill.ts';
+import { ARCHIVE_RETRY_MS } from '../../src/contexts/window/refill.ts';
 import { edit } from './contexts-edits-model.ts';
 import {
   append,

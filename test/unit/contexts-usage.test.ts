@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { MemoryRows, TOMBSTONE, append, assistant, call, codeOf, compact, message, policy, put, result, system, text, usage, user } from './contexts-fixture.ts';
 import { type NewMessage, type Outcome, type Reply } from '../../src/contexts/index.ts';
-import { CALIBRATION_MAX, learnCost } from '../../src/contexts/budget.ts';
+import { CALIBRATION_MAX, learnCost } from '../../src/contexts/records/budget.ts';
 
 const START = 1_700_000_000_000;
 const toolResult = (id: string, tokens: number): NewMessage => message('tool', [result(id)], { each: tokens });

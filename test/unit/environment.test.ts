@@ -4,8 +4,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { checkCommand, loadEnvironment, type Environment } from '../../src/admin/index.ts';
-import { loadConfig } from '../../src/config.ts';
+import { checkCommand } from '../../src/admin/index.ts';
+import { loadEnvironment, type Environment } from '../../src/config/environment.ts';
+import { loadConfig } from '../../src/config/config.ts';
 
 const NAME = 'FASTPACA_API_KEY';
 const KEY = 'abcdefghij0123456789';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ColdPages } from '../../archiver/index.ts';
 import { RoleKind, type NewMessage } from '../../src/contexts/index.ts';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { MessageExporter } from '../../src/service/export.ts';
 import { RenderCache } from '../../src/service/render-cache.ts';
 import { decodeSlice, read } from '../../src/service/replica-reads.ts';

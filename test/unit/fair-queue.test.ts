@@ -1,7 +1,7 @@
 /** The queue that gives places in turn by client. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { FairQueue } from '../../src/ingest/fair-queue.ts';
 
 const BOUNDS = { what: 'things', running: 2, runningPerClient: 2, waiting: 8, waitingPerClient: 4 };

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeCommand, decodeMessageRow, FLOOR_FORMAT } from '../../src/contexts/index.ts';
-import { encodeMessageRow, type NewMessage } from '../../src/contexts/message.ts';
-import { shrunkResults } from '../../src/contexts/shrink-results.ts';
+import { encodeMessageRow, type NewMessage } from '../../src/contexts/records/message.ts';
+import { shrunkResults } from '../../src/contexts/window/shrink-results.ts';
 import { makeCommand, unpackCommand } from '../../src/ingest/ingest.ts';
 import { parseAppend } from '../../src/ingest/messages.ts';
 import { renderFor, type Provider } from '../../src/providers/provider-formats.ts';

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { afterEach, describe, it } from 'node:test';
 import { LeaderTransfers } from '../../src/cluster/leader-transfers.ts';
 import { TopologyView } from '../../src/cluster/topology-view.ts';
-import { TOPOLOGY_GROUP } from '../../src/constants.ts';
-import type { Logger } from '../../src/log.ts';
+import { TOPOLOGY_GROUP } from '../../src/base/constants.ts';
+import type { Logger } from '../../src/telemetry/log.ts';
 import { GROUP, Mesh, type MeshNode, until } from './mesh.ts';
 
 const SILENT: Logger = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined };

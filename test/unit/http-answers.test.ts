@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ApiError, ERROR_STATUS } from '../../src/errors.ts';
-import type { ErrorCode } from '../../src/errors.ts';
+import { ApiError, ERROR_STATUS } from '../../src/base/errors.ts';
+import type { ErrorCode } from '../../src/base/errors.ts';
 import { ETAG, startApp } from './http-double.ts';
 
 const NEW = 'the-new-api-key-1';

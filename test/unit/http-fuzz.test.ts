@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import '../seed.ts';
-import { ERROR_STATUS } from '../../src/errors.ts';
+import { ERROR_STATUS } from '../../src/base/errors.ts';
 import { operationsOf, startApp } from './http-double.ts';
 
 const RUNS = Number(process.env['FUZZ_RUNS'] ?? 800);

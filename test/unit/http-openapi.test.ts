@@ -5,9 +5,9 @@ import fastify from 'fastify';
 import type { FastifyInstance } from 'fastify';
 import fc from 'fast-check';
 import '../seed.ts';
-import { ApiError, ERROR_STATUS } from '../../src/errors.ts';
+import { ApiError, ERROR_STATUS } from '../../src/base/errors.ts';
 import { parseAppend } from '../../src/ingest/messages.ts';
-import { COMPONENTS } from '../../src/http/schemas.ts';
+import { COMPONENTS } from '../../src/http/routes/schemas.ts';
 import { parsePut } from '../../src/ingest/settings.ts';
 import { startApp } from './http-double.ts';
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import '../seed.ts';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { mergeSettings, METADATA_BYTES_MAX, parseMetadataPatch, parsePut, patchMetadataText } from '../../src/ingest/settings.ts';
 import type { PutSettings } from '../../src/ingest/settings.ts';
 

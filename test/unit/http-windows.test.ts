@@ -5,7 +5,7 @@ import fastify from 'fastify';
 import type { FastifyInstance } from 'fastify';
 import { parseClaim, parseUsage } from '../../src/ingest/claims-and-usage.ts';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';
-import { COMPONENTS } from '../../src/http/schemas.ts';
+import { COMPONENTS } from '../../src/http/routes/schemas.ts';
 import { operationsOf, startApp } from './http-double.ts';
 import { Mesh } from './mesh.ts';
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
 import { decodeCommand, findReferences, type CommandOf } from '../../src/contexts/index.ts';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { linksIn } from '../../src/ingest/attachments.ts';
 import { withLinks } from '../../src/service/attachments.ts';
 import { makeCommand, unpackCommand, type CommandRequest, type MadeCommand } from '../../src/ingest/ingest.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { decodeCommand } from '../../src/contexts/index.ts';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { Ingest, SYNC_BYTES_MAX, unpackCommand, WAITING_BYTES_PER_CLIENT_MAX, type CommandRequest, type MadeCommand } from '../../src/ingest/ingest.ts';
 
 const REQUEST: CommandRequest = { kind: 'append', context: 'c', model: '', idempotencyKey: null, format: 1 };

@@ -1,7 +1,7 @@
 /** Log lines: JSON with a type, the node's name, and nothing of the lines before them. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { createLogger } from '../../src/log.ts';
+import { createLogger } from '../../src/telemetry/log.ts';
 
 function captured(): { lines: () => Record<string, unknown>[]; write: (line: string) => void } {
   const raw: string[] = [];

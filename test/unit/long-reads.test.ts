@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { ColdPages } from '../../archiver/index.ts';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { LongReads } from '../../src/service/long-reads.ts';
 import { RenderCache } from '../../src/service/render-cache.ts';
 import type { MessagesQuery, ReadVerb } from '../../src/service/queries.ts';

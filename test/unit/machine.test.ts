@@ -5,9 +5,9 @@ import { afterEach, describe, it } from 'node:test';
 import { Level } from 'level';
 import { EntryType } from '../../raft/types.ts';
 import { TOPOLOGY_ROW } from '../../src/cluster/topology-machine.ts';
-import { groupOf, TOPOLOGY_GROUP } from '../../src/constants.ts';
+import { groupOf, TOPOLOGY_GROUP } from '../../src/base/constants.ts';
 import { type Command, COMMAND_FORMAT, encodeCommand, encodeConfig, type Reply, setStamp } from '../../src/contexts/index.ts';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { DamageError, stateKey } from '../../src/storage/disk-format.ts';
 import { GROUP, Mesh, type MeshNode, until } from './mesh.ts';
 

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { groupOf } from '../../src/constants.ts';
-import { ApiError } from '../../src/errors.ts';
+import { groupOf } from '../../src/base/constants.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { GROUP, Mesh, until } from './mesh.ts';
 
 const MESSAGE = Buffer.from('{"message":{"role":"user","parts":[]}}');

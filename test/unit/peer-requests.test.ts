@@ -1,7 +1,7 @@
 /** Requests to the hosts of a group: answers and errors arrive as they were sent, and a host that cannot answer is passed over. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { PeerRequests, RequestKind, type RequestHandler } from '../../src/transport/peer-network.ts';
 
 interface Reply {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { after, before, beforeEach, describe, it } from 'node:test';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { parsePut } from '../../src/ingest/index.ts';
 import type { ContextService } from '../../src/service/contexts.ts';
 import { GROUP, Mesh } from './mesh.ts';

@@ -11,7 +11,7 @@ import { openIdentity, storedIdentity, writeFounded } from '../../src/transport/
 import { decodeTopology, readTableCopy, TOPOLOGY_ROW, writeTableCopy } from '../../src/cluster/topology-machine.ts';
 import { foundingConf, foundingTopology, placedOn } from '../../src/cluster/topology.ts';
 import { encodeDocument } from '../../src/transport/documents.ts';
-import { GROUP_COUNT, TOPOLOGY_GROUP } from '../../src/constants.ts';
+import { GROUP_COUNT, TOPOLOGY_GROUP } from '../../src/base/constants.ts';
 import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import { report } from '../../src/admin/report.ts';
 import { restoreDirectory, type Restored } from '../../src/admin/restore.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { afterEach, describe, it } from 'node:test';
 import { RequestKind } from '../../src/transport/peer-network.ts';
 import { encodeCommand } from '../../src/contexts/index.ts';
-import { ApiError } from '../../src/errors.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { GROUP, Mesh, type MeshNode, until } from './mesh.ts';
 
 const put = (context = 'c'): Uint8Array => encodeCommand({ type: 'put', context, settings: {}, ifConfigRevision: -1, mustExist: false });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { Encodings } from '../../src/ingest/estimate.ts';
+import { Encodings } from '../../src/ingest/tokenizer/estimate.ts';
 import { headAndTail } from '../../src/providers/head-and-tail.ts';
 
 const ROOM = 4000;

@@ -15,7 +15,7 @@ import { buildConnector } from 'undici';
 import type { GroupWrite } from '../../raft/ports.ts';
 import type { ConfState, SnapshotMeta } from '../../raft/types.ts';
 import type { Write } from '../../src/contexts/index.ts';
-import type { Logger } from '../../src/log.ts';
+import type { Logger } from '../../src/telemetry/log.ts';
 import { mountSnapshots, SnapshotReceiver, SnapshotSender } from '../../src/replication/snapshots.ts';
 import { groupKey, hasNumericKeys, readRecord, slotKey, Space, STATE_PREFIX_BYTES, stateKey, stripChecksum, TABLES } from '../../src/storage/disk-format.ts';
 import { Storage } from '../../src/storage/storage.ts';

@@ -8,7 +8,7 @@ import fastify, { type FastifyInstance } from 'fastify';
 import { buildConnector } from 'undici';
 import type { ConfState, SnapshotMeta } from '../../raft/types.ts';
 import { FETCHES_MAX, mountSnapshots, SESSIONS_MAX, SnapshotReceiver, SnapshotSender } from '../../src/replication/snapshots.ts';
-import type { Logger } from '../../src/log.ts';
+import type { Logger } from '../../src/telemetry/log.ts';
 import { Storage } from '../../src/storage/storage.ts';
 import { until } from './mesh.ts';
 

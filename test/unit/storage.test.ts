@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Level } from 'level';
 import type { GroupWrite } from '../../raft/ports.ts';
 import type { ConfState, Entry } from '../../raft/types.ts';
-import { DISK_FORMAT } from '../../src/constants.ts';
+import { DISK_FORMAT } from '../../src/base/constants.ts';
 import type { Table } from '../../src/contexts/index.ts';
 import { addChecksum, DamageError, groupKey, logKey, NODE_KEY, Space, stateKey, writeU32 } from '../../src/storage/disk-format.ts';
 import { Storage } from '../../src/storage/storage.ts';

@@ -9,10 +9,11 @@ import cl100k from 'js-tiktoken/ranks/cl100k_base';
 import gpt2 from 'js-tiktoken/ranks/gpt2';
 import o200k from 'js-tiktoken/ranks/o200k_base';
 import p50kEdit from 'js-tiktoken/ranks/p50k_edit';
-import { Encoding, RankTable, buildRankTable } from '../../src/contexts/index.ts';
-import { SLICE_BYTES } from '../../src/contexts/tokens.ts';
-import { BYTE_BIAS, HASH_FACTOR } from '../../src/contexts/tokens-table.ts';
-import { encodingOf, isKnownModel, KNOWN_MODELS } from '../../src/ingest/models.ts';
+import { Encoding } from '../../src/ingest/tokenizer/tokens.ts';
+import { RankTable, buildRankTable } from '../../src/ingest/tokenizer/tokens-table.ts';
+import { SLICE_BYTES } from '../../src/ingest/tokenizer/tokens.ts';
+import { BYTE_BIAS, HASH_FACTOR } from '../../src/ingest/tokenizer/tokens-table.ts';
+import { encodingOf, isKnownModel, KNOWN_MODELS } from '../../src/ingest/tokenizer/models.ts';
 
 interface Pair {
   readonly name: string;

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PartRole, FILE_TOKENS } from '../../src/contexts/index.ts';
-import { estimate } from '../../src/ingest/estimate.ts';
+import { estimate } from '../../src/ingest/tokenizer/estimate.ts';
 import { parseAppend } from '../../src/ingest/messages.ts';
 import PARTS from './pydantic-parts.json' with { type: 'json' };
 

@@ -1,7 +1,7 @@
 /** `fastpaca cluster`: shows and changes the nodes of a cluster. */
 import { randomBytes } from 'node:crypto';
 import { InvalidArgumentError, type Command } from 'commander';
-import type { components } from '../../../sdk/src/api.ts';
+import type { components } from '../../../sdk/src/client/api.ts';
 import type { Call } from '../../../sdk/src/index.ts';
 import { adviceLines, eventLines, healthLine, loadStory, sinceOf, sizeOf, waitForDrain } from '../cluster-events.ts';
 import { connect, isJson } from '../connection.ts';

@@ -4,8 +4,8 @@
  */
 import { isPydanticFile, isPydanticPart } from '../../../src/contexts/index.ts';
 import { isItem, messageOfItem } from '../../../src/providers/index.ts';
-import { LAYOUT } from '../../../sdk/src/history.ts';
-import { fromStored } from '../../../sdk/src/langchain-messages.ts';
+import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
+import { fromStored } from '../../../sdk/src/adapters/langchain/langchain-messages.ts';
 import { isChatMessage, readChatMessage, readPosition, readRole } from './chat-messages.ts';
 import {
   described,

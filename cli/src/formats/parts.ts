@@ -3,7 +3,7 @@
  * only the others are translated.
  */
 import { partType } from '../../../src/contexts/index.ts';
-import { fromVersion4, isOfVersion4 } from '../../../sdk/src/stores/ai-sdk-4.ts';
+import { fromVersion4, isOfVersion4 } from '../../../sdk/src/adapters/mastra/ai-sdk-4.ts';
 import {
   described,
   Fields,

@@ -1,7 +1,7 @@
 /** Session logs of coding agents. A record depends on earlier ones, so each file gets its own reader. */
 import { messageOfItem } from '../../../src/providers/index.ts';
-import { LAYOUT } from '../../../sdk/src/history.ts';
-import { splitEntry } from '../../../sdk/src/stores/claude-entries.ts';
+import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
+import { splitEntry } from '../../../sdk/src/adapters/claude-agent-sdk/claude-entries.ts';
 import { scalarsOf } from './conversations.ts';
 import { idOf, isJson, isText, objectIn, quoted, type Json } from './fields.ts';
 import { Refusal, type Entry, type Format, type Piece } from './format.ts';

@@ -1,8 +1,8 @@
 /** Command format 6: a new last field, which a reader of format 5 refuses. */
-import { decodeCommand as decodeFormat5, encodeCommand as encodeFormat5, formatOf } from '../../../src/contexts/commands.ts';
+import { decodeCommand as decodeFormat5, encodeCommand as encodeFormat5, formatOf } from '../../../src/contexts/records/commands.ts';
 import type { Command } from '../../../src/contexts/index.ts';
 
-export * from '../../../src/contexts/commands.ts';
+export * from '../../../src/contexts/records/commands.ts';
 export const COMMAND_FORMAT = 6;
 const FIELD = Buffer.from('field of format 6');
 

@@ -1,3 +1,3 @@
 /** Constants of the later version. */
-export * from '../../../src/constants.ts';
+export * from '../../../src/base/constants.ts';
 export const WIRE_FORMAT = 2;

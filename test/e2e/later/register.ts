@@ -6,8 +6,8 @@ import { registerHooks } from 'node:module';
 
 const source = new URL('../../../src/', import.meta.url).href;
 const replacements = new Map([
-  [`${source}constants.ts`, new URL('constants.ts', import.meta.url).href],
-  [`${source}contexts/commands.ts`, new URL('commands.ts', import.meta.url).href],
+  [`${source}base/constants.ts`, new URL('constants.ts', import.meta.url).href],
+  [`${source}contexts/records/commands.ts`, new URL('commands.ts', import.meta.url).href],
   [`${source}transport/links.ts`, new URL('links.ts', import.meta.url).href],
 ]);
 

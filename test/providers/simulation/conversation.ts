@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { countedBudget, Cuts, inWindow } from '../../../src/contexts/index.ts';
-import { stepStarts } from '../../../src/contexts/floor.ts';
-import { revisionAt } from '../../../src/contexts/window-history.ts';
+import { stepStarts } from '../../../src/contexts/window/floor.ts';
+import { revisionAt } from '../../../src/contexts/records/window-history.ts';
 import { PROVIDERS } from '../../../src/providers/index.ts';
 import { compact, policy, put, usage } from '../../unit/contexts-fixture.ts';
 import { RULES } from '../rules/index.ts';

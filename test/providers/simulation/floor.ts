@@ -3,8 +3,8 @@
  * than it must be. They find floor and units by themselves.
  */
 import assert from 'node:assert/strict';
-import { cutTarget } from '../../../src/contexts/budget.ts';
-import { stepStarts } from '../../../src/contexts/floor.ts';
+import { cutTarget } from '../../../src/contexts/records/budget.ts';
+import { stepStarts } from '../../../src/contexts/window/floor.ts';
 import {
   countedBudget,
   Cuts,
@@ -17,7 +17,7 @@ import {
   rowParts,
   type MessageRow,
 } from '../../../src/contexts/index.ts';
-import { forEachSeq } from '../../../src/contexts/seq-ranges.ts';
+import { forEachSeq } from '../../../src/base/seq-ranges.ts';
 import type { Request } from '../rules/json.ts';
 import type { Store } from './store.ts';
 

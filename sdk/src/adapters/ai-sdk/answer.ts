@@ -1,0 +1,248 @@
+/** One turn of a chat: save the request, read the window, stream the answer into a draft, save it. */
+import type { streamText, ToolSet, UIMessage, UIMessageChunk, UIMessageStreamOptions } from 'ai';
+import type { Context } from '../../client/context.ts';
+import type { Draft } from '../../client/draft.ts';
+import { FastpacaError, hasCode } from '../../client/errors.ts';
+import { withOptional } from '../../client/older-nodes.ts';
+import type { ProviderWindow, Settings } from '../../client/types.ts';
+import { BROKE_OFF, HEARTBEAT, HEARTBEAT_MS, idOf, unfinished } from './drafts.ts';
+import type { AnswerDrafts, OpenDraft } from './drafts.ts';
+import { conflict } from './log.ts';
+import { callsOf } from './messages.ts';
+import { saveRequest, type ChatRequest, type Turn } from './question.ts';
+import { respond, toChunks, type Send } from './response.ts';
+import { UsageReport } from './usage-report.ts';
+import { placementOf, saveAnswer, type Placement } from './save-answer.ts';
+
+export interface AnswerSettings<M extends UIMessage = UIMessage> extends ChatRequest {
+  /** Id of the chat. */
+  readonly id: string;
+  /** The last message of the page. */
+  readonly message?: M | undefined;
+  /** Instead of `message`: all messages of the page. The history always comes from the store. */
+  readonly messages?: readonly M[] | undefined;
+  /** Used instead of the store's settings if this call creates the chat. */
+  readonly settings?: Settings | undefined;
+  /** Adds marks for the provider's prompt cache, with this lifetime. Default: `off`. */
+  readonly cache?: '5m' | '1h' | 'off' | undefined;
+  /** Reports the provider's token counts, for `costs` and the budget. Default: true. */
+  readonly reportUsage?: boolean | undefined;
+  /** Options of `toUIMessageStream`. */
+  readonly ui?: Pick<
+    UIMessageStreamOptions<M>,
+    'messageMetadata' | 'sendSources' | 'onError' | 'generateMessageId'
+  >;
+  /** Runs after the answer is saved, for example to compact. The page does not wait for it. */
+  readonly onSaved?: ((answer: M) => unknown) | undefined;
+  /** Gets the work that goes on after the page has left, on platforms that would end it. */
+  readonly waitUntil?: ((work: Promise<void>) => void) | undefined;
+}
+
+export type AnswerOptions<
+  M extends UIMessage = UIMessage,
+  T extends ToolSet = ToolSet,
+> = AnswerSettings<M> & Omit<Parameters<typeof streamText<T>>[0], 'messages' | 'prompt' | 'system'>;
+
+interface Writing {
+  readonly chat: Context;
+  readonly draft: Draft;
+  readonly turn: Turn;
+  readonly window: ProviderWindow;
+  readonly placement: Placement;
+  readonly usage: UsageReport;
+  readonly options: AnswerOptions;
+}
+
+/** Errors of a draft after which nobody wants the answer. After others it only cannot be resumed. */
+const FENCED = [
+  'draft_ended',
+  'draft_not_found',
+  'context_tombstoned',
+  'context_purged',
+  'context_not_found',
+];
+
+export async function answer(
+  chat: Context,
+  drafts: AnswerDrafts,
+  options: AnswerOptions,
+): Promise<Response> {
+  if (options.model == null) throw new TypeError('answer needs a model, as streamText does.');
+  await drafts.recoverAbandoned();
+  const turn = await saveRequest(chat, options.messages ?? [options.message], options);
+  const { anchor, version, answer: stored } = turn;
+  if (stored !== undefined) {
+    if (anchor.role === 'assistant')
+      throw conflict(`The answer ${anchor.id} was continued already.`);
+    return respond(async (send) => toChunks(stored).forEach(send));
+  }
+  const join = (open: OpenDraft): Response => {
+    if (anchor.role === 'assistant')
+      throw conflict(`The answer ${anchor.id} is being continued already.`);
+    return respond((send, signal) => drafts.follow(open, send, signal));
+  };
+  for (const open of turn.kind === 'new' ? [] : await drafts.list()) {
+    const other = open.metadata.fastpaca_answer;
+    if (other === undefined) continue;
+    if (turn.outdated?.includes(other.anchor) && other.version < version)
+      await chat.draft(open.draft).delete();
+    if (turn.kind === 'repeated' && other.anchor === anchor.id) return join(open);
+  }
+  // Only the request that stored an approval runs its tool.
+  if (
+    turn.kind === 'repeated' &&
+    callsOf(anchor).some(({ state }) => state === 'approval-responded')
+  ) {
+    throw conflict(`The approval in ${anchor.id} was sent before, and its tool may have run.`);
+  }
+  const format = { for: 'ai-sdk', cache: options.cache } as const;
+  let window = turn.window ?? (await chat.window(format));
+  // Another tab's question may have come since.
+  if (window['version'] !== version) window = await lastWindowAt(chat, version, format);
+  const placement = await placementOf(anchor, version);
+  const draft = await drafts.open(placement);
+  if (draft === null)
+    return join({ draft: idOf(placement), offset: 0, metadata: { fastpaca_answer: placement } });
+  return respond(async (send) => {
+    const usage = new UsageReport(chat, version);
+    const saving = write({ chat, draft, turn, window, placement, usage, options }, send);
+    const work = saving
+      .then(async (saved) => {
+        if (saved === null) return;
+        await Promise.all([
+          options.reportUsage !== false && usage.send(),
+          options.onSaved?.(saved),
+        ]);
+      })
+      .catch((error: unknown) => report(options, error));
+    options.waitUntil?.(work);
+    await saving.catch(() => send({ type: 'error', errorText: 'The answer could not be saved.' }));
+  });
+}
+
+/** The window as a read got it just before the next version, whose settings it therefore has. */
+async function lastWindowAt(
+  chat: Context,
+  version: number,
+  format: { readonly for: 'ai-sdk'; readonly cache: AnswerSettings['cache'] },
+): Promise<ProviderWindow> {
+  const next = await chat
+    .window({ at_version: version + 1, budget_tokens: 1, attachments: 'links' })
+    // A version with an erased message cannot be read.
+    .catch((error: unknown) => (hasCode(error, 'invalid_request') ? null : Promise.reject(error)));
+  return withOptional({ config_revision: next?.config_revision }, (revision) =>
+    chat.window({ ...format, at_version: version, ...revision }),
+  );
+}
+
+/** Runs to the end whether or not the page reads. If saving fails, the draft stays for recovery. */
+async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
+  const { chat, draft, placement, options } = writing;
+  const fence = new AbortController();
+  const signal = AbortSignal.any([draft.signal, fence.signal, options.abortSignal ?? []].flat());
+  const store = (...added: UIMessageChunk[]): Promise<void> =>
+    draft.add(...added).catch((error: unknown) => {
+      if (error instanceof FastpacaError && FENCED.includes(error.code)) fence.abort();
+    });
+  // Pages get it too, so that proxies keep the connection.
+  const heartbeat = setInterval(() => {
+    send(HEARTBEAT);
+    void store(HEARTBEAT);
+  }, HEARTBEAT_MS);
+  const chunks: UIMessageChunk[] = [];
+  const emit = (chunk: UIMessageChunk): Promise<void> => {
+    chunks.push(chunk);
+    send(chunk);
+    return store(chunk);
+  };
+  try {
+    const end = await generate(writing, emit, signal).catch(async (error: unknown) => {
+      await report(options, error);
+      return BROKE_OFF;
+    });
+    if (end.type !== 'finish') await emit(unfinished(end.type === 'abort' ? 'stopped' : 'failed'));
+    const saved = fence.signal.aborted
+      ? null
+      : await saveAnswer(chat, placement, [...chunks, end], (error) => report(options, error));
+    // The end comes after the save: a page that has seen it finds the answer in the chat.
+    const last = saved === null ? BROKE_OFF : end;
+    clearInterval(heartbeat);
+    await store(last);
+    // `open` waits for the chunks. A draft that cannot be deleted is left to the next reader.
+    await draft.open().catch(() => undefined);
+    await draft.delete().catch(() => undefined);
+    send(last);
+    return saved;
+  } finally {
+    clearInterval(heartbeat);
+  }
+}
+
+/** Emits the model's chunks, and returns the one that ends the answer. */
+async function generate(
+  { turn, window, usage, options }: Writing,
+  emit: (chunk: UIMessageChunk) => Promise<void>,
+  abortSignal: AbortSignal,
+): Promise<UIMessageChunk> {
+  const ai = await import('ai');
+  const {
+    id,
+    message,
+    messages,
+    trigger,
+    messageId,
+    seen,
+    settings,
+    cache = 'off',
+    reportUsage,
+    ui,
+    onSaved,
+    waitUntil,
+    ...call
+  } = options;
+  const instructions = [call.instructions ?? [], window.system ?? []]
+    .flat()
+    .map((content) => (typeof content === 'string' ? { role: 'system', content } : content));
+  // The store marks only its own system text. Options of the caller have priority.
+  if (cache !== 'off' && instructions.length > 0) {
+    const providerOptions = { anthropic: { cacheControl: { type: 'ephemeral', ttl: cache } } };
+    instructions.push({ providerOptions, ...instructions.pop() });
+  }
+  const { stream } = ai.streamText({
+    ...call,
+    instructions,
+    messages: window.messages,
+    abortSignal,
+  });
+  const reader = ai
+    .toUIMessageStream({
+      generateMessageId: ai.generateId,
+      ...ui,
+      stream: usage.watch(stream),
+      tools: call.tools ?? {},
+      originalMessages: [turn.anchor],
+    })
+    .getReader();
+  // A tool or a model that ignores the signal must not delay the stop.
+  const cancel = (): void => void reader.cancel().catch(() => undefined);
+  abortSignal.addEventListener('abort', cancel);
+  let end: UIMessageChunk | null = null;
+  try {
+    for (let read = await reader.read(); !read.done; read = await reader.read()) {
+      if (['finish', 'abort', 'error'].includes(read.value.type)) end ??= read.value;
+      else await emit(read.value);
+    }
+  } finally {
+    abortSignal.removeEventListener('abort', cancel);
+  }
+  return end ?? (abortSignal.aborted ? { type: 'abort' } : BROKE_OFF);
+}
+
+/** As `streamText` reports its errors. Never throws. */
+async function report({ onError }: AnswerOptions, error: unknown): Promise<void> {
+  try {
+    await (onError === undefined ? console.error(error) : onError({ error }));
+  } catch (thrown) {
+    console.error(thrown);
+  }
+}

@@ -1,0 +1,188 @@
+/** Converts between stored messages and UI messages of the AI SDK. */
+import type { DynamicToolUIPart, UIMessage } from 'ai';
+import { LAYOUT, textOf, type HistoryMessage, type Item, type ItemPart } from '../history.ts';
+import type { Message, NewMessage } from '../../client/types.ts';
+
+/** Metadata field that names the window under which an answer was written. Pages never see it. */
+export const WINDOW = 'fastpaca_window';
+/** As the version of a window: no window of this chat was the request. */
+export const NO_WINDOW = 0;
+
+/** String field that parts of the AI SDK have, by type. Other frameworks have parts of the same types. */
+const FIELDS: Readonly<Record<string, string>> = {
+  text: 'text',
+  reasoning: 'text',
+  file: 'url',
+  'reasoning-file': 'url',
+  custom: 'kind',
+  'source-url': 'url',
+  'source-document': 'title',
+  'step-start': 'type',
+  'steering-message': 'id',
+};
+
+export function isOwn({ role, parts, metadata }: Message): boolean {
+  const isPart = (part: Message['parts'][number]): boolean =>
+    part.type !== undefined &&
+    typeof part[FIELDS[part.type] ?? (part.type.startsWith('data-') ? 'type' : 'state')] ===
+      'string';
+  return (
+    ['system', 'user', 'assistant'].includes(role) &&
+    metadata[LAYOUT] === undefined &&
+    parts.every(isPart)
+  );
+}
+
+export interface ChatEntry {
+  readonly message: UIMessage;
+  /** The first stored message that it stands for. */
+  readonly seq: number;
+  /** It stands for several. */
+  isJoined: boolean;
+}
+
+export function toChat(stored: readonly HistoryMessage[]): readonly ChatEntry[] {
+  const chat = new Chat();
+  for (const message of stored) chat.add(message);
+  return chat.entries;
+}
+
+/** Stored messages as those of a chat. Answers, calls and results in other layouts are one message, as the AI SDK has them. */
+class Chat {
+  readonly entries: ChatEntry[] = [];
+  readonly #calls = new Map<
+    string,
+    { readonly entry: ChatEntry; readonly part: DynamicToolUIPart }
+  >();
+  /** The last entry, if more can join it. */
+  #answer: ChatEntry | null = null;
+  #isAnswered = false;
+
+  add(message: HistoryMessage): void {
+    const { role, parts, items } = message;
+    const { [WINDOW]: _, ...metadata } = message.metadata;
+    if (items === undefined)
+      this.#begin(message, {
+        role,
+        parts,
+        ...(Object.keys(metadata).length === 0 ? {} : { metadata }),
+      } as UIMessage);
+    for (const item of items ?? []) this.#addItem(message, item);
+  }
+
+  #begin({ id, seq }: Message, { role, parts, ...rest }: Omit<UIMessage, 'id'>): ChatEntry {
+    const entry = {
+      message: { id: id ?? `seq-${seq}`, role, parts, ...rest },
+      seq,
+      isJoined: false,
+    };
+    this.entries.push(entry);
+    for (const part of parts)
+      if ('toolCallId' in part)
+        this.#calls.set(part.toolCallId, { entry, part: part as DynamicToolUIPart });
+    this.#answer = null;
+    this.#isAnswered = false;
+    return entry;
+  }
+
+  #addItem(message: Message, item: Item): void {
+    if (item.type === 'function_call_output') this.#addOutput(message, item);
+    else if (item.type === 'function_call') {
+      const part: DynamicToolUIPart = {
+        type: 'dynamic-tool',
+        toolName: item.name,
+        toolCallId: item.call_id,
+        state: 'input-available',
+        input: JSON.parse(item.arguments),
+      };
+      this.#calls.set(item.call_id, { entry: this.#addAnswer(message, [part]), part });
+    } else if (item.role === 'assistant') this.#addAnswer(message, item.content.map(toPart));
+    else this.#begin(message, { role: item.role, parts: item.content.map(toPart) });
+  }
+
+  #addAnswer(message: Message, parts: UIMessage['parts']): ChatEntry {
+    const entry = this.#answer ?? this.#begin(message, { role: 'assistant', parts: [] });
+    this.#answer = entry;
+    // A result ends its step.
+    entry.message.parts.push(
+      ...(this.#isAnswered ? [{ type: 'step-start' } as const] : []),
+      ...parts,
+    );
+    entry.isJoined ||= entry.seq !== message.seq;
+    this.#isAnswered = false;
+    return entry;
+  }
+
+  #addOutput(
+    { seq }: Message,
+    { call_id, output, status }: Extract<Item, { type: 'function_call_output' }>,
+  ): void {
+    const { part, entry } = this.#calls.get(call_id) ?? {};
+    if (entry === undefined || part?.state !== 'input-available') return;
+    Object.assign(
+      part,
+      status === 'completed'
+        ? { state: 'output-available', output: textOf(output) }
+        : { state: 'output-error', errorText: textOf(output) },
+    );
+    entry.isJoined ||= entry.seq !== seq;
+    this.#isAnswered = entry === this.#answer;
+  }
+}
+
+function toPart(part: ItemPart): UIMessage['parts'][number] {
+  if ('text' in part) return { type: 'text', text: part.text };
+  const {
+    image_url,
+    file_data,
+    file_url,
+    filename,
+    file_id,
+  }: {
+    image_url?: string;
+    file_data?: string;
+    file_url?: string;
+    filename?: string;
+    file_id?: string;
+  } = part;
+  const url = image_url ?? file_data ?? file_url ?? '';
+  const mediaType =
+    /^data:([^;,]+)/.exec(url)?.[1] ??
+    (part.type === 'input_image' ? 'image/*' : 'application/pdf');
+  return {
+    type: 'file',
+    mediaType,
+    url,
+    ...(filename === undefined ? {} : { filename }),
+    ...(file_id === undefined ? {} : { providerReference: { openai: file_id } }),
+  };
+}
+
+/** `version`: of the window that the model was sent. Only reasoning depends on it. */
+export function fromUi({ id, role, parts, metadata }: UIMessage, version?: number): NewMessage {
+  const isNamed = version !== undefined && parts.some(({ type }) => type === 'reasoning');
+  const stored = isNamed ? { ...(metadata as object), [WINDOW]: { version } } : metadata;
+  return { id, role, parts, metadata: stored ?? {} };
+}
+
+/** The content as JSON with sorted keys: validation on the way from a page reorders them. */
+export function jsonOf({ role, parts, metadata }: UIMessage): string {
+  return JSON.stringify([role, parts, metadata ?? {}], (_, value: unknown) => {
+    if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
+    return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
+  });
+}
+
+export function callsOf({ parts }: UIMessage): DynamicToolUIPart[] {
+  return parts.filter((part) => 'toolCallId' in part) as DynamicToolUIPart[];
+}
+
+/** Calls without a result become failed ones, as the AI SDK refuses to send them to a model. */
+export function withFailedCalls(message: UIMessage): UIMessage {
+  const failed = { state: 'output-error', errorText: 'No result was recorded for this call.' };
+  const parts = message.parts.map((part) => {
+    const isOpen = 'toolCallId' in part && part.state === 'input-available';
+    return isOpen && part.providerExecuted !== true ? { ...part, ...failed } : part;
+  });
+  return { ...message, parts } as UIMessage;
+}

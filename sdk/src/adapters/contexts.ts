@@ -1,0 +1,115 @@
+/** Names, creation, writes and erasure of contexts, for adapters that store many conversations. */
+import type { Context } from '../client/context.ts';
+import { FastpacaError } from '../client/errors.ts';
+import { ifExists } from './history.ts';
+import type { NewMessage, Settings } from '../client/types.ts';
+import { jsonBytes } from './packing.ts';
+
+/** Limits of one append, below those of the server. */
+const BATCH = { messages: 500, parts: 4000, bytes: 8 * 1024 * 1024 };
+const PARALLEL_CALLS = 16;
+const ATTEMPTS_MAX = 100;
+const BACKOFF_MS = 5;
+
+/** The first 32 hexadecimal digits of the SHA-256. */
+export async function hashOf(text: string): Promise<string> {
+  const hash = await crypto.subtle.digest('SHA-256', new TextEncoder().encode(text));
+  const digits = (byte: number): string => byte.toString(16).padStart(2, '0');
+  return Array.from(new Uint8Array(hash, 0, 16), digits).join('');
+}
+
+/** A key as part of an id: short, without a colon, and readable if possible. */
+export async function nameOf(key: string): Promise<string> {
+  if (typeof key !== 'string') throw new TypeError(`An id must be a string, but is ${key}.`);
+  return /^[\w.-]{1,64}$/.test(key) ? key : `~${await hashOf(key)}`;
+}
+
+/** The server refuses `.` and `..` as ids of messages. */
+export async function messageIdOf(key: string): Promise<string> {
+  return key === '.' || key === '..' ? `~${await hashOf(key)}` : nameOf(key);
+}
+
+/** Applies the settings to a context that is new, or whose id is used again after `erase`. */
+export async function prepare(context: Context, settings: Settings): Promise<void> {
+  const info = await ifExists(() => context.info(), undefined);
+  if (info === undefined || info.message_count === 0) await context.update(settings);
+}
+
+/** Erases all messages, then removes all metadata but the `kept` fields. The id stays usable. */
+export async function erase(context: Context, kept: readonly string[] = []): Promise<void> {
+  await ifExists(async () => {
+    await context.rewind(0, [], { erase: true });
+    const { message_count, metadata } = await context.info();
+    // Another writer may use the id again already.
+    if (message_count > 0) return;
+    const fields = Object.entries(metadata).filter(([field]) => kept.includes(field));
+    await context.update({ metadata: Object.fromEntries(fields) });
+  }, undefined);
+}
+
+/** Writes any number of messages. An id that is repeated keeps its place and gets the new content. */
+export async function upsert(context: Context, messages: readonly NewMessage[]): Promise<void> {
+  let batch = { messages: [] as NewMessage[], parts: 0, bytes: 0 };
+  for (const message of new Map(messages.map((each, i) => [each.id ?? i, each])).values()) {
+    const [parts, bytes] = [message.parts?.length ?? 0, jsonBytes(message)];
+    const fits =
+      batch.messages.length < BATCH.messages &&
+      batch.parts + parts <= BATCH.parts &&
+      batch.bytes + bytes <= BATCH.bytes;
+    if (!fits && batch.messages.length > 0) {
+      await context.append(batch.messages, { upsert: true });
+      batch = { messages: [], parts: 0, bytes: 0 };
+    }
+    batch.messages.push(message);
+    batch.parts += parts;
+    batch.bytes += bytes;
+  }
+  if (batch.messages.length > 0) await context.append(batch.messages, { upsert: true });
+}
+
+/** Repeats a read and its write with `if_version`. The last attempt's conflict is thrown. */
+export async function retryConflicts<T>(readAndWrite: () => Promise<T>): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await readAndWrite();
+    } catch (error) {
+      const isConflict = error instanceof FastpacaError && error.code === 'conflict';
+      if (!isConflict || attempt === ATTEMPTS_MAX) throw error;
+    }
+    await new Promise((resolve) => setTimeout(resolve, Math.random() * attempt * BACKOFF_MS));
+  }
+}
+
+/** Maps with a bounded number of calls at a time, and leaves out results that are null. */
+export async function gather<T, R>(
+  items: Iterable<T>,
+  call: (item: T) => Promise<R | null>,
+): Promise<R[]> {
+  const all = [...items];
+  const results: (R | null)[] = [];
+  for (let at = 0; at < all.length; at += PARALLEL_CALLS) {
+    results.push(...(await Promise.all(all.slice(at, at + PARALLEL_CALLS).map(call))));
+  }
+  return results.filter((result) => result !== null);
+}
+
+export async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const all: T[] = [];
+  for await (const item of items) all.push(item);
+  return all;
+}
+
+/** Runs the tasks of each key in the order of the calls. */
+export class KeyedQueue {
+  readonly #last = new Map<string, Promise<unknown>>();
+
+  async run<T>(key: string, task: () => Promise<T>): Promise<T> {
+    const result = (this.#last.get(key) ?? Promise.resolve()).then(task, task);
+    this.#last.set(key, result);
+    try {
+      return await result;
+    } finally {
+      if (this.#last.get(key) === result) this.#last.delete(key);
+    }
+  }
+}

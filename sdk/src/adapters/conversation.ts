@@ -1,0 +1,72 @@
+/** Options of the adapters for one conversation: its context, and whether they read the window. */
+import { createClient, type Client } from '../client/client.ts';
+import type { Context } from '../client/context.ts';
+import { ifExists } from './history.ts';
+import type { ContextInfo, Settings } from '../client/types.ts';
+
+export interface HistoryOptions {
+  /**
+   * History for the model: the `window` that fits the token budget, or `all` messages.
+   * Default: the window if the context was given a budget or policy, or has a summary.
+   */
+  readonly history?: 'all' | 'window' | undefined;
+}
+
+export interface ConversationById extends HistoryOptions {
+  readonly client?: Client;
+  readonly sessionId: string;
+  /** Budget, policy and metadata. They apply when the first write creates the context. */
+  readonly settings?: Settings | undefined;
+}
+
+export interface ConversationByContext extends HistoryOptions {
+  /** From `client.context(id, settings)`. */
+  readonly context: Context;
+}
+
+/** Throws TypeError for options that name no conversation, or contradict each other. */
+export function contextOf(options: Partial<ConversationById & ConversationByContext>): Context {
+  const { context, client, sessionId, settings, history = 'all' } = options;
+  if (history !== 'all' && history !== 'window') {
+    throw new TypeError(`history is ${JSON.stringify(history)}. Pass 'all' or 'window'.`);
+  }
+  if (context === undefined) {
+    if (sessionId === undefined) throw new TypeError('Pass a context or a sessionId.');
+    return (client ?? createClient()).context(sessionId, settings);
+  }
+  if (typeof context?.append !== 'function') {
+    throw new TypeError('context must come from client.context(id). A clone does not work.');
+  }
+  if ((client ?? sessionId ?? settings) !== undefined) {
+    throw new TypeError('Pass either context, or client, sessionId and settings.');
+  }
+  return context;
+}
+
+/** By default, a budget that nobody chose shortens no history. */
+export async function usesWindow(context: Context, history: HistoryOptions['history']) {
+  if (history !== undefined) return history === 'window';
+  return ifExists(async () => {
+    const [info, { messages, arithmetic }] = await Promise.all([context.info(), context.explain()]);
+    if (arithmetic.replacement.messages > 0) return true;
+    // While the window leaves nothing out, the log has the same messages, verbatim.
+    const { strategy, config } = info.policy;
+    const changesParts = strategy === 'skip_parts' || 'max_result_tokens' in { ...config };
+    const whole = messages.filter(({ state }) => state === 'in');
+    if (whole.length === info.message_count && !changesParts) return false;
+    const { budget, token_budget, trigger, trigger_ratio, policy } = context.settings ?? {};
+    return (
+      (budget ?? token_budget ?? trigger ?? trigger_ratio ?? policy) !== undefined ||
+      !hasDefaults(info)
+    );
+  }, false);
+}
+
+function hasDefaults({ token_budget, trigger_ratio, policy }: ContextInfo): boolean {
+  const { limit, target_ratio, pin, ...others }: Readonly<Record<string, unknown>> = {
+    ...policy.config,
+  };
+  if ('max_result_tokens' in others || 'cache' in others) return false;
+  const isDefaultPolicy = policy.strategy === 'last_n' && limit === 400 && target_ratio === 0.5;
+  return token_budget === 8000 && trigger_ratio === 0.7 && isDefaultPolicy && pin === true;
+}

@@ -1,0 +1,415 @@
+/** Mastra's memory domain. A thread is one context with its record and messages; a resource is another. */
+import type { MastraDBMessage, StorageThreadType as Thread } from '@mastra/core/memory';
+import {
+  filterByDateRange,
+  jsonValueEquals,
+  MemoryStorage,
+  storageMessageMatchesMetadataFilter,
+  validateStorageMetadataFilter,
+  type StorageResourceType as Resource,
+} from '@mastra/core/storage';
+import type { Client } from '../../client/client.ts';
+import type { Context } from '../../client/context.ts';
+import { ifExists } from '../history.ts';
+import type { ContextEntry, NewMessage, Settings } from '../../client/types.ts';
+import {
+  collect,
+  erase,
+  gather,
+  KeyedQueue,
+  messageIdOf,
+  nameOf,
+  prepare,
+  retryConflicts,
+  upsert,
+} from '../contexts.ts';
+import { MessageIndex } from './mastra-index.ts';
+import { byCreation, encode, readMessage, readRows, type Row } from './mastra-messages.ts';
+import { changeRecord, readRecord } from './mastra-records.ts';
+
+type Method = (...args: never[]) => unknown;
+type Input<Name extends keyof MemoryStorage> = Parameters<Extract<MemoryStorage[Name], Method>>[0];
+type Output<Name extends keyof MemoryStorage> = Awaited<
+  ReturnType<Extract<MemoryStorage[Name], Method>>
+>;
+type MessageQuery = Omit<Input<'listMessages'>, 'threadId'>;
+type SettingsOf = (key: { threadId?: string; resourceId: string }) => Settings;
+
+/** Mastra's defaults. */
+const THREADS_PER_PAGE = 100;
+const MESSAGES_PER_PAGE = 40;
+
+export class FastpacaMemory extends MemoryStorage {
+  override readonly supportsPartialThreadUpdate = true;
+  override readonly supportsAtomicWorkingMemoryMerge = true;
+  override readonly listThreadsPaginatesInMemory = true;
+  readonly #client: Client;
+  readonly #prefix: string;
+  readonly #settings: SettingsOf;
+  readonly #index: MessageIndex;
+  /** Writers of one process take turns instead of conflicting. */
+  readonly #writes = new KeyedQueue();
+
+  constructor(client: Client, prefix: string, settings: SettingsOf) {
+    super();
+    this.#client = client;
+    this.#prefix = prefix;
+    this.#settings = settings;
+    this.#index = new MessageIndex(client, `${prefix}index:`);
+  }
+
+  async getThreadById({ threadId, resourceId }: Input<'getThreadById'>): Promise<Thread | null> {
+    const thread = await readRecord<Thread>(await this.#thread(threadId));
+    return thread !== null && belongsTo(resourceId, thread) ? thread : null;
+  }
+
+  saveThread({ thread }: Input<'saveThread'>): Promise<Thread> {
+    return this.#changeThread(thread.id, () => thread);
+  }
+
+  updateThread({ id, title, metadata }: Input<'updateThread'>): Promise<Thread> {
+    return this.#changeThread(id, (old) => {
+      if (old === null) throw new Error(`Thread with id ${id} not found`);
+      return { ...withMetadata(old, metadata), ...defined({ title }) };
+    });
+  }
+
+  override updateThreadMetadata(input: Input<'updateThreadMetadata'>): Promise<Thread | null> {
+    return this.#changeThread(input.id, (old) => {
+      if (old === null || !belongsTo(input.resourceId, old)) return null;
+      const metadata = input.update(old);
+      return metadata === undefined ? old : withMetadata(old, metadata);
+    });
+  }
+
+  async deleteThread({ threadId }: Input<'deleteThread'>): Promise<void> {
+    await this.#writes.run(`thread:${threadId}`, async () => erase(await this.#thread(threadId)));
+  }
+
+  async listThreads(input: Input<'listThreads'>): Promise<Output<'listThreads'>> {
+    const { page = 0, perPage = THREADS_PER_PAGE, filter } = input;
+    this.validatePaginationInput(page, perPage);
+    this.validateMetadataKeys(filter?.metadata);
+    const { field, direction } = this.parseOrderBy(input.orderBy);
+    const contexts = await this.#threadsOf(filter?.resourceId);
+    const all = await gather(contexts, (info) =>
+      readRecord<Thread>(this.#client.context(info.id), info),
+    );
+    const wanted = Object.entries(filter?.metadata ?? {});
+    const matches = all
+      .filter((thread) => belongsTo(filter?.resourceId, thread))
+      .filter(({ metadata }) =>
+        wanted.every(([key, value]) => jsonValueEquals(metadata?.[key], value)),
+      )
+      .sort((a, b) => a[field].getTime() - b[field].getTime());
+    if (direction === 'DESC') matches.reverse();
+    const { items: threads, ...paging } = pageOf(matches, page, perPage);
+    return { threads, ...paging };
+  }
+
+  override async copyThread(input: Input<'copyThread'>): Promise<Output<'copyThread'>> {
+    const { sourceThreadId, options: { messageFilter = {}, messageLimit = 0 } = {} } = input;
+    const source = await this.getThreadById({ threadId: sourceThreadId });
+    if (source === null) throw new Error(`Source thread with id ${sourceThreadId} not found`);
+    const { messageIds = [], startDate: start, endDate: end } = messageFilter;
+    const filter = { dateRange: defined({ start, end }) };
+    const all = await this.listMessages({ threadId: sourceThreadId, perPage: false, filter });
+    const chosen = all.messages
+      .filter(({ id }) => messageIds.length === 0 || messageIds.includes(id))
+      .slice(-Math.max(messageLimit, 0));
+    const threadId = input.newThreadId || crypto.randomUUID();
+    const thread = await this.#changeThread(threadId, (old) => {
+      if (old !== null) throw new Error(`Thread with id ${threadId} already exists`);
+      const now = new Date();
+      const clone = {
+        sourceThreadId,
+        clonedAt: now,
+        ...defined({ lastMessageId: chosen.at(-1)?.id }),
+      };
+      return {
+        id: threadId,
+        resourceId: input.resourceId || source.resourceId,
+        ...defined({ title: input.title || (source.title && `Clone of ${source.title}`) }),
+        metadata: { ...input.metadata, clone },
+        createdAt: now,
+        updatedAt: now,
+      };
+    });
+    const messageIdMap: Record<string, string> = {};
+    const messages = chosen.map((message) => {
+      const id = crypto.randomUUID();
+      messageIdMap[message.id] = id;
+      return { ...message, id, threadId, ...defined({ resourceId: input.resourceId }) };
+    });
+    try {
+      await this.saveMessages({ messages });
+    } catch (error) {
+      await this.deleteThread({ threadId });
+      throw error;
+    }
+    return { thread, messageIdMap };
+  }
+
+  async saveMessages({ messages }: Input<'saveMessages'>): Promise<Output<'saveMessages'>> {
+    // All are encoded first, so that an invalid message fails the call before any write.
+    const all = await gather(messages, async (message) => ({
+      ...message,
+      stored: await encode(message),
+    }));
+    for (const threadId of new Set(all.map((message) => message.threadId ?? ''))) {
+      const own = all.filter((message) => message.threadId === threadId);
+      await this.#writes.run(`thread:${threadId}`, () => this.#save(threadId, own));
+    }
+    return { messages };
+  }
+
+  async updateMessages({ messages }: Input<'updateMessages'>): Promise<MastraDBMessage[]> {
+    const updated: MastraDBMessage[] = [];
+    for (const update of messages) {
+      const message = await retryConflicts(() => this.#update(update));
+      if (message !== null) updated.push(message);
+    }
+    return updated;
+  }
+
+  override async deleteMessages(messageIds: string[]): Promise<void> {
+    await gather(new Set(messageIds), async (id) => eraseMessage(await this.#index.find(id), id));
+  }
+
+  async listMessagesById(input: Input<'listMessagesById'>): Promise<Output<'listMessagesById'>> {
+    const messages = await gather(new Set(input.messageIds), async (id) => {
+      const context = await this.#index.find(id);
+      return context && readMessage(context, id);
+    });
+    return { messages: messages.sort(byCreation) };
+  }
+
+  async listMessages({
+    threadId,
+    ...query
+  }: Input<'listMessages'>): Promise<Output<'listMessages'>> {
+    const ids = [threadId].flat();
+    if (ids.length === 0 || !ids.every((id) => id?.trim())) {
+      throw new TypeError('threadId must be a non-empty string or array of non-empty strings');
+    }
+    return this.#query(await gather(new Set(ids), (id) => this.#thread(id)), query);
+  }
+
+  override async listMessagesByResourceId(
+    query: Input<'listMessagesByResourceId'>,
+  ): Promise<Output<'listMessages'>> {
+    if (!query.resourceId) throw new TypeError('resourceId must be a non-empty string');
+    const threads = await this.#threadsOf(query.resourceId);
+    return this.#query(
+      threads.map(({ id }) => this.#client.context(id)),
+      query,
+    );
+  }
+
+  override async getResourceById({
+    resourceId,
+  }: Input<'getResourceById'>): Promise<Resource | null> {
+    return readRecord(await this.#resource(resourceId));
+  }
+
+  override saveResource({ resource }: Input<'saveResource'>): Promise<Resource> {
+    return this.#changeResource(resource.id, () => resource);
+  }
+
+  override updateResource(input: Input<'updateResource'>): Promise<Resource> {
+    return this.#changeResource(input.resourceId, (old) => ({
+      ...withMetadata(old, input.metadata),
+      ...defined({ workingMemory: input.workingMemory }),
+    }));
+  }
+
+  override mergeResourceWorkingMemory(
+    input: Input<'mergeResourceWorkingMemory'>,
+  ): Promise<Resource> {
+    return this.#changeResource(input.resourceId, (old) => ({
+      ...withMetadata(old),
+      workingMemory: input.merge(old.workingMemory),
+    }));
+  }
+
+  async dangerouslyClearAll(): Promise<void> {
+    for (const kind of ['thread', 'resource', 'index']) {
+      const all = this.#client.contexts({ prefix: `${this.#prefix}${kind}:`, status: 'active' });
+      await gather(await collect(all), ({ id }) => erase(this.#client.context(id)));
+    }
+  }
+
+  /** At every step the index leads to a copy of each stored message. */
+  async #save(
+    threadId: string,
+    messages: (MastraDBMessage & { stored: NewMessage })[],
+  ): Promise<void> {
+    const context = await this.#thread(threadId);
+    const places = await gather(messages, async ({ id }) => ({
+      id,
+      old: await this.#index.find(id),
+    }));
+    const added = places.filter(({ old }) => old === null);
+    const moved = places.filter(({ old }) => old !== null && old.id !== context.id);
+    await prepare(context, await this.#threadSettings(threadId, messages[0]?.resourceId ?? ''));
+    await this.#index.set(
+      added.map(({ id }) => id),
+      context,
+    );
+    await upsert(
+      context,
+      messages.map(({ stored }) => stored),
+    );
+    await this.#index.set(
+      moved.map(({ id }) => id),
+      context,
+    );
+    await gather(moved, ({ id, old }) => eraseMessage(old, id));
+  }
+
+  async #update(
+    update: Input<'updateMessages'>['messages'][number],
+  ): Promise<MastraDBMessage | null> {
+    const context = await this.#index.find(update.id);
+    if (context === null) return null;
+    const info = await ifExists(() => context.info(), null);
+    const old = await readMessage(context, update.id);
+    if (info === null || old === null) return null;
+    const content = { ...old.content, ...defined(update.content ?? {}) };
+    if (content.metadata) content.metadata = { ...old.content.metadata, ...content.metadata };
+    const message = { ...old, ...defined(update), content };
+    if (message.threadId !== old.threadId) await this.saveMessages({ messages: [message] });
+    else await context.append(await encode(message), { upsert: true, if_version: info.version });
+    return message;
+  }
+
+  async #query(threads: Context[], query: MessageQuery): Promise<Output<'listMessages'>> {
+    const { page = 0, perPage = MESSAGES_PER_PAGE, filter } = query;
+    this.validatePaginationInput(page, perPage);
+    const wanted = validateStorageMetadataFilter(filter?.metadata);
+    const isDescending = this.parseOrderBy(query.orderBy, 'ASC').direction === 'DESC';
+    const rowsOf = rowReader(query.resourceId);
+    const all = perPage === 0 ? [] : (await gather(threads, rowsOf)).flat().sort(byCreation);
+    let matches = filterByDateRange(all, (row) => row.createdAt, filter?.dateRange);
+    if (wanted !== undefined) {
+      matches = await gather(matches, async (row) => {
+        const message = await row.load();
+        return message && storageMessageMatchesMetadataFilter(message.content, wanted) ? row : null;
+      });
+    }
+    const { items, ...paging } = pageOf(
+      isDescending ? matches.toReversed() : matches,
+      page,
+      perPage,
+    );
+    const included = await gather(query.include ?? [], async (target) => {
+      const context = await this.#index.find(target.id);
+      const rows = context === null ? [] : await rowsOf(context);
+      const at = rows.findIndex(({ id }) => id === target.id);
+      const { withPreviousMessages: before = 0, withNextMessages: after = 0 } = target;
+      return at < 0 ? [] : rows.slice(Math.max(at - before, 0), at + after + 1);
+    });
+    const shown = new Set([...items, ...included.flat()]);
+    const messages = await gather(shown, (row) => row.load());
+    messages.sort((a, b) => (isDescending ? byCreation(b, a) : byCreation(a, b)));
+    return {
+      messages,
+      ...paging,
+      hasMore: paging.hasMore && matches.some((row) => !shown.has(row)),
+    };
+  }
+
+  #changeThread<R extends Thread | null>(
+    id: string,
+    change: (old: Thread | null) => R,
+  ): Promise<R> {
+    return this.#writes.run(`thread:${id}`, async () => {
+      const context = await this.#thread(id);
+      return changeRecord<Thread, R>(context, async (old) => {
+        const thread = change(old);
+        if (thread !== null && thread.resourceId !== old?.resourceId) {
+          await context.update(await this.#threadSettings(id, thread.resourceId));
+        }
+        return thread;
+      });
+    });
+  }
+
+  #changeResource(id: string, change: (old: Resource) => Resource): Promise<Resource> {
+    return this.#writes.run(`resource:${id}`, async () => {
+      const context = await this.#resource(id);
+      return changeRecord<Resource, Resource>(context, async (old) => {
+        if (old !== null) return change(old);
+        // Only metadata: after ttl_seconds, the id of the resource could never be used again.
+        await context.update({ metadata: this.#settings({ resourceId: id }).metadata });
+        return change({ id, createdAt: new Date(), updatedAt: new Date() });
+      });
+    });
+  }
+
+  async #threadSettings(threadId: string, resourceId: string): Promise<Settings> {
+    const settings = this.#settings({ threadId, resourceId });
+    return {
+      ...settings,
+      metadata: { mastra_resource: await nameOf(resourceId), ...settings.metadata },
+    };
+  }
+
+  async #threadsOf(resourceId: string | undefined): Promise<ContextEntry[]> {
+    const metadata = resourceId === undefined ? {} : { mastra_resource: await nameOf(resourceId) };
+    const all = this.#client.contexts({
+      prefix: `${this.#prefix}thread:`,
+      status: 'active',
+      metadata,
+    });
+    return (await collect(all)).filter(({ message_count }) => message_count > 0);
+  }
+
+  async #thread(id: string): Promise<Context> {
+    return this.#client.context(`${this.#prefix}thread:${await nameOf(id)}`);
+  }
+
+  async #resource(id: string): Promise<Context> {
+    return this.#client.context(`${this.#prefix}resource:${await nameOf(id)}`);
+  }
+}
+
+/** Reads each thread once for one query. */
+function rowReader(resourceId: string | undefined): (context: Context) => Promise<Row[]> {
+  const cache = new Map<string, Promise<Row[]>>();
+  return async (context) => {
+    const rows = cache.get(context.id) ?? readRows(context);
+    cache.set(context.id, rows);
+    return (await rows).filter((row) => belongsTo(resourceId || undefined, row));
+  };
+}
+
+async function eraseMessage(context: Context | null, id: string): Promise<void> {
+  await ifExists(async () => context?.remove(await messageIdOf(id), { erase: true }), undefined);
+}
+
+function belongsTo(resourceId: string | undefined, owned: { resourceId?: string }): boolean {
+  return resourceId === undefined || owned.resourceId === resourceId;
+}
+
+function withMetadata<T extends Thread | Resource>(old: T, metadata?: object): T {
+  return { ...old, metadata: { ...old.metadata, ...metadata }, updatedAt: new Date() };
+}
+
+function defined<T extends object>(fields: T): { [K in keyof T]?: Exclude<T[K], undefined> } {
+  return Object.fromEntries(
+    Object.entries(fields).filter(([, value]) => value !== undefined),
+  ) as object;
+}
+
+function pageOf<T>(all: T[], page: number, perPage: number | false) {
+  const size = perPage === false ? all.length : perPage;
+  const end = (page + 1) * size;
+  return {
+    items: all.slice(end - size, end),
+    total: all.length,
+    page,
+    perPage,
+    hasMore: end < all.length,
+  };
+}

@@ -1,0 +1,324 @@
+/**
+ * Traces a phrase through a conversation, for the command line and the console: which messages
+ * have it, whether the window of each later answer had it, and what removed it. The window itself
+ * decides, because a summary or a shortened result may or may not keep the phrase.
+ */
+import type { components } from '../client/api.ts';
+import type { Client } from '../client/client.ts';
+import { hasCode } from '../client/errors.ts';
+import { withOptional } from '../client/older-nodes.ts';
+import { excerpt, textsOf, textWith } from './phrases.ts';
+import type { ContextInfo, Message, Window } from '../client/types.ts';
+
+type Explanation = components['schemas']['Explanation'];
+type Explained = Explanation['messages'][number];
+type Query = Readonly<Record<string, string | number | boolean>>;
+type Compaction = components['schemas']['Compaction'];
+type Reduction = Compaction & { readonly rule: Exclude<Compaction['rule'], 'refill'> };
+
+/** Bounds of one trace. It keeps the newest, and `next_to_seq` leads to older answers. */
+const MENTIONS_MAX = 100;
+const ANSWERS_MAX = 30;
+const SCANNED_MAX = 2000;
+const COMPACTIONS_PAGE = 1000;
+
+/** Roles by which stored messages name the model. */
+export const MODEL_ROLE = /^(assistant|model|ai|bot)$/;
+
+export type Cause = NonNullable<Explained['rule']> | 'edit' | 'removal';
+
+/** Whether one window had the phrase. A `seq` of null stands for a summary. */
+export type Verdict =
+  | { readonly state: 'had'; readonly seq: number | null }
+  | {
+      readonly state: 'lost';
+      readonly seq: number | null;
+      readonly cause: Cause;
+      readonly at_version: number;
+      /** With the cause `budget`: the message is in the window, with shortened results. */
+      readonly is_shortened?: true;
+    }
+  | { readonly state: 'unsaid' | 'unavailable' };
+
+export type Loss = Extract<Verdict, { state: 'lost' }>;
+
+type Place = Pick<Message, 'seq' | 'role' | 'inserted_at'>;
+
+interface Line extends Place {
+  readonly text: string;
+}
+
+/** A content of a message that has the phrase. */
+export interface Mention extends Line {
+  /** Version of the edit that wrote it; 0 for the first content. */
+  readonly since: number;
+  /** The change that ended it; null while it is current. */
+  readonly ended: { readonly cause: 'edit' | 'removal'; readonly at_version: number } | null;
+}
+
+export interface Answer extends Line {
+  /** Of the window before the answer. */
+  readonly version: number;
+  readonly verdict: Verdict;
+}
+
+interface Cut extends Pick<Compaction, 'before' | 'after'> {
+  /** The message whose append made the cut; null if that is not known. */
+  readonly seq: number | null;
+  /** Time of that message, which an import may have set, or else of the cut. */
+  readonly at: string;
+  /** null: the window was within its tokens, such as at the policy's limit of messages. */
+  readonly token_budget: number | null;
+}
+
+export interface Trace {
+  readonly phrase: string;
+  /** Oldest first, as are the answers. */
+  readonly mentions: readonly Mention[];
+  readonly answers: readonly Answer[];
+  /** For the newest window; null in a trace of older answers. */
+  readonly now: Verdict | null;
+  /** Edited and removed contents were searched from this message on. */
+  readonly edits_from_seq: number;
+  readonly next_to_seq: number | null;
+  /** The cut of the latest loss, with the budget at that time; null if it had another cause. */
+  readonly cut: Cut | null;
+}
+
+export interface TraceQuery {
+  readonly id: string;
+  readonly phrase: string;
+  /** Ignores later messages. */
+  readonly toSeq?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Throws FastpacaError. */
+export async function tracePhrase(client: Client, query: TraceQuery): Promise<Trace> {
+  const { id, phrase, signal } = query;
+  const context = client.context(id);
+  const info = await context.info({ signal });
+  const toSeq = Math.min(query.toSeq ?? Infinity, info.last_seq);
+  const fromSeq = Math.max(1, toSeq - SCANNED_MAX + 1);
+  const found = await context.find(phrase, { limit: MENTIONS_MAX, to_seq: toSeq, signal });
+  const range = { from_seq: fromSeq, to_seq: toSeq, include: 'all', attachments: 'links' } as const;
+  const log = await scan(toSeq === 0 ? [] : context.messages({ ...range, signal }), phrase);
+  const unchanged = found
+    .filter(({ seq }) => !log.changed.some((mention) => mention.seq === seq))
+    .map(({ snippet, ...rest }) => ({
+      ...rest,
+      text: excerpt(snippet, phrase),
+      since: 0,
+      ended: null,
+    }));
+  const mentions = [...unchanged, ...log.changed].sort((a, b) => a.seq - b.seq);
+
+  const windows = new Windows(client, query, { mentions, info });
+  const now = toSeq === info.last_seq ? await windows.verdict(info.version, Infinity) : null;
+  // Without a mention, only a summary can have the phrase.
+  const firstSeq = mentions[0]?.seq ?? (now?.state === 'unsaid' ? Infinity : 0);
+  const later = log.answers.filter(({ seq }) => seq > firstSeq);
+  const answers: Answer[] = [];
+  for (const answer of later.slice(-ANSWERS_MAX)) {
+    answers.push({ ...answer, verdict: await windows.verdict(answer.version, answer.seq) });
+  }
+  let next: number | null = null;
+  if (later.length > ANSWERS_MAX) next = (answers[0]?.seq ?? 1) - 1;
+  else if (firstSeq < fromSeq - 1) next = fromSeq - 1;
+  else if (found.length === MENTIONS_MAX && firstSeq > 1) next = firstSeq;
+  const loss = [now, ...answers.map(({ verdict }) => verdict)].findLast(
+    (verdict) => verdict?.state === 'lost',
+  );
+  const cut =
+    loss === undefined ? null : await windows.cutOf(loss, log.byVersion.get(loss.at_version));
+  return { phrase, mentions, answers, now, edits_from_seq: fromSeq, next_to_seq: next, cut };
+}
+
+/** The model's answers, the mentions in edited or removed messages, and each version's message. */
+async function scan(messages: AsyncIterable<Message> | readonly Message[], phrase: string) {
+  const answers: Omit<Answer, 'verdict'>[] = [];
+  const changed: Mention[] = [];
+  const byVersion = new Map<number, Place>();
+  let previous: Message | undefined;
+  // Former contents precede their message.
+  for await (const message of messages) {
+    const { seq, role, parts, inserted_at, version, replaced_at_version: until } = message;
+    const since = previous?.seq === seq ? (previous.replaced_at_version ?? 0) : 0;
+    const isEdit = since > 0;
+    previous = message;
+    const line = { seq, role, inserted_at };
+    if (!isEdit) byVersion.set(version, line);
+    if (!isEdit && MODEL_ROLE.test(role)) {
+      // Arguments of calls would read as the model's words.
+      const words = textsOf(parts.filter(({ type }) => type === 'text')).join(' ');
+      const text = excerpt(textWith(parts, phrase) ?? (words || textsOf(parts).join(' ')), phrase);
+      answers.push({ ...line, text, version: version - 1 });
+    }
+    const last = changed.at(-1);
+    if (isEdit && last?.seq === seq && last.ended?.at_version === since) {
+      changed[changed.length - 1] = { ...last, ended: { cause: 'edit', at_version: since } };
+    }
+    const text = isEdit || until !== undefined ? textWith(parts, phrase) : undefined;
+    if (text === undefined) continue;
+    const ended = until === undefined ? null : ({ cause: 'removal', at_version: until } as const);
+    changed.push({ ...line, text: excerpt(text, phrase), since, ended });
+  }
+  return { answers, changed, byVersion };
+}
+
+/** Reads past windows, each once. */
+class Windows {
+  readonly #client: Client;
+  readonly #query: TraceQuery;
+  readonly #mentions: readonly Mention[];
+  readonly #holders = new Map<number, number | null | undefined>();
+  readonly #info: ContextInfo;
+  #compactions: Promise<readonly Compaction[]> | undefined;
+
+  constructor(
+    client: Client,
+    query: TraceQuery,
+    { mentions, info }: { readonly mentions: readonly Mention[]; readonly info: ContextInfo },
+  ) {
+    this.#info = info;
+    this.#client = client;
+    this.#query = query;
+    this.#mentions = mentions;
+  }
+
+  /** For the window of `version`, which the messages before `beforeSeq` made. */
+  async verdict(version: number, beforeSeq: number): Promise<Verdict> {
+    try {
+      const holder = await this.#holder(version);
+      if (holder !== undefined) return { state: 'had', seq: holder };
+      const said = this.#mentions.filter(({ seq, since }) => seq < beforeSeq && since <= version);
+      const newest = said.at(-1);
+      if (newest === undefined) return { state: 'unsaid' };
+      const verdict = await this.#fate(newest, version);
+      return verdict.state === 'lost' ? await this.#latestLoss(verdict, version) : verdict;
+    } catch (error) {
+      // Windows with erased messages, and those from before a fork, cannot be read.
+      if (hasCode(error, 'invalid_request')) return { state: 'unavailable' };
+      throw error;
+    }
+  }
+
+  async cutOf(
+    { cause, at_version: version }: Loss,
+    message: Place | undefined,
+  ): Promise<Cut | null> {
+    const cut = await this.#compaction(version);
+    if (cut === null || cut.rule !== cause || cause === 'compact') return null;
+    const query = { explain: true, at_version: version, limit: 1 };
+    const { arithmetic } = await this.#get<Explanation>('context', query);
+    const isFull = cut.before.tokens > arithmetic.trigger_tokens;
+    const token_budget = isFull ? arithmetic.token_budget : null;
+    const { seq = null, inserted_at: at = cut.made_at } = message ?? {};
+    return { seq, at, before: cut.before, after: cut.after, token_budget };
+  }
+
+  /** Corrects the loss of one message by what the windows up to `version` had. */
+  async #latestLoss(loss: Loss, version: number): Promise<Verdict> {
+    const { seq, cause, at_version: at } = loss;
+    const refills = (await this.#allCompactions())
+      .filter((one) => one.rule === 'refill' && at < one.version && one.version < version)
+      .map((one) => one.version);
+    // A summary or an older message may have kept the phrase for longer, or a refill returned one.
+    for (const later of [...refills.reverse(), at]) {
+      if ((await this.#holder(later)) !== undefined) return this.#loss(later, version);
+    }
+    if (seq === null || cause === 'budget') return loss;
+    // The step with the phrase may have left before other steps, or before its message.
+    const earlier = await this.verdict(at - 1, seq + 1);
+    const isStep = earlier.state === 'lost' && earlier.seq === seq && earlier.cause === 'steps';
+    return isStep ? earlier : loss;
+  }
+
+  async #compaction(version: number): Promise<Reduction | null> {
+    const all = await this.#allCompactions();
+    return (
+      all.find((one): one is Reduction => one.version === version && one.rule !== 'refill') ?? null
+    );
+  }
+
+  #allCompactions(): Promise<readonly Compaction[]> {
+    const from = async (cursor: string): Promise<Compaction[]> => {
+      const page = await this.#get<{ compactions: Compaction[]; next_cursor: string | null }>(
+        'compactions',
+        { cursor, limit: COMPACTIONS_PAGE },
+      );
+      return page.compactions.concat(page.next_cursor === null ? [] : await from(page.next_cursor));
+    };
+    return (this.#compactions ??= from('0'));
+  }
+
+  /** The newest message of a window that has the phrase: null for a summary, undefined for none. */
+  async #holder(version: number): Promise<number | null | undefined> {
+    if (!this.#holders.has(version)) {
+      const { phrase } = this.#query;
+      const { messages } = await this.#window<Window>(version, { attachments: 'links' });
+      const holder = messages.reverse().find(({ parts }) => textWith(parts, phrase) !== undefined);
+      this.#holders.set(version, holder && (holder.seq ?? null));
+    }
+    return this.#holders.get(version);
+  }
+
+  /** The first change that removed one mention from the window, up to `version`. */
+  async #fate({ seq, ended }: Mention, version: number): Promise<Verdict> {
+    const end = ended !== null && ended.at_version <= version ? ended : null;
+    const at = end === null ? version : end.at_version - 1;
+    const query = { explain: true, from_seq: seq, limit: 1 };
+    const [one] = (await this.#window<Explanation>(at, query)).messages;
+    // A stripped message may have kept the phrase until it was edited.
+    const isEnded = end !== null && (await this.#holder(at)) !== undefined;
+    if (isEnded) return { state: 'lost', seq, ...end };
+    if (one === undefined) return { state: 'unavailable' };
+    if (one.rule === null) return end ? { state: 'lost', seq, ...end } : { state: 'had', seq };
+    const loss = { state: 'lost', seq, cause: one.rule, at_version: one.at_version ?? at } as const;
+    const shrunk = await this.#shrunkBy(one);
+    if (shrunk === 'budget') return { ...loss, cause: shrunk, at_version: at, is_shortened: true };
+    return { ...loss, cause: shrunk ?? loss.cause };
+  }
+
+  /** The rule that shortened a message; undefined if none did, or if a removed part has the phrase. */
+  async #shrunkBy({ seq, parts_taken: taken, parts_shrunk: shrunk = [] }: Explained) {
+    if (shrunk.length === 0 || taken.length === 0) return shrunk[0]?.rule;
+    const range = { from_seq: seq, to_seq: seq, attachments: 'links' };
+    const [message] = (await this.#get<{ messages: Message[] }>('messages', range)).messages;
+    const removed = taken.flatMap(({ index }) => message?.parts[index] ?? []);
+    return textWith(removed, this.#query.phrase) === undefined ? shrunk[0]?.rule : undefined;
+  }
+
+  /** Binary search between a version that had the phrase and a later one without it. */
+  async #loss(withPhrase: number, without: number): Promise<Verdict> {
+    let [low, high] = [withPhrase, without];
+    while (high - low > 1) {
+      const middle = Math.floor((low + high) / 2);
+      if ((await this.#holder(middle)) === undefined) high = middle;
+      else low = middle;
+    }
+    const seq = (await this.#holder(low)) ?? null;
+    const mention = this.#mentions.filter((one) => one.seq === seq && one.since <= low).at(-1);
+    if (mention !== undefined) {
+      const verdict = await this.#fate(mention, high);
+      // A message that loses its steps in several cuts names only one of them.
+      return verdict.state === 'lost' ? { ...verdict, at_version: high } : verdict;
+    }
+    const cause = (await this.#compaction(high))?.rule ?? 'budget';
+    return { state: 'lost', seq, cause, at_version: high };
+  }
+
+  /** The newest version has the settings of now, an earlier one those that it was made with. */
+  #window<T>(version: number, query: Query): Promise<T> {
+    const { version: newest, config_revision } = this.#info;
+    return withOptional(version === newest ? { config_revision } : {}, (revision) =>
+      this.#get<T>('context', { ...query, at_version: version, ...revision }),
+    );
+  }
+
+  #get<T>(name: string, query: Query): Promise<T> {
+    const { id, signal } = this.#query;
+    const path = `/contexts/${encodeURIComponent(id)}/${name}`;
+    return this.#client.request<T>({ path, query, signal });
+  }
+}

@@ -1,0 +1,53 @@
+/** Settings as options of the command line: FASTPACA_LOG_LEVEL is --log-level. */
+import { VARIABLES, type Variable } from './config.ts';
+
+/** Values by the names of their variables. */
+export type Settings = Readonly<Record<string, string>>;
+
+const COMMON = ['PORT', 'FASTPACA_HOST', 'FASTPACA_RAFT_DATA_DIR', 'FASTPACA_API_KEY'];
+const ALL = Object.entries<Variable>(VARIABLES);
+
+export function optionOf(variable: string): string {
+  const name = variable.replace(/^FASTPACA_(RAFT_)?/, '');
+  return `--${name.toLowerCase().replaceAll('_', '-')}`;
+}
+
+/** Separates settings from other arguments. Throws if a setting lacks its value. */
+export function takeSettings(args: readonly string[]): { settings: Settings; others: string[] } {
+  const settings: Record<string, string> = {};
+  const others: string[] = [];
+  const rest = [...args];
+  for (let arg = rest.shift(); arg !== undefined; arg = rest.shift()) {
+    const [option, attached] = arg.split(/=(.*)/s);
+    const [name, variable] = ALL.find(([known]) => optionOf(known) === option) ?? [];
+    if (name === undefined || variable === undefined) {
+      others.push(arg);
+      continue;
+    }
+    const given = attached ?? (/^-\D/.test(rest[0] ?? '') ? undefined : rest.shift());
+    const value = given ?? (isSwitch(variable) ? 'true' : '');
+    // An empty variable means its default, which would hide the mistake in --host "$UNSET".
+    if (value.trim() === '') throw new Error(`${option} needs a value`);
+    settings[name] = value;
+  }
+  return { settings, others };
+}
+
+/** Part of the help, with the common settings first. */
+export function describeSettings(): string {
+  const common = ALL.filter(([name]) => COMMON.includes(name));
+  const entries = [...new Set([...common, ...ALL])].map(([name, variable]) => {
+    const { meaning, defaultText } = variable;
+    const usage = `${optionOf(name)} ${isSwitch(variable) ? '[true|false]' : 'VALUE'}`;
+    const text = defaultText === '' ? meaning : `${meaning} Default: ${defaultText}.`;
+    return `  ${usage.padEnd(38)}${name}\n${text.replace(/(.{1,74})(?: |$)/g, '      $1\n')}`;
+  });
+  return `Settings. An option wins over its variable, and a variable over .env. Prefer
+variables for secrets: other users of the machine can see options.
+
+${entries.join('')}`;
+}
+
+function isSwitch({ defaultText }: Variable): boolean {
+  return defaultText === 'true' || defaultText === 'false';
+}

@@ -1,0 +1,300 @@
+/**
+ * `append`: adds messages to the end of the log, all or nothing. An append that only adds to the window reads no message; the
+ * policy runs once, after the whole append, and only when it is due.
+ */
+import { compactionDue, needsCompaction, triggerTokens } from '../records/budget.ts';
+import { paceAfter } from '../window/cache-cuts.ts';
+import { equalBytes, textOf } from '../../base/codec.ts';
+import type { CommandOf } from '../records/commands.ts';
+import { cutWindow, isFull, needsTexts, removeLateResults } from '../window/cut-window.ts';
+import type { CutInput, CutWindow } from '../window/cut-window.ts';
+import type { ContextHeader } from '../records/context-record.ts';
+import { afterStep, removeMessage, replaceMessage, rewind, versionWith } from './edit-messages.ts';
+import type { Step } from './edit-messages.ts';
+import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
+import { isOfModel } from '../window/floor.ts';
+import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
+import { encodeMessageRow, RoleKind, validMessages } from '../records/message.ts';
+import type { Link, NewMessage, Place } from '../records/message.ts';
+import { idsOf, indexedSeq, seqOfId } from '../records/message-ids.ts';
+import { answer, refuse, windowEvent } from '../records/outcome.ts';
+import type { ContextEvent, Outcome, Target } from '../records/outcome.ts';
+import { Removals } from '../records/past-messages.ts';
+import { isByPolicy, isRefillDue, refill } from '../window/refill.ts';
+import { HotRows } from './restore-messages.ts';
+import { minus, withRange } from '../../base/seq-ranges.ts';
+import type { SeqRanges } from '../../base/seq-ranges.ts';
+import { shrunkResults, tokensShownOf } from '../window/shrink-results.ts';
+import type { Write } from '../records/tables.ts';
+import { CallTracker } from '../records/tool-calls.ts';
+import { encodeCut } from '../records/window-history.ts';
+import { RowSource, withWrites } from '../window/window-items.ts';
+import { inWindow, logRanges, sameWindow } from '../records/window-state.ts';
+import type { WindowState } from '../records/window-state.ts';
+
+/** Leading system messages that can be pinned; further ones are ordinary messages. */
+const LEADING_MAX = 64;
+const KEY_UNITS_MAX = 256;
+const DIGEST_BYTES_MAX = 64;
+
+export function append(target: Target, command: CommandOf<'append'>): Outcome {
+  const { header, config } = target;
+  const { idempotency, model, ifVersion, rewindTo } = command;
+  const first = idempotency === null ? null : findAnswer(target, idempotency.key);
+  if (idempotency !== null && first !== null) {
+    const { digest, firstSeq, firstVersion, tokens, seqs, versions } = first;
+    if (!equalBytes(digest, idempotency.digest)) return refuse('idempotency_conflict');
+    return answer({ ok: true, type: 'append', firstSeq, firstVersion, tokens, replayed: true, ...(seqs.length === 0 ? {} : { seqs, versions }) });
+  }
+  if (header.status !== 'active') return refuse('context_tombstoned');
+  if (model !== config.model) return answer({ ok: false, code: 'model_mismatch', model: config.model });
+  if (ifVersion >= 0 && ifVersion !== header.version) return answer({ ok: false, code: 'conflict', expected: ifVersion, found: header.version });
+  if (rewindTo > header.lastSeq) return answer({ ok: false, code: 'message_not_found', lastSeq: header.lastSeq });
+  const isKeyValid = idempotency === null || (idempotency.key.length <= KEY_UNITS_MAX && idempotency.digest.length <= DIGEST_BYTES_MAX);
+  if (!isKeyValid || !validMessages(command.messages, rewindTo === -1 ? 1 : 0) || (command.erase && rewindTo === -1)) return refuse('invalid_command');
+  if (command.erase && !canErase(target)) return refuse('erasures_pending');
+  return rewindTo === -1 && areNew(target, command.messages) ? addMessages(target, command) : changeAndAdd(target, command);
+}
+
+/** Whether each message has an id of its own, or none. A true answer costs no read. */
+function areNew({ rows, context, header }: Target, messages: readonly NewMessage[]): boolean {
+  const ids = messages.filter(({ idText }) => idText.length > 0).map(({ idText }) => idText);
+  if (ids.length > 1 && new Set(ids.map(textOf)).size < ids.length) return false;
+  return !header.hasIds || ids.every((idText) => !idsOf(rows, context).mayHave(rows, context, idText));
+}
+
+/** Takes back messages, replaces those whose ids are current, and adds the others. */
+function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
+  const { context, header } = target;
+  const steps: Step[] = [];
+  const hot = new HotRows(target);
+  let now: Target = { ...target, rows: hot };
+  const take = (step: Step): void => {
+    steps.push(step);
+    now = afterStep(now, step);
+  };
+  if (command.rewindTo !== -1) take(rewind(now, command.rewindTo));
+  if (command.erase) take(eraseAfter(now, command.rewindTo));
+  const firstVersion = now.header.version + 1;
+  const added: NewMessage[] = [];
+  const ids = new Set<string>();
+  const refused: { readonly seq: number; readonly id: string }[] = [];
+  const placed = command.messages.map((message): Placed | null => {
+    const id = textOf(message.idText);
+    const seq = id === '' ? 0 : seqOfId(now.rows, context, message.idText);
+    const isRepeated = ids.has(id);
+    if (id !== '') ids.add(id);
+    if ((seq > 0 && !command.upsert) || isRepeated) refused.push({ seq, id });
+    const unchanged = seq === 0 ? 0 : versionWith(now, seq, message);
+    if (unchanged > 0) return { seq, version: unchanged };
+    const step = seq === 0 ? null : replaceMessage(now, seq, message);
+    if (step === null) {
+      added.push(message);
+      return null;
+    }
+    take(step);
+    return { seq, version: step.header.version };
+  });
+  const refusal = hot.refusal(now.header.window);
+  if (refusal !== null) return refusal;
+  if (refused[0] !== undefined) return answer({ ok: false, code: 'message_exists', ...refused[0] });
+  const outcome = addMessages(steps.length === 0 ? target : now, { ...command, messages: added }, { before: header, answered: { messages: command.messages, firstVersion, placed: placed.every((place) => place === null) ? [] : numbered(placed, now.header) } });
+  if (!outcome.reply.ok) return outcome;
+  return { ...outcome, writes: [...steps.flatMap(({ writes }) => writes), ...outcome.writes], events: [...steps.flatMap(({ events }) => events), ...outcome.events] };
+}
+
+interface Placed {
+  readonly seq: number;
+  readonly version: number;
+}
+
+/** Places of all messages: those that were added (null) follow the last one. */
+function numbered(placed: readonly (Placed | null)[], { lastSeq, version }: ContextHeader): Placed[] {
+  let added = 0;
+  return placed.map((place) => place ?? { seq: lastSeq + ++added, version: version + added });
+}
+
+/** Replaces or removes one message. */
+export function edit(target: Target, command: CommandOf<'edit'>): Outcome {
+  const { rows, context, header, config } = target;
+  const { idText, message, model, ifVersion } = command;
+  if (message !== null && model !== config.model) return answer({ ok: false, code: 'model_mismatch', model: config.model });
+  if (ifVersion >= 0 && ifVersion !== header.version) return answer({ ok: false, code: 'conflict', expected: ifVersion, found: header.version });
+  if (message !== null && !validMessages([message], 1)) return refuse('invalid_command');
+  const hot = new HotRows(target);
+  const seq = command.seq === 0 ? seqOfId(hot, context, idText) : command.seq;
+  const other = message === null || message.idText.length === 0 ? 0 : seqOfId(hot, context, message.idText);
+  const unnamed = hot.refusal(header.window);
+  if (unnamed !== null) return unnamed;
+  if (other !== 0 && other !== seq) return answer({ ok: false, code: 'message_exists', seq: other, id: textOf(message?.idText ?? idText) });
+  if (message !== null && versionWith({ ...target, rows: hot }, seq, message) > 0) return answer({ ok: true, type: 'edit', seq, version: header.version, tokens: message.tokens });
+  const erases = command.erase && message === null;
+  if (erases && !canErase(target)) return refuse('erasures_pending');
+  // Erased content must not be restored first.
+  const changed = message === null ? removeMessage(erases ? target : { ...target, rows: hot }, seq) : replaceMessage({ ...target, rows: hot }, seq, message);
+  const refusal = hot.refusal((changed?.header ?? header).window);
+  if (refusal !== null) return refusal;
+  if (changed === null) return erases && new Removals(rows, context).versionOf(seq) > 0 ? eraseRemoved(target, seq) : answer({ ok: false, code: 'message_not_found', lastSeq: header.lastSeq });
+  const step = erases ? joined(changed, eraseRange(afterStep(target, changed), { fromSeq: seq, endSeq: seq + 1 })) : changed;
+  const outcome = addMessages(afterStep(target, step), { messages: [], idempotency: null }, { before: header });
+  if (!outcome.reply.ok) return outcome;
+  const { version } = step.header;
+  return { ...outcome, reply: { ok: true, type: 'edit', seq, version, tokens: message?.tokens ?? 0 }, writes: [...step.writes, ...outcome.writes], events: [...step.events, ...outcome.events] };
+}
+
+function joined(first: Step, second: Step): Step {
+  return { header: second.header, writes: [...first.writes, ...second.writes], events: [...first.events, ...second.events] };
+}
+
+/** Erases a message that was removed before: no other message changes, nor the version. */
+function eraseRemoved(target: Target, seq: number): Outcome {
+  const { header } = target;
+  return { ...eraseRange(target, { fromSeq: seq, endSeq: seq + 1 }), reply: { ok: true, type: 'edit', seq, version: header.version, tokens: 0 }, config: null };
+}
+
+interface Added {
+  /** The header before the command. */
+  readonly before: ContextHeader;
+  /** All messages of the answer; `placed` is empty unless some were there before. */
+  readonly answered?: { readonly messages: readonly NewMessage[]; readonly firstVersion: number; readonly placed: readonly Placed[] };
+}
+
+function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'append'>, 'messages' | 'idempotency'>, { before, answered }: Added = { before: target.header }): Outcome {
+  const { rows, context, header, config, stampMs } = target;
+  const writes: Write[] = [];
+  const events: ContextEvent[] = [];
+  const growth = new WindowGrowth(header);
+  const calls = new CallTracker(rows, context, header.removedCount > 0 ? new Removals(rows, context) : null);
+  let { lastSeq, version, cutCount } = header;
+  for (const message of messages) {
+    lastSeq++;
+    version++;
+    const links = calls.add(message.parts, lastSeq);
+    growth.add(message, lastSeq, links);
+    const value = encodeMessageRow(message, { version, stampMs: message.givenMs ?? stampMs, writtenMs: stampMs, links, windowTokens: growth.tokens, windowCount: growth.count });
+    writes.push({ table: 'message', context, key: lastSeq, value });
+    events.push({ type: 'message', context, seq: lastSeq, version, tokens: message.tokens, roleKind: message.roleKind });
+  }
+  calls.flush(writes);
+  const hasIds = header.hasIds || messages.some(({ idText }) => idText.length > 0);
+  if (hasIds && indexedSeq(lastSeq) > indexedSeq(header.lastSeq)) writes.push(...idsOf(rows, context).added(rows, context, messages.map(({ idText }) => idText)));
+
+  const grown = growth.window();
+  const paced = paceAfter(config, header, { messages: answered?.messages ?? messages, stampMs, askedAt: () => askedAt(target), tokensBefore: header.window.tokens, tokens: grown.tokens });
+  // An upsert that changes nothing makes no version, so it must not change the window.
+  const isNew = version !== before.version;
+  const input = { config, window: grown, lastSeq, leadingSeq: growth.leadingSeq, version, late: growth.late, cost: header, hasFloor: header.rules !== undefined, early: isNew ? (paced?.cut ?? null) : null };
+  const plain = cutIfDue(target, input, { doubtful: growth.doubtful, writes });
+  const isDue = isNew && isRefillDue(target);
+  // Late results must leave first: the refill waits for the next append.
+  const refilled = isDue && growth.late.length === 0 ? refill(target, { ...input, early: null }, { plain: plain?.window ?? grown, writes }) : null;
+  if (refilled !== null && 'needed' in refilled) return answer({ ok: false, code: 'rows_needed', ranges: refilled.needed, erasedVersion: before.erasedVersion, isOptional: true });
+  const cut = refilled?.cut ?? plain;
+  const window = cut?.window ?? grown;
+  if (cut !== null && !sameWindow(grown, window)) {
+    const record = {
+      kind: cut.kind,
+      version,
+      stampMs,
+      configRevision: header.configRevision,
+      lastSeq,
+      leadingSeq: growth.leadingSeq,
+      ...changedSeqs(cut, grown, lastSeq),
+      replacementCount: 0,
+      late: cut.late,
+      countAfter: window.count,
+      tokensAfter: window.tokens,
+      before: grown,
+    };
+    writes.push({ table: 'cut', context, key: ++cutCount, value: encodeCut(record) });
+  }
+  const seqs = (answered?.placed ?? []).map(({ seq }) => seq);
+  const versions = (answered?.placed ?? []).map(({ version: each }) => each);
+  const result = { firstSeq: header.lastSeq + 1, firstVersion: answered?.firstVersion ?? header.version + 1, tokens: (answered?.messages ?? messages).map(({ tokens }) => tokens) };
+  const ring = idempotency === null ? {} : rememberAnswer(target, idempotency.key, { digest: idempotency.digest, ...result, seqs, versions }, writes);
+  const next = { ...header, version, lastSeq, hasIds, leadingSeq: growth.leadingSeq, updatedAt: stampMs, window, cutCount, ...ring };
+  if (header.rules !== undefined && (refilled !== null || (cut !== null && isByPolicy(cut.kind)))) {
+    const done = refilled !== null ? { isRefillDue: refilled.isPending, isWaiting: refilled.isPending, refilledVersion: version } : { isRefillDue: isDue || header.rules.isRefillDue };
+    next.rules = { ...header.rules, ...done, cutTokens: Math.ceil(triggerTokens(config, header)) };
+  }
+  if (paced !== null) next.pace = { ...paced.pace, pinnedTokens: cut?.pinnedTokens ?? paced.pace.pinnedTokens };
+  else if (next.pace !== undefined) delete next.pace;
+  events.push(windowEvent(context, next, config, needsCompaction(config, before.window.tokens, before)));
+  return { reply: { ok: true, type: 'append', ...result, replayed: false, ...(seqs.length === 0 ? {} : { seqs, versions }) }, events, writes, header: next, config: null };
+}
+
+/** CutRecord.fromSeq and toSeq. */
+function changedSeqs({ kind, window }: CutWindow, grown: WindowState, lastSeq: number): { fromSeq: number; toSeq: number } {
+  const left = window.firstSeq > grown.firstSeq ? [grown.firstSeq, window.firstSeq] : [];
+  const seqs = kind === 'refill' ? minus(logRanges(window, lastSeq), logRanges(grown, lastSeq)) : left;
+  return { fromSeq: seqs[0] ?? 0, toSeq: (seqs.at(-1) ?? 1) - 1 };
+}
+
+/** Time of the newest message, if a model is yet to answer it. */
+function askedAt({ rows, context, header }: Target): number | null {
+  const row = new RowSource(rows, context).message(header.lastSeq);
+  return row === null || isOfModel(row) ? null : row.writtenMs;
+}
+
+/** Runs the policy and removes late results; null where the window only grows. */
+function cutIfDue({ rows, context, header, config }: Target, given: Omit<CutInput, 'source'>, { doubtful, writes }: { readonly doubtful: readonly number[]; readonly writes: readonly Write[] }): CutWindow | null {
+  const { window: grown, late, early = null } = given;
+  const hasNewLimit = (grown.shrink?.resultTokensMax ?? 0) !== (config.policy.savings?.resultTokensMax ?? 0);
+  const mustShorten = isFull(grown) || hasNewLimit || early !== null;
+  if (late.length === 0 && doubtful.length === 0 && !mustShorten && !compactionDue(config, grown, header)) return null;
+  const source = new RowSource(withWrites(rows, writes), context, { heads: needsTexts(config, grown) ? undefined : rows.heads?.(context) });
+  const input = { source, ...given };
+  if (mustShorten || config.policy.strategy !== 'manual') return cutWindow(input);
+  const cut = removeLateResults({ ...input, doubtful, lastSeqBefore: header.lastSeq });
+  return isFull(cut.window) ? cutWindow(input) : cut;
+}
+
+/** Growth of the window while messages are added; reads none. */
+class WindowGrowth {
+  leadingSeq: number;
+  /** Late results joined to messages in the window, which must leave with them. */
+  readonly late: number[] = [];
+  /** Results of calls that skip_parts may have taken out: only reading tells what they cost. */
+  readonly doubtful: number[] = [];
+  tokens: number;
+  count: number;
+  readonly #window: WindowState;
+  readonly #excluded: number[] = [];
+  readonly #strippedBefore: number;
+  readonly #removedCount: number;
+
+  constructor({ window, leadingSeq, removedCount }: ContextHeader) {
+    this.#window = window;
+    this.#removedCount = removedCount;
+    this.leadingSeq = leadingSeq;
+    this.tokens = window.tokens;
+    this.count = window.count;
+    this.#strippedBefore = Math.max(0, ...window.stripped.map((run) => run.before));
+  }
+
+  add(message: NewMessage, seq: number, links: readonly Link[]): void {
+    if (this.leadingSeq === seq - 1 && message.roleKind === RoleKind.system && seq - this.#removedCount <= LEADING_MAX) this.leadingSeq = seq;
+    const calls = links.flatMap(({ target }) => (target === seq ? [] : [target]));
+    // A call must not be in the window without its results, nor they without it.
+    if (calls.some((call) => !this.#holds(call))) {
+      if (!calls.some((call) => this.#holds(call))) {
+        this.#excluded.push(seq);
+        return;
+      }
+      this.late.push(seq);
+    }
+    if (calls.some((call) => call > 0 && call < this.#strippedBefore)) this.doubtful.push(seq);
+    const { shrink } = this.#window;
+    this.tokens += shrink === undefined ? message.tokens : tokensShownOf(message, shrunkResults(message, shrink.resultTokensMax));
+    this.count++;
+  }
+
+  #holds(place: Place): boolean {
+    return !this.late.includes(place) && !this.#excluded.includes(place) && inWindow(this.#window, place);
+  }
+
+  window(): WindowState {
+    const excluded = this.#excluded.reduce((ranges: SeqRanges, seq) => withRange(ranges, seq, seq + 1), this.#window.excluded);
+    return { ...this.#window, tokens: this.tokens, count: this.count, excluded };
+  }
+}

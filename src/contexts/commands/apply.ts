@@ -1,0 +1,158 @@
+/**
+ * The state machine: applies one command to the rows of one context. Pure and total: every decoded command has an answer, the
+ * same on every replica, and nothing throws; a refusal writes nothing.
+ */
+import { append, edit } from './append.ts';
+import { ackArchived, isPending } from '../records/archive-marks.ts';
+import { attach, referenceWrites } from '../records/attachments.ts';
+import { heldByOther, newClaim } from '../records/claims.ts';
+import { COMMAND_FORMAT } from '../records/commands.ts';
+import type { Command, CommandOf } from '../records/commands.ts';
+import { compact } from './compact.ts';
+import { encodeHeader, FLOOR_FORMAT, isVisible, withRules } from '../records/context-record.ts';
+import type { ContextHeader } from '../records/context-record.ts';
+import { clear, eraseDone, eraseRows } from './erase-messages.ts';
+import { copy } from './fork.ts';
+import { addToDraft, endDraft, finishDraft, openDraft, stopDraft } from './drafts.ts';
+import { answer, refuse } from '../records/outcome.ts';
+import type { Outcome, Target } from '../records/outcome.ts';
+import { expire, purge, purgeDone, purgeStep } from './purge.ts';
+import { changeSettings, create } from './put.ts';
+import { firstRules } from '../window/refill.ts';
+import { restoreMessages } from './restore-messages.ts';
+import { listing } from '../records/tables.ts';
+import type { Rows } from '../records/tables.ts';
+import { plainId } from '../records/tenants.ts';
+import { reportUsage } from './usage-reports.ts';
+import { withWrites } from '../window/window-items.ts';
+
+const CONTEXT_UNITS_MAX = 256;
+/** The last millisecond that can be written as a date. */
+const STAMP_MAX = 8_640_000_000_000_000;
+
+/**
+ * Applies `command`. `stampMs` is the cluster's time when it was proposed, in milliseconds since the epoch; a context's time
+ * never runs backwards. `format`: that of the encoded command.
+ */
+export function apply(stored: Rows, stampMs: number, command: Command, format = COMMAND_FORMAT): Outcome {
+  const { context } = command;
+  if (context === '' || plainId(context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
+  const before = stored.header(context);
+  const isUpgrade = format >= FLOOR_FORMAT && isVisible(before) && before.rules === undefined;
+  const header = isUpgrade ? { ...before, rules: firstRules(stored, context, before) } : before;
+  const rows = isUpgrade ? withHeader(stored, context, header) : stored;
+  const stamp = Number.isSafeInteger(stampMs) && stampMs <= STAMP_MAX ? stampMs : 0;
+  const outcome = decide(rows, Math.max(stamp, header?.updatedAt ?? 0), command, { header, format });
+  const writes = [...outcome.writes];
+  if (outcome.header?.mayHaveAttachments === true) {
+    const references = referenceWrites(rows, command, writes);
+    if (references === null) return refuse('attachment_missing');
+    writes.push(...references);
+  }
+  const isNewlyPending = outcome.header !== null && isPending(outcome.header) && (header === undefined || !isPending(header));
+  if (isNewlyPending) writes.push(listing('unarchived', context, true));
+  const changed = outcome.headers ?? (outcome.header === null ? [] : [[context, outcome.header] as const]);
+  for (const [id, next] of changed) writes.push({ table: 'header', context: id, key: '', value: encodeHeader(next) });
+  return { ...outcome, writes };
+}
+
+/** The rows with an upgraded header. The command's own change of the header stores it. */
+function withHeader(rows: Rows, context: string, header: ContextHeader | undefined): Rows {
+  return {
+    header: (id) => (id === context ? header : rows.header(id)),
+    config: (id) => rows.config(id),
+    get: (table, id, key) => rows.get(table, id, key),
+    ids: (id) => rows.ids?.(id),
+  };
+}
+
+function decide(rows: Rows, stampMs: number, command: Command, { header, format }: { readonly header: ContextHeader | undefined; readonly format: number }): Outcome {
+  const { context } = command;
+  if (command.type === 'ack_archived') return ackArchived(rows, command, stampMs);
+  if (command.type === 'expire') return expire(rows, context, header, { stampMs, format });
+  if (command.type === 'copy') return copy(rows, stampMs, command, header);
+  if (header === undefined) {
+    if (command.type === 'append' && command.create !== null) return createAndAppend(rows, stampMs, { ...command, create: command.create }, format);
+    return command.type === 'put' ? create(rows, stampMs, command, format) : refuse('context_not_found');
+  }
+  const isPurged = header.status === 'purged';
+  switch (command.type) {
+    case 'purge':
+      return purge(rows, context, header, { stampMs, format });
+    case 'cancel_copy':
+      return header.status === 'copying' ? purge(rows, context, header, { stampMs, format }) : answer({ ok: true, type: 'purge', complete: true });
+    case 'erase_rows':
+      return isVisible(header) ? eraseRows(rows, header, command) : refuse('invalid_command');
+    case 'erase_done':
+      return isVisible(header) ? eraseDone(rows, header, command) : refuse('invalid_command');
+    case 'purge_step':
+      return isPurged ? purgeStep(command) : refuse('invalid_command');
+    case 'purge_done':
+      return isPurged ? purgeDone(context, header) : refuse('invalid_command');
+  }
+  if (command.type === 'attach' && (header.status === 'active' || header.status === 'copying')) return attach(rows, header, stampMs, command);
+  if (header.status === 'copying') return refuse(command.type === 'put' || command.type === 'append' ? 'context_exists' : 'context_not_found');
+  const config = rows.config(context);
+  if (isPurged || config === undefined) return refuse('context_purged');
+  const target: Target = { rows, context, header, config, stampMs };
+  // A repeated append to a tombstoned context still gets its first answer, and a second tombstone is none.
+  if (command.type === 'append') return append(target, command);
+  if (command.type === 'draft_finish') return finishDraft(target, command);
+  if (command.type === 'draft_end') return endDraft(target, command);
+  if (command.type === 'tombstone') return tombstone(target);
+  if (header.status !== 'active') return refuse('context_tombstoned');
+  switch (command.type) {
+    case 'put':
+      return changeSettings(target, command, format);
+    case 'compact':
+      return compact(target, command);
+    case 'claim':
+      return claim(target, command);
+    case 'usage':
+    case 'model_call':
+      return reportUsage(target, command);
+    case 'cache_marks':
+      return { ...answer({ ok: true, type: 'cache_marks' }), header: withRules(header, { hasHourMarks: command.isHour }) };
+    case 'edit':
+      return edit(target, command);
+    case 'restore_messages':
+      return restoreMessages(target, command);
+    case 'clear':
+      return clear(target);
+    case 'draft_open':
+      return openDraft(target, command);
+    case 'draft_add':
+      return addToDraft(target, command);
+    case 'draft_stop':
+      return stopDraft(target, command);
+    case 'attach':
+      return refuse('invalid_command');
+  }
+}
+
+function createAndAppend(rows: Rows, stampMs: number, command: CommandOf<'append'> & { readonly create: object }, format: number): Outcome {
+  const { context, create: settings } = command;
+  const created = create(rows, stampMs, { type: 'put', context, settings, ifConfigRevision: -1, mustExist: false }, format);
+  const { header, config, writes } = created;
+  if (header === null || config === null) return created;
+  const after: Rows = { header: () => header, config: () => config, get: withWrites(rows, writes).get };
+  const outcome = append({ rows: after, context, header, config, stampMs }, command);
+  return outcome.reply.ok ? { ...outcome, writes: [...writes, ...outcome.writes], config } : outcome;
+}
+
+/** Ends the context: reads go on, writes are refused. */
+function tombstone({ context, header, stampMs }: Target): Outcome {
+  const outcome = answer({ ok: true, type: 'tombstone' });
+  if (header.status === 'tombstoned') return outcome;
+  const version = header.version + 1;
+  return { ...outcome, events: [{ type: 'tombstoned', context, version }], header: { ...header, status: 'tombstoned', version, updatedAt: stampMs } };
+}
+
+function claim({ header, stampMs }: Target, command: CommandOf<'claim'>): Outcome {
+  const next = newClaim(command, stampMs);
+  if (next === undefined) return refuse('invalid_command');
+  const held = heldByOther(header.claim, stampMs, command.token);
+  if (held !== null) return answer({ ok: false, code: 'claim_held', expiresAt: held.expiresAt });
+  const outcome = answer({ ok: true, type: 'claim', expiresAt: next?.expiresAt ?? 0 });
+  return next === null && header.claim === null ? outcome : { ...outcome, header: { ...header, updatedAt: stampMs, claim: next } };
+}

@@ -1,0 +1,129 @@
+/**
+ * `compact`: replaces the window by messages of the client, and keeps the live messages from keepFromSeq on. The log is
+ * untouched and earlier replacements stay stored, for the window's history.
+ */
+import { heldByOther, isLost } from '../records/claims.ts';
+import type { CommandOf } from '../records/commands.ts';
+import { cutWindow, needsTexts } from '../window/cut-window.ts';
+import type { CutWindow } from '../window/cut-window.ts';
+import { encodeMessageRow, replacementKey, rowLinks, validMessages } from '../records/message.ts';
+import type { NewMessage } from '../records/message.ts';
+import { answer, refuse, windowEvent } from '../records/outcome.ts';
+import type { Outcome, Target } from '../records/outcome.ts';
+import { forEachSeq, gaps, lastOf, within } from '../../base/seq-ranges.ts';
+import type { Write } from '../records/tables.ts';
+import { CallTracker } from '../records/tool-calls.ts';
+import { encodeCompaction, encodeCut } from '../records/window-history.ts';
+import { RowSource, withWrites } from '../window/window-items.ts';
+import { inWindow, liveRanges } from '../records/window-state.ts';
+import type { WindowState } from '../records/window-state.ts';
+
+/** Most log messages that can stay behind a replacement: apply reads each of them. */
+export const KEPT_MAX = 4096;
+
+export function compact(target: Target, command: CommandOf<'compact'>): Outcome {
+  const { header, stampMs } = target;
+  const { keepFromSeq, ifVersion, replacement, claim } = command;
+  const { version, lastSeq } = header;
+  if (ifVersion >= 0 && ifVersion !== version) return answer({ ok: false, code: 'conflict', expected: ifVersion, found: version });
+  // 0 and lastSeq + 1 both keep nothing.
+  const firstSeq = Math.max(1, lastOf(liveRanges(header.window, lastSeq), KEPT_MAX));
+  if (keepFromSeq > lastSeq + 1 || (keepFromSeq !== 0 && keepFromSeq < firstSeq)) return answer({ ok: false, code: 'invalid_keep_from_seq', firstSeq, lastSeq });
+  if (!validMessages(replacement, 0)) return refuse('invalid_command');
+  const held = heldByOther(header.claim, stampMs, claim);
+  if (held !== null) return answer({ ok: false, code: 'claim_held', expiresAt: held.expiresAt });
+  if (isLost(header.claim, claim)) return answer({ ok: false, code: 'claim_lost', version });
+  return replaceWindow(target, replacement, keepFromSeq === 0 ? lastSeq + 1 : keepFromSeq);
+}
+
+function replaceWindow(target: Target, replacement: readonly NewMessage[], keepFrom: number): Outcome {
+  const { rows, context, header, config, stampMs } = target;
+  const { window: before, configRevision, lastSeq } = header;
+  const version = header.version + 1;
+  const writes = replacementWrites(target, replacement);
+  const source = new RowSource(withWrites(rows, writes), context, { heads: needsTexts(config, before) ? undefined : rows.heads?.(context) });
+  const { window, late } = replacedWindow(target, source, keepFrom, replacement.length);
+
+  const toSeq = Math.min(window.firstSeq, window.pinned[0] ?? window.firstSeq) - 1;
+  const cut = { version, stampMs, fromSeq: Math.min(1, toSeq), toSeq, replacementCount: replacement.length, countAfter: window.count, tokensAfter: window.tokens };
+  const cutCount = header.cutCount + 1;
+  writes.push({ table: 'compaction', context, key: version, value: encodeCompaction({ ...cut, countBefore: before.count, tokensBefore: before.tokens }) });
+  writes.push({ table: 'cut', context, key: cutCount, value: encodeCut({ ...cut, kind: 'compact', configRevision, lastSeq, leadingSeq: header.leadingSeq, late, before }) });
+  const next = { ...header, version, updatedAt: stampMs, window, cutCount, claim: null };
+  return {
+    reply: { ok: true, type: 'compact', version },
+    events: [
+      { type: 'compaction', context, version, fromSeq: cut.fromSeq, toSeq },
+      // A compaction that leaves too much triggers no other one.
+      windowEvent(context, next, config, true),
+    ],
+    writes,
+    header: next,
+    config: null,
+  };
+}
+
+/** Rows of the replacement. Its calls and results pair among themselves; later messages may answer a call it leaves open. */
+function replacementWrites({ rows, context, header, stampMs }: Target, replacement: readonly NewMessage[]): Write[] {
+  const version = header.version + 1;
+  const own = new CallTracker(null, context);
+  const writes: Write[] = replacement.map((message, position) => {
+    const key = replacementKey(version, position);
+    const value = encodeMessageRow(message, { version, stampMs, links: own.add(message.parts, -key), windowTokens: 0, windowCount: 0 });
+    return { table: 'replacement', context, key, value };
+  });
+  const calls = new CallTracker(rows, context);
+  calls.addAll(own);
+  calls.flush(writes);
+  return writes;
+}
+
+/** The replacement, then what stays of the live messages; sums are computed from the rows. */
+function replacedWindow({ header, config }: Target, source: RowSource, keepFrom: number, replacementCount: number): CutWindow {
+  const { window: old, lastSeq, leadingSeq } = header;
+  const version = header.version + 1;
+  const { from, torn } = wholeUnitsFrom(source, old, lastSeq, keepFrom);
+  const window: WindowState = {
+    ...old,
+    replacementVersion: replacementCount === 0 ? 0 : version,
+    replacementCount,
+    replacementFirst: 0,
+    replacementExcluded: [],
+    firstSeq: Math.max(from, old.firstSeq),
+    pinned: old.pinned.filter((seq) => seq >= from),
+    excluded: within(old.excluded, Math.max(from, old.firstSeq), lastSeq + 1),
+    stripped: old.stripped.filter((run) => run.before > from),
+    tokens: 0,
+    count: 0,
+    stableSinceVersion: version,
+  };
+  // The client has chosen what stays: only torn units go, and what WindowState cannot hold.
+  const policy = { ...config.policy, strategy: 'manual', pin: true } as const;
+  return cutWindow({ source, config: { ...config, policy }, window, lastSeq, leadingSeq, version, late: torn, cost: header, hasFloor: header.rules !== undefined });
+}
+
+/**
+ * The greatest seq, at most keepFrom, that splits no unit, and at least keepFrom - KEPT_MAX. `torn`: kept results whose calls
+ * leave, with the old replacement or because they lie too far back.
+ */
+function wholeUnitsFrom(source: RowSource, window: WindowState, lastSeq: number, keepFrom: number): { from: number; torn: readonly number[] } {
+  let from = keepFrom;
+  const torn: number[] = [];
+  const check = (seq: number): void => {
+    const row = source.message(seq);
+    for (const { target } of row === null ? [] : rowLinks(row)) {
+      if (target >= from || !inWindow(window, target)) continue;
+      if (target > 0 && target >= keepFrom - KEPT_MAX) from = target;
+      else torn.push(seq);
+    }
+  };
+  // Upwards, since MessageHeads caches in that order.
+  let end = lastSeq + 1;
+  while (Math.max(from, window.firstSeq) < end) {
+    const start = Math.max(from, window.firstSeq);
+    forEachSeq(gaps(window.excluded, start, end), check);
+    end = start;
+  }
+  for (const seq of window.pinned.toReversed()) if (seq >= from) check(seq);
+  return { from, torn };
+}

@@ -1,0 +1,340 @@
+/**
+ * Changes to earlier messages: replace one, remove one, or rewind: take back all after one. The log keeps what was there
+ * (past-messages.ts), and a cut of the window's history records each change.
+ */
+import { equalBytes } from '../../base/codec.ts';
+import { REFILL_DUE, withRules } from '../records/context-record.ts';
+import type { ContextHeader } from '../records/context-record.ts';
+import { isOfModel, isQuestion } from '../window/floor.ts';
+import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, replacementKey, RoleKind } from '../records/message.ts';
+import type { MessageRow, NewMessage, Place } from '../records/message.ts';
+import { idsOf } from '../records/message-ids.ts';
+import type { ContextEvent, Target } from '../records/outcome.ts';
+import { PartialWindow, readFloor } from '../window/partial-window.ts';
+import { currentMessage, messageAt, Removals } from '../records/past-messages.ts';
+import { countOf, forEachSeq, within, withRange } from '../../base/seq-ranges.ts';
+import { sumsOf } from '../window/skip-parts.ts';
+import type { Rows, Write } from '../records/tables.ts';
+import { callsIn, CallTracker, isOrphan } from '../records/tool-calls.ts';
+import { Cuts, encodeCut, versionOfSeq, windowAt } from '../records/window-history.ts';
+import type { EditKind } from '../records/window-history.ts';
+import { readWindow, RowSource, withWrites } from '../window/window-items.ts';
+import type { WindowItem } from '../window/window-items.ts';
+import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withoutReduced } from '../records/window-state.ts';
+import type { WindowState } from '../records/window-state.ts';
+
+/** Messages after the last one that a rewind keeps: calls that these answered become unanswered again. */
+const REOPENED_MAX = 256;
+const NO_REPLACEMENT = { replacementVersion: 0, replacementCount: 0, replacementFirst: 0, replacementExcluded: [] };
+
+/** One step of a command: the context after it. */
+export interface Step {
+  readonly header: ContextHeader;
+  readonly writes: readonly Write[];
+  readonly events: readonly ContextEvent[];
+}
+
+/** The context as the next step of the same command finds it. */
+export function afterStep(target: Target, { header, writes }: Step): Target {
+  const { rows, context } = target;
+  const { get } = withWrites(rows, writes);
+  return { ...target, header, rows: { get, header: () => header, config: () => rows.config(context), ids: (id) => rows.ids?.(id) } };
+}
+
+/** The version that gave a current message this content; 0 if it has another one. */
+export function versionWith({ rows, context }: Target, seq: number, message: NewMessage): number {
+  const row = currentMessage(rows, context, seq)?.row;
+  if (row === undefined) return 0;
+  const before = messageOf(row);
+  const isSame =
+    (before.tokens === message.tokens || !message.tokensGiven) &&
+    equalBytes(before.partsText, message.partsText) &&
+    equalBytes(before.metadataText, message.metadataText) &&
+    equalBytes(before.roleText, message.roleText) &&
+    (message.idText.length === 0 || equalBytes(before.idText, message.idText));
+  return isSame ? (row.edit?.version ?? row.version) : 0;
+}
+
+/** Replaces the content of a current message at its place. Without a new id it keeps its own. */
+export function replaceMessage(target: Target, seq: number, given: NewMessage): Step | null {
+  const { rows, context, header, stampMs } = target;
+  const found = currentMessage(rows, context, seq);
+  const count = (found?.row.edit?.count ?? 0) + 1;
+  if (found === null || count > EDITS_MAX) return null;
+  const { row, value } = found;
+  const idBefore = value.subarray(row.idStart, row.idEnd);
+  const message = given.idText.length === 0 ? { ...given, idText: idBefore } : given;
+  const version = header.version + 1;
+  const calls = new CallTracker(rows, context, new Removals(rows, context));
+  // A result must not be in the window without its call.
+  const isIn = inWindow(header.window, seq);
+  const links = calls.replace(row, message.parts, seq, (call) => inWindow(header.window, call) === isIn);
+  const stored = { version: row.version, stampMs: row.stampMs, writtenMs: row.writtenMs, links, windowTokens: row.windowTokens, windowCount: row.windowCount, edit: { version, stampMs, count } };
+  const writes: Write[] = [
+    { table: 'former', context, key: formerKey(seq, count - 1), value },
+    { table: 'message', context, key: seq, value: encodeMessageRow(message, stored) },
+  ];
+  calls.flush(writes);
+  const hasNewId = !equalBytes(idBefore, message.idText);
+  if (hasNewId) writes.push(...idsOf(rows, context).changed(rows, context, seq, message.idText));
+  const endsOpening = seq <= header.leadingSeq && message.roleKind !== RoleKind.system;
+  return changed(target, {
+    kind: 'replaced',
+    was: row,
+    hasIds: message.idText.length > 0,
+    range: [seq, seq],
+    writes,
+    leadingSeq: endsOpening ? seq - 1 : header.leadingSeq,
+    event: { type: 'message_replaced', context, seq, version, tokens: message.tokens },
+  });
+}
+
+/** Removes one current message. */
+export function removeMessage(target: Target, seq: number): Step | null {
+  const { rows, context, header } = target;
+  const found = currentMessage(rows, context, seq);
+  const removals = new Removals(rows, context);
+  // Of a trimmed message only the archive has the row. It is not in the window, and neither are its results.
+  if (found === null && (seq < 1 || seq > header.trimmedSeq || removals.versionOf(seq) > 0)) return null;
+  const version = header.version + 1;
+  const { writes } = removals.remove(seq, seq + 1, version);
+  const calls = new CallTracker(rows, context, removals);
+  if (found !== null) calls.remove(found.row);
+  calls.flush(writes);
+  return changed(target, { kind: 'removed', was: found?.row, range: [seq, seq], writes, removed: 1, removals, event: { type: 'message_removed', context, seq, version } });
+}
+
+/** Takes back every message after `toSeq`: the window is again as it was before the first of them came. */
+export function rewind(target: Target, toSeq: number): Step {
+  const { rows, context, header } = target;
+  const version = header.version + 1;
+  const end = header.lastSeq + 1;
+  const removals = new Removals(rows, context);
+  const taken = removals.current(toSeq + 1, end);
+  const since = taken[0] === undefined ? 0 : versionOfSeq(rows, context, taken[0]);
+  const calls = new CallTracker(rows, context, removals);
+  const { writes, count } = removals.remove(toSeq + 1, end, version);
+  const isCleared = removals.lastCurrent(toSeq + 1, 1).length === 0;
+  forEachSeq(isCleared ? [] : within(taken, toSeq + 1, toSeq + 1 + REOPENED_MAX), (seq) => {
+    const row = messageAt(rows, context, seq, header.version);
+    if (row !== null) calls.remove(row);
+  });
+  calls.flush(writes);
+  return changed(target, { kind: 'rewound', range: [toSeq + 1, header.lastSeq], writes, removed: count, removals, since, event: { type: 'rewound', context, version, toSeq } });
+}
+
+/** The window that a rewind to `toSeq` would leave. */
+export function windowUpTo(target: Target, toSeq: number): WindowState {
+  const { rows, context, header } = target;
+  const [first] = new Removals(rows, context).firstCurrent(toSeq + 1, header.lastSeq + 1, 1);
+  return first === undefined ? header.window : rewoundWindow(target, rows, { toSeq, since: versionOfSeq(rows, context, first) }).window;
+}
+
+interface EditInput {
+  readonly kind: EditKind;
+  /** The messages that changed, both included. */
+  readonly range: readonly [from: number, to: number];
+  readonly writes: readonly Write[];
+  readonly event: ContextEvent;
+  readonly leadingSeq?: number;
+  /** The message before it was replaced or removed. */
+  readonly was?: MessageRow | undefined;
+  /** The new content has an id. */
+  readonly hasIds?: boolean;
+  /** Messages that are no longer current. */
+  readonly removed?: number;
+  readonly removals?: Removals;
+  /** For a rewind: the version that added the first message that it takes back; 0 if it takes none. */
+  readonly since?: number;
+}
+
+function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event, leadingSeq, removed = 0, removals, since = 0, hasIds = false, was }: EditInput): Step {
+  const { rows, context, header, stampMs } = target;
+  const { version, lastSeq, window: before } = { ...header, version: header.version + 1 };
+  const after = withWrites(rows, writes);
+  const opening = leadingSeq ?? header.leadingSeq;
+  const { window, orphans } = kind === 'rewound' && (since > 0 || fromSeq === 1) ? rewoundWindow(target, after, { toSeq: fromSeq - 1, since }) : editedWindow(target, after, { seq: fromSeq, isRemoved: kind === 'removed', leadingSeq: opening });
+  const cutCount = header.cutCount + 1;
+  const record = {
+    kind, version, stampMs, configRevision: header.configRevision, lastSeq, leadingSeq: header.leadingSeq, fromSeq, toSeq,
+    replacementCount: 0, late: orphans, countAfter: window.count, tokensAfter: window.tokens, before,
+  };
+  // With nothing but system messages left, the next one belongs to the opening too.
+  const isOpen = removals !== undefined && (removals.lastCurrent(lastSeq + 1, 1)[0] ?? 0) <= opening;
+  const { cutTokens = 0, refilledVersion = 0, since: rulesSince = 0 } = header.rules ?? {};
+  // A rewind may take back a refill, or return to a window without a floor.
+  const isTakenBack = since > 0 && since <= Math.max(refilledVersion, rulesSince);
+  const needsRefill = cutTokens > 0 && (isTakenBack || (was !== undefined && leavesFloorCut(target, after, { seq: fromSeq, was, isRemoved: kind === 'removed', window })));
+  return {
+    header: {
+      ...(needsRefill ? withRules(header, REFILL_DUE) : header),
+      version,
+      leadingSeq: isOpen ? lastSeq : opening,
+      removedCount: header.removedCount + removed,
+      hasIds: header.hasIds || hasIds,
+      editedVersion: version,
+      updatedAt: stampMs,
+      window,
+      cutCount,
+      // Its holder may be summarising the old content.
+      claim: null,
+    },
+    writes: [...writes, { table: 'cut', context, key: cutCount, value: encodeCut(record) }],
+    events: [event],
+  };
+}
+
+/** Whether the newest question or step is now one that a cut has dropped. `window`: after the edit. */
+function leavesFloorCut({ context, header }: Target, after: Pick<Rows, 'get'>, { seq, was, isRemoved, window }: { seq: number; was: MessageRow; isRemoved: boolean; window: WindowState }): boolean {
+  const source = new RowSource(after, context);
+  const now = isRemoved ? null : source.message(seq);
+  // Most edits keep the kind of their message, and must not pay for reading the turn.
+  if (now !== null && isQuestion(now) === isQuestion(was) && isOfModel(now) === isOfModel(was)) return false;
+  const { question, step, isStepEarlier } = readFloor(source, window, header.lastSeq);
+  if (!inWindow(header.window, seq)) return now !== null && isQuestion(now) && seq > question;
+  if (isQuestion(was)) return question === 0;
+  return isOfModel(was) && (step.length === 0 || isStepEarlier) && question > 0 && !inWindow(header.window, question + 1);
+}
+
+interface ChangedWindow {
+  readonly window: WindowState;
+  /** Messages that left too, because they only answer calls that are gone. */
+  readonly orphans: readonly number[];
+}
+
+interface MessageEdit {
+  readonly seq: number;
+  readonly isRemoved: boolean;
+  /** Of the context after the edit. */
+  readonly leadingSeq: number;
+}
+
+/** The present window after an edit or removal of one message. */
+function editedWindow({ rows, context, header }: Target, after: Pick<Rows, 'get'>, { seq, isRemoved, leadingSeq }: MessageEdit): ChangedWindow {
+  const { window, version } = header;
+  if (!inWindow(window, seq)) return { window, orphans: [] };
+  const orphans = orphansOf(rows, after, { context, window, lastSeq: header.lastSeq, seq, isRemoved });
+  const left = isRemoved ? [seq, ...orphans] : orphans;
+  const next = { ...withoutReduced(without(window, left), (other) => other === seq), stableSinceVersion: version + 1 };
+  // skip_parts spares the opening, which an edit may end.
+  const places = [seq, ...orphans];
+  for (let other = leadingSeq + 1; other <= header.leadingSeq; other++) places.push(other);
+  return { window: recounted({ context, window, next, places, header, leadingSeq, rows, after }), orphans };
+}
+
+/** The window as it was before version `since` added the first message that a rewind takes back, with the edits made since then. */
+function rewoundWindow({ rows, context, header }: Target, after: Pick<Rows, 'get'>, { toSeq, since }: { readonly toSeq: number; readonly since: number }): ChangedWindow {
+  // Clients clear a session this way, so no summary may stay.
+  if (toSeq === 0) return { window: { ...EMPTY_WINDOW, firstSeq: header.lastSeq + 1, stableSinceVersion: header.version + 1 }, orphans: [] };
+  const view = windowAt(rows, context, since - 1);
+  const remaining = (): ChangedWindow => ({ window: remainingWindow(after, context, header, { toSeq, since }), orphans: [] });
+  if (view === null || 'code' in view) return remaining();
+  const { window: then, lastSeq } = view;
+  // An erasure may have deleted the summary meanwhile. Then only reading the rest tells its sums.
+  const hasSummary = then.replacementVersion === 0 || after.get('replacement', context, replacementKey(then.replacementVersion, 0)) !== undefined;
+  if (!hasSummary && countOf(liveRanges(then, lastSeq)) > 2 * SPAN_MAX) return remaining();
+  const end = header.lastSeq + 1;
+  const cuts = new Cuts(rows, context);
+  const edited = new Set<number>();
+  let next: WindowState = { ...then, ...(hasSummary ? {} : NO_REPLACEMENT), stableSinceVersion: header.version + 1 };
+  const firstCut = cuts.first((cut) => cut.version >= since);
+  // Late results of the append that the rewind takes back in part are still in that window.
+  for (const seq of cuts.at(firstCut)?.late ?? []) edited.add(seq);
+  for (let number = firstCut; number <= cuts.count; number++) {
+    const cut = cuts.at(number);
+    if (cut?.kind !== 'replaced' && cut?.kind !== 'removed') continue;
+    for (const seq of [cut.fromSeq, ...cut.late]) edited.add(seq);
+    next = without(next, cut.kind === 'removed' ? [cut.fromSeq, ...cut.late] : cut.late);
+  }
+  next = next.firstSeq > toSeq ? { ...next, firstSeq: end, excluded: [] } : { ...next, excluded: withRange(next.excluded, toSeq + 1, end) };
+  next = withoutReduced(next, (seq) => edited.has(seq));
+  const source = new RowSource(after, context);
+  const torn = edited.size === 0 ? [] : tornPlaces(source, next, header.lastSeq, edited);
+  next = without(next, torn);
+  // Within an append, sums do not tell yet what skip_parts takes out. Such a window is short.
+  const isShort = next.stripped.length > 0 && countOf(liveRanges(next, header.lastSeq)) <= 2 * SPAN_MAX;
+  if (isShort || !hasSummary) return { window: { ...next, ...sumsOf(readWindow(source, next, header.lastSeq), next, header.leadingSeq) }, orphans: [] };
+  const window = edited.size === 0 ? next : recounted({ context, window: then, next, places: [...edited, ...torn], header, leadingSeq: header.leadingSeq, rows, after, then: { version: since - 1, lastSeq } });
+  return { window, orphans: [] };
+}
+
+/**
+ * The present window without the messages after `toSeq` and without a replacement that stands for some of them: for a rewind so far
+ * back that only the archive has the newest message that stays.
+ */
+function remainingWindow(after: Pick<Rows, 'get'>, context: string, header: ContextHeader, { toSeq, since }: { readonly toSeq: number; readonly since: number }): WindowState {
+  const { window, lastSeq, version } = header;
+  const kept = window.replacementVersion < since ? window : { ...window, ...NO_REPLACEMENT };
+  const next = { ...kept, firstSeq: lastSeq + 1, excluded: [], pinned: window.pinned.filter((seq) => seq <= toSeq), stableSinceVersion: version + 1 };
+  return { ...next, ...sumsOf(readWindow(new RowSource(after, context), next, lastSeq), next, header.leadingSeq) };
+}
+
+/** Messages joined to a result, among the edited ones, whose call is not in the window. */
+function tornPlaces(source: RowSource, window: WindowState, lastSeq: number, edited: ReadonlySet<number>): number[] {
+  const partial = new PartialWindow(source, window, lastSeq);
+  for (const seq of edited) partial.add(seq);
+  partial.completeUnits();
+  const items = partial.items();
+  const torn = new Set(items.filter(({ place, links }) => edited.has(place) && links.some(({ target }) => !inWindow(window, target))).map(({ unit }) => unit));
+  return items.filter(({ unit }) => torn.has(unit)).map(({ place }) => place);
+}
+
+/** The window without some seqs; its sums stay. */
+function without(window: WindowState, seqs: readonly number[]): WindowState {
+  if (seqs.length === 0) return window;
+  let { excluded } = window;
+  for (const seq of seqs) if (seq >= window.firstSeq) excluded = withRange(excluded, seq, seq + 1);
+  return { ...window, excluded, pinned: window.pinned.filter((seq) => !seqs.includes(seq)) };
+}
+
+interface OrphanInput {
+  readonly context: string;
+  readonly window: WindowState;
+  readonly lastSeq: number;
+  readonly seq: number;
+  readonly isRemoved: boolean;
+}
+
+/** Window messages that contain only results of calls removed from message `seq`. */
+function orphansOf(rows: Rows, after: Pick<Rows, 'get'>, { context, window, lastSeq, seq, isRemoved }: OrphanInput): number[] {
+  const row = new RowSource(after, context).message(seq);
+  const calls = isRemoved || row === null ? new Set<string>() : callsIn(row);
+  const partial = new PartialWindow(new RowSource(rows, context), window, lastSeq);
+  partial.add(seq);
+  partial.completeUnits();
+  const isOrphaned = (item: WindowItem): boolean => item.links.every(({ target }) => target === seq) && isOrphan(item.row, () => calls);
+  return partial.items().flatMap((item) => (item.place !== seq && isOrphaned(item) ? [item.place] : []));
+}
+
+interface RecountInput {
+  readonly context: string;
+  /** The window before the change, with its sums, and the selection after it. */
+  readonly window: WindowState;
+  readonly next: WindowState;
+  readonly places: readonly Place[];
+  readonly header: ContextHeader;
+  /** Of the context after the change. */
+  readonly leadingSeq: number;
+  readonly rows: Rows;
+  readonly after: Pick<Rows, 'get'>;
+  /** The version of `window`, and the last seq at it; absent: the present ones. */
+  readonly then?: { readonly version: number; readonly lastSeq: number };
+}
+
+/** `next` with sums that follow from those of `window`: only units with one of the `places` can cost something else. */
+function recounted({ context, window, next, places, header, leadingSeq, rows, after, then: past = header }: RecountInput): WindowState {
+  const read = (source: RowSource, state: WindowState, lastSeq: number, members: readonly Place[], leading = leadingSeq): { places: Place[]; tokens: number; count: number } => {
+    const partial = new PartialWindow(source, state, lastSeq);
+    for (const place of members) partial.add(place);
+    partial.completeUnits();
+    const items = partial.items();
+    return { places: items.map(({ place }) => place), ...sumsOf(items, state, leading) };
+  };
+  const sourceThen = new RowSource(rows, context, { version: past.version });
+  const sourceNow = new RowSource(after, context);
+  // The units of either state may be joined differently in the other: the same messages are counted in both.
+  const joined = read(sourceNow, next, header.lastSeq, [...places, ...read(sourceThen, window, past.lastSeq, places).places]).places;
+  const then = read(sourceThen, window, past.lastSeq, [...places, ...joined], header.leadingSeq);
+  const now = read(sourceNow, next, header.lastSeq, then.places);
+  return { ...next, tokens: window.tokens - then.tokens + now.tokens, count: window.count - then.count + now.count };
+}

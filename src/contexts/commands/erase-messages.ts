@@ -1,0 +1,178 @@
+/**
+ * Erasing messages of a context that goes on. The command that removes them lists them beside the purged contexts. The leader then
+ * replaces their rows, through the log, by rows without content: positions, times and counts stay, so that the log has no holes and
+ * the history of the window keeps its sums. A listing ends when no replica's files hold the content.
+ */
+import { isTrimmed } from '../records/archive-marks.ts';
+import { readAttachment, withoutErased } from '../records/attachments.ts';
+import { needsCompaction } from '../records/budget.ts';
+import { list, record, row, UINT } from '../../base/codec.ts';
+import type { ValueOf } from '../../base/codec.ts';
+import type { CommandOf } from '../records/commands.ts';
+import type { ContextHeader } from '../records/context-record.ts';
+import { discardDrafts, isChunkLeft } from '../records/draft-rows.ts';
+import { afterStep, rewind } from './edit-messages.ts';
+import type { Step } from './edit-messages.ts';
+import { decodeKeyed } from '../records/idempotency.ts';
+import { EDITS_MAX, encodeMessageRow, REPLACEMENT_SPAN, RoleKind, rowLinks, rowParts } from '../records/message.ts';
+import type { MessageRow } from '../records/message.ts';
+import { answer, refuse, windowEvent } from '../records/outcome.ts';
+import type { Outcome, Target } from '../records/outcome.ts';
+import { Removals } from '../records/past-messages.ts';
+import { PURGE_STEP_ROWS_MAX } from './purge.ts';
+import { listing } from '../records/tables.ts';
+import type { RowKey, Rows, Table, Write } from '../records/tables.ts';
+import { withoutCalls } from '../records/tool-calls.ts';
+import { versionOfSeq } from '../records/window-history.ts';
+
+const ERASURE = record({
+  /** Of the context after the command that asked for it. */
+  version: UINT,
+  /** Messages from `fromSeq` up to, not including, `endSeq`. */
+  fromSeq: UINT,
+  endSeq: UINT,
+  /** Replacements of compactions from this version on: they may summarise the messages. 0: also keys and open drafts. */
+  sinceVersion: UINT,
+});
+export interface ErasedRange extends ValueOf<typeof ERASURE> {}
+const { encode, decode } = row(list(ERASURE));
+export const decodeErasures = decode;
+export const encodeErasures = encode;
+
+/** Erasures of one context that are under way; further ones are refused. */
+export const ERASURES_MAX = 1000;
+
+/** JSON texts `""`, `[]` and `{}`. */
+const NO_CONTENT = { roleText: new Uint8Array([0x22, 0x22]), partsText: new Uint8Array([0x5b, 0x5d]), metadataText: new Uint8Array([0x7b, 0x7d]), idText: new Uint8Array(), parts: [] };
+
+/** The row without content. */
+export function erasedRow(message: MessageRow): Uint8Array {
+  const { tokens, tokensGiven } = message;
+  return encodeMessageRow({ ...NO_CONTENT, roleKind: RoleKind.other, tokens, tokensGiven }, { ...message, links: rowLinks(message), isErased: true });
+}
+
+/** The context's erasures that are under way. */
+export function erasuresOf(rows: Rows, context: string): readonly ErasedRange[] {
+  const value = rows.get('purging', context, '');
+  return value === undefined ? [] : (decode(value) ?? []);
+}
+
+/** Whether another erasure can be listed. */
+export function canErase({ rows, context, header }: Target): boolean {
+  return !header.erasing || erasuresOf(rows, context).length < ERASURES_MAX;
+}
+
+/** Lists removed messages to be erased, and discards ended drafts, which may hold their text. */
+export function eraseRange({ rows, context, header }: Target, { fromSeq, endSeq }: Pick<ErasedRange, 'fromSeq' | 'endSeq'>, rest: Partial<Pick<ErasedRange, 'sinceVersion'>> = {}): Step {
+  const { version } = header;
+  const erasure = { version, fromSeq, endSeq, sinceVersion: version, ...rest };
+  const drafts = discardDrafts(rows, context, { withOpen: erasure.sinceVersion === 0 });
+  return {
+    header: { ...header, erasing: true, erasedVersion: version },
+    writes: [{ table: 'purging', context, key: '', value: encode([...erasuresOf(rows, context), erasure]) }, ...drafts.writes],
+    events: [...drafts.events, { type: 'erasing', context, version }],
+  };
+}
+
+/** Erases the messages after `toSeq`, which a rewind has taken back, and the summaries made since. */
+export function eraseAfter(target: Target, toSeq: number): Step {
+  const { rows, context, header } = target;
+  if (toSeq >= header.lastSeq) return { header, writes: [], events: [] };
+  return eraseRange(target, { fromSeq: toSeq + 1, endSeq: header.lastSeq + 1 }, { sinceVersion: versionOfSeq(rows, context, toSeq + 1) });
+}
+
+/** Takes back and erases all messages, and forgets all keys, drafts and costs. The context goes on with its settings. */
+export function clear(target: Target): Outcome {
+  const { context, header: before, config } = target;
+  const { from = 0, end = 0 } = before.costKeys ?? {};
+  if (before.clearedVersion === before.version && from === end) return answer({ ok: true, type: 'purge', complete: !before.erasing });
+  if (!canErase(target)) return refuse('erasures_pending');
+  const taken = rewind(target, 0);
+  const { header: after, writes, events } = eraseRange(afterStep(target, taken), { fromSeq: 1, endSeq: before.lastSeq + 1 }, { sinceVersion: 0 });
+  const costs = from === end ? {} : { costKeys: { from: end, end } };
+  const header = { ...after, ...costs, keyedOldest: before.keyedNewest + 1, clearedVersion: after.version, forkedFrom: null };
+  return {
+    reply: { ok: true, type: 'purge', complete: false },
+    events: [...taken.events, ...events, windowEvent(context, header, config, needsCompaction(config, before.window.tokens, before))],
+    writes: [...taken.writes, ...writes],
+    header,
+    config: null,
+  };
+}
+
+/** Applies one step of the leader. Rows that came to belong to current messages meanwhile stay. */
+export function eraseRows(rows: Rows, header: ContextHeader, { context, rows: given }: CommandOf<'erase_rows'>): Outcome {
+  if (given.length > PURGE_STEP_ROWS_MAX) return refuse('invalid_command');
+  const removals = new Removals(rows, context);
+  const isRemoved = (seq: number): boolean => removals.versionOf(seq) > 0;
+  const writes = given.flatMap(({ table, key, value }): Write[] => {
+    const next = typeof key === 'number' ? numberedRow(table, key, { header, value, isRemoved }) : namedRow(rows, { context, table, key, header, value, isRemoved });
+    return next === undefined ? [] : [{ table, context, key, value: next }];
+  });
+  return { ...answer({ ok: true, type: 'erase_rows' }), writes, header };
+}
+
+interface RowInput {
+  readonly header: ContextHeader;
+  readonly value: Uint8Array;
+  readonly isRemoved: (seq: number) => boolean;
+}
+
+/** The row's next value: null deletes it, undefined leaves it as it is. */
+function numberedRow(table: Table, key: number, { header, value, isRemoved }: RowInput): Uint8Array | null | undefined {
+  switch (table) {
+    case 'message':
+      // A trimmed row must not come back.
+      return isRemoved(key) && !isTrimmed(header, key) ? value : undefined;
+    case 'former':
+      return isRemoved(Math.floor(key / EDITS_MAX)) ? value : undefined;
+    case 'replacement':
+      return Math.floor(key / REPLACEMENT_SPAN) === header.window.replacementVersion ? undefined : null;
+    case 'cost':
+      return key < (header.costKeys?.from ?? 0) ? null : undefined;
+    case 'keyedRing':
+      return key < header.keyedOldest ? null : undefined;
+    default:
+      return undefined;
+  }
+}
+
+function namedRow(rows: Rows, { context, table, key, header, value: given, isRemoved }: RowInput & { readonly context: string; readonly table: Table; readonly key: RowKey }): Uint8Array | null | undefined {
+  const value = rows.get(table, context, key);
+  if (value === undefined) return undefined;
+  switch (table) {
+    case 'openCall':
+      return withoutCalls(value, (place) => (place > 0 ? isRemoved(place) : Math.floor(-place / REPLACEMENT_SPAN) !== header.window.replacementVersion));
+    case 'draftChunk':
+      return isChunkLeft(rows, context, key) ? null : undefined;
+    case 'attachment':
+      return key === '' ? undefined : attachmentRow(value, { header, value: given, isRemoved });
+    case 'attachmentPiece':
+      return readAttachment(rows, context, String(key).slice(0, String(key).indexOf('/'))) === null ? null : undefined;
+    case 'keyed':
+      return (decodeKeyed(value)?.position ?? 0) < header.keyedOldest ? null : undefined;
+    default:
+      return undefined;
+  }
+}
+
+/** `erased`: the listed erasures. */
+function attachmentRow(row: Uint8Array, { header, value: erased, isRemoved }: RowInput): Uint8Array | null | undefined {
+  const erasures = decode(erased) ?? [];
+  return withoutErased(row, {
+    message: (seq) => isRemoved(seq) && erasures.some(({ fromSeq, endSeq }) => seq >= fromSeq && seq < endSeq),
+    replacement: (made) => made !== header.window.replacementVersion && erasures.some(({ sinceVersion, version }) => made >= sinceVersion && made < version),
+  });
+}
+
+/** No replica's files hold the content of the erasures up to `version`. */
+export function eraseDone(rows: Rows, header: ContextHeader, { context, version }: CommandOf<'erase_done'>): Outcome {
+  const left = erasuresOf(rows, context).filter((erasure) => erasure.version > version);
+  const write: Write = left.length === 0 ? listing('purging', context, false) : { table: 'purging', context, key: '', value: encode(left) };
+  return { ...answer({ ok: true, type: 'erase_done' }), writes: [write], header: { ...header, erasing: left.length > 0 } };
+}
+
+/** Ids of a message's calls and results. */
+export function callIdsOf(message: MessageRow): readonly string[] {
+  return rowParts(message).flatMap(({ callId }) => (callId === '' ? [] : [callId]));
+}

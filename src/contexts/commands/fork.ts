@@ -1,0 +1,192 @@
+/**
+ * Forks: `copy` commands write the messages of another context into a new one, which readers find only after the last of them.
+ * The copy gets a history of its own: all messages that had left the window, one compaction that stands for their leaving, then
+ * the others. So every version of it has a window, and a rewind of the copy works as anywhere else.
+ */
+import type { CommandOf, ForkPlan } from '../records/commands.ts';
+import { decodeConfig, newHeader, validConfig } from '../records/context-record.ts';
+import type { ContextHeader } from '../records/context-record.ts';
+import { idsOf } from '../records/message-ids.ts';
+import { decodeMessageRow, encodeMessageRow, MESSAGES_MAX, messageOf, replacementKey, rowParts } from '../records/message.ts';
+import type { MessageRow } from '../records/message.ts';
+import { indexWrites } from '../records/metadata-index.ts';
+import { answer, refuse, windowEvent } from '../records/outcome.ts';
+import type { Outcome } from '../records/outcome.ts';
+import { configWrites } from './put.ts';
+import { countOf } from '../../base/seq-ranges.ts';
+import { sumsOf } from '../window/skip-parts.ts';
+import { listing } from '../records/tables.ts';
+import type { Rows, Write } from '../records/tables.ts';
+import { CallTracker } from '../records/tool-calls.ts';
+import { encodeCompaction, encodeCut } from '../records/window-history.ts';
+import type { CutRecord } from '../records/window-history.ts';
+import { readWindow, RowSource, withWrites } from '../window/window-items.ts';
+import { EMPTY_WINDOW, inWindow, liveRanges, replacementPlaces, SPAN_MAX, withWholeParts } from '../records/window-state.ts';
+import type { WindowState } from '../records/window-state.ts';
+
+/** Whether anything has left the window, so that the copy begins with a compaction. */
+export function isCompacted({ firstSeq, replacementVersion }: WindowState): boolean {
+  return firstSeq > 1 || replacementVersion > 0;
+}
+
+/** Copies messages, or answers how far the copy is. `before`: the header of the fork. */
+export function copy(rows: Rows, stampMs: number, command: CommandOf<'copy'>, before: ContextHeader | undefined): Outcome {
+  const { context, plan, fromSeq, isLast } = command;
+  if (before?.status === 'purged') return refuse('context_purged');
+  if (before?.status === 'tombstoned') return refuse('context_tombstoned');
+  if (before !== undefined && before.forkedFrom === null) return refuse('context_exists');
+  const header = before ?? (plan === null ? null : plannedHeader(plan, stampMs));
+  // The unfinished fork has expired, and its next messages come too late.
+  if (header === null) return refuse('context_not_found');
+  if (header.status !== 'copying' || fromSeq !== header.lastSeq + 1) return copied(header);
+  const messages = command.rows.map(decodeMessageRow).filter((row) => row !== null);
+  if (messages.length < command.rows.length || messages.length > MESSAGES_MAX) return refuse('invalid_command');
+  const writes = before === undefined && plan !== null ? planWrites(context, plan, header) : [];
+  if (writes === null) return refuse('invalid_command');
+  if (before === undefined && plan !== null) writes.push(...indexWrites(rows, context, null, plan.config.metadataText));
+  const copying = new Copying(rows, { context, header, writes, stampMs });
+  for (const message of messages) copying.add(message);
+  const next = copying.done(isLast);
+  if (!isLast) return { ...copied(next), writes, header: next };
+  const config = decodeConfig(withWrites(rows, writes).get('config', context, '') ?? new Uint8Array());
+  if (config === null) return refuse('invalid_command');
+  if (config.ttlSeconds === 0) writes.push(listing('expiring', context, false));
+  // If the source needed compaction, so does the copy.
+  return { ...copied(next), writes, events: [windowEvent(context, next, config, false)], header: next, config };
+}
+
+function copied({ forkedFrom, lastSeq, status }: ContextHeader): Outcome {
+  return forkedFrom === null ? refuse('context_exists') : answer({ ok: true, type: 'copy', forkedFrom, lastSeq, complete: status !== 'copying' });
+}
+
+function plannedHeader({ forkedFrom, window, leadingSeq, calibration, fixedTokens, mayHaveAttachments, rules }: ForkPlan, stampMs: number): ContextHeader {
+  return { ...newHeader(stampMs), status: 'copying', forkedFrom, window: { ...window, tokens: 0, count: 0 }, leadingSeq, calibration, fixedTokens, mayHaveAttachments, ...(rules === undefined ? {} : { rules }) };
+}
+
+/** Rows of the settings and of the replacement; null if the plan is invalid. */
+function planWrites(context: string, { config, window, replacement }: ForkPlan, header: ContextHeader): Write[] | null {
+  if (!validConfig(config) || replacement.length !== window.replacementCount || replacement.length > MESSAGES_MAX) return null;
+  const writes = [...configWrites(context, header, config, 0).filter(({ table }) => table !== 'expiring'), listing('expiring', context, true)];
+  const calls = new CallTracker(null, context);
+  for (const [position, bytes] of replacement.entries()) {
+    const row = decodeMessageRow(bytes);
+    if (row === null) return null;
+    const key = replacementKey(window.replacementVersion, position);
+    const links = calls.add(rowParts(row), -key);
+    writes.push({ table: 'replacement', context, key, value: encodeMessageRow(messageOf(row), { version: window.replacementVersion, stampMs: row.stampMs, links, windowTokens: 0, windowCount: 0 }) });
+  }
+  return writes;
+}
+
+interface CopyTarget {
+  readonly context: string;
+  readonly header: ContextHeader;
+  /** Gets the rows of the copy. */
+  readonly writes: Write[];
+  readonly stampMs: number;
+}
+
+/** A fork while one command adds messages. */
+class Copying {
+  readonly #rows: Rows;
+  readonly #target: CopyTarget;
+  readonly #calls: CallTracker;
+  #header: ContextHeader;
+  readonly #idTexts: Uint8Array[] = [];
+
+  constructor(rows: Rows, target: CopyTarget) {
+    this.#rows = rows;
+    this.#target = target;
+    this.#header = target.header;
+    this.#calls = new CallTracker(rows, target.context);
+  }
+
+  add(row: MessageRow): void {
+    if (this.#isCutDue) this.#compact();
+    const { context, writes } = this.#target;
+    const { window } = this.#header;
+    const lastSeq = this.#header.lastSeq + 1;
+    const version = this.#header.version + 1;
+    const isIn = (isCompacted(window) && this.#header.cutCount === 0) || inWindow(window, lastSeq);
+    const tokens = window.tokens + (isIn ? row.tokens : 0);
+    const count = window.count + (isIn ? 1 : 0);
+    const message = messageOf(row);
+    // Edits of the source can have added calls before results that answer none.
+    const stays = inWindow(window, lastSeq);
+    const links = this.#calls.add(message.parts, lastSeq, (call) => inWindow(window, call) === stays);
+    const stored = { version, stampMs: row.stampMs, writtenMs: row.writtenMs, links, windowTokens: tokens, windowCount: count };
+    // The copy has no former contents: its edits count from 0.
+    const edit = row.edit === undefined ? {} : { edit: { version, stampMs: row.edit.stampMs, count: 0 } };
+    writes.push({ table: 'message', context, key: lastSeq, value: encodeMessageRow(message, { ...stored, ...edit }) });
+    this.#idTexts.push(message.idText);
+    this.#header = { ...this.#header, lastSeq, version, window: { ...window, tokens, count } };
+  }
+
+  /** The header after the command. */
+  done(isLast: boolean): ContextHeader {
+    if (isLast && this.#isCutDue) this.#compact();
+    this.#calls.flush(this.#target.writes);
+    this.#index();
+    if (isLast) this.#strip();
+    return { ...this.#header, updatedAt: this.#target.stampMs, status: isLast ? 'active' : 'copying' };
+  }
+
+  #index(): void {
+    const { context, writes, header } = this.#target;
+    const hasIds = header.hasIds || this.#idTexts.some(({ length }) => length > 0);
+    if (hasIds) writes.push(...idsOf(this.#rows, context).added(this.#rows, context, this.#idTexts));
+    this.#header = { ...this.#header, hasIds };
+  }
+
+  get #isCutDue(): boolean {
+    const { window, cutCount, lastSeq } = this.#header;
+    return cutCount === 0 && isCompacted(window) && lastSeq === window.firstSeq - 1;
+  }
+
+  get #source(): RowSource {
+    return new RowSource(withWrites(this.#rows, this.#target.writes), this.#target.context);
+  }
+
+  /** Ends the part of the log that is not in the window. Later messages may answer calls of the replacement. */
+  #compact(): void {
+    const { context, writes, stampMs } = this.#target;
+    const { window, lastSeq } = this.#header;
+    const version = this.#header.version + 1;
+    const source = this.#source;
+    const calls = new CallTracker(null, context);
+    for (let position = 0; position < window.replacementCount; position++) {
+      const place = -replacementKey(window.replacementVersion, position);
+      const row = source.message(place);
+      if (row !== null) calls.add(rowParts(row), place);
+    }
+    this.#calls.addAll(calls);
+    const kept = [...replacementPlaces(window), ...window.pinned].map((place) => source.message(place)?.tokens ?? 0);
+    const tokens = kept.reduce((sum, each) => sum + each, 0);
+    const before = { ...EMPTY_WINDOW, tokens: window.tokens, count: window.count };
+    const cut = { version, stampMs, fromSeq: Math.min(1, lastSeq), toSeq: lastSeq, replacementCount: window.replacementCount, countAfter: kept.length, tokensAfter: tokens };
+    writes.push({ table: 'compaction', context, key: version, value: encodeCompaction({ ...cut, countBefore: before.count, tokensBefore: before.tokens }) });
+    this.#header = { ...this.#header, version, window: { ...window, tokens, count: kept.length } };
+    this.#addCut({ ...cut, kind: 'compact', before });
+  }
+
+  /** Computes the sums of a window that skip_parts has shortened: they depend on all its messages. */
+  #strip(): void {
+    const { window, lastSeq, leadingSeq, version } = this.#header;
+    if (window.stripped.length === 0 && window.shrink === undefined && window.reduced === undefined) return;
+    const before = withWholeParts(window);
+    this.#header = { ...this.#header, window: before };
+    // Only a manual window is longer. It keeps the parts that a former policy had removed.
+    if (countOf(liveRanges(window, lastSeq)) > 2 * SPAN_MAX) return;
+    const { tokens, count } = sumsOf(readWindow(this.#source, window, lastSeq), window, leadingSeq);
+    this.#header = { ...this.#header, window: { ...window, tokens, count, stableSinceVersion: version } };
+    this.#addCut({ kind: window.stripped.length === 0 ? 'recount' : 'skip_parts', version, stampMs: this.#target.stampMs, fromSeq: 0, toSeq: 0, replacementCount: 0, countAfter: count, tokensAfter: tokens, before });
+  }
+
+  #addCut(cut: Omit<CutRecord, 'configRevision' | 'lastSeq' | 'leadingSeq' | 'late'>): void {
+    const { lastSeq, leadingSeq, configRevision } = this.#header;
+    const cutCount = this.#header.cutCount + 1;
+    const value = encodeCut({ ...cut, configRevision, lastSeq, leadingSeq: Math.min(leadingSeq, lastSeq), late: [] });
+    this.#target.writes.push({ table: 'cut', context: this.#target.context, key: cutCount, value });
+    this.#header = { ...this.#header, cutCount };
+  }
+}

@@ -1,0 +1,74 @@
+/**
+ * Erasing a context. `purge` ends it in one entry: readers find none, and a header without content keeps its id from being used
+ * again. The header does not tell the other rows (call ids and idempotency keys are the client's own words), so the leader lists
+ * them and deletes them in `purge_step`s. The table `purging` lists the context until no replica has any of them.
+ */
+import type { CommandOf } from '../records/commands.ts';
+import { newHeader } from '../records/context-record.ts';
+import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
+import { isDrafting } from '../records/draft-rows.ts';
+import { FINGERPRINT_FORMAT, indexWrites, termFingerprints } from '../records/metadata-index.ts';
+import { answer, refuse } from '../records/outcome.ts';
+import type { Outcome, Reply } from '../records/outcome.ts';
+import { listing } from '../records/tables.ts';
+import type { Rows } from '../records/tables.ts';
+
+/** Rows that one step deletes, so that no entry takes long to apply. */
+export const PURGE_STEP_ROWS_MAX = 1000;
+/** An unfinished fork expires this long after its last copied messages. */
+const COPYING_MS_MAX = 3_600_000;
+
+/** Stamp and format of a command. */
+interface Proposal {
+  readonly stampMs: number;
+  readonly format: number;
+}
+
+export function purge(rows: Rows, context: string, header: ContextHeader, proposal: Proposal): Outcome {
+  if (header.status === 'purged') return answer({ ok: true, type: 'purge', complete: rows.get('purging', context, '') === undefined });
+  return erase(rows, context, header, proposal, { ok: true, type: 'purge', complete: false });
+}
+
+/** Time at which the context expires, in milliseconds since the epoch; infinite if it does not. */
+export function expiresAt({ status, updatedAt }: ContextHeader, config: ContextConfig | null): number {
+  if (status === 'copying') return updatedAt + COPYING_MS_MAX;
+  return status === 'purged' || config === null || config.ttlSeconds === 0 ? Number.POSITIVE_INFINITY : updatedAt + config.ttlSeconds * 1000;
+}
+
+export function expire(rows: Rows, context: string, header: ContextHeader | undefined, proposal: Proposal): Outcome {
+  const { stampMs } = proposal;
+  const isDue = header !== undefined && stampMs >= expiresAt(header, rows.config(context) ?? null);
+  // An answer that is being written counts as a write.
+  return isDue && !isDrafting(rows, context, stampMs) ? erase(rows, context, header, proposal, { ok: true, type: 'expire', purged: true }) : answer({ ok: true, type: 'expire', purged: false });
+}
+
+/** For a purged context. */
+export function purgeStep({ context, rows }: CommandOf<'purge_step'>): Outcome {
+  if (rows.length > PURGE_STEP_ROWS_MAX) return refuse('invalid_command');
+  return { ...answer({ ok: true, type: 'purge_step' }), writes: rows.map(({ table, key }) => ({ table, context, key, value: null })) };
+}
+
+/** For a purged context. An unfinished fork was never seen, so its id can be used again. */
+export function purgeDone(context: string, { forkedFrom }: ContextHeader): Outcome {
+  const writes = [listing('purging', context, false)];
+  if (forkedFrom !== null) writes.push({ table: 'header', context, key: '', value: null });
+  return { ...answer({ ok: true, type: 'purge_done' }), writes };
+}
+
+function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, format }: Proposal, reply: Reply): Outcome {
+  const metadata = rows.config(context)?.metadataText ?? null;
+  const version = before.version + 1;
+  return {
+    reply,
+    events: [{ type: 'purged', context, version }],
+    writes: [
+      { table: 'config', context, key: '', value: null },
+      listing('unarchived', context, false),
+      listing('expiring', context, false),
+      format >= FINGERPRINT_FORMAT ? { table: 'purging', context, key: '', value: termFingerprints(context, metadata) } : listing('purging', context, true),
+      ...indexWrites(rows, context, metadata, null),
+    ],
+    header: { ...newHeader(stampMs), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
+    config: null,
+  };
+}

@@ -1,0 +1,55 @@
+/** `put`: creates a context or changes its settings. The window is not touched: the next append applies them. */
+import { needsCompaction } from '../records/budget.ts';
+import { equalBytes } from '../../base/codec.ts';
+import type { CommandOf } from '../records/commands.ts';
+import { DEFAULT_CONFIG, encodeConfig, FLOOR_FORMAT, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules } from '../records/context-record.ts';
+import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
+import { indexWrites } from '../records/metadata-index.ts';
+import { answer, refuse, windowEvent } from '../records/outcome.ts';
+import type { ContextEvent, Outcome, Target } from '../records/outcome.ts';
+import { mayLeaveRoom } from '../window/refill.ts';
+import { listing } from '../records/tables.ts';
+import type { Rows, Write } from '../records/tables.ts';
+import { revisionWrite } from '../records/window-history.ts';
+
+export function create(rows: Rows, stampMs: number, { context, settings, ifConfigRevision, mustExist }: CommandOf<'put'>, format: number): Outcome {
+  if (mustExist) return refuse('context_not_found');
+  if (ifConfigRevision > 0) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: 0 });
+  const config = { ...DEFAULT_CONFIG, ...settings };
+  if (!validConfig(config)) return refuse('invalid_command');
+  const header = { ...newHeader(stampMs), ...(format < FLOOR_FORMAT ? {} : { rules: NEW_RULES }) };
+  const writes = [...configWrites(context, header, config, 0), ...indexWrites(rows, context, null, config.metadataText)];
+  return { reply: { ok: true, type: 'put', created: true }, events: [], writes, header, config };
+}
+
+export function changeSettings({ rows, context, header: before, config, stampMs }: Target, { settings, ifConfigRevision, mustExist }: CommandOf<'put'>, format: number): Outcome {
+  const { configRevision, window } = before;
+  const expectsNone = format >= FLOOR_FORMAT && ifConfigRevision === 0 && !mustExist;
+  if (expectsNone || (ifConfigRevision >= 0 && ifConfigRevision !== configRevision)) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: configRevision });
+  const next = { ...config, ...settings };
+  if (!validConfig(next)) return refuse('invalid_command');
+  const reply = { ok: true, type: 'put', created: false } as const;
+  if (equalBytes(encodeConfig(config), encodeConfig(next))) return answer(reply);
+  const header: ContextHeader = { ...refitted(before, config, next), configRevision: configRevision + 1, updatedAt: stampMs };
+  const wasDue = needsCompaction(config, window.tokens, header);
+  const event = windowEvent(context, header, next, wasDue);
+  // A new budget is an event only where it makes compaction due, or no longer due.
+  const events: ContextEvent[] = event.needsCompaction === wasDue ? [] : [event];
+  const indexed = equalBytes(config.metadataText, next.metadataText) ? [] : indexWrites(rows, context, config.metadataText, next.metadataText);
+  return { reply, events, writes: [...configWrites(context, header, next, config.ttlSeconds), ...indexed], header, config: next };
+}
+
+/** Settings that may leave room make a refill due. Reports of the former model say nothing about the next one. */
+function refitted(header: ContextHeader, before: ContextConfig, next: ContextConfig): ContextHeader {
+  if (header.rules === undefined) return header;
+  const isDue = header.rules.cutTokens > 0 && mayLeaveRoom(before, next, header);
+  return { ...withRules(header, isDue ? REFILL_DUE : {}), reports: next.model === before.model ? header.reports : [] };
+}
+
+/** Rows of the settings; `ttlBefore`: the ttl until now. */
+export function configWrites(context: string, header: ContextHeader, config: ContextConfig, ttlBefore: number): Write[] {
+  const writes: Write[] = [{ table: 'config', context, key: '', value: encodeConfig(config) }, revisionWrite(context, header, config)];
+  const expires = config.ttlSeconds > 0;
+  if (expires !== ttlBefore > 0) writes.push(listing('expiring', context, expires));
+  return writes;
+}

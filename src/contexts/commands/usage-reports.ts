@@ -1,0 +1,86 @@
+/** `usage`: learns from a provider's report what windows of this context cost (budget.ts). */
+import { CALIBRATION_MAX, CALIBRATION_ONE, CALIBRATION_UNPROVEN_MAX, countedBudget, learnCost, needsCompaction, sameUsage, usedTokens } from '../records/budget.ts';
+import type { Cost, Usage, UsageSample } from '../records/budget.ts';
+import type { CommandOf } from '../records/commands.ts';
+import type { ContextHeader } from '../records/context-record.ts';
+import { withCall } from '../window/costs.ts';
+import { projectView } from '../window/fit-window.ts';
+import { answer, refuse, windowEvent } from '../records/outcome.ts';
+import type { Outcome, Target } from '../records/outcome.ts';
+import { hasServedCalls } from '../window/served-calls.ts';
+import { revisionWrite, windowAt } from '../records/window-history.ts';
+import type { WindowView } from '../records/window-history.ts';
+
+/** As the largest token budget. */
+export const USAGE_TOKENS_MAX = 1_000_000_000;
+/** Reports kept of a context: two odd ones among five change nothing. */
+const REPORTS_MAX = 5;
+/** A cost that differs by less than this share (1/32) changes nothing, so that steady reports keep the revision. */
+const SLACK = 32;
+/** Reports that prove a factor above CALIBRATION_UNPROVEN_MAX, unless two have the same ratio: any two fit some factor. */
+const PROVING_REPORTS = 3;
+/** A report below this share (1/4) of our count lacks its cached tokens. */
+const SHARE_MIN = 4;
+
+export function reportUsage(target: Target, { type, version, inputTokens, outputTokens, cachedTokens, toolTokens, details }: CommandOf<'usage' | 'model_call'>): Outcome {
+  const isValid = inputTokens >= 1 && Math.max(inputTokens, outputTokens) <= USAGE_TOKENS_MAX && Math.max(toolTokens, cachedTokens + (details?.cacheWriteTokens ?? 0)) <= inputTokens;
+  if (!isValid) return refuse('invalid_command');
+  const view = windowAt(target.rows, target.context, version);
+  if (view === null) return refuse('context_not_found');
+  if ('code' in view) return answer({ ok: false, ...view });
+  const usage: Usage = { version, inputTokens, outputTokens, cachedTokens, toolTokens, ...(details === undefined ? {} : { details }) };
+  const outcome = calibrate(target, view, usage);
+  return type === 'model_call' ? withCall(outcome, target, { usage, view }) : outcome;
+}
+
+function calibrate({ rows, context, header: before, config, stampMs }: Target, view: WindowView, lastUsage: Usage): Outcome {
+  const { inputTokens, toolTokens } = lastUsage;
+  const { window, settings } = view;
+  // A window within its budget is answered whole, and its sum is known.
+  const isWhole = window.tokens <= countedBudget(settings.tokenBudget, settings);
+  const counted = isWhole ? window.tokens : projectView(rows, context, view, { budgetTokens: null, full: false }).countedTokens;
+  const report = { counted, charged: inputTokens - toolTokens };
+  const isSame = before.lastUsage !== null && sameUsage(before.lastUsage, lastUsage);
+  const header: ContextHeader = { ...before, lastUsage };
+  const last = header.reports.at(-1);
+  const isRepeated = last?.counted === counted && last.charged === report.charged;
+  const isWary = before.rules !== undefined;
+  const isBill = isWary && (isSame || !canBeSize(report, settings.tokenBudget) || lastUsage.details?.calibrate === false || hasServedCalls(rows, context, view));
+  // A window without counted tokens tells nothing.
+  if (counted === 0 || isBill) return { ...answerWith(header, false), header: isSame ? null : header };
+  const isAlarming = (sample?: UsageSample): boolean => isWary && sample !== undefined && sample.charged > Math.max(2 * usedTokens(sample.counted, header), config.tokenBudget * config.triggerRatio);
+  // The report before has waited for this one, and was not confirmed.
+  const earlier = isAlarming(last) && !isAlarming(report) ? header.reports.slice(0, -1) : header.reports;
+  const reports = isRepeated ? header.reports : [...earlier.slice(1 - REPORTS_MAX), report];
+  const agrees = last !== undefined && hasSameRatio(last, report);
+  // One report alone does not cut the window: it waits for the next one.
+  if (isAlarming(report) && !isAlarming(last) && !agrees) return { ...answerWith(header, false), header: { ...header, reports } };
+  const isProven = isWary && (agrees || reports.length >= PROVING_REPORTS);
+  const learned = learnCost(reports, header.calibration, isProven ? CALIBRATION_MAX : Math.max(CALIBRATION_UNPROVEN_MAX, header.calibration));
+  const cost: Cost = { calibration: learned.calibration, fixedTokens: learned.fixedTokens + toolTokens };
+  if (isNear(cost.calibration, header.calibration) && isNear(usedTokens(counted, cost), usedTokens(counted, header))) {
+    return { ...answerWith(header, false), header: isRepeated && isSame ? null : { ...header, reports } };
+  }
+  const next: ContextHeader = { ...header, ...cost, reports, configRevision: header.configRevision + 1, updatedAt: stampMs };
+  const event = windowEvent(context, next, config, needsCompaction(config, header.window.tokens, header));
+  return { ...answerWith(next, true), events: [event], writes: [revisionWrite(context, next, config)], header: next };
+}
+
+/** Whether some tokenizer and some tool definitions could make the window this large. */
+function canBeSize({ counted, charged }: UsageSample, budget: number): boolean {
+  return charged * SHARE_MIN >= counted && charged <= (counted * CALIBRATION_MAX) / CALIBRATION_ONE + budget;
+}
+
+/** Within a third: templates add a little to a small window. */
+function hasSameRatio(a: UsageSample, b: UsageSample): boolean {
+  const [x, y] = [a.charged * b.counted, b.charged * a.counted];
+  return 3 * Math.abs(x - y) <= Math.max(x, y);
+}
+
+function answerWith({ calibration, fixedTokens }: Cost, changed: boolean): Outcome {
+  return answer({ ok: true, type: 'usage', calibration, fixedTokens, changed });
+}
+
+function isNear(value: number, present: number): boolean {
+  return Math.abs(value - present) * SLACK <= present;
+}

@@ -1,0 +1,109 @@
+/**
+ * Marks of the archive, and trimming. The table `unarchived` lists contexts that the archive lacks something of, so the backlog
+ * is part of the state and no crash loses it; it exists without an archive too. Archived messages are trimmed from hot storage,
+ * oldest first, except the window and the newest `tailKeep`: the present window never needs the archive. Messages that leave the
+ * window later, and those that restore_messages brought back, are trimmed by a later ack.
+ */
+import type { ArchiveAck, CommandOf } from './commands.ts';
+import { isVisible } from './context-record.ts';
+import type { ContextHeader } from './context-record.ts';
+import { answer, refuse } from './outcome.ts';
+import { indexedSeq } from './message-ids.ts';
+import type { Outcome } from './outcome.ts';
+import { countOf, firstOf, forEachSeq, gaps, holds, join, minus, within } from '../../base/seq-ranges.ts';
+import type { SeqRanges } from '../../base/seq-ranges.ts';
+import { listing } from './tables.ts';
+import type { Rows, Write } from './tables.ts';
+import { logRanges } from './window-state.ts';
+
+/** Contexts in one command. */
+export const ACKS_MAX = 1000;
+/** Restored messages stay this long for the change that needs them; it is repeated if they were trimmed before. */
+export const RESTORED_MS = 60_000;
+/** Messages that one command trims, of all its contexts together; the rest stays listed and goes with a later ack. */
+export const TRIM_ROWS_MAX = 512;
+
+/** Whether the archive lacks anything of the context. */
+export function isPending(header: ContextHeader): boolean {
+  if (header.status === 'copying') return false;
+  return header.archivedSeq < header.lastSeq || header.archivedVersion < header.version || header.archivedRevision < header.configRevision;
+}
+
+/** Whether only the archive has the message. */
+export function isTrimmed({ trimmedSeq, untrimmed }: Pick<ContextHeader, 'trimmedSeq' | 'untrimmed'>, seq: number): boolean {
+  return seq <= trimmedSeq && !holds(untrimmed, seq);
+}
+
+/** The newest message that may be trimmed; at most trimmedSeq when there is nothing to trim. */
+function trimmableTo(header: ContextHeader, tailKeep: number): number {
+  // Hot storage may have contents that the archive lacks.
+  if (header.archivedVersion < header.editedVersion) return header.trimmedSeq;
+  return Math.min(header.archivedSeq, header.lastSeq - tailKeep, header.window.firstSeq - 1, header.hasIds ? indexedSeq(header.lastSeq) : header.lastSeq);
+}
+
+/** Messages up to trimmedSeq that hot storage has and the window no longer holds. */
+function leftOver({ archivedVersion, editedVersion, trimmedSeq, untrimmed, window, hasIds, lastSeq }: ContextHeader): SeqRanges {
+  if (archivedVersion < editedVersion || untrimmed.length === 0) return [];
+  const left = minus(untrimmed, logRanges(window, trimmedSeq));
+  return hasIds ? within(left, 1, indexedSeq(lastSeq) + 1) : left;
+}
+
+/** Raises marks and trims. The conversation does not change: version and updatedAt stay. Unknown contexts are skipped. */
+export function ackArchived(rows: Rows, { acks, tailKeep }: CommandOf<'ack_archived'>, stampMs: number): Outcome {
+  if (acks.length === 0 || acks.length > ACKS_MAX) return refuse('invalid_command');
+  const headers = new Map<string, ContextHeader>();
+  const writes: Write[] = [];
+  let left = TRIM_ROWS_MAX;
+  for (const ack of acks) {
+    const { context } = ack;
+    const before = headers.get(context) ?? rows.header(context);
+    if (!isVisible(before)) continue;
+    const marked = withMarks(before, ack);
+    const { header, trimmed } = trim(marked, { tailKeep, left, stampMs });
+    left -= countOf(trimmed);
+    forEachSeq(trimmed, (key) => void writes.push({ table: 'message', context, key, value: null }));
+    const listed = isPending(header) || trimmableTo(header, tailKeep) > header.trimmedSeq || leftOver(header).length > 0;
+    if (listed !== (rows.get('unarchived', context, '') !== undefined)) writes.push(listing('unarchived', context, listed));
+    if (header !== before) headers.set(context, header);
+  }
+  return { ...answer({ ok: true, type: 'ack_archived' }), writes, headers };
+}
+
+interface TrimInput {
+  readonly tailKeep: number;
+  /** Messages that may still be trimmed. */
+  readonly left: number;
+  readonly stampMs: number;
+}
+
+/** The same header where there is nothing to trim. */
+function trim(header: ContextHeader, { tailKeep, left, stampMs }: TrimInput): { header: ContextHeader; trimmed: SeqRanges } {
+  const { trimmedSeq: from, window } = header;
+  const over = stampMs < header.restoredAt + RESTORED_MS ? [] : leftOver(header);
+  const again = firstOf(over, left);
+  const trimmedSeq = Math.max(from, Math.min(trimmableTo(header, tailKeep), from + left - countOf(again)));
+  if (again.length === 0 && trimmedSeq === from) return { header, trimmed: [] };
+  const kept = within(logRanges(window, trimmedSeq), from + 1, trimmedSeq + 1);
+  const untrimmed = join(minus(header.untrimmed, again), kept);
+  return { header: { ...header, trimmedSeq, untrimmed }, trimmed: join(again, gaps(kept, from + 1, trimmedSeq + 1)) };
+}
+
+/** About how many messages a command with `acks` trims. */
+export function trimmedBy(headerOf: (context: string) => ContextHeader | undefined, acks: readonly ArchiveAck[], tailKeep: number): number {
+  let rows = 0;
+  for (const ack of acks) {
+    const header = headerOf(ack.context);
+    if (!isVisible(header)) continue;
+    rows += Math.max(0, trimmableTo(withMarks(header, ack), tailKeep) - header.trimmedSeq);
+  }
+  return Math.min(rows, TRIM_ROWS_MAX);
+}
+
+/** The same header where no mark moves. */
+function withMarks(header: ContextHeader, ack: ArchiveAck): ContextHeader {
+  const archivedSeq = Math.max(header.archivedSeq, Math.min(ack.upto, header.lastSeq));
+  const archivedVersion = Math.max(header.archivedVersion, Math.min(ack.version, header.version));
+  const archivedRevision = Math.max(header.archivedRevision, Math.min(ack.configRevision, header.configRevision));
+  const isSame = archivedSeq === header.archivedSeq && archivedVersion === header.archivedVersion && archivedRevision === header.archivedRevision;
+  return isSame ? header : { ...header, archivedSeq, archivedVersion, archivedRevision };
+}

@@ -1,0 +1,238 @@
+/**
+ * Token budget of a window: what it costs at the provider, when compaction is due, and the size it is cut to. The few
+ * operations on ratios are those of IEEE 754, so every replica computes the same.
+ */
+import { BOOL, DOUBLE, list, nullable, oneOf, record, STRING, UINT, withOptional } from '../../base/codec.ts';
+import type { ValueOf } from '../../base/codec.ts';
+import { KIND_UNITS_MAX } from './message.ts';
+
+export interface Cost {
+  /** Provider tokens for each counted one, in 1/CALIBRATION_ONE. */
+  readonly calibration: number;
+  readonly fixedTokens: number;
+}
+
+export const CALIBRATION_ONE = 1024;
+const CALIBRATION_MIN = 512;
+/** Open models need up to six times our count in Bengali or Tamil. The rest is fixed part. */
+export const CALIBRATION_MAX = 8192;
+/** The limit while too few reports agree, and before FLOOR_FORMAT. */
+export const CALIBRATION_UNPROVEN_MAX = 2048;
+/** The cost before anything was reported. */
+export const AS_COUNTED: Cost = { calibration: CALIBRATION_ONE, fixedTokens: 0 };
+
+/** Provider tokens of a window of `tokens` counted tokens. */
+export function usedTokens(tokens: number, { calibration, fixedTokens }: Cost): number {
+  return fixedTokens + Math.ceil((tokens * calibration) / CALIBRATION_ONE);
+}
+
+/** Counted tokens that a budget has room for. The fixed part takes half of it at most, so that messages get the rest. */
+export function countedBudget(budget: number, { calibration, fixedTokens }: Cost): number {
+  return (Math.max(budget - fixedTokens, budget / 2) * CALIBRATION_ONE) / calibration;
+}
+
+/** Tokens that a provider charged for the window of `version`. */
+const BASE_USAGE = record({
+  version: UINT,
+  /** Cached tokens and tool definitions are part of them. */
+  inputTokens: UINT,
+  outputTokens: UINT,
+  cachedTokens: UINT,
+  /** 0 where the client does not say. */
+  toolTokens: UINT,
+});
+/** Needs FLOOR_FORMAT. */
+const CALL_DETAILS = record({
+  /** False: a bill only. */
+  calibrate: BOOL,
+  /** Further calls of one answer, from 1. */
+  step: UINT,
+  /** '' where the client does not say. */
+  model: STRING,
+  cacheWriteTokens: UINT,
+});
+export const USAGE = withOptional(BASE_USAGE, 'details', CALL_DETAILS);
+export interface Usage extends ValueOf<typeof USAGE> {}
+
+export function sameUsage(a: Usage, b: Usage): boolean {
+  return a.version === b.version && a.inputTokens === b.inputTokens && a.outputTokens === b.outputTokens && a.cachedTokens === b.cachedTokens && a.toolTokens === b.toolTokens && (a.details?.step ?? 0) === (b.details?.step ?? 0);
+}
+
+/** One usage report: counted tokens of a window, and the tokens that the provider charged, tool definitions aside. */
+export const USAGE_SAMPLE = record({ counted: UINT, charged: UINT });
+export interface UsageSample extends ValueOf<typeof USAGE_SAMPLE> {}
+
+/** Two reports determine the factor if the sizes of their windows differ by at least a quarter of the larger. */
+const SPREAD = 4;
+
+/**
+ * The cost that explains `reports` best; `calibration` is the factor believed so far. The factor is the one under which
+ * most reports agree on one fixed part. Until reports differ in size, all that is charged beyond our count is fixed part,
+ * so that the cost of a growing conversation is not overestimated.
+ */
+export function learnCost(reports: readonly UsageSample[], calibration: number, factorMax = CALIBRATION_UNPROVEN_MAX): Cost {
+  const factorOf = (charged: number, counted: number): number => Math.min(factorMax, Math.max(CALIBRATION_MIN, Math.round((charged * CALIBRATION_ONE) / counted)));
+  const factors: number[] = [];
+  for (const [i, a] of reports.entries()) {
+    for (const b of reports.slice(i + 1)) {
+      const grown = b.counted - a.counted;
+      if (Math.abs(grown) * SPREAD >= Math.max(a.counted, b.counted)) factors.push(factorOf(b.charged - a.charged, grown));
+    }
+  }
+  // Among equally good factors the one nearest to the present one wins.
+  factors.sort((a, b) => Math.abs(a - calibration) - Math.abs(b - calibration) || a - b);
+  let factor = calibration;
+  for (const candidate of factors) if (disagreement(reports, candidate) < disagreement(reports, factor)) factor = candidate;
+  const fixedTokens = median(fixedParts(reports, factor));
+  if (fixedTokens >= 0) return { calibration: factor, fixedTokens };
+  // Less was charged than the factor alone explains: there is no fixed part, and the factor is lower.
+  return { calibration: median(reports.map(({ counted, charged }) => factorOf(charged, counted))), fixedTokens: 0 };
+}
+
+/** The fixed part that each report implies. */
+function fixedParts(reports: readonly UsageSample[], calibration: number): number[] {
+  return reports.map(({ counted, charged }) => charged - usedTokens(counted, { calibration, fixedTokens: 0 }));
+}
+
+/** Distance from one fixed part within which a majority of the reports lies. */
+function disagreement(reports: readonly UsageSample[], calibration: number): number {
+  const parts = fixedParts(reports, calibration);
+  const middle = median(parts);
+  return parts.map((part) => Math.abs(part - middle)).sort((a, b) => a - b)[parts.length >> 1] ?? 0;
+}
+
+/** Of two in the middle the lower: the next report corrects a cost that is too low, while a cut costs the prompt cache. */
+function median(values: readonly number[]): number {
+  return values.toSorted((a, b) => a - b)[(values.length - 1) >> 1] ?? 0;
+}
+
+export type Strategy = 'last_n' | 'skip_parts' | 'manual';
+
+/** A provider's prompt cache (cache-cuts.ts). */
+const CACHE_PRICES = record({
+  /** Of the preset; '' for the client's own numbers. */
+  name: STRING,
+  /** Multiples of the input price. */
+  write: DOUBLE,
+  read: DOUBLE,
+  ttlSeconds: UINT,
+  /** Longer prompts have a higher price; 0: none do. */
+  stepTokens: UINT,
+});
+export interface CachePrices extends ValueOf<typeof CACHE_PRICES> {}
+
+/** Statistics of a context's model calls. Each stored answer stands for one call. */
+const BASE_PACE = record({
+  /** Time of the last call, in milliseconds since the epoch. */
+  calledAt: UINT,
+  /** Recent calls, and the counted tokens that the window gained with them. */
+  calls: UINT,
+  tokens: UINT,
+  /** Pinned tokens at the last cut. They stay cached, so a cut does not pay for them. */
+  pinnedTokens: UINT,
+});
+/** `answerTokens`: of the answer that ends the log. No prompt has held it yet. */
+export const PACE = withOptional(BASE_PACE, 'answerTokens', UINT);
+export interface Pace extends ValueOf<typeof PACE> {}
+
+const SAVINGS = record({
+  cache: nullable(CACHE_PRICES),
+  /** See shrink-results.ts. 0: no limit. */
+  resultTokensMax: UINT,
+  mask: BOOL,
+  keepTools: list(STRING),
+});
+export interface Savings extends ValueOf<typeof SAVINGS> {}
+/** The command format that a policy with savings and `model_call` need. */
+export const SAVINGS_FORMAT = 3;
+export const KEEP_TOOLS_MAX = 64;
+
+const BASE_POLICY = record({
+  strategy: oneOf<Strategy>('last_n', 'skip_parts', 'manual'),
+  /** Messages beyond which compaction is due; ignored by manual. */
+  limit: UINT,
+  /** Prefixes of the part types that skip_parts removes. */
+  skipKinds: list(STRING),
+  /** Share of token_budget that a compaction cuts to. */
+  targetRatio: DOUBLE,
+  /** Keep leading system messages and a compaction's replacement until everything else is gone. */
+  pin: BOOL,
+});
+/** A complete policy; the edge fills in defaults. */
+export const POLICY = withOptional(BASE_POLICY, 'savings', SAVINGS);
+export interface Policy extends ValueOf<typeof POLICY> {}
+
+/** A cut reads the whole window in one step, so its length is bounded. */
+export const POLICY_LIMIT_MAX = 10_000;
+/** Each at most KIND_UNITS_MAX long. */
+export const SKIP_KINDS_MAX = 32;
+export const DEFAULT_POLICY: Policy = { strategy: 'last_n', limit: 400, skipKinds: [], targetRatio: 0.5, pin: true };
+/** For a `skip_parts` policy without `skip_kinds`. */
+export const DEFAULT_SKIP_KINDS: readonly string[] = ['tool', 'reasoning'];
+
+export function validPolicy({ strategy, limit, skipKinds, targetRatio, savings }: Policy): boolean {
+  if (savings !== undefined && (strategy === 'manual' || savings.keepTools.length > KEEP_TOOLS_MAX)) return false;
+  if (!isRatio(targetRatio) || skipKinds.length > SKIP_KINDS_MAX) return false;
+  if (skipKinds.some((kind) => kind === '' || kind.length > KIND_UNITS_MAX)) return false;
+  return strategy === 'manual' || isWithin(limit, 1, POLICY_LIMIT_MAX);
+}
+
+export function isWithin(value: number, low: number, high: number): boolean {
+  return Number.isSafeInteger(value) && value >= low && value <= high;
+}
+
+/** False for NaN. */
+export function isRatio(value: number): boolean {
+  return value > 0 && value <= 1;
+}
+
+/** The settings that decide when and how far a window is cut. */
+export interface Limits {
+  readonly tokenBudget: number;
+  readonly triggerRatio: number;
+  readonly policy: Policy;
+}
+
+/** Counted tokens and messages. */
+export interface Size {
+  readonly tokens: number;
+  readonly count: number;
+}
+
+/** A price step bounds the window if it is at least this multiple of the target. */
+const STEP_ROOM_MIN = 1.1;
+
+/** Counted tokens above which compaction is due. */
+export function triggerTokens(limits: Limits, cost: Cost): number {
+  const { tokenBudget, triggerRatio, policy } = limits;
+  const step = policy.savings?.cache?.stepTokens ?? 0;
+  // Close above the target, frequent cuts would cost more than the higher price.
+  const ceiling = step >= tokenBudget * policy.targetRatio * STEP_ROOM_MIN ? step : Number.POSITIVE_INFINITY;
+  return countedBudget(Math.min(tokenBudget * triggerRatio, ceiling), cost);
+}
+
+/** `needs_compaction` of a window of `tokens` counted tokens. */
+export function needsCompaction(limits: Limits, tokens: number, cost: Cost): boolean {
+  return tokens > triggerTokens(limits, cost);
+}
+
+/** Whether an append that leaves a window of this size must run the policy. */
+export function compactionDue(limits: Limits, window: Size, cost: Cost): boolean {
+  return limits.policy.strategy !== 'manual' && (window.tokens > triggerTokens(limits, cost) || window.count > limits.policy.limit);
+}
+
+/** The size that a compaction cuts to. A target_ratio above trigger_ratio counts as equal to it. */
+export function cutTarget(limits: Limits, cost: Cost): Size {
+  const { tokenBudget, triggerRatio, policy } = limits;
+  if (policy.targetRatio >= triggerRatio) return { tokens: triggerTokens(limits, cost), count: policy.limit };
+  const tokens = countedBudget(tokenBudget * policy.targetRatio, cost);
+  return { tokens, count: Math.max(1, Math.floor((policy.limit * policy.targetRatio) / triggerRatio)) };
+}
+
+/**
+ * The size above which a cut also takes from the newest turn and from pinned messages. Without a floor it is never less than by
+ * our own count, so that no usage report can drive these out of the window.
+ */
+export function keptMax(limits: Limits, cost: Cost, hasFloor: boolean): Size {
+  return { tokens: Math.max(triggerTokens(limits, cost), hasFloor ? 0 : triggerTokens(limits, AS_COUNTED)), count: limits.policy.limit };
+}

@@ -1,0 +1,231 @@
+/**
+ * Commands and their encoding, the payload of a log entry. A new command, or a field of one, is added here; apply.ts says what
+ * it does. The stamp has a fixed position, so that the leader can set it without encoding the command again.
+ *
+ *   byte 0      format
+ *   byte 1      command type
+ *   bytes 2-9   stamp, milliseconds since the epoch, big-endian double
+ *   the rest    the context's id, then the fields of the command
+ */
+import { USAGE } from './budget.ts';
+import { CLAIM_COMMAND } from './claims.ts';
+import { BOOL, BYTES, list, nullable, oneOf, Reader, record, STRING, UINT, UINT_OR_NONE, withOptional, Writer } from '../../base/codec.ts';
+import type { Codec, ValueOf } from '../../base/codec.ts';
+import { CONFIG, FORKED_FROM, RULES, SETTINGS } from './context-record.ts';
+import { NEW_MESSAGE, NEW_MESSAGES } from './message.ts';
+import type { NewMessage } from './message.ts';
+import { ERASED_TABLES } from './tables.ts';
+import type { RowKey } from './tables.ts';
+import { WINDOW_STATE } from './window-state.ts';
+
+/** Archived marks of one context: each only rises, and never beyond what there is. */
+const ARCHIVE_ACK = record({
+  context: STRING,
+  /** All messages up to here; 0 says nothing about messages. */
+  upto: UINT,
+  /** The state, and compactions, up to this version. */
+  version: UINT,
+  configRevision: UINT,
+});
+export interface ArchiveAck extends ValueOf<typeof ARCHIVE_ACK> {}
+
+const ROW_KEY: Codec<RowKey> = {
+  write(writer, key) {
+    writer.byte(typeof key === 'number' ? 1 : 0);
+    if (typeof key === 'number') writer.uint(key);
+    else writer.string(key);
+  },
+  read: (reader) => (reader.byte() === 1 ? reader.uint() : reader.string()),
+};
+/** Everything about a fork but its messages. Seqs are those of the copy, which has only current messages. */
+const BASE_PLAN = record({
+  forkedFrom: FORKED_FROM,
+  config: CONFIG,
+  /** The window of the whole copy. */
+  window: WINDOW_STATE,
+  /** Rows of the window's replacement. */
+  replacement: list(BYTES),
+  leadingSeq: UINT,
+  calibration: UINT,
+  fixedTokens: UINT,
+  mayHaveAttachments: BOOL,
+});
+const FORK_PLAN = withOptional(BASE_PLAN, 'rules', RULES);
+export interface ForkPlan extends ValueOf<typeof FORK_PLAN> {}
+
+const ROW_REF = record({ table: oneOf(...ERASED_TABLES), key: ROW_KEY });
+export interface RowRef extends ValueOf<typeof ROW_REF> {}
+
+const APPEND = record({
+  messages: NEW_MESSAGES,
+  /** -1: unconditional. From format 5, 0 without `mustExist` only creates. */
+  ifVersion: UINT_OR_NONE,
+  /** null without an Idempotency-Key. `digest`: 16 bytes over the request body. */
+  idempotency: nullable(record({ key: STRING, digest: BYTES })),
+  /** The model that tokens were counted for: must equal the context's, else the reply is `model_mismatch`. */
+  model: STRING,
+  /** First takes back all messages after this one; -1: none. `messages` may then be empty. */
+  rewindTo: UINT_OR_NONE,
+  /** Also erases the content of the messages that are taken back. */
+  erase: BOOL,
+  /** Messages with the id of a current message replace it; otherwise that is refused. */
+  upsert: BOOL,
+  /** Settings to create the context with if there is none; null: fail with context_not_found. */
+  create: nullable(SETTINGS),
+});
+
+/** In the order of their type codes, from 1. Logs hold the codes: append only. */
+const COMMANDS = {
+  put: record({
+    /** Present fields replace, absent ones stay (or get their default on creation). */
+    settings: SETTINGS,
+    /** Compare-and-set on config_revision; -1: unconditional. */
+    ifConfigRevision: UINT_OR_NONE,
+    /** Fail with context_not_found instead of creating. */
+    mustExist: BOOL,
+  }),
+  append: APPEND,
+  compact: record({
+    replacement: NEW_MESSAGES,
+    ifVersion: UINT_OR_NONE,
+    /** 0: no message of the log stays in the window. */
+    keepFromSeq: UINT,
+    /** Token of the claim under which the replacement was made. */
+    claim: nullable(BYTES),
+  }),
+  tombstone: record({}),
+  claim: CLAIM_COMMAND,
+  /** Report of a provider's token counts. */
+  usage: USAGE,
+  /** Marks what the archive has durably, for contexts of one group; `context` is that of the first ack. */
+  ack_archived: record({
+    acks: list(ARCHIVE_ACK),
+    /** The newest messages that stay in hot storage even if they are archived. */
+    tailKeep: UINT,
+  }),
+  /** Ends the context for all readers and writers; `purge_step`s delete its rows. */
+  purge: record({}),
+  /** Erases a fork that is not complete; leaves any other context as it is. */
+  cancel_copy: record({}),
+  /** Deletes rows of a purged context that the proposer has found; at most PURGE_STEP_ROWS_MAX. */
+  purge_step: record({ rows: list(ROW_REF) }),
+  /** No row of the context is left on any replica. */
+  purge_done: record({}),
+  /** Purges the context if its ttl has passed since its last write. */
+  expire: record({}),
+  /** Replaces or removes one current message. */
+  edit: record({
+    /** 0: the message with the id of `idText`. */
+    seq: UINT,
+    /** JSON string literal of the client's id, or empty. */
+    idText: BYTES,
+    /** null removes the message. */
+    message: nullable(NEW_MESSAGE),
+    /** -1: unconditional. */
+    ifVersion: UINT_OR_NONE,
+    /** As for `append`; not compared for a removal. */
+    model: STRING,
+    /** Also erases the content of the removed message, which may have been removed before. */
+    erase: BOOL,
+  }),
+  /** Erases all messages; the context goes on with its settings. */
+  clear: record({}),
+  /** Replaces or deletes rows of erased messages that the proposer has found; at most PURGE_STEP_ROWS_MAX. */
+  erase_rows: record({ rows: list(record({ table: oneOf(...ERASED_TABLES), key: ROW_KEY, /** Of a message: its row without content; else empty. */ value: BYTES })) }),
+  /** No replica holds the content of erasures up to `version`. */
+  erase_done: record({ version: UINT }),
+  /** Copies messages into a fork, which is hidden until the last of them. */
+  copy: record({
+    /** Of the first message here. Nothing is copied unless it is the next one. */
+    fromSeq: UINT,
+    /** With the first message. */
+    plan: nullable(FORK_PLAN),
+    /** Message rows of the source. */
+    rows: list(BYTES),
+    isLast: BOOL,
+  }),
+  /** Puts messages that only the archive has back into hot storage, for a change that was answered with `rows_needed`. */
+  restore_messages: record({ messages: list(record({ seq: UINT, /** As it was stored. */ row: BYTES })), /** Of the header when the messages were asked for. */ erasedVersion: UINT }),
+  /** The limits are those of the node that received the call. */
+  draft_open: record({ draft: STRING, ttlSeconds: UINT, metadataText: BYTES, bytesMax: UINT, openMax: UINT }),
+  /** Adds chunks at `offset`. `lines`: their JSON texts without line breaks, separated by them. */
+  draft_add: record({ draft: STRING, offset: UINT, lines: BYTES }),
+  draft_stop: record({ draft: STRING }),
+  draft_end: record({ draft: STRING, reason: oneOf('deleted', 'expired') }),
+  draft_finish: record({ draft: STRING, append: APPEND }),
+  /** Adds a piece of an attachment; see attachments.ts. `bytes`: of all its content. */
+  attach: record({ sha: STRING, bytes: UINT, piece: UINT, content: BYTES }),
+  /** As `usage`, and stores the call (costs.ts). Needs SAVINGS_FORMAT. */
+  model_call: USAGE,
+  /** Records the lifetime of the cache marks that windows are read with. Needs FLOOR_FORMAT. */
+  cache_marks: record({ isHour: BOOL }),
+} as const;
+
+type CommandType = keyof typeof COMMANDS;
+export type CommandOf<T extends CommandType> = { readonly type: T; readonly context: string } & ValueOf<(typeof COMMANDS)[T]>;
+export type Command = { [T in CommandType]: CommandOf<T> }[CommandType];
+
+const TYPES = Object.keys(COMMANDS);
+const CODECS: readonly Codec<object>[] = Object.values(COMMANDS);
+
+/** The formats of commands that this version writes and reads. */
+export const COMMAND_FORMAT = 5;
+export const COMMAND_FORMAT_MIN = 1;
+/** Type of a compressed command (src/ingest/ingest.ts), which is unpacked before it is decoded. */
+export const PACKED_COMMAND = 255;
+const STAMP_AT = 2;
+/** Position of the context's id. */
+export const BODY_AT = 10;
+
+/** Sets the stamp of an encoded command (milliseconds since the epoch). */
+export function setStamp(bytes: Uint8Array, stampMs: number): void {
+  new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength).setFloat64(STAMP_AT, stampMs);
+}
+
+/** The stamp of an encoded command; 0 for one that is missing or no valid time. */
+export function stampOf(bytes: Uint8Array): number {
+  if (bytes.length < BODY_AT) return 0;
+  const stampMs = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength).getFloat64(STAMP_AT);
+  return Number.isSafeInteger(stampMs) && stampMs > 0 ? stampMs : 0;
+}
+
+/** The format of an encoded command. A replica must stop at one above COMMAND_FORMAT: replicas of a later version can read it. */
+export function formatOf(bytes: Uint8Array): number {
+  return bytes[0] ?? 0;
+}
+
+export function typeCodeOf(bytes: Uint8Array): number {
+  return bytes[1] ?? 0;
+}
+
+/** Encodes a command with stamp 0. `format`: the highest that all members of the cluster read. */
+export function encodeCommand(command: Command, format: number = COMMAND_FORMAT_MIN): Uint8Array {
+  const writer = new Writer(sizeHint(command));
+  const index = TYPES.indexOf(command.type);
+  writer.byte(Math.min(format, COMMAND_FORMAT));
+  writer.byte(index + 1);
+  writer.double(0);
+  writer.string(command.context);
+  CODECS[index]?.write(writer, command);
+  return writer.done();
+}
+
+/** The command in `bytes`, its texts being views of them; null for anything that is not exactly one command. */
+export function decodeCommand(bytes: Uint8Array): Command | null {
+  const index = typeCodeOf(bytes) - 1;
+  const codec = CODECS[index];
+  if (codec === undefined || formatOf(bytes) < COMMAND_FORMAT_MIN || formatOf(bytes) > COMMAND_FORMAT) return null;
+  const reader = new Reader(bytes, BODY_AT);
+  const context = reader.string();
+  const command = { type: TYPES[index], context, ...codec.read(reader) };
+  return reader.ok && reader.atEnd ? (command as Command) : null;
+}
+
+/** A close upper guess, so that encoding rarely grows its buffer. */
+function sizeHint(command: Command): number {
+  if (command.type === 'draft_add') return 128 + command.context.length + command.draft.length + command.lines.length;
+  if (command.type === 'attach') return 256 + command.context.length + command.content.length;
+  const messages = command.type === 'append' ? command.messages : command.type === 'compact' ? command.replacement : command.type === 'draft_finish' ? command.append.messages : [];
+  const sizeOf = ({ partsText, metadataText, parts }: NewMessage): number => 64 + partsText.length + metadataText.length + parts.length * 48;
+  return messages.reduce((size, message) => size + sizeOf(message), 128 + command.context.length);
+}

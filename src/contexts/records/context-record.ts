@@ -1,0 +1,191 @@
+/**
+ * Stored records of a context: its settings, and its header with the counters and the window, which every change rewrites. A
+ * new setting or header field is a field here, with its default and its bounds.
+ */
+import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
+import type { Pace } from './budget.ts';
+import { CLAIM } from './claims.ts';
+import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional, withTrailing } from '../../base/codec.ts';
+import type { Codec, ValueOf } from '../../base/codec.ts';
+import { EMPTY_WINDOW, WINDOW_STATE } from './window-state.ts';
+
+const FIELDS = {
+  tokenBudget: UINT,
+  triggerRatio: DOUBLE,
+  policy: POLICY,
+  /** JSON object text. */
+  metadataText: OWN_BYTES,
+  /** Model whose tokens are estimated; '' for the server's default. */
+  model: STRING,
+  /** 0: never expires. */
+  ttlSeconds: UINT,
+};
+export const CONFIG = record(FIELDS);
+export interface ContextConfig extends ValueOf<typeof CONFIG> {}
+export const { encode: encodeConfig, decode: decodeConfig } = row(CONFIG);
+/** The settings that a `put` names. */
+export const SETTINGS = partial(FIELDS);
+
+export const DEFAULT_CONFIG: ContextConfig = {
+  tokenBudget: 8000,
+  triggerRatio: 0.7,
+  policy: DEFAULT_POLICY,
+  // `{}`
+  metadataText: new Uint8Array([0x7b, 0x7d]),
+  model: '',
+  ttlSeconds: 0,
+};
+
+const TOKEN_BUDGET_MAX = 1_000_000_000;
+/** Ten years. */
+const TTL_SECONDS_MAX = 315_360_000;
+
+/** Checks again what the edge has checked: no command may break a replica. */
+export function validConfig({ tokenBudget, triggerRatio, policy, ttlSeconds }: ContextConfig): boolean {
+  return isWithin(tokenBudget, 1, TOKEN_BUDGET_MAX) && isRatio(triggerRatio) && isWithin(ttlSeconds, 0, TTL_SECONDS_MAX) && validPolicy(policy);
+}
+
+export type ContextStatus = 'active' | 'tombstoned';
+/**
+ * `purged`: the context was erased. Readers find none; its id is never used again. `copying`: an unfinished fork (fork.ts), which
+ * readers do not find either.
+ */
+export type HeaderStatus = ContextStatus | 'purged' | 'copying';
+
+/** The context that a fork was copied from: its id, the last message of the copy, and its version at that moment. */
+export const FORKED_FROM = record({ id: STRING, seq: UINT, version: UINT });
+export interface ForkedFrom extends ValueOf<typeof FORKED_FROM> {}
+
+/** A listing reads only these, so they come first. */
+const LISTED = {
+  status: oneOf<HeaderStatus>('active', 'tombstoned', 'purged', 'copying'),
+  /** Milliseconds since the epoch, from the stamps of commands. */
+  createdAt: UINT,
+  updatedAt: UINT,
+};
+const BASE_HEADER = record({
+  ...LISTED,
+  version: UINT,
+  configRevision: UINT,
+  lastSeq: UINT,
+  /** Current messages up to here are the system messages that the log opens with, at most LEADING_MAX: a policy may pin them. */
+  leadingSeq: UINT,
+  /** Messages of the log that are no longer current (see past-messages.ts). */
+  removedCount: UINT,
+  /** A message has, or had, an id of the client (see message-ids.ts). */
+  hasIds: BOOL,
+  /** Messages may refer to attachments (see attachments.ts). */
+  mayHaveAttachments: BOOL,
+  /** Version of the latest change to earlier messages: an edit, a removal, a rewind. */
+  editedVersion: UINT,
+  /** Marks of the archive: it has the messages up to archivedSeq, the state of archivedVersion, the settings of archivedRevision (-1: none). */
+  archivedSeq: UINT,
+  archivedVersion: UINT,
+  archivedRevision: UINT_OR_NONE,
+  /** Messages up to here are only in the archive, except the ranges of `untrimmed`. At most archivedSeq. */
+  trimmedSeq: UINT,
+  /** Messages that stayed in hot storage for the window, or that a change of earlier messages has brought back. */
+  untrimmed: ASCENDING,
+  /** Time of the latest restore_messages. */
+  restoredAt: UINT,
+  window: WINDOW_STATE,
+  /** Bounds of the idempotency ring: keyed writes so far, and the oldest one still remembered. */
+  keyedNewest: UINT,
+  keyedOldest: UINT,
+  /** Cuts so far (see window-history.ts). */
+  cutCount: UINT,
+  /** Cost of a window at the provider (see budget.ts), and the latest usage reports, the newest last. */
+  calibration: UINT,
+  fixedTokens: UINT,
+  reports: list(USAGE_SAMPLE),
+  /** The newest report as it came, for display. */
+  lastUsage: nullable(USAGE),
+  claim: nullable(CLAIM),
+  /** Removed messages are being erased (erase-messages.ts). */
+  erasing: BOOL,
+  /** Version at which messages were erased last. */
+  erasedVersion: UINT,
+  /** Version at which everything was erased last. */
+  clearedVersion: UINT,
+  forkedFrom: nullable(FORKED_FROM),
+});
+
+/** The command format that brings the floor (floor.ts) and refills (refill.ts). */
+export const FLOOR_FORMAT = 5;
+/** State of the window rules of FLOOR_FORMAT. A context gets it with its first command of that format. */
+export const RULES = record({
+  /** The first version under these rules. Earlier versions are shown by the former ones. */
+  since: UINT,
+  /** The trigger at the last cut or refill, in counted tokens; 0 if the policy has never cut. */
+  cutTokens: UINT,
+  isRefillDue: BOOL,
+  /** Version at which a refill was tried last. */
+  refilledVersion: UINT,
+  /** Time before which a refill does not wait for the archive. */
+  restoreAt: UINT,
+  /** The refill that is due lacks only archived messages. */
+  isWaiting: BOOL,
+  /** Of a fork that begins with a compaction (fork.ts): the last message that the source's own compactions took. Else -1. */
+  compactedSeq: UINT_OR_NONE,
+  /** The window was last read with cache marks for one hour (cache-cuts.ts). */
+  hasHourMarks: BOOL,
+});
+export interface Rules extends ValueOf<typeof RULES> {}
+export const NEW_RULES: Rules = { since: 0, cutTokens: 0, isRefillDue: false, refilledVersion: 0, restoreAt: 0, isWaiting: false, compactedSeq: -1, hasHourMarks: false };
+export const REFILL_DUE = { isRefillDue: true, isWaiting: false } as const;
+
+/** The header with changed rules; the same one if it has none. */
+export function withRules(header: ContextHeader, change: Partial<Rules>): ContextHeader {
+  return header.rules === undefined ? header : { ...header, rules: { ...header.rules, ...change } };
+}
+
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules }> {
+  return withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
+}
+
+/** `pace`: only under a policy with `cache`. `costKeys`: only after a `model_call` (costs.ts). */
+const HEADER = withTrailing(withOptionals(BASE_HEADER), 'costKeys', record({ from: UINT, end: UINT }));
+export interface ContextHeader extends ValueOf<typeof HEADER> {}
+export const { encode: encodeHeader, decode: decodeHeader } = row(HEADER);
+export type ListedHeader = Pick<ContextHeader, keyof typeof LISTED>;
+export const decodeListedHeader = rowStart<ListedHeader>(withOptionals(record(LISTED)));
+
+/** Whether readers find the context. */
+export function isVisible(header: ContextHeader | undefined): header is ContextHeader & { readonly status: ContextStatus } {
+  return header !== undefined && (header.status === 'active' || header.status === 'tombstoned');
+}
+
+/** Header of a context that was created at `stampMs`. */
+export function newHeader(stampMs: number): ContextHeader {
+  return {
+    status: 'active',
+    version: 0,
+    configRevision: 0,
+    lastSeq: 0,
+    leadingSeq: 0,
+    removedCount: 0,
+    hasIds: false,
+    mayHaveAttachments: false,
+    editedVersion: 0,
+    archivedSeq: 0,
+    archivedVersion: 0,
+    archivedRevision: -1,
+    trimmedSeq: 0,
+    untrimmed: [],
+    restoredAt: 0,
+    createdAt: stampMs,
+    updatedAt: stampMs,
+    window: EMPTY_WINDOW,
+    keyedNewest: 0,
+    keyedOldest: 1,
+    cutCount: 0,
+    ...AS_COUNTED,
+    reports: [],
+    lastUsage: null,
+    claim: null,
+    erasing: false,
+    erasedVersion: 0,
+    clearedVersion: 0,
+    forkedFrom: null,
+  };
+}

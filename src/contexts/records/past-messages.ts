@@ -1,0 +1,151 @@
+/**
+ * Earlier states of the log, which keeps every message. Removed messages are no longer current: their seqs are listed with the
+ * version that removed them, as ranges in blocks of seqs, so that any number of removals costs the header nothing. Edited messages
+ * leave their former contents in rows of their own.
+ */
+import { firstWhere } from '../../base/binary-search.ts';
+import { UINT, list, record, row } from '../../base/codec.ts';
+import type { ValueOf } from '../../base/codec.ts';
+import { decodeMessageRow, formerKey } from './message.ts';
+import type { MessageRow } from './message.ts';
+import { countOf, firstOf, gaps, join, lastOf, within, withRange } from '../../base/seq-ranges.ts';
+import type { SeqRanges } from '../../base/seq-ranges.ts';
+import type { Rows, Write } from './tables.ts';
+
+const BLOCK_SEQS = 1024;
+
+/** Seqs from `from` up to, not including, `end`, ascending within their block. */
+const REMOVED = record({ from: UINT, end: UINT, version: UINT });
+interface Removed extends ValueOf<typeof REMOVED> {}
+const { encode: encodeBlock, decode: decodeBlock } = row(list(REMOVED));
+const NONE: readonly Removed[] = [];
+
+export class Removals {
+  readonly #rows: Rows;
+  readonly #context: string;
+  #hasAny: boolean;
+  readonly #blocks = new Map<number, readonly Removed[]>();
+
+  constructor(rows: Rows, context: string) {
+    this.#rows = rows;
+    this.#context = context;
+    this.#hasAny = (rows.header(context)?.removedCount ?? 0) > 0;
+  }
+
+  /** The version that removed the message; 0 if it is current. */
+  versionOf(seq: number): number {
+    return this.#block(Math.floor(seq / BLOCK_SEQS)).find(({ from, end }) => from <= seq && seq < end)?.version ?? 0;
+  }
+
+  isCurrentAt(seq: number, version: number): boolean {
+    const removed = this.versionOf(seq);
+    return removed === 0 || removed > version;
+  }
+
+  /** Ranges of the messages from `from` up to, not including, `end` that are current, or were at `version`. */
+  current(from: number, end: number, version = Number.MAX_SAFE_INTEGER): SeqRanges {
+    let removed: SeqRanges = [];
+    for (let block = Math.floor(from / BLOCK_SEQS); this.#hasAny && block * BLOCK_SEQS < end; block++) {
+      for (const range of this.#block(block)) if (range.version <= version) removed = withRange(removed, range.from, range.end);
+    }
+    return gaps(removed, from, end);
+  }
+
+  /** Ranges of the first `count` current messages from `from` up to, not including, `end`; fewer where there are not so many. */
+  firstCurrent(from: number, end: number, count: number): SeqRanges {
+    let ranges: SeqRanges = [];
+    for (let start = from, left = count; start < end && left > 0; ) {
+      const next = Math.min(end, this.#hasAny ? (Math.floor(start / BLOCK_SEQS) + 1) * BLOCK_SEQS : start + left);
+      const found = firstOf(this.current(start, next), left);
+      ranges = join(ranges, found);
+      left -= countOf(found);
+      start = next;
+    }
+    return ranges;
+  }
+
+  /** Ranges of the last `count` current messages before `end`; fewer where there are not so many. */
+  lastCurrent(end: number, count: number): SeqRanges {
+    let ranges: SeqRanges = [];
+    let left = count;
+    for (let to = end; to > 1 && left > 0; ) {
+      const from = this.#hasAny ? Math.max(1, Math.floor((to - 1) / BLOCK_SEQS) * BLOCK_SEQS) : Math.max(1, to - left);
+      const current = this.current(from, to);
+      const found = within(current, lastOf(current, left), to);
+      ranges = join(found, ranges);
+      left -= countOf(found);
+      to = from;
+    }
+    return ranges;
+  }
+
+  /** Rows that remove the current messages from `from` up to, not including, `end`, and their number. */
+  remove(from: number, end: number, version: number): { writes: Write[]; count: number } {
+    const writes: Write[] = [];
+    let count = 0;
+    for (let block = Math.floor(from / BLOCK_SEQS); block * BLOCK_SEQS < end; block++) {
+      const before = this.#block(block);
+      const removed = [...before];
+      const current = this.current(Math.max(from, block * BLOCK_SEQS), Math.min(end, (block + 1) * BLOCK_SEQS));
+      for (let i = 0; i < current.length; i += 2) {
+        const range = { from: current[i] ?? 0, end: current[i + 1] ?? 0, version };
+        removed.push(range);
+        count += range.end - range.from;
+      }
+      if (removed.length === before.length) continue;
+      removed.sort((a, b) => a.from - b.from);
+      this.#blocks.set(block, removed);
+      this.#hasAny = true;
+      writes.push({ table: 'removal', context: this.#context, key: block, value: encodeBlock(removed) });
+    }
+    return { writes, count };
+  }
+
+  #block(number: number): readonly Removed[] {
+    let block = this.#blocks.get(number);
+    if (block === undefined) {
+      const value = this.#hasAny ? this.#rows.get('removal', this.#context, number) : undefined;
+      block = value === undefined ? NONE : (decodeBlock(value) ?? NONE);
+      this.#blocks.set(number, block);
+    }
+    return block;
+  }
+}
+
+/** Whether the message was not edited after it was `row`: each edit leaves the former content. */
+export function isNewest(rows: Rows, context: string, seq: number, { edit }: Pick<MessageRow, 'edit'>): boolean {
+  const { editedVersion = 0 } = rows.header(context) ?? {};
+  return editedVersion === 0 || rows.get('former', context, formerKey(seq, edit?.count ?? 0)) === undefined;
+}
+
+/** The message as it was at `version`; null if storage does not have it. */
+export function messageAt(rows: Pick<Rows, 'get'>, context: string, seq: number, version: number): MessageRow | null {
+  const value = rows.get('message', context, seq);
+  const present = value === undefined ? null : decodeMessageRow(value);
+  if (present?.edit === undefined || present.edit.version <= version) return present;
+  const former = (number: number): MessageRow | null => {
+    const before = rows.get('former', context, formerKey(seq, number));
+    return before === undefined ? null : decodeMessageRow(before);
+  };
+  return former(firstWhere(1, present.edit.count, (number) => (former(number)?.edit?.version ?? 0) > version) - 1);
+}
+
+/** Former contents of a message that were replaced before version `before`, newest first, each with the version that replaced it. */
+export function* formerMessages(rows: Pick<Rows, 'get'>, context: string, seq: number, before: number): Generator<{ row: MessageRow; replacedAt: number }> {
+  let next = messageAt(rows, context, seq, before - 1);
+  while (next?.edit !== undefined) {
+    const replacedAt = next.edit.version;
+    const value = rows.get('former', context, formerKey(seq, next.edit.count - 1));
+    next = value === undefined ? null : decodeMessageRow(value);
+    if (next !== null) yield { row: next, replacedAt };
+  }
+}
+
+/** The current message `seq` with its row; null if there is none. */
+export function currentMessage(rows: Rows, context: string, seq: number): { readonly row: MessageRow; readonly value: Uint8Array } | null {
+  const header = rows.header(context);
+  if (header === undefined || seq < 1 || seq > header.lastSeq || new Removals(rows, context).versionOf(seq) > 0) return null;
+  const value = rows.get('message', context, seq);
+  const message = value === undefined ? null : decodeMessageRow(value);
+  return value === undefined || message === null ? null : { row: message, value };
+}

@@ -1,0 +1,342 @@
+/**
+ * Explains a window: for every message of a page of the log its state, the rule that decided it and since which version, and the
+ * arithmetic of the answer that the same query gives. The cut that removed a message is found by binary search, because what
+ * left the window stays out of it until a rewind or a refill.
+ */
+import { cutTarget, triggerTokens, usedTokens } from '../records/budget.ts';
+import { fitUnits } from './fit-window.ts';
+import type { FittingUnits, ProjectionQuery } from './fit-window.ts';
+import { rowLinks, rowParts } from '../records/message.ts';
+import type { MessageRow } from '../records/message.ts';
+import { unmarked } from '../records/part-marks.ts';
+import { messageAt, Removals } from '../records/past-messages.ts';
+import { countOf, holds, minus, rangesOf, within } from '../../base/seq-ranges.ts';
+import type { Rows } from '../records/tables.ts';
+import { Cuts } from '../records/window-history.ts';
+import type { CutKind, CutRecord, WindowView } from '../records/window-history.ts';
+import type { ShrunkResult, WindowItem } from './window-items.ts';
+import { inWindow, logRanges } from '../records/window-state.ts';
+import type { WindowState } from '../records/window-state.ts';
+
+export interface ExplainQuery extends ProjectionQuery {
+  /** First message of the page. */
+  readonly fromSeq: number;
+  /** Messages of a page. */
+  readonly limit: number;
+  /** Only messages that are shown, to the end of the log; the others as runs. */
+  readonly fold?: boolean;
+}
+
+/** stripped: shown without some of its parts, or with shrunk results. summarised: not shown, and a replacement stands for it. */
+export type MessageState = 'in' | 'stripped' | 'dropped' | 'summarised';
+
+/** Reason why a message is not shown, or not whole. `budget`: this answer left it out; the stored window still holds it. `steps`: its first steps have left. */
+export type MessageRule = Exclude<CutKind, 'recount' | 'refill'> | 'steps' | ShrunkResult['rule'];
+
+export interface PartTaken {
+  readonly index: number;
+  readonly kind: string;
+  readonly tokens: number;
+}
+
+export interface ExplainedMessage {
+  readonly seq: number;
+  readonly version: number;
+  readonly state: MessageState;
+  /** null for a message that is in. */
+  readonly rule: MessageRule | null;
+  /** Version at which the rule took effect; 0 for a message that is in. */
+  readonly atVersion: number;
+  /** As stored, and as shown: 0 for a message that is not. */
+  readonly tokensCounted: number;
+  readonly tokensShown: number;
+  /** Parts that skip_parts took out of it, while it is in the window. */
+  readonly partsTaken: readonly PartTaken[];
+  readonly partsShrunk?: readonly ShrunkResult[];
+  /** Version of the last refill that brought it back into the window. */
+  readonly returnedAt?: number;
+}
+
+/** Messages that are not shown, for the same reason. */
+export interface LeftOut {
+  readonly fromSeq: number;
+  readonly toSeq: number;
+  readonly messages: number;
+  readonly state: MessageState;
+  readonly rule: MessageRule | null;
+  /** Version at which the last of them left. */
+  readonly atVersion: number;
+}
+
+/** Messages and their counted tokens. */
+export interface Sum {
+  readonly messages: number;
+  readonly tokens: number;
+}
+
+/** Counted tokens, except `used`, `fixedTokens` and the budgets, which are the provider's. */
+export interface Arithmetic {
+  readonly tokenBudget: number;
+  /** Of this answer. */
+  readonly budget: number;
+  /** In 1/1024. */
+  readonly calibration: number;
+  readonly fixedTokens: number;
+  /** Compaction is due above it, and cuts to the target. */
+  readonly triggerTokens: number;
+  readonly targetTokens: number;
+  /** The stored window, and the part of it that this answer leaves out. */
+  readonly stored: Sum;
+  readonly leftOut: Sum;
+  /** The answer: the replacement, pinned system messages, everything else; their sum, and its cost. */
+  readonly replacement: Sum;
+  readonly pinned: Sum;
+  readonly rest: Sum;
+  readonly sum: Sum;
+  readonly used: number;
+}
+
+export interface Explanation {
+  readonly version: number;
+  readonly configRevision: number;
+  readonly messages: readonly ExplainedMessage[];
+  /** null without `fold`. */
+  readonly leftOut: readonly LeftOut[] | null;
+  /** null at the end of the log. */
+  readonly nextSeq: number | null;
+  readonly arithmetic: Arithmetic;
+  /** The answer explained would take more than ANSWER_BYTES_MAX: it is not given, and nothing is explained. */
+  readonly tooLarge: boolean;
+}
+
+/** Explains a page of the log as of `view`. */
+export function explain(rows: Rows, context: string, view: WindowView, query: ExplainQuery): Explanation {
+  const chosen = fitUnits(rows, context, view, query);
+  const shown = new Map<number, WindowItem>();
+  for (const item of chosen.units.items) if (item.place > 0) shown.set(item.place, item);
+  const past = new PastCuts(rows, context, view);
+  const messages: ExplainedMessage[] = [];
+  const from = Math.max(1, query.fromSeq);
+  const fold = query.fold === true;
+  const to = fold ? view.lastSeq : Math.min(view.lastSeq, from + query.limit - 1);
+  const tooLarge = chosen.source.exhausted;
+  const removals = new Removals(rows, context);
+  // Messages of the window that do not fit the budget. A window can be as long as its log.
+  const unread = fold ? minus(logRanges(view.window, view.lastSeq), rangesOf(shown.keys())) : [];
+  const leftOut: LeftOut[] = [];
+  const leave = ({ fromSeq, toSeq: end, state, rule, atVersion }: Omit<LeftOut, 'messages'>): void => {
+    const current = removals.current(fromSeq, end + 1, view.version);
+    const count = countOf(current);
+    const toSeq = (current.at(-1) ?? 0) - 1;
+    const last = leftOut.at(-1);
+    const isSame = last !== undefined && last.state === state && last.rule === rule && last.toSeq > (messages.at(-1)?.seq ?? 0);
+    if (isSame) leftOut[leftOut.length - 1] = { ...last, toSeq, messages: last.messages + count, atVersion };
+    else leftOut.push({ fromSeq, toSeq, messages: count, state, rule, atVersion });
+  };
+  for (let seq = from; !tooLarge && seq <= to; seq++) {
+    if (!removals.isCurrentAt(seq, view.version)) continue;
+    let run: Omit<LeftOut, 'messages'> | null = null;
+    if (holds(unread, seq)) run = { fromSeq: seq, toSeq: (within(unread, seq, to + 1)[1] ?? 0) - 1, state: 'dropped', rule: 'budget', atVersion: view.version };
+    else if (fold && !inWindow(view.window, seq)) run = past.run(seq);
+    if (run !== null) {
+      leave(run);
+      seq = run.toSeq;
+      continue;
+    }
+    const row = messageAt(rows, context, seq, view.version);
+    if (row === null) continue;
+    const message = explained({ seq, row, item: shown.get(seq), chosen, past, view });
+    if (fold && (message.state === 'dropped' || message.state === 'summarised')) leave({ ...message, fromSeq: seq, toSeq: seq });
+    else messages.push(message);
+  }
+  return {
+    version: view.version,
+    configRevision: view.settings.revision,
+    messages,
+    leftOut: fold ? leftOut : null,
+    nextSeq: to < view.lastSeq ? to + 1 : null,
+    arithmetic: arithmeticOf(view, chosen),
+    tooLarge,
+  };
+}
+
+interface MessageInput {
+  readonly seq: number;
+  readonly row: MessageRow;
+  /** The message as the answer read it; undefined where it did not need to. */
+  readonly item: WindowItem | undefined;
+  readonly chosen: FittingUnits;
+  readonly past: PastCuts;
+  readonly view: WindowView;
+}
+
+function explained({ seq, row, item, chosen, past, view }: MessageInput): ExplainedMessage {
+  const isIn = inWindow(view.window, seq);
+  const base = { seq, version: row.version, tokensCounted: row.tokens, ...(isIn ? past.returned(seq) : {}) };
+  if (!isIn) {
+    const { rule, atVersion, summarised } = past.left(seq, row);
+    return { ...base, state: summarised ? 'summarised' : 'dropped', rule, atVersion, tokensShown: 0, partsTaken: [] };
+  }
+  const kept = item?.kept ?? null;
+  const partsTaken = kept === null ? [] : partsWithout(row, kept);
+  const lostSteps = item !== undefined && item.stepsLeft > 0;
+  const strippedAt = kept === null ? 0 : lostSteps ? past.reducedAt(item) : past.strippedAt(seq, row);
+  const stripped = { rule: lostSteps ? 'steps' : 'skip_parts', atVersion: strippedAt } as const;
+  if (item?.hidden === true) return { ...base, state: 'dropped', rule: 'skip_parts', atVersion: strippedAt, tokensShown: 0, partsTaken };
+  if (item === undefined || !chosen.units.keeps(item)) {
+    return { ...base, state: 'dropped', rule: 'budget', atVersion: view.version, tokensShown: 0, partsTaken };
+  }
+  const [shrunk] = item.shrunk;
+  if (shrunk !== undefined) {
+    const cause = kept === null ? { rule: shrunk.rule, atVersion: shrunk.rule === 'budget' ? past.reducedAt(item) : past.shrunkAt(seq, row, shrunk) } : stripped;
+    return { ...base, state: 'stripped', ...cause, tokensShown: item.tokens, partsTaken, partsShrunk: item.shrunk };
+  }
+  if (kept !== null) return { ...base, state: 'stripped', ...stripped, tokensShown: item.tokens, partsTaken };
+  return { ...base, state: 'in', rule: null, atVersion: 0, tokensShown: item.tokens, partsTaken };
+}
+
+function partsWithout(row: MessageRow, kept: readonly number[]): PartTaken[] {
+  return rowParts(row).flatMap(({ kind, tokens }, index) => (kept.includes(index) ? [] : [{ index, kind: unmarked(kind), tokens }]));
+}
+
+/** Effects of past cuts on single messages. */
+class PastCuts {
+  readonly #cuts: Cuts;
+  readonly #view: WindowView;
+  /** Number of the last cut up to the version of the view. */
+  readonly #last: number;
+  /** Numbers of the rewinds and refills that brought messages back into the window: these may have left again later. */
+  readonly #returns: readonly number[];
+  readonly #refills: readonly number[];
+
+  constructor(rows: Rows, context: string, view: WindowView) {
+    this.#cuts = new Cuts(rows, context);
+    this.#view = view;
+    this.#last = this.#cuts.first((cut) => cut.version > view.version) - 1;
+    // Only contexts with refills or removed messages pay for this.
+    const { removedCount = 0, rules } = rows.header(context) ?? {};
+    const numbers = removedCount + (rules?.refilledVersion ?? 0) > 0 ? Array.from({ length: this.#last }, (_, i) => i + 1) : [];
+    this.#returns = numbers.filter((number) => {
+      const cut = this.#cuts.at(number);
+      if (cut?.kind === 'refill') return true;
+      return cut?.kind === 'rewound' && minus(within(logRanges(this.#after(number), cut.lastSeq), 1, cut.fromSeq), logRanges(cut.before, cut.lastSeq)).length > 0;
+    });
+    this.#refills = this.#returns.filter((number) => this.#cuts.at(number)?.kind === 'refill');
+  }
+
+  /** The refill that brought back a message of the window, if it came back that way. */
+  returned(seq: number): Pick<ExplainedMessage, 'returnedAt'> {
+    const cut = this.#cuts.at(this.#returns.findLast((number) => this.#brings(number, seq)) ?? 0);
+    return cut?.kind === 'refill' ? { returnedAt: cut.version } : {};
+  }
+
+  #brings(number: number, seq: number): boolean {
+    const cut = this.#cuts.at(number);
+    return cut !== null && seq <= cut.lastSeq && !inWindow(cut.before, seq) && inWindow(this.#after(number), seq);
+  }
+
+  /** The version since which the message is reduced as far as this; that of the view if only this answer does so. */
+  reducedAt({ place, stepsLeft, resultTokensMax }: WindowItem): number {
+    const isSame = ({ reduced = [] }: WindowState): boolean => reduced.some((one) => one.seq === place && one.stepsLeft === stepsLeft && one.resultTokensMax === resultTokensMax);
+    let number = this.#last + 1;
+    while (number > 1 && isSame(this.#after(number - 1))) number--;
+    return number > this.#last ? this.#view.version : (this.#cuts.at(number)?.version ?? 0);
+  }
+
+  /** Messages from `seq` on that left together, without reading them. null if it takes the message to tell. */
+  run(seq: number): Omit<LeftOut, 'messages'> | null {
+    const number = this.#removal(seq);
+    const cut = number > this.#last ? null : this.#cuts.at(number);
+    if (cut === null || cut.kind === 'recount' || cut.late.includes(seq) || !inWindow(cut.before, seq)) return null;
+    const end = cut.lastSeq + 1;
+    // Messages that a later rewind brought back are in the window, or left it by another cut.
+    const windows = [number, ...this.#returns.filter((later) => later > number)].map((at) => this.#after(at));
+    const others = [...windows.map((window) => logRanges(window, cut.lastSeq)), rangesOf(cut.late)];
+    const left = others.reduce(minus, within(logRanges(cut.before, cut.lastSeq), seq, end));
+    const state = isSummary(cut) ? 'summarised' : 'dropped';
+    return { fromSeq: seq, toSeq: (left[1] ?? end) - 1, state, rule: ruleOf(cut, seq), atVersion: cut.version };
+  }
+
+  /** Number of the cut that removed the message; one beyond the last if none did. */
+  #removal(seq: number): number {
+    const back = this.#returns.findLast((number) => inWindow(this.#after(number), seq)) ?? 0;
+    return this.#cuts.first((cut, at) => at > back && cut.lastSeq >= seq && !inWindow(this.#after(at), seq), this.#last);
+  }
+
+  /** The rule by which a message that is not in the window left it. */
+  left(seq: number, row: MessageRow): { rule: MessageRule; atVersion: number; summarised: boolean } {
+    const number = this.#removal(seq);
+    const cut = number > this.#last ? null : this.#cuts.at(number);
+    // No cut removed it: it never was in the window, because its call had left before.
+    if (cut === null || !inWindow(cut.before, seq)) return { rule: 'late_result', atVersion: row.version, summarised: false };
+    const rule = ruleOf(cut, seq);
+    // A recount excludes messages that skip_parts had emptied before. It may drop the run, so only older cuts tell.
+    const atVersion = rule === 'skip_parts' ? this.strippedAt(seq, row, number - 1) : cut.version;
+    return { rule, atVersion, summarised: rule === 'compact' && isSummary(cut) };
+  }
+
+  /** The version at which skip_parts first reached a message or a call that it answers; its own version if it came later. */
+  strippedAt(seq: number, row: MessageRow, last = this.#last): number {
+    const from = Math.min(seq, ...rowLinks(row).flatMap(({ target }) => (target > 0 ? [target] : [])));
+    const refill = this.#refills.findLast((at) => at <= last) ?? 0;
+    const number = this.#cuts.first((_, at) => at >= refill && this.#after(at).stripped.some((run) => run.before > from), last);
+    return Math.max(row.version, number > last ? 0 : (this.#cuts.at(number)?.version ?? 0));
+  }
+
+  /** The version since which the rule has reached the message. Walks back over the cuts that the message has stayed through. */
+  shrunkAt(seq: number, row: MessageRow, { rule, tokens }: ShrunkResult): number {
+    const since = row.edit?.version ?? row.version;
+    for (let number = this.#last; ; number--) {
+      const cut = this.#cuts.at(number);
+      if (cut === null || cut.version <= since) return since;
+      const { maskedBefore = 0, resultTokensMax = 0 } = cut.before.shrink ?? {};
+      if (rule === 'mask' ? maskedBefore <= seq : resultTokensMax === 0 || resultTokensMax >= tokens) return cut.version;
+    }
+  }
+
+  /** The window after a cut. Its growth until the next one makes no difference to older messages. */
+  #after(number: number): WindowState {
+    return number < this.#last ? (this.#cuts.at(number + 1)?.before ?? this.#view.window) : this.#view.window;
+  }
+}
+
+function isSummary({ kind, replacementCount }: CutRecord): boolean {
+  return kind === 'compact' && replacementCount > 0;
+}
+
+function ruleOf(cut: CutRecord, seq: number): MessageRule {
+  if (cut.late.includes(seq)) return 'late_result';
+  // A recount excludes only messages that skip_parts leaves nothing of.
+  if (cut.kind === 'recount') return 'skip_parts';
+  // skip_parts drops whole units as last_n does; messages that it empties stay in the window, hidden.
+  return cut.kind === 'skip_parts' || cut.kind === 'refill' ? 'last_n' : cut.kind;
+}
+
+function arithmeticOf(view: WindowView, { units, budget }: FittingUnits): Arithmetic {
+  const { settings, window, leadingSeq } = view;
+  const { calibration, fixedTokens, tokenBudget } = settings;
+  const replacement = { messages: 0, tokens: 0 };
+  const pinned = { messages: 0, tokens: 0 };
+  const rest = { messages: 0, tokens: 0 };
+  for (const item of units.items) {
+    if (!units.keeps(item)) continue;
+    const sum = item.place < 0 ? replacement : settings.policy.pin && item.place <= leadingSeq ? pinned : rest;
+    sum.messages++;
+    sum.tokens += item.tokens;
+  }
+  return {
+    tokenBudget,
+    budget,
+    calibration,
+    fixedTokens,
+    triggerTokens: triggerTokens(settings, settings),
+    targetTokens: cutTarget(settings, settings).tokens,
+    stored: { messages: window.count, tokens: window.tokens },
+    leftOut: { messages: window.count - units.count, tokens: window.tokens - units.tokens },
+    replacement,
+    pinned,
+    rest,
+    sum: { messages: units.count, tokens: units.tokens },
+    used: usedTokens(units.tokens, settings),
+  };
+}

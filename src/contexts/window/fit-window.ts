@@ -1,0 +1,160 @@
+/**
+ * The window that a model is sent: the stored window, or as much of it as fits a budget. Units are left out in the order of
+ * unit-set.ts; the floor always stays, with shorter results if it must, and even over the budget. The stored window is never changed.
+ */
+import { countedBudget, needsCompaction, usedTokens } from '../records/budget.ts';
+import { REPLACEMENT_SPAN } from '../records/message.ts';
+import type { MessageRow, Place } from '../records/message.ts';
+import { readWithin } from './partial-window.ts';
+import { show } from './skip-parts.ts';
+import type { Rows } from '../records/tables.ts';
+import type { UnitSet } from './unit-set.ts';
+import { decodeCompaction } from '../records/window-history.ts';
+import type { WindowView } from '../records/window-history.ts';
+import { NONE_SHRUNK, RowSource, WindowItem } from './window-items.ts';
+import type { ShrunkResult } from './window-items.ts';
+
+export interface ProjectionQuery {
+  /** null: the context's token_budget. */
+  readonly budgetTokens: number | null;
+  /** The stored window whole, whatever it costs. */
+  readonly full: boolean;
+}
+
+/** One message of the answer. */
+export interface ProjectionElement {
+  readonly source: 'replacement' | 'message';
+  /** 0 for a replacement message. */
+  readonly seq: number;
+  /** Position in the replacement; 0 for a log message. */
+  readonly position: number;
+  readonly row: MessageRow;
+  /** Indices of the parts to show; null: all, verbatim. */
+  readonly kept: readonly number[] | null;
+  /** Tool results to show shorter. */
+  readonly shrunk?: readonly ShrunkResult[];
+  /** Counted tokens as shown. */
+  readonly tokens: number;
+  /** A replacement, or stored before FLOOR_FORMAT. Its rendering must not change: models have seen it. */
+  readonly isLegacy?: boolean;
+}
+
+export interface Segment {
+  readonly type: 'summary' | 'live';
+  /** Log messages that it stands for (summary) or holds (live). */
+  readonly fromSeq: number;
+  readonly toSeq: number;
+}
+
+export interface Projection {
+  readonly version: number;
+  readonly configRevision: number;
+  readonly elements: readonly ProjectionElement[];
+  /** Cost of the answer at the provider. */
+  readonly usedTokens: number;
+  /** Sum over the elements. */
+  readonly countedTokens: number;
+  /** Of the stored window, whatever this answer holds. */
+  readonly needsCompaction: boolean;
+  readonly tokenBudget: number;
+  readonly segments: readonly Segment[];
+  /** Some of the stored window was left out. */
+  readonly truncated: boolean;
+  /** The answer costs more than the budget. */
+  readonly overBudget: boolean;
+  readonly stableSinceVersion: number;
+  /** The answer would take more than ANSWER_BYTES_MAX: it is not given, `elements` is empty. */
+  readonly tooLarge: boolean;
+  /** Messages of the window that storage no longer has, or that were erased. If not 0, the answer is incomplete. */
+  readonly missing: number;
+}
+
+/** Most bytes of message rows in one answer: more than any provider takes in one request. */
+export const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
+
+export interface FittingUnits {
+  readonly units: UnitSet;
+  readonly source: RowSource;
+  /** Provider tokens that the answer may cost. */
+  readonly budget: number;
+}
+
+/** The units that fit the query's budget. */
+export function fitUnits(rows: Rows, context: string, view: WindowView, query: ProjectionQuery): FittingUnits {
+  const { window, lastSeq, leadingSeq, settings } = view;
+  const budget = query.budgetTokens ?? settings.tokenBudget;
+  const target = query.full ? Number.POSITIVE_INFINITY : countedBudget(budget, settings);
+  const hasFloor = view.version >= view.rulesSince;
+  // Without a floor, no usage report drives the newest turn or the opening out of a budget that holds them by our own count.
+  const tokensMax = hasFloor ? target : Math.max(target, budget);
+  const pin = settings.policy.pin || window.tokens <= budget;
+  const source = new RowSource(rows, context, { bytesMax: ANSWER_BYTES_MAX, version: view.version });
+  const units = readWithin({ source, window, lastSeq, leadingSeq, pin, hasFloor, tokensMax });
+  units.dropTo({ tokens: target, count: Number.MAX_SAFE_INTEGER }, { tokens: tokensMax, count: Number.MAX_SAFE_INTEGER });
+  units.fitFloor(target);
+  return { units, source, budget };
+}
+
+/** The messages of `view` that fit the query's budget. */
+export function projectView(rows: Rows, context: string, view: WindowView, query: ProjectionQuery): Projection {
+  const { window, settings } = view;
+  const { units, source, budget } = fitUnits(rows, context, view, query);
+  const used = usedTokens(units.tokens, settings);
+  return {
+    version: view.version,
+    configRevision: settings.revision,
+    elements: source.exhausted ? [] : units.items.filter((item) => units.keeps(item)).map((item) => elementOf(view, item)),
+    usedTokens: used,
+    countedTokens: units.tokens,
+    needsCompaction: needsCompaction(settings, window.tokens, settings),
+    tokenBudget: settings.tokenBudget,
+    segments: segmentsOf(rows, context, window.replacementVersion, units),
+    truncated: units.count < window.count || units.tokens < window.tokens,
+    overBudget: used > budget,
+    stableSinceVersion: window.stableSinceVersion,
+    tooLarge: source.exhausted,
+    missing: source.exhausted ? 0 : source.missing + units.items.filter(({ row }) => row.isErased === true).length,
+  };
+}
+
+function elementOf({ rulesSince }: WindowView, { place, row, kept, shrunk, tokens }: Pick<WindowItem, 'place' | 'row' | 'kept' | 'shrunk' | 'tokens'>): ProjectionElement {
+  if (place > 0) return { source: 'message', seq: place, position: 0, row, kept, shrunk, tokens, isLegacy: row.version < rulesSince };
+  return { source: 'replacement', seq: 0, position: -place % REPLACEMENT_SPAN, row, kept, tokens, isLegacy: true };
+}
+
+/** One message of a window that fits its budget and has neither stripped nor masked parts: no other message affects it. */
+export function wholeElement(view: WindowView, place: Place, row: MessageRow): ProjectionElement {
+  const { shrink, reduced } = view.window;
+  if (shrink === undefined && reduced === undefined) return elementOf(view, { place, row, kept: null, shrunk: NONE_SHRUNK, tokens: row.tokens });
+  const item = new WindowItem(place, row, 0);
+  show([item], view.window, view.leadingSeq);
+  return elementOf(view, item);
+}
+
+/** Runs of log messages without a gap, a summary before them. A message that skip_parts left nothing of makes no gap. */
+function segmentsOf(rows: Rows, context: string, replacementVersion: number, units: UnitSet): Segment[] {
+  const { items } = units;
+  const segments: Segment[] = [];
+  const first = items.find((item) => units.keeps(item));
+  if (first !== undefined && first.place < 0) {
+    const row = rows.get('compaction', context, replacementVersion);
+    const record = row === undefined ? null : decodeCompaction(row);
+    segments.push({ type: 'summary', fromSeq: record?.fromSeq ?? 0, toSeq: record?.toSeq ?? 0 });
+  }
+  let fromSeq = 0;
+  /** Runs ahead of the last segment over hidden messages. */
+  let reached = 0;
+  for (const item of items) {
+    const { place } = item;
+    if (place < 0) continue;
+    const isNext = place === reached + 1;
+    const isKept = units.keeps(item);
+    if (isKept) {
+      if (isNext && fromSeq > 0) segments.pop();
+      else fromSeq = place;
+      segments.push({ type: 'live', fromSeq, toSeq: place });
+    }
+    if (isKept || (item.hidden && isNext)) reached = place;
+  }
+  return segments;
+}

@@ -1,0 +1,172 @@
+/**
+ * Definitions of question, turn and step, and the floor: the messages that every window has.
+ *
+ * - A question is a user message without tool results. A turn is a question and all that follows
+ *   until the next one.
+ * - A step is the output of one model call, with the results of its calls. It may be stored as
+ *   several messages (OpenAI's items), or as some parts of one message (the AI SDK).
+ * - The floor is the system prompt, the newest question and the newest step. UnitSet enforces it.
+ */
+import { firstWhere } from '../../base/binary-search.ts';
+import {
+  PartRole,
+  RoleKind,
+  rowParts,
+  type MessageRow,
+  type PartInfo,
+  type Place,
+} from '../records/message.ts';
+import { isReasoning, unmarked } from '../records/part-marks.ts';
+import {
+  hasTextResult,
+  limiterOf,
+  NOTE_TOKENS,
+  tokensOf,
+  tokensShownOf,
+} from './shrink-results.ts';
+import type { WindowItem } from './window-items.ts';
+
+/** Messages of one step, without their results. */
+const STEP_MESSAGES_MAX = 64;
+/** A large result shrinks to this share (1/4) of the size that a cut leaves. */
+const LARGE_SHARE = 4;
+const STEP_START = 'step-start';
+/** Words of the user inside an answer of the AI SDK. They stay as long as their message does. */
+const STEERING = 'steering-message';
+
+export interface Floor {
+  /** The newest question; 0 if there is none. */
+  readonly question: Place;
+  /** The newest later message with results and text of the user; 0 if there is none. */
+  readonly remark: Place;
+  /** The model's messages of the newest step. */
+  readonly step: readonly Place[];
+  /** The step ended the turn before the question, so it leaves if it cannot fit. */
+  readonly isStepEarlier: boolean;
+}
+
+export function isQuestion(row: MessageRow): boolean {
+  return row.beginsTurn && row.linkCount === 0;
+}
+
+/** An unknown role may be the model's. */
+export function isOfModel({ roleKind, calls, linkCount }: MessageRow): boolean {
+  if (roleKind === RoleKind.other) return calls || linkCount === 0;
+  return roleKind === RoleKind.assistant;
+}
+
+/** Finds the floor among the shown messages of a window. Takes no more of them than it must. */
+export function floorOf(newestFirst: Iterable<Pick<WindowItem, 'place' | 'row'>>): Floor {
+  const floor = { question: 0, remark: 0, step: [] as Place[], isStepEarlier: false };
+  const step: MessageRow[] = [];
+  let isStepWhole = false;
+  for (const { place, row } of newestFirst) {
+    if (!isStepWhole && isOfModel(row) && joinsStep(row, step)) {
+      floor.isStepEarlier = floor.question !== 0;
+      floor.step.push(place);
+      step.push(row);
+    } else if (step.length > 0 || (floor.question !== 0 && isQuestion(row))) {
+      isStepWhole = true;
+    }
+    if (floor.question === 0 && isQuestion(row)) floor.question = place;
+    if (floor.question === 0 && row.beginsTurn) floor.remark ||= place;
+    if (floor.question !== 0 && isStepWhole) break;
+  }
+  return floor;
+}
+
+/** Whether the message directly before `step` is part of it: calls, reasoning, or one preamble. */
+function joinsStep(row: MessageRow, step: readonly MessageRow[]): boolean {
+  if (step.length === 0) return true;
+  if (step.length === STEP_MESSAGES_MAX || rowParts(row).some(isResult)) return false;
+  return !isPlain(row) || !step.some(isPlain);
+}
+
+function isResult({ role }: PartInfo): boolean {
+  return role === PartRole.result || role === PartRole.both;
+}
+
+function isPlain(row: MessageRow): boolean {
+  return !row.calls && !rowParts(row).every(({ kind }) => isReasoning(kind));
+}
+
+/**
+ * Indices of the parts at which the second and later steps of one message begin. Ends before a step
+ * that is joined to another message, because such a step leaves only with its unit.
+ */
+export function stepStarts(row: MessageRow): number[] {
+  const parts = isOfModel(row) ? rowParts(row) : [];
+  const isMarked = parts.some(({ kind }) => unmarked(kind) === STEP_START);
+  const last = parts.findLastIndex(
+    ({ kind, role }) => role !== PartRole.none || /text|file/.test(kind),
+  );
+  const starts: number[] = [];
+  const open = new Set<string>();
+  let hasResult = false;
+  for (const [index, part] of parts.slice(0, last + 1).entries()) {
+    const { role, callId } = part;
+    const kind = unmarked(part.kind);
+    const begins = isMarked ? kind === STEP_START && index > 0 : hasResult && !isResult(part);
+    if (begins && open.size === 0) starts.push(index);
+    if (role === PartRole.call) open.add(callId);
+    if (role === PartRole.result && !open.delete(callId)) break;
+    hasResult = isResult(part);
+  }
+  return starts;
+}
+
+/** Tokens of the results that can be shortened, for each step of the message. Needs no texts. */
+export function resultsByStep({ place, row, kept, tokens }: WindowItem): number[] {
+  const parts = place < 0 ? [] : rowParts(row);
+  const shown = kept === null ? null : new Set(kept);
+  const scale = row.tokensGiven ? row.tokens / Math.max(1, tokensOf(parts)) : 1;
+  return [0, ...stepStarts(row)].map((start, step, starts) => {
+    const results = parts
+      .slice(start, starts[step + 1])
+      .filter((part, i) => hasTextResult(part) && shown?.has(start + i) !== false);
+    return Math.min(tokens, scale * tokensOf(results));
+  });
+}
+
+export function largeResultLimit(target: number): number {
+  return Math.max(NOTE_TOKENS, Math.floor(target / LARGE_SHARE));
+}
+
+/** Shows the message's results with at most `limit` tokens each. Of several steps, small ones stay whole. */
+export function limitResults(item: WindowItem, limit: number): void {
+  const starts = stepStarts(item.row);
+  const sums = resultsByStep(item);
+  const isLarge = (part: number): boolean =>
+    starts.length === 0 ||
+    (sums[firstWhere(0, starts.length, (i) => (starts[i] ?? 0) > part)] ?? 0) > limit * LARGE_SHARE;
+  Object.assign(item, limiterOf(item, isLarge)(limit), { resultTokensMax: limit });
+}
+
+/** Shows the message without its first `count` steps. Its last step always stays. */
+export function leaveSteps(item: WindowItem, count: number, starts = stepStarts(item.row)): void {
+  const start = starts[Math.min(count, starts.length) - 1];
+  if (start === undefined || item.hidden) return;
+  const { row } = item;
+  const parts = rowParts(row);
+  const stays = (index: number): boolean => index >= start || parts[index]?.kind === STEERING;
+  item.stepsLeft = Math.min(count, starts.length);
+  item.kept = (item.kept ?? [...parts.keys()]).filter(stays);
+  item.shrunk = item.shrunk.filter(({ index }) => stays(index));
+  item.hidden = item.kept.length === 0;
+  item.tokens = item.hidden ? 0 : tokensShownOf({ ...row, parts }, item.shrunk, item.kept);
+}
+
+/** The fewest first steps that must leave for the message to count at most `tokensMax`; or all that can. */
+export function shedSteps(item: WindowItem, tokensMax: number): void {
+  const starts = stepStarts(item.row);
+  const without = (count: number): WindowItem => {
+    const trial = item.copy();
+    leaveSteps(trial, count, starts);
+    return trial;
+  };
+  const isEnough = (count: number): boolean => without(count).tokens <= tokensMax;
+  let count = firstWhere(item.stepsLeft + 1, starts.length, isEnough);
+  // skip_parts may have left nothing of the last steps.
+  if (without(count).hidden) count--;
+  if (count > item.stepsLeft) leaveSteps(item, count, starts);
+}

@@ -1,0 +1,247 @@
+/**
+ * Refills: messages that cuts dropped return to the window once the settings leave room for them.
+ *
+ * A refill widens the window by the newest messages of the log and runs the policy on it, with more
+ * messages each round, until the policy drops some or none are left. So it has no rule of its own
+ * for what fits. Messages that a compaction, a removal or a rewind took stay away.
+ */
+import { cutTarget, triggerTokens, type Cost } from '../records/budget.ts';
+import {
+  NEW_RULES,
+  type ContextConfig,
+  type ContextHeader,
+  type Rules,
+} from '../records/context-record.ts';
+import { cutWindow, type CutInput, type CutWindow } from './cut-window.ts';
+import { ANSWER_BYTES_MAX } from './fit-window.ts';
+import { floorOf } from './floor.ts';
+import { replacementKey, type Place } from '../records/message.ts';
+import type { Target } from '../records/outcome.ts';
+import { readFloor } from './partial-window.ts';
+import { Removals } from '../records/past-messages.ts';
+import {
+  countOf,
+  gaps,
+  minus,
+  rangesOf,
+  union,
+  within,
+  type SeqRanges,
+} from '../../base/seq-ranges.ts';
+import type { Rows, Write } from '../records/tables.ts';
+import { callsIn, isOrphan } from '../records/tool-calls.ts';
+import {
+  Cuts,
+  isEdit,
+  revisionAt,
+  type CutKind,
+  type CutRecord,
+} from '../records/window-history.ts';
+import { readWindow, RowSource, withWrites, type WindowItem } from './window-items.ts';
+import {
+  inWindow,
+  logRanges,
+  SPAN_MAX,
+  withWholeParts,
+  type WindowState,
+} from '../records/window-state.ts';
+
+/** A calibration must raise the trigger by this factor: a refill costs the prompt cache. */
+const ROOM_MIN = 1.25;
+/** Messages that the first round adds. Each further round takes four times as many. */
+const FIRST_ROUND = 32;
+/** Records of cuts that are searched for the last compaction. Nothing older returns. */
+const CUTS_MAX = 2048;
+/** Pause after the archive has failed a refill. */
+export const ARCHIVE_RETRY_MS = 30_000;
+
+export type Refill =
+  /** `cut` null: nothing returns. `isPending`: more may return once the archive answers. */
+  | { readonly cut: CutWindow | null; readonly isPending: boolean }
+  /** Messages to restore from the archive first. */
+  | { readonly needed: SeqRanges };
+
+/** Whether a cut of this kind may have taken something that a refill brings back. */
+export function isByPolicy(kind: CutKind): boolean {
+  return kind !== 'compact' && kind !== 'recount' && !isEdit(kind);
+}
+
+/** False if the new settings only lower limits: such a change must not read the archive. */
+export function mayLeaveRoom(before: ContextConfig, next: ContextConfig, cost: Cost): boolean {
+  const limitsOf = (config: ContextConfig): number[] => {
+    const { tokens, count } = cutTarget(config, cost);
+    const { limit, pin } = config.policy;
+    return [triggerTokens(config, cost), tokens, count, limit, Number(pin)];
+  };
+  const kindOf = ({ model, policy: { strategy, skipKinds, savings } }: ContextConfig): string =>
+    JSON.stringify([model, strategy, skipKinds, savings]);
+  const former = limitsOf(before);
+  return kindOf(before) !== kindOf(next) || limitsOf(next).some((max, i) => max > (former[i] ?? 0));
+}
+
+export function isRefillDue({ header, config, stampMs }: Target): boolean {
+  const { rules } = header;
+  if (rules === undefined || rules.cutTokens === 0) return false;
+  // A refill has taken what hot storage has, and waits for the archive.
+  if (rules.isRefillDue && rules.isWaiting && stampMs < rules.restoreAt) return false;
+  return rules.isRefillDue || triggerTokens(config, header) >= rules.cutTokens * ROOM_MIN;
+}
+
+/** The rules of a context that an earlier command format has written. */
+export function firstRules(rows: Rows, context: string, header: ContextHeader): Rules {
+  const rules = { ...NEW_RULES, since: header.version + 1 };
+  for (const cut of cutsInForce(rows, context, header.lastSeq + 1)) {
+    const settings = isByPolicy(cut.kind) ? revisionAt(rows, context, cut.version - 1) : null;
+    if (settings === null) continue;
+    const { question } = readFloor(new RowSource(rows, context), header.window, header.lastSeq);
+    const cutTokens = Math.ceil(triggerTokens(settings, settings));
+    return { ...rules, cutTokens, isRefillDue: question === 0 };
+  }
+  return rules;
+}
+
+/** `input`: of the append's own cut. `plain`: the window after that. `writes`: its rows so far. */
+export function refill(
+  target: Target,
+  input: Omit<CutInput, 'source'>,
+  { plain, writes }: { readonly plain: WindowState; readonly writes: readonly Write[] },
+): Refill {
+  const { rows, context, header, stampMs } = target;
+  const { window: grown, lastSeq, leadingSeq } = input;
+  const held = logRanges(grown, lastSeq);
+  const removals = new Removals(rows, context);
+  const { seq: compacted, summary } = lastCompaction(rows, context, lastSeq + 1);
+  const opening = removals.current(compacted + 1, leadingSeq + 1);
+  const base = { ...withWholeParts(grown), ...summary };
+  const after = withWrites(rows, writes);
+  let cut: CutWindow | null = null;
+  for (let more = FIRST_ROUND; countOf(held) < SPAN_MAX; more *= 4) {
+    const span = Math.min(SPAN_MAX, countOf(held) + more);
+    const newest = within(removals.lastCurrent(lastSeq + 1, span), compacted + 1, lastSeq + 1);
+    const wanted = union(opening, newest);
+    const cold = minus(within(wanted, 1, header.trimmedSeq + 1), header.untrimmed);
+    const isPending = cold.length > 0;
+    if (isPending && stampMs >= (header.rules?.restoreAt ?? 0)) return { needed: cold };
+    const hot = union(minus(opening, cold), within(wanted, cold.at(-1) ?? 1, lastSeq + 1));
+    // No cache of heads: it may hold messages that only the archive has.
+    const source = new RowSource(after, context, { bytesMax: ANSWER_BYTES_MAX });
+    const items = readWindow(source, holding(base, union(held, hot), lastSeq), lastSeq);
+    if (source.exhausted) break;
+    const round = widened(
+      { ...input, source: new RowSource(after, context) },
+      { base, plain, items },
+    );
+    cut = round.cut;
+    if (isPending) return { cut, isPending };
+    if (round.isFull || countOf(newest) < span || span === SPAN_MAX) break;
+  }
+  return { cut, isPending: false };
+}
+
+/** The policy's cut of `wide`. `manual` would keep the whole log, which no model could summarise: it fills the budget. */
+function fill(input: CutInput, wide: WindowState): CutWindow {
+  const { config, window: grown, lastSeq } = input;
+  if (config.policy.strategy !== 'manual') {
+    return cutWindow({ ...input, window: wide, isRefill: true });
+  }
+  const policy = { ...config.policy, strategy: 'last_n', targetRatio: 1, limit: SPAN_MAX } as const;
+  const filling = { ...config, triggerRatio: 1, policy };
+  const { window, hasDropped = false } = cutWindow({ ...input, config: filling, window: wide });
+  const seqs = union(logRanges(grown, lastSeq), logRanges(window, lastSeq));
+  return { ...cutWindow({ ...input, window: holding(wide, seqs, lastSeq) }), hasDropped };
+}
+
+/** Runs the policy on `items`. `isFull`: older messages would not stay. */
+function widened(
+  input: CutInput,
+  { base, plain, items }: { base: WindowState; plain: WindowState; items: readonly WindowItem[] },
+): { cut: CutWindow | null; isFull: boolean } {
+  const { window: grown, lastSeq, leadingSeq, version } = input;
+  const calls = new Map(items.map(({ place, row }) => [place, callsIn(row)]));
+  // A result does not return without its call, nor does the rest of its unit.
+  const torn = new Set<number>();
+  for (const { place, row, links, unit } of items) {
+    // The results of calls in the opening may lie before all that was read.
+    const isTorn =
+      links.some(({ target }) => !calls.has(target)) || (row.calls && place <= leadingSeq);
+    if (isTorn && !inWindow(grown, place)) torn.add(unit);
+  }
+  const whole = items.filter(
+    (item) =>
+      inWindow(grown, item.place) ||
+      !(torn.has(item.unit) || isOrphan(item.row, (place) => calls.get(place))),
+  );
+  const seqs = rangesOf(whole.flatMap(({ place }) => (place > 0 ? [place] : [])));
+  const cut = fill(input, holding(base, seqs, lastSeq));
+  const { question, step } = floorOf(whole.toReversed());
+  const pinned = whole.flatMap(({ place }) => (place <= leadingSeq ? [place] : []));
+  const returns = (place: Place): boolean =>
+    place !== 0 && !inWindow(plain, place) && inWindow(cut.window, place);
+  const { tokens, count } = cut.window;
+  const gains =
+    tokens > plain.tokens || count > plain.count || [question, ...step, ...pinned].some(returns);
+  const window = { ...cut.window, stableSinceVersion: version };
+  return {
+    cut: gains ? { ...cut, kind: 'refill', window } : null,
+    isFull: cut.hasDropped === true && question !== 0,
+  };
+}
+
+/** The window with exactly these messages of the log. Its sums stay. */
+function holding(window: WindowState, seqs: SeqRanges, lastSeq: number): WindowState {
+  const firstSeq = seqs[0] ?? lastSeq + 1;
+  return { ...window, firstSeq, pinned: [], excluded: gaps(seqs, firstSeq, lastSeq + 1) };
+}
+
+interface Compaction {
+  /** Messages up to here do not return. */
+  readonly seq: number;
+  /** The whole replacement; empty if there is none, or if it has tool calls or may hold erased text. */
+  readonly summary: Partial<WindowState>;
+}
+
+/** The last compaction of the log before `endSeq` that no rewind has taken back. */
+export function lastCompaction(rows: Rows, context: string, endSeq: number): Compaction {
+  const { rules, erasedVersion = 0 } = rows.header(context) ?? {};
+  for (const { kind, version, number, isLast, ...cut } of cutsInForce(rows, context, endSeq)) {
+    if (kind !== 'compact' && isLast) return { seq: cut.lastSeq, summary: {} };
+    if (kind !== 'compact') continue;
+    const forkedSeq = number === 1 ? (rules?.compactedSeq ?? -1) : -1;
+    const seq = forkedSeq === -1 ? cut.toSeq : forkedSeq;
+    const source = new RowSource(rows, context);
+    const mayReturn = (_: unknown, position: number): boolean =>
+      source.message(-replacementKey(version, position))?.calls === false;
+    const isBarred = cut.replacementCount === 0 || erasedVersion >= version;
+    if (isBarred || !Array.from({ length: cut.replacementCount }).every(mayReturn)) {
+      return { seq, summary: {} };
+    }
+    const summary = {
+      replacementVersion: version,
+      replacementCount: cut.replacementCount,
+      replacementFirst: 0,
+      replacementExcluded: [],
+    };
+    return { seq, summary };
+  }
+  return { seq: 0, summary: {} };
+}
+
+/** Cuts of the log before `endSeq`, newest first, without those that a rewind has taken back. */
+function* cutsInForce(
+  rows: Rows,
+  context: string,
+  endSeq: number,
+): Generator<CutRecord & { readonly number: number; readonly isLast: boolean }> {
+  const cuts = new Cuts(rows, context);
+  const removals = new Removals(rows, context);
+  let number = cuts.first((cut) => cut.lastSeq >= endSeq) - 1;
+  for (let left = CUTS_MAX; left > 0; left--) {
+    const cut = cuts.at(number);
+    if (cut === null || (cut.kind === 'rewound' && cut.fromSeq === 1)) return;
+    yield { ...cut, number, isLast: left === 1 };
+    const [taken] =
+      cut.kind === 'rewound' ? removals.current(cut.fromSeq, cut.toSeq + 1, cut.version - 1) : [];
+    if (taken !== undefined) number = cuts.first((one) => one.lastSeq >= taken, number);
+    number--;
+  }
+}

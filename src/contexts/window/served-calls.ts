@@ -1,0 +1,49 @@
+/**
+ * Recognises answers for which the provider ran tools itself. Their usage is the sum of several
+ * passes over the prompt, and says nothing about the size of the window.
+ */
+import { readUtf8 } from '../../base/codec.ts';
+import { isOfModel, stepStarts } from './floor.ts';
+import { membersOf } from '../../base/json-members.ts';
+import { PartRole, rowParts, type MessageRow, type PartInfo } from '../records/message.ts';
+import { unmarked } from '../records/part-marks.ts';
+import type { Rows } from '../records/tables.ts';
+import type { WindowView } from '../records/window-history.ts';
+import { RowSource } from './window-items.ts';
+
+/** Messages of one answer that are read. OpenAI's items are a message each. */
+const MESSAGES_MAX = 8;
+/** Apply reads it, so a change needs a new command format. */
+const SERVED: ReadonlySet<string> = new Set([
+  'server_tool_use',
+  'mcp_tool_use',
+  'server_tool_call',
+  'builtin-tool-call',
+  'web_search_call',
+  'file_search_call',
+  'code_interpreter_call',
+  'image_generation_call',
+  'mcp_call',
+]);
+
+/** Whether the first step of the answer to `view` has such a call. False if it is not stored yet. */
+export function hasServedCalls(rows: Rows, context: string, { lastSeq }: WindowView): boolean {
+  const source = new RowSource(rows, context);
+  const last = Math.min(rows.header(context)?.lastSeq ?? 0, lastSeq + MESSAGES_MAX);
+  for (let seq = lastSeq + 1; seq <= last; seq++) {
+    const row = source.message(seq);
+    if (row === null || !isOfModel(row)) break;
+    const step = rowParts(row).slice(0, stepStarts(row)[0]);
+    if (step.some((part) => isServed(row, part))) return true;
+  }
+  return false;
+}
+
+function isServed(row: MessageRow, part: PartInfo): boolean {
+  if (SERVED.has(unmarked(part.kind))) return true;
+  if (part.role === PartRole.none) return false;
+  // The AI SDK marks them.
+  const text = row.bytes.subarray(row.partsStart, row.partsEnd);
+  const flag = membersOf(text, part).get('providerExecuted');
+  return flag !== undefined && readUtf8(text, flag.start, flag.end)?.trim() === 'true';
+}

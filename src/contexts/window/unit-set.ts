@@ -1,0 +1,329 @@
+/**
+ * The units of a window with their sums, and the order in which limits drop them. Cuts and answers
+ * share this order, so both keep the floor (floor.ts).
+ */
+import type { Size } from '../records/budget.ts';
+import {
+  floorOf,
+  largeResultLimit,
+  limitResults,
+  resultsByStep,
+  shedSteps,
+  type Floor,
+} from './floor.ts';
+import { RoleKind, type Place } from '../records/message.ts';
+import { shortenedTo, tokensOf } from './shrink-results.ts';
+import type { WindowItem } from './window-items.ts';
+
+/** Share of the budget that results keep if the floor cannot fit, however short they are. */
+const RESULTS_SHARE_MIN = 0.25;
+
+/** The floor of a window that was read whole. */
+export function floorIn(items: readonly WindowItem[]): Floor {
+  function* shown(): Generator<WindowItem> {
+    for (let i = items.length - 1; i >= 0; i--) {
+      const item = items[i];
+      if (item !== undefined && !item.hidden && !item.gone) yield item;
+    }
+  }
+  return floorOf(shown());
+}
+
+/** Units with their sums, those that were dropped left out. Arrays are indexed by unit (see WindowItem.unit). */
+export class UnitSet {
+  readonly items: readonly WindowItem[];
+  /** Of the units that are kept. */
+  tokens = 0;
+  count = 0;
+  /** The unit with the newest shown message; -1 in an empty window. It is never dropped. */
+  readonly newest: number;
+  /** Place of the newest question; 0 where the log's part of the window has none. */
+  readonly turnStart: Place;
+  /** Place of the first message that lost steps or had results shortened here; else infinite. */
+  firstReduced = Number.POSITIVE_INFINITY;
+  readonly #floor: Floor | null;
+  readonly #tokens: number[];
+  readonly #count: number[];
+  readonly #pinned: boolean[];
+  readonly #dropped: boolean[];
+  /** Units with a message of the newest turn. */
+  readonly #newestTurn = new Set<number>();
+  /** Units of the floor, and those among them that leave if it cannot fit. */
+  readonly #floorUnits = new Set<number>();
+  readonly #earlierStep: number[] = [];
+  readonly #laterPrompts: number[] = [];
+
+  /**
+   * `pinnedThrough`: units that begin with a replacement message or a seq up to this are pinned; -1
+   * for none. `floor`: null before FLOOR_FORMAT, when only the newest unit was sure to stay.
+   */
+  constructor(items: readonly WindowItem[], pinnedThrough: number, floor: Floor | null = null) {
+    this.items = items;
+    this.#floor = floor;
+    this.#tokens = items.map(() => 0);
+    this.#count = items.map(() => 0);
+    this.#pinned = items.map(() => false);
+    this.#dropped = items.map(() => false);
+    let newest = -1;
+    let turnStart = 0;
+    for (const item of items) {
+      if (item.hidden || item.gone) continue;
+      const { unit, place, tokens } = item;
+      newest = unit;
+      if (place > 0 && (floor === null ? item.row.beginsTurn : place === floor.question)) {
+        turnStart = place;
+        this.#newestTurn.clear();
+      }
+      if (turnStart > 0) this.#newestTurn.add(unit);
+      if (this.#count[unit] === 0)
+        this.#pinned[unit] = pinnedThrough >= 0 && place <= pinnedThrough;
+      this.#tokens[unit] = (this.#tokens[unit] ?? 0) + tokens;
+      this.#count[unit] = (this.#count[unit] ?? 0) + 1;
+      this.tokens += tokens;
+      this.count++;
+    }
+    this.newest = newest;
+    this.turnStart = turnStart;
+    if (floor !== null) this.#markFloor(floor);
+  }
+
+  #markFloor({ question, remark, step, isStepEarlier }: Floor): void {
+    const prompts: number[] = [];
+    let isOpening = true;
+    for (const { place, unit, row, hidden, gone } of this.items) {
+      if (hidden || gone) continue;
+      // Without a replacement, or behind one that a rewind left, the opening is in the log.
+      isOpening = (isOpening || place > 0) && row.roleKind === RoleKind.system;
+      const isPrompt = isOpening && this.isPinned(unit);
+      const isStep = step.includes(place);
+      if (isPrompt) prompts.push(unit);
+      if (isStep && isStepEarlier && !this.isOfNewestTurn(unit)) this.#earlierStep.push(unit);
+      if (isPrompt || isStep || place === question || place === remark) this.#floorUnits.add(unit);
+    }
+    this.#laterPrompts.push(...prompts.slice(1).toReversed());
+  }
+
+  isOfFloor(unit: number): boolean {
+    return unit === this.newest || this.#floorUnits.has(unit);
+  }
+
+  get hasDropped(): boolean {
+    return this.#dropped.includes(true) || this.firstReduced !== Number.POSITIVE_INFINITY;
+  }
+
+  /** Whether the item is in the window and shown. */
+  keeps(item: WindowItem): boolean {
+    return !item.hidden && !item.gone && !this.isDropped(item.unit);
+  }
+
+  /** Whether WindowState must keep the item: it is shown, or joined to one that is shown. */
+  needs(item: WindowItem): boolean {
+    return !item.gone && !this.isDropped(item.unit) && (this.#count[item.unit] ?? 0) > 0;
+  }
+
+  isPinned(unit: number): boolean {
+    return this.#pinned[unit] === true;
+  }
+
+  isOfNewestTurn(unit: number): boolean {
+    return this.#newestTurn.has(unit);
+  }
+
+  isDropped(unit: number): boolean {
+    return this.#dropped[unit] === true;
+  }
+
+  drop(unit: number): void {
+    if (this.isDropped(unit)) return;
+    this.#dropped[unit] = true;
+    this.tokens -= this.#tokens[unit] ?? 0;
+    this.count -= this.#count[unit] ?? 0;
+  }
+
+  /**
+   * Drops unpinned units, the oldest first, until the rest is within `target`. While the rest exceeds `keptMax`, units of the
+   * newest turn go too, then pinned ones, the last first. The floor stays, even beyond both.
+   */
+  dropTo(target: Size, keptMax: Size, largeFrom = keptMax.tokens): void {
+    const [goal, most] = [target, keptMax].map((size) => ({
+      ...size,
+      tokens: size.tokens + this.spare(size.tokens, largeFrom),
+    })) as [Size, Size];
+    this.#dropUnpinned(goal, most);
+    if (!this.#exceeds(keptMax)) return;
+    // A summary is not lost for any results that an answer can shorten.
+    this.#dropPinned({ ...keptMax, tokens: keptMax.tokens + this.spare(keptMax.tokens, 0) });
+  }
+
+  /**
+   * Results of the floor above `largeFrom` will be shortened, so they push older messages out of
+   * only half of `tokensMax`. Returns the rest of their tokens.
+   */
+  spare(tokensMax: number, largeFrom: number): number {
+    if (this.#floor === null || this.#floorTokens() <= largeFrom) return 0;
+    const results = this.#floorResults();
+    return results > largeFrom ? Math.max(0, results - tokensMax / 2) : 0;
+  }
+
+  /** Messages of steps whose results exceed `largeFrom`, once the model has seen these. */
+  withLargeResults(largeFrom: number): WindowItem[] {
+    if (this.#floor === null || this.#tokens.every((tokens) => tokens <= largeFrom)) return [];
+    const large = this.items.filter(
+      (item) => this.keeps(item) && (this.#tokens[item.unit] ?? 0) > largeFrom,
+    );
+    return [...Map.groupBy(large, ({ unit }) => unit)].flatMap(([unit, items]) => {
+      const isUnseen = this.isOfFloor(unit) && !this.#earlierStep.includes(unit);
+      const steps = items.map((item) => resultsByStep(item).slice(0, isUnseen ? -1 : undefined));
+      const largest = steps.map((sums) => sums.reduce((a, b) => Math.max(a, b), 0));
+      const isLarge = largest.reduce((a, b) => a + b, 0) > largeFrom;
+      return items.filter((item, i) => isLarge && largest[i] && item.resultTokensMax === 0);
+    });
+  }
+
+  /** Shortens seen results beyond the whole of `tokensMax`, as a cut does. Needs the texts. */
+  limitLargeResults(tokensMax: number): void {
+    for (const item of this.withLargeResults(tokensMax)) {
+      const shorter = item.copy();
+      limitResults(shorter, largeResultLimit(tokensMax / 2));
+      this.#replace(item, shorter);
+    }
+  }
+
+  /** Makes a step before the question an ordinary unit if no answer of `tokensMax` could show it. */
+  releaseEarlierStep(tokensMax: number): void {
+    if (this.#earlierStep.length === 0 || this.#floorTokens() <= tokensMax) return;
+    const floor = this.#floorItems().map((item) => item.copy());
+    for (const item of floor) shedSteps(item, 0);
+    if (tokensOf(floor) - this.#floorResults() <= tokensMax) return;
+    for (const unit of this.#earlierStep) this.#floorUnits.delete(unit);
+  }
+
+  /**
+   * Shortens results until the units that dropTo has left fit `tokensMax`. If that is not enough, a
+   * step before the question leaves, then the opening but for its first message. Needs the texts.
+   */
+  fitFloor(tokensMax: number): void {
+    if (this.#floor === null || this.tokens <= tokensMax) return;
+    const saving = (): number => {
+      const floor = this.#floorItems();
+      return tokensOf(floor) - tokensOf(shortenedTo(floor, 0));
+    };
+    // dropTo had only an estimate of it.
+    const most = { tokens: tokensMax + saving(), count: this.count };
+    this.#dropUnpinned(most, most);
+    this.#dropPinned({ ...most, tokens: tokensMax + saving() });
+    if (this.tokens > tokensMax + saving()) for (const unit of this.#earlierStep) this.#yield(unit);
+    const fitting = tokensMax + saving();
+    for (const unit of this.#laterPrompts) if (this.tokens > fitting) this.#yield(unit);
+    const items = this.#floorItems();
+    const extra = this.tokens > fitting ? this.tokens - fitting + tokensMax * RESULTS_SHARE_MIN : 0;
+    const room = tokensMax + extra - (this.tokens - tokensOf(items));
+    for (const [i, shorter] of shortenedTo(items, room).entries()) {
+      const item = items[i];
+      if (item !== undefined && item !== shorter) this.#replace(item, shorter);
+    }
+  }
+
+  #dropUnpinned(target: Size, keptMax: Size): void {
+    for (let unit = 0; unit < this.items.length && this.#exceeds(target); unit++) {
+      if (!this.isOfNewestTurn(unit)) this.#reduce(unit, target);
+    }
+    if (!this.#exceeds(keptMax)) return;
+    for (let unit = 0; unit < this.items.length && this.#exceeds(target); unit++) {
+      this.#reduce(unit, target);
+    }
+    if (this.count > keptMax.count) for (const unit of this.#earlierStep) this.#yield(unit);
+  }
+
+  #dropPinned(keptMax: Size): void {
+    for (let unit = this.items.length - 1; unit >= 0 && this.#exceeds(keptMax); unit--) {
+      if (this.#mayDrop(unit, true)) this.drop(unit);
+    }
+  }
+
+  /** Drops an unpinned unit, or only as many of its first steps as `target` requires. */
+  #reduce(unit: number, target: Size): void {
+    const item = this.items[unit];
+    if (item === undefined || this.isPinned(unit) || this.isDropped(unit)) return;
+    const mayDrop = this.#mayDrop(unit, false);
+    const tokensMax = item.tokens - (this.tokens - target.tokens);
+    const isEnough = tokensMax > 0 && this.count <= target.count;
+    const hasSteps =
+      this.#floor !== null && item.place > 0 && item.unit === unit && this.keeps(item);
+    if (hasSteps && this.tokens > target.tokens && (isEnough || !mayDrop)) {
+      const shorter = item.copy();
+      shedSteps(shorter, tokensMax);
+      const helps = shorter.tokens <= tokensMax || !mayDrop;
+      if (helps && shorter.stepsLeft > item.stepsLeft) return this.#replace(item, shorter);
+    }
+    if (mayDrop) this.drop(unit);
+  }
+
+  #replace(item: WindowItem, shorter: WindowItem): void {
+    const saved = item.tokens - shorter.tokens;
+    this.#tokens[item.unit] = (this.#tokens[item.unit] ?? 0) - saved;
+    this.tokens -= saved;
+    this.firstReduced = Math.min(this.firstReduced, item.place);
+    Object.assign(item, shorter);
+  }
+
+  #yield(unit: number): void {
+    if (unit !== this.newest) this.drop(unit);
+  }
+
+  /** Tokens of the results of the floor that can be shortened, without those of steps that may leave. */
+  #floorResults(): number {
+    return this.#floorItems().reduce((sum, item) => sum + (resultsByStep(item).at(-1) ?? 0), 0);
+  }
+
+  #floorTokens(): number {
+    let sum = 0;
+    for (const unit of this.#floorUnits) sum += this.#tokens[unit] ?? 0;
+    return this.#floorUnits.has(this.newest) ? sum : sum + (this.#tokens[this.newest] ?? 0);
+  }
+
+  #floorItems(): WindowItem[] {
+    return this.items.filter((item) => this.keeps(item) && this.isOfFloor(item.unit));
+  }
+
+  get pinnedTokens(): number {
+    return this.#tokens.reduce(
+      (sum, tokens, unit) => (this.isPinned(unit) && !this.isDropped(unit) ? sum + tokens : sum),
+      0,
+    );
+  }
+
+  /** The oldest unpinned units without which at least `tokensMin` stay. The newest turn keeps its first message, an agent's task. */
+  surplus(tokensMin: number): { readonly units: readonly number[]; readonly tokens: number } {
+    const task = this.items.find(({ place }) => place === this.turnStart)?.unit;
+    const units: number[] = [];
+    let tokens = 0;
+    for (const [unit, more] of this.#tokens.entries()) {
+      if (unit === task || !this.#mayDrop(unit, false)) continue;
+      if (this.tokens - tokens - more < tokensMin) break;
+      units.push(unit);
+      tokens += more;
+    }
+    return { units, tokens };
+  }
+
+  /** Drops the older half of the unpinned units that are left; false when there are none. */
+  dropOlderHalf(): boolean {
+    const left = this.items.flatMap((_, unit) => (this.#mayDrop(unit, false) ? [unit] : []));
+    for (const unit of left.slice(0, Math.ceil(left.length / 2))) this.drop(unit);
+    return left.length > 0;
+  }
+
+  #exceeds({ tokens, count }: Size): boolean {
+    return this.tokens > tokens || this.count > count;
+  }
+
+  #mayDrop(unit: number, pinned: boolean): boolean {
+    return (
+      !this.isOfFloor(unit) &&
+      !this.isDropped(unit) &&
+      this.#count[unit] !== 0 &&
+      this.isPinned(unit) === pinned
+    );
+  }
+}

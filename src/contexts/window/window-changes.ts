@@ -1,0 +1,397 @@
+/**
+ * Compares a window with earlier ones: is everything before a message as the model saw it when it wrote that message?
+ *
+ * The answer must be the same on every replica and at any later time. So it reads only records of cuts and settings, and messages
+ * that the window still holds. Others may have been archived or erased: that one has left is a change, whatever it contained.
+ */
+import { countedBudget } from '../records/budget.ts';
+import { fitUnits } from './fit-window.ts';
+import type { ProjectionQuery } from './fit-window.ts';
+import { messageOf, rowParts } from '../records/message.ts';
+import type { MessageRow, Place } from '../records/message.ts';
+import { isReasoning } from '../records/part-marks.ts';
+import { messageAt } from '../records/past-messages.ts';
+import { forEachSeq, minus, within } from '../../base/seq-ranges.ts';
+import { shrunkResults } from './shrink-results.ts';
+import { show } from './skip-parts.ts';
+import type { Rows } from '../records/tables.ts';
+import type { UnitSet } from './unit-set.ts';
+import { Cuts, revisionAt, versionOfSeq, windowAt } from '../records/window-history.ts';
+import type { Revision, WindowView } from '../records/window-history.ts';
+import { readWindow, RowSource } from './window-items.ts';
+import type { ShrunkResult, WindowItem } from './window-items.ts';
+import { inWindow, logRanges, replacementPlaces } from '../records/window-state.ts';
+import type { WindowState } from '../records/window-state.ts';
+
+/** A request to a model: a window, and the messages that were stored together with the answer, before it. */
+export interface Prompt extends ProjectionQuery {
+  /** Version of the window that was read. */
+  readonly readAt: number;
+  /** The last version before the answer was stored. */
+  readonly storedAfter: number;
+  /** Upper bound of the counted tokens of that window; may be infinite. */
+  readonly tokensMax: number;
+}
+
+/** A read of a window. */
+export interface WindowRead {
+  readonly rows: Rows;
+  readonly context: string;
+  readonly view: WindowView;
+  readonly query: ProjectionQuery;
+}
+
+/** Whether two contents of a message are the same to a model. */
+type Likeness = (before: MessageRow, now: MessageRow, seq: number) => boolean;
+
+/** A message of a window, and the indices of the parts that skip_parts took out or that are shrunk. */
+interface Shown {
+  readonly place: Place;
+  readonly parts: string;
+  /** Number of reasoning parts that were taken out, which `parts` omits. */
+  readonly thoughtsTaken: number;
+}
+
+const NOWHERE = Number.POSITIVE_INFINITY;
+/** Truncated prompts that are more versions old count as changed: each must be fitted to its budget again. */
+const TRUNCATED_AGE_MAX = 64;
+
+export class WindowChanges {
+  readonly #read: WindowRead;
+  readonly #cuts: Cuts;
+  readonly #isAlike: Likeness;
+  /** First changed places, by the number of the cut that ended a window, and by its runs of skip_parts. */
+  readonly #selections = new Map<number, Place>();
+  readonly #strippings = new Map<string, Place>();
+  readonly #answers = new Map<string, readonly Shown[] | null>();
+  readonly #shortened = new Map<number, boolean>();
+  readonly #revisions = new Map<number, Revision>();
+  /** First edited seq before the view's last cut, before the one before it, and so on; `edited` has all seqs of the last entry. */
+  readonly #firstEdits: number[] = [];
+  readonly #edited = new Set<number>();
+  #fitted: UnitSet | undefined;
+  #kept: ReadonlySet<Place> | undefined;
+
+  constructor(read: WindowRead, isAlike: Likeness) {
+    this.#read = { ...read, rows: heldRows(read) };
+    this.#cuts = new Cuts(read.rows, read.context);
+    this.#isAlike = isAlike;
+  }
+
+  /** A message of the stored window as the view has it; null for any other. */
+  message(seq: number): MessageRow | null {
+    const { rows, context, view } = this.#read;
+    return messageAt(rows, context, seq, view.version);
+  }
+
+  /** The version that added the last message of the stored window before `seq`; 0 if there is none. */
+  newestVersionBefore(seq: number): number {
+    const end = logRanges(this.#read.view.window, seq - 1).at(-1);
+    return end === undefined ? 0 : (this.message(end - 1)?.version ?? 0);
+  }
+
+  isUnchangedBefore(seq: number, prompt: Prompt): boolean {
+    const { view, query } = this.#read;
+    // Settings that changed at the version of the read did so before or after it.
+    const settings = [this.#revisionAt(prompt.readAt - 1), this.#revisionAt(prompt.readAt)];
+    const isSelected = settings.every((revision) => this.#showsSame(seq, prompt, revision));
+    if (!isSelected || this.#firstEdit(prompt.readAt) < seq || this.#shortensUnread(seq, prompt))
+      return false;
+    // A client that asks for a larger budget now may have done so then.
+    const isLarger =
+      !isWholeWindow(view, query) &&
+      (query.budgetTokens ?? 0) > view.settings.tokenBudget &&
+      prompt.budgetTokens === null;
+    return (
+      !isLarger || this.isUnchangedBefore(seq, { ...prompt, budgetTokens: query.budgetTokens })
+    );
+  }
+
+  /** Whether a result that was stored after the read is shortened: the model got it whole, from the application. */
+  #shortensUnread(seq: number, { readAt }: Prompt): boolean {
+    const tokensMax = this.#read.view.window.shrink?.resultTokensMax ?? 0;
+    for (let at = seq - 1; tokensMax > 0; at--) {
+      const row = this.message(at);
+      if (row === null || row.version <= readAt) break;
+      if (cached(this.#shortened, at, () => shrunkResults(messageOf(row), tokensMax).length > 0))
+        return true;
+    }
+    return false;
+  }
+
+  /** Equal outputs are cut elsewhere once their parts count other tokens. */
+  #shrinksAlike(before: MessageRow, now: MessageRow, seq: number): boolean {
+    const { shrink, reduced } = this.#read.view.window;
+    const limits = [
+      shrink?.resultTokensMax,
+      reduced?.find((one) => one.seq === seq)?.resultTokensMax,
+    ];
+    const tokensMax = Math.min(...limits.map((limit) => limit || Number.POSITIVE_INFINITY));
+    if (shrink === undefined && tokensMax === Number.POSITIVE_INFINITY) return true;
+    const sizes = (row: MessageRow, isMasked: boolean): string =>
+      shrunkResults(messageOf(row), tokensMax, () => isMasked)
+        .map(sizeOf)
+        .join();
+    return [false, seq < (shrink?.maskedBefore ?? 0)].every(
+      (isMasked) => sizes(before, isMasked) === sizes(now, isMasked),
+    );
+  }
+
+  #showsSame(seq: number, prompt: Prompt, settings: Revision): boolean {
+    const { rows, context, view, query } = this.#read;
+    if (!isWholeWindow({ window: { tokens: prompt.tokensMax }, settings }, prompt)) {
+      const then = windowAt(rows, context, prompt.readAt);
+      if (then === null || 'code' in then) return false;
+      if (!isWholeWindow({ ...then, settings }, prompt))
+        return this.#showsTruncated(seq, prompt, { ...then, settings });
+    }
+    if (this.#firstChange(prompt.storedAfter) < seq) return false;
+    // A message that came after the read and has left again was never seen.
+    const changed = this.#firstChange(prompt.readAt);
+    if (changed < seq && (changed <= 0 || versionOfSeq(rows, context, changed) <= prompt.readAt))
+      return false;
+    return isWholeWindow(view, query) || this.#firstDropped() >= seq;
+  }
+
+  #showsTruncated(seq: number, prompt: Prompt, then: WindowView): boolean {
+    const { view, query } = this.#read;
+    // Such a request may have lacked earlier thinking that this one has (isUnchangedBefore).
+    const wasLarger = (prompt.budgetTokens ?? 0) > then.settings.tokenBudget;
+    if (wasLarger && prompt.budgetTokens !== query.budgetTokens && view.version >= view.rulesSince)
+      return false;
+    const isOld = view.version - then.version > TRUNCATED_AGE_MAX;
+    const read =
+      isOld || (seq > then.lastSeq && this.#hadRoom(prompt, then))
+        ? null
+        : this.#answer(then, prompt);
+    if (read === null) return false;
+    const sent = [...read];
+    const { window } = this.#grownAfter(prompt.storedAfter);
+    forEachSeq(
+      within(logRanges(window, seq), then.lastSeq + 1, seq),
+      (place) => void sent.push({ place, parts: '', thoughtsTaken: 0 }),
+    );
+    return firstDifference(sent, keptOf(this.#units)) >= seq;
+  }
+
+  /** Whether the sums tell that a prompt had room for messages that no longer fit. Saves fitting most prompts again. */
+  #hadRoom(prompt: Prompt, then: WindowView): boolean {
+    const { view, query } = this.#read;
+    const hasOnlyGrown =
+      then.version >= view.window.stableSinceVersion &&
+      then.settings.revision === view.settings.revision;
+    if (!hasOnlyGrown || query.full || prompt.budgetTokens !== query.budgetTokens) return false;
+    if (this.#units.firstReduced !== NOWHERE) return false;
+    const tokens = this.#units.items.reduce((sum, item) => sum + item.tokens, 0);
+    return (
+      tokens > this.#units.tokens &&
+      isWholeWindow(
+        {
+          window: { tokens: tokens - (view.window.tokens - then.window.tokens) },
+          settings: then.settings,
+        },
+        prompt,
+      )
+    );
+  }
+
+  /** The units of the present answer, and the nearest that do not fit. */
+  get #units(): UnitSet {
+    const { rows, context, view, query } = this.#read;
+    return (this.#fitted ??= fitUnits(rows, context, view, query).units);
+  }
+
+  /** The messages that fit; null if the window no longer has them all. */
+  #answer(view: WindowView, query: ProjectionQuery): readonly Shown[] | null {
+    const key = [view.version, view.settings.revision, query.budgetTokens].join();
+    return cached(this.#answers, key, () => {
+      // All such prompts count as changed, however far each is read: a gap would break the run.
+      const now = this.#read.view;
+      const [before, after] = [view, now].map(({ window }) => logRanges(window, view.lastSeq));
+      if (now.version >= now.rulesSince && minus(before ?? [], after ?? []).length > 0) return null;
+      const { units, source } = fitUnits(this.#read.rows, this.#read.context, view, query);
+      return source.missing > 0 ? null : keptOf(units);
+    });
+  }
+
+  /** The first message of the stored window that does not fit the answer, or not whole. */
+  #firstDropped(): Place {
+    return cached(this.#selections, 0, () => {
+      const { view } = this.#read;
+      if (!replacementPlaces(view.window).every((place) => this.#isShown(place))) return 0;
+      const ranges = logRanges(view.window, view.lastSeq);
+      for (let i = 0; i < ranges.length; i += 2) {
+        for (let seq = ranges[i] ?? 0; seq < (ranges[i + 1] ?? 0); seq++)
+          if (!this.#isShown(seq) || seq === this.#units.firstReduced) return seq;
+      }
+      return NOWHERE;
+    });
+  }
+
+  /** The stored window of `version`, as far as it grew, and the number of the cut that ended it. */
+  #grownAfter(version: number): {
+    readonly number: number;
+    readonly window: WindowState;
+    readonly lastSeq: number;
+  } {
+    const { rows, context, view } = this.#read;
+    const number = this.#cuts.first((cut) => cut.version > version);
+    const cut = this.#cuts.at(number);
+    return {
+      number,
+      window: cut?.before ?? (rows.header(context) ?? view).window,
+      lastSeq: cut?.lastSeq ?? view.lastSeq,
+    };
+  }
+
+  /** The first place where the stored window of `version` had another message, or other parts of it. */
+  #firstChange(version: number): Place {
+    const now = this.#read.view.window;
+    if (version >= now.stableSinceVersion) return NOWHERE;
+    const { number, window, lastSeq } = this.#grownAfter(version);
+    return cached(this.#selections, number, () => {
+      if (replacementPlaces(window).join() !== replacementPlaces(now).join()) return 0;
+      const [before, after] = [logRanges(window, lastSeq), logRanges(now, lastSeq)];
+      return Math.min(
+        minus(before, after)[0] ?? NOWHERE,
+        minus(after, before)[0] ?? NOWHERE,
+        this.#firstStripped(window),
+      );
+    });
+  }
+
+  #firstStripped(window: WindowState): Place {
+    const { rows, context, view } = this.#read;
+    const key = partsKey(window);
+    if (key === partsKey(view.window)) return NOWHERE;
+    return cached(this.#strippings, key, () => {
+      const items = readWindow(
+        new RowSource(rows, context, { version: view.version }),
+        view.window,
+        view.lastSeq,
+      );
+      show(items, window, view.leadingSeq);
+      const before = shownOf(items);
+      show(items, view.window, view.leadingSeq);
+      return firstDifference(before, shownOf(items));
+    });
+  }
+
+  /** The first shown message that had another content at `version`. Visits each edit once, from the newest back. */
+  #firstEdit(version: number): number {
+    const { rows, context, view } = this.#read;
+    if (version >= view.window.stableSinceVersion) return NOWHERE;
+    const end = this.#grownAfter(view.version).number;
+    const count = end - this.#grownAfter(version).number;
+    while (this.#firstEdits.length < count) {
+      let first = this.#firstEdits.at(-1) ?? NOWHERE;
+      const cut = this.#cuts.at(end - 1 - this.#firstEdits.length);
+      const now =
+        cut?.kind === 'replaced' && this.#isShown(cut.fromSeq) ? this.message(cut.fromSeq) : null;
+      if (cut !== null && now !== null) {
+        const before = messageAt(rows, context, cut.fromSeq, cut.version - 1);
+        if (
+          before === null ||
+          !this.#isAlike(before, now, cut.fromSeq) ||
+          !this.#shrinksAlike(before, now, cut.fromSeq)
+        ) {
+          this.#edited.add(cut.fromSeq);
+          first = Math.min(first, cut.fromSeq);
+        } else if (this.#edited.delete(cut.fromSeq) && first === cut.fromSeq) {
+          first = [...this.#edited].reduce((a, b) => Math.min(a, b), NOWHERE);
+        }
+      }
+      this.#firstEdits.push(first);
+    }
+    return this.#firstEdits[count - 1] ?? NOWHERE;
+  }
+
+  #isShown(at: Place): boolean {
+    const { view, query } = this.#read;
+    return (
+      isWholeWindow(view, query) ||
+      (this.#kept ??= new Set(keptOf(this.#units).map(({ place }) => place))).has(at)
+    );
+  }
+
+  #revisionAt(version: number): Revision {
+    const { rows, context, view } = this.#read;
+    return cached(
+      this.#revisions,
+      version,
+      () => revisionAt(rows, context, Math.max(0, version)) ?? view.settings,
+    );
+  }
+}
+
+/** Whether a read leaves out no message of the stored window. */
+export function isWholeWindow(
+  {
+    window,
+    settings,
+  }: { readonly window: Pick<WindowState, 'tokens'>; readonly settings: Revision },
+  query: ProjectionQuery,
+): boolean {
+  return (
+    query.full ||
+    window.tokens <= countedBudget(query.budgetTokens ?? settings.tokenBudget, settings)
+  );
+}
+
+/** The rows without the messages that have left the view's window. Each is read once. */
+function heldRows({ rows, view: { window } }: WindowRead): Rows {
+  const known = new Map<string, Uint8Array | undefined>();
+  return {
+    config: (context) => rows.config(context),
+    header: (context) => rows.header(context),
+    get(table, context, key) {
+      const hasLeft =
+        (table === 'message' && !inWindow(window, Number(key))) ||
+        (table === 'replacement' && !inWindow(window, -Number(key)));
+      return hasLeft
+        ? undefined
+        : cached(known, `${table} ${key}`, () => rows.get(table, context, key));
+    },
+  };
+}
+
+function shownOf(items: readonly WindowItem[]): Shown[] {
+  return items.map(({ place, row, kept, hidden, shrunk }) => {
+    const shown = new Set(kept);
+    const taken =
+      kept === null
+        ? []
+        : rowParts(row).flatMap(({ kind }, index) =>
+            shown.has(index) || (isReasoning(kind) && !hidden) ? [] : [index],
+          );
+    const thoughtsTaken = kept === null ? 0 : rowParts(row).length - kept.length - taken.length;
+    return { place, parts: [...taken, ...shrunk.map(sizeOf)].join(), thoughtsTaken };
+  });
+}
+
+function partsKey({ stripped, shrink, reduced }: WindowState): string {
+  return JSON.stringify([stripped, shrink, reduced]);
+}
+
+function sizeOf({ index, rule, tokens, tokensShown }: ShrunkResult): string {
+  return rule === 'mask' ? `${index}:` : `${index}:${tokensShown}/${tokens}`;
+}
+
+function keptOf(units: UnitSet): Shown[] {
+  return shownOf(units.items.filter((item) => !units.isDropped(item.unit)));
+}
+
+/** From `a` to the later `b`, the oldest reasoning may leave. None may return: later blocks lacked it. */
+function firstDifference(a: readonly Shown[], b: readonly Shown[]): Place {
+  const found = a.findIndex(
+    ({ place, parts, thoughtsTaken }, i) =>
+      b[i]?.place !== place || b[i].parts !== parts || b[i].thoughtsTaken < thoughtsTaken,
+  );
+  const index = found === -1 ? a.length : found;
+  return Math.min(a[index]?.place ?? NOWHERE, b[index]?.place ?? NOWHERE);
+}
+
+function cached<Key, Value>(cache: Map<Key, Value>, key: Key, compute: () => Value): Value {
+  if (!cache.has(key)) cache.set(key, compute());
+  return cache.get(key) as Value;
+}

@@ -1,0 +1,192 @@
+/**
+ * A window read into memory: its messages in order, and its units (calls with all their results, or a message alone), which a
+ * limit drops whole (unit-set.ts). Cuts and answers read windows; an append that merely adds does not.
+ */
+import type { MessageHeads } from '../records/apply-caches.ts';
+import type { Span } from '../../base/json-members.ts';
+import { decodeMessageHead, decodeMessageRow, rowLinks } from '../records/message.ts';
+import type { Link, MessageRow, Place } from '../records/message.ts';
+import { messageAt } from '../records/past-messages.ts';
+import { forEachSeq } from '../../base/seq-ranges.ts';
+import type { RowKey, Rows, Table, Write } from '../records/tables.ts';
+import { answersKey, decodeAnswers } from '../records/tool-calls.ts';
+import { liveRanges, replacementPlaces } from '../records/window-state.ts';
+import type { WindowState } from '../records/window-state.ts';
+
+/** A tool result that is shown shorter (shrink-results.ts). */
+export interface ShrunkResult {
+  readonly index: number;
+  readonly rule: 'mask' | 'max_result_tokens' | 'budget';
+  /** The member with the output, and its value within the text of all parts. */
+  readonly field: string;
+  readonly output: Span;
+  /** Counted tokens of the output as stored, and as shown. */
+  readonly tokens: number;
+  readonly tokensShown: number;
+}
+
+export const NONE_SHRUNK: readonly ShrunkResult[] = [];
+
+/** One message of the window. */
+export class WindowItem {
+  readonly place: Place;
+  readonly row: MessageRow;
+  readonly links: readonly Link[];
+  /** Index of the first item of its unit, which names the unit. */
+  unit: number;
+  /** Counted tokens as the message is shown. */
+  tokens: number;
+  /** Indices of the parts that are shown; null: all of them. */
+  kept: readonly number[] | null = null;
+  /** Tool results that are shown shorter. */
+  shrunk = NONE_SHRUNK;
+  /** First steps that are not shown (floor.ts). */
+  stepsLeft = 0;
+  /** As in Reduced (window-state.ts). */
+  resultTokensMax = 0;
+  /** skip_parts left nothing of it. */
+  hidden = false;
+  /** It must leave the window whatever the limits are, e.g. with the late result of a call that left before. */
+  gone = false;
+
+  constructor(place: Place, row: MessageRow, unit: number) {
+    this.place = place;
+    this.row = row;
+    this.links = rowLinks(row);
+    this.unit = unit;
+    this.tokens = row.tokens;
+  }
+
+  copy(): WindowItem {
+    return Object.assign(new WindowItem(this.place, this.row, this.unit), this);
+  }
+}
+
+type RowReader = Pick<Rows, 'get'>;
+
+/** `rows` with the writes of the command at work, which are not stored yet. */
+export function withWrites(rows: RowReader, writes: readonly Write[]): RowReader {
+  const nameOf = (table: Table, key: RowKey): string => `${table} ${key}`;
+  const written = new Map(writes.map(({ table, key, value }) => [nameOf(table, key), value]));
+  return {
+    get(table, context, key) {
+      const value = written.get(nameOf(table, key));
+      return value === undefined ? rows.get(table, context, key) : (value ?? undefined);
+    },
+  };
+}
+
+export interface RowSourceOptions {
+  /** Rows may come without their texts, from this cache. */
+  readonly heads?: MessageHeads | undefined;
+  readonly bytesMax?: number;
+  /** Messages are read as they were at this version; absent: as they are. */
+  readonly version?: number;
+}
+
+/** Reads message rows and counts them. */
+export class RowSource {
+  /** Rows that the window names and storage no longer has, or that lie beyond bytesMax. */
+  missing = 0;
+  #bytes = 0;
+  readonly #rows: RowReader;
+  readonly #context: string;
+  readonly #heads: MessageHeads | undefined;
+  readonly #bytesMax: number;
+  readonly #version: number;
+
+  constructor(rows: RowReader, context: string, { heads, bytesMax = Number.MAX_SAFE_INTEGER, version = Number.MAX_SAFE_INTEGER }: RowSourceOptions = {}) {
+    this.#version = version;
+    this.#rows = rows;
+    this.#context = context;
+    this.#heads = heads;
+    this.#bytesMax = bytesMax;
+  }
+
+  /** A source whose rows have their texts. */
+  withTexts(): RowSource {
+    return new RowSource(this.#rows, this.#context, { bytesMax: this.#bytesMax, version: this.#version });
+  }
+
+  /** More than bytesMax was read: from then on every message is null. */
+  get exhausted(): boolean {
+    return this.#bytes > this.#bytesMax;
+  }
+
+  message(place: Place): MessageRow | null {
+    const head = this.#heads?.get(place);
+    if (head !== undefined) return decodeMessageHead(head);
+    const row = this.exhausted ? null : place < 0 ? this.#replacement(-place) : messageAt(this.#rows, this.#context, place, this.#version);
+    if (row === null) {
+      this.missing++;
+      return null;
+    }
+    if (place > 0) this.#heads?.add(place, row.bytes);
+    this.#bytes += row.bytes.length;
+    return row;
+  }
+
+  /** As `message`, for one that may not be shown: it does not count towards bytesMax. An erased one is missing, since its role is unknown. */
+  peek(place: Place): MessageRow | null {
+    const bytes = this.#bytes;
+    const row = this.message(place);
+    this.#bytes = bytes;
+    if (row?.isErased === true) this.missing++;
+    return row;
+  }
+
+  #replacement(key: number): MessageRow | null {
+    const value = this.#rows.get('replacement', this.#context, key);
+    return value === undefined ? null : decodeMessageRow(value);
+  }
+
+  /** Seqs of the distant results (see tool-calls.ts) of the calls at `place`. */
+  distantResults(place: Place): readonly number[] {
+    const value = this.#rows.get('answers', this.#context, answersKey(place));
+    return value === undefined ? [] : (decodeAnswers(value) ?? []);
+  }
+}
+
+/** Reads the whole window: the replacement, then the log's messages. Messages that storage no longer has are left out. */
+export function readWindow(source: RowSource, window: WindowState, lastSeq: number): WindowItem[] {
+  const items: WindowItem[] = [];
+  const add = (place: Place): void => {
+    const row = source.message(place);
+    if (row !== null) items.push(new WindowItem(place, row, items.length));
+  };
+  for (const place of replacementPlaces(window)) add(place);
+  for (const seq of window.pinned) add(seq);
+  forEachSeq(liveRanges(window, lastSeq), add);
+  joinUnits(items);
+  return items;
+}
+
+/** Forms the units of `items`, in the window's order. Union-find in which the root of a unit is always its first item. */
+export function joinUnits(items: readonly WindowItem[]): void {
+  const indexOf = new Map<Place, number>();
+  for (const [index, item] of items.entries()) {
+    item.unit = index;
+    indexOf.set(item.place, index);
+  }
+  const rootOf = (index: number): number => {
+    let root = index;
+    for (let item = items[root]; item !== undefined && item.unit !== root; item = items[root]) root = item.unit;
+    for (let item = items[index]; item !== undefined && item.unit !== root; ) {
+      const next = item.unit;
+      item.unit = root;
+      item = items[next];
+    }
+    return root;
+  };
+  for (const [index, item] of items.entries()) {
+    for (const { target } of item.links) {
+      const call = indexOf.get(target);
+      if (call === undefined) continue;
+      const a = rootOf(index);
+      const b = rootOf(call);
+      const later = items[Math.max(a, b)];
+      if (later !== undefined) later.unit = Math.min(a, b);
+    }
+  }
+  for (let index = 0; index < items.length; index++) rootOf(index);
+}

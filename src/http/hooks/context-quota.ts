@@ -1,0 +1,83 @@
+/**
+ * Bounds the contexts of one tenant. A count reads all groups, so each one admits a share of the
+ * room that is left, and close to the limit a single context. Nodes that create contexts at the
+ * same moment can together exceed the limit by these.
+ */
+import type { Consistency, StoreApi, TenantApi } from '../../service/index.ts';
+import { ApiError } from '../../base/errors.ts';
+
+/** Nodes that can use up their shares at once without exceeding the limit. */
+const SHARES = 8;
+/** A share is void after this time, because other nodes create contexts too. */
+const SHARE_MS = 5000;
+const RETRY_SECONDS = 60;
+
+interface QuotaOptions {
+  readonly tenant: string;
+  readonly max: number;
+  readonly tenants: Pick<TenantApi, 'count'>;
+  readonly store: Pick<StoreApi, 'get'>;
+}
+
+export class ContextQuota {
+  readonly #options: QuotaOptions;
+  /** Admitted creations that have not ended, by context; a count may miss them. */
+  readonly #pending = new Map<string | symbol, Promise<void>>();
+  #share = 0;
+  #shareEndsMs = 0;
+  #counting: Promise<boolean> | null = null;
+
+  constructor(options: QuotaOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Admits a request that may create the context `id`; null: a new one. Resolves to a function to
+   * call when it has ended. Rejects with ApiError rate_limited.
+   */
+  async admit(id: string | null): Promise<() => void> {
+    const free = (): void => undefined;
+    if (id !== null && (await this.#exists(id, 'stale'))) return free;
+    const name = id ?? Symbol();
+    while (!this.#pending.has(name)) {
+      if (this.#share > 0 && performance.now() < this.#shareEndsMs) {
+        this.#share--;
+        const { promise, resolve } = Promise.withResolvers<void>();
+        this.#pending.set(name, promise);
+        return () => {
+          this.#pending.delete(name);
+          resolve();
+        };
+      }
+      this.#counting ??= this.#count().finally(() => (this.#counting = null));
+      if (await this.#counting) continue;
+      if (id !== null && (await this.#exists(id, 'linearizable'))) return free;
+      const message = `This tenant has ${this.#options.max} contexts, its limit. Purge some first.`;
+      throw new ApiError('rate_limited', message, { limit: 'contexts' }, RETRY_SECONDS);
+    }
+    return free;
+  }
+
+  /** Resolves to whether there is room. */
+  async #count(): Promise<boolean> {
+    const { tenants, tenant, max } = this.#options;
+    this.#share = 0;
+    const pending = [...this.#pending.values()];
+    const room = max - pending.length - (await tenants.count(tenant));
+    // A pending creation may fail, or have been counted twice.
+    if (room <= 0 && pending.length > 0) return Promise.all(pending).then(() => this.#count());
+    this.#share = Math.ceil(room / SHARES);
+    this.#shareEndsMs = performance.now() + SHARE_MS;
+    return room > 0;
+  }
+
+  async #exists(id: string, consistency: Consistency): Promise<boolean> {
+    try {
+      await this.#options.store.get(id, consistency);
+      return true;
+    } catch (error) {
+      if (error instanceof ApiError && error.code === 'context_not_found') return false;
+      throw error;
+    }
+  }
+}

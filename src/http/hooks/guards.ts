@@ -1,0 +1,155 @@
+/**
+ * Guards beside the rights of callers.ts: the metrics token, client certificates, web pages in browsers, and rate limits.
+ *
+ * Without an API key, a page that somebody inside the network opens could call the node through the browser. Browsers send
+ * the name of the node (Host) and the origin of the page (Origin), and a page can forge neither.
+ * - DNS rebinding: a domain that anybody can register may point to this node, and its pages then count as the node's own.
+ *   So only names that the operator controls are served.
+ * - A page of another origin cannot read answers, but it can send requests. It may neither change data nor open streams.
+ */
+import { createHash, timingSafeEqual } from 'node:crypto';
+import { isIP } from 'node:net';
+import rateLimit, { type FastifyRateLimitStore } from '@fastify/rate-limit';
+import type { FastifyInstance, FastifyReply, FastifyRequest, onRequestHookHandler } from 'fastify';
+import type { ServerTls } from '../../transport/index.ts';
+import type { Config } from '../../config/config.ts';
+import { ApiError } from '../../base/errors.ts';
+
+/** Domains that nobody can register: RFC 6761, 6762, 8375 and 9476, ICANN's resolution on .internal, and Kubernetes. */
+const PRIVATE_DOMAINS = ['localhost', 'local', 'internal', 'home.arpa', 'test', 'alt', 'svc', 'lan', 'corp', 'home'];
+const HOST = /^(\[[^\]]*\]|[^:]*)(?::\d*)?$/;
+const READING: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS']);
+const STREAM_ROUTE = /\/stream$/;
+const RATE_WINDOW_MS = 60_000;
+/** Beyond it, the rate limit forgets the client that has been silent for longest. */
+const CLIENTS_MAX = 10_000;
+
+type AccessConfig = Pick<Config, 'allowedHosts' | 'corsOrigins' | 'advertise' | 'clusterSeeds' | 'tls'>;
+
+/** Accepts any of `tokens`. Without tokens, checks the page that a request comes from. */
+export class Access {
+  private readonly digests: readonly Buffer[];
+  private readonly origins: readonly string[];
+  /** Names under which the node is served; one that begins with a dot includes its subdomains. null: any. */
+  private readonly names: readonly string[] | null;
+  /** The Host header that was accepted last; most requests send the same. */
+  private acceptedHost = '';
+
+  constructor(tokens: readonly string[], { allowedHosts, corsOrigins, advertise, clusterSeeds, tls }: AccessConfig) {
+    this.digests = tokens.map(digest);
+    this.origins = corsOrigins;
+    const own = [...clusterSeeds, ...(advertise === null ? [] : [advertise])].map(nameIn);
+    // With TLS, browsers refuse a name that is not in the certificate.
+    const isAnyServed = tls !== null || allowedHosts.includes('*');
+    this.names = isAnyServed ? null : [...PRIVATE_DOMAINS.map((domain) => `.${domain}`), ...allowedHosts, ...own];
+  }
+
+  /** Throws ApiError unauthorized or invalid_request. */
+  check(request: FastifyRequest): void {
+    if (this.digests.length === 0) return this.checkPage(request);
+    // Digests have one length, so the time does not reveal that of the token.
+    const given = digest(bearerOf(request));
+    if (!this.digests.some((candidate) => timingSafeEqual(given, candidate))) throw new ApiError('unauthorized', 'Send one of the configured keys as Authorization: Bearer KEY.');
+  }
+
+  private checkPage(request: FastifyRequest): void {
+    const { host, origin } = request.headers;
+    if (host !== undefined && host !== this.acceptedHost) {
+      if (!this.isServed(nameIn(host))) {
+        throw new ApiError('invalid_request', `Without FASTPACA_API_KEY, this node does not serve the name ${JSON.stringify(host)}, which others may control. If it is yours, add it to FASTPACA_ALLOWED_HOSTS, or set a key.`, { path: 'Host' });
+      }
+      this.acceptedHost = host;
+    }
+    if (origin === undefined || this.mayCall(request, origin, host)) return;
+    throw new ApiError('invalid_request', `Without FASTPACA_API_KEY, pages of ${JSON.stringify(origin)} may not change data or open streams. If the origin is yours, add it to FASTPACA_CORS_ORIGINS.`, { path: 'Origin' });
+  }
+
+  private mayCall({ method, routeOptions }: FastifyRequest, origin: string, host: string | undefined): boolean {
+    const isReading = READING.has(method);
+    if (isReading && !STREAM_ROUTE.test(routeOptions.url ?? '')) return true;
+    if (this.origins.includes(origin) || (isReading && this.origins.includes('*'))) return true;
+    return URL.canParse(origin) && new URL(origin).host === host?.toLowerCase();
+  }
+
+  private isServed(name: string): boolean {
+    if (this.names === null || !name.includes('.') || isIP(name) !== 0) return true;
+    return this.names.some((served) => (served.startsWith('.') ? `.${name}`.endsWith(served) : name === served));
+  }
+}
+
+/** '' if there is none. */
+export function bearerOf({ headers }: Pick<FastifyRequest, 'headers'>): string {
+  const { authorization = '' } = headers;
+  return /^Bearer /i.test(authorization) ? authorization.slice('Bearer '.length).trimStart() : '';
+}
+
+/** A hook that refuses the requests for which `check` throws. It has no promise, because it runs for each request. */
+export function checking(check: (request: FastifyRequest, reply: FastifyReply) => void): onRequestHookHandler {
+  return (request, reply, done) => {
+    try {
+      check(request, reply);
+    } catch (error) {
+      return done(error instanceof Error ? error : new Error(String(error)));
+    }
+    done();
+  };
+}
+
+/** Tells probes from clients by the registered path, which no spelling of a URL can change. */
+export function requireCertificates(app: FastifyInstance, tls: ServerTls): void {
+  app.addHook('onRequest', checking((request) => {
+    const audience = request.routeOptions.url?.startsWith('/health/') === true ? 'probe' : 'client';
+    const refusal = tls.refusal(request.raw.socket, audience);
+    if (refusal !== null) throw new ApiError('unauthorized', refusal);
+  }));
+}
+
+function digest(token: string): Buffer {
+  return createHash('sha256').update(token).digest();
+}
+
+/** The name or address in host:port, in lower case, without the brackets of IPv6 and a final dot. */
+function nameIn(address: string): string {
+  const name = HOST.exec(address)?.[1] ?? address;
+  return name.toLowerCase().replace(/^\[|\]$|\.$/g, '');
+}
+
+/** Limits every route registered on `api` afterwards to `max` requests a minute per client. */
+export async function limitRate(api: FastifyInstance, max: number, { clientOf, isExempt }: { clientOf: (request: FastifyRequest) => string; isExempt: (request: FastifyRequest) => boolean }): Promise<void> {
+  // Not `global`: that would count after the hooks of `api`, so refused keys would not count.
+  await api.register(rateLimit, {
+    global: false,
+    store: RequestCounts,
+    max,
+    timeWindow: RATE_WINDOW_MS,
+    keyGenerator: clientOf,
+    allowList: isExempt,
+    errorResponseBuilder: (_request, { ttl }) => {
+      const seconds = Math.max(1, Math.ceil(ttl / 1000));
+      return new ApiError('rate_limited', `This client has used its ${max} requests of this minute. Retry in ${seconds} s.`, {}, seconds);
+    },
+  });
+  api.addHook('onRequest', api.rateLimit());
+}
+
+/** The store of the plugin uses the wall clock, which would refuse clients for long after a jump back. */
+class RequestCounts implements FastifyRateLimitStore {
+  /** The most recent client is last. */
+  private readonly windows = new Map<string, { count: number; readonly endsMs: number }>();
+
+  incr(client: string, done: (error: null, result: { current: number; ttl: number }) => void, windowMs: number): void {
+    const now = performance.now();
+    const known = this.windows.get(client);
+    const window = known === undefined || known.endsMs <= now ? { count: 0, endsMs: now + windowMs } : known;
+    window.count++;
+    this.windows.delete(client);
+    this.windows.set(client, window);
+    const [oldest] = this.windows.keys();
+    if (this.windows.size > CLIENTS_MAX && oldest !== undefined) this.windows.delete(oldest);
+    done(null, { current: window.count, ttl: window.endsMs - now });
+  }
+
+  child(): this {
+    return this;
+  }
+}

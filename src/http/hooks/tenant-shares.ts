@@ -1,0 +1,86 @@
+/** Prices requests in a node's time, and makes them wait for their tenant's share of it. */
+import { pipeline, Readable, Transform } from 'node:stream';
+import type { FastifyInstance, FastifyRequest } from 'fastify';
+import type { Lane, Shares } from '../../access/index.ts';
+import { clientOf, onceEnded } from './callers.ts';
+import { isReading, lastingOf } from './rights.ts';
+import { announcedBytes, leaveUnread, SMALL_BYTES } from './memory-limits.ts';
+import { bodyOf } from '../operation.ts';
+
+/** About the CPU time of a short call, of a byte in its body, and of sending a byte from disk. */
+const PRICE_MS = { call: 0.3, bodyByte: 0.0001, sentByte: 0.00002 } as const;
+/** A long call pays its duration at its end, and until then this, so that few start at once. */
+const DEPOSIT_MS = 10;
+const LARGE_KINDS_MAX = 10_000;
+/** Calls that work long for a short answer. */
+const SCANS = /^(listContexts|eraseContexts|searchMessages|searchRecent|findMessages|forkContext)$/;
+
+/** Covers every route registered on `api` afterwards. `waitMs`: longest wait for a share. */
+export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number): void {
+  const calls = new WeakMap<FastifyRequest, { readonly lane: Lane; start?: number }>();
+  // Calls of unknown size that were large, and likely will be again.
+  const large = new Set<string>();
+  const laneOf = (request: FastifyRequest, bytes: number | null): Lane => {
+    if (SCANS.test(request.call.name) || lastingOf(request) === 'export') return 'long';
+    const isKnown = bytes !== null && !isReading(request.method);
+    return (isKnown ? bytes > SMALL_BYTES : large.has(kindOf(request))) ? 'long' : 'short';
+  };
+  let hasTenants = false;
+  api.addHook('onRequest', (request, reply, done) => {
+    const { tenant } = request.grant;
+    hasTenants ||= tenant !== '';
+    if (tenant !== '' || (hasTenants && request.call.on === 'context')) shares.touch(tenant);
+    if (tenant === '') return done();
+    const bytes = announcedBytes(request);
+    const lane = laneOf(request, bytes);
+    const costMs = lane === 'long' ? DEPOSIT_MS : PRICE_MS.call;
+    const start = (): void => {
+      calls.set(request, { lane });
+      if (lane === 'long') onceEnded(reply, () => shares.pay(tenant, lane, -costMs));
+      if (!request.raw.socket.destroyed) done();
+    };
+    const turn = shares.enter(tenant, lane, { costMs, waitMs, client: () => clientOf(request) });
+    if (turn === null) return start();
+    turn.then(start, (refusal: Error) => {
+      if ((bytes ?? Infinity) > SMALL_BYTES) leaveUnread(request, reply);
+      done(refusal);
+    });
+  });
+  // The body has arrived.
+  api.addHook('preHandler', (request, _reply, done) => {
+    const call = hasTenants ? calls.get(request) : undefined;
+    if (call === undefined) return done();
+    call.start = performance.now();
+    const costMs = bodyOf(request).length * PRICE_MS.bodyByte;
+    if (call.lane === 'short' && costMs > 0) shares.pay(request.grant.tenant, 'short', costMs);
+    done();
+  });
+  api.addHook('onSend', (request, reply, payload, done) => {
+    const call = hasTenants ? calls.get(request) : undefined;
+    // From 429 on, the time has passed in a queue, or without a leader.
+    if (call?.start === undefined || reply.statusCode >= 429) return done(null, payload);
+    const { tenant } = request.grant;
+    const sized = isReading(request.method) ? payload : request.body;
+    const isLarge = Buffer.isBuffer(sized) ? sized.length > SMALL_BYTES : sized instanceof Readable;
+    if (large.size >= LARGE_KINDS_MAX) large.clear();
+    if (isLarge && call.lane === 'short') large.add(kindOf(request));
+    if (isLarge || SCANS.test(request.call.name)) shares.pay(tenant, call.lane, 0, call.start);
+    done(null, payload instanceof Readable ? paced(payload, tenant, shares) : payload);
+  });
+}
+
+function kindOf({ method, call, grant, params }: FastifyRequest): string {
+  return `${call.name} ${isReading(method) ? (params as { id?: string }).id : ''} ${grant.tenant}`;
+}
+
+/** An answer that is read from disk as it goes, such as an export or a file: each chunk in turn. */
+function paced(answer: Readable, tenant: string, shares: Shares): Readable {
+  const inTurn = new Transform({
+    transform(chunk: Buffer, _encoding, next) {
+      const turn = shares.enter(tenant, 'long', { costMs: chunk.length * PRICE_MS.sentByte });
+      void Promise.resolve(turn).then(() => next(null, chunk));
+    },
+  });
+  // An error destroys both streams, and fastify handles that of the second.
+  return pipeline(answer, inTurn, () => {});
+}

@@ -1,0 +1,52 @@
+/**
+ * Files of the console in a checkout: its pages, the client and a few libraries. The build puts
+ * their texts in the place of this module (scripts/build/bundle.ts).
+ */
+import { readdirSync, readFileSync } from 'node:fs';
+import { stripTypeScriptTypes } from 'node:module';
+
+const ROOT = new URL('../../../', import.meta.url);
+/** Names of index.html's import map, and the files of the packages. */
+export const LIBRARIES: Readonly<Record<string, string>> = {
+  'preact.mjs': 'preact/dist/preact.mjs',
+  'hooks.mjs': 'preact/hooks/dist/hooks.mjs',
+  'htm.mjs': 'htm/dist/htm.mjs',
+  'htm-preact.mjs': 'htm/preact/index.mjs',
+  'signals-core.mjs': '@preact/signals-core/dist/signals-core.mjs',
+  'signals.mjs': '@preact/signals/dist/signals.mjs',
+  'uplot.mjs': 'uplot/dist/uPlot.esm.js',
+  'uplot.css': 'uplot/dist/uPlot.min.css',
+};
+/** The folders of sdk/src that the console loads. */
+const SDK_FOLDERS = ['client', 'diagnostics'];
+const PAGE = /\.(html|css|svg|ts|mjs)$/;
+
+/** Paths below /console/, each with a function that reads its text for browsers. */
+export function consoleFiles(): ReadonlyMap<string, () => string> {
+  const files = new Map<string, () => string>();
+  const add = (path: string, file: string): unknown => files.set(path, () => read(file));
+  const pages = readdirSync(new URL('console/', ROOT), { recursive: true, encoding: 'utf8' });
+  for (const name of pages) if (PAGE.test(name)) add(name, `console/${name}`);
+  for (const folder of SDK_FOLDERS) {
+    const names = readdirSync(new URL(`sdk/src/${folder}/`, ROOT));
+    for (const name of names) add(`${folder}/${name}`, `sdk/src/${folder}/${name}`);
+  }
+  for (const [name, path] of Object.entries(LIBRARIES)) add(`lib/${name}`, `node_modules/${path}`);
+  return files;
+}
+
+function read(file: string): string {
+  const text = readFileSync(new URL(file, ROOT), 'utf8');
+  return file.endsWith('.ts') ? withoutTypes(text) : text;
+}
+
+/** Node warns that the function is new; its version is pinned, and operators should not see this. */
+function withoutTypes(code: string): string {
+  const { emitWarning } = process;
+  process.emitWarning = () => undefined;
+  try {
+    return stripTypeScriptTypes(code);
+  } finally {
+    process.emitWarning = emitWarning;
+  }
+}

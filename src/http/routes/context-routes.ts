@@ -1,0 +1,215 @@
+/** Calls for contexts: list, search, create, update, read, delete, erase by filter. */
+import type { Grant } from '../../access/index.ts';
+import { closed, FairQueue, invalid, parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
+import { metadataTerm, TERM_LENGTH_MAX, storedId } from '../../contexts/index.ts';
+import { LIST_ORDERS, RecentSearch } from '../../service/index.ts';
+import { CONTEXT_ID_BYTES_MAX } from '../../base/constants.ts';
+import { isAppendOnly, listedPrefix } from '../hooks/rights.ts';
+import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
+import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
+import { TIME_RANGE, timeRangeOf } from './time-range.ts';
+
+/** Metadata filters of one call. */
+const FILTERS_MAX = 8;
+/** Each reads all groups, as a listing does. */
+const ERASURES = { what: 'erasures', running: 8, runningPerClient: 2, waiting: 256, waitingPerClient: 64 };
+const QUERY_BYTES_MAX = 1024;
+const PREFIX = { prefix: { type: 'string', default: '', description: 'Only contexts whose id starts with it.' } } as const;
+
+export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
+  const { store, listing, search, tenants, answers, sender, config } = deps;
+
+  const listContexts = operation({
+    id: 'listContexts',
+    summary: 'List contexts',
+    description: 'Pages neither skip nor repeat a context that does not change meanwhile. A page may have fewer entries than limit, even none, and still have a next_cursor.',
+    query: {
+      ...LIMIT,
+      ...CURSOR,
+      ...PREFIX,
+      status: { type: 'string', enum: ['active', 'tombstoned'], description: 'Only contexts of this status; absent: all.' },
+      'metadata.KEY': { type: 'string', description: `Only contexts whose metadata has the top-level field KEY with this value: a string, number or boolean. All filters must hold, ${FILTERS_MAX} at most.` },
+      order: { type: 'string', enum: LIST_ORDERS, default: 'id', description: 'Without a metadata filter, an order by time shows the contexts that changed last, at least 10,000.' },
+      direction: { type: 'string', enum: ['asc', 'desc'], description: 'Absent: asc by id, desc by time.' },
+      include: { type: 'string', enum: ['last_message'], description: 'Adds the newest message of each context, or null.' },
+      ...CONSISTENCY,
+    },
+    success: { 200: pageOf('contexts', ref('Context')) },
+    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'overloaded', 'raft_unavailable', 'internal'],
+  });
+  api.get('/contexts', { schema: listContexts }, async (request, reply) => {
+    const { limit, cursor, prefix, status, order, direction, include, consistency } = request.query;
+    const { grant } = request;
+    const terms = metadataTerms(request.query['metadata.KEY']).map((term) => storedId(grant.tenant, term));
+    const descending = direction === null ? order !== 'id' : direction === 'desc';
+    const query = { limit: pageSize(limit), cursor, prefix: storedPrefix(grant, prefix), status, terms, order, descending, lastMessage: include !== null };
+    return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await listing.page(query, consistency, client), appliedIndex: null })));
+  });
+
+  const erasures = new FairQueue(ERASURES);
+  const eraseContexts = operation({
+    id: 'eraseContexts',
+    summary: 'Purge the contexts with some metadata or prefix',
+    description: 'Needs at least one filter, and all must hold. Each call purges contexts for a few seconds, tombstoned ones too. Repeat it until it answers 204.',
+    query: {
+      prefix: { type: 'string', description: 'Only contexts whose id starts with it. Not empty.' },
+      'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing. Not empty.' },
+      purge: { type: 'boolean', description: 'Must be true.' },
+    },
+    success: {
+      202: closed({
+        status: { type: 'string', enum: ['purging'] },
+        purged: { ...count, description: 'Contexts that this call purged.' },
+        contexts: { ...count, description: 'At least so many are not purged yet. 0: none can be read any more.' },
+      }),
+      204: null,
+    },
+    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'overloaded', 'raft_unavailable', 'timeout', 'internal'],
+  });
+  api.delete('/contexts', { schema: eraseContexts }, async (request, reply) => {
+    const { prefix, purge, 'metadata.KEY': metadata } = request.query;
+    const { grant } = request;
+    refuseBody(request);
+    assertNarrowing(prefix, metadata);
+    if (purge !== true) throw invalid('purge', 'This call erases permanently, and cannot tombstone. Add purge=true.');
+    const terms = metadataTerms(metadata).map((term) => storedId(grant.tenant, term));
+    const filter = { prefix: storedPrefix(grant, prefix ?? ''), terms };
+    const { complete, purged, contexts } = await erasures.run(() => deps.clientOf(request), () => tenants.erase(grant.tenant, filter));
+    request.audited = { purged };
+    if (complete) return sender.sendEmpty(reply, 204);
+    return sender.sendValue(reply, 202, { status: 'purging', purged, contexts });
+  });
+
+  const searchMessages = operation({
+    id: 'searchMessages',
+    summary: 'Search the text of archived messages',
+    description: 'Best matches first, the newest of equal ones. Messages are found once they are archived and indexed, some seconds after the append.',
+    query: {
+      q: { type: 'string', minLength: 1, maxLength: QUERY_BYTES_MAX, description: 'Words, or "phrases" in quotes, all of which must occur. Each also stands for words that begin with it.' },
+      ...PREFIX,
+      'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing.' },
+      ...TIME_RANGE,
+      ...LIMIT,
+      ...CURSOR,
+    },
+    success: { 200: pageOf('results', SEARCH_RESULT) },
+    errors: ['invalid_request', 'unauthorized', 'archive_off', 'rate_limited', 'overloaded', 'archive_unavailable', 'internal'],
+  });
+  api.get('/search', { schema: searchMessages }, async (request, reply) => {
+    const { q, prefix, limit, cursor } = request.query;
+    if (q === null) throw invalid('q', 'The query parameter q is missing: the words to search for.');
+    const range = timeRangeOf(request.query);
+    const query = { ...(range.since === null && range.until === null ? {} : { range }), text: q, prefix: storedPrefix(request.grant, prefix), metadata: checkFilters(request.query['metadata.KEY']), limit: pageSize(limit), cursor };
+    return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await search.page(query, client), appliedIndex: null })));
+  });
+
+  const searchRecent = operation({
+    id: 'searchRecent',
+    summary: 'Search the contexts that changed last, without an archive',
+    description: 'Searches one context after the other, newest first. A page may have no results and still have a next_cursor.',
+    query: {
+      q: { type: 'string', minLength: 1, maxLength: QUERY_BYTES_MAX, description: 'Words, or "phrases" in quotes, all of which must occur, also inside a word. Optional with in=metadata.' },
+      in: { type: 'string', enum: ['messages', 'metadata'], default: 'messages', description: '`metadata` searches the id and all values of the metadata.' },
+      ...PREFIX,
+      'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing.' },
+      ...TIME_RANGE,
+      ...LIMIT,
+      ...CURSOR,
+    },
+    success: { 200: RECENT_PAGE },
+    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'overloaded', 'raft_unavailable', 'archive_unavailable', 'timeout', 'internal'],
+  });
+  api.get('/search/recent', { schema: searchRecent }, async (request, reply) => {
+    const { q, in: target, prefix, limit, cursor } = request.query;
+    const { grant } = request;
+    if (q === null && target === 'messages') throw invalid('q', 'The query parameter q is missing: the words to search for.');
+    const terms = metadataTerms(request.query['metadata.KEY']).map((term) => storedId(grant.tenant, term));
+    const query = { text: q, target, prefix: storedPrefix(grant, prefix), terms, range: timeRangeOf(request.query), limit: pageSize(limit), cursor };
+    const sources = { listing, store, timeoutMs: config.requestTimeoutMs };
+    return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await new RecentSearch(sources, query, client).page(), appliedIndex: null })));
+  });
+
+  const putContext = operation({
+    id: 'putContext',
+    summary: 'Create or update a context',
+    description: 'An update changes only the fields it sends. A target_ratio that it does not send follows trigger_ratio down.',
+    params: CONTEXT,
+    body: ref('Settings'),
+    success: { 200: ref('Context'), 201: ref('Context') },
+    errors: WRITE_ERRORS,
+  });
+  api.put('/contexts/:id', { schema: putContext, ...smallBody(deps) }, async (request, reply) => {
+    const { created, body } = await store.put(request.params.id, parsePut(bodyOf(request), config), isAppendOnly(request));
+    return sender.send(reply, created ? 201 : 200, body);
+  });
+
+  const getContext = operation({ id: 'getContext', summary: 'Read a context', params: CONTEXT, query: FRESHNESS, success: { 200: ref('Context') }, errors: [...READ_ERRORS, 'conflict'] });
+  api.get('/contexts/:id', { schema: getContext }, async (request, reply) => {
+    return sender.sendRead(reply, await answers.hold(request, reply, () => store.get(request.params.id, freshnessOf(request.query))));
+  });
+
+  const deleteContext = operation({
+    id: 'deleteContext',
+    summary: 'Tombstone or purge a context',
+    description: 'A tombstoned context can be read, but appends answer 409. Purge erases the content: 202 while that is in progress, 204 once it is complete. Both can be repeated.',
+    params: CONTEXT,
+    query: {
+      purge: { type: 'boolean', default: false, description: 'Erase the content permanently.' },
+      keep_id: { type: 'boolean', default: false, description: 'With purge: leave an empty context with the same settings.' },
+    },
+    success: { 202: { type: 'object', properties: { status: { type: 'string', enum: ['purging'] } }, required: ['status'] }, 204: null },
+    errors: [...READ_ERRORS, 'context_tombstoned', 'context_purged', 'overloaded'],
+  });
+  api.delete('/contexts/:id', { schema: deleteContext }, async (request, reply) => {
+    const { id } = request.params;
+    const { purge, keep_id: keepId } = request.query;
+    refuseBody(request);
+    if (keepId && !purge) throw invalid('keep_id', 'keep_id=true needs purge=true. Add purge=true to erase all messages and keep the context.');
+    if (!purge) await store.remove(id);
+    else if (!(await (keepId ? store.clear(id) : store.purge(id))).complete) return sender.sendValue(reply, 202, { status: 'purging' });
+    return sender.sendEmpty(reply, 204);
+  });
+
+  const patchMetadata = operation({
+    id: 'patchMetadata',
+    summary: 'Change metadata by JSON merge patch (RFC 7396)',
+    params: CONTEXT,
+    body: PATCH_BODY,
+    success: { 200: ref('Context') },
+    errors: WRITE_ERRORS,
+  });
+  api.patch('/contexts/:id/metadata', { schema: patchMetadata, ...smallBody(deps) }, async (request, reply) => {
+    const { body } = await store.patchMetadata(request.params.id, parseMetadataPatch(bodyOf(request), config));
+    return sender.send(reply, 200, body);
+  });
+}
+
+/** An empty filter, as of an unset variable, would erase the contexts of other users. Throws ApiError invalid_request. */
+function assertNarrowing(prefix: string | null, metadata: ReadonlyMap<string, string>): void {
+  if (prefix === '') throw invalid('prefix', 'The query parameter prefix is empty. Give the start of the ids to erase, or leave it out.');
+  if (prefix === null && metadata.size === 0) throw invalid('metadata', 'An erasure needs at least one filter: metadata.KEY or prefix. To erase one context, put its id into the path.');
+  for (const [key, value] of metadata) {
+    if (key === '' || value === '') throw invalid(`metadata.${key}`, 'A metadata filter of an erasure needs a key and a value, such as metadata.user_id=u-17.');
+  }
+}
+
+function checkFilters(filters: ReadonlyMap<string, string>): [string, string][] {
+  if (filters.size > FILTERS_MAX) throw invalid('metadata', `${filters.size} metadata filters are too many: the limit is ${FILTERS_MAX}.`);
+  return [...filters];
+}
+
+/** Throws ApiError invalid_request for filters that the index cannot have. */
+function metadataTerms(filters: ReadonlyMap<string, string>): string[] {
+  return checkFilters(filters).map(([key, value]) => {
+    const term = metadataTerm(key, value);
+    if (term === null) throw invalid(`metadata.${key}`, `A metadata filter must have at most ${TERM_LENGTH_MAX} characters, key and value together. Longer fields are not indexed.`);
+    return term;
+  });
+}
+
+function storedPrefix(grant: Grant, prefix: string): string {
+  if (prefix !== '' && (/\p{Cc}/u.test(prefix) || Buffer.byteLength(prefix) > CONTEXT_ID_BYTES_MAX)) {
+    throw invalid('prefix', `The query parameter prefix must be the start of a context id: at most ${CONTEXT_ID_BYTES_MAX} bytes without control characters.`);
+  }
+  return storedId(grant.tenant, listedPrefix(grant, prefix));
+}

@@ -1,0 +1,269 @@
+/**
+ * OpenAI's Conversations API, so that its packages work with a base URL alone. A conversation is a context and an item a message:
+ * /v1/contexts/:id shows the same, with its window. Errors have the form that these packages read.
+ */
+import { hash, randomUUID } from 'node:crypto';
+import type { FastifyReply } from 'fastify';
+import { plainId, quotedId, storedId } from '../../contexts/index.ts';
+import { closed, ID_BYTES_MAX, invalid, parseFields, parsePut, type JsonObject, type MessageName } from '../../ingest/index.ts';
+import { itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage } from '../../providers/index.ts';
+import { checkContextId } from '../../base/constants.ts';
+import { ApiError } from '../../base/errors.ts';
+import { prefixToCreate } from '../hooks/rights.ts';
+import { sendError } from '../error-answers.ts';
+import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
+import { bodyOf, operation, refuseBody, toJson, type Api, type ApiRouteDeps, type SchemaTypes } from '../operation.ts';
+import { anyObject, CONTEXT, count, listOf, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
+
+/** As documented by OpenAI. */
+const ITEMS_DEFAULT = 20;
+const ITEMS_MAX = 100;
+/** Id of an item without one of its own: the seq of its message and its index there. */
+const POSITION = /^[a-z]+_seq([1-9]\d{0,14})(?:_(\d+))?$/;
+const CONVERSATIONS_PATH = '/v1/conversations/';
+const PREFIXED_ID = /(?<=^\/v1\/conversations\/)(?:(?!\/items\/)[^?])+\/conv_[0-9a-f]{32}/;
+const ITEM = { item: { type: 'string', minLength: 1, description: 'Item id.' } } as const;
+/** Sent by the packages; items are always complete. */
+const INCLUDE = { include: listOf(text), 'include[]': listOf(text) } as const;
+const ITEMS = { type: 'array', items: anyObject, maxItems: 1000 } as const;
+const METADATA = { type: ['object', 'null'], additionalProperties: true } as const;
+const CREATE_BODY = closed({ items: { ...ITEMS, type: ['array', 'null'] }, metadata: METADATA, safety_identifier: { type: ['string', 'null'], description: 'Ignored.' } }, []);
+const UPDATE_BODY = closed({ metadata: METADATA }, ['metadata']);
+const ITEMS_BODY = closed({ items: ITEMS }, ['items']);
+const CONVERSATION = closed({ id: text, object: { type: 'string', enum: ['conversation'] }, created_at: count, metadata: anyObject });
+const ITEM_LIST = closed({ object: { type: 'string', enum: ['list'] }, data: listOf(anyObject), first_id: { type: ['string', 'null'] }, last_id: { type: ['string', 'null'] }, has_more: { type: 'boolean' } });
+
+interface StoredMessage extends ItemMessage {
+  readonly seq: number;
+}
+
+interface MessagePage {
+  readonly messages: readonly StoredMessage[];
+  readonly next_seq?: number | null;
+}
+
+export function mountConversationRoutes(parent: Api, deps: ApiRouteDeps): void {
+  void parent.register(async (scope) => {
+    const { config, logger, metrics } = deps;
+    scope.setErrorHandler((error, request, reply) => sendError(error, request, reply, { logger, metrics, bodyBytesMax: config.bodyBytesMax, bodyOf: errorBody }));
+    const api = scope.withTypeProvider<SchemaTypes>();
+    mountConversations(api, deps);
+    mountItems(api, deps);
+  });
+}
+
+/** Older Python packages of OpenAI do not encode the `/` of a caller's prefix in an id. */
+export function encodeConversationId({ url = '' }: { readonly url?: string | undefined }): string {
+  return url.startsWith(CONVERSATIONS_PATH) ? url.replace(PREFIXED_ID, (id) => id.replaceAll('/', '%2F')) : url;
+}
+
+function errorBody({ code, status, message, fields }: ApiError): object {
+  return { error: { message, type: status < 500 ? 'invalid_request_error' : 'server_error', param: fields['path'] ?? null, code } };
+}
+
+async function readConversation({ store }: Pick<ApiRouteDeps, 'store'>, id: string): Promise<Buffer> {
+  return conversationOf(id, (await store.get(id, 'linearizable')).body);
+}
+
+/** The conversation as answers have it. `context`: the answer of the store. A deleted context is none. */
+function conversationOf(id: string, context: Buffer): Buffer {
+  const { status, created_at: createdAt, metadata } = JSON.parse(context.toString()) as { status: string; created_at: string; metadata: JsonObject };
+  if (status !== 'active') throw new ApiError('context_not_found', `Conversation ${quotedId(id)} was deleted. Create another one.`);
+  return toJson({ id: plainId(id), object: 'conversation', created_at: Math.floor(Date.parse(createdAt) / 1000), metadata });
+}
+
+function mountConversations(api: Api, deps: ApiRouteDeps): void {
+  const { store, sender, config, clientOf } = deps;
+
+  const createConversation = operation({
+    id: 'createConversation',
+    summary: 'Create a conversation (OpenAI)',
+    description: "A context whose id begins with conv_, after the caller's prefix if it has one.",
+    body: CREATE_BODY,
+    success: { 200: CONVERSATION },
+    errors: WRITE_ERRORS,
+  });
+  api.post('/conversations', { schema: createConversation }, async (request, reply) => {
+    const { items: given, metadata } = parseFields(bodyOf(request), CREATE_BODY, config.depthMax).fields as { items?: readonly unknown[] | null; metadata?: JsonObject | null };
+    const id = storedId(request.grant.tenant, checkContextId(`${prefixToCreate(request.grant, 'conv_')}${randomUUID().replaceAll('-', '')}`));
+    request.audited = { to: plainId(id) };
+    const settings = { metadata: metadata ?? {} };
+    if (given == null || given.length === 0) return sender.send(reply, 200, conversationOf(id, (await store.put(id, parsePut(toJson(settings), config))).body));
+    await store.append(id, toJson({ messages: messagesOf(given, null), create: settings }), null, () => clientOf(request));
+    return sender.send(reply, 200, await readConversation(deps, id));
+  });
+
+  const getConversation = operation({ id: 'getConversation', summary: 'Read a conversation (OpenAI)', params: CONTEXT, success: { 200: CONVERSATION }, errors: READ_ERRORS });
+  api.get('/conversations/:id', { schema: getConversation }, async (request, reply) => sender.send(reply, 200, await readConversation(deps, request.params.id)));
+
+  const updateConversation = operation({
+    id: 'updateConversation',
+    summary: 'Replace the metadata of a conversation (OpenAI)',
+    params: CONTEXT,
+    body: UPDATE_BODY,
+    success: { 200: CONVERSATION },
+    errors: WRITE_ERRORS,
+  });
+  api.post('/conversations/:id', { schema: updateConversation }, async (request, reply) => {
+    const { id } = request.params;
+    const body = bodyOf(request);
+    // Refuses the other settings that parsePut accepts.
+    const { metadata } = parseFields(body, UPDATE_BODY, config.depthMax).fields;
+    const settings = metadata === null ? toJson({ metadata: {} }) : body;
+    await readConversation(deps, id);
+    return sender.send(reply, 200, conversationOf(id, (await store.put(id, parsePut(settings, config))).body));
+  });
+
+  const deleteConversation = operation({
+    id: 'deleteConversation',
+    summary: 'Delete a conversation (OpenAI)',
+    description: 'Its context is tombstoned. To erase the content, use DELETE /v1/contexts/:id?purge=true.',
+    params: CONTEXT,
+    success: { 200: closed({ id: text, object: { type: 'string', enum: ['conversation.deleted'] }, deleted: { type: 'boolean' } }) },
+    errors: WRITE_ERRORS,
+  });
+  api.delete('/conversations/:id', { schema: deleteConversation }, async (request, reply) => {
+    const { id } = request.params;
+    refuseBody(request);
+    await readConversation(deps, id);
+    await store.remove(id);
+    return sender.sendValue(reply, 200, { id: plainId(id), object: 'conversation.deleted', deleted: true });
+  });
+}
+
+function mountItems(api: Api, deps: ApiRouteDeps): void {
+  const { store, answers, sender, config, clientOf } = deps;
+  const readMessage = async (id: string, item: string): Promise<StoredMessage> => JSON.parse((await store.message(id, nameOf(item), 'linearizable')).body.toString()) as StoredMessage;
+  /** Sends JSON with files in place. */
+  const send = (reply: FastifyReply, id: string, value: JsonObject): FastifyReply => {
+    const answer = { body: toJson(value), appliedIndex: null, mayHaveAttachments: true };
+    return sender.sendRead(reply, answer, store.attachments.render(id, answer, 'inline'));
+  };
+
+  const createItems = operation({
+    id: 'createItems',
+    summary: 'Append items to a conversation (OpenAI)',
+    params: CONTEXT,
+    query: INCLUDE,
+    headers: IDEMPOTENCY_KEY,
+    body: ITEMS_BODY,
+    success: { 200: ITEM_LIST },
+    errors: [...WRITE_ERRORS, 'idempotency_conflict', 'message_exists'],
+  });
+  api.post('/conversations/:id/items', { schema: createItems }, async (request, reply) => {
+    const { id } = request.params;
+    const { items: given } = parseFields(bodyOf(request), ITEMS_BODY, config.depthMax).fields as { items: readonly unknown[] };
+    if (given.length === 0) throw invalid('items', 'items must have at least one item.');
+    const key = idempotencyKey(request.headers['idempotency-key']);
+    const messages = messagesOf(given, key);
+    const { body } = await store.append(id, toJson({ messages }), key, () => clientOf(request));
+    const appended = (JSON.parse(body) as { messages: readonly { seq: number }[] }).messages;
+    return sender.sendValue(reply, 200, listOfItems(messages.flatMap((message, i) => itemsOf({ ...message, seq: appended[i]?.seq ?? 0 })), false));
+  });
+
+  const listItems = operation({
+    id: 'listItems',
+    summary: 'List the items of a conversation (OpenAI)',
+    params: CONTEXT,
+    query: {
+      limit: { type: 'integer', minimum: 1, maximum: ITEMS_MAX, default: ITEMS_DEFAULT, description: 'Items of a page.' },
+      order: { type: 'string', enum: ['asc', 'desc'], default: 'desc', description: 'Newest first, or oldest first.' },
+      after: { type: 'string', description: 'last_id of the previous page.' },
+      ...INCLUDE,
+    },
+    success: { 200: ITEM_LIST },
+    errors: [...READ_ERRORS, 'message_not_found', 'payload_too_large'],
+  });
+  api.get('/conversations/:id/items', { schema: listItems }, async (request, reply) => {
+    const { id } = request.params;
+    const { limit, order, after } = request.query;
+    await readConversation(deps, id);
+    // The first item may be that of `after`, and the last tells whether there are more.
+    const count = limit + 2;
+    const items: Item[] = [];
+    let start = 0;
+    const cursor = after === null ? null : await readMessage(id, after);
+    const afterId = after === null || cursor === null ? undefined : findItem(cursor, after)?.id;
+    let next = cursor?.seq ?? null;
+    // Few messages have no item.
+    do {
+      const seq = next;
+      const { body } = await answers.hold(request, reply, (client) =>
+        order === 'desc'
+          ? store.tail(id, { offset: 0, limit: count, toSeq: seq }, 'linearizable', client)
+          : store.messages(id, { fromSeq: seq ?? 1, toSeq: null, afterVersion: null, limit: count }, 'linearizable', client),
+      );
+      const { messages, next_seq: following = null } = JSON.parse(body.toString()) as MessagePage;
+      const found = messages.flatMap(itemsOf);
+      for (const item of order === 'desc' ? found.reverse() : found) items.push(item);
+      start = after === null ? 0 : items.findIndex((item) => item.id === afterId) + 1;
+      next = order === 'asc' ? following : messages.length === count ? (messages[0]?.seq ?? 1) - 1 || null : null;
+    } while (next !== null && items.length <= start);
+    return send(reply, id, listOfItems(items.slice(start, start + limit), items.length > start + limit || next !== null));
+  });
+
+  const getItem = operation({ id: 'getItem', summary: 'Read an item (OpenAI)', params: { ...CONTEXT, ...ITEM }, query: INCLUDE, success: { 200: anyObject }, errors: [...READ_ERRORS, 'message_not_found'] });
+  api.get('/conversations/:id/items/:item', { schema: getItem }, async (request, reply) => {
+    const { id, item } = request.params;
+    const found = findItem(await readMessage(id, item), item);
+    if (found === undefined) throw new ApiError('message_not_found', `This conversation has no item ${JSON.stringify(item)}. List its items.`);
+    return send(reply, id, found);
+  });
+
+  const deleteItem = operation({
+    id: 'deleteItem',
+    summary: 'Delete an item (OpenAI)',
+    description: 'Removes the message that holds it.',
+    params: { ...CONTEXT, ...ITEM },
+    success: { 200: CONVERSATION },
+    errors: [...WRITE_ERRORS, 'message_not_found'],
+  });
+  api.delete('/conversations/:id/items/:item', { schema: deleteItem }, async (request, reply) => {
+    const { id, item } = request.params;
+    refuseBody(request);
+    await store.removeMessage(id, nameOf(item), { ifVersion: -1, erase: false });
+    return sender.send(reply, 200, await readConversation(deps, id));
+  });
+}
+
+/** Repeated calls with a key must have the same ids. Throws ApiError invalid_request. */
+function messagesOf(items: readonly unknown[], key: string | null): ItemMessage[] {
+  return items.map((item, i) => {
+    const given = messageOfItem(item);
+    // A position that was copied from another conversation would name another item here.
+    const message = POSITION.test(given?.id ?? '') ? messageOfItem({ ...(item as JsonObject), id: null }) : given;
+    if (message === null) throw invalid(`items[${i}]`, 'An item must be a message with role and content, or an object with another string "type".');
+    const id = key === null ? randomUUID().replaceAll('-', '') : hash('sha256', `${i} ${key}`).slice(0, 32);
+    return { id: `${itemPrefix(item as JsonObject)}${id}`, ...message };
+  });
+}
+
+type Item = JsonObject & { readonly id: string };
+
+function listOfItems(data: readonly Item[], hasMore: boolean): JsonObject {
+  return { object: 'list', data, first_id: data[0]?.id ?? null, last_id: data.at(-1)?.id ?? null, has_more: hasMore };
+}
+
+/**
+ * Items of a message; one that another API wrote may be several. The first has the id of the message if it is an item's id.
+ * Others are named by the seq, such as msg_seq17, and from the second on by their number too: msg_seq17_1.
+ */
+function itemsOf(message: StoredMessage): Item[] {
+  return itemsOfMessage(message).map((item, i) => {
+    const prefix = itemPrefix(item);
+    const isOwn = i === 0 && sharesId(message, item) && !POSITION.test(message.id ?? '');
+    return { ...item, id: isOwn ? String(message.id) : `${prefix}seq${message.seq}${i === 0 ? '' : `_${i}`}` };
+  });
+}
+
+/** An item of the message that `id` names. Its position finds it even if it has an id of its own. */
+function findItem(message: StoredMessage, id: string): Item | undefined {
+  return itemsOf(message)[Number(POSITION.exec(id)?.[2] ?? 0)];
+}
+
+/** The message that holds an item. */
+function nameOf(item: string): MessageName {
+  if (Buffer.byteLength(item) > ID_BYTES_MAX) throw invalid('item', `An item id has at most ${ID_BYTES_MAX} bytes.`);
+  const seq = Number(POSITION.exec(item)?.[1] ?? 0);
+  return seq > 0 ? { seq, id: '' } : { seq: 0, id: item };
+}

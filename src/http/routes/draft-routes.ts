@@ -1,0 +1,103 @@
+/** Calls for drafts: answers that are stored while they are written. Their streams are in src/streams. */
+import { checkDraftId, CHUNKS_BODY, closed, DRAFT_BODY, parseChunks, parseDraft } from '../../ingest/index.ts';
+import { isAppendOnly } from '../hooks/rights.ts';
+import { APPEND_BODY, APPENDED, idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
+import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
+import { anyObject, CONSISTENCY, CONTEXT, count, instant, listOf, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
+import { sendWritten } from './write-answers.ts';
+
+const DRAFT = { ...CONTEXT, draft: { type: 'string', minLength: 1, description: 'Draft id.' } } as const;
+const ENDED = ['draft_not_found', 'draft_ended'] as const;
+const CHANGE_ERRORS = [...WRITE_ERRORS, ...ENDED] as const;
+const stop = { type: 'boolean', description: 'Somebody asked the writer to stop.' } as const;
+
+export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
+  const { store: { drafts }, answers, sender, config, clientOf } = deps;
+
+  const openDraft = operation({
+    id: 'openDraft',
+    summary: 'Open a draft: a message that is stored while it is written',
+    description: 'A repeated call with the same id and settings returns the current offset, and renews the ttl.',
+    params: CONTEXT,
+    body: DRAFT_BODY,
+    success: { 201: closed({ draft: text, offset: count }) },
+    errors: [...WRITE_ERRORS, 'conflict', 'draft_ended'],
+  });
+  api.post('/contexts/:id/drafts', { schema: openDraft, ...smallBody(deps) }, async (request, reply) => {
+    const { body } = await drafts.open(request.params.id, parseDraft(bodyOf(request), config));
+    return sender.send(reply, 201, body);
+  });
+
+  const listDrafts = operation({
+    id: 'listDrafts',
+    summary: 'List the open drafts of a context, oldest first',
+    params: CONTEXT,
+    query: CONSISTENCY,
+    success: { 200: closed({ drafts: listOf(closed({ draft: text, offset: count, stop, ttl_seconds: count, updated_at: instant, metadata: anyObject })) }) },
+    errors: READ_ERRORS,
+  });
+  api.get('/contexts/:id/drafts', { schema: listDrafts }, async (request, reply) => {
+    return sender.sendRead(reply, await answers.hold(request, reply, () => drafts.list(request.params.id, request.query.consistency)));
+  });
+
+  const addToDraft = operation({
+    id: 'addToDraft',
+    summary: 'Add chunks to a draft',
+    description: 'The same chunks sent again at the same offset change nothing. Another offset answers 409 with the right one, so only one writer can go on.',
+    params: DRAFT,
+    body: CHUNKS_BODY,
+    success: { 200: closed({ offset: { ...count, description: 'Offset of the next chunk.' }, stop }) },
+    errors: [...CHANGE_ERRORS, 'conflict'],
+  });
+  api.post('/contexts/:id/drafts/:draft', { schema: addToDraft }, async (request, reply) => {
+    const { id, draft } = request.params;
+    const { body } = await drafts.add(id, checkDraftId(draft, 'draft'), parseChunks(bodyOf(request), config), () => clientOf(request));
+    return sender.send(reply, 200, body);
+  });
+
+  const finishDraft = operation({
+    id: 'finishDraft',
+    summary: 'Append the final message and end the draft, in one step',
+    description: 'Body, header and answer are those of an append.',
+    params: DRAFT,
+    headers: IDEMPOTENCY_KEY,
+    body: APPEND_BODY,
+    success: { 201: APPENDED },
+    errors: [...CHANGE_ERRORS, 'conflict', 'idempotency_conflict', 'message_exists'],
+  });
+  api.post('/contexts/:id/drafts/:draft/finish', { schema: finishDraft }, async (request, reply) => {
+    const { id, draft } = request.params;
+    const options = { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), client: () => clientOf(request), isAppendOnly: isAppendOnly(request) };
+    const written = await drafts.finish(id, checkDraftId(draft, 'draft'), bodyOf(request), options);
+    await sendWritten(deps, reply.code(201), written);
+    return reply;
+  });
+
+  const stopDraft = operation({
+    id: 'stopDraft',
+    summary: 'Ask the writer of a draft to stop',
+    description: 'The next answer to the writer has stop: true. The writer then finishes or deletes the draft.',
+    params: DRAFT,
+    success: { 202: closed({ status: { type: 'string', enum: ['stopping'] } }) },
+    errors: [...READ_ERRORS, ...ENDED, 'context_tombstoned', 'context_purged', 'overloaded'],
+  });
+  api.post('/contexts/:id/drafts/:draft/stop', { schema: stopDraft, ...smallBody(deps) }, async (request, reply) => {
+    const { id, draft } = request.params;
+    await drafts.stop(id, checkDraftId(draft, 'draft'));
+    return sender.sendValue(reply, 202, { status: 'stopping' });
+  });
+
+  const deleteDraft = operation({
+    id: 'deleteDraft',
+    summary: 'End a draft without a message',
+    description: 'Can be repeated.',
+    params: DRAFT,
+    success: { 204: null },
+    errors: [...READ_ERRORS, 'context_purged', 'overloaded'],
+  });
+  api.delete('/contexts/:id/drafts/:draft', { schema: deleteDraft }, async (request, reply) => {
+    const { id, draft } = request.params;
+    await drafts.remove(id, checkDraftId(draft, 'draft'));
+    return sender.sendEmpty(reply, 204);
+  });
+}

@@ -1,0 +1,61 @@
+/** The call that finds a text in one context. */
+import { closed, invalid } from '../../ingest/index.ts';
+import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
+import {
+  CONTEXT,
+  count,
+  FRESHNESS,
+  freshnessOf,
+  instant,
+  listOf,
+  READ_ERRORS,
+  text,
+} from './schemas.ts';
+
+const TEXT_BYTES_MAX = 256;
+const LIMIT_DEFAULT = 10;
+const LIMIT_MAX = 100;
+
+export function mountFindRoutes(api: Api, { store, sender, answers }: ApiRouteDeps): void {
+  const findMessages = operation({
+    id: 'findMessages',
+    summary: 'Find a text in one context, newest messages first',
+    description: 'Searches texts, tool inputs and tool results, in the window or not.',
+    params: CONTEXT,
+    query: {
+      q: {
+        type: 'string',
+        minLength: 1,
+        maxLength: TEXT_BYTES_MAX,
+        description: 'Literal text; case is ignored.',
+      },
+      limit: {
+        type: 'integer',
+        minimum: 1,
+        default: LIMIT_DEFAULT,
+        description: `Messages of the answer; a limit above ${LIMIT_MAX} counts as ${LIMIT_MAX}.`,
+      },
+      to_seq: { type: 'integer', minimum: 0, description: 'Ignores later messages.' },
+      ...FRESHNESS,
+    },
+    success: {
+      200: closed({
+        messages: listOf(closed({ seq: count, role: text, snippet: text, inserted_at: instant })),
+        next_to_seq: {
+          type: ['integer', 'null'],
+          description: 'to_seq for the older messages; null if all were searched.',
+        },
+      }),
+    },
+    errors: [...READ_ERRORS, 'conflict', 'overloaded', 'archive_unavailable'],
+  });
+  api.get('/contexts/:id/find', { schema: findMessages }, async (request, reply) => {
+    const { q, limit, to_seq: toSeq } = request.query;
+    if (q === null) throw invalid('q', 'The query parameter q is missing: the text to find.');
+    const query = { text: q, limit: Math.min(limit, LIMIT_MAX), toSeq };
+    const answer = await answers.hold(request, reply, (client) =>
+      store.find(request.params.id, query, freshnessOf(request.query), client),
+    );
+    return sender.sendRead(reply, answer);
+  });
+}

@@ -1,0 +1,213 @@
+/** Calls for the message log: append, read, replace, remove, rewind. */
+import { closed, ID_BYTES_MAX, invalid, MESSAGES_MAX, PUT_BODY, type MessageName } from '../../ingest/index.ts';
+import { acceptsLines, isAppendOnly } from '../hooks/rights.ts';
+import { LineExports } from './line-exports.ts';
+import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
+import { CONSISTENCY, CONTEXT, count, EXAMPLE_MESSAGE, ATTACHMENTS, FRESHNESS, freshnessOf, LIMIT, listOf, pageSize, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
+import { sendWritten, WINDOW_ANSWER, WINDOW_FIELD } from './write-answers.ts';
+
+const IDEMPOTENCY_KEY_BYTES_MAX = 200;
+export const IDEMPOTENCY_KEY = {
+  'Idempotency-Key': { type: 'string', maxLength: IDEMPOTENCY_KEY_BYTES_MAX, description: 'Visible ASCII. The same key with the same body returns the first answer.' },
+} as const;
+const ERASE = { erase: { type: 'boolean', default: false, description: 'Also erase the content from all disks and the archive.' } } as const;
+/** Slower appends are logged. */
+const SLOW_APPEND_MS = 1000;
+
+/** Options of an append beside its messages. */
+const APPEND_OPTIONS = {
+  if_version: count,
+  upsert: { type: 'boolean', description: 'Messages whose id a current message has replace it in place.' },
+  create: { oneOf: [{ type: 'boolean' }, PUT_BODY], description: 'Create the context if there is none, with default or these settings.' },
+  ...WINDOW_FIELD,
+} as const;
+
+export const APPEND_BODY = {
+  oneOf: [
+    closed({ message: ref('NewMessage'), ...APPEND_OPTIONS }, ['message']),
+    closed({ messages: { type: 'array', minItems: 1, maxItems: MESSAGES_MAX, items: ref('NewMessage') }, ...APPEND_OPTIONS }, ['messages']),
+  ],
+  examples: [{ message: EXAMPLE_MESSAGE }, { messages: [EXAMPLE_MESSAGE], if_version: 0 }],
+} as const;
+const APPENDED_ONE = closed({ seq: count, version: count, token_estimate: count, ...WINDOW_ANSWER }, ['seq', 'version', 'token_estimate']);
+const APPENDED_LIST = closed({ messages: listOf(ref('Appended')), version: count, ...WINDOW_ANSWER }, ['messages', 'version']);
+export const APPENDED = { oneOf: [APPENDED_ONE, APPENDED_LIST] } as const;
+
+export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
+  const { store, answers, sender, metrics, logger, clientOf } = deps;
+  const exports = new LineExports(deps);
+  api.addHook('preClose', async () => exports.close());
+
+  const appendMessages = operation({
+    id: 'appendMessages',
+    summary: 'Append one message or several',
+    description: 'Answers once the entry is synced on a majority of its group. A list is appended completely or not at all.',
+    params: CONTEXT,
+    headers: IDEMPOTENCY_KEY,
+    body: APPEND_BODY,
+    success: { 201: APPENDED },
+    errors: [...WRITE_ERRORS, 'conflict', 'idempotency_conflict', 'message_exists', 'archive_unavailable'],
+  });
+  api.post('/contexts/:id/messages', { schema: appendMessages }, async (request, reply) => {
+    const started = performance.now();
+    const { id } = request.params;
+    const written = await store.append(id, bodyOf(request), idempotencyKey(request.headers['idempotency-key']), () => clientOf(request), isAppendOnly(request));
+    await sendWritten(deps, reply.code(201), written);
+    const elapsed = performance.now() - started;
+    metrics.appendDuration.observe(elapsed);
+    if (elapsed > SLOW_APPEND_MS) logger.warn({ type: 'slow_append', context_id: id, duration_ms: Math.round(elapsed) }, 'slow append');
+    return reply;
+  });
+
+  const rewindMessages = operation({
+    id: 'rewindMessages',
+    summary: 'Take back all messages after one, and append others',
+    description: 'One step: regenerate an answer, edit and send again, undo, clear (to_seq 0). The window is again as it was before the first of the messages came; to_seq 0 empties it, summaries included.',
+    params: CONTEXT,
+    query: ERASE,
+    headers: IDEMPOTENCY_KEY,
+    body: {
+      ...closed({ to_seq: { ...count, description: 'The last message to keep; 0: none.' }, messages: { type: 'array', maxItems: MESSAGES_MAX, items: ref('NewMessage') }, if_version: count, ...WINDOW_FIELD }, ['to_seq']),
+      examples: [{ to_seq: 1, messages: [EXAMPLE_MESSAGE] }],
+    },
+    success: { 200: APPENDED_LIST },
+    errors: [...WRITE_ERRORS, 'conflict', 'idempotency_conflict', 'message_not_found', 'message_exists', 'archive_unavailable'],
+  });
+  api.post('/contexts/:id/rewind', { schema: rewindMessages }, async (request, reply) => {
+    const written = await store.rewind(request.params.id, bodyOf(request), { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), erase: request.query.erase }, () => clientOf(request));
+    await sendWritten(deps, reply, written);
+    return reply;
+  });
+
+  mountNamedMessages(api, deps, 'seq');
+  mountNamedMessages(api, deps, 'id');
+
+  const getTail = operation({
+    id: 'getTail',
+    summary: 'Read the newest messages, oldest first',
+    params: CONTEXT,
+    query: { offset: { type: 'integer', minimum: 0, default: 0, description: 'Newest messages to skip.' }, ...LIMIT, ...ATTACHMENTS, ...FRESHNESS },
+    success: { 200: closed({ messages: listOf(ref('Message')) }) },
+    errors: [...READ_ERRORS, 'conflict', 'payload_too_large'],
+  });
+  api.get('/contexts/:id/tail', { schema: getTail }, async (request, reply) => {
+    const { offset, limit, attachments } = request.query;
+    const { id } = request.params;
+    const answer = await answers.hold(request, reply, (client) => store.tail(id, { offset, limit: pageSize(limit), withStandIns: true }, freshnessOf(request.query), client));
+    return sender.sendRead(reply, answer, store.attachments.renderTail(id, answer, attachments));
+  });
+
+  const getMessages = operation({
+    id: 'getMessages',
+    summary: 'Read messages by seq',
+    description: 'With Accept: application/x-ndjson the answer is the whole range, one message per line, and limit is refused. An interrupted answer lacks the last chunk.',
+    params: CONTEXT,
+    query: {
+      from_seq: { type: 'integer', minimum: 1, default: 1, description: 'First seq.' },
+      to_seq: { type: 'integer', minimum: 0, description: 'Last seq; absent: to the end.' },
+      after_version: { type: 'integer', minimum: 0, description: 'Only messages above this version, for readers that resume.' },
+      include: { type: 'string', enum: ['current', 'all'], default: 'current', description: '`all`: removed messages and former contents too, each with `replaced_at_version`.' },
+      replaced_before: { type: 'integer', minimum: 1, description: 'With include=all: of former contents only those that were replaced before this version.' },
+      parts: { type: 'string', enum: ['stored', 'items'], default: 'stored', description: '`items`: as OpenAI items: messages, function calls and their outputs, whatever client wrote them.' },
+      ...LIMIT,
+      ...ATTACHMENTS,
+      ...CONSISTENCY,
+    },
+    success: {
+      200: closed({
+        messages: listOf(ref('Message')),
+        version: count,
+        next_seq: { type: ['integer', 'null'] },
+        next_replaced_before: { ...count, description: 'Present if the former contents of one message exceed the page: the replaced_before that reads the older ones.' },
+      }, ['messages', 'version', 'next_seq']),
+    },
+    lines: ref('Message'),
+    errors: [...READ_ERRORS, 'overloaded'],
+  });
+  api.get('/contexts/:id/messages', { schema: getMessages }, async (request, reply) => {
+    const { from_seq: fromSeq, to_seq: toSeq, after_version: afterVersion, include, replaced_before: replacedBefore, parts, limit, attachments, consistency } = request.query;
+    const { id } = request.params;
+    const range = { fromSeq, toSeq, afterVersion };
+    if (replacedBefore !== null && include !== 'all') throw invalid('replaced_before', 'replaced_before selects former contents. Add include=all.');
+    // Caches must not answer one form with the other.
+    reply.header('vary', 'accept');
+    if (!acceptsLines(request.headers.accept)) {
+      const query = { ...range, all: include === 'all', asItems: parts === 'items', limit: pageSize(limit), ...(replacedBefore === null ? {} : { replacedBefore }) };
+      const answer = await answers.hold(request, reply, (client) => store.messages(id, query, consistency, client));
+      return sender.sendRead(reply, answer, store.attachments.render(id, answer, attachments));
+    }
+    if (include === 'all') throw invalid('include', 'include=all does not go with Accept: application/x-ndjson. Read pages of JSON.');
+    if (parts === 'items') throw invalid('parts', 'parts=items does not go with Accept: application/x-ndjson. Read pages of JSON.');
+    if (limit !== null) throw invalid('limit', 'limit does not go with Accept: application/x-ndjson, which returns the whole range. Use to_seq.');
+    return exports.send(request, reply, { id, range: { ...range, attachmentForm: attachments }, consistency });
+  });
+}
+
+/** Calls for one message, which is named by its seq or by the client's id. */
+function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): void {
+  const { store, answers, sender, clientOf } = deps;
+  const path = by === 'seq' ? '/contexts/:id/messages/:message' : '/contexts/:id/messages/by-id/:message';
+  const suffix = by === 'seq' ? '' : 'ById';
+  const params = { ...CONTEXT, message: { type: 'string', description: by === 'seq' ? 'Seq of the message.' : "The client's own id of the message, percent-encoded." } } as const;
+  const nameOf = ({ message }: { readonly message: string }): MessageName => (by === 'seq' ? { seq: checkSeq(message), id: '' } : { seq: 0, id: checkMessageId(message) });
+
+  const getMessage = operation({
+    id: `getMessage${suffix}`,
+    summary: `Read one current message by its ${by}`,
+    params,
+    query: { ...ATTACHMENTS, ...FRESHNESS },
+    success: { 200: ref('Message') },
+    errors: [...READ_ERRORS, 'conflict', 'message_not_found'],
+  });
+  api.get(path, { schema: getMessage }, async (request, reply) => {
+    const { id } = request.params;
+    const answer = await answers.hold(request, reply, () => store.message(id, nameOf(request.params), freshnessOf(request.query)));
+    return sender.sendRead(reply, answer, store.attachments.render(id, answer, request.query.attachments));
+  });
+
+  const replaceMessage = operation({
+    id: `replaceMessage${suffix}`,
+    summary: `Replace a message by its ${by}`,
+    description: 'It keeps its seq and place. Earlier windows keep the former content.',
+    params,
+    body: { ...closed({ message: ref('NewMessage'), if_version: count }, ['message']), examples: [{ message: EXAMPLE_MESSAGE }] },
+    success: { 200: ref('Appended') },
+    errors: [...WRITE_ERRORS, 'conflict', 'message_not_found', 'message_exists', 'archive_unavailable'],
+  });
+  api.put(path, { schema: replaceMessage }, async (request, reply) => {
+    const { body } = await store.replaceMessage(request.params.id, nameOf(request.params), bodyOf(request), () => clientOf(request));
+    return sender.send(reply, 200, body);
+  });
+
+  const removeMessage = operation({
+    id: `removeMessage${suffix}`,
+    summary: `Remove a message by its ${by}`,
+    description: 'The log keeps it; reads, windows and streams show it no longer. Results that only answer its tool calls leave the window too.',
+    params,
+    query: { if_version: { type: 'integer', minimum: 0, maximum: Number.MAX_SAFE_INTEGER - 1, description: 'Answer 409 unless the context is at this version.' }, ...ERASE },
+    success: { 200: closed({ version: count }) },
+    errors: [...WRITE_ERRORS, 'conflict', 'message_not_found', 'archive_unavailable'],
+  });
+  api.delete(path, { schema: removeMessage }, async (request, reply) => {
+    refuseBody(request);
+    const { body } = await store.removeMessage(request.params.id, nameOf(request.params), { ifVersion: request.query.if_version ?? -1, erase: request.query.erase });
+    return sender.send(reply, 200, body);
+  });
+}
+
+function checkSeq(text: string): number {
+  if (/^[1-9]\d{0,15}$/.test(text) && Number.isSafeInteger(Number(text))) return Number(text);
+  throw invalid('seq', 'seq must be the seq of a message: an integer of at least 1, in digits.');
+}
+
+function checkMessageId(id: string): string {
+  if (id !== '' && Buffer.byteLength(id) <= ID_BYTES_MAX) return id;
+  throw invalid('message_id', `A message id has 1 to ${ID_BYTES_MAX} bytes.`);
+}
+
+/** Throws ApiError invalid_request. */
+export function idempotencyKey(key: string | readonly string[] | undefined): string | null {
+  if (key === undefined) return null;
+  if (typeof key === 'string' && key.length <= IDEMPOTENCY_KEY_BYTES_MAX && /^[\x21-\x7e]+$/.test(key)) return key;
+  throw invalid('Idempotency-Key', `Idempotency-Key must be 1 to ${IDEMPOTENCY_KEY_BYTES_MAX} visible ASCII characters, sent once.`);
+}

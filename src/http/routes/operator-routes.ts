@@ -1,0 +1,160 @@
+/** Calls for operators: cluster changes under /v1; probes and metrics of this node outside it. */
+import type { FastifyRequest } from 'fastify';
+import { closed, invalid, parseFields } from '../../ingest/index.ts';
+import type { ErrorCode } from '../../base/errors.ts';
+import { JSON_TYPE } from '../error-answers.ts';
+import { limitStalls } from '../hooks/memory-limits.ts';
+import { bodyOf, errorResponses, operation, toJson, type Api, type RouteDeps, type ApiRouteDeps } from '../operation.ts';
+import { ref, text } from './schemas.ts';
+
+const CHANGE_ERRORS: readonly ErrorCode[] = ['invalid_request', 'unauthorized', 'not_found', 'conflict', 'would_lose_quorum', 'rate_limited', 'overloaded', 'raft_unavailable', 'timeout', 'internal'];
+const NODE = { node: { type: 'string', minLength: 1 } } as const;
+const NODE_STATE = closed({ node: text, state: text });
+const TRANSFER_BODY = { ...closed({ to: { type: 'string', minLength: 1, description: 'An active node with a voting replica of the group.' } }), examples: [{ to: 'node-2' }] } as const;
+
+export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics, clientOf, config }: ApiRouteDeps): void {
+  const getCluster = operation({
+    id: 'getCluster',
+    tag: 'cluster',
+    summary: 'Nodes and groups, as known to this node',
+    success: { 200: ref('Cluster') },
+    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'raft_unavailable', 'internal'],
+  });
+  api.get('/cluster', { schema: getCluster }, async (_request, reply) => sender.sendValue(reply, 200, cluster.describe()));
+
+  const getEvents = operation({
+    id: 'getClusterEvents',
+    tag: 'cluster',
+    summary: 'Outages, restarts, elections and moves, and whether a node can be restarted',
+    description: 'Events are folded, the latest first, and survive restarts. The advice holds for one restart: ask again before the next.',
+    query: { since: { type: 'string', description: 'Only events that lasted until this time or later, in RFC 3339.' } },
+    success: { 200: ref('ClusterEvents') },
+    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'internal'],
+  });
+  api.get('/cluster/events', { schema: getEvents }, async ({ query: { since } }, reply) => sender.sendValue(reply, 200, await cluster.events(sinceIn(since))));
+
+  const getHistory = operation({
+    id: 'getClusterHistory',
+    tag: 'cluster',
+    summary: 'Metrics of all nodes over the last hour',
+    description: 'Nodes sample their metrics every 10 seconds and keep them in memory. Every list has one value for each sample from `from` on, or null.',
+    success: { 200: ref('ClusterHistory') },
+    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'internal'],
+  });
+  api.get('/cluster/history', { schema: getHistory }, async (_request, reply) => sender.sendValue(reply, 200, await cluster.metrics()));
+
+  const drainNode = operation({
+    id: 'drainNode',
+    tag: 'cluster',
+    summary: 'Move leaderships and replicas off a node',
+    description: 'GET /v1/cluster shows the progress. A node without replicas is `drained` and can be removed.',
+    params: NODE,
+    success: { 202: NODE_STATE },
+    errors: CHANGE_ERRORS,
+  });
+  api.post('/cluster/nodes/:node/drain', { schema: drainNode }, async ({ params: { node } }, reply) => {
+    await cluster.drain(node, true);
+    return sender.sendValue(reply, 202, { node, state: 'draining' });
+  });
+
+  const undrainNode = operation({ id: 'undrainNode', tag: 'cluster', summary: 'Cancel a drain: the node hosts groups again', params: NODE, success: { 200: NODE_STATE }, errors: CHANGE_ERRORS });
+  api.delete('/cluster/nodes/:node/drain', { schema: undrainNode }, async ({ params: { node } }, reply) => {
+    await cluster.drain(node, false);
+    return sender.sendValue(reply, 200, { node, state: 'active' });
+  });
+
+  const removeNode = operation({
+    id: 'removeNode',
+    tag: 'cluster',
+    summary: 'Remove a node that is drained or down, permanently',
+    description: 'Its data directory can never rejoin. A new node can use its name with an empty directory.',
+    params: NODE,
+    success: { 200: NODE_STATE },
+    errors: CHANGE_ERRORS,
+  });
+  api.delete('/cluster/nodes/:node', { schema: removeNode }, async ({ params: { node } }, reply) => {
+    await cluster.remove(node);
+    return sender.sendValue(reply, 200, { node, state: 'removed' });
+  });
+
+  const transferGroup = operation({
+    id: 'transferGroup',
+    tag: 'cluster',
+    summary: 'Transfer the leadership of a group',
+    params: { group: { type: 'integer', minimum: 0 } },
+    body: TRANSFER_BODY,
+    success: { 202: closed({ group: { type: 'integer' }, to: text }) },
+    errors: [...CHANGE_ERRORS, 'invalid_json', 'payload_too_large', 'unsupported_media_type'],
+  });
+  api.post('/cluster/groups/:group/transfer', { schema: transferGroup }, async (request, reply) => {
+    const group = groupIn(request.params);
+    const { to } = parseFields(bodyOf(request), TRANSFER_BODY, config.depthMax).fields;
+    request.audited = { to };
+    await cluster.transfer(group, to);
+    return sender.sendValue(reply, 202, { group, to });
+  });
+
+  const backupGroup = operation({
+    id: 'backupGroup',
+    tag: 'cluster',
+    summary: 'Copy the state of a group, for a backup',
+    description: 'Contains every message that was acknowledged before the call. `fastpaca backup` calls it for all groups.',
+    params: { group: { type: 'integer', minimum: 0 } },
+    success: { 200: { type: 'string', format: 'binary' } },
+    errors: ['invalid_request', 'unauthorized', 'not_found', 'rate_limited', 'overloaded', 'raft_unavailable', 'internal'],
+  });
+  api.get('/cluster/groups/:group/backup', { schema: backupGroup, exposeHeadRoute: false }, async (request, reply) => {
+    const body = await backups.open(groupIn(request.params), () => clientOf(request));
+    metrics.requestAnswered(200);
+    limitStalls(reply);
+    return reply.code(200).headers({ 'content-type': 'application/octet-stream', 'cache-control': 'no-store' }).send(body);
+  });
+}
+
+function sinceIn(since: string | null): number {
+  if (since === null) return 0;
+  const time = /^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/i.test(since) ? Date.parse(since) : Number.NaN;
+  if (Number.isNaN(time)) throw invalid('since', 'The query parameter since must be a time in RFC 3339, such as 2026-01-05T09:05:00Z.');
+  return time;
+}
+
+function groupIn({ group }: { readonly group: unknown }): number {
+  if (!/^\d{1,9}$/.test(String(group))) throw invalid('group', 'The group in the path must be a number.');
+  return Number(group);
+}
+
+/** For people who open the address of a node, and for programs that do not know it. Needs no key, so it tells nothing about this node. */
+const INDEX = { name: 'Fastpaca Context Store', console: '/console/', reference: '/console/#/api', openapi: '/openapi.json', health: '/health/ready' };
+
+/** /, /health/* and /metrics. They ignore queries, which some probes add. */
+export function mountNodeRoutes(api: Api, { health, metrics }: RouteDeps, checkMetrics: (request: FastifyRequest) => void): void {
+  api.get('/', { schema: { hide: true } }, (request, reply) => {
+    reply.header('vary', 'accept');
+    // Relative, so that it also works below the path of a proxy.
+    if (request.headers.accept?.includes('text/html') === true) reply.redirect('console/', 302);
+    else reply.header('content-type', JSON_TYPE).send(toJson(INDEX));
+  });
+  const status = { 200: closed({ status: text }) };
+  const alive = toJson({ status: 'ok' });
+  const describe = (id: string, summary: string, success: Readonly<Record<number, object>> = status): object => {
+    const { querystring: _ignored, ...schema } = operation({ id, tag: 'node', summary, success, errors: [] });
+    return schema;
+  };
+  for (const [name, summary] of [['live', 'Liveness: the process answers'], ['ping', 'Same as live']] as const) {
+    api.get(`/health/${name}`, { schema: describe(name, summary) }, (_request, reply) => {
+      reply.header('content-type', JSON_TYPE).header('cache-control', 'no-store').send(alive);
+    });
+  }
+  const notReady = closed({ status: { type: 'string', examples: ['starting'] }, reason: { type: ['string', 'null'] } });
+  api.get('/health/ready', { schema: describe('ready', 'Readiness: the node serves requests', { ...status, 503: notReady }) }, async (_request, reply) => {
+    const { ready, status, reason } = health.ready();
+    if (!ready) reply.code(503).header('retry-after', '1');
+    return reply.header('content-type', JSON_TYPE).header('cache-control', 'no-store').send(toJson(ready ? { status: 'ready' } : { status, reason }));
+  });
+
+  const exposition = { description: 'Text exposition format.', content: { 'text/plain': { schema: text } } };
+  api.get('/metrics', { schema: { ...describe('metrics', 'Prometheus metrics'), response: { 200: exposition, ...errorResponses(['unauthorized']) } } }, async (request, reply) => {
+    checkMetrics(request);
+    return reply.header('content-type', metrics.registry.contentType).send(await metrics.registry.metrics());
+  });
+}

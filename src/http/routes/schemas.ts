@@ -1,0 +1,352 @@
+/** Schemas that several calls share: parameters, pages, error lists, and the named schemas of the OpenAPI document. */
+import { TOOL_MEMBERS } from '../../contexts/index.ts';
+import { closed, ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, POLICIES, PUT_BODY, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../../ingest/index.ts';
+import type { Consistency, Freshness } from '../../service/index.ts';
+import { OMISSIONS } from '../../providers/index.ts';
+import { CONTEXT_ID_BYTES_MAX } from '../../base/constants.ts';
+import { ERROR_STATUS, type ErrorCode } from '../../base/errors.ts';
+
+type Component = Readonly<Record<string, unknown>> & { readonly $id: string };
+
+export const count = { type: 'integer', minimum: 0 } as const;
+const flag = { type: 'boolean' } as const;
+export const text = { type: 'string' } as const;
+const textOrNull = { type: ['string', 'null'] } as const;
+const countOrNull = { type: ['integer', 'null'], minimum: 0 } as const;
+export const anyObject = { type: 'object', additionalProperties: true } as const;
+export const instant = { type: 'string', format: 'date-time', description: 'RFC 3339, UTC, milliseconds.' } as const;
+
+export function ref(name: string): { readonly $ref: string } {
+  return { $ref: `${name}#` };
+}
+
+/** Schema of an object with fields that are always there, and others that may be. */
+function withOptional<R extends object, O extends object>(required: R, optional: O): object {
+  return closed({ ...required, ...optional }, Object.keys(required) as (keyof (R & O))[]);
+}
+
+export function listOf(items: object): object {
+  return { type: 'array', items };
+}
+
+const PAGE_LIMIT_MAX = 1000;
+const PAGE_LIMIT_DEFAULT = 100;
+
+export const CONTEXT = { id: { type: 'string', minLength: 1, description: `Context id: 1 to ${CONTEXT_ID_BYTES_MAX} bytes of UTF-8 without control characters, percent-encoded.` } } as const;
+export const CONSISTENCY = {
+  consistency: { type: 'string', enum: ['linearizable', 'stale'], default: 'linearizable', description: '`stale` answers from the local replica, even without quorum; X-Applied-Index is its log position.' },
+} as const;
+export const FRESHNESS = {
+  ...CONSISTENCY,
+  after_version: { type: 'integer', minimum: 0, description: 'Accept any state with at least this version. A replica that has it answers without asking the leader.' },
+} as const;
+export function freshnessOf({ consistency, after_version: afterVersion }: { readonly consistency: Consistency; readonly after_version: number | null }): Freshness {
+  return afterVersion === null ? consistency : { afterVersion };
+}
+export const ATTACHMENTS = {
+  attachments: { type: 'string', enum: ['inline', 'links'], default: 'inline', description: '`links` replaces files by the paths of their content.' },
+} as const;
+export const LIMIT = { limit: { type: 'integer', minimum: 1, description: `Entries of a page: ${PAGE_LIMIT_DEFAULT} if absent, ${PAGE_LIMIT_MAX} at most; a larger limit counts as ${PAGE_LIMIT_MAX}.` } } as const;
+export const CURSOR = { cursor: { type: 'string', description: 'next_cursor of the previous page; absent: the first page.' } } as const;
+
+export const READ_ERRORS: readonly ErrorCode[] = ['invalid_request', 'invalid_context_id', 'unauthorized', 'context_not_found', 'rate_limited', 'raft_unavailable', 'timeout', 'internal'];
+export const WRITE_ERRORS: readonly ErrorCode[] = [...READ_ERRORS, 'invalid_json', 'context_tombstoned', 'context_purged', 'payload_too_large', 'unsupported_media_type', 'overloaded', 'read_only'];
+
+/** Entries of a page for the query parameter `limit`. */
+export function pageSize(limit: number | null): number {
+  return Math.min(limit ?? PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX);
+}
+
+/** Schema of a page with a cursor. */
+export function pageOf(name: string, items: object): object {
+  return { type: 'object', additionalProperties: false, properties: { [name]: listOf(items), next_cursor: { type: ['string', 'null'] } }, required: [name, 'next_cursor'] };
+}
+
+export const RECENT_PAGE = closed({
+  results: listOf(closed({
+    context: text,
+    updated_at: instant,
+    fields: listOf(closed({ name: text, value: text })),
+    messages: listOf(closed({ seq: count, role: text, snippet: text, inserted_at: instant })),
+  })),
+  searched: closed({
+    contexts: count,
+    partly: { ...count, description: 'Contexts so long that only their newest messages were searched.' },
+    back_to: { type: ['string', 'null'], description: 'updated_at of the last context searched.' },
+    complete: { type: 'boolean', description: 'No older context can match.' },
+  }),
+  next_cursor: { type: ['string', 'null'] },
+});
+
+export const SEARCH_RESULT = closed({
+  context: text,
+  seq: count,
+  snippet: { type: 'string', description: 'Text around the first match.' },
+  inserted_at: instant,
+  score: { type: 'number', description: 'Higher is better. Comparable within one query.' },
+});
+
+/** Calibration from usage reports. */
+export const calibration = {
+  calibration: { type: 'number', description: 'Provider tokens per counted token; 1 before the first report.' },
+  fixed_tokens: { ...count, description: 'Tokens that the provider adds to every window: tool definitions, templates.' },
+} as const;
+
+const typeName = { type: 'string', maxLength: PART_TYPE_BYTES_MAX } as const;
+const withField = (name: string, schema: object): object => ({ properties: { [name]: schema }, required: [name] });
+const part = {
+  type: 'object',
+  properties: { type: { ...typeName, description: 'Required, except in parts of Pydantic AI and in calls and results of Gemini and Bedrock.' } },
+  additionalProperties: true,
+  // A condition, since generators of client types would make a union of a plain anyOf.
+  if: { anyOf: [withField('part_kind', typeName), ...TOOL_MEMBERS.map((name) => withField(name, { type: 'object' }))] },
+  else: { required: ['type'] },
+} as const;
+
+export const EXAMPLE_MESSAGE = { role: 'user', parts: [{ type: 'text', text: 'Where is my order?' }] };
+const EXAMPLE_STORED = { seq: 1, version: 1, ...EXAMPLE_MESSAGE, token_count: 5, metadata: {}, inserted_at: '2026-01-05T09:30:00.000Z' };
+
+const windowHead = { version: count, config_revision: count } as const;
+const windowRest = {
+  used_tokens: count,
+  needs_compaction: flag,
+  token_budget: count,
+  segments: { type: 'array', items: closed({ type: { type: 'string', enum: ['summary', 'live'] }, from_seq: count, to_seq: count }) },
+  truncated: flag,
+  over_budget: flag,
+  prefix_hash: text,
+  stable_since_version: count,
+} as const;
+const sum = closed({ messages: count, tokens: count });
+const SHRUNK_BY = ['mask', 'max_result_tokens', 'budget'] as const;
+const LEFT_BY = ['compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'budget', 'cache_cost', 'cache_expired'] as const;
+
+const series = (description: string): object => ({ ...listOf({ type: ['number', 'null'] }), description });
+const NODE_HISTORY = closed({
+  id: text,
+  messages_per_second: series('Appended messages.'),
+  requests_per_second: series('Answered requests.'),
+  failures_per_second: series('Requests answered with 429 or 5xx.'),
+  append_p99_ms: series('99 of 100 appends were faster.'),
+  cpu_cores: series('Processor time per time.'),
+  storage_bytes: series('Bytes in LevelDB.'),
+  archive_lag: series('Messages that are not archived yet; null if the archive is off.'),
+});
+
+/** `#/components/schemas/…` */
+export const COMPONENTS: readonly Component[] = [
+  {
+    $id: 'Error',
+    type: 'object',
+    additionalProperties: true,
+    required: ['error', 'message'],
+    properties: {
+      error: { type: 'string', enum: Object.keys(ERROR_STATUS) },
+      message: { type: 'string', description: 'The problem, and what to do.' },
+      path: { type: 'string', description: 'The field, parameter or header at fault.' },
+      expected: { ...count, description: 'conflict: version that the call expected.' },
+      found: { ...count, description: 'conflict: version of the context.' },
+      expires_at: { ...instant, description: 'claim_held: end of the claim.' },
+      outcome: { type: 'string', enum: ['unknown', 'not_applied'], description: 'Whether a failed write may have been applied.' },
+    },
+    examples: [{ error: 'conflict', message: 'Context version changed (expected 83, found 84)', expected: 83, found: 84 }],
+  },
+  { $id: 'Policy', oneOf: Object.values(POLICIES), examples: PUT_BODY.properties.policy.examples },
+  { $id: 'Settings', ...PUT_BODY, properties: { ...PUT_BODY.properties, policy: ref('Policy') } },
+  {
+    $id: 'Context',
+    ...withOptional({
+      id: text,
+      status: { type: 'string', enum: ['active', 'tombstoned'] },
+      token_budget: count,
+      trigger_ratio: { type: 'number' },
+      policy: { type: 'object', properties: { strategy: text, config: anyObject }, required: ['strategy', 'config'] },
+      model: { type: ['string', 'null'] },
+      metadata: anyObject,
+      ttl_seconds: { type: ['integer', 'null'] },
+      version: count,
+      config_revision: count,
+      last_seq: count,
+      message_count: { ...count, description: 'Current messages.' },
+      archived_seq: count,
+      trimmed_seq: count,
+      used_tokens: count,
+      needs_compaction: flag,
+      ...calibration,
+      last_usage: { description: 'The newest usage report, or null.', anyOf: [closed({ version: count, input_tokens: count, output_tokens: count, cached_tokens: count, tool_tokens: count }), { type: 'null' }] },
+      created_at: instant,
+      updated_at: instant,
+    }, {
+      tokenizer: {
+        ...closed({ encoding: text, source: { type: 'string', enum: ['family', 'default'] } }),
+        description: 'Present if the server does not list the model: the encoding that counts for it, and why.',
+      },
+      erasing: { ...flag, description: 'Present while erased messages are being removed from all disks.' },
+      forked_from: { ...closed({ id: text, seq: count, version: count }), description: 'Of a fork: the source, its last copied message, and its version then.' },
+    }),
+    additionalProperties: true,
+  },
+  {
+    $id: 'NewMessage',
+    ...closed(
+      {
+        role: { type: 'string', minLength: 1, maxLength: ROLE_BYTES_MAX },
+        parts: { type: 'array', maxItems: PARTS_MAX, items: part },
+        content: { description: 'Instead of parts: a string, which becomes one text part, or a list of parts.' },
+        metadata: anyObject,
+        token_count: { ...count, maximum: TOKEN_COUNT_MAX, description: 'Replaces the estimate.' },
+        id: { type: 'string', maxLength: ID_BYTES_MAX, description: "The client's own id. It names at most one current message of a context." },
+        seq: { description: 'Ignored.' },
+        version: { description: 'Ignored.' },
+        inserted_at: { description: 'Original time of an imported message, in RFC 3339. Ignored if it is no such time, beside seq or version, and in edits and replacements.' },
+        edited_at: { description: 'Ignored.' },
+        replaced_at_version: { description: 'Ignored.' },
+      },
+      ['role'],
+    ),
+    examples: [EXAMPLE_MESSAGE],
+  },
+  {
+    $id: 'Message',
+    ...closed(
+      {
+        seq: count,
+        version: count,
+        id: text,
+        role: text,
+        parts: { type: 'array', items: part },
+        token_count: count,
+        metadata: anyObject,
+        inserted_at: instant,
+        edited_at: { ...instant, description: 'Time of the latest edit; absent for a message that was never edited.' },
+        replaced_at_version: { ...count, description: 'Only with include=all: the version that removed the message, or replaced this content.' },
+      },
+      ['role', 'parts', 'token_count', 'metadata', 'inserted_at'],
+    ),
+    additionalProperties: true,
+    examples: [EXAMPLE_STORED],
+  },
+  { $id: 'Window', ...withOptional({ ...windowHead, messages: listOf(ref('Message')), ...windowRest }, { turns: { ...listOf(count), description: 'With turns=true: seqs of the questions, which begin turns.' } }), additionalProperties: true },
+  {
+    $id: 'ProviderWindow',
+    ...closed({ ...windowHead, system: { description: 'System prompt, for providers that take it separately.' }, messages: listOf(anyObject), ...windowRest, prompt_cache_key: text, overhead_tokens: count }, ['version', 'messages', 'overhead_tokens']),
+    additionalProperties: true,
+    description: "Answer with for=…: as Window, with messages in the provider's request shape.",
+  },
+  {
+    $id: 'ResponsesWindow',
+    ...closed({ ...windowHead, instructions: { ...text, description: 'System text that opens the window.' }, input: listOf(anyObject), ...windowRest, prompt_cache_key: text, overhead_tokens: count }, ['version', 'input', 'overhead_tokens']),
+    additionalProperties: true,
+    description: "Answer with for=openai-responses: as Window, with items of OpenAI's Responses API.",
+  },
+  {
+    $id: 'Cluster',
+    ...closed({
+      cluster_id: textOrNull,
+      coordinator: textOrNull,
+      formats: { ...closed({ disk: count, wire: count, command: count }), type: ['object', 'null'] },
+      nodes: listOf(closed({
+        id: text,
+        address: text,
+        zone: textOrNull,
+        state: { type: 'string', enum: ['active', 'draining', 'drained', 'removed', 'unreachable'] },
+        reason: textOrNull,
+        groups: count,
+        leaders: count,
+        version: textOrNull,
+        disk: { ...closed({ state: { type: 'string', enum: ['ok', 'slow', 'low', 'full'] }, used_bytes: count, free_bytes: count }), type: ['object', 'null'] },
+      })),
+      groups: listOf(closed({
+        id: count,
+        leader: textOrNull,
+        term: countOrNull,
+        replicas: listOf(text),
+        commit: countOrNull,
+        applied: countOrNull,
+        state: { type: 'string', enum: ['ok', 'joining', 'damaged', 'remote'], description: 'Of the replica on this node.' },
+      })),
+      moves: { ...listOf(closed({ group: count, node: text, replica: count, phase: { type: 'string', enum: ['joining', 'leaving'] }, waits_for: textOrNull })), description: 'Replicas that are joining or leaving a group.' },
+      damaged: { ...listOf(closed({ node: text, group: count, replica: count, reason: text })), description: 'Damaged replicas that will be replaced.' },
+      waiting: { ...listOf(text), description: 'Changes that are due but blocked.' },
+      events: { ...listOf(closed({ at: instant, text })), description: 'The last 50 changes of nodes, leaders and replicas that this node saw, latest first.' },
+    }),
+  },
+  {
+    $id: 'ClusterEvents',
+    ...closed({
+      events: listOf(closed({
+        kind: { type: 'string', enum: ['outage', 'unreachable', 'restart', 'election', 'move', 'membership'] },
+        at: instant,
+        until: { ...instant, type: ['string', 'null'], description: 'Null while it lasts.' },
+        node: textOrNull,
+        text,
+      })),
+      nodes: listOf(closed({ id: text, restart: closed({ safe: flag, text }), disk_full: { ...closed({ days: count, text }), type: ['object', 'null'] }, spare: flag })),
+    }),
+  },
+  { $id: 'ClusterHistory', ...closed({ interval_seconds: count, from: instant, nodes: listOf(NODE_HISTORY) }) },
+  {
+    $id: 'Explanation',
+    ...withOptional({
+      ...windowHead,
+      messages: {
+        type: 'array',
+        items: withOptional({
+          seq: count,
+          version: { ...count, description: 'Version that added the message.' },
+          state: { type: 'string', enum: ['in', 'stripped', 'dropped', 'summarised'] },
+          rule: { type: ['string', 'null'], enum: [...new Set([...LEFT_BY, ...SHRUNK_BY]), 'steps', null] },
+          at_version: { type: ['integer', 'null'], description: 'Version at which the rule took effect.' },
+          token_count: count,
+          tokens_shown: count,
+          parts_taken: { type: 'array', items: closed({ index: count, type: text, tokens: count }) },
+        }, {
+          returned_at_version: { ...count, description: 'Version at which a refill brought it back.' },
+          parts_shrunk: { type: 'array', description: 'Tool results that are shown shorter, with the tokens of their output.', items: closed({ index: count, rule: { type: 'string', enum: SHRUNK_BY }, tokens: count, tokens_shown: count }) },
+        }),
+      },
+      next_seq: { type: ['integer', 'null'] },
+      arithmetic: closed({
+        token_budget: count,
+        budget: count,
+        ...calibration,
+        trigger_tokens: count,
+        target_tokens: { type: 'number' },
+        stored: sum,
+        left_out: sum,
+        replacement: sum,
+        pinned: sum,
+        rest: sum,
+        sum,
+        used_tokens: count,
+      }),
+    }, {
+      left_out: {
+        description: 'With fold=true: runs of messages that left for the same reason. `at_version` is when the last one left.',
+        ...listOf(closed({ from_seq: count, to_seq: count, messages: count, state: { type: 'string', enum: ['dropped', 'summarised'] }, rule: { type: 'string', enum: LEFT_BY }, at_version: count })),
+      },
+      omitted: {
+        description: 'With for=…: parts of the whole window that this format leaves out. `seq` is null in a replacement.',
+        ...listOf(closed({ seq: countOrNull, index: count, type: text, reason: { type: 'string', enum: OMISSIONS } })),
+      },
+    }),
+    description: 'Answer with explain=true: state of each message, and the sums.',
+  },
+  {
+    $id: 'Compaction',
+    ...closed({
+      version: count,
+      rule: { type: 'string', enum: ['compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'cache_cost', 'cache_expired', 'refill'] },
+      config_revision: count,
+      made_at: instant,
+      from_seq: count,
+      to_seq: count,
+      late_seqs: listOf(count),
+      replacement_messages: count,
+      before: sum,
+      after: sum,
+    }),
+    additionalProperties: true,
+  },
+  { $id: 'Appended', ...closed({ seq: count, version: count, token_estimate: count }), examples: [{ seq: 1, version: 1, token_estimate: 5 }] },
+];

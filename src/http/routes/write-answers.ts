@@ -1,0 +1,60 @@
+/** Sends the answer of an append, a rewind or the end of a draft, with the window if it was asked for. */
+import { Readable } from 'node:stream';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import { WINDOW_REQUEST, type Written } from '../../service/index.ts';
+import { ApiError } from '../../base/errors.ts';
+import { assertRight } from '../hooks/rights.ts';
+import type { ApiRouteDeps } from '../operation.ts';
+import { ref } from './schemas.ts';
+
+export const WINDOW_FIELD = {
+  window: {
+    oneOf: [{ type: 'boolean' }, WINDOW_REQUEST],
+    description: 'Answer with the window as it is right after this write.',
+  },
+} as const;
+
+export const WINDOW_ANSWER = {
+  window: { oneOf: [ref('Window'), ref('ProviderWindow'), ref('ResponsesWindow')] },
+  window_error: ref('Error'),
+} as const;
+
+const END = Buffer.from('}\n');
+
+/** Sends `written` as the answer to the request of `reply`, which names a context. */
+export async function sendWritten(
+  { store, answers, sender }: ApiRouteDeps,
+  reply: FastifyReply,
+  { body, replayed, window }: Written,
+): Promise<void> {
+  if (replayed) reply.header('idempotent-replayed', 'true');
+  const status = reply.statusCode;
+  if (window === undefined) return void sender.send(reply, status, body);
+  const request = reply.request as FastifyRequest<{ Params: { id: string } }>;
+  const { id } = request.params;
+  const members = body.slice(0, -END.length);
+  try {
+    assertRight(request.grant, 'read');
+    const answer = await answers.hold(request, reply, (client) =>
+      store.windowAfter(id, window, client),
+    );
+    // Without its line break.
+    const line = { ...answer, body: answer.body.subarray(0, -1) };
+    const text = store.attachments.render(id, line, window.request.attachments ?? 'inline');
+    sender.send(reply, status, enclose(Buffer.from(`${members},"window":`), text));
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    // The write is applied, so its status must not invite a second one.
+    sender.send(reply, status, `${members},"window_error":${JSON.stringify(error.toBody())}}\n`);
+  }
+}
+
+function enclose(head: Buffer, text: Buffer | Readable): Buffer | Readable {
+  if (!(text instanceof Readable)) return Buffer.concat([head, text, END]);
+  async function* pieces(): AsyncGenerator<Buffer> {
+    yield head;
+    yield* text as Readable;
+    yield END;
+  }
+  return Readable.from(pieces(), { objectMode: false });
+}

@@ -1,0 +1,156 @@
+/** Anthropic's Messages API: `system` and `messages`, whose roles alternate. Pages are at platform.claude.com, types in @anthropic-ai/sdk. */
+import { asStored, citationsOf, contentBlock, mediaBlock, noteSources, resultBlock, textBlock } from './anthropic-blocks.ts';
+import { isOpaque } from '../content.ts';
+import { OPENING, isClientCall, isSigned, mediaNote, withoutTrailingSpace } from '../conversation.ts';
+import type { AssistantItem, AssistantTurn, Call, Content, ProviderFormat, ReasoningContent, Rendering, Sent, Turn } from '../conversation.ts';
+import { ANTHROPIC_FILES } from '../file-limits.ts';
+import { toolName } from '../ids.ts';
+import { isObject, objectOf, quote, stringOf } from '../json.ts';
+import type { StoredPart } from '../json.ts';
+import { sentItems } from '../omissions.ts';
+
+/** "Create a Message": `name` of tool_use, `id` of server_tool_use. */
+const NAME_UNITS_MAX = 200;
+const SERVER_ID = /^srvtoolu_\w+$/;
+
+/** The system prompt goes to `system`, one block for each text. */
+export const anthropic: ProviderFormat = {
+  members: { system: 'system', messages: 'messages' },
+  render: (turns, sent) => {
+    const writer = new AnthropicWriter(sent);
+    for (const turn of turns) writer.add(turn);
+    return writer.done();
+  },
+  systemSeparator: ',',
+  // Models before Opus 4.8 answer "role 'system' is not supported on this model".
+  hasSystemMessages: false,
+  overheadTokens: () => 0,
+  // The API has no limit, and its own ids are shorter. Another limit would change the prefix of running conversations.
+  idUnitsMax: 40,
+  fileLimits: ANTHROPIC_FILES,
+  sendsFile: (media, { isAnswer }) => !isAnswer && mediaBlock(media) !== null,
+  // ThinkingBlockParam requires the signature.
+  acceptsReasoning: isSigned,
+  thinkingLayout: 'blocks',
+  // Members of BetaContentBlock that no other provider has.
+  isVerbatim: (part) => (['fallback', 'mcp_tool_listing'].includes(part.kind) ? isOpaque(part) : part.kind === 'connector_text' || (part.kind === 'container_upload' && 'file_id' in part.value)),
+  serves: ({ id, part: { kind, value } }, result) => {
+    const isCall = kind === 'mcp_tool_use' ? typeof value['server_name'] === 'string' : kind === 'server_tool_use' && SERVER_ID.test(id);
+    return isCall && isObject(value['input']) && (result === null || result.kind.endsWith('_tool_result'));
+  },
+};
+
+interface Message {
+  readonly role: 'user' | 'assistant';
+  /** JSON texts; never empty once the message is among the messages. */
+  readonly blocks: string[];
+}
+
+class AnthropicWriter {
+  readonly #sent: Sent;
+  readonly #system: string[] = [];
+  readonly #messages: Message[] = [];
+
+  constructor(sent: Sent) {
+    this.#sent = sent;
+  }
+
+  add(turn: Turn): void {
+    switch (turn.role) {
+      case 'system':
+        for (const text of turn.texts) this.#system.push(textBlock(text));
+        break;
+      case 'user':
+        for (const item of turn.content) this.#push('user', this.#compaction(item) ?? contentBlock(item, this.#sent));
+        break;
+      case 'assistant':
+        this.#assistant(turn);
+    }
+  }
+
+  done(): Rendering {
+    return {
+      system: this.#system.length === 0 ? null : `[${this.#system.join(',')}]`,
+      messages: this.#messages.map(({ role, blocks }) => `{"role":"${role}","content":[${blocks.join(',')}]}`),
+    };
+  }
+
+  #assistant(turn: AssistantTurn): void {
+    const items = textBeforeCalls(sentItems(turn, anthropic));
+    for (const item of items) {
+      // Text that the model is to continue must not end in white space.
+      const isPrefill = item === items.at(-1) && turn.next !== 'user';
+      this.#push('assistant', this.#block(item, { isOfClaude: turn.isOfClaude, isPrefill }));
+    }
+    for (const item of items) if (isClientCall(item)) this.#push('user', resultBlock(item, this.#sent));
+  }
+
+  #block(item: AssistantItem, { isOfClaude, isPrefill }: { readonly isOfClaude: boolean; readonly isPrefill: boolean }): string {
+    switch (item.type) {
+      case 'text': {
+        const { part } = item;
+        const text = isOfClaude && !isPrefill ? item.text : withoutTrailingSpace(item.text);
+        if (!isOfClaude || part?.kind !== 'text' || part.value['text'] !== item.text) return this.#compaction(item) ?? textBlock(text);
+        return asStored(part, { id: null, text: quote(text), citations: citationsOf(part, this.#sent) });
+      }
+      case 'media':
+        return textBlock(mediaNote(item));
+      case 'reasoning':
+        return thinkingBlock(item);
+      case 'verbatim':
+        noteSources(item.part, this.#sent);
+        return asStored(item.part, this.#caller(item.part));
+      case 'call':
+        return this.#call(item, isOfClaude);
+    }
+  }
+
+  #call({ id, name, input, part, isServed }: Call, isOfClaude: boolean): string {
+    const { kind, value } = part;
+    if (isServed) this.#sent.set(`call ${id}`);
+    const isComplete = kind === 'tool_use' && 'id' in value && value['name'] === toolName(name, NAME_UNITS_MAX) && isObject(value['input']);
+    const isVerbatim = isServed || (isComplete && (isOfClaude || value['caller'] != null || value['toolset_name'] != null));
+    if (isVerbatim) return asStored(part, { id: `"${id}"`, ...this.#caller(part) });
+    return `{"type":"tool_use","id":"${id}","name":"${toolName(name, NAME_UNITS_MAX)}","input":${input}}`;
+  }
+
+  /** The code that made a call must be in the request. @ai-sdk/anthropic removes `caller` otherwise too. */
+  #caller({ value }: StoredPart): { readonly caller?: null } {
+    const id = stringOf(objectOf(value, 'caller') ?? {}, 'tool_id');
+    return id === '' || this.#sent.has(`call ${id}`) ? {} : { caller: null };
+  }
+
+  /** A signed summary must open the request and be the only one (error compaction_block_misplaced). Null: it is sent as text. */
+  #compaction({ part }: Content): string | null {
+    if (part?.kind !== 'compaction' || stringOf(part.value, 'content') === '' || this.#sent.has('signed compaction')) return null;
+    if (part.value['signature'] == null) return asStored(part);
+    return this.#sent.set('message') && this.#sent.set('signed compaction') ? asStored(part) : null;
+  }
+
+  #push(role: Message['role'], block: string): void {
+    const last = this.#messages.at(-1);
+    if (last?.role === role) return void last.blocks.push(block);
+    if (this.#sent.set('message') && role === 'assistant') this.#messages.push({ role: 'user', blocks: [textBlock(OPENING)] });
+    this.#messages.push({ role, blocks: [block] });
+  }
+}
+
+/** No text may stand between calls and their results. As in @ai-sdk/anthropic, calls move behind text but not behind thinking. */
+function textBeforeCalls(items: readonly AssistantItem[]): readonly AssistantItem[] {
+  const stretches: AssistantItem[][] = [[]];
+  for (const item of items) {
+    if (item.type === 'reasoning') stretches.push([]);
+    stretches.at(-1)?.push(item);
+  }
+  return stretches.flatMap((stretch) => {
+    const call = stretch.findIndex(isClientCall);
+    if (call === -1 || stretch.findLastIndex(({ type }) => type === 'text' || type === 'media') < call) return stretch;
+    return [...stretch.filter((item) => !isClientCall(item)), ...stretch.filter(isClientCall)];
+  });
+}
+
+function thinkingBlock({ text, signature, redacted, part }: ReasoningContent): string {
+  if (part.kind === 'redacted_thinking' || (part.kind === 'thinking' && part.value['thinking'] === text)) return asStored(part, { id: null, text: null });
+  if (redacted !== '') return `{"type":"redacted_thinking","data":${quote(redacted)}}`;
+  return `{"type":"thinking","thinking":${quote(text)},"signature":${quote(signature)}}`;
+}

@@ -1,0 +1,346 @@
+/**
+ * OpenAI's Responses API: `instructions` and `input` (ResponseInputItem in the package openai).
+ *
+ * Reasoning is sent whatever happened before it. OpenAI keeps it after a cut, and after an edit its newer models remove it without
+ * an error (developers.openai.com, "Keep the prefix unchanged"). Leaving it out here would also cost the items after it their ids.
+ */
+import type { MessageRow } from '../../contexts/index.ts';
+import { agentsFields, fromAgentsItem } from '../agents-items.ts';
+import { IMAGES, fileText, isOpaque } from '../content.ts';
+import { isBlank, isClientCall, mediaNote } from '../conversation.ts';
+import type {
+  Answered,
+  AssistantItem,
+  AssistantTurn,
+  Call,
+  Content,
+  MediaContent,
+  ProviderFormat,
+  ReasoningContent,
+  Sent,
+  Turn,
+} from '../conversation.ts';
+import { OPENAI_FILES } from '../file-limits.ts';
+import { toolName } from '../ids.ts';
+import { LAYOUT, isItem, itemPrefix, messagePart } from '../items.ts';
+import { isObject, objectOf, objectsOf, partOf, quote, stringOf, withMembers } from '../json.ts';
+import type { JsonObject, StoredPart } from '../json.ts';
+import { sentItems } from '../omissions.ts';
+import { metadataOf, speakerOf } from '../stored-parts.ts';
+import type { MessagePart } from '../stored-parts.ts';
+import { contentOf, outcomeOf } from '../tools.ts';
+
+/** FunctionCallOutputItemParam in github.com/openai/openai-openapi. */
+const NAME_UNITS_MAX = 128;
+const ID = /^[a-zA-Z0-9][\w-]{0,63}$/;
+/** Types whose `id` is required. */
+const NEEDS_ID =
+  /^((web_search|file_search|code_interpreter|image_generation|computer|local_shell|clock|video_metadata|video_read|mcp)_call|mcp_list_tools|mcp_approval_request|program)$/;
+/** Items that hold only for one request, or while OpenAI stores a response. */
+const TRANSIENT: ReadonlySet<string> = new Set(['compaction_trigger', 'item_reference']);
+/** Fields of outputs that inputs lack (toResponseInputItems in the package openai), and those of the Agents SDKs. */
+const ADDED: ReadonlySet<string> = new Set([
+  'created_by',
+  'parsed',
+  'parsed_arguments',
+  'async_',
+  'providerData',
+  'provider_data',
+]);
+
+export const openaiResponses: ProviderFormat = {
+  members: { system: 'instructions', messages: 'input' },
+  render: (turns, sent) => {
+    // Only the system text that opens the window becomes `instructions`: later text would change the prefix.
+    const start = sent.has('item')
+      ? 0
+      : turns.findIndex((turn) => turn.role !== 'system' || turn.isDeveloper || turn.isNote);
+    const system = (start === -1 ? turns : turns.slice(0, start)).flatMap((turn) =>
+      turn.role === 'system' ? turn.texts : [],
+    );
+    if (start !== -1) sent.set('item');
+    const messages = start === -1 ? [] : turns.slice(start).flatMap((turn) => inputOf(turn, sent));
+    return { system: system.length === 0 ? null : quote(system.join('\n\n')), messages };
+  },
+  systemSeparator: '\\n\\n',
+  hasSystemMessages: true,
+  overheadTokens: () => 0,
+  idUnitsMax: 64,
+  fileLimits: OPENAI_FILES,
+  sendsFile: (media, { isAnswer }) => !isAnswer && isReadable(media),
+  // Without its encrypted content, reasoning is valid only while OpenAI stores the response.
+  acceptsReasoning: ({ encrypted }) => encrypted !== '',
+  itemsOf,
+  isVerbatim,
+  needsId: ({ kind }) => NEEDS_ID.test(kind),
+  serves: ({ part, origin }, result) =>
+    part.kind === 'program' &&
+    isItem(part.value) &&
+    !origin.isDetached &&
+    (result === null || result.kind === 'program_output'),
+};
+
+/** Sessions and the Conversations API store the content of a message item as parts, and its other fields in the metadata. */
+function itemsOf(parts: readonly MessagePart[], row: MessageRow): readonly MessagePart[] {
+  const { openai, openai_agents: agents } = objectOf(metadataOf(row), LAYOUT) ?? {};
+  if (agents === null) return parts.map(fromAgentsItem);
+  const head = isObject(agents) ? agentsFields(agents) : openai;
+  const [first] = parts;
+  const content = parts.map(({ kind, value }) => {
+    if (kind === 'text' && isObject(head))
+      return { ...value, type: 'output_text', annotations: [] };
+    return isObject(agents) ? agentsFields(value) : value;
+  });
+  if (
+    first !== undefined &&
+    speakerOf(row) === 'assistant' &&
+    isOutput(content) &&
+    parts.every(({ callId }) => callId === '')
+  ) {
+    return [
+      {
+        ...first,
+        ...partOf({ type: 'message', ...(isObject(head) ? head : {}), role: 'assistant', content }),
+      },
+    ];
+  }
+  return parts.map((part) =>
+    (head === null && parts.length === 1) || isItem(part.value) ? { ...part, isItem: true } : part,
+  );
+}
+
+function isVerbatim(part: MessagePart): boolean {
+  const { kind, value } = part;
+  if (kind === 'message') return value['role'] === 'assistant' && isOutput(value['content']);
+  // Calls and outputs come here only without their call id.
+  if (
+    part.isItem !== true ||
+    TRANSIENT.has(kind) ||
+    kind === 'reasoning' ||
+    kind === 'function_call' ||
+    kind.endsWith('_call_output')
+  )
+    return false;
+  if (kind.startsWith('mcp_')) return 'server_label' in value || 'approve' in value;
+  return ['compaction', 'configuration_update', 'additional_tools'].includes(kind)
+    ? isOpaque(part) && !('content' in value)
+    : true;
+}
+
+function isOutput(content: unknown): boolean {
+  const isPart = (part: JsonObject): boolean =>
+    part['type'] === 'refusal'
+      ? typeof part['refusal'] === 'string'
+      : part['type'] === 'output_text' && typeof part['text'] === 'string';
+  return (
+    Array.isArray(content) &&
+    content.length > 0 &&
+    content.every((part) => isObject(part) && isPart(part))
+  );
+}
+
+function inputOf(turn: Turn, sent: Sent): string[] {
+  switch (turn.role) {
+    case 'system':
+      return [message(turn.isDeveloper ? 'developer' : 'system', quote(turn.texts.join('\n\n')))];
+    case 'user':
+      return [message('user', inputContent(turn.content))];
+    case 'assistant':
+      return new AnswerWriter(sent).write(turn);
+  }
+}
+
+/** Writes one answer, and then the outputs of its calls. */
+class AnswerWriter {
+  readonly #sent: Sent;
+  readonly #items: string[] = [];
+  readonly #outputs: string[] = [];
+  /** Held back until the item that it led to is known. */
+  #reasoning: ReasoningContent[] = [];
+  /** Reasoning was sent without its id, so the items after it must not have theirs. */
+  #isAnonymous = false;
+
+  constructor(sent: Sent) {
+    this.#sent = sent;
+  }
+
+  write(turn: AssistantTurn): string[] {
+    for (const item of sentItems(turn, openaiResponses)) {
+      if (item.type === 'reasoning') {
+        if (this.#reasoning.length === 0) this.#isAnonymous = false;
+        // @ai-sdk/openai repeats the encrypted content in each part of a summary.
+        if (this.#reasoning.at(-1)?.encrypted !== item.encrypted) this.#reasoning.push(item);
+        this.#isAnonymous ||= !this.#isFree(item.part);
+      } else {
+        this.#add(item);
+      }
+    }
+    return [...this.#items, ...this.#outputs];
+  }
+
+  #add(item: Exclude<AssistantItem, { readonly type: 'reasoning' }>): void {
+    const hasId =
+      (item.type === 'call' || item.type === 'verbatim') &&
+      !item.origin.isDetached &&
+      !this.#isAnonymous &&
+      this.#isFree(item.part);
+    const text = this.#item(item, hasId);
+    if (text === null) return;
+    // A message needs its id after reasoning that has one. @ai-sdk/openai sends calls without.
+    if (this.#reasoning.length > 0 && !hasId && item.type !== 'call') this.#isAnonymous = true;
+    for (const reasoning of this.#reasoning.splice(0))
+      this.#items.push(this.#reasoningItem(reasoning));
+    this.#items.push(text);
+  }
+
+  /** Null for an item that refers to one that is not sent. */
+  #item(
+    item: Exclude<AssistantItem, { readonly type: 'reasoning' }>,
+    hasId: boolean,
+  ): string | null {
+    if (item.type === 'call') return this.#call(item, hasId);
+    if (item.type !== 'verbatim')
+      return message('assistant', quote(item.type === 'text' ? item.text : mediaNote(item)));
+    const { part } = item;
+    const request = stringOf(part.value, 'approval_request_id');
+    const isAsked = this.#sent.has(`id ${request}`);
+    if (part.kind === 'program_output')
+      return this.#sent.has(`program ${part.callId}`) ? this.#asStored(part, true) : null;
+    // The log does not pair tool searches of the Agents SDK for JavaScript, so a cut can take the call alone.
+    const search = stringOf(part.value, 'call_id');
+    if (part.kind === 'tool_search_call') this.#sent.set(`search ${search}`);
+    if (part.kind === 'tool_search_output' && !this.#sent.has(`search ${search}`)) return null;
+    if (
+      part.kind === 'mcp_approval_response' &&
+      !(isAsked && this.#sent.set(`approval ${request}`))
+    )
+      return null;
+    return !hasId && NEEDS_ID.test(part.kind)
+      ? null
+      : this.#asStored(part, hasId, isAsked ? {} : { approval_request_id: null });
+  }
+
+  #call(call: Answered<Call>, hasId: boolean): string {
+    const { id, input, freeform, part, results } = call;
+    const { kind, value } = part;
+    const name = toolName(call.name, NAME_UNITS_MAX);
+    const type = freeform === null ? 'function_call' : 'custom_tool_call';
+    const [result] = results;
+    // The output of a computer call must be a screenshot: a note needs a function call.
+    const [screenshot] = kind === 'computer_call' ? contentOf(outcomeOf(call)) : [];
+    const changed = screenshot?.isChanged === true ? screenshot.part : undefined;
+    const hasOutput =
+      changed !== null &&
+      results.length === 1 &&
+      result !== undefined &&
+      isItem(result.value) &&
+      result.kind.replace(/(_call)?_output$/, '') === kind.replace(/_call$/, '');
+    // Only functions and custom tools can take an output that is made here.
+    const isComplete =
+      kind === type
+        ? value['name'] === name && typeof (freeform ?? value['arguments']) === 'string'
+        : call.isServed || (hasOutput && id === call.storedId && kind !== 'custom_tool_call');
+    const isAsStored =
+      isComplete && isItem(value) && 'call_id' in value && (hasId || !NEEDS_ID.test(kind));
+    const ids = { call_id: `"${id}"` };
+    const text = isAsStored
+      ? this.#asStored(part, hasId, ids)
+      : `{"type":"${type}","call_id":"${id}","name":"${name}","${freeform === null ? 'arguments' : 'input'}":${quote(freeform ?? input)}}`;
+    if (isAsStored && !isClientCall(call)) this.#sent.set(`program ${id}`);
+    else if (
+      isAsStored &&
+      hasOutput &&
+      (kind !== type || typeof result.value['output'] === 'string')
+    )
+      this.#outputs.push(
+        this.#asStored(
+          result,
+          this.#isFree(result),
+          changed == null ? ids : { ...ids, output: changed.text },
+        ),
+      );
+    else if (!isAsStored || value['async'] !== true || result !== undefined)
+      this.#outputs.push(
+        `{"type":"${type}_output","call_id":"${id}","output":${inputContent(contentOf(outcomeOf(call)))}}`,
+      );
+    return text;
+  }
+
+  #reasoningItem({ part, text, encrypted }: ReasoningContent): string {
+    // The API answers "Expected an array with maximum length 0" to plain `content`.
+    if (isItem(part.value) && 'encrypted_content' in part.value)
+      return this.#asStored(part, !this.#isAnonymous && this.#isFree(part), { content: '[]' });
+    return `{"type":"reasoning","summary":[${isBlank(text) ? '' : `{"type":"summary_text","text":${quote(text)}}`}],"encrypted_content":${quote(encrypted)}}`;
+  }
+
+  /** The API answers "Duplicate item found with id" and "Expected an ID that begins with". */
+  #isFree({ value }: StoredPart): boolean {
+    const id = stringOf(value, 'id');
+    const prefix = itemPrefix(value);
+    return (
+      ID.test(id) &&
+      (prefix === 'item_' || id.startsWith(prefix.slice(0, -1))) &&
+      !this.#sent.has(`id ${id}`)
+    );
+  }
+
+  /** An item as it was stored, unknown fields too. `changes`: other JSON texts for its members; null leaves one out. */
+  #asStored(
+    { kind, value, text }: StoredPart,
+    hasId: boolean,
+    changes: Readonly<Record<string, string | null>> = {},
+  ): string {
+    if (hasId) this.#sent.set(`id ${stringOf(value, 'id')}`);
+    const program = stringOf(objectOf(value, 'caller') ?? {}, 'caller_id');
+    const nested = kind === 'message' ? 'content' : kind === 'shell_call_output' ? 'output' : null;
+    return withMembers(text, (name, member) => {
+      if (
+        ADDED.has(name) ||
+        (name === 'id' && !hasId) ||
+        (name === 'caller' && program !== '' && !this.#sent.has(`program ${program}`))
+      )
+        return null;
+      // Python's model_dump() writes null for absent fields, which these do not allow.
+      if (member === 'null') return ['status', 'namespace', 'async'].includes(name) ? null : member;
+      if (name === nested)
+        return `[${objectsOf(value, name)
+          .map((inner) =>
+            withMembers(JSON.stringify(inner), (field, json) => (ADDED.has(field) ? null : json)),
+          )
+          .join(',')}]`;
+      return Object.hasOwn(changes, name) ? (changes[name] ?? null) : member;
+    });
+  }
+}
+
+function message(role: string, content: string): string {
+  return `{"type":"message","role":"${role}","content":${content}}`;
+}
+
+/** One text goes as a string. */
+function inputContent(content: readonly Content[]): string {
+  const [only] = content;
+  return content.length === 1 && only?.type === 'text'
+    ? quote(only.text)
+    : `[${content.map(inputPart).join(',')}]`;
+}
+
+function inputPart(item: Content): string {
+  const textPart = (text: string): string => `{"type":"input_text","text":${quote(text)}}`;
+  if (item.type === 'text') return textPart(item.text);
+  const { data, name } = item;
+  if (!isReadable(item)) return textPart(fileText(item) ?? mediaNote(item));
+  return JSON.stringify(
+    messagePart(
+      { ...item, name: data === '' ? '' : name.toWellFormed() || 'document.pdf' },
+      'user',
+    ),
+  );
+}
+
+/** Uploads and addresses of unknown type are left to the API. */
+function isReadable({ kind, data, url, mediaType, name, part }: MediaContent): boolean {
+  if (data === '' && (url === '' || mediaType === '')) return true;
+  if (kind === 'image') return IMAGES.has(mediaType);
+  return mediaType === 'application/pdf' || (part.kind === 'input_file' && name !== '');
+}

@@ -1,0 +1,136 @@
+/** Extracts the searchable texts from parts of any layout: prose, and the values of tool data. */
+import { FILE_BLOCK } from '../../providers/index.ts';
+
+export interface Text {
+  /** The field of a value in tool data, as `name: `. Snippets show it; it is not searched. */
+  readonly label: string;
+  readonly text: string;
+}
+
+/** In a `part` only known fields have content. In tool `data` all have, and strings may be JSON. */
+type Scope = 'part' | 'data';
+
+interface Field {
+  readonly value: unknown;
+  readonly scope: Scope;
+  readonly name: string;
+}
+
+const namesOf = (...lines: string[]): ReadonlySet<string> => new Set(lines.join(' ').split(' '));
+
+/** Fields of a part with prose, or with further fields of the part. */
+const PROSE_FIELDS = namesOf(
+  'text thinking reasoning summary refusal transcript errorText title filename source',
+  'function custom functionCall functionResponse toolUse toolResult toolInvocation',
+  'executableCode codeExecutionResult',
+);
+const DATA_FIELDS = namesOf(
+  'input rawInput args arguments parameters action operation code queries payload',
+  'output outputs result results content response value error',
+);
+/** Types of the blocks that wrap tool data, and their fields without content. */
+const TEXT_BLOCK = /^(?:(?:input_|output_|reasoning_|error-)?(?:text|json)|content)$/;
+const FILE_SOURCE = /^(?:base64|binary)$/;
+const BLOCK_FIELDS = namesOf(
+  'type kind mediaType media_type mimeType signature cache_control',
+  'providerOptions providerMetadata providerData',
+);
+const OPAQUE_FIELD = /^(?:encrypted_?(?:content|index|stdout)|thought_?signature)$/i;
+
+const FILE = '\ufffc';
+/** A reference to an attachment, after the start of its base64. */
+// oxlint-disable-next-line no-control-regex
+const REFERENCE = /[\w+/]{0,16}\u0001[0-9a-f]{64}/g;
+const DATA_URL = /data:[\w.+/;=-]{0,128};base64,[\w+/=-]*/g;
+/** Shorter runs may be ids, hashes or paths. */
+const BASE64_RUN = /(?<![\w+/-])[\w+/-]{200}[\w+/-]*=*/g;
+/** Numbers that JSON.parse may round or spell differently. */
+const INEXACT_NUMBER = /[:,[]\s*-?(?:[\d.]{16}|\d+\.\d*0\b|0\.0{6}|[\d.]+[eE])/;
+
+/** In the order of the message. Not recursive: JSON in a string may have any depth. */
+export function textsOf(parts: readonly unknown[]): Text[] {
+  const texts: Text[] = [];
+  const stack: Field[] = [{ value: parts, scope: 'part', name: '' }];
+  for (let field = stack.pop(); field !== undefined; field = stack.pop()) {
+    const { scope, name } = field;
+    const value = scope === 'data' ? unpacked(field.value) : field.value;
+    if (value === null || value === '') continue;
+    if (Array.isArray(value)) {
+      for (const item of value.toReversed()) stack.push({ value: item, scope, name });
+    } else if (typeof value === 'object') {
+      const fields = (scope === 'part' ? partFields : dataFields)(value as Record<string, unknown>);
+      for (const inner of fields.toReversed()) stack.push(inner);
+    } else {
+      texts.push({ label: name && `${name}: `, text: composed(withoutFiles(String(value))) });
+    }
+  }
+  return texts;
+}
+
+function partFields(part: Record<string, unknown>): Field[] {
+  const kind = part['part_kind'];
+  // Pydantic AI has prose in `content`, and Anthropic's text documents have it in `data`.
+  const isProse = (name: string): boolean =>
+    PROSE_FIELDS.has(name) ||
+    (name === 'content' && typeof kind === 'string' && !kind.includes('tool')) ||
+    (name === 'data' && part['type'] === 'text');
+  // Results of OpenAI's chat format and of LangChain are text parts.
+  const isResult = 'tool_call_id' in part;
+  return Object.entries(part)
+    .filter(([name]) => isProse(name) || DATA_FIELDS.has(name))
+    .map(([name, value]) => ({
+      value,
+      scope: isProse(name) && !isResult ? 'part' : 'data',
+      name: '',
+    }));
+}
+
+function dataFields(data: Record<string, unknown>): Field[] {
+  const type = data['type'] ?? data['kind'];
+  const isText = typeof type === 'string' && TEXT_BLOCK.test(type);
+  const isFile = typeof type === 'string' && (FILE_BLOCK.test(type) || FILE_SOURCE.test(type));
+  const fields: Field[] = [];
+  for (const [name, value] of Object.entries(data)) {
+    if (OPAQUE_FIELD.test(name) || ((isText || isFile) && BLOCK_FIELDS.has(name))) continue;
+    if (isFile && name === 'data' && typeof value === 'string' && /^[\w+/-]*=*$/.test(value))
+      continue;
+    const isWrapped = isText && (name === 'text' || name === 'value');
+    fields.push({ value, scope: 'data', name: isWrapped ? '' : name });
+  }
+  return fields;
+}
+
+/** Arguments and results often are JSON in a string, with escapes of their own. */
+function unpacked(value: unknown): unknown {
+  if (typeof value !== 'string' || !/^\s*["[{]/.test(value)) return value;
+  if (!/["\]}]/.test(value.trimEnd().slice(-1))) return value;
+  try {
+    return parseExactly(value);
+  } catch {
+    return value;
+  }
+}
+
+/** As JSON.parse, but a number that would lose its spelling becomes a string. */
+export function parseExactly(json: string): unknown {
+  if (!INEXACT_NUMBER.test(json)) return JSON.parse(json);
+  return JSON.parse(json, (_name, value: unknown, context?: { readonly source?: string }) =>
+    typeof value === 'number' && String(value) !== context?.source ? context?.source : value,
+  );
+}
+
+function withoutFiles(text: string): string {
+  return (text.includes('\u0001') ? text.replace(REFERENCE, FILE) : text)
+    .replace(DATA_URL, FILE)
+    .replace(BASE64_RUN, (run) => (/[a-z]/.test(run) && /[A-Z]/.test(run) ? FILE : run));
+}
+
+/** Unicode NFC, except with very long runs of combining marks, which take quadratic time. */
+export function composed(text: string): string {
+  return /\p{M}{32}/u.test(text) ? text : text.normalize();
+}
+
+/** Both conversions together equate ß, ẞ and ss, the Greek sigmas, and the Turkish forms of i. */
+export function folded(text: string): string {
+  return text.replaceAll('İ', 'i').toLowerCase().toUpperCase();
+}

@@ -1,0 +1,253 @@
+/**
+ * Metrics of a node: names, labels and buckets. Labels have fixed or few values, so clients cannot grow the number of series.
+ * Frequent events are counted as they happen; states such as sizes are sampled at each scrape.
+ */
+import { createHistogram } from 'node:perf_hooks';
+import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from 'prom-client';
+import { ERROR_STATUS } from '../base/errors.ts';
+import { createTenantMetrics } from './tenant-metrics.ts';
+
+/** Values of the label `reason` of fastpaca_peer_refused_total. */
+export const PEER_REFUSALS = [
+  // Before the handshake.
+  'unauthorized', 'certificate', 'stepped_back', 'not_founded',
+  // In the handshake.
+  'other_cluster', 'version', 'stale', 'store_changed', 'removed', 'rolled_back', 'duplicate', 'unproven', 'failed',
+  // At any time.
+  'malformed', 'too_large',
+] as const;
+export type PeerRefusal = (typeof PEER_REFUSALS)[number];
+
+/** Other roles count as `other`. */
+const ROLES: ReadonlySet<string> = new Set(['system', 'developer', 'user', 'assistant', 'tool']);
+/** `compact`: in the replacement of a compaction. */
+type MessageSource = 'single' | 'batch' | 'compact';
+
+export type Metrics = ReturnType<typeof createMetrics>;
+
+const LATENCY_BUCKETS_MS = [0.5, 1, 2, 3, 5, 7.5, 10, 15, 20, 30, 50, 75, 100, 200, 500, 1000, 2000, 5000];
+const TOKEN_BUCKETS = [1, 4, 16, 64, 128, 256, 512, 1024, 2048, 4096, 16_384, 65_536, 262_144];
+
+const NEVER_MS = 2 ** 31 - 1;
+
+/** Default metrics that visit every open socket at each scrape. process_open_fds says enough. */
+const EXPENSIVE = [
+  'nodejs_active_resources',
+  'nodejs_active_resources_total',
+  'nodejs_active_handles',
+  'nodejs_active_handles_total',
+  'nodejs_active_requests',
+  'nodejs_active_requests_total',
+];
+
+/** Builds the metrics of one node on a registry of its own. */
+export function createMetrics() {
+  const registry = new Registry();
+  const registers = [registry];
+  // Its event loop monitor cannot be disabled, but must not wake the node. createLoopLag exports these figures.
+  collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: NEVER_MS });
+  for (const name of EXPENSIVE) registry.removeSingleMetric(name);
+  for (const name of registry.getMetricsAsArray().map((metric) => metric.name)) if (name.startsWith('nodejs_eventloop_lag_')) registry.removeSingleMetric(name);
+  const appended = createAppendCounter(registry);
+  const tokens = new Histogram({ name: 'fastpaca_messages_token_count', help: 'Tokens per appended message.', buckets: TOKEN_BUCKETS, registers });
+  const answered = createStatusCounter(registry);
+  const sampled = createSampledMetrics(registry);
+  const latency = (name: string, help: string): Histogram => new Histogram({ name, help, buckets: LATENCY_BUCKETS_MS, registers });
+  return {
+    registry,
+    /** Records the delay of a timer in milliseconds. */
+    loopLate: createLoopLag(registry),
+    /** Counts an acknowledged message. */
+    messageAppended(role: string, source: MessageSource, tokenCount: number): void {
+      appended(role, source);
+      tokens.observe(tokenCount);
+    },
+    appendDuration: latency('fastpaca_append_duration_ms', 'Time from a complete append request to its answer.'),
+    fsyncDuration: latency('fastpaca_fsync_duration_ms', 'Time to write and sync one storage batch.'),
+    commitDuration: latency('fastpaca_commit_duration_ms', 'Time from a proposal until its leader has committed and applied it.'),
+    /** Called once per request. */
+    requestAnswered: answered,
+    peerRefused: createRefusalCounter(registry),
+    ofTenant: createTenantMetrics(registry),
+    auditLost: new Counter({ name: 'fastpaca_audit_lost_total', help: 'Audit lines that could not be written. Alert on any.', registers }),
+    /** Sets the source of the sampled metrics. */
+    sampleFrom: sampled,
+    archive: createArchiveMetrics(registry),
+    totals: () => readTotals(registry),
+    spans: {
+      sent: new Counter({ name: 'fastpaca_trace_spans_sent_total', help: 'Spans delivered to the collector.', registers }),
+      dropped: new Counter({ name: 'fastpaca_trace_spans_dropped_total', help: 'Spans lost to a failed export or a full queue.', registers }),
+    },
+    notices: {
+      sent: new Counter({ name: 'fastpaca_webhook_sent_total', help: 'Delivered compaction notices.', registers }),
+      failed: new Counter({ name: 'fastpaca_webhook_failed_total', help: 'Failed compaction notices: refused, or not accepted for an hour.', registers }),
+      dropped: new Counter({ name: 'fastpaca_webhook_dropped_total', help: 'Compaction notices dropped because more than 10,000 were waiting.', registers }),
+    },
+  };
+}
+
+/** Readings from which src/cluster/history.ts computes rates. Buckets are cumulative, as in a scrape. */
+async function readTotals(registry: Registry) {
+  const read = async (name: string): Promise<readonly { readonly value: number; readonly labels: Readonly<Record<string, unknown>> }[]> => (await registry.getSingleMetric(name)?.get())?.values ?? [];
+  const sum = (values: readonly { readonly value: number }[]): number => values.reduce((total, { value }) => total + value, 0);
+  const answers = await read('fastpaca_http_requests_total');
+  const durations = await read('fastpaca_append_duration_ms');
+  return {
+    appended: sum(await read('fastpaca_messages_append_total')),
+    answered: sum(answers),
+    /** Refused for load or limits, or failed. */
+    failed: sum(answers.filter(({ labels }) => Number(labels['status']) === 429 || Number(labels['status']) >= 500)),
+    appendBuckets: durations.flatMap(({ value, labels: { le } }) => (le === undefined ? [] : [[le === '+Inf' ? Infinity : Number(le), value] as const])),
+    archivePending: sum(await read('fastpaca_archive_pending_rows')),
+  };
+}
+
+/** Counts in plain numbers until a scrape, because a labelled counter hashes its labels at every call. */
+function createAppendCounter(registry: Registry): (role: string, source: MessageSource) => void {
+  const counts = new Map<string, Map<MessageSource, number>>();
+  new Counter({
+    name: 'fastpaca_messages_append_total',
+    help: 'Acknowledged messages, by role and source.',
+    labelNames: ['role', 'source'],
+    registers: [registry],
+    collect() {
+      this.reset();
+      for (const [role, bySource] of counts) {
+        for (const [source, count] of bySource) this.inc({ role, source }, count);
+      }
+    },
+  });
+  return (role, source) => {
+    const label = ROLES.has(role) ? role : 'other';
+    const bySource = counts.get(label) ?? new Map<MessageSource, number>();
+    counts.set(label, bySource);
+    bySource.set(source, (bySource.get(source) ?? 0) + 1);
+  };
+}
+
+function createStatusCounter(registry: Registry): (status: number) => void {
+  // All start at 0: a series that appears with its first refusal shows no increase, and alerts would miss it.
+  const counts = new Map<number, number>([200, ...Object.values(ERROR_STATUS)].map((status) => [status, 0]));
+  new Counter({
+    name: 'fastpaca_http_requests_total',
+    help: 'Answered requests, by status.',
+    labelNames: ['status'],
+    registers: [registry],
+    collect() {
+      this.reset();
+      for (const [status, count] of counts) this.inc({ status: String(status) }, count);
+    },
+  });
+  return (status) => {
+    counts.set(status, (counts.get(status) ?? 0) + 1);
+  };
+}
+
+function createRefusalCounter(registry: Registry): (reason: PeerRefusal) => void {
+  const counter = new Counter({ name: 'fastpaca_peer_refused_total', help: 'Refused connections from peers or supposed peers, by reason.', labelNames: ['reason'], registers: [registry] });
+  for (const reason of PEER_REFUSALS) counter.inc({ reason }, 0);
+  return (reason) => counter.inc({ reason });
+}
+
+/** Metrics sampled at each scrape. Totals never decrease while the process runs. */
+const SAMPLED = {
+  raftGroups: { name: 'fastpaca_raft_groups', help: 'Groups with a replica on this node.', type: 'gauge' },
+  raftLeaders: { name: 'fastpaca_raft_leaders', help: 'Groups led by this node.', type: 'gauge' },
+  raftApplyLagEntries: { name: 'fastpaca_raft_apply_lag_entries', help: 'Committed entries that are not applied yet, over all groups.', type: 'gauge' },
+  raftTermChangesTotal: { name: 'fastpaca_raft_term_changes_total', help: 'Term changes on this node.', type: 'total' },
+  raftElectionsTotal: { name: 'fastpaca_raft_elections_total', help: 'Elections started by this node.', type: 'total' },
+  raftProposalsTotal: { name: 'fastpaca_raft_proposals_total', help: 'Proposals accepted by leaders on this node.', type: 'total' },
+  raftSnapshotsSentTotal: { name: 'fastpaca_raft_snapshots_sent_total', help: 'Snapshots of groups sent to other nodes and to backups.', type: 'total' },
+  raftSnapshotsInstalledTotal: { name: 'fastpaca_raft_snapshots_installed_total', help: 'Snapshots installed on this node.', type: 'total' },
+  stateComparisonsTotal: { name: 'fastpaca_state_comparisons_total', help: 'Completed comparisons of the replicas of a group, by its leader on this node.', type: 'total' },
+  stateMismatchesTotal: { name: 'fastpaca_state_mismatches_total', help: 'Comparisons that found different states. Alert on any.', type: 'total' },
+  clusterMembers: { name: 'fastpaca_cluster_members', help: 'Members of the cluster, up or not. Before this node has joined: the founding members.', type: 'gauge' },
+  peersUp: { name: 'fastpaca_peers_up', help: 'Peers with a live link.', type: 'gauge' },
+  peerBytesSentTotal: { name: 'fastpaca_peer_bytes_sent_total', help: 'Bytes sent over peer links.', type: 'total' },
+  peerBytesReceivedTotal: { name: 'fastpaca_peer_bytes_received_total', help: 'Bytes received over peer links.', type: 'total' },
+  certificateExpiresAt: { name: 'fastpaca_tls_certificate_expires_seconds', help: 'Expiry of the certificate of FASTPACA_TLS_CERT, in seconds since 1970; 0 without TLS.', type: 'gauge' },
+  keysStale: { name: 'fastpaca_keys_stale', help: '1 while the keys file or the key set cannot be read, and the former keys stay in force.', type: 'gauge' },
+  streamsOpen: { name: 'fastpaca_streams_open', help: 'Open streams.', type: 'gauge' },
+  streamsEvictedTotal: { name: 'fastpaca_streams_evicted_total', help: 'Streams closed because the client read too slowly.', type: 'total' },
+  levelZeroFiles: { name: 'fastpaca_storage_level0_files', help: 'LevelDB files at level 0. Writes slow down from 8 files on.', type: 'gauge' },
+  storageBytes: { name: 'fastpaca_storage_bytes', help: 'Bytes in LevelDB.', type: 'gauge' },
+  diskFreeBytes: { name: 'fastpaca_disk_free_bytes', help: 'Free bytes on the disk of the data directory.', type: 'gauge' },
+} as const satisfies Readonly<Record<string, { readonly name: string; readonly help: string; readonly type: 'gauge' | 'total' }>>;
+export type NodeSample = Readonly<Record<keyof typeof SAMPLED, number>>;
+
+function createSampledMetrics(registry: Registry): (sample: () => NodeSample) => void {
+  let source: (() => NodeSample) | null = null;
+  let values: Readonly<Record<string, number>> = {};
+  const [first] = Object.keys(SAMPLED);
+  // Metrics are collected in the order of registration, so the first one samples for all.
+  const read = (field: string): number => {
+    if (field === first && source !== null) values = { ...source() };
+    return values[field] ?? 0;
+  };
+  for (const [field, { name, help, type }] of Object.entries(SAMPLED)) {
+    if (type === 'gauge') {
+      new Gauge({ name, help, registers: [registry], collect() { this.set(read(field)); } });
+    } else {
+      new Counter({ name, help, registers: [registry], collect() { this.reset(); this.inc(read(field)); } });
+    }
+  }
+  return (sample) => {
+    source = sample;
+  };
+}
+
+function createArchiveMetrics(registry: Registry) {
+  const registers = [registry];
+  const gauge = (name: string, help: string): Gauge => new Gauge({ name, help, registers });
+  const counter = (name: string, help: string): Counter => new Counter({ name, help, registers });
+  const byContext = (name: string, help: string): Gauge<'tenant' | 'context_id'> => new Gauge({ name, help, labelNames: ['tenant', 'context_id'], registers });
+  return {
+    pendingRows: gauge('fastpaca_archive_pending_rows', 'Messages that are not archived yet.'),
+    pendingContexts: gauge('fastpaca_archive_pending_contexts', 'Contexts with messages that are not archived yet.'),
+    flushDuration: new Histogram({ name: 'fastpaca_archive_flush_duration_ms', help: 'Time of one archive flush.', buckets: LATENCY_BUCKETS_MS, registers }),
+    attempted: counter('fastpaca_archive_attempted_total', 'Rows sent to the archive.'),
+    inserted: counter('fastpaca_archive_inserted_total', 'Rows that were new to the archive.'),
+    bytesAttempted: counter('fastpaca_archive_bytes_attempted_total', 'Bytes sent to the archive.'),
+    bytesInserted: counter('fastpaca_archive_bytes_inserted_total', 'Bytes that were new to the archive.'),
+    jsonRefused: counter('fastpaca_archive_json_refused_total', 'Messages archived as bytes only, because Postgres refuses them as jsonb.'),
+    trimmed: counter('fastpaca_archive_trimmed_total', 'Archived messages removed from hot storage.'),
+    /** The archive resets these three and bounds the number of contexts. */
+    lag: byContext('fastpaca_archive_lag', 'Messages that are not archived yet, for the contexts with most.'),
+    tailSize: byContext('fastpaca_archive_tail_size', 'Messages in hot storage, for the contexts with most.'),
+    llmTokenCount: byContext('fastpaca_archive_llm_token_count', 'Tokens in the LLM window, for the contexts with most.'),
+  };
+}
+
+/**
+ * Event loop lag under the names of prom-client's own metrics. prom-client measures it with a timer that wakes an idle node
+ * as often as Raft does; here the node's ticker reports its delays. Returns the function to report them to.
+ */
+function createLoopLag(registry: Registry): (ms: number) => void {
+  const lag = createHistogram();
+  let lastMs = 0;
+  const read: readonly (readonly [name: string, help: string, ns: () => number])[] = [
+    ['min_seconds', 'The minimum recorded event loop delay.', () => lag.min],
+    ['max_seconds', 'The maximum recorded event loop delay.', () => lag.max],
+    ['mean_seconds', 'The mean of the recorded event loop delays.', () => lag.mean],
+    ['stddev_seconds', 'The standard deviation of the recorded event loop delays.', () => lag.stddev],
+    ['p50_seconds', 'The 50th percentile of the recorded event loop delays.', () => lag.percentile(50)],
+    ['p90_seconds', 'The 90th percentile of the recorded event loop delays.', () => lag.percentile(90)],
+    ['p99_seconds', 'The 99th percentile of the recorded event loop delays.', () => lag.percentile(99)],
+  ];
+  const gauges = read.map(([name, help, ns]) => ({ gauge: new Gauge({ name: `nodejs_eventloop_lag_${name}`, help, registers: [registry] }), ns }));
+  new Gauge({
+    name: 'nodejs_eventloop_lag_seconds',
+    help: 'Lag of event loop in seconds.',
+    registers: [registry],
+    // Sets all gauges, so that each scrape begins the next period once.
+    collect() {
+      for (const { gauge, ns } of gauges) gauge.set(lag.count === 0 ? 0 : ns() / 1e9);
+      lag.reset();
+      this.set(lastMs / 1000);
+    },
+  });
+  return (ms) => {
+    lastMs = ms;
+    lag.record(Math.max(1, Math.round(ms * 1e6)));
+  };
+}

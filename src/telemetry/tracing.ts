@@ -1,0 +1,229 @@
+/**
+ * Traces over OTLP: a span for each request, one for its command until the leader answers, and on the leader one for commit
+ * and one for apply. Loaded only if a collector is configured. Spans that the collector does not accept are dropped,
+ * counted and logged.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { ROOT_CONTEXT, SpanKind, SpanStatusCode, trace, TraceFlags } from '@opentelemetry/api';
+import type { Context, Span, SpanContext, Tracer } from '@opentelemetry/api';
+import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http';
+import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto';
+import { resourceFromAttributes } from '@opentelemetry/resources';
+import { AlwaysOnSampler, BasicTracerProvider, BatchSpanProcessor, ParentBasedSampler, TraceIdRatioBasedSampler } from '@opentelemetry/sdk-trace-base';
+import type { SpanExporter, SpanProcessor } from '@opentelemetry/sdk-trace-base';
+import type { StateMachine } from '../../raft/ports.ts';
+import type { Logger } from './log.ts';
+import type { Metrics } from './metrics.ts';
+import type { TraceSettings } from '../config/trace-settings.ts';
+
+export interface RequestTraces {
+  /** `route` is the registered path, with parameter names. `traceparent` is the header as sent. */
+  begin(request: { readonly method: string; readonly route: string; readonly contextId: string | null; readonly traceparent: string | undefined }): RequestSpan;
+}
+
+export interface RequestSpan {
+  /** Runs the handler of the request; the spans that it causes become children. */
+  run(work: () => void): void;
+  /** Called once. `isComplete`: the whole answer was sent. */
+  end(status: number, isComplete: boolean): void;
+}
+
+/** Every span is ended exactly once. */
+export interface CommandTraces {
+  /** A command of a client of this node. */
+  propose(group: number): ProposeSpan;
+  /** A command that this node received as leader. `parent` is ProposeSpan.context. */
+  lead(group: number, parent: Uint8Array): LeadSpan;
+}
+
+interface ProposeSpan {
+  /** Sent with the command; null if it is not traced. */
+  readonly context: Uint8Array | null;
+  end(outcome: string): void;
+}
+
+interface LeadSpan {
+  /** If the command was applied, call it in the same turn of the event loop. */
+  end(outcome: string): void;
+}
+
+interface TraceOptions {
+  readonly node: string;
+  readonly logger: Logger;
+  readonly counters: Metrics['spans'];
+}
+
+/** A stop waits this long for the last export. */
+const CLOSE_TIMEOUT_MS = 1000;
+/** Trace context between nodes: trace id 16, span id 8, flags 1. */
+const CONTEXT_BYTES = 25;
+
+export class OtlpTraces implements RequestTraces, CommandTraces {
+  private readonly provider: BasicTracerProvider;
+  private readonly tracer: Tracer;
+  private readonly current = new AsyncLocalStorage<Span>();
+  /** Of the last applied entry. */
+  private applyStarted = 0;
+  private applyEnded = 0;
+
+  constructor(settings: TraceSettings, options: TraceOptions) {
+    const { attributes, sampleRatio, followsParent } = settings;
+    const root = sampleRatio === 1 ? new AlwaysOnSampler() : new TraceIdRatioBasedSampler(sampleRatio);
+    this.provider = new BasicTracerProvider({
+      resource: resourceFromAttributes({ 'service.instance.id': options.node, ...attributes }),
+      sampler: followsParent ? new ParentBasedSampler({ root }) : root,
+      spanProcessors: [createExportQueue(settings, options)],
+    });
+    this.tracer = this.provider.getTracer('fastpaca');
+  }
+
+  /** Exports waiting spans, for at most CLOSE_TIMEOUT_MS. */
+  async close(): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const timer = setTimeout(resolve, CLOSE_TIMEOUT_MS);
+    this.provider.shutdown().then(resolve, () => resolve());
+    await promise;
+    clearTimeout(timer);
+  }
+
+  begin({ method, route, contextId, traceparent }: Parameters<RequestTraces['begin']>[0]): RequestSpan {
+    const attributes = { 'http.request.method': method, 'http.route': route, ...(contextId === null ? {} : { context_id: contextId }) };
+    const span = this.tracer.startSpan(`${method} ${route}`, { kind: SpanKind.SERVER, attributes }, childOf(parseTraceparent(traceparent)));
+    return {
+      run: (work) => this.current.run(span, work),
+      end: (status, isComplete) => {
+        span.setAttribute('http.response.status_code', status);
+        if (status >= 500) span.setStatus({ code: SpanStatusCode.ERROR });
+        if (!isComplete) span.setStatus({ code: SpanStatusCode.ERROR, message: 'the client disconnected, or the answer was cut off' });
+        span.end();
+      },
+    };
+  }
+
+  propose(group: number): ProposeSpan {
+    const span = this.tracer.startSpan('propose', { attributes: { group } }, childOf(this.current.getStore()?.spanContext() ?? null));
+    return {
+      context: span.isRecording() ? encodeContext(span.spanContext()) : null,
+      end: (outcome) => {
+        setOutcome(span, outcome);
+        span.end();
+      },
+    };
+  }
+
+  lead(group: number, parent: Uint8Array): LeadSpan {
+    const context = childOf(decodeContext(parent));
+    const commit = this.tracer.startSpan('commit', { attributes: { group }, startTime: nowMs() }, context);
+    return {
+      end: (outcome) => {
+        setOutcome(commit, outcome);
+        if (outcome !== 'applied') return commit.end(nowMs());
+        commit.end(this.applyStarted);
+        this.tracer.startSpan('apply', { attributes: { group }, startTime: this.applyStarted }, context).end(this.applyEnded);
+      },
+    };
+  }
+
+  /** Wraps `machine` to measure its applies. */
+  timed(machine: StateMachine): StateMachine {
+    return {
+      apply: (group, entry) => {
+        this.applyStarted = nowMs();
+        const reply = machine.apply(group, entry);
+        this.applyEnded = nowMs();
+        return reply;
+      },
+      applyConf: (group, entry, conf, context) => machine.applyConf(group, entry, conf, context),
+      restored: (group, meta) => machine.restored(group, meta),
+    };
+  }
+}
+
+function createExporter({ protocol, url, headers, compression, timeoutMs }: TraceSettings): SpanExporter {
+  // The SDK types the names of compressions as an enum, which these packages do not export.
+  type Options = ConstructorParameters<typeof JsonExporter>[0];
+  const options = { url, headers, compression, timeoutMillis: timeoutMs } as Options;
+  return protocol === 'http/json' ? new JsonExporter(options) : new ProtobufExporter(options);
+}
+
+/** The SDK's batch processor, with a count and a log line for the spans that it would lose silently. */
+function createExportQueue(settings: TraceSettings, { logger, counters }: TraceOptions): SpanProcessor {
+  const exporter = createExporter(settings);
+  // The rest of the URL may hold secrets.
+  const collector = new URL(settings.url).origin;
+  const warn = (reason: string): void => logger.warn({ type: 'traces_dropped', collector, reason }, 'spans dropped');
+  let queued = 0;
+  let hasOverflowed = false;
+  const counting: SpanExporter = {
+    export(spans, done) {
+      queued -= spans.length;
+      exporter.export(spans, (result) => {
+        (result.error === undefined ? counters.sent : counters.dropped).inc(spans.length);
+        if (result.error !== undefined) warn(failureReason(result.error));
+        else if (hasOverflowed) warn('the queue is full');
+        hasOverflowed = false;
+        done(result);
+      });
+    },
+    shutdown: () => exporter.shutdown(),
+  };
+  const batches = new BatchSpanProcessor(counting, {
+    maxQueueSize: settings.queueSpansMax,
+    scheduledDelayMillis: settings.intervalMs,
+    exportTimeoutMillis: settings.timeoutMs,
+  });
+  return {
+    onStart: (span, parent) => batches.onStart(span, parent),
+    onEnd(span) {
+      if (queued < settings.queueSpansMax) {
+        queued++;
+        batches.onEnd(span);
+      } else {
+        hasOverflowed = true;
+        counters.dropped.inc();
+      }
+    },
+    forceFlush: () => batches.forceFlush(),
+    shutdown: () => batches.shutdown(),
+  };
+}
+
+/** Prefers the code, because messages of Node and of the collector can quote a header. */
+function failureReason(error: Error): string {
+  const code = 'code' in error ? error.code : undefined;
+  if (typeof code === 'number') return `HTTP ${code}`;
+  if (typeof code !== 'string') return error.message;
+  return code.startsWith('HPE_') ? 'the answer is not HTTP/1; use the HTTP port (4318), not that of gRPC' : code;
+}
+
+function setOutcome(span: Span, outcome: string): void {
+  span.setAttribute('outcome', outcome);
+  if (outcome !== 'applied') span.setStatus({ code: SpanStatusCode.ERROR, message: outcome });
+}
+
+/** Epoch milliseconds that never jump within the process. */
+function nowMs(): number {
+  return performance.timeOrigin + performance.now();
+}
+
+function childOf(parent: SpanContext | null): Context {
+  return parent === null ? ROOT_CONTEXT : trace.setSpanContext(ROOT_CONTEXT, parent);
+}
+
+/** W3C Trace Context: version 00, or a later one, which begins with the same four fields. */
+function parseTraceparent(traceparent: string | undefined): SpanContext | null {
+  const match = /^(?!ff)[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})(-|$)/.exec(traceparent ?? '');
+  if (match === null) return null;
+  const [, traceId = '', spanId = '', flags = ''] = match;
+  return { traceId, spanId, traceFlags: Number.parseInt(flags, 16) & TraceFlags.SAMPLED, isRemote: true };
+}
+
+function encodeContext({ traceId, spanId, traceFlags }: SpanContext): Uint8Array {
+  return Buffer.concat([Buffer.from(traceId + spanId, 'hex'), Uint8Array.of(traceFlags)]);
+}
+
+function decodeContext(bytes: Uint8Array): SpanContext | null {
+  if (bytes.length !== CONTEXT_BYTES) return null;
+  const hex = Buffer.from(bytes).toString('hex');
+  return { traceId: hex.slice(0, 32), spanId: hex.slice(32, 48), traceFlags: bytes[24] ?? 0, isRemote: true };
+}
