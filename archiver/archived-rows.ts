@@ -2,7 +2,7 @@
  * Conversion between stored message rows and archived messages. The archive keeps the body that clients read and the
  * binary head of the row: row = head + the body's texts.
  */
-import { decodeMessageRow, messageTextLengths, type MessageRow } from '../src/contexts/index.ts';
+import { decodeMessageRow, messageTextLengths, type MessageRow } from '../src/contexts/records/index.ts';
 
 /** A message as reads get it back from the archive. */
 export interface ArchivedMessage {

@@ -3,7 +3,7 @@
  * what is archived. Keeps nothing, so a restart or a new leader continues from the same rows.
  */
 import { setImmediate as yieldToEventLoop, setTimeout as sleep } from 'node:timers/promises';
-import { ACKS_MAX, Cuts, decodeCompaction, encodeCommand, isEdit, Removals, trimmedBy, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type MessageRow, type Policy, type Rows } from '../src/contexts/index.ts';
+import { ACKS_MAX, Cuts, decodeCompaction, encodeCommand, isEdit, Removals, trimmedBy, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type MessageRow, type Policy, type Rows } from '../src/contexts/records/index.ts';
 import { gaps, withRange, type SeqRanges } from '../src/base/seq-ranges.ts';
 import { splitRow, type ArchiveMessage } from './archived-rows.ts';
 

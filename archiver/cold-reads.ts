@@ -3,7 +3,7 @@
  * the caller fetches the messages and repeats the read. Messages that were edited since they were fetched are fetched again.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { decodeMessageHead, isNewest, isTrimmed, type ContextHeader, type RowKey, type Rows, type Table } from '../src/contexts/index.ts';
+import { decodeMessageHead, isNewest, isTrimmed, type ContextHeader, type RowKey, type Rows, type Table } from '../src/contexts/records/index.ts';
 import { joinRow, type ArchivedMessage } from './archived-rows.ts';
 import type { ArchiveRead, ArchiveReader, ArchiveUnavailable, RangeQuery } from './reader.ts';
 

@@ -5,7 +5,7 @@
  * At most two batches are in memory: Postgres writes one while the next is read.
  */
 import type pg from 'pg';
-import { plainId, tenantOf } from '../src/contexts/index.ts';
+import { plainId, tenantOf } from '../src/contexts/records/index.ts';
 import { Connector } from './connection.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { ContextSlice, PendingContext, SliceStart } from './backlog.ts';

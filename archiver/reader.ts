@@ -3,7 +3,7 @@
  * fail at once.
  */
 import type pg from 'pg';
-import { decodeMessageHead, erasedRow, type MessageRow } from '../src/contexts/index.ts';
+import { decodeMessageHead, erasedRow, type MessageRow } from '../src/contexts/records/index.ts';
 import { splitRow, type ArchivedMessage } from './archived-rows.ts';
 import { Connector } from './connection.ts';
 import { IndexCleaner } from './index-cleaner.ts';

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FairQueue } from '../ingest/index.ts';
-import { LruCache } from '../replication/index.ts';
+import { LruCache } from '../base/lru-cache.ts';
 import { isOpen, type Config } from '../config/config.ts';
 import { ApiError, StartError } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';

@@ -7,7 +7,7 @@ import timers from 'node:timers/promises';
 import { limitsOf, type TenantLimits } from '../config/access-settings.ts';
 import { ApiError } from '../base/errors.ts';
 import { FairQueue } from '../ingest/index.ts';
-import { LruCache } from '../replication/index.ts';
+import { LruCache } from '../base/lru-cache.ts';
 
 const SHARE_PERCENT_DEFAULT = 10;
 /** Two accounts, so that a tenant's uploads and scans delay none of its short calls. */

@@ -5,7 +5,6 @@
 export { GroupBackups } from './backups.ts';
 export { StateComparison } from './comparison.ts';
 export type { ComparisonStats } from './comparison.ts';
-export { LruCache } from './context-cache.ts';
 export { Machine } from './machine.ts';
 export type { Urgency } from './proposal-codec.ts';
 export { Router } from './router.ts';

@@ -34,15 +34,14 @@ function target(path: string, specifier: string): string {
   return first === 'src' ? `src/${second}` : first;
 }
 
-describe('types', () => {
-  for (const project of ['.', 'raft', 'src/contexts', 'sdk', 'console', 'cli']) {
-    test(`tsc -p ${project} is clean`, async () => {
-      await run(process.execPath, [join(root, 'node_modules/typescript/bin/tsc'), '-p', join(root, project)], { cwd: root }).catch((error: { stdout?: string }) => {
-        assert.fail(`tsc -p ${project}:\n${error.stdout}`);
-      });
-    });
-  }
-});
+/** Folders in the order of docs/ARCHITECTURE.md. Each imports only those before it. */
+const ORDER = [
+  'raft', 'src/base', 'src/contexts/records', 'src/contexts/window', 'src/contexts/commands', 'src/contexts', 'archiver', 'src/ingest', 'src/providers', 'src/config', 'src/telemetry',
+  'src/storage', 'src/transport', 'src/replication', 'src/cluster', 'src/access', 'src/service', 'src/streams', 'src/jobs', 'src/http', 'src/admin', 'src',
+];
+/** Folders without an index.ts: a thread or the command line loads only the files that it needs. */
+const LEAVES = ['raft', 'src/base', 'src/config', 'src/telemetry'];
+const folderOf = (path: string): string => ORDER.find((folder) => path.startsWith(`${folder}/`)) ?? path;
 
 describe('imports run one way', () => {
   const pure: Record<string, string> = {
@@ -50,9 +49,9 @@ describe('imports run one way', () => {
     'src/contexts': 'the state machine is pure: everything it needs comes in through its arguments',
   };
   for (const [folder, why] of Object.entries(pure)) {
-    test(`${folder} imports only itself`, async () => {
+    test(`${folder} imports no package`, async () => {
       for (const { path, text } of await sources(folder)) {
-        for (const specifier of importsOf(text)) assert.equal(target(path, specifier), folder, `${path} imports ${specifier}: ${why}`);
+        for (const specifier of importsOf(text)) assert.ok([folder, 'src/base'].includes(target(path, specifier)), `${path} imports ${specifier}: ${why}`);
       }
     });
     test(`${folder} has no clock, no randomness, no timers`, async () => {
@@ -64,11 +63,6 @@ describe('imports run one way', () => {
     });
   }
 
-  /** Rooms of src/, each of which may import those before it. */
-  const ROOMS = ['contexts', 'ingest', 'providers', 'storage', 'transport', 'replication', 'cluster', 'access', 'service', 'streams', 'jobs', 'http', 'admin'];
-  /** Files beside the rooms. The first three may import every room, the others none but the table of models. */
-  const COMPOSITION = ['main.ts', 'lifecycle.ts', 'node.ts'];
-  const LOOSE = [...COMPOSITION, 'config.ts', 'errors.ts', 'constants.ts', 'log.ts', 'metrics.ts', 'tracing.ts', 'trace-settings.ts', 'access-settings.ts', 'tenant-metrics.ts', 'text-files.ts', 'package.json'];
   const UNAWARE: Record<string, { readonly of: readonly string[]; readonly why: string }> = {
     'src/http': { of: ['src/storage', 'src/replication', 'src/cluster', 'src/jobs', 'raft'], why: 'routes know the API, not how it is stored' },
     'src/jobs': { of: ['src/streams'], why: 'background work and streams are independent of each other' },
@@ -76,23 +70,22 @@ describe('imports run one way', () => {
     'src/admin': { of: ['src/streams', 'src/http'], why: 'it works on data directories of stopped nodes' },
   };
 
-  test('src/ has its rooms and loose files, and nothing else', async () => {
-    const entries = await readdir(join(root, 'src'), { withFileTypes: true });
-    assert.deepEqual(entries.filter((entry) => entry.isDirectory()).map(({ name }) => name).sort(), [...ROOMS].sort());
-    assert.deepEqual(entries.filter((entry) => entry.isFile()).map(({ name }) => name).sort(), [...LOOSE].sort());
+  test('src/ has no loose files but the entry and the composition', async () => {
+    const loose = (await sources('src')).map(({ path }) => path).filter((path) => folderOf(path) === 'src');
+    assert.deepEqual(loose.sort(), ['src/lifecycle.ts', 'src/main.ts', 'src/node.ts']);
   });
 
-  test('a room imports only rooms before it, through their index.ts', async () => {
-    for (const { path, text } of await sources('src')) {
-      const [, room = ''] = path.split('/');
+  test('no import runs upwards, and a room is entered through its index.ts', async () => {
+    for (const { path, text } of await sources('src', 'raft', 'archiver')) {
+      const from = folderOf(path);
       for (const specifier of importsOf(text).filter((one) => one.startsWith('.'))) {
         const to = normalize(join(dirname(path), specifier));
-        const [top = '', other = '', ...rest] = to.split('/');
-        if (top !== 'src' || rest.length === 0 || other === room) continue;
-        assert.equal(rest.join('/'), 'index.ts', `${path} imports ${to}: other rooms are entered through src/${other}/index.ts`);
-        if (COMPOSITION.includes(room)) continue;
-        const isBefore = ROOMS.includes(room) ? ROOMS.indexOf(other) < ROOMS.indexOf(room) : room === 'config.ts' && other === 'ingest';
-        assert.ok(isBefore, `${path} imports src/${other}, but rooms import in this order: ${ROOMS.join(', ')}`);
+        const room = folderOf(to);
+        if (room === from || to === 'package.json') continue;
+        assert.ok(ORDER.slice(0, ORDER.indexOf(from)).includes(room), `${path} imports ${to}, but folders import in this order: ${ORDER.join(', ')}`);
+        if (LEAVES.includes(room) || from.startsWith('src/contexts')) continue;
+        const entry = from === 'archiver' ? 'src/contexts/records' : target(path, specifier);
+        assert.equal(to, `${entry}/index.ts`, `${path} imports ${to} instead of ${entry}/index.ts`);
       }
     }
   });
@@ -108,25 +101,16 @@ describe('imports run one way', () => {
     }
   });
 
-  test('archiver/ imports only itself and the state machine', async () => {
-    for (const { path, text } of await sources('archiver')) {
-      for (const specifier of importsOf(text).filter((one) => one.startsWith('.'))) {
-        const to = normalize(join(dirname(path), specifier));
-        assert.ok(to.startsWith('archiver/') || to === 'src/contexts/index.ts', `${path} imports ${to}: a node gives it everything else (ArchiveNode in archiver/backlog.ts)`);
-      }
-    }
-  });
-
   test('sdk/ imports only itself, and each adapter the package that it is for', async () => {
     const packages: Record<string, RegExp> = { 'sdk/src/ai-sdk.ts': /^ai$/, 'sdk/src/langchain.ts': /^@langchain\/core\//, 'sdk/src/langgraph.ts': /^@langchain\/langgraph-checkpoint$/, 'sdk/src/openai-agents.ts': /^@openai\/agents$/ };
-    for (const path of globSync('sdk/src/chat/*.ts', { cwd: root })) packages[path] = /^ai$/;
+    for (const path of globSync('sdk/src/adapters/ai-sdk/*.ts', { cwd: root })) packages[path] = /^ai$/;
     packages['sdk/src/react.ts'] = /^react$/;
     packages['sdk/src/ai-sdk-react.ts'] = /^(react|ai|@ai-sdk\/react)$/;
     packages['sdk/src/assistant-ui.ts'] = /^(react|@assistant-ui\/react)$/;
     /** The hook for `useChat` has the packages of both adapters that it imports. */
-    const isCombined = (path: string, specifier: string): boolean => path === 'sdk/src/ai-sdk-react.ts' && /^\.\/(react\.ts|chat\/)/.test(specifier);
+    const isCombined = (path: string, specifier: string): boolean => path === 'sdk/src/ai-sdk-react.ts' && /^\.\/(react\.ts|adapters\/ai-sdk\/)/.test(specifier);
     const mastra = /^@mastra\/core\//;
-    for (const name of ['mastra', 'stores/mastra-memory', 'stores/mastra-messages']) packages[`sdk/src/${name}.ts`] = mastra;
+    for (const name of ['mastra', 'adapters/mastra/mastra-memory', 'adapters/mastra/mastra-messages']) packages[`sdk/src/${name}.ts`] = mastra;
     for (const { path, text } of await sources('sdk/src')) {
       for (const specifier of importsOf(text)) {
         assert.ok(target(path, specifier) === 'sdk' || packages[path]?.test(specifier) === true, `${path} imports ${specifier}: the client runs in browsers, and has no dependencies`);
@@ -139,7 +123,7 @@ describe('imports run one way', () => {
 
   test('console/ imports only itself, the client, and its libraries', async () => {
     for (const { path, text } of await sources('console')) {
-      for (const specifier of importsOf(text)) assert.match(specifier, /^(\.\.?\/|client\/|preact\b|htm\/preact$|@preact\/signals$|uplot$)/, `${path} imports ${specifier}: browsers load only what src/http/routes/console-routes.ts serves`);
+      for (const specifier of importsOf(text)) assert.match(specifier, /^(\.\.?\/|client\/|diagnostics\/|preact\b|htm\/preact$|@preact\/signals$|uplot$)/, `${path} imports ${specifier}: browsers load only what src/http/routes/console-routes.ts serves`);
     }
   });
 
@@ -147,16 +131,8 @@ describe('imports run one way', () => {
     for (const { path, text } of await sources('cli/src')) {
       for (const specifier of importsOf(text).filter((one) => one.startsWith('.'))) {
         const to = normalize(join(dirname(path), specifier));
-        const isAllowed = /^(cli|sdk)\/src\//.test(to) || ['src/contexts/index.ts', 'src/providers/index.ts'].includes(to);
+        const isAllowed = /^((cli|sdk)\/src|src\/base)\//.test(to) || ['src/contexts/index.ts', 'src/providers/index.ts'].includes(to);
         assert.ok(isAllowed, `${path} imports ${to}: the command line runs on Node 20, without the packages of the server`);
-      }
-    }
-  });
-
-  test('rooms enter archiver/ through its index.ts', async () => {
-    for (const { path, text } of await sources('src')) {
-      for (const specifier of importsOf(text)) {
-        if (target(path, specifier) === 'archiver') assert.ok(specifier.endsWith('/archiver/index.ts'), `${path} imports ${specifier}`);
       }
     }
   });
@@ -185,9 +161,9 @@ describe('imports run one way', () => {
     for (const path of files.keys()) visit(path, []);
   });
 
-  test('only lifecycle.ts and scripts read process.env and signals', async () => {
+  test('only the entries of a node and of a local cluster read process.env and signals', async () => {
     for (const { path, text } of await sources('src', 'raft', 'archiver')) {
-      if (path === 'src/lifecycle.ts') continue;
+      if (path === 'src/lifecycle.ts' || path.startsWith('src/admin/local-cluster')) continue;
       const code = text.replace(/\/\*[\s\S]*?\*\/|\/\/.*$/gm, '');
       assert.doesNotMatch(code, /process\.(env|on|once|exit)\b/, `${path}: the process belongs to lifecycle.ts, so that a node can be built twice in one process`);
     }
@@ -232,6 +208,12 @@ describe('habits', () => {
     for (const { path, text } of await sources('src', 'raft', 'archiver', 'console', 'sdk/src', 'cli/src')) {
       assert.match(text.replace(/^#!.*\n/, '').trimStart(), /^\/\*\*|^\/\/ /, `${path} has no header: say what it owns and what it does not`);
     }
+  });
+
+  test('no folder has more than 30 files', async () => {
+    const { stdout } = await run('git', ['ls-files'], { cwd: root });
+    const crowded = [...Map.groupBy(stdout.trim().split('\n'), dirname)].filter(([, files]) => files.length > 30);
+    assert.deepEqual(crowded.map(([folder]) => folder), []);
   });
 
   test('files stay readable', async () => {

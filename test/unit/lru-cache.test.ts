@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import '../seed.ts';
-import { LruCache } from '../../src/replication/context-cache.ts';
+import { LruCache } from '../../src/base/lru-cache.ts';
 
 const SIZE_MAX = 20;
 const step = fc.record({ what: fc.constantFrom('keep', 'keep', 'get', 'grow', 'delete', 'clear'), context: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'), size: fc.integer({ min: 1, max: 12 }) });

@@ -14,7 +14,7 @@ import { discardDrafts, isChunkLeft } from '../records/draft-rows.ts';
 import { afterStep, rewind } from './edit-messages.ts';
 import type { Step } from './edit-messages.ts';
 import { decodeKeyed } from '../records/idempotency.ts';
-import { EDITS_MAX, encodeMessageRow, REPLACEMENT_SPAN, RoleKind, rowLinks, rowParts } from '../records/message.ts';
+import { EDITS_MAX, REPLACEMENT_SPAN, rowParts } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
@@ -41,15 +41,6 @@ export const encodeErasures = encode;
 
 /** Erasures of one context that are under way; further ones are refused. */
 export const ERASURES_MAX = 1000;
-
-/** JSON texts `""`, `[]` and `{}`. */
-const NO_CONTENT = { roleText: new Uint8Array([0x22, 0x22]), partsText: new Uint8Array([0x5b, 0x5d]), metadataText: new Uint8Array([0x7b, 0x7d]), idText: new Uint8Array(), parts: [] };
-
-/** The row without content. */
-export function erasedRow(message: MessageRow): Uint8Array {
-  const { tokens, tokensGiven } = message;
-  return encodeMessageRow({ ...NO_CONTENT, roleKind: RoleKind.other, tokens, tokensGiven }, { ...message, links: rowLinks(message), isErased: true });
-}
 
 /** The context's erasures that are under way. */
 export function erasuresOf(rows: Rows, context: string): readonly ErasedRange[] {

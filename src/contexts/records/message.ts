@@ -425,3 +425,12 @@ export function readPlace(reader: Reader): [part: number, place: Place] {
   const place = reader.uint();
   return [Math.floor(head / 2), head % 2 === 1 ? -place : place];
 }
+
+/** JSON texts `""`, `[]` and `{}`. */
+const NO_CONTENT = { roleText: new Uint8Array([0x22, 0x22]), partsText: new Uint8Array([0x5b, 0x5d]), metadataText: new Uint8Array([0x7b, 0x7d]), idText: new Uint8Array(), parts: [] };
+
+/** The row without content. */
+export function erasedRow(message: MessageRow): Uint8Array {
+  const { tokens, tokensGiven } = message;
+  return encodeMessageRow({ ...NO_CONTENT, roleKind: RoleKind.other, tokens, tokensGiven }, { ...message, links: rowLinks(message), isErased: true });
+}

@@ -1,5 +1,5 @@
 /**
- * Guards beside the rights of callers.ts: the metrics token, client certificates, web pages in browsers, and rate limits.
+ * Guards beside the rights of callers.ts: the metrics token, client certificates, and web pages in browsers.
  *
  * Without an API key, a page that somebody inside the network opens could call the node through the browser. Browsers send
  * the name of the node (Host) and the origin of the page (Origin), and a page can forge neither.
@@ -9,7 +9,6 @@
  */
 import { createHash, timingSafeEqual } from 'node:crypto';
 import { isIP } from 'node:net';
-import rateLimit, { type FastifyRateLimitStore } from '@fastify/rate-limit';
 import type { FastifyInstance, FastifyReply, FastifyRequest, onRequestHookHandler } from 'fastify';
 import type { ServerTls } from '../../transport/index.ts';
 import type { Config } from '../../config/config.ts';
@@ -20,9 +19,6 @@ const PRIVATE_DOMAINS = ['localhost', 'local', 'internal', 'home.arpa', 'test', 
 const HOST = /^(\[[^\]]*\]|[^:]*)(?::\d*)?$/;
 const READING: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS']);
 const STREAM_ROUTE = /\/stream$/;
-const RATE_WINDOW_MS = 60_000;
-/** Beyond it, the rate limit forgets the client that has been silent for longest. */
-const CLIENTS_MAX = 10_000;
 
 type AccessConfig = Pick<Config, 'allowedHosts' | 'corsOrigins' | 'advertise' | 'clusterSeeds' | 'tls'>;
 
@@ -112,44 +108,4 @@ function digest(token: string): Buffer {
 function nameIn(address: string): string {
   const name = HOST.exec(address)?.[1] ?? address;
   return name.toLowerCase().replace(/^\[|\]$|\.$/g, '');
-}
-
-/** Limits every route registered on `api` afterwards to `max` requests a minute per client. */
-export async function limitRate(api: FastifyInstance, max: number, { clientOf, isExempt }: { clientOf: (request: FastifyRequest) => string; isExempt: (request: FastifyRequest) => boolean }): Promise<void> {
-  // Not `global`: that would count after the hooks of `api`, so refused keys would not count.
-  await api.register(rateLimit, {
-    global: false,
-    store: RequestCounts,
-    max,
-    timeWindow: RATE_WINDOW_MS,
-    keyGenerator: clientOf,
-    allowList: isExempt,
-    errorResponseBuilder: (_request, { ttl }) => {
-      const seconds = Math.max(1, Math.ceil(ttl / 1000));
-      return new ApiError('rate_limited', `This client has used its ${max} requests of this minute. Retry in ${seconds} s.`, {}, seconds);
-    },
-  });
-  api.addHook('onRequest', api.rateLimit());
-}
-
-/** The store of the plugin uses the wall clock, which would refuse clients for long after a jump back. */
-class RequestCounts implements FastifyRateLimitStore {
-  /** The most recent client is last. */
-  private readonly windows = new Map<string, { count: number; readonly endsMs: number }>();
-
-  incr(client: string, done: (error: null, result: { current: number; ttl: number }) => void, windowMs: number): void {
-    const now = performance.now();
-    const known = this.windows.get(client);
-    const window = known === undefined || known.endsMs <= now ? { count: 0, endsMs: now + windowMs } : known;
-    window.count++;
-    this.windows.delete(client);
-    this.windows.set(client, window);
-    const [oldest] = this.windows.keys();
-    if (this.windows.size > CLIENTS_MAX && oldest !== undefined) this.windows.delete(oldest);
-    done(null, { current: window.count, ttl: window.endsMs - now });
-  }
-
-  child(): this {
-    return this;
-  }
 }
