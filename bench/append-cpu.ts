@@ -10,7 +10,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Pool } from 'undici';
-import { call, ClusterProcesses, until } from '../test/e2e/processes.ts';
+import { call, ClusterProcesses, until } from '../test/support/processes.ts';
 import { seeded } from '../test/property/texts.ts';
 
 interface Variant {

@@ -3,8 +3,8 @@
  * affects both. The cluster that is not loaded is idle.
  */
 import { readFileSync } from 'node:fs';
-import { call, ClusterProcesses, until } from '../test/e2e/processes.ts';
-import { PostgresServer } from '../test/unit/archiver-postgres.ts';
+import { call, ClusterProcesses, until } from '../test/support/processes.ts';
+import { PostgresServer } from '../test/support/postgres.ts';
 import { Connection } from './load/connection.ts';
 
 const CONNECTIONS = 48;

@@ -8,10 +8,10 @@
  */
 import assert from 'node:assert/strict';
 import { parseArgs } from 'node:util';
-import { assertArchived, digest, linesOf, marksOf, MarksWatch } from '../test/e2e/archive-watch.ts';
-import { call, ClusterProcesses, until } from '../test/e2e/processes.ts';
-import { RetryingClient } from '../test/e2e/retrying.ts';
-import { PostgresServer } from '../test/unit/archiver-postgres.ts';
+import { assertArchived, digest, linesOf, marksOf, MarksWatch } from '../test/support/archive-watch.ts';
+import { call, ClusterProcesses, until } from '../test/support/processes.ts';
+import { RetryingClient } from '../test/support/retrying.ts';
+import { PostgresServer } from '../test/support/postgres.ts';
 import { measureCost } from './archive-cost.ts';
 import { residentMegabytes } from './measure/resident.ts';
 

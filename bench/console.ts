@@ -6,7 +6,7 @@
 import { parseArgs } from 'node:util';
 import { chromium } from 'playwright-core';
 import { createClient, type NewMessage } from '../sdk/src/index.ts';
-import { ClusterProcesses } from '../test/e2e/processes.ts';
+import { ClusterProcesses } from '../test/support/processes.ts';
 
 const { values } = parseArgs({ options: { messages: { type: 'string', default: '100000' } } });
 const count = Number(values.messages);

@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Agent, request } from 'undici';
-import { call, ClusterProcesses } from '../test/e2e/processes.ts';
+import { call, ClusterProcesses } from '../test/support/processes.ts';
 
 const ANSWERS = 100;
 const INTERVAL_MS = 100;

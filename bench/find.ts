@@ -5,7 +5,7 @@
  */
 import { parseArgs } from 'node:util';
 import { Agent, request } from 'undici';
-import { ClusterProcesses } from '../test/e2e/processes.ts';
+import { ClusterProcesses } from '../test/support/processes.ts';
 import { sampleProcesses } from './measure/proc.ts';
 import { fill } from './find/fill.ts';
 

@@ -7,8 +7,8 @@
  */
 import { rm } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
-import { call, ClusterProcesses, type NodeProcess, until } from '../test/e2e/processes.ts';
-import { createContexts, RequestFailed, RetryingClient } from '../test/e2e/retrying.ts';
+import { call, ClusterProcesses, type NodeProcess, until } from '../test/support/processes.ts';
+import { createContexts, RequestFailed, RetryingClient } from '../test/support/retrying.ts';
 import { Latencies } from './load/latencies.ts';
 
 const { values } = parseArgs({ options: { rate: { type: 'string', default: '500' }, messages: { type: 'string', default: '100000' }, quiet: { type: 'string', default: '15' } } });

@@ -8,7 +8,7 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs, promisify } from 'node:util';
-import { ClusterProcesses } from '../test/e2e/processes.ts';
+import { ClusterProcesses } from '../test/support/processes.ts';
 
 const CLI = join(import.meta.dirname, '../cli/fastpaca.js');
 const MESSAGES = 50;

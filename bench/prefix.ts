@@ -13,7 +13,7 @@
  */
 import { parseArgs } from 'node:util';
 import { RoleKind, rowParts, type ContextConfig, type NewMessage, type Projection, type ProjectionElement } from '../src/contexts/index.ts';
-import { MemoryRows, append, compact, policy, put } from '../test/unit/contexts-fixture.ts';
+import { MemoryRows, append, compact, policy, put } from '../test/support/contexts-fixture.ts';
 import { CHAT_KINDS, chatsOf, joined, message, synthetic } from './chats.ts';
 import type { Chat } from './chats.ts';
 

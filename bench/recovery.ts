@@ -4,7 +4,7 @@
  * `npm run bench:recovery -- [--kills 20] [--messages 100000]`. Prints a markdown table for docs/benchmarks.md.
  */
 import { parseArgs } from 'node:util';
-import { call, ClusterProcesses, until } from '../test/e2e/processes.ts';
+import { call, ClusterProcesses, until } from '../test/support/processes.ts';
 
 const { values } = parseArgs({ options: { kills: { type: 'string', default: '20' }, messages: { type: 'string', default: '100000' } } });
 const kills = Number(values.kills);

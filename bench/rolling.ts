@@ -8,8 +8,8 @@
  */
 import { readFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
-import { call, ClusterProcesses, until } from '../test/e2e/processes.ts';
-import { assertNothingLost, createContexts, Writers } from '../test/e2e/retrying.ts';
+import { call, ClusterProcesses, until } from '../test/support/processes.ts';
+import { assertNothingLost, createContexts, Writers } from '../test/support/retrying.ts';
 
 const { values } = parseArgs({ options: { rounds: { type: 'string', default: '3' }, writers: { type: 'string', default: '64' }, pause: { type: 'string', default: '10' } } });
 const rounds = Number(values.rounds);

@@ -4,10 +4,10 @@
  * `npm run bench:stall -- [--seconds 1,2,5,10,30]`. Prints a markdown table for docs/benchmarks.md.
  */
 import { parseArgs } from 'node:util';
-import { buildFaultyDisk } from '../test/e2e/faulty-disk.ts';
-import { History } from '../test/e2e/history.ts';
-import { call, ClusterProcesses, type NodeProcess, until } from '../test/e2e/processes.ts';
-import { createContexts } from '../test/e2e/retrying.ts';
+import { buildFaultyDisk } from '../test/support/faulty-disk.ts';
+import { History } from '../test/support/history.ts';
+import { call, ClusterProcesses, type NodeProcess, until } from '../test/support/processes.ts';
+import { createContexts } from '../test/support/retrying.ts';
 
 const { values } = parseArgs({ options: { seconds: { type: 'string', default: '1,2,5,10,30' } } });
 

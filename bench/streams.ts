@@ -8,7 +8,7 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Agent, request } from 'undici';
-import { call, ClusterProcesses, until } from '../test/e2e/processes.ts';
+import { call, ClusterProcesses, until } from '../test/support/processes.ts';
 
 const SUBSCRIBERS = 2000;
 const SECONDS = 10;

@@ -3,7 +3,7 @@
  * from hot storage. Nodes archive the backlog first and restart with a short tail, so that Postgres is not part of the
  * measurement.
  */
-import { PostgresServer } from '../test/unit/archiver-postgres.ts';
+import { PostgresServer } from '../test/support/postgres.ts';
 import type { ContextSet, Endpoint, LoadResult } from './load/job.ts';
 import { runLoad, runPrepare } from './load/run.ts';
 import { scrape } from './measure/prometheus.ts';

@@ -9,7 +9,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-END_TO_END=(test/e2e/{start,on-demand,memory}.test.ts)
+END_TO_END=(test/{admin/start,install/on-demand,storage/memory}.test.ts)
 SYSTEM_PATH=/usr/local/bin:/usr/bin:/bin
 NOBODY=65534
 
@@ -65,7 +65,7 @@ prepare_downloads() {
 first_window() {
   local way=$1 home="$work/$1 user" path=$work/bin isolate=() port
   if [[ $way == npm || $way == git ]]; then path=$work/node/bin:$SYSTEM_PATH; fi
-  port=$(node --eval "import('./test/e2e/ports.ts').then(async ({ freePort }) =>
+  port=$(node --eval "import('./test/support/ports.ts').then(async ({ freePort }) =>
     console.log(String(await freePort())))")
   mkdir -p "$home/tmp"
   if ((EUID == 0)); then
@@ -82,7 +82,7 @@ first_window() {
 end_to_end() {
   echo "End-to-end tests of the $1:"
   TEST_PROGRAM=$2 node --test --test-concurrency=2 --test-timeout=600000 \
-    --test-reporter=./test/reporter.ts "${END_TO_END[@]}"
+    --test-reporter=./test/support/reporter.ts "${END_TO_END[@]}"
 }
 
 prepare_downloads "$@"

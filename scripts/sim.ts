@@ -5,11 +5,11 @@
  *   ... --mutant skip-sync                     with a broken variant; exits 0 if it is caught
  */
 import { parseArgs } from 'node:util';
-import type { FarmSummary } from '../test/sim/farm.ts';
-import { runFarm } from '../test/sim/farm.ts';
-import type { Mutant } from '../test/sim/mutants.ts';
-import { MUTANTS } from '../test/sim/mutants.ts';
-import { runSeed } from '../test/sim/run.ts';
+import type { FarmSummary } from '../test/raft/sim/farm.ts';
+import { runFarm } from '../test/raft/sim/farm.ts';
+import type { Mutant } from '../test/raft/sim/mutants.ts';
+import { MUTANTS } from '../test/raft/sim/mutants.ts';
+import { runSeed } from '../test/raft/sim/run.ts';
 
 const { values } = parseArgs({
   options: {

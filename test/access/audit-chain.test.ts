@@ -5,8 +5,8 @@ import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { AuditQuota } from '../../src/access/audit-quota.ts';
-import { until } from '../e2e/processes.ts';
-import { execute } from '../e2e/programs.ts';
+import { until } from '../support/processes.ts';
+import { execute } from '../support/programs.ts';
 import { folderFor, LINE, Trail } from './audit-trail.ts';
 
 const REFUSAL = { ...LINE, outcome: 'refused', status: 401 } as const;

@@ -4,9 +4,9 @@ import { hash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { call, until } from '../e2e/processes.ts';
-import { execute } from '../e2e/programs.ts';
-import { StreamClient, streamUrl } from '../e2e/stream-client.ts';
+import { call, until } from '../support/processes.ts';
+import { execute } from '../support/programs.ts';
+import { StreamClient, streamUrl } from '../support/stream-client.ts';
 import { bearer, GuardedCluster, jwt, keyOf, OPERATOR, said, SECRET } from './setup.ts';
 
 const OLD_KEY = 'the-old-key-of-the-operator';

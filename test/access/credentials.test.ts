@@ -12,8 +12,8 @@ import { exportJWK, generateKeyPair } from 'jose';
 import type { AuditLine } from '../../src/access/index.ts';
 import { loadConfig } from '../../src/config/config.ts';
 import { loggedUrl } from '../../src/telemetry/log.ts';
-import { until } from '../e2e/processes.ts';
-import { startApp } from '../unit/http-double.ts';
+import { until } from '../support/processes.ts';
+import { startApp } from '../support/http-double.ts';
 import { bearer, jwt, keyOf, keysJson, OPERATOR, SECRET } from './setup.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'fastpaca-credentials-'));

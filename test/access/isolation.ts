@@ -5,8 +5,8 @@
  */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { until } from '../e2e/processes.ts';
-import { SseClient, StreamClient } from '../e2e/stream-client.ts';
+import { until } from '../support/processes.ts';
+import { SseClient, StreamClient } from '../support/stream-client.ts';
 import { seeded, type Pick } from '../property/texts.ts';
 import { CALLS, fill, send } from './calls.ts';
 import { bearer, keyOf, said, type Ask, type GuardedCluster } from './setup.ts';

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { test, type TestContext } from 'node:test';
 import { ApiError } from '../../src/base/errors.ts';
-import { get, listening } from '../unit/http-wire.ts';
-import { until } from '../unit/mesh.ts';
+import { get, listening } from '../support/http-wire.ts';
+import { until } from '../support/mesh.ts';
 import { jwt, OPERATOR, SECRET } from './setup.ts';
 
 const PATH = '/v1/contexts/c/messages';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { base64url, exportJWK, exportSPKI, generateKeyPair } from 'jose';
-import { call, until } from '../e2e/processes.ts';
-import { refusal, SseClient, StreamClient, streamUrl } from '../e2e/stream-client.ts';
+import { call, until } from '../support/processes.ts';
+import { refusal, SseClient, StreamClient, streamUrl } from '../support/stream-client.ts';
 import { CALLS, fill, send, type Example } from './calls.ts';
 import { bearer, GuardedCluster, jwt, keyOf, OPERATOR, said, SECRET } from './setup.ts';
 

@@ -4,7 +4,7 @@ import { mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SignJWT, type JWTHeaderParameters } from 'jose';
-import { call, ClusterProcesses, until, type Answer } from '../e2e/processes.ts';
+import { call, ClusterProcesses, until, type Answer } from '../support/processes.ts';
 
 export const OPERATOR = 'the-key-of-the-operator';
 export const SECRET = 'the-secret-of-the-issuer-32-bytes';

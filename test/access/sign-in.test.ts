@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { test, type TestContext } from 'node:test';
 import { jwtWarnings } from '../../src/access/index.ts';
 import { loadConfig } from '../../src/config/config.ts';
-import { startApp } from '../unit/http-double.ts';
+import { startApp } from '../support/http-double.ts';
 import { bearer, jwt, SECRET } from './setup.ts';
 import { STOCK } from './stock-tokens.ts';
 

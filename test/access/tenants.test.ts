@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { readFile, rename } from 'node:fs/promises';
 import { after, test } from 'node:test';
-import { call, until } from '../e2e/processes.ts';
-import { refusal, StreamClient, streamUrl } from '../e2e/stream-client.ts';
-import { SEED } from '../seed.ts';
-import { openDatabase } from '../unit/archiver-postgres.ts';
+import { call, until } from '../support/processes.ts';
+import { refusal, StreamClient, streamUrl } from '../support/stream-client.ts';
+import { SEED } from '../support/seed.ts';
+import { openDatabase } from '../support/postgres.ts';
 import { fill } from './calls.ts';
 import { INTRUDERS, probeIsolation, VICTIMS } from './isolation.ts';
 import { bearer, GuardedCluster, keyOf, OPERATOR, said, type Ask } from './setup.ts';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import OpenAI from 'openai';
-import { SseClient } from '../e2e/stream-client.ts';
-import { startApp } from '../unit/http-double.ts';
+import { SseClient } from '../support/stream-client.ts';
+import { startApp } from '../support/http-double.ts';
 import { CALLS, fill, send } from './calls.ts';
 import { startProvider, STORE } from './openid-provider.ts';
 import { bearer, GuardedCluster, said } from './setup.ts';

@@ -9,9 +9,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { chromium, type Page } from 'playwright-core';
 import { createClient, type Client } from '../../sdk/src/index.ts';
-import { until } from '../e2e/processes.ts';
-import { SEED } from '../seed.ts';
-import { seededRandom } from '../sim/clock.ts';
+import { until } from '../support/processes.ts';
+import { SEED } from '../support/seed.ts';
+import { seededRandom } from '../raft/sim/clock.ts';
 import { deploy } from './deployment.ts';
 
 const TURNS = Number(process.env['TURNS'] ?? 1040);

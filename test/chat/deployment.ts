@@ -4,9 +4,9 @@ import { once } from 'node:events';
 import { createServer, request, type Server } from 'node:http';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream';
-import { freePort } from '../e2e/ports.ts';
-import { ClusterProcesses, NodeProcess } from '../e2e/processes.ts';
-import { ROOT } from '../e2e/programs.ts';
+import { freePort } from '../support/ports.ts';
+import { ClusterProcesses, NodeProcess } from '../support/processes.ts';
+import { ROOT } from '../support/programs.ts';
 
 const MAIN = join(ROOT, 'examples/chat/server.ts');
 

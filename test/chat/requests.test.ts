@@ -5,7 +5,7 @@ import { after, test } from 'node:test';
 import { createAnthropic } from '@ai-sdk/anthropic';
 import { createChatStore } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
-import { ClusterProcesses } from '../e2e/processes.ts';
+import { ClusterProcesses } from '../support/processes.ts';
 import { assertAnthropic, type Request } from '../providers/rules/index.ts';
 import { objects } from '../providers/rules/json.ts';
 

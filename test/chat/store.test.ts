@@ -14,7 +14,7 @@ import {
 import { z } from 'zod';
 import { createChatStore, type AnswerOptions } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
-import { ClusterProcesses, until } from '../e2e/processes.ts';
+import { ClusterProcesses, until } from '../support/processes.ts';
 import { olderNode } from '../sdk/older-node.ts';
 import { calls, counts, NEVER, says, scripted, thinks, type Script } from './scripted-model.ts';
 

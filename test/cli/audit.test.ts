@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { folderFor, LINE, Trail } from '../access/audit-trail.ts';
-import { execute } from '../e2e/programs.ts';
+import { execute } from '../support/programs.ts';
 
 const OLD = JSON.stringify({ time: '2026-01-05T09:30:00.000Z', node: 'node-1', type: 'audit' });
 const LOG = '{"level":"info","time":"2026-01-05T09:30:00.000Z","node":"node-1","type":"peer"}';

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import manifest from '../../package.json' with { type: 'json' };
 import client from '../../sdk/package.json' with { type: 'json' };
-import { freePort } from '../e2e/ports.ts';
-import { call, until } from '../e2e/processes.ts';
+import { freePort } from '../support/ports.ts';
+import { call, until } from '../support/processes.ts';
 import { compile } from '../sdk/package.ts';
 import { installBinary, installNode, installPackage, newFolder } from './built.ts';
 

@@ -4,7 +4,7 @@ import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import manifest from '../../package.json' with { type: 'json' };
-import { ROOT } from '../e2e/programs.ts';
+import { ROOT } from '../support/programs.ts';
 
 /** Has a space in its name, and exists until this process ends. */
 export function newFolder(): string {

@@ -7,8 +7,8 @@ import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
-import { ClusterProcesses, until } from '../e2e/processes.ts';
-import { execute, ROOT, type Ended } from '../e2e/programs.ts';
+import { ClusterProcesses, until } from '../support/processes.ts';
+import { execute, ROOT, type Ended } from '../support/programs.ts';
 import { SHAPES } from './shapes.ts';
 
 const KEY = 'the-key-of-clients';

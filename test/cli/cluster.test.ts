@@ -8,11 +8,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
-import { freePort } from '../e2e/ports.ts';
-import { call, ClusterProcesses, until } from '../e2e/processes.ts';
-import type { NodeProcess } from '../e2e/processes.ts';
-import { execute } from '../e2e/programs.ts';
-import type { Ended } from '../e2e/programs.ts';
+import { freePort } from '../support/ports.ts';
+import { call, ClusterProcesses, until } from '../support/processes.ts';
+import type { NodeProcess } from '../support/processes.ts';
+import { execute } from '../support/programs.ts';
+import type { Ended } from '../support/programs.ts';
 
 const KEY = 'the-key-of-clients';
 

@@ -6,7 +6,7 @@ import { convertToModelMessages, safeValidateUIMessages } from 'ai';
 import { FORMATS } from '../../cli/src/export-formats.ts';
 import { readMessageLines } from '../../cli/src/foreign-messages.ts';
 import type { Message } from '../../sdk/src/index.ts';
-import { CURIOSITIES, LAYOUTS, pairOf } from '../unit/providers-histories.ts';
+import { CURIOSITIES, LAYOUTS, pairOf } from '../providers/histories.ts';
 import { assertOpenAI, type Request } from '../providers/rules/index.ts';
 
 const question = { role: 'user', parts: [{ type: 'text', text: 'Where is it?' }] };

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { appendFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { ROOT } from '../e2e/programs.ts';
+import { ROOT } from '../support/programs.ts';
 import { refused, save } from './files-fixtures.ts';
 
 const TEXT = 'Where is my café order? '.repeat(39);

@@ -6,8 +6,8 @@ import { test } from 'node:test';
 import { gzipSync, zstdCompressSync } from 'node:zlib';
 import fc from 'fast-check';
 import { ExactNumber, openSources } from '../../cli/src/files/index.ts';
-import { ROOT } from '../e2e/programs.ts';
-import { SEED } from '../seed.ts';
+import { ROOT } from '../support/programs.ts';
+import { SEED } from '../support/seed.ts';
 import { directory, latin1, read, refused, utf16, values, zip } from './files-fixtures.ts';
 
 const MIB = 1024 * 1024;

@@ -11,7 +11,7 @@ import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan, type PlannedMessage } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
 import { Spool } from '../../cli/src/import/spool.ts';
-import '../seed.ts';
+import '../support/seed.ts';
 import { fileText, SAMPLES, TIME, type Sample } from './import-samples.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'fastpaca-plan-'));

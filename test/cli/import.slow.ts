@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { after, test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
-import { ClusterProcesses } from '../e2e/processes.ts';
-import { execute, ROOT } from '../e2e/programs.ts';
-import { checkOutRelease, skip } from '../released.ts';
+import { ClusterProcesses } from '../support/processes.ts';
+import { execute, ROOT } from '../support/programs.ts';
+import { checkOutRelease, skip } from '../support/released.ts';
 import { fileText, TIME } from './import-samples.ts';
 import { SHAPES } from './shapes.ts';
 

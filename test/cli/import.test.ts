@@ -7,9 +7,9 @@ import { after, test } from 'node:test';
 import fc from 'fast-check';
 import { createFormats } from '../../cli/src/formats/index.ts';
 import { createClient, type Message } from '../../sdk/src/index.ts';
-import { ClusterProcesses } from '../e2e/processes.ts';
-import { execute, type Ended } from '../e2e/programs.ts';
-import '../seed.ts';
+import { ClusterProcesses } from '../support/processes.ts';
+import { execute, type Ended } from '../support/programs.ts';
+import '../support/seed.ts';
 import { fileText, SAMPLES, TIME, type Sample } from './import-samples.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'fastpaca-import-'));

@@ -6,10 +6,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { Authority } from '../e2e/certificates.ts';
-import { freePort } from '../e2e/ports.ts';
-import { NodeProcess, until } from '../e2e/processes.ts';
-import { ROOT } from '../e2e/programs.ts';
+import { Authority } from '../support/certificates.ts';
+import { freePort } from '../support/ports.ts';
+import { NodeProcess, until } from '../support/processes.ts';
+import { ROOT } from '../support/programs.ts';
 import { SHAPES } from './shapes.ts';
 
 const run = promisify(execFile);

@@ -5,16 +5,16 @@
  */
 import { spawnSync } from 'node:child_process';
 import { delimiter, dirname, join } from 'node:path';
-import { ROOT } from '../e2e/programs.ts';
+import { ROOT } from '../support/programs.ts';
 import { installBinary, installNode, installPackage } from './built.ts';
 
 const FILES = [
-  'test/e2e/*.test.ts',
-  'test/e2e/{archive,backup,tls,traces}.long.ts',
+  'test/{admin,config,contexts,http,ingest,install,jobs,service,streams}/*.test.ts',
+  'test/{archiver/cluster,admin/backup,transport/tls,telemetry/traces}.long.ts',
   'test/cli/{cli,import}.test.ts',
   'test/console/frame.test.ts',
 ];
-const OPTIONS = ['--test', '--test-timeout=600000', '--test-reporter=./test/reporter.ts'];
+const OPTIONS = ['--test', '--test-timeout=600000', '--test-reporter=./test/support/reporter.ts'];
 
 const { files = FILES, forms = ['binary', 'package'] } = Object.groupBy(
   process.argv.slice(2),

@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after } from 'node:test';
 import { createClient, type Client } from '../../sdk/src/index.ts';
-import { ClusterProcesses } from '../e2e/processes.ts';
-import { execute, type Ended } from '../e2e/programs.ts';
+import { ClusterProcesses } from '../support/processes.ts';
+import { execute, type Ended } from '../support/programs.ts';
 
 export const OPERATOR = 'the-key-of-the-operator';
 /** The secret of each key is its name. */

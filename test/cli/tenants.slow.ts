@@ -1,9 +1,9 @@
 /** Tenants in the commands that need a second node or an archive. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ClusterProcesses, until } from '../e2e/processes.ts';
-import { execute } from '../e2e/programs.ts';
-import { openDatabase } from '../unit/archiver-postgres.ts';
+import { ClusterProcesses, until } from '../support/processes.ts';
+import { execute } from '../support/programs.ts';
+import { openDatabase } from '../support/postgres.ts';
 import { ACME_IDS, assertRefused, cli, contentOf, cwd, idsIn } from './tenants-setup.ts';
 import { inTenant, OPERATOR, output, settings } from './tenants-setup.ts';
 

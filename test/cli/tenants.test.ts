@@ -5,7 +5,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { until } from '../e2e/processes.ts';
+import { until } from '../support/processes.ts';
 import { acme, ACME_IDS, assertRefused, cli, contentOf, cwd, idsIn } from './tenants-setup.ts';
 import { inTenant, keysFile, OPERATOR, output, PHOTO, url } from './tenants-setup.ts';
 

@@ -4,8 +4,8 @@ import { after, test } from 'node:test';
 import { createClient, type NewMessage } from '../../sdk/src/index.ts';
 import { textWith } from '../../sdk/src/diagnostics/phrases.ts';
 import { tracePhrase } from '../../sdk/src/diagnostics/why.ts';
-import { ClusterProcesses, until } from '../e2e/processes.ts';
-import { execute, ROOT } from '../e2e/programs.ts';
+import { ClusterProcesses, until } from '../support/processes.ts';
+import { execute, ROOT } from '../support/programs.ts';
 import { longAnswer } from '../sdk/long-answer.ts';
 
 const cluster = await ClusterProcesses.start(1, {});

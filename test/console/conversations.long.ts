@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { crc32, deflateSync } from 'node:zlib';
 import { after, before, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
-import { until as untilTrue } from '../e2e/processes.ts';
+import { until as untilTrue } from '../support/processes.ts';
 import { ConsoleBrowser, skip } from './setup.ts';
 
 const until = (condition: () => Promise<boolean>): Promise<void> => untilTrue(String(condition), condition, 15_000);

@@ -4,8 +4,8 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import type { components } from '../../sdk/src/client/api.ts';
-import { call, until } from '../e2e/processes.ts';
-import { execute } from '../e2e/programs.ts';
+import { call, until } from '../support/processes.ts';
+import { execute } from '../support/programs.ts';
 import { ConsoleBrowser, KEY, skip } from './setup.ts';
 
 type Story = components['schemas']['ClusterEvents'];

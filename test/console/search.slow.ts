@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { execSync } from 'node:child_process';
 import { test } from 'node:test';
 import type { Page } from 'playwright-core';
-import { until } from '../e2e/processes.ts';
-import { openDatabase } from '../unit/archiver-postgres.ts';
+import { until } from '../support/processes.ts';
+import { openDatabase } from '../support/postgres.ts';
 import { ConsoleBrowser, KEY, skip } from './setup.ts';
 
 function noon(daysAgo: number): string {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { chromium, type Browser, type BrowserContext, type Page } from 'playwright-core';
 import type { AxeResults } from 'axe-core';
 import { createClient, type Client } from '../../sdk/src/index.ts';
-import { ClusterProcesses } from '../e2e/processes.ts';
+import { ClusterProcesses } from '../support/processes.ts';
 
 const CHROMIUM = '/usr/bin/chromium';
 export const KEY = 'a-key-of-24-characters-x';

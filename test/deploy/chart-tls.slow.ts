@@ -9,9 +9,9 @@ import { after, before, test } from 'node:test';
 import { isDeepStrictEqual, promisify } from 'node:util';
 import { parse } from 'yaml';
 import { nameProblem } from '../../src/transport/index.ts';
-import { Authority, type Pair } from '../e2e/certificates.ts';
-import { freePort } from '../e2e/ports.ts';
-import { call, ClusterProcesses, until } from '../e2e/processes.ts';
+import { Authority, type Pair } from '../support/certificates.ts';
+import { freePort } from '../support/ports.ts';
+import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { certificateNames, podEnv, render, the, type SecretKey } from './chart.ts';
 import { needTools, ROOT } from './tools.ts';
 

@@ -12,9 +12,9 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { Agent, fetch } from 'undici';
-import { Authority, type Pair } from '../e2e/certificates.ts';
-import { freePort } from '../e2e/ports.ts';
-import { until } from '../e2e/processes.ts';
+import { Authority, type Pair } from '../support/certificates.ts';
+import { freePort } from '../support/ports.ts';
+import { until } from '../support/processes.ts';
 
 const run = promisify(execFile);
 const COMMAND_MS = 120_000;

@@ -7,7 +7,7 @@ import type { ChildProcess } from 'node:child_process';
 import { appendFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { until } from '../e2e/processes.ts';
+import { until } from '../support/processes.ts';
 
 /** Names of networks of this process: two test files at once must not meet. */
 let networks = 0;

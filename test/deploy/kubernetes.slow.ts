@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { cpSync, globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, test } from 'node:test';
-import { until } from '../e2e/processes.ts';
+import { until } from '../support/processes.ts';
 import { certificateNames, CHART } from './chart.ts';
 import { ControlPlane } from './control-plane.ts';
 import { findTool, ROOT } from './tools.ts';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { Agent, fetch as fetchWith } from 'undici';
 import { WebSocket } from 'ws';
-import { call, ClusterProcesses, until } from '../e2e/processes.ts';
+import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { startNginx } from './nginx.ts';
 import { needTools } from './tools.ts';
 

@@ -8,8 +8,8 @@ import { Agent, fetch as fetchWith } from 'undici';
 import { WebSocket } from 'ws';
 import { VARIABLES } from '../../src/config/config.ts';
 import { CLIENT_HEARTBEAT } from '../../src/streams/sinks.ts';
-import { freePort } from '../e2e/ports.ts';
-import { ClusterProcesses } from '../e2e/processes.ts';
+import { freePort } from '../support/ports.ts';
+import { ClusterProcesses } from '../support/processes.ts';
 import { startNginx } from './nginx.ts';
 import { needTools, ROOT } from './tools.ts';
 

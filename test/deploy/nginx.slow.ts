@@ -6,8 +6,8 @@ import { get } from 'node:https';
 import { describe, test } from 'node:test';
 import { chromium, type Page } from 'playwright-core';
 import { WebSocket } from 'ws';
-import { freePort } from '../e2e/ports.ts';
-import { call, ClusterProcesses, until } from '../e2e/processes.ts';
+import { freePort } from '../support/ports.ts';
+import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { startNginx } from './nginx.ts';
 import { needTools } from './tools.ts';
 

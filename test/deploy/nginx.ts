@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
-import { Authority } from '../e2e/certificates.ts';
-import { freePort } from '../e2e/ports.ts';
-import { until } from '../e2e/processes.ts';
+import { Authority } from '../support/certificates.ts';
+import { freePort } from '../support/ports.ts';
+import { until } from '../support/processes.ts';
 import { listens } from './listens.ts';
 import { ROOT } from './tools.ts';
 

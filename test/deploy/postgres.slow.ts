@@ -9,14 +9,14 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { promisify } from 'node:util';
-import { freePort } from '../e2e/ports.ts';
-import { call, ClusterProcesses, until, type NodeProcess } from '../e2e/processes.ts';
+import { freePort } from '../support/ports.ts';
+import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 import {
   PASSWORD,
   SERVER_USER,
   startTlsPostgres,
   type TlsPostgres,
-} from '../unit/archiver-tls-server.ts';
+} from '../support/postgres-tls.ts';
 import { listens } from './listens.ts';
 import { needPostgres } from './postgres-versions.ts';
 import { findTool, ROOT } from './tools.ts';
@@ -166,12 +166,12 @@ for (const version of [14, 15, 16, 17, 18]) {
     await node.kill('SIGTERM');
     await postgres.server.query('DROP SCHEMA archive CASCADE');
     const files = ['write', 'edits', 'search', 'analytics', 'migration'].map(
-      (name) => `test/unit/archiver-${name}.test.ts`,
+      (name) => `test/archiver/${name}.test.ts`,
     );
     const env = { PATH: process.env['PATH'], DATABASE_URL: postgres.server.url };
     await promisify(execFile)(
       process.execPath,
-      ['--test', '--test-reporter=./test/reporter.ts', ...files],
+      ['--test', '--test-reporter=./test/support/reporter.ts', ...files],
       { cwd: ROOT, env },
     ).catch((error: { stdout: string }) => assert.fail(error.stdout));
   });

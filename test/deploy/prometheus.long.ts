@@ -10,8 +10,8 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
 import { parse } from 'yaml';
-import { freePort } from '../e2e/ports.ts';
-import { call, ClusterProcesses, until } from '../e2e/processes.ts';
+import { freePort } from '../support/ports.ts';
+import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { needTools, ROOT } from './tools.ts';
 
 const run = promisify(execFile);

@@ -14,7 +14,7 @@ import {
   TRANSPORT,
   transportOf,
   type TlsPostgres,
-} from '../unit/archiver-tls-server.ts';
+} from '../support/postgres-tls.ts';
 import { needPostgres } from './postgres-versions.ts';
 
 const run = promisify(execFile);

@@ -8,8 +8,8 @@ import { dirname, join, relative } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import pg from 'pg';
-import { call, ClusterProcesses, until } from '../e2e/processes.ts';
-import { PostgresServer } from '../unit/archiver-postgres.ts';
+import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { PostgresServer } from '../support/postgres.ts';
 import { needTools, ROOT } from './tools.ts';
 
 const PAGE = readFileSync(join(ROOT, 'docs/erasure.md'), 'utf8');

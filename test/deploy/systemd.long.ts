@@ -10,9 +10,9 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { VARIABLES } from '../../src/config/config.ts';
 import { STOP_MS } from '../../src/lifecycle.ts';
-import { freePort } from '../e2e/ports.ts';
-import { until } from '../e2e/processes.ts';
-import { commandOf, execute } from '../e2e/programs.ts';
+import { freePort } from '../support/ports.ts';
+import { until } from '../support/processes.ts';
+import { commandOf, execute } from '../support/programs.ts';
 import { needTools, ROOT } from './tools.ts';
 
 const run = promisify(execFile);

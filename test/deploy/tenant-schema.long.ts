@@ -7,8 +7,8 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { TYPELESS_VIEWS } from '../../archiver/views.ts';
-import { call, ClusterProcesses, until } from '../e2e/processes.ts';
-import { PostgresServer } from '../unit/archiver-postgres.ts';
+import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { PostgresServer } from '../support/postgres.ts';
 import { needTools, ROOT } from './tools.ts';
 
 const run = promisify(execFile);

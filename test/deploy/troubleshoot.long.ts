@@ -11,8 +11,8 @@ import { Level } from 'level';
 import { READINESS_LEVELS } from '../../src/cluster/health.ts';
 import { DISK_FORMAT } from '../../src/base/constants.ts';
 import { addChecksum, NODE_KEY, writeU32 } from '../../src/storage/disk-format.ts';
-import { freePort } from '../e2e/ports.ts';
-import { until } from '../e2e/processes.ts';
+import { freePort } from '../support/ports.ts';
+import { until } from '../support/processes.ts';
 import { ROOT } from './tools.ts';
 
 const MAIN = join(ROOT, 'src/main.ts');

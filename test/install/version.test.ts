@@ -4,7 +4,7 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:f
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
-import { execute, ROOT, type Ended } from '../e2e/programs.ts';
+import { execute, ROOT, type Ended } from '../support/programs.ts';
 
 /** Occurrences of the version in each file. */
 const COPIES = {

@@ -1,5 +1,5 @@
 /**
- * Long run of the mixed operations in test/unit/contexts-edits.test.ts:
+ * Long run of the mixed operations in test/contexts/edits.test.ts:
  *
  *   npm run property:edits -- [--operations 1000000] [--seed N]
  *
@@ -8,7 +8,7 @@
  */
 import { parseArgs } from 'node:util';
 import fc from 'fast-check';
-import { conversations, converse } from '../unit/contexts-conversation.ts';
+import { conversations, converse } from '../contexts/models/conversation.ts';
 
 /** Conversations run from one seed. */
 const BATCH = 25;

@@ -1,5 +1,5 @@
 /**
- * Long run of the properties in test/unit/providers-properties.test.ts:
+ * Long run of the properties in test/providers/properties.test.ts:
  *
  *   node test/property/providers.ts [--windows 1000000] [--seed N]
  *
@@ -8,8 +8,8 @@
  */
 import { parseArgs } from 'node:util';
 import fc from 'fast-check';
-import { MemoryRows } from '../unit/contexts-fixture.ts';
-import { anyHistory } from '../unit/providers-histories.ts';
+import { MemoryRows } from '../support/contexts-fixture.ts';
+import { anyHistory } from '../providers/histories.ts';
 import { RULES, requestOf } from '../providers/rules/index.ts';
 import { PROVIDERS, renderFor } from '../../src/providers/provider-formats.ts';
 

@@ -1,5 +1,5 @@
 /**
- * Long run of the properties in test/unit/contexts-properties.test.ts and contexts-history.test.ts.
+ * Long run of the properties in test/contexts/properties.test.ts and contexts-history.test.ts.
  *
  *   node test/property/windows.ts [--cases 1000000] [--seed N] [--workers 2]
  *
@@ -10,8 +10,8 @@ import assert from 'node:assert/strict';
 import { parseArgs } from 'node:util';
 import { Worker, isMainThread, parentPort, workerData } from 'node:worker_threads';
 import fc from 'fast-check';
-import { MemoryRows, policy, put } from '../unit/contexts-fixture.ts';
-import { checkHistory, commands, replay } from '../unit/contexts-model.ts';
+import { MemoryRows, policy, put } from '../support/contexts-fixture.ts';
+import { checkHistory, commands, replay } from '../contexts/models/windows.ts';
 import type { Command } from '../../src/contexts/index.ts';
 
 /** Histories between two reports of a worker, run from one seed. */

@@ -5,7 +5,7 @@ import { createAnthropic } from '@ai-sdk/anthropic';
 import { generateText } from 'ai';
 import type { Provider } from '../../src/providers/index.ts';
 import { assertMarked } from '../../src/service/windows.ts';
-import { put } from '../unit/contexts-fixture.ts';
+import { put } from '../support/contexts-fixture.ts';
 import { RULES } from './rules/index.ts';
 import type { Fields } from './rules/json.ts';
 import { assertOnlyMarksDiffer } from './simulation/marks.ts';

@@ -4,7 +4,7 @@ import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
 import { COMMAND_FORMAT, FLOOR_FORMAT, PIECE_BYTES } from '../../src/contexts/index.ts';
 import { PROVIDERS, type Provider } from '../../src/providers/index.ts';
-import { policy, put } from '../unit/contexts-fixture.ts';
+import { policy, put } from '../support/contexts-fixture.ts';
 import { RULES } from './rules/index.ts';
 import type { Fields, Request } from './rules/json.ts';
 import { Claude } from './simulation/claude.ts';

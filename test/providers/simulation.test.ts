@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { PROVIDERS } from '../../src/providers/index.ts';
-import { SEED } from '../seed.ts';
+import { SEED } from '../support/seed.ts';
 import type { Fields } from './rules/json.ts';
 import { Claude } from './simulation/claude.ts';
 import { simulate, type Tally } from './simulation/conversation.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { COMMAND_FORMAT, FLOOR_FORMAT } from '../../src/contexts/index.ts';
 import { PROVIDERS, type Provider } from '../../src/providers/index.ts';
-import { compact, policy, put } from '../unit/contexts-fixture.ts';
+import { compact, policy, put } from '../support/contexts-fixture.ts';
 import { RULES } from './rules/index.ts';
 import { newMessage, Store, type Message } from './simulation/store.ts';
 

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { WindowQuery } from '../../src/service/queries.ts';
-import { fork } from '../unit/contexts-edits-model.ts';
-import { append, compact, MemoryRows, policy, put } from '../unit/contexts-fixture.ts';
+import { fork } from '../contexts/models/edits.ts';
+import { append, compact, MemoryRows, policy, put } from '../support/contexts-fixture.ts';
 import type { Fields } from './rules/json.ts';
 import { newMessage, Store, type Message } from './simulation/store.ts';
 

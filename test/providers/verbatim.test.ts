@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PROVIDERS, type Provider } from '../../src/providers/index.ts';
-import { put } from '../unit/contexts-fixture.ts';
+import { put } from '../support/contexts-fixture.ts';
 import { RULES } from './rules/index.ts';
 import { objects, type Fields } from './rules/json.ts';
 import { Store, type Message } from './simulation/store.ts';

@@ -5,7 +5,7 @@ import { createChatStore } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
 import { PROVIDERS } from '../../src/providers/index.ts';
 import { says, scripted } from '../chat/scripted-model.ts';
-import { ClusterProcesses, noise } from '../e2e/processes.ts';
+import { ClusterProcesses, noise } from '../support/processes.ts';
 import { unmarked } from '../providers/simulation/marks.ts';
 import { user } from './cases.ts';
 

@@ -10,7 +10,7 @@ import { FastpacaChatMessageHistory } from '../../sdk/src/langchain.ts';
 import { FastpacaSession } from '../../sdk/src/openai-agents.ts';
 import { findTool } from '../../sdk/src/tools.ts';
 import { scripted } from '../chat/scripted-model.ts';
-import { ClusterProcesses } from '../e2e/processes.ts';
+import { ClusterProcesses } from '../support/processes.ts';
 
 const cluster = await ClusterProcesses.start(1);
 after(() => cluster.stop());

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
-import { compileCommonJs } from './commonjs.ts';
+import { compileCommonJs } from './packed/commonjs.ts';
 import { app, cluster, KEY, url } from './setup.ts';
 
 const ROOT = join(import.meta.dirname, '../..');

@@ -13,7 +13,7 @@ import { FastpacaSession } from '../../sdk/src/openai-agents.ts';
 import { saveRest, withNote } from '../../sdk/src/adapters/oversize.ts';
 import { packRest, unpack } from '../../sdk/src/adapters/packing.ts';
 import { calls, says, scripted } from '../chat/scripted-model.ts';
-import { ClusterProcesses, until } from '../e2e/processes.ts';
+import { ClusterProcesses, until } from '../support/processes.ts';
 
 const cluster = await ClusterProcesses.start(1);
 after(() => cluster.stop());

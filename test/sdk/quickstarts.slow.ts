@@ -5,7 +5,7 @@ import { cpSync, mkdirSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
-import { ClusterProcesses } from '../e2e/processes.ts';
+import { ClusterProcesses } from '../support/processes.ts';
 import { startModel } from './model.ts';
 import { packClient } from './package.ts';
 import { environmentOf, playQuickStart, quickStartsOf } from './quickstarts.ts';

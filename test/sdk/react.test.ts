@@ -13,7 +13,7 @@ import { renderToString } from 'react-dom/server';
 import type * as ChatHook from '../../sdk/src/ai-sdk-react.ts';
 import type * as ChatStore from '../../sdk/src/ai-sdk.ts';
 import type * as Hooks from '../../sdk/src/react.ts';
-import { until } from '../e2e/processes.ts';
+import { until } from '../support/processes.ts';
 import { compile } from './package.ts';
 import { app, client, cluster, url } from './setup.ts';
 

@@ -1,7 +1,7 @@
 /** Writers and subscribers of the packed client notice nothing while each node of three is restarted, and then killed. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ClusterProcesses, until } from '../e2e/processes.ts';
+import { ClusterProcesses, until } from '../support/processes.ts';
 import { importClient, packClient } from './package.ts';
 
 const CONTEXTS = 250;

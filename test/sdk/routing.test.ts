@@ -4,7 +4,7 @@ import { after, test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
 import { groupIn } from '../../sdk/src/client/routes.ts';
 import { groupOf } from '../../src/base/constants.ts';
-import { ClusterProcesses, until } from '../e2e/processes.ts';
+import { ClusterProcesses, until } from '../support/processes.ts';
 import { user } from './cases.ts';
 
 const apiKey = 'a-key-of-24-characters-x';

@@ -1,8 +1,8 @@
 /** One node and one packed client for all tests of this folder, as both take seconds to start. */
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { freePort } from '../e2e/ports.ts';
-import { call, ClusterProcesses } from '../e2e/processes.ts';
+import { freePort } from '../support/ports.ts';
+import { call, ClusterProcesses } from '../support/processes.ts';
 import { given, type Place } from './cases.ts';
 import { importClient, packClient } from './package.ts';
 

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { createClient, type FastpacaError } from '../../sdk/src/index.ts';
-import { call, ClusterProcesses, noise } from '../e2e/processes.ts';
-import { checkOutRelease, skip } from '../released.ts';
+import { call, ClusterProcesses, noise } from '../support/processes.ts';
+import { checkOutRelease, skip } from '../support/released.ts';
 import { user } from './cases.ts';
 
 // Of four nodes, one leads a group, two follow and one has no replica.

@@ -186,9 +186,9 @@ describe('habits', () => {
     const unseeded = [...files.keys()].filter((entry) => /\.(test|long|slow)\.ts$/.test(entry)).filter((entry) => {
       const loaded = new Set([entry]);
       for (const path of loaded) for (const one of files.get(path) ?? []) loaded.add(one.startsWith('.') ? join(dirname(path), one) : one);
-      return loaded.has('fast-check') && !loaded.has('test/seed.ts');
+      return loaded.has('fast-check') && !loaded.has('test/support/seed.ts');
     });
-    assert.ok(unseeded.length === 0, `a new seed at each run fails now and then; import test/seed.ts in ${unseeded.join(' ')}`);
+    assert.ok(unseeded.length === 0, `a new seed at each run fails now and then; import test/support/seed.ts in ${unseeded.join(' ')}`);
   });
 
   test('prose uses plain words', async () => {

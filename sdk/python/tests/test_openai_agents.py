@@ -24,7 +24,7 @@ from openai.types.responses import ResponseFunctionToolCall, ResponseOutputMessa
 from fastpaca import AsyncClient
 from fastpaca.openai_agents import FastpacaSession
 
-CONVERSATION = json.loads((Path(__file__).parents[3] / "test/sdk/conversation.json").read_text())
+CONVERSATION = json.loads((Path(__file__).parents[3] / "test/sdk/packed/conversation.json").read_text())
 """Shared with the tests of the JavaScript client."""
 
 

@@ -7,7 +7,7 @@ import { countedBudget, Cuts, inWindow } from '../../../src/contexts/index.ts';
 import { stepStarts } from '../../../src/contexts/window/floor.ts';
 import { revisionAt } from '../../../src/contexts/records/window-history.ts';
 import { PROVIDERS } from '../../../src/providers/index.ts';
-import { compact, policy, put, usage } from '../../unit/contexts-fixture.ts';
+import { compact, policy, put, usage } from '../../support/contexts-fixture.ts';
 import { RULES } from '../rules/index.ts';
 import type { Request } from '../rules/json.ts';
 import { Dice } from './dice.ts';

@@ -1,6 +1,6 @@
 /** Seeded choices, and names that are unique within one conversation. */
 import assert from 'node:assert/strict';
-import { seededRandom } from '../../sim/clock.ts';
+import { seededRandom } from '../../raft/sim/clock.ts';
 
 export class Dice {
   readonly #random: () => number;

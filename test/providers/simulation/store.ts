@@ -11,7 +11,7 @@ import type { Provider } from '../../../src/providers/index.ts';
 import type { ReadVerb, WindowQuery } from '../../../src/service/queries.ts';
 import { RenderCache } from '../../../src/service/render-cache.ts';
 import { read } from '../../../src/service/replica-reads.ts';
-import { append, MemoryRows, message, type Part } from '../../unit/contexts-fixture.ts';
+import { append, MemoryRows, message, type Part } from '../../support/contexts-fixture.ts';
 import type { Fields, Request } from '../rules/json.ts';
 
 export interface Message {

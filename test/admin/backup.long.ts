@@ -1,0 +1,86 @@
+/** A backup of a running cluster, continued after a kill, becomes a new cluster with equal answers. Bad backups are refused. */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { cp, mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { backup } from '../../cli/src/backup.ts';
+import { restoreCommand } from '../../src/admin/index.ts';
+import { groupOf } from '../../src/base/constants.ts';
+import { answersAbout, assertReplayed, createKinds } from '../service/conversation-kinds.ts';
+import { call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
+import { execute, ROOT } from '../support/programs.ts';
+
+let cluster: ClusterProcesses;
+let restored: NodeProcess;
+let folder = '';
+let ids: readonly string[] = [];
+let answers: Awaited<ReturnType<typeof answersAbout>> = {};
+before(async () => {
+  cluster = await ClusterProcesses.start(3, { FASTPACA_CLUSTER_SECRET: 'secret-of-the-backup-test' });
+  restored = await cluster.add('restored');
+  folder = join(cluster.dir, 'backup');
+  ids = await createKinds(cluster.node(0).url);
+  answers = await answersAbout(cluster.node(0).url, ids);
+});
+after(() => cluster.stop());
+
+async function assertRefused(from: string, reason: RegExp): Promise<void> {
+  const { code, out, err } = await restoreCommand(from, restored.env);
+  assert.deepEqual([code, out], [1, '']);
+  assert.match(err, reason);
+  assert.match(err, /^fastpaca: [^\n]+\n$/);
+}
+
+test('the copy of a group has the messages that were acknowledged right before', async () => {
+  const group = groupOf('fresh');
+  for (const node of cluster.nodes) {
+    const text = `acknowledged before ${node.name} was asked`;
+    await call(`${cluster.node(0).url}/v1/contexts/fresh/messages`, 'POST', { message: { role: 'user', content: text }, create: true });
+    const copy = await fetch(`${node.url}/v1/cluster/groups/${group}/backup`);
+    assert.ok(Buffer.from(await copy.arrayBuffer()).includes(text), text);
+  }
+});
+
+test('a killed backup is incomplete, and goes on when it runs again', async () => {
+  const { url } = cluster.node(1);
+  const child = spawn(process.execPath, [join(ROOT, 'cli/fastpaca.js'), 'backup', folder, '--url', url], { stdio: 'inherit' });
+  const copied = async (): Promise<string[]> => (await readdir(folder).catch(() => [])).filter((name) => name.endsWith('.gz'));
+  await until('some groups to be copied', async () => (await copied()).length > 5);
+  child.kill('SIGKILL');
+  await once(child, 'exit');
+  const [first = ''] = await copied();
+  const { mtimeMs } = await stat(join(folder, first));
+  await assertRefused(folder, /is incomplete: run it again/);
+  const { code, out, err } = await execute('cli/fastpaca.js', ['backup', folder, '--url', url], { cwd: cluster.dir, env: {} });
+  assert.deepEqual([code, err], [0, '']);
+  assert.match(out, /^Saved the cluster to .* with every message acknowledged before /);
+  assert.equal((await stat(join(folder, first))).mtimeMs, mtimeMs, 'a complete group was copied again');
+  await assert.rejects(backup({ urls: [url], apiKey: '', folder }), /holds a complete backup: choose another folder/);
+});
+
+test('a damaged backup, or a data directory in use, is refused before anything is written', async () => {
+  const damaged = join(cluster.dir, 'damaged');
+  await cp(folder, damaged, { recursive: true });
+  const path = join(damaged, 'group-100.gz');
+  const bytes = await readFile(path);
+  bytes[20] = (bytes[20] ?? 0) ^ 1;
+  await writeFile(path, bytes);
+  await assertRefused(damaged, /group-100\.gz is damaged, and nothing was restored/);
+  await mkdir(join(restored.dir, 'db'), { recursive: true });
+  await assertRefused(folder, /restored is not empty: it holds db\. Set FASTPACA_RAFT_DATA_DIR to an empty one/);
+  await rm(join(restored.dir, 'db'), { recursive: true });
+  assert.deepEqual(await readdir(restored.dir), []);
+});
+
+test('the backup becomes a new cluster with equal answers', async () => {
+  await Promise.all(cluster.nodes.map((node) => node.kill('SIGKILL')));
+  const { code, out, err } = await execute('cli/fastpaca.js', ['restore', folder], { cwd: cluster.dir, env: restored.env });
+  assert.deepEqual([code, err], [0, '']);
+  assert.match(out, /node 'restored' is the only member of the new cluster .*\n.* has every message that was acknowledged before .*\n\ngroups +256 restored, 0 begun empty\ncontexts +9, /);
+  restored.start();
+  await restored.ready();
+  assert.deepEqual(await answersAbout(restored.url, ids), answers);
+  await assertReplayed(restored.url);
+});

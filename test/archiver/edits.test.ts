@@ -1,0 +1,185 @@
+/** Conversations whose earlier messages change while they are flushed to a real Postgres and trimmed from hot storage. */
+import assert from 'node:assert/strict';
+import { after, before, describe, test } from 'node:test';
+import fc from 'fast-check';
+import '../support/seed.ts';
+import { Backlog, ColdReads, openArchive, type Archive } from '../../archiver/index.ts';
+import { groupOf } from '../../src/base/constants.ts';
+import type { ContextHeader } from '../../src/contexts/index.ts';
+import { ApiError } from '../../src/base/errors.ts';
+import { renderBody } from '../../src/jobs/archive.ts';
+import { policyText } from '../../src/service/render.ts';
+import { CountingMetrics, KeptLog } from '../support/memory-archive.ts';
+import { openDatabase, type TestDatabase } from '../support/postgres.ts';
+import { Mesh, until, type MeshNode } from '../support/mesh.ts';
+
+const GROUPS = 8;
+const SMALL = { tokenBudget: 1000, policy: { strategy: 'last_n', limit: 6, skipKinds: [], targetRatio: 0.5, pin: true } } as const;
+const NOW = { budgetTokens: null, full: true, ifVersion: null, atVersion: null, provider: null, ifNoneMatch: null } as const;
+let database: TestDatabase;
+let mesh: Mesh;
+let node: MeshNode;
+let archive: Archive;
+/** Runs ahead, so that restored messages are trimmed again. */
+let clockMs = Date.now();
+const log = new KeptLog();
+
+before(async () => {
+  database = await openDatabase();
+  const backlog = new Backlog({
+    storage: { listed: (...args) => node.storage.listed(...args), rows: (...args) => node.storage.rows(...args), stats: () => ({ level0Files: 0 }) },
+    groupOf,
+    rowsOf: (context) => node.machine.rowsOf(context),
+    groups: () => node.host.groups(),
+    leads: (group) => node.host.isLeader(group),
+    propose: (group, command) => node.router.proposeLed(group, command),
+    renderMessage: renderBody,
+    renderPolicy: policyText,
+    tailKeep: 2,
+    trimmed: { inc: () => undefined },
+  });
+  archive = await openArchive({ config: { postgresUrl: database.url, poolSize: 4, flushIntervalMs: 5, batchSize: 7, migrateOnBoot: true }, backlog, metrics: new CountingMetrics(), log, random: Math.random });
+  mesh = await Mesh.start(1, { groups: Array.from({ length: GROUPS }, (_, group) => group), cold: new ColdReads(archive.reader), now: () => clockMs });
+  node = mesh.node('node-1');
+  archive.flushes.start('cluster');
+});
+after(async () => {
+  await archive?.close();
+  await mesh?.close();
+  await database?.close();
+});
+
+let contexts = 0;
+
+/** A new id in a group that exists here. */
+function unusedId(): string {
+  let id = '';
+  do id = `edited/${contexts++}`;
+  while (groupOf(id) >= GROUPS);
+  return id;
+}
+
+async function create(): Promise<string> {
+  const id = unusedId();
+  await node.store.put(id, SMALL);
+  return id;
+}
+
+const headerOf = (id: string): ContextHeader => node.machine.rowsOf(id).header(id) ?? assert.fail();
+const said = (text: string): object => ({ role: 'user', parts: [{ type: 'text', text }] });
+const bodyOf = (value: unknown): Buffer => Buffer.from(JSON.stringify(value));
+
+async function append(id: string, texts: readonly string[]): Promise<void> {
+  await node.store.append(id, bodyOf({ messages: texts.map(said) }), null);
+}
+
+/** Waits until all of the context is archived, and all is trimmed that may be. */
+async function settled(id: string): Promise<void> {
+  clockMs += 120_000;
+  await until('all is archived', () => node.storage.listed(groupOf(id), 'unarchived', { limit: 1000 }).then((listed) => !listed.includes(id)));
+}
+
+interface Shown {
+  readonly seq: number;
+  readonly text: string;
+}
+
+async function inPostgres(id: string): Promise<Shown[]> {
+  const rows = await database.query<{ body: Buffer }>('SELECT body FROM current_messages WHERE context_id = $1 ORDER BY seq', [id]);
+  return rows.map(({ body }) => shown(JSON.parse(body.toString())));
+}
+
+function shown({ seq, parts }: { seq: number; parts: { text: string }[] }): Shown {
+  return { seq, text: parts[0]?.text ?? '' };
+}
+
+async function fromApi(id: string): Promise<Shown[]> {
+  const { body } = await node.store.messages(id, { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1000, all: false }, 'linearizable');
+  const { messages }: { messages: Parameters<typeof shown>[0][] } = JSON.parse(body.toString());
+  return messages.map(shown);
+}
+
+type Step = { readonly what: 'append'; readonly count: number } | { readonly what: 'replace' | 'remove' | 'erase' | 'rewind' | 'fork'; readonly at: number } | { readonly what: 'upsert' | 'compact' | 'settings' | 'draft' | 'settle' };
+/** Place of a message in the log, from 0 to 1. */
+const share = fc.integer({ min: 0, max: 1000 }).map((part) => part / 1000);
+const anyStep: fc.Arbitrary<Step> = fc.oneof(
+  { weight: 6, arbitrary: fc.record({ what: fc.constant('append'), count: fc.integer({ min: 1, max: 9 }) }) },
+  { weight: 4, arbitrary: fc.record({ what: fc.constantFrom('replace', 'replace', 'remove', 'erase'), at: share }) },
+  { weight: 1, arbitrary: fc.record({ what: fc.constantFrom('rewind', 'rewind', 'fork'), at: share }) },
+  { weight: 4, arbitrary: fc.record({ what: fc.constantFrom('upsert', 'compact', 'settings', 'draft', 'settle', 'settle') }) },
+);
+
+describe('edits of archived conversations', () => {
+  test('Postgres and the API show the messages that a list would have, and every earlier window stays as it was', async () => {
+    let restored = 0;
+    await fc.assert(
+      fc.asyncProperty(fc.array(anyStep, { minLength: 25, maxLength: 45 }), async (steps) => {
+        let id = await create();
+        let list: Shown[] = [];
+        let lastSeq = 0;
+        /** Seq of the message with an id. */
+        let named = 0;
+        const windows = new Map<number, string>();
+        for (const [i, step] of steps.entries()) {
+          clockMs += 20_000;
+          const before = headerOf(id);
+          const seq = 'at' in step ? Math.round(step.at * lastSeq) : 0;
+          const isThere = list.some((one) => one.seq === seq);
+          const refused = (error: unknown): void => assert.ok(!isThere && error instanceof ApiError && error.code === 'message_not_found', String(error));
+          if (step.what === 'append') {
+            const texts = Array.from({ length: step.count }, (_, n) => `${i}.${n}`);
+            await append(id, texts);
+            list.push(...texts.map((text) => ({ seq: ++lastSeq, text })));
+          } else if (step.what === 'replace') {
+            await node.store.replaceMessage(id, { seq, id: '' }, bodyOf({ message: said(`${i} instead`) })).catch(refused);
+            list = list.map((one) => (one.seq === seq ? { seq, text: `${i} instead` } : one));
+          } else if (step.what === 'remove' || step.what === 'erase') {
+            const erase = step.what === 'erase';
+            await node.store.removeMessage(id, { seq, id: '' }, { ifVersion: -1, erase }).catch((error: unknown) => (erase && seq > 0 ? assert.fail(String(error)) : refused(error)));
+            list = list.filter((one) => one.seq !== seq);
+          } else if (step.what === 'rewind') {
+            await node.store.rewind(id, bodyOf({ to_seq: seq, messages: [said(`${i} again`)] }), { idempotencyKey: null, erase: false });
+            list = [...list.filter((one) => one.seq <= seq), { seq: ++lastSeq, text: `${i} again` }];
+          } else if (step.what === 'fork') {
+            const copy = unusedId();
+            await node.store.fork(id, { id: copy, atSeq: seq, metadata: null });
+            id = copy;
+            list = list.filter((one) => one.seq <= seq);
+            named = list.findIndex((one) => one.seq === named) + 1;
+            list = list.map(({ text }, n) => ({ seq: n + 1, text }));
+            lastSeq = list.length;
+            windows.clear();
+          } else if (step.what === 'upsert') {
+            const place = named === 0 || !list.some((one) => one.seq === named) ? ++lastSeq : named;
+            await node.store.append(id, bodyOf({ messages: [{ ...said(`${i} upserted`), id: 'named' }], upsert: true }), null);
+            list = [...list.filter((one) => one.seq !== place), { seq: place, text: `${i} upserted` }].sort((a, b) => a.seq - b.seq);
+            named = place;
+          } else if (step.what === 'draft') {
+            await node.store.drafts.open(id, { draft: `${i}`, ttlSeconds: 60, metadataText: bodyOf({}) });
+            await node.store.drafts.add(id, `${i}`, { offset: 0, lines: bodyOf('chunk') }, () => '');
+            await node.store.drafts.finish(id, `${i}`, bodyOf({ message: said(`${i} finished`) }), { idempotencyKey: null, client: () => '' });
+            list.push({ seq: ++lastSeq, text: `${i} finished` });
+          } else if (step.what === 'settings') {
+            await node.store.put(id, { ...SMALL, policy: { ...SMALL.policy, limit: 3 + (i % 8) } });
+          } else if (step.what === 'compact') {
+            await node.store.compact(id, bodyOf({ replacement: [said('summary')] }));
+          } else {
+            await settled(id);
+          }
+          if (headerOf(id).restoredAt > before.restoredAt) restored++;
+          windows.set(headerOf(id).version, (await node.store.window(id, NOW, 'linearizable')).body.toString());
+        }
+        assert.deepEqual(await fromApi(id), list);
+        await settled(id);
+        assert.deepEqual(await inPostgres(id), list);
+        assert.deepEqual(await fromApi(id), list);
+        for (const [atVersion, window] of windows) {
+          assert.equal((await node.store.window(id, { ...NOW, atVersion, revision: JSON.parse(window).config_revision }, 'linearizable')).body.toString(), window, `version ${atVersion}`);
+        }
+      }),
+      { numRuns: 25, endOnFailure: true },
+    );
+    assert.ok(restored > 10, `only ${restored} changes needed the archive`);
+    assert.deepEqual(log.lines.filter(({ type }) => type !== 'archive_not_durable'), []);
+  });
+});

@@ -1,0 +1,92 @@
+/** Parts of the console that need no browser: messages of every layout, the places of rows, and the archive's health. */
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import fc from 'fast-check';
+import '../support/seed.ts';
+import { stuckMessages } from '../../console/cluster/history.ts';
+import { blocksOf, textOfChunk, type Block } from '../../console/conversations/message-parts.ts';
+import { RowHeights } from '../../console/conversations/row-heights.ts';
+import PYDANTIC from '../ingest/pydantic-parts.json' with { type: 'json' };
+
+/** A block in one line. */
+function line(block: Block): string {
+  switch (block.type) {
+    case 'text':
+    case 'reasoning':
+      return `${block.type} ${block.text}`;
+    case 'json':
+      return `json ${JSON.stringify(block.value)}`;
+    case 'file':
+      return `${block.kind} ${[block.url, block.mediaType, block.name].filter((word) => word !== '').join(' ')}`;
+    case 'call':
+      return `call ${block.id} ${block.name} ${JSON.stringify(block.input)}${block.output === null ? '' : ` = ${line(block.output)}`}`;
+    case 'result':
+      return `${block.isError ? 'error' : 'result'} ${block.id} ${block.blocks.map(line).join(', ')}`;
+  }
+}
+
+describe('messages', () => {
+  const PNG = 'iVBORw0KGgo=';
+  const cases: readonly (readonly [layout: string, part: object, expected: string])[] = [
+    ['OpenAI chat', { type: 'function', id: 'c1', function: { name: 'add', arguments: '{"a":1}' } }, 'call c1 add {"a":1}'],
+    ['OpenAI chat', { type: 'text', text: '2', tool_call_id: 'c1' }, 'result c1 text 2'],
+    ['OpenAI chat', { type: 'image_url', image_url: { url: 'https://example.com/a.png' } }, 'image https://example.com/a.png'],
+    ['OpenAI items', { type: 'function_call', id: 'fc_1', call_id: 'c1', name: 'add', arguments: '{"a":1}' }, 'call c1 add {"a":1}'],
+    ['OpenAI items', { type: 'function_call_output', call_id: 'c1', output: '{"sum":2}' }, 'result c1 json {"sum":2}'],
+    ['OpenAI items', { type: 'web_search_call', id: 'ws_1', action: { query: 'llamas' } }, 'call  web_search {"query":"llamas"}'],
+    ['OpenAI items', { type: 'reasoning', summary: [{ type: 'summary_text', text: 'I add.' }] }, 'reasoning I add.'],
+    ['OpenAI items', { type: 'message', role: 'assistant', content: [{ type: 'output_text', text: 'Hi' }] }, 'text Hi'],
+    ['OpenAI items', { type: 'input_file', file_id: 'file-1', filename: 'a.pdf' }, 'file a.pdf'],
+    ['Agents SDK for JavaScript', { type: 'function_call_result', callId: 'c1', name: 'add', output: { type: 'text', text: '2' } }, 'result c1 text 2'],
+    ['Anthropic', { type: 'tool_use', id: 'c1', name: 'add', input: { a: 1 } }, 'call c1 add {"a":1}'],
+    ['Anthropic', { type: 'tool_result', tool_use_id: 'c1', content: [{ type: 'text', text: '2' }], is_error: true }, 'error c1 text 2'],
+    ['Anthropic', { type: 'thinking', thinking: 'I add.', signature: 'x' }, 'reasoning I add.'],
+    ['Anthropic', { type: 'image', source: { type: 'base64', media_type: 'image/png', data: PNG } }, `image data:image/png;base64,${PNG} image/png`],
+    ['AI SDK', { type: 'tool-call', toolCallId: 'c1', toolName: 'add', input: { a: 1 } }, 'call c1 add {"a":1}'],
+    ['AI SDK', { type: 'tool-result', toolCallId: 'c1', toolName: 'add', output: { type: 'json', value: { sum: 2 } } }, 'result c1 json {"sum":2}'],
+    ['AI SDK UI', { type: 'tool-add', toolCallId: 'c1', state: 'output-available', input: { a: 1 }, output: 2 }, 'call c1 add {"a":1} = result c1 json 2'],
+    ['AI SDK UI', { type: 'file', mediaType: 'image/png', url: '/v1/contexts/a/attachments/00' }, 'image /v1/contexts/a/attachments/00 image/png'],
+    ['LangChain', { type: 'tool_call', id: 'c1', name: 'add', args: { a: 1 } }, 'call c1 add {"a":1}'],
+    ['Gemini', { functionCall: { name: 'add', args: { a: 1 } } }, 'call add add {"a":1}'],
+    ['Gemini', { functionResponse: { name: 'add', response: { sum: 2 } } }, 'result add json {"sum":2}'],
+    ['Pydantic AI', PYDANTIC.system, 'text Be brief.'],
+    ['Pydantic AI', PYDANTIC.text, 'text It rains.'],
+    ['Pydantic AI', PYDANTIC.anthropicThinking, 'reasoning I look.'],
+    ['Pydantic AI', PYDANTIC.call, 'call c1 weather {"city":"Oslo"}'],
+    ['Pydantic AI', PYDANTIC.resultWithFile, 'result c1 text Map, image data:image/png;base64,iVBORw0KGgoA+//+ image/png'],
+    ['Pydantic AI', PYDANTIC.retry, 'error c1 text No such city'],
+    ['Pydantic AI', PYDANTIC.retryWithoutTool, 'text Too long'],
+    ['another', { type: 'score', value: 3 }, 'json {"type":"score","value":3}'],
+  ];
+  for (const [layout, part, expected] of cases) test(`${layout}: ${JSON.stringify(part).slice(0, 60)}`, () => assert.deepEqual(blocksOf([part]).map(line), [expected]));
+
+  test('drafts add the text of their chunks', () => {
+    const chunks = ['a', { type: 'text-delta', delta: 'b' }, { choices: [{ delta: { content: 'c' } }] }, { type: 'content_block_delta', delta: { type: 'text_delta', text: 'd' } }, { type: 'finish' }];
+    assert.deepEqual(chunks.map(textOfChunk), ['a', 'b', 'c', 'd', null]);
+  });
+});
+
+test('rows are found by their place, whatever their heights', () => {
+  const change = fc.record({ row: fc.nat(999), height: fc.integer({ min: 0, max: 500 }) });
+  fc.assert(fc.property(fc.integer({ min: 1, max: 1000 }), fc.array(change, { maxLength: 50 }), fc.integer({ min: 1, max: 1500 }), (first, changes, then) => {
+    const heights = new RowHeights();
+    heights.count = first;
+    for (const { row, height } of changes) if (row < first) heights.set(row, height);
+    heights.count = then;
+    const tops = Array.from({ length: then + 1 }, (_, row) => heights.topOf(row));
+    assert.equal(heights.total, tops.at(-1));
+    for (const row of [0, then >> 1, then - 1]) {
+      const [top = 0, next = 0] = tops.slice(row, row + 2);
+      if (next > top) assert.equal(heights.rowAt((top + next) / 2), row);
+    }
+  }));
+});
+
+test('an archive is stuck if no fewer messages wait for it than ten minutes ago', () => {
+  const stuck = (...lags: (number | null)[][]): number => stuckMessages({ interval_seconds: 10, nodes: lags.map((archive_lag) => ({ archive_lag })) });
+  const rising = Array.from({ length: 90 }, (_, i) => i);
+  assert.equal(stuck(rising, rising), 178);
+  assert.equal(stuck(rising.map((lag, i) => (i === 60 ? 0 : lag))), 0);
+  assert.equal(stuck(rising.slice(0, 50)), 0, 'too early to tell');
+  assert.equal(stuck(rising.map(() => null)), 0, 'no archive');
+});

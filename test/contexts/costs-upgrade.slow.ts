@@ -1,0 +1,107 @@
+/** Costs with real processes: upgrade from the release, pages, backup, clear and purge. */
+import assert from 'node:assert/strict';
+import { readdir } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { test } from 'node:test';
+import { createClient } from '../../sdk/src/index.ts';
+import { openDatabase } from '../../src/storage/database.ts';
+import { Space, tableRange } from '../../src/storage/disk-format.ts';
+import { checkOutRelease, skip } from '../support/released.ts';
+import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
+import { execute } from '../support/programs.ts';
+
+const chatOf = ({ url }: NodeProcess, id = 'chat') => createClient({ baseUrl: url }).context(id);
+
+/** A question, and the report of its call, sent twice. */
+async function ask(node: NodeProcess, id = 'chat'): Promise<void> {
+  await call(`${node.url}/v1/contexts/${id}`, 'PUT', {});
+  const chat = chatOf(node, id);
+  const { version } = await chat.append({ role: 'user', content: 'Hello', token_count: 500 });
+  const usage = { version, input_tokens: 500 * version, cached_tokens: 500 * (version - 1) };
+  await Promise.all([chat.usage(usage), chat.usage(usage)]);
+}
+
+/** The contexts that have rows in the table `cost` of a stopped node. */
+async function contextsWithCosts({ dir }: NodeProcess): Promise<string[]> {
+  const file = (await readdir(dir, { recursive: true })).find((name) => name.endsWith('CURRENT'));
+  const db = await openDatabase(join(dir, dirname(file ?? '')), { createIfMissing: false });
+  const keys = await db
+    .keys()
+    .all()
+    .finally(() => db.close());
+  const { gte: prefix } = tableRange(0, 0, 'cost');
+  const ids = keys
+    .filter((key) => key[0] === Space.state && key[prefix.length - 1] === prefix.at(-1))
+    .map((key) => Buffer.from(key).toString('utf8', prefix.length, key.indexOf(0, prefix.length)));
+  return [...new Set(ids)];
+}
+
+test('calls are stored once all nodes are upgraded', { skip }, async (t) => {
+  const released = checkOutRelease(['src', 'raft', 'archiver', 'console', 'sdk']);
+  const cluster = await ClusterProcesses.create(3);
+  t.after(() => cluster.stop());
+  for (const node of cluster.nodes) node.start({}, join(released, 'src/main.ts'));
+  await cluster.ready();
+  const [first, last] = [cluster.node(0), cluster.node(2)];
+  for (const node of cluster.nodes) {
+    if (node === last) {
+      await ask(first);
+      assert.equal((await chatOf(last).info()).last_usage?.input_tokens, 500);
+      await assert.rejects(chatOf(first).costs(), /Finish the upgrade/);
+    }
+    await node.kill('SIGTERM');
+    node.start();
+    await node.ready();
+  }
+  for (const { url } of cluster.nodes) {
+    await until('costs', async () => (await call(`${url}/v1/contexts/chat/costs`)).status === 200);
+  }
+  await ask(first);
+  for (const node of cluster.nodes) {
+    const { calls } = await chatOf(node).costs();
+    assert.deepEqual(
+      calls.map(({ version }) => version),
+      [2],
+    );
+  }
+});
+
+test('a backup has the calls; clear and purge delete their rows', async (t) => {
+  const cluster = await ClusterProcesses.start(1);
+  t.after(() => cluster.stop());
+  const node = cluster.node(0);
+  for (const id of ['chat', 'chat', 'chat', 'cleared', 'purged']) await ask(node, id);
+  const chat = chatOf(node);
+  const all = await chat.costs();
+  assert.deepEqual(
+    all.calls.map(({ cause }) => cause),
+    ['first', null, null],
+  );
+  assert.equal(all.total.missed_tokens, 1500);
+  const cursor = (await chat.costs({ limit: 2 })).next_cursor ?? '';
+  assert.deepEqual(await chat.costs({ cursor }), { ...all, calls: all.calls.slice(2) });
+  await assert.rejects(chat.costs({ cursor: 'x' }), /must be the next_cursor/);
+  assert.equal((await (await chat.fork('fork')).costs()).total.calls, 0);
+
+  const restored = await cluster.add('restored');
+  for (const args of [
+    ['backup', 'saved', '--url', node.url],
+    ['restore', 'saved'],
+  ]) {
+    const options = { cwd: cluster.dir, env: restored.env };
+    const { code, err } = await execute('cli/fastpaca.js', args, options);
+    assert.equal(code, 0, err);
+  }
+  restored.start();
+  await restored.ready();
+  assert.deepEqual(await chatOf(restored).costs(), all);
+
+  for (const path of ['cleared?purge=true&keep_id=true', 'purged?purge=true']) {
+    const url = `${node.url}/v1/contexts/${path}`;
+    await until(path, async () => (await call(url, 'DELETE')).status === 204);
+  }
+  assert.equal((await chatOf(node, 'cleared').costs()).total.calls, 0);
+  await assert.rejects(chatOf(node, 'purged').costs(), { code: 'context_not_found' });
+  await node.kill('SIGTERM');
+  assert.deepEqual(await contextsWithCosts(node), ['chat']);
+});

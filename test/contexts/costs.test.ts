@@ -1,0 +1,161 @@
+/** Reported model calls in the state machine: causes of misses, repeated and late reports. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { LATER_CALLS_MAX, listCosts, type Command } from '../../src/contexts/index.ts';
+import {
+  append,
+  codeOf,
+  compact,
+  MemoryRows,
+  policy,
+  put,
+  usage,
+  user,
+} from '../support/contexts-fixture.ts';
+
+const NOW = 1_700_000_000_000;
+const CLEAR: Command = { type: 'clear', context: 'c' };
+const ASK = append([user(1000)]);
+/** Turns a window of four messages into one of the newest two. */
+const CUT = [put({ tokenBudget: 4500, triggerRatio: 1 }), ASK];
+
+class Chat extends MemoryRows {
+  /** Four messages of 1,000 tokens. */
+  static start(): Chat {
+    const chat = new Chat();
+    chat.runAll([put({ tokenBudget: 100_000 }), ASK, ASK, ASK, ASK]);
+    return chat;
+  }
+
+  override get(...key: Parameters<MemoryRows['get']>): Uint8Array | undefined {
+    const row = super.get(...key);
+    if (key[0] === 'cost' || key[0] === 'cut') assert.ok(row, `negative lookup of ${key.join()}`);
+    return row;
+  }
+
+  runAll(commands: readonly Command[]): void {
+    for (const command of commands) assert.equal(codeOf(this.run(command).reply), 'ok');
+  }
+
+  /** The report of a call with the present window. */
+  call(cachedTokens: number, outputTokens = 0): Command {
+    const inputTokens = Math.max(1, this.window().countedTokens);
+    const tokens = { inputTokens, cachedTokens, outputTokens, toolTokens: 0 };
+    return { type: 'model_call', context: 'c', version: this.head.version, ...tokens };
+  }
+
+  costs(from = { version: 0, skip: 0 }, limit = 1000) {
+    return listCosts(this, 'c', { ...from, limit });
+  }
+}
+
+function edit(seq: number): Command {
+  const fields = { idText: new Uint8Array(), ifVersion: -1, model: '', erase: false };
+  return {
+    type: 'edit',
+    context: 'c',
+    seq,
+    message: { ...user(900), tokensGiven: true },
+    ...fields,
+  };
+}
+
+const MANUAL = put({ tokenBudget: 4500, policy: policy({ strategy: 'manual' }) });
+const REWIND = append([user(500)], { rewindTo: 2 });
+/** Name, commands between two calls, cached tokens of the second, its cause and extra tokens. */
+const MISSES = [
+  ['growth', [ASK], 4000, null, 0],
+  ['a hit that ends at a block', [ASK], 3968, null, 0],
+  ['a miss of an unchanged window', [ASK], 0, 'expired', 4000],
+  ['a cut', CUT, 0, 'cut', 1000],
+  ['a window over its budget', [MANUAL, ASK], 0, 'cut', 3000],
+  ['a summary', [ASK, compact([user(300)]), ASK], 0, 'compact', 300],
+  ['an edit', [edit(2), ASK], 1000, 'edit', 2900],
+  ['an edit of an unsent message', [ASK, edit(5)], 0, 'expired', 4000],
+  ['an edit and a cut', [edit(2), ...CUT], 0, 'cut', 1000],
+  ['a rewind to a cached prefix', [ASK, REWIND], 2000, null, 0],
+  ['a rewind to an uncached prefix', [ASK, REWIND], 0, 'edit', 2000],
+] as const;
+
+for (const [name, commands, cached, cause, extraTokens] of MISSES) {
+  test(`${name} has the cause ${cause}`, () => {
+    const chat = Chat.start();
+    chat.runAll([chat.call(0), ...commands]);
+    chat.run(chat.call(cached));
+    const misses = chat.costs().calls.map(({ miss }) => miss);
+    assert.deepEqual(misses, [
+      { cause: 'first', extraTokens: 0 },
+      { cause, extraTokens },
+    ]);
+  });
+}
+
+test("a cut is not the cause after the lifetime of the policy's cache", () => {
+  const cache = { name: '', write: 2, read: 0.1, ttlSeconds: 3600, stepTokens: 0 };
+  const savings = { cache, resultTokensMax: 0, mask: false, keepTools: [] };
+  const causes = [3600, 3601].map((seconds) => {
+    const chat = Chat.start();
+    chat.runAll([put({ policy: policy({ savings }) }), chat.call(0), ...CUT]);
+    chat.run(chat.call(0), NOW + seconds * 1000);
+    return chat.costs().calls[1]?.miss.cause;
+  });
+  assert.deepEqual(causes, ['cut', 'expired']);
+});
+
+test('late and repeated reports give the calls and sums of reports in order', () => {
+  const [expected, ...others] = ['0123', '3210', '0312', '20213300'].map((order) => {
+    const chat = Chat.start();
+    const reports = [[], [edit(2)], CUT, [ASK]].map((commands) => {
+      chat.runAll(commands);
+      return chat.call(1000, 7);
+    });
+    chat.runAll([...order].flatMap((i) => reports[Number(i)] ?? []));
+    return chat.costs();
+  });
+  assert.deepEqual(expected?.total, {
+    calls: 4,
+    input: 12_900,
+    cached: 4000,
+    output: 28,
+    extra: 3900,
+  });
+  for (const costs of others) assert.deepEqual(costs, expected);
+});
+
+test('a late report keeps cursors valid, and moves a bounded number of rows', () => {
+  const chat = Chat.start();
+  const [late, tooLate] = [chat.call(0), chat.call(1)];
+  chat.run(ASK);
+  for (let i = 0; i < LATER_CALLS_MAX; i++) chat.run(chat.call(0, i));
+  const { next } = chat.costs(undefined, 3);
+  chat.runAll([late, chat.call(1), tooLate]);
+  const { calls, total } = chat.costs(next ?? assert.fail('no next page'));
+  assert.equal(calls[0]?.call.usage.outputTokens, 3);
+  assert.equal(total.calls, LATER_CALLS_MAX + 2);
+});
+
+test('the command of earlier formats stores no call', () => {
+  const chat = Chat.start();
+  assert.deepEqual(
+    chat.run(usage(4, 4000)).writes.map(({ table }) => table),
+    ['header'],
+  );
+  assert.equal(chat.head.costKeys, undefined);
+});
+
+test('clear forgets calls for good, and its erasure spares later ones', () => {
+  const chat = Chat.start();
+  const report = chat.call(0);
+  chat.runAll([report, CLEAR, report]);
+  assert.equal(chat.costs().total.calls, 0);
+  chat.runAll([chat.call(0), CLEAR, ASK]);
+  chat.run(chat.call(0));
+  const value = new Uint8Array();
+  const rows = [0, 1, 2, 3, 4, 5].map((key) => ({ table: 'cost' as const, key, value }));
+  const { writes } = chat.run({ type: 'erase_rows', context: 'c', rows });
+  assert.deepEqual(
+    writes.map(({ key }) => key),
+    [0, 1, 2, 3, ''],
+  );
+  assert.equal(chat.costs().total.input, 1000);
+});

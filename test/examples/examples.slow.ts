@@ -1,0 +1,102 @@
+/** The examples as users start them. The chat runs in a real browser. */
+import assert from 'node:assert/strict';
+import { execFile, spawn, type ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import { after, before, describe, test } from 'node:test';
+import { promisify } from 'node:util';
+import { chromium, type Browser, type Page } from 'playwright-core';
+import { freePort } from '../support/ports.ts';
+import { ClusterProcesses, until } from '../support/processes.ts';
+import { ROOT } from '../support/programs.ts';
+
+describe('the example chat', () => {
+  const problems: string[] = [];
+  let cluster: ClusterProcesses;
+  let app: ChildProcess;
+  let browser: Browser;
+  let page: Page;
+  before(async () => {
+    cluster = await ClusterProcesses.start(1);
+    const port = await freePort();
+    app = spawn('npm', ['run', '--silent', 'example:chat'], { cwd: ROOT, detached: true, env: { ...process.env, CHAT_PORT: String(port), FASTPACA_URL: cluster.node(0).url }, stdio: ['ignore', 'pipe', 'inherit'] });
+    const [greeting] = await once(app.stdout ?? assert.fail(), 'data');
+    browser = await chromium.launch({ executablePath: '/usr/bin/chromium', args: ['--no-sandbox'] });
+    page = await browser.newPage({ viewport: { width: 1000, height: 700 } });
+    page.on('pageerror', ({ message }) => problems.push(message));
+    // The store answers 404 until the first question creates the chat.
+    page.on('console', (message) => void (message.type() === 'error' && !(message.text().includes('404') && message.location().url.includes('/v1/contexts/')) && problems.push(message.text())));
+    await page.goto(/http:\S+/.exec(String(greeting))?.[0] ?? '');
+  });
+  after(async () => {
+    await browser?.close();
+    // npm and the server that it started.
+    if (app?.pid !== undefined) process.kill(-app.pid);
+    await cluster?.stop();
+  });
+
+  const texts = (): Promise<string[]> => page.locator('article p').allTextContents();
+  const ask = async (text: string): Promise<void> => {
+    await page.fill('input', text);
+    await page.click('#send');
+  };
+  /** Waits for the end of an answer that contains the words. */
+  const answered = (words: string): Promise<void> => until(`an answer with ${words}`, async () => new RegExp(`${words}.*to a real one`).test((await texts()).at(-1) ?? '') && (await page.locator('#window').textContent()) !== '' && !(await page.locator('#stop').isVisible()), 60_000);
+
+  test('goes on after a reload in the middle of an answer, and in a second tab', async () => {
+    await ask('first question');
+    await until('half of the answer', async () => (await texts()).at(-1)?.includes('mock') === true);
+    await page.reload();
+    const other = await browser.newPage();
+    await other.goto(page.url());
+    await answered('');
+    await until('the answer in the other tab', async () => (await other.locator('article p').allTextContents()).at(-1) === (await texts()).at(-1));
+    await other.close();
+    assert.equal((await texts()).length, 2);
+  });
+
+  test('stops, regenerates, edits and branches', async () => {
+    await ask('second question');
+    await until('the answer', async () => (await texts()).at(-1)?.includes('second question') === true);
+    await page.click('#stop');
+    await until('its end', async () => !(await page.locator('#stop').isVisible()));
+    await page.locator('article').last().getByText('Regenerate').click();
+    await answered('');
+    assert.equal((await texts()).length, 4);
+
+    page.once('dialog', (dialog) => void dialog.accept('another question'));
+    await page.locator('article[data-role=user]').last().getByText('Edit').click();
+    await answered('another question');
+    assert.deepEqual((await texts()).filter((_, i) => i % 2 === 0), ['first question', 'another question']);
+
+    await page.locator('article').nth(1).getByText('Branch').click();
+    await until('the branch', async () => (await texts()).length === 2 && (await page.locator('nav a').count()) === 2);
+  });
+
+  test('sends the model a summary of what is long ago, and fits a phone', async () => {
+    await page.setViewportSize({ width: 390, height: 700 });
+    for (let i = 0; i < 4; i++) {
+      // One word, since the mock pauses after each.
+      await ask(`${i}: ${'a-long-story-'.repeat(150)}`);
+      await answered(`${i}: `);
+    }
+    await until('a summary', async () => {
+      await page.reload();
+      await answered('3: ');
+      return /a summary and \d of 10 messages/.test((await page.locator('#window').textContent()) ?? '');
+    });
+    assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 390);
+    assert.deepEqual(problems, []);
+  });
+});
+
+test('the example agent remembers from one process to the next', async () => {
+  const cluster = await ClusterProcesses.start(1);
+  try {
+    const env = { ...process.env, FASTPACA_URL: cluster.node(0).url };
+    const ask = async (question: string): Promise<string> => (await promisify(execFile)('npm', ['run', '--silent', 'example:agent', '--', question], { cwd: ROOT, env })).stdout;
+    assert.match(await ask('What is 17 * 4?'), /^It is 68\.\n.* keeps 4 items/);
+    assert.match(await ask('And 3 - 4?'), /^It is -1\.\n.* keeps 8 items/);
+  } finally {
+    await cluster.stop();
+  }
+});

@@ -1,0 +1,308 @@
+/** Purges finished over real storage and Raft on three nodes in one process: what interrupts them only delays them. */
+import assert from 'node:assert/strict';
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterEach, describe, it } from 'node:test';
+import { groupOf } from '../../src/base/constants.ts';
+import { PeerRequests, RequestKind, type PeerNetwork, type RequestHandler } from '../../src/transport/peer-network.ts';
+import { Erasure } from '../../src/jobs/erasure.ts';
+import { Expiry } from '../../src/jobs/expiry.ts';
+import { ReplicaCleaner, type ErasureQuestion } from '../../src/jobs/replica-cleaner.ts';
+import { copyCommand, decodeMessageRow, encodeCommand, type Command, type ContextHeader } from '../../src/contexts/index.ts';
+import { ApiError } from '../../src/base/errors.ts';
+import { parsePut } from '../../src/ingest/settings.ts';
+import { Mesh, until } from '../support/mesh.ts';
+import type { MeshNode } from '../support/mesh.ts';
+
+type ErasureArchive = Exclude<ConstructorParameters<typeof Erasure>[0]['archive'], null>;
+
+const GROUP = groupOf('c');
+const SECRET = 'heron-on-the-seventh-pier';
+const QUIET = { info: () => undefined, warn: () => undefined, error: () => undefined, debug: () => undefined };
+
+describe('erasure', () => {
+  let mesh: Mesh;
+  const erasures = new Map<string, Pick<Erasure, 'check' | 'close'>>();
+
+  afterEach(async () => {
+    await Promise.all([...erasures.values()].map((erasure) => erasure.close()));
+    erasures.clear();
+    await mesh.close();
+  });
+
+  /** Notifies erasure of applied purges and of new leaderships, like node.ts. */
+  function equip(node: MeshNode, archive: ErasureArchive | null = null): void {
+    const nodeOf = (group: number, replica: number): string | undefined => mesh.topology.groups[group]?.replicas.find(({ id }) => id === replica)?.node;
+    const { host, storage, router, network, name } = node;
+    const erasure = new Erasure({ self: name, host, storage, router, network, nodeOf, archive, logger: QUIET, retryMs: 20 });
+    const expiry = new Expiry({ host, storage, router, logger: QUIET, now: Date.now, scanIntervalMs: 50 });
+    expiry.open();
+    const close = async (): Promise<void> => void (await Promise.all([erasure.close(), expiry.close()]));
+    erasures.set(name, { check: (group) => erasure.check(group), close });
+  }
+
+  async function start(archive: ErasureArchive | null = null): Promise<MeshNode> {
+    mesh = await Mesh.start(3, { groups: [GROUP] });
+    for (const node of mesh.nodes.values()) equip(node, archive);
+    return mesh.leader(GROUP);
+  }
+
+  /** Returns the name of the stopped node. */
+  async function stopFollower(leader: MeshNode): Promise<string> {
+    const name = [...mesh.nodes.keys()].find((other) => other !== leader.name) ?? assert.fail();
+    await erasures.get(name)?.close();
+    erasures.delete(name);
+    await mesh.stop(name);
+    return name;
+  }
+
+  async function converse(node: MeshNode): Promise<void> {
+    await node.store.put('c', parsePut(Buffer.from(JSON.stringify({ metadata: { about: SECRET } })), { depthMax: 8 }));
+    for (let i = 0; i < 12; i++) {
+      const parts = [{ type: 'text', text: `${SECRET} ${i}` }, { type: 'tool_call', toolCallId: `${SECRET}-${i}` }];
+      await node.store.append('c', Buffer.from(JSON.stringify({ message: { role: 'user', parts } })), `${SECRET}-${i}`);
+    }
+    await node.store.compact('c', Buffer.from(JSON.stringify({ replacement: [{ role: 'user', parts: [{ type: 'text', text: SECRET }] }] })));
+  }
+
+  async function nodesWith(text: string): Promise<string[]> {
+    const found: string[] = [];
+    for (const name of ['node-1', 'node-2', 'node-3']) {
+      const directory = join(mesh.directoryOf(name), 'db');
+      for (const file of await readdir(directory)) {
+        // LevelDB's own log files name keys; each start replaces them.
+        if (/^(LOG|MANIFEST)/.test(file)) continue;
+        // One that is gone by now holds nothing.
+        const bytes = await readFile(join(directory, file)).catch(() => Buffer.alloc(0));
+        if (bytes.includes(text)) found.push(`${name}/${file}`);
+      }
+    }
+    return found;
+  }
+
+  /** Asks for the purge and looks at its progress, as DELETE does and as onEvent does. */
+  async function isPurged(): Promise<boolean> {
+    const leader = await mesh.leader(GROUP);
+    const { complete } = await leader.store.purge('c');
+    erasures.get(leader.name)?.check(GROUP);
+    return complete;
+  }
+
+  it('takes every trace from every replica’s disk, and goes on serving all else', async () => {
+    const leader = await start();
+    const neighbour = Array.from({ length: 5000 }, (_, i) => `n-${i}`).find((id) => groupOf(id) === GROUP) ?? assert.fail();
+    await leader.store.put(neighbour, {});
+    await converse(leader);
+    await leader.store.append(neighbour, Buffer.from('{"message":{"role":"user","parts":[{"type":"text","text":"still here"}]}}'), null);
+    assert.equal((await nodesWith(SECRET)).length >= 3, true);
+    assert.equal(await isPurged(), false, 'accepted, and only begun');
+    await assert.rejects(leader.store.get('c', 'linearizable'), (error) => error instanceof ApiError && error.code === 'context_not_found');
+    await until('the purge', isPurged);
+    assert.deepEqual(await nodesWith(SECRET), []);
+    for (const refused of [leader.store.put('c', {}), leader.store.patchMetadata('c', {}), leader.store.compact('c', Buffer.from('{"replacement":[]}'))]) {
+      await assert.rejects(refused, (error) => error instanceof ApiError && error.code === 'context_purged');
+    }
+    const { body } = await leader.store.tail(neighbour, { offset: 0, limit: 10 }, 'linearizable');
+    assert.ok(body.includes('still here'));
+    for (const node of mesh.nodes.values()) assert.deepEqual([node.fatals, node.damage], [[], []]);
+  });
+
+  it('takes single messages and their summaries from every disk, and all else stays', async () => {
+    const ranges: unknown[] = [];
+    const archive = { cleanIndex: async () => undefined, erase: async () => assert.fail('the context goes on'), eraseMessages: async (...[context, range]: [string, object, unknown]) => ({ ok: ranges.push([context, range]) > 0 }) };
+    const leader = await start(archive);
+    await leader.store.put('c', {});
+    for (let i = 1; i <= 6; i++) await leader.store.append('c', Buffer.from(JSON.stringify({ message: { id: `${SECRET}-${i}-`, role: 'user', parts: [{ type: 'text', text: `${SECRET}-${i}-` }, { type: 'tool_call', toolCallId: `${SECRET}-${i}-` }] } })), null);
+    await leader.store.compact('c', Buffer.from(JSON.stringify({ replacement: [{ role: 'user', parts: [{ type: 'text', text: `${SECRET}-summary-` }] }], keep_from_seq: 6 })));
+    const run = (command: Command): Promise<unknown> => leader.router.propose(GROUP, encodeCommand(command), 'normal');
+    const nobody = new Uint8Array();
+    const edit = { type: 'edit', context: 'c', idText: nobody, message: null, ifVersion: -1, model: '' } as const;
+    await run({ ...edit, seq: 2, erase: true });
+    await run({ type: 'append', context: 'c', messages: [], ifVersion: -1, idempotency: null, model: '', rewindTo: 4, erase: true, upsert: false, create: null });
+    const header = (): ContextHeader => leader.machine.rowsOf('c').header('c') ?? assert.fail();
+    assert.equal(header().erasing, true);
+    // As the flush does.
+    await run({ type: 'ack_archived', context: 'c', acks: [{ context: 'c', upto: 6, version: header().version, configRevision: 0 }], tailKeep: 10 });
+    for (const erasure of erasures.values()) erasure.check(GROUP);
+    await until('the erasure', async () => !header().erasing);
+    for (const gone of ['2-', '5-', '6-', 'summary-']) assert.deepEqual(await nodesWith(`${SECRET}-${gone}`), [], gone);
+    for (const kept of ['1-', '3-', '4-']) assert.ok((await nodesWith(`${SECRET}-${kept}`)).length >= 3, kept);
+    const { body } = await leader.store.window('c', { budgetTokens: null, full: true, ifVersion: null, atVersion: null, provider: null, ifNoneMatch: null }, 'linearizable');
+    assert.deepEqual(String(body).match(/"seq":\d+/g), ['"seq":1', '"seq":3', '"seq":4']);
+    assert.deepEqual(ranges.slice(0, 2), [['c', { from: 2, to: 2 }], ['c', { from: 5, to: 6 }]]);
+    for (const node of mesh.nodes.values()) assert.deepEqual([node.fatals, node.damage], [[], []]);
+  });
+
+  it('removes the content of a message from storage at once, though a replica is down', async () => {
+    const leader = await start();
+    await converse(leader);
+    await stopFollower(leader);
+    // The second comes while the first waits for the replica.
+    for (const seq of [3, 5]) {
+      await leader.router.propose(GROUP, encodeCommand({ type: 'edit', context: 'c', seq, idText: new Uint8Array(), message: null, ifVersion: -1, model: '', erase: true }), 'normal');
+      await until(`message ${seq} to be erased`, async () => {
+        erasures.get(leader.name)?.check(GROUP);
+        return decodeMessageRow(leader.machine.rowsOf('c').get('message', 'c', seq) ?? assert.fail())?.isErased === true;
+      });
+    }
+    assert.equal(leader.machine.rowsOf('c').header('c')?.erasing, true);
+  });
+
+  it('frees the id of an unfinished fork, which the archive never had', async () => {
+    const archived: string[] = [];
+    const leader = await start({ cleanIndex: async () => undefined, erase: async (context) => ({ ok: archived.push(context) > 0 }), eraseMessages: async () => ({ ok: true }) });
+    await converse(leader);
+    const rows = leader.machine.rowsOf('c');
+    const [header, config] = [rows.header('c') ?? assert.fail(), rows.config('c') ?? assert.fail()];
+    const to = Array.from({ length: 5000 }, (_, i) => `fork-${i}`).find((id) => groupOf(id) === GROUP) ?? assert.fail();
+    const command = copyCommand({ rows, id: 'c', header, config }, { to, atSeq: null, version: null, fromSeq: 1, metadata: null });
+    if ('ok' in command) assert.fail(command.code);
+    await leader.router.propose(GROUP, encodeCommand({ ...command, isLast: false }), 'normal');
+    await assert.rejects(leader.store.get(to, 'linearizable'), (error) => error instanceof ApiError && error.code === 'context_not_found');
+    await leader.store.purge(to);
+    for (const erasure of erasures.values()) erasure.check(GROUP);
+    await until('the id to be free', async () => leader.machine.rowsOf(to).header(to) === undefined);
+    assert.equal((await leader.store.put(to, {})).created, true);
+    assert.deepEqual([archived, (await leader.storage.rows(GROUP, 'message', to, { limit: 9 })).length], [[], 0]);
+  });
+
+  it('waits for a replica that is down, and is complete when that has come back and forgotten too', async () => {
+    const leader = await start();
+    await converse(leader);
+    const down = await stopFollower(leader);
+    assert.equal(await isPurged(), false);
+    await until('the rows to be gone', async () => (await leader.storage.rows(GROUP, 'message', 'c', { limit: 1 })).length === 0);
+    // Long enough for many attempts.
+    for (let i = 0; i < 20; i++) {
+      await new Promise((resolve) => setTimeout(resolve, 20));
+      assert.equal(await isPurged(), false, 'not while a disk has it');
+    }
+    assert.ok((leader.host.status(GROUP)?.firstIndex ?? 0) < 5, 'the log that it needs to catch up is there');
+    equip(await mesh.open(down));
+    await until('the purge', isPurged);
+    assert.deepEqual(await nodesWith(SECRET), []);
+  });
+
+  it('goes on where the last leader was interrupted', async () => {
+    const leader = await start();
+    await converse(leader);
+    // Nobody gets further than the steps: no question comes through.
+    mesh.fate = (_from, _to, kind) => (kind === RequestKind.erase ? 'swallow' : 'deliver');
+    assert.equal(await isPurged(), false);
+    await until('the rows to be gone', async () => (await leader.storage.rows(GROUP, 'message', 'c', { limit: 1 })).length === 0);
+    await erasures.get(leader.name)?.close();
+    erasures.delete(leader.name);
+    await mesh.stop(leader.name);
+    mesh.fate = () => 'deliver';
+    const next = await mesh.leader(GROUP);
+    erasures.get(next.name)?.check(GROUP);
+    equip(await mesh.open(leader.name));
+    await until('the purge', isPurged);
+    assert.deepEqual(await nodesWith(SECRET), []);
+  });
+
+  it('waits for the archive, which is asked until it has erased, and then no more', async () => {
+    let isDown = true;
+    let erased = 0;
+    const leader = await start({
+      erase: async (context) => {
+        assert.equal(context, 'c');
+        if (!isDown) erased++;
+        return { ok: !isDown };
+      },
+      eraseMessages: async () => assert.fail('no message was erased'),
+      cleanIndex: async () => undefined,
+    });
+    await converse(leader);
+    await isPurged();
+    await until('the disks to be clean', async () => (await nodesWith(SECRET)).length === 0);
+    for (let i = 0; i < 10; i++) {
+      await new Promise((resolve) => setTimeout(resolve, 20));
+      assert.equal(await isPurged(), false, 'not while the archive has it');
+    }
+    isDown = false;
+    await until('the purge', isPurged);
+    assert.equal(erased, 1);
+  });
+
+  it('comes by itself when the ttl is over, and a write puts it off', async () => {
+    const leader = await start();
+    await converse(leader);
+    await leader.store.put('c', parsePut(Buffer.from('{"ttl_seconds":2}'), { depthMax: 8 }));
+    const began = performance.now();
+    await new Promise((resolve) => setTimeout(resolve, 600));
+    await leader.store.patchMetadata('c', { still: 'here' });
+    const isGone = async (): Promise<boolean> => leader.store.get('c', 'linearizable').then(() => false, (error: unknown) => error instanceof ApiError && error.code === 'context_not_found');
+    await until('its end', isGone);
+    assert.ok(performance.now() - began > 2500, 'two seconds after the last write, not after the first');
+    await until('the purge', isPurged);
+    assert.deepEqual(await nodesWith(SECRET), []);
+  });
+});
+
+describe('many purges at once', () => {
+  const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 1));
+
+  it('are cleaned in turn: a group with a stream of new purges does not block the others', async () => {
+    const cleaned: number[] = [];
+    const host = { trimLog: () => undefined, status: () => ({ firstIndex: 1000, fetchingSnapshot: false }) };
+    const cleaner = new ReplicaCleaner({
+      host,
+      storage: {
+        durableApplied: () => 1000,
+        purgeDeleted: async (group) => {
+          await pause();
+          cleaned.push(group);
+          cleaner.answer({ ask: 'clean', group: 1, upTo: 100 + cleaned.length, contexts: ['c'] });
+          return true;
+        },
+      },
+      logger: QUIET,
+    });
+    for (const group of [1, 2, 3]) cleaner.answer({ ask: 'clean', group, upTo: 1, contexts: ['c'] });
+    await until('a second turn', async () => cleaned.length >= 4);
+    await cleaner.close();
+    assert.deepEqual(cleaned.slice(0, 4), [1, 2, 3, 1]);
+  });
+
+  it('are not reported while disks are cleaned; a node that is away is reported once for all groups', async (t) => {
+    const lines: unknown[] = [];
+    const asked = { clean: 0, applied: 0 };
+    let isAway = false;
+    let serve: RequestHandler | null = null;
+    const network: Pick<PeerNetwork, 'request' | 'handle'> = {
+      handle: (_kind, handler) => (serve ??= handler),
+      request: (_node, _kind, body, _timeoutMs, done) => {
+        if (isAway) done('link_down', null);
+        else void Promise.resolve(serve?.(body, () => undefined)).then((answer) => done(null, answer ?? null));
+      },
+    };
+    // node-2; it never finishes cleaning.
+    new PeerRequests<ErasureQuestion, { isTrue: boolean }>(network, RequestKind.erase, ({ ask }) => {
+      asked[ask]++;
+      return { isTrue: ask === 'applied' };
+    });
+    const conf = { voters: [1, 2], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+    const erasure = new Erasure({
+      self: 'node-1',
+      // The log never moves, so this replica never finishes.
+      host: { isLeader: () => true, trimLog: () => undefined, status: () => ({ applied: 10, conf, firstIndex: 1, fetchingSnapshot: false }) },
+      storage: { listed: async () => ['c'], get: () => undefined, keys: async () => [], durableApplied: () => 10, purgeDeleted: async () => false },
+      router: { barrier: async () => true, propose: async () => undefined },
+      network,
+      nodeOf: (_group, replica) => `node-${replica}`,
+      archive: null,
+      logger: { info: () => undefined, warn: (fields) => void lines.push(fields['waits_for']) },
+      retryMs: 1,
+      heldUpMs: 0,
+    });
+    t.after(() => erasure.close());
+    for (const group of [1, 2, 3]) erasure.check(group);
+    await until('many rounds', async () => asked.clean > 50);
+    assert.deepEqual(lines, []);
+    isAway = true;
+    await until('the report', async () => lines.length > 0);
+    await new Promise((resolve) => setTimeout(resolve, 50));
+    assert.deepEqual(lines, [['node-2']]);
+  });
+});

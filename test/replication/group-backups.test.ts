@@ -1,0 +1,62 @@
+/** Streams of groups for backups, from a real store: complete, bounded, and behind erasures. */
+import assert from 'node:assert/strict';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
+import { afterEach, beforeEach, describe, it } from 'node:test';
+import { buildConnector } from 'undici';
+import { GroupBackups, SnapshotSender } from '../../src/replication/index.ts';
+import { Storage } from '../../src/storage/index.ts';
+import { until } from '../support/mesh.ts';
+
+const CONF = { voters: [1], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+
+describe('streams of groups for backups', () => {
+  let directory = '';
+  let storage: Storage;
+  let sender: SnapshotSender;
+  let backups: GroupBackups;
+  beforeEach(async () => {
+    directory = await mkdtemp(join(tmpdir(), 'backups-'));
+    storage = await Storage.open(directory);
+    // 100 KB a row: a group takes several chunks.
+    const rows = Array.from({ length: 30 }, (_, key) => ({ table: 'message' as const, context: 'c', key, value: Buffer.alloc(100_000, key) }));
+    await storage.createGroups([0, 1, 2, 3, 4].map((group) => ({ group, replica: 1, conf: CONF, index: 1, term: 1, rows })));
+    sender = new SnapshotSender(storage, () => performance.now());
+    const router = { hosts: () => true, barrier: async () => true };
+    backups = new GroupBackups({ storage, sender, router, appliedIndex: () => 1, addresses: () => [], dialer: { connector: (timeout) => buildConnector({ timeout }) }, timeoutMs: 100 });
+  });
+  afterEach(async () => {
+    await backups.close();
+    await sender.close();
+    await storage.close();
+    await rm(directory, { recursive: true });
+  });
+  const open = (group: number): Promise<Readable> => backups.open(group, () => 'a client');
+
+  it('end with the word that clients look for, and leave no snapshot open', async () => {
+    const stream = await buffer(await open(0));
+    assert.ok(stream.length > 3_000_000 && stream.toString('latin1').endsWith('\0\0\0\0complete'));
+    await until('the snapshot to be closed', () => sender.open === 0);
+  });
+
+  it('are bounded: another one starts when one ends, read or not', async () => {
+    const streams = await Promise.all([0, 1, 2, 3].map(open));
+    await assert.rejects(open(4), { code: 'overloaded' });
+    streams[0]?.destroy();
+    await buffer(await open(4));
+    for (const stream of streams) stream.destroy();
+    await until('every snapshot to be closed', () => sender.open === 0);
+  });
+
+  it('wait for an erasure that their snapshots hold up', async () => {
+    const running = await open(0);
+    assert.equal(await storage.purgeDeleted(1, ['c']), false);
+    await assert.rejects(open(1), { code: 'overloaded', message: /erasure/ });
+    await buffer(running);
+    await until('the purge', () => storage.purgeDeleted(1, ['c']));
+    await buffer(await open(1));
+  });
+});

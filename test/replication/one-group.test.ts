@@ -1,0 +1,53 @@
+/** Contexts of one Raft group, which anybody can find: what one client writes there, and what another one notices. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { groupOf } from '../../src/base/constants.ts';
+import { ApiError } from '../../src/base/errors.ts';
+import { GROUP, Mesh, until } from '../support/mesh.ts';
+
+const MESSAGE = Buffer.from('{"message":{"role":"user","parts":[]}}');
+
+test("a flood of one client's writes to a group is bounded, and another client's write does not wait for all of it", async (t) => {
+  const mesh = await Mesh.start(1, { groups: [GROUP], timeoutMs: 60_000 });
+  t.after(() => mesh.close());
+  const { store } = mesh.node('node-1');
+  const ids: string[] = [];
+  for (let i = 0; ids.length < 4; i++) if (groupOf(`c-${i}`) === GROUP) ids.push(`c-${i}`);
+  for (const id of ids) await store.put(id, { tokenBudget: 8000 });
+  // Loads the table of tokens, so that all that follows is counted at once.
+  await store.append(ids[0] ?? '', MESSAGE, null);
+
+  const done: string[] = [];
+  const refused: unknown[] = [];
+  const append = (id: string, client: string): Promise<unknown> =>
+    store.append(id, MESSAGE, null, () => client).then(() => done.push(client), (error: unknown) => refused.push(error));
+  const flood = Array.from({ length: 4000 }, (_, i) => append(ids[i % 3] ?? '', 'greedy'));
+  await append(ids[3] ?? '', 'modest');
+  const before = done.indexOf('modest');
+  await Promise.all(flood);
+  assert.ok(before >= 0 && before < 1600, `${before} of ${done.length} writes came before it`);
+  assert.ok(refused.length > 0, 'more waits than a client may have');
+  for (const error of refused) assert.ok(error instanceof ApiError && error.code === 'overloaded' && error.fields['outcome'] === 'not_applied');
+});
+
+test('without a quorum, writes that wait for others are refused once their time is over', async (t) => {
+  const mesh = await Mesh.start(3, { groups: [GROUP], timeoutMs: 600 });
+  t.after(() => mesh.close());
+  const { store, host } = await mesh.leader(GROUP);
+  await store.put('c', { tokenBudget: 8000 });
+  await store.append('c', MESSAGE, null);
+  for (const { name } of mesh.nodes.values()) mesh.cut(name);
+  await until('the leader to step down', () => !host.isLeader(GROUP));
+
+  // The first 768 are tried at once, and the others behind them. All get one deadline, however long it takes to make them.
+  const now = performance.now();
+  const clock = t.mock.method(performance, 'now', () => now);
+  const writes = Promise.allSettled(Array.from({ length: 2800 }, () => store.append('c', MESSAGE, null)));
+  await setImmediate();
+  clock.mock.restore();
+  const results = await writes;
+  const codes = results.map((result) => (result.status === 'rejected' && result.reason instanceof ApiError ? result.reason.code : 'applied'));
+  const tried = codes.filter((code) => code !== 'overloaded').length;
+  assert.ok(tried <= 2 * 768, `${tried} were tried`);
+});

@@ -1,0 +1,101 @@
+/** Size and output of the package, and the code of sdk/README.md in this Node.js and the one of the system. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { delimiter, join } from 'node:path';
+import { describe, test } from 'node:test';
+import { inspect, promisify } from 'node:util';
+import { gzipSync } from 'node:zlib';
+import { compile, documentedCode } from '../package.ts';
+import { app, KEY, sdk, url } from '../setup.ts';
+
+const run = promisify(execFile);
+const GZIP_BYTES_MAX = 17 * 1024;
+/** With the modules that only adapters import. */
+const ADAPTER_GZIP_BYTES_MAX = 17 * 1024;
+/** Stands for the model that the page does not name. */
+const MODEL = 'async function* answer(_messages: unknown, _signal: AbortSignal): AsyncGenerator<string> { yield* ["To", "morrow."]; }\n';
+
+/** The Node.js that is installed beside the one of this repository, if there is one that the client supports. */
+async function systemNode(): Promise<string[]> {
+  const paths = (process.env['PATH'] ?? '').split(delimiter).filter((dir) => !dir.includes('node_modules')).map((dir) => join(dir, 'node'));
+  const found = paths.find((path) => existsSync(path));
+  if (found === undefined) return [];
+  const { stdout } = await run(found, ['--version']);
+  return Number(/^v(\d+)/.exec(stdout)?.[1]) >= 20 ? [found] : [];
+}
+
+describe('the packed client', () => {
+  test('never prints a key', async () => {
+    const secret = sdk.createClient({ baseUrl: url, apiKey: KEY });
+    const chat = secret.context('keys');
+    const error: unknown = await secret.context('none').info().catch((thrown: unknown) => thrown);
+    for (const value of [secret, chat, chat.draft(), chat.stream(), error]) {
+      for (const text of [inspect(value, { depth: 9, showHidden: true }), JSON.stringify(value)]) assert.ok(!text.includes(KEY), text);
+    }
+    assert.match(inspect(secret), /redacted/);
+  });
+
+  test('is small, and depends on nothing', async () => {
+    const dir = join(app, 'node_modules/@fastpaca/client');
+    const { dependencies, engines, exports }: { dependencies?: object; engines: object; exports: object } = JSON.parse(await readFile(join(dir, 'package.json'), 'utf8'));
+    assert.deepEqual([dependencies, engines], [undefined, { node: '>=20' }]);
+    const adapters = Object.keys(exports).filter((path) => path !== '.' && !path.endsWith('.json')).map((path) => `${path.slice(2)}.js`);
+    const codeOf = async (names: readonly string[]): Promise<string> => (await Promise.all(names.map((name) => readFile(join(dir, 'dist', name), 'utf8')))).join('');
+    const modulesOf = async (entry: string): Promise<string[]> => {
+      const names = new Set([entry]);
+      for (const name of names) for (const [, next = ''] of (await codeOf([name])).matchAll(/\bfrom ['"](\.[^'"]+)/g)) names.add(join(name, '..', next));
+      return [...names];
+    };
+    const core = await modulesOf('index.js');
+    const added = (await Promise.all(adapters.map(modulesOf))).map((names) => names.filter((name) => !core.includes(name)));
+    assert.doesNotMatch(await codeOf(core), /\bfrom '[^.]/, 'only an adapter imports a package');
+    for (const [names, bytesMax] of [[core, GZIP_BYTES_MAX], ...added.map((names) => [names, ADAPTER_GZIP_BYTES_MAX] as const)] as const) {
+      const { length } = gzipSync(await codeOf(names));
+      assert.ok(length < bytesMax, `${names}: ${length} bytes`);
+    }
+  });
+
+  test('has its pages in the package, for coding agents', async () => {
+    const [text = '', reference = ''] = await Promise.all(['llms.txt', 'reference.md'].map((name) => readFile(join(app, 'node_modules/@fastpaca/client', name), 'utf8')));
+    const readme = await readFile(join(import.meta.dirname, '../../../sdk/README.md'), 'utf8');
+    const code = (page: string): string[] => page.match(/^```[\s\S]*?^```/gm) ?? [];
+    assert.deepEqual(code(text), code(readme));
+    assert.doesNotMatch(text, /\]\(/, 'the package does not have the pages that links lead to');
+    assert.match(reference, /^## createClient/m);
+  });
+
+  test('compiles callers of the first types beside those of newer ones', async () => {
+    await compile(app, 'callers', `
+      import type { Context, NewMessage, NewPart, Provider } from '@fastpaca/client';
+      export const names: Record<Provider, number> = { openai: 1, anthropic: 2, 'ai-sdk': 3 };
+      export async function first(chat: Context, provider: Provider, part: NewPart, message: NewMessage): Promise<{ type: string }[]> {
+        (await chat.window({ for: provider })).messages.at(0);
+        return [part, ...(message.parts ?? []), ...(await chat.get(1)).parts, ...(await chat.window()).messages.flatMap(({ parts }) => parts)];
+      }
+      export async function newer(chat: Context): Promise<{ input: { type: 'message' }[]; instructions?: string; used_tokens: number }> {
+        await chat.append({ role: 'user', parts: [{ part_kind: 'user-prompt', content: 'Hi' }] });
+        return chat.window({ for: 'openai-responses' });
+      }`);
+  });
+
+  test('reads former contents that exceed a page, oldest first', async () => {
+    const chat = sdk.createClient({ baseUrl: url }).context('often-edited');
+    const message = { role: 'user', content: 'word '.repeat(180_000), token_count: 1 };
+    await chat.append(message);
+    for (let edit = 0; edit < 40; edit++) await chat.replace(1, { ...message, metadata: { edit } });
+    await chat.append({ role: 'user', content: 'Next', metadata: { edit: 40 } });
+    const edits = [];
+    for await (const { metadata } of chat.messages({ include: 'all' })) edits.push(metadata['edit']);
+    assert.deepEqual(edits, [undefined, ...Array(41).keys()]);
+  });
+
+  test('runs the code of sdk/README.md, which has no type error', async () => {
+    await compile(app, 'docs', MODEL + documentedCode().client.replaceAll('http://localhost:4000', url));
+    for (const node of [process.execPath, ...(await systemNode())]) {
+      const { stdout } = await run(node, ['docs.mjs'], { cwd: app, env: { FASTPACA_API_KEY: KEY } });
+      assert.match(stdout, /^support-17\n[\s\S]*It left our workshop\.[\s\S]*found: \d+/, node);
+    }
+  });
+});

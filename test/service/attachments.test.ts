@@ -1,0 +1,110 @@
+/** Files on their way into a context: what is proposed for them, and what a fork copies. */
+import assert from 'node:assert/strict';
+import { hash } from 'node:crypto';
+import { describe, it } from 'node:test';
+import { decodeCommand, DEFAULT_CONFIG, encodeCommand, findReferences, PIECE_BYTES, readAttachment, type Command, type CommandOf, type Reply } from '../../src/contexts/index.ts';
+import { unpackCommand, type MadeCommand } from '../../src/ingest/index.ts';
+import { ColdPages } from '../../archiver/index.ts';
+import { Attachments } from '../../src/service/attachments.ts';
+import { fork } from '../../src/service/fork.ts';
+import { read } from '../../src/service/replica-reads.ts';
+import { RenderCache } from '../../src/service/render-cache.ts';
+import type { ReadVerb, WindowAnswer } from '../../src/service/queries.ts';
+import { append, MemoryRows, message, put, text, TOMBSTONE, user } from '../support/contexts-fixture.ts';
+
+/** A context store of one node. */
+class Store {
+  readonly rows = new MemoryRows();
+  readonly proposed: string[] = [];
+  /** Throws to simulate a node that fails. */
+  before: (command: Command) => void = () => {};
+  readonly attachments = new Attachments({ propose: (id, command) => this.propose(id, command), read: (id, verb) => this.read(id, verb) });
+
+  async propose(_id: string, bytes: Uint8Array): Promise<Reply> {
+    const command = decodeCommand(unpackCommand(bytes) ?? assert.fail()) ?? assert.fail();
+    this.before(command);
+    this.proposed.push(command.type);
+    return this.rows.run(command).reply;
+  }
+
+  async read(id: string, verb: ReadVerb): Promise<WindowAnswer> {
+    return { ...read(this.rows, id, verb, { fetched: new ColdPages(), cache: new RenderCache() }), appliedIndex: null };
+  }
+}
+
+const photo = (fill: number, bytes = 1000): MadeCommand['attachments'][number] => {
+  const content = new Uint8Array(bytes).fill(fill);
+  return { sha: hash('sha256', content), content };
+};
+const write = (file: MadeCommand['attachments'][number], fields: Partial<CommandOf<'append'>> = {}): MadeCommand => ({ command: encodeCommand({ ...append([user()]), ...fields }), roles: [], many: false, attachments: [file] });
+
+describe('files of a write', () => {
+  it('are proposed only if the context lacks them', async () => {
+    const store = new Store();
+    store.rows.run(put());
+    await store.attachments.store('c', write(photo(1, PIECE_BYTES + 1)));
+    await store.attachments.store('c', write(photo(1, PIECE_BYTES + 1)));
+    assert.deepEqual(store.proposed, ['attach', 'attach']);
+    assert.deepEqual([...(await store.attachments.findStored('c', [photo(1, PIECE_BYTES + 1).sha, photo(2).sha])).values()], ['AQEBAQEBAQEBAQEB']);
+  });
+
+  it('can be read once they are complete', async () => {
+    const store = new Store();
+    store.rows.run(put());
+    const file = photo(1, PIECE_BYTES + 1);
+    const isThere = async (): Promise<boolean> => (await store.attachments.piece('c', file.sha, 0)) !== null;
+    const during: Promise<boolean>[] = [];
+    store.before = () => void during.push(isThere());
+    await store.attachments.store('c', write(file));
+    assert.deepEqual([await Promise.all(during), await isThere()], [[false, false], true]);
+  });
+
+  it('leave it to the write to be refused', async () => {
+    const { rows, attachments } = new Store();
+    assert.equal((await attachments.findStored('c', [photo(1).sha])).size, 0);
+    await attachments.store('c', write(photo(1)));
+    await attachments.store('c', write(photo(1), { create: DEFAULT_CONFIG, ifVersion: 5 }));
+    assert.equal(rows.header('c'), undefined);
+    rows.run(put());
+    rows.run(TOMBSTONE);
+    await attachments.store('c', write(photo(1)));
+  });
+});
+
+it('a fork that was interrupted copies the files it had not reached', async () => {
+  const store = new Store();
+  store.rows.run(put());
+  const files = [1, 2, 3].map((fill) => photo(fill));
+  for (const file of files) {
+    await store.attachments.store('c', write(file));
+    // Longer than a slice of a fork.
+    store.rows.run(append([message('user', [text('long '.repeat(80_000)), { type: 'image', image: `AQEB\u0001${file.sha}` }])]));
+  }
+  const access = { reads: store, attachments: store.attachments, propose: (id: string, command: Uint8Array) => store.propose(id, command) };
+  const request = { id: 'copy', atSeq: null, metadata: null };
+  store.before = (command) => assert.ok(command.type !== 'attach' || command.sha !== files[1]?.sha, 'the node stops');
+  await assert.rejects(fork(access, 'c', request, () => ''), /the node stops/);
+  store.before = () => {};
+  // Seqs of the copy are ranks among the messages that the source had then.
+  store.rows.run({ type: 'edit', context: 'c', seq: 1, idText: new Uint8Array(), message: null, ifVersion: -1, model: '', erase: false });
+  await fork(access, 'c', request, () => '');
+  assert.equal(store.rows.header('copy')?.status, 'active');
+  for (const [i, { sha }] of files.entries()) {
+    assert.equal(findReferences(store.rows.get('message', 'copy', i + 1) ?? assert.fail())[0]?.sha, sha);
+    assert.equal(readAttachment(store.rows, 'copy', sha)?.bytes, 1000, `file ${i}`);
+  }
+});
+
+it('a fork whose source loses a file meanwhile is erased', async () => {
+  const store = new Store();
+  store.rows.run(put());
+  const file = photo(1);
+  await store.attachments.store('c', write(file));
+  store.rows.run(append([message('user', [{ type: 'image', image: `AQEB\u0001${file.sha}` }])]));
+  store.before = (command) => {
+    if (command.type === 'copy') store.rows.stored.delete(`attachment|c|${file.sha}`);
+  };
+  const access = { reads: store, attachments: store.attachments, propose: (id: string, command: Uint8Array) => store.propose(id, command) };
+  await assert.rejects(fork(access, 'c', { id: 'copy', atSeq: null, metadata: null }, () => ''), { code: 'conflict' });
+  assert.equal(store.rows.header('copy')?.status, 'purged');
+});

@@ -1,0 +1,114 @@
+/** Deleted rows are removed from the files: the tests search the raw bytes of the data directory. */
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, it } from 'node:test';
+import type { GroupWrite } from '../../raft/ports.ts';
+import type { ConfState } from '../../raft/types.ts';
+import { Storage } from '../../src/storage/storage.ts';
+import { until } from '../support/mesh.ts';
+
+const GROUP = 7;
+const CONF: ConfState = { voters: [1], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+const SECRET = 'kestrel-under-the-bridge';
+
+describe('purging deleted rows from the files', () => {
+  let directory = '';
+  let storage: Storage;
+  let index = 0;
+
+  beforeEach(async () => {
+    directory = await mkdtemp(join(tmpdir(), 'purge-'));
+    storage = await Storage.open(directory, { scrubRowsPerSecond: 0 });
+    index = 0;
+    for (const group of [GROUP, GROUP + 1]) await storage.createGroup(group, { replica: 1, conf: CONF, index: 0, term: 0 });
+  });
+
+  afterEach(async () => {
+    await storage.close();
+    await rm(directory, { recursive: true });
+  });
+
+  function write(change: Partial<GroupWrite>): Promise<void> {
+    const write = { group: GROUP, hardState: { term: 1, vote: 0, commit: 0 }, entries: [], snapshot: null, compactTo: 0, ...change };
+    return new Promise((resolve, reject) => storage.write([write], (error) => (error === null ? resolve() : reject(error))));
+  }
+
+  /** A message as a log entry and as a row, in two synced writes. */
+  async function say(context: string, key: number, text: string): Promise<void> {
+    const value = Buffer.from(`${text} ${randomBytes(32).toString('hex')}`);
+    await write({ entries: [{ term: 1, index: ++index, type: 0, data: value }] });
+    storage.put(GROUP, { table: 'message', context, key, value });
+    storage.setApplied(GROUP, { index, term: 1, conf: null });
+    await write({});
+  }
+
+  async function erase(context: string, from: number, to: number): Promise<void> {
+    for (let key = from; key <= to; key++) storage.put(GROUP, { table: 'message', context, key, value: null });
+    await write({ compactTo: index + 1 });
+  }
+
+  async function filesWith(text: string): Promise<string[]> {
+    const found: string[] = [];
+    for (const file of await readdir(join(directory, 'db'))) if ((await readFile(join(directory, 'db', file))).includes(text)) found.push(file);
+    return found;
+  }
+
+  const purged = (contexts: readonly string[] = ['c']): Promise<void> => until('the purge', () => storage.purgeDeleted(GROUP, contexts));
+
+  it('removes the rows of a context and its log entries', async () => {
+    await say('c', 1, SECRET);
+    assert.notDeepEqual(await filesWith(SECRET), []);
+    await erase('c', 1, 1);
+    assert.notDeepEqual(await filesWith(SECRET), [], 'a deletion alone hides it only');
+    await purged();
+    assert.deepEqual(await filesWith(SECRET), []);
+  });
+
+  it('removes rows that a restart wrote to a file beside their deletion, and nothing else', async () => {
+    for (let key = 1; key <= 50; key++) {
+      await say('c', key, SECRET);
+      await say('b', key, 'a neighbour');
+      await say('c2', key, 'a namesake');
+    }
+    await erase('c', 1, 50);
+    for (let life = 0; life < 2; life++) {
+      await storage.close();
+      storage = await Storage.open(directory, { scrubRowsPerSecond: 0 });
+    }
+    await purged();
+    assert.deepEqual(await filesWith(SECRET), []);
+    for (const context of ['b', 'c2']) assert.equal((await storage.rows(GROUP, 'message', context, { limit: 100 })).length, 50);
+  });
+
+  it('removes rows from all levels', async () => {
+    const filler = (): Buffer => randomBytes(64 * 1024);
+    for (let round = 0; round < 12; round++) {
+      await say('c', round + 1, SECRET);
+      for (const context of ['a', 'z']) for (let key = 0; key < 8; key++) storage.put(GROUP, { table: 'message', context, key: round * 8 + key, value: filler() });
+      await write({});
+      if (round % 4 === 3) {
+        await storage.close();
+        storage = await Storage.open(directory, { scrubRowsPerSecond: 0, writeBufferBytes: 256 * 1024 });
+      }
+    }
+    await erase('c', 1, 12);
+    await purged();
+    assert.deepEqual(await filesWith(SECRET), []);
+    assert.equal((await storage.rows(GROUP, 'message', 'z', { limit: 200 })).length, 96);
+  });
+
+  it('returns false while a snapshot is open', async () => {
+    await say('c', 1, SECRET);
+    const snapshot = storage.openSnapshot(GROUP + 1);
+    await erase('c', 1, 1);
+    // Deletions of log entries ride along with writes.
+    for (let i = 0; i < 3; i++) await write({});
+    for (let i = 0; i < 3; i++) assert.equal(await storage.purgeDeleted(GROUP, ['c']), false);
+    await snapshot.close();
+    await purged();
+    assert.deepEqual(await filesWith(SECRET), []);
+  });
+});

@@ -1,0 +1,27 @@
+/** The source of the released version, from the history of this repository. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+
+const RELEASE = '36119e7';
+const ROOT = join(import.meta.dirname, '../..');
+
+/** Option of tests that need the release. */
+export const skip =
+  spawnSync('git', ['cat-file', '-e', RELEASE], { cwd: ROOT }).status !== 0 &&
+  `this clone lacks the released commit ${RELEASE}: run git fetch --unshallow`;
+
+/**
+ * A folder with these paths of the release and today's packages, until this process ends. Its server
+ * needs @fastify/cors, which is a dev dependency for that.
+ */
+export function checkOutRelease(paths: readonly string[], release = RELEASE): string {
+  const dir = mkdtempSync(join(tmpdir(), 'fastpaca-released-'));
+  process.once('exit', () => rmSync(dir, { recursive: true, force: true }));
+  const tar = join(dir, 'source.tar');
+  execFileSync('git', ['archive', '-o', tar, release, 'package.json', ...paths], { cwd: ROOT });
+  execFileSync('tar', ['-xf', tar, '-C', dir]);
+  symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));
+  return dir;
+}
