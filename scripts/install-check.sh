@@ -9,7 +9,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-END_TO_END=(test/{admin/start,install/on-demand,storage/memory}.test.ts)
+END_TO_END=(test/{admin/start,install/on-demand,storage/memory}.long.ts)
 SYSTEM_PATH=/usr/local/bin:/usr/bin:/bin
 NOBODY=65534
 

@@ -1,4 +1,4 @@
-/** Makes reference.md from the types and comments of the client. test/sdk/reference.test.ts runs it. */
+/** Makes reference.md from the types and comments of the client. test/sdk/reference.long.ts runs it. */
 import { ReflectionKind } from 'typedoc';
 import { MarkdownTheme, MarkdownThemeContext } from 'typedoc-plugin-markdown';
 

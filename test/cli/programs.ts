@@ -9,10 +9,12 @@ import { ROOT } from '../support/programs.ts';
 import { installBinary, installNode, installPackage } from './built.ts';
 
 const FILES = [
-  'test/{admin,config,contexts,http,ingest,install,jobs,service,streams}/*.test.ts',
+  'test/admin/{check,open-warning,start}.long.ts',
+  'test/{config,http,install,service}/*.long.ts',
+  'test/{ingest/large-texts-node,jobs/erasure-files,streams/refusals}.long.ts',
   'test/{archiver/cluster,admin/backup,transport/tls,telemetry/traces}.long.ts',
-  'test/cli/{cli,import}.test.ts',
-  'test/console/frame.test.ts',
+  'test/cli/{cli,import}.long.ts',
+  'test/console/frame.long.ts',
 ];
 const OPTIONS = ['--test', '--test-timeout=600000', '--test-reporter=./test/support/reporter.ts'];
 

@@ -166,7 +166,7 @@ for (const version of [14, 15, 16, 17, 18]) {
     await node.kill('SIGTERM');
     await postgres.server.query('DROP SCHEMA archive CASCADE');
     const files = ['write', 'edits', 'search', 'analytics', 'migration'].map(
-      (name) => `test/archiver/${name}.test.ts`,
+      (name) => `test/archiver/${name}.long.ts`,
     );
     const env = { PATH: process.env['PATH'], DATABASE_URL: postgres.server.url };
     await promisify(execFile)(

@@ -1,6 +1,6 @@
 /**
  * A process that writes to a store until it is killed or its disk fails, and says on stdout what was acknowledged.
- * Not a test itself: storage-crash.test.ts starts it as `node storage-child.ts DIRECTORY`.
+ * Not a test itself: crash.long.ts starts it as `node child.ts DIRECTORY`.
  */
 import type { Write } from '../../src/contexts/index.ts';
 import { Storage } from '../../src/storage/storage.ts';

@@ -1,4 +1,4 @@
-/** Files in messages: stored once, shown as they were sent or as links, and copied with a fork. erasure.test.ts erases some. */
+/** Files in messages: stored once, shown as they were sent or as links, and copied with a fork. erasure-files.long.ts erases some. */
 import assert from 'node:assert/strict';
 import { hash, randomBytes } from 'node:crypto';
 import { after, before, describe, test } from 'node:test';
