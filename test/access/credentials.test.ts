@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { after, test, type TestContext } from 'node:test';
 import { exportJWK, generateKeyPair } from 'jose';
 import type { AuditLine } from '../../src/access/index.ts';
+import { ApiError } from '../../src/base/errors.ts';
 import { loadConfig } from '../../src/config/config.ts';
 import { loggedUrl } from '../../src/telemetry/log.ts';
 import { until } from '../support/processes.ts';
@@ -242,4 +243,32 @@ test('logs get no token of a URL', () => {
     loggedUrl('/s?cursor=1&access_token=a.b&access%5Ftoken=c'),
     '/s?cursor=1&access_token=…&access%5Ftoken=…',
   );
+});
+
+test('a key set with a private or a shared key stops the start', async () => {
+  const { privateKey } = await generateKeyPair('ES256', { extractable: true });
+  const { jwk } = await signer('ES256');
+  for (const secret of [await exportJWK(privateKey), { kty: 'oct', k: 'c2VjcmV0' }]) {
+    const env = {
+      FASTPACA_JWT_JWKS: saved(JSON.stringify({ keys: [jwk, secret] })),
+      FASTPACA_JWT_AUDIENCE: 'store',
+    };
+    await assert.rejects(startApp(env), /public keys only/);
+  }
+});
+
+test('the audit trail tells a write that failed from one that may have been applied', async (t) => {
+  const outcomes: string[] = [];
+  const write = ({ outcome }: AuditLine) => outcomes.push(outcome);
+  const { app, store } = await startApp({}, { audit: { write, keyIdOf() {} } } as never);
+  t.after(() => app.close());
+  for (const failure of [
+    new ApiError('raft_unavailable', 'No leader.', { outcome: 'not_applied' }),
+    new ApiError('raft_unavailable', 'No answer.', { outcome: 'unknown' }),
+    new Error('a defect'),
+  ]) {
+    store.failure = failure;
+    await app.inject({ method: 'DELETE', url: '/v1/contexts/c' });
+  }
+  assert.deepEqual(outcomes, ['failed', 'unknown', 'unknown']);
 });

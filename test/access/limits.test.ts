@@ -211,3 +211,16 @@ test('a read is long work once its context has given a large answer', async (t) 
   await contend();
   assert.equal((await read(ACME, '/v1/contexts/another/messages')).statusCode, 200);
 });
+
+test('a search pays for its duration, though its answer is short', async (t) => {
+  const { read, store, clock } = await start(t);
+  t.mock.method(store, 'search', async () => {
+    clock.now += 400;
+    return Buffer.from('{}');
+  });
+  const answers = await statuses(6, async () => {
+    for (let i = 0; i < 8; i++) await read(backend('other'), '/v1/contexts/c');
+    return read(ACME, '/v1/search?q=a');
+  });
+  assert.deepEqual([answers[0], answers[5]], [200, 429]);
+});

@@ -108,3 +108,9 @@ it('counts the lifetime from the start of a call, unless the application called 
   assert.deepEqual(kindsAfter(TTL_MS / 2, TTL_MS + 1), ['cache_expired']);
   assert.deepEqual(kindsAfter(2 * TTL_MS, 2.5 * TTL_MS), []);
 });
+
+it('follows the pace of the latest calls, however many slower ones came before', () => {
+  const lastCutAfter = (slowTurns: number) =>
+    cutsOf(talk(talk(context(), slowTurns, 5), 300, 200)).at(-1);
+  assert.deepEqual(lastCutAfter(2000), lastCutAfter(0));
+});

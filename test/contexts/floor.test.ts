@@ -186,3 +186,12 @@ describe('a floor that cannot fit', () => {
     assert.deepEqual([sent(rows), overBudget, elements[3]?.tokens], ['1,2,3,4', true, 283]);
   });
 });
+
+it('a mask spares the results that the model has not seen, however large they are', () => {
+  const savings = { cache: null, resultTokensMax: 0, mask: true, keepTools: [] };
+  const chosen = policy({ strategy: 'skip_parts', skipKinds: ['tool'], savings });
+  const rows = context(chosen, user(), ...step('a', 200), assistant(call('b'), call('c')));
+  rows.run(append([answered('b', 300), answered('c', 300)]));
+  const masked = rows.window().elements.filter(({ shrunk }) => (shrunk?.length ?? 0) > 0);
+  assert.deepEqual([sent(rows), masked.map(({ seq }) => seq)], ['1,2,3,4,5,6', [3]]);
+});
