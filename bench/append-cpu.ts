@@ -2,7 +2,7 @@
  * CPU time of an append with a feature, as a multiple of that without. Single nodes take turns in
  * short bursts, so that a change of the machine's speed hits all alike. Each run starts new nodes,
  * and counts the median burst, which has no flush or compilation. Linux only.
- * `npm run bench:append-cpu -- [--against ../before] [--only TEXT] [--runs 5] [--bursts 60]`
+ * `npm run bench -- append-cpu [--against ../before] [--only TEXT] [--runs 5] [--bursts 60]`
  * With `--turns`, it is the time of a turn: the window, a question, an answer with a tool call.
  */
 import { randomUUID } from 'node:crypto';

@@ -1,5 +1,5 @@
 /**
- * The archive under load, on three real nodes and a real Postgres: `npm run bench:archive -- flow|cost|read`.
+ * The archive under load, on three real nodes and a real Postgres: `npm run bench -- archive flow|cost|read`.
  *
  * flow   many messages in many contexts: Postgres gets each once, hot storage shrinks to the tail, memory stays flat.
  *        `--faults`: also while nodes and Postgres crash and return.
@@ -229,6 +229,6 @@ switch (positionals[0]) {
     await read(Number(values.messages ?? 100_000));
     break;
   default:
-    console.error('usage: npm run bench:archive -- flow [--messages N] [--contexts N] [--faults] | cost [--rounds N] [--seconds N] | read [--messages N]');
+    console.error('usage: npm run bench -- archive flow [--messages N] [--contexts N] [--faults] | cost [--rounds N] [--seconds N] | read [--messages N]');
     process.exitCode = 2;
 }

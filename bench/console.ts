@@ -1,6 +1,6 @@
 /**
  * The console in a real browser: time until a first visitor sees something, until a long conversation is shown, and the longest
- * tasks of the main thread, also while it scrolls. `npm run bench:console -- [--messages 100000]`. Needs Chromium at /usr/bin/chromium. CPU time does not depend on
+ * tasks of the main thread, also while it scrolls. `npm run bench -- console [--messages 100000]`. Needs Chromium at /usr/bin/chromium. CPU time does not depend on
  * what else the machine does.
  */
 import { parseArgs } from 'node:util';

@@ -20,7 +20,7 @@ import { BY_HAND, STORE_SUBJECTS } from './cost/store.ts';
 import { missingPackage } from './packages/index.ts';
 
 const USAGE =
-  'npm run bench:cost -- [FILE.jsonl] [--budget 32000] [--kept 8000] ' +
+  'npm run bench -- cost [FILE.jsonl] [--budget 32000] [--kept 8000] ' +
   '[--prices MODEL|WRITE,READ] [--only TEXT]';
 const OPTIONS = {
   budget: { type: 'string', default: '32000' },

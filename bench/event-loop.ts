@@ -1,6 +1,6 @@
 /**
  * Longest turn of a node's event loop during one heavy request, in CPU time of that thread, so that other load on the
- * machine does not count. The node runs in this process, its client on another thread. `npm run bench:event-loop [-- WORD]`: only rows with that word. Prints a markdown
+ * machine does not count. The node runs in this process, its client on another thread. `npm run bench -- event-loop [WORD]`: only rows with that word. Prints a markdown
  * table for docs/benchmarks.md.
  */
 import { mkdtemp, rm } from 'node:fs/promises';

@@ -1,6 +1,6 @@
 /**
  * Latency of a user's recent chats among many contexts, on three nodes.
- * `npm run bench:find -- [--contexts 1000000] [--per-user 1000] [--requests 150] [--runs 6]`. Prints a table for docs/benchmarks.md: of
+ * `npm run bench -- find [--contexts 1000000] [--per-user 1000] [--requests 150] [--runs 6]`. Prints a table for docs/benchmarks.md: of
  * each query the run with the lowest median, because the first ones find cold caches.
  */
 import { parseArgs } from 'node:util';

@@ -2,7 +2,7 @@
  * Bytes written and resident memory of three nodes after a fixed amount of work. Timed windows
  * are too short for this: most bytes are written later, when LevelDB compacts.
  *
- *   node bench/footprint.ts turns|appends COUNT [CHECKOUT]
+ *   npm run bench -- footprint turns|appends COUNT [CHECKOUT]
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -58,6 +58,6 @@ const [work, count, root = join(import.meta.dirname, '..')] = process.argv.slice
 if ((work === 'turns' || work === 'appends') && Number(count) >= STEPS) {
   await measure(work === 'turns', Number(count), resolve(root));
 } else {
-  console.error('usage: node bench/footprint.ts turns|appends COUNT [CHECKOUT]');
+  console.error('usage: npm run bench -- footprint turns|appends COUNT [CHECKOUT]');
   process.exitCode = 2;
 }

@@ -1,6 +1,6 @@
 /**
  * Effect of one attacking client on a node: health probes, latency and errors of another client, memory.
- * `npm run bench:hostile -- [--only NAME,NAME] [--seconds 10] [--nodes 3] [--server CHECKOUT] [--memory MIB] [--json FILE]`.
+ * `npm run bench -- hostile [--only NAME,NAME] [--seconds 10] [--nodes 3] [--server CHECKOUT] [--memory MIB] [--json FILE]`.
  * Prints a markdown table; exits with 1 when an attack breaks a bound.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

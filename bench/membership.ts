@@ -2,7 +2,7 @@
  * Latency of appends during membership changes: from three nodes to five and back, then a killed node is replaced and
  * returns with an empty disk. Appends are sent at a fixed rate and retried as documented. At the end every acknowledged
  * message is read back.
- * `npm run bench:membership -- [--rate 500] [--messages 100000] [--quiet 15]`. Prints JSON, then a markdown table for
+ * `npm run bench -- membership [--rate 500] [--messages 100000] [--quiet 15]`. Prints JSON, then a markdown table for
  * docs/cluster.md.
  */
 import { rm } from 'node:fs/promises';

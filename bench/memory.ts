@@ -1,6 +1,6 @@
 /**
  * Resident memory of one node through imports by the command line, and after them (Linux).
- * `npx node bench/memory.ts [--imports 20] [--megabytes 100] [--rest 60]`
+ * `npm run bench -- memory [--imports 20] [--megabytes 100] [--rest 60]`
  */
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';

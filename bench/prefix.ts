@@ -1,7 +1,7 @@
 /**
  * How much of every prompt repeats the one before, and so comes out of the provider's prompt cache:
  *
- *   npm run bench:prefix -- [FILE.jsonl] [--budgets 8000,32000] [--seed 1] [--windows 20]
+ *   npm run bench -- prefix [FILE.jsonl] [--budgets 8000,32000] [--seed 1] [--windows 20]
  *
  * Plays conversations against the state machine (apply and project over rows in memory, no server) and reads the window
  * before every assistant message. A prompt repeats the previous one as far as its messages are byte for byte the same,

@@ -1,7 +1,7 @@
 /**
  * Measures starting and failing over on this machine, with real processes:
  * founding from empty disks, restart of all nodes over stored messages, time without leaders after kill -9.
- * `npm run bench:recovery -- [--kills 20] [--messages 100000]`. Prints a markdown table for docs/benchmarks.md.
+ * `npm run bench -- recovery [--kills 20] [--messages 100000]`. Prints a markdown table for docs/benchmarks.md.
  */
 import { parseArgs } from 'node:util';
 import { call, ClusterProcesses, until } from '../test/support/processes.ts';

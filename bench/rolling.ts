@@ -1,7 +1,7 @@
 /**
  * Restarts all nodes one after the other, several times, under load of clients that follow the documented retry rule:
  * what they saw, how long stops take, and how long each group was without a leader at each change.
- * `npm run bench:rolling -- [--rounds 3] [--writers 64] [--pause 10]`. Prints a markdown table for docs/benchmarks.md.
+ * `npm run bench -- rolling [--rounds 3] [--writers 64] [--pause 10]`. Prints a markdown table for docs/benchmarks.md.
  *
  * Leaderless time is taken from the nodes' debug logs (one machine, one clock): from the moment at which the old leader
  * began to hand over, and so refuses proposals, or was seen to lose the group, until a node became its next leader.

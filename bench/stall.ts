@@ -1,7 +1,7 @@
 /**
  * Stalls a node that leads a third of all groups for 1 to 30 s, by SIGSTOP or a hanging disk, under load. Measures the time
  * until other nodes lead its groups, and checks every answer.
- * `npm run bench:stall -- [--seconds 1,2,5,10,30]`. Prints a markdown table for docs/benchmarks.md.
+ * `npm run bench -- stall [--seconds 1,2,5,10,30]`. Prints a markdown table for docs/benchmarks.md.
  */
 import { parseArgs } from 'node:util';
 import { buildFaultyDisk } from '../test/support/faulty-disk.ts';

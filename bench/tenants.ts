@@ -1,7 +1,7 @@
 /**
  * Latency of one tenant's appends and window reads, alone and beside a tenant at full throttle;
  * then the speed of a tenant beside a nearly idle one. Exits with 1 if one misses its goal.
- * `npm run bench:tenants -- [--beside busy,idle] [--loads appends,bodies] [--seconds 20]
+ * `npm run bench -- tenants [--beside busy,idle] [--loads appends,bodies] [--seconds 20]
  * [--rounds 3] [--nodes 1] [--share 10]`. Linux only.
  */
 import { parseArgs } from 'node:util';

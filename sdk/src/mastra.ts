@@ -1,6 +1,6 @@
 /**
  * Storage of Mastra's memory: threads, messages and working memory.
- * Mastra is not installed with this repository; `npm run test:frameworks` checks the types.
+ * Mastra is not installed with this repository; a test with its package checks the types.
  */
 import { MastraCompositeStore } from '@mastra/core/storage';
 import { createClient, type Client } from './client/client.ts';

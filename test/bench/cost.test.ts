@@ -1,4 +1,4 @@
-/** The minimum of `npm run bench:cost`, against the bills of all ways to cut. */
+/** The minimum of `npm run bench -- cost`, against the bills of all ways to cut. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { message } from '../../bench/chats.ts';

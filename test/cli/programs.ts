@@ -1,7 +1,7 @@
 /**
  * Builds the binary and the package, and runs end-to-end tests against each.
  *
- *   npm run test:programs -- [binary] [package] [package@NODE_VERSION] [FILE.ts ...]
+ *   npx node test/cli/programs.ts [binary] [package] [package@NODE_VERSION] [FILE.ts ...]
  */
 import { spawnSync } from 'node:child_process';
 import { delimiter, dirname, join } from 'node:path';

@@ -1,7 +1,7 @@
 /**
  * Long run of test/providers/simulation.test.ts: random conversations with stand-ins for the providers.
  *
- *   node test/property/conversations.ts [--conversations 100000] [--seed N] [--trace]
+ *   npm run property -- conversations [--conversations 100000] [--seed N] [--trace]
  *
  * A failure names its seed; `--seed N --conversations 1 --trace` prints that conversation.
  */

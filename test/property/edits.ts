@@ -1,7 +1,7 @@
 /**
  * Long run of the mixed operations in test/contexts/edits.test.ts:
  *
- *   npm run property:edits -- [--operations 1000000] [--seed N]
+ *   npm run property -- edits [--operations 1000000] [--seed N]
  *
  * Prints what it did. Stops at the first difference and prints the shortest conversation that shows it, and the seed that repeats
  * it. Exit code 0 only if there was none.
@@ -40,7 +40,7 @@ for (let reportAt = began + REPORT_MS; done() < wanted; seed++) {
   } catch (error) {
     console.error(error instanceof Error ? error.message : error);
     if (error instanceof Error && error.cause instanceof Error) console.error(error.cause.message);
-    console.error(`a difference after ${before} operations; repeat it: npm run property:edits -- --operations 1 --seed ${seed}`);
+    console.error(`a difference after ${before} operations; repeat it: npm run property -- edits --operations 1 --seed ${seed}`);
     process.exit(1);
   }
   conversed += BATCH;

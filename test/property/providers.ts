@@ -1,7 +1,7 @@
 /**
  * Long run of the properties in test/providers/properties.test.ts:
  *
- *   node test/property/providers.ts [--windows 1000000] [--seed N]
+ *   npm run property -- providers [--windows 1000000] [--seed N]
  *
  * Prints what it did; a failure prints the smallest history that shows it and the seed that repeats it. Exit code 0
  * only if every rendering was valid.

@@ -1,7 +1,7 @@
 /**
  * Compares the token counter with js-tiktoken, on generated texts in every encoding:
  *
- *   npm run property:tokens -- [--cases 100000] [--seconds 60] [--seed N]
+ *   npm run property -- tokens [--cases 100000] [--seconds 60] [--seed N]
  *
  * Stops at the first of both limits. A difference is printed with a shortened text and its seed. Exit code 0 if all counts
  * are equal.
@@ -49,7 +49,7 @@ for (; done < cases && performance.now() < ends; done++, seed++) {
     if (pair.ours.count(text) === pair.reference(text)) continue;
     const shortest = shortened(text, pair);
     console.error(`${pair.name}: ${pair.ours.count(shortest)} tokens, js-tiktoken says ${pair.reference(shortest)}: ${JSON.stringify(shortest)}`);
-    console.error(`repeat it: npm run property:tokens -- --cases 1 --seed ${seed}`);
+    console.error(`repeat it: npm run property -- tokens --cases 1 --seed ${seed}`);
     process.exit(1);
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Long run of the properties in test/contexts/properties.test.ts and contexts-history.test.ts.
  *
- *   node test/property/windows.ts [--cases 1000000] [--seed N] [--workers 2]
+ *   npm run property -- windows [--cases 1000000] [--seed N] [--workers 2]
  *
  * A case is one window checked. Each worker takes histories of its own seeds; a failure prints the smallest history that
  * shows it and the seed that repeats it. Exit code 0 only if every window was right.

@@ -1,4 +1,4 @@
-/** Random conversations with stand-ins for the providers. `npm run property:conversations` runs many more. */
+/** Random conversations with stand-ins for the providers. `npm run property -- conversations` runs many more. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { PROVIDERS } from '../../src/providers/index.ts';
