@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { createClient, type NewMessage } from '../../sdk/src/index.ts';
-import { textWith } from '../../sdk/src/diagnostics/phrases.ts';
-import { tracePhrase } from '../../sdk/src/diagnostics/why.ts';
+import { textWith } from '../../cli/src/diagnostics/phrases.ts';
+import { tracePhrase } from '../../cli/src/diagnostics/why.ts';
 import { ClusterProcesses, until } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
 import { longAnswer } from '../sdk/long-answer.ts';

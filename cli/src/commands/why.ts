@@ -1,7 +1,7 @@
 /** `fastpaca why`: whether the model had a phrase in its window, answer by answer. */
 import { InvalidArgumentError, type Command } from 'commander';
-import { historyOf, LABELS, reasonOf, summaryOf } from '../../../sdk/src/diagnostics/why-text.ts';
-import { tracePhrase, type Answer, type Mention } from '../../../sdk/src/diagnostics/why.ts';
+import { historyOf, LABELS, reasonOf, summaryOf } from '../diagnostics/why-text.ts';
+import { tracePhrase, type Answer, type Mention } from '../diagnostics/why.ts';
 import { connect, isJson } from '../connection.ts';
 import { ago, paragraph, print, printJson, style, table, type Column } from '../terminal.ts';
 import { wholeNumber } from './ls.ts';

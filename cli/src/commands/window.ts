@@ -3,7 +3,7 @@ import { Option, type Command } from 'commander';
 import type { components } from '../../../sdk/src/client/api.ts';
 import type { Client, Provider } from '../../../sdk/src/index.ts';
 import { withOptional } from '../../../sdk/src/client/older-nodes.ts';
-import { byReason, type Omitted } from '../../../sdk/src/diagnostics/omissions.ts';
+import { byReason, type Omitted } from '../diagnostics/omissions.ts';
 import { connect, isJson } from '../connection.ts';
 import { counted, print, printJson, style, table } from '../terminal.ts';
 import { wholeNumber } from './ls.ts';

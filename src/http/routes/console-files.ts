@@ -1,5 +1,5 @@
 /**
- * Files of the console in a checkout: its pages, the client and a few libraries. The build puts
+ * Files of the console in a checkout: its pages, shared code and a few libraries. The build puts
  * their texts in the place of this module (scripts/build/bundle.ts).
  */
 import { readdirSync, readFileSync } from 'node:fs';
@@ -17,8 +17,8 @@ export const LIBRARIES: Readonly<Record<string, string>> = {
   'uplot.mjs': 'uplot/dist/uPlot.esm.js',
   'uplot.css': 'uplot/dist/uPlot.min.css',
 };
-/** The folders of sdk/src that the console loads. */
-const SDK_FOLDERS = ['client', 'diagnostics'];
+/** Served under their paths in the checkout, so that their imports of each other resolve. */
+const SHARED_FOLDERS = ['sdk/src/client/', 'cli/src/diagnostics/', 'src/base/'];
 const PAGE = /\.(html|css|svg|ts|mjs)$/;
 
 /** Paths below /console/, each with a function that reads its text for browsers. */
@@ -27,9 +27,8 @@ export function consoleFiles(): ReadonlyMap<string, () => string> {
   const add = (path: string, file: string): unknown => files.set(path, () => read(file));
   const pages = readdirSync(new URL('console/', ROOT), { recursive: true, encoding: 'utf8' });
   for (const name of pages) if (PAGE.test(name)) add(name, `console/${name}`);
-  for (const folder of SDK_FOLDERS) {
-    const names = readdirSync(new URL(`sdk/src/${folder}/`, ROOT));
-    for (const name of names) add(`${folder}/${name}`, `sdk/src/${folder}/${name}`);
+  for (const folder of SHARED_FOLDERS) {
+    for (const name of readdirSync(new URL(folder, ROOT))) add(folder + name, folder + name);
   }
   for (const [name, path] of Object.entries(LIBRARIES)) add(`lib/${name}`, `node_modules/${path}`);
   return files;

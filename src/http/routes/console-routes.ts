@@ -65,8 +65,7 @@ function preloads(importMap: string, textOf: (path: string) => string): string {
   const modules = new Set(['main.ts']);
   for (const path of modules) {
     for (const [, name = ''] of textOf(path).matchAll(/\bfrom\s*["']([^"']+)["']/g)) {
-      // Modules of the client are served under the names by which they are imported.
-      const target = name.startsWith('.') ? name : `/${imports[name] ?? name}`;
+      const target = name.startsWith('.') ? name : `/${imports[name] ?? name.replace(/^\w+\//, (folder) => imports[folder] ?? folder)}`;
       modules.add(new URL(target, `http://console/${path}`).pathname.slice(1));
     }
   }

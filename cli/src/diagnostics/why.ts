@@ -3,12 +3,12 @@
  * have it, whether the window of each later answer had it, and what removed it. The window itself
  * decides, because a summary or a shortened result may or may not keep the phrase.
  */
-import type { components } from '../client/api.ts';
-import type { Client } from '../client/client.ts';
-import { hasCode } from '../client/errors.ts';
-import { withOptional } from '../client/older-nodes.ts';
+import type { components } from '../../../sdk/src/client/api.ts';
+import type { Client } from '../../../sdk/src/client/client.ts';
+import { hasCode } from '../../../sdk/src/client/errors.ts';
+import { withOptional } from '../../../sdk/src/client/older-nodes.ts';
 import { excerpt, textsOf, textWith } from './phrases.ts';
-import type { ContextInfo, Message, Window } from '../client/types.ts';
+import type { ContextInfo, Message, Window } from '../../../sdk/src/client/types.ts';
 
 type Explanation = components['schemas']['Explanation'];
 type Explained = Explanation['messages'][number];

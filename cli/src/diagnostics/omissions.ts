@@ -1,5 +1,5 @@
 /** Parts that a provider's format leaves out, in the words of the command line and the console. */
-import type { components } from '../client/api.ts';
+import type { components } from '../../../sdk/src/client/api.ts';
 
 export type Omitted = NonNullable<components['schemas']['Explanation']['omitted']>[number];
 
