@@ -2,6 +2,7 @@
  * Settings in the URL of the archive and in the variables of libpq. The driver reads the TLS
  * settings differently from libpq, so they are taken out of the URL here. No IO.
  */
+import { parseDuration } from '../src/base/time.ts';
 import { ArchiveSetupError } from './postgres.ts';
 
 export interface DatabaseConfig {
@@ -69,13 +70,6 @@ const SSL_FLAGS = new Map<string, SslMode>([
 ]);
 const TLS_VERSIONS = ['TLSv1', 'TLSv1.1', 'TLSv1.2', 'TLSv1.3'] as const;
 
-const UNIT_MS: Readonly<Record<string, number>> = {
-  ms: 1,
-  s: 1000,
-  min: 60_000,
-  h: 3_600_000,
-  d: 86_400_000,
-};
 /** Limit of Postgres, and of timers. */
 export const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
@@ -231,8 +225,7 @@ function optionValue(options: string | undefined, name: string): string | undefi
 
 function timeoutMs(value: string | undefined): number | undefined {
   if (value === undefined) return undefined;
-  const [, number, unit = 'ms'] = /^(\d+(?:\.\d+)?) ?(ms|s|min|h|d)?$/.exec(value) ?? [];
-  const ms = Math.ceil(Number(number) * (UNIT_MS[unit] ?? 1));
+  const ms = Math.ceil(parseDuration(value) ?? parseDuration(`${value}ms`) ?? NaN);
   if (ms <= TIMEOUT_MS_MAX) return ms;
   throw invalid(
     { name: 'statement_timeout', value },

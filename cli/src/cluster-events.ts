@@ -3,26 +3,24 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { InvalidArgumentError } from 'commander';
 import type { components } from '../../sdk/src/client/api.ts';
 import { FastpacaError, type Client } from '../../sdk/src/index.ts';
+import { parseDuration, parseLocalTime } from '../../src/base/time.ts';
 import { CliError, ExitCode } from './errors.ts';
 import { counted, note, oneLine, style } from './terminal.ts';
 
 type Status = components['schemas']['Cluster'];
 export type Story = components['schemas']['ClusterEvents'];
 
-const UNIT_MS: Readonly<Record<string, number>> = { s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
 const POLL_MS = 1000;
 
 /** A time such as `2h`, `09:05` or `2026-01-05T09:05`, in RFC 3339. */
 export function sinceOf(text: string): string {
-  const [, amount, unit = ''] = /^(\d{1,4})([smhd])$/.exec(text) ?? [];
   const [, hour, minute] = /^([01]?\d|2[0-3]):([0-5]\d)$/.exec(text) ?? [];
-  let time = new Date(Number.NaN);
-  if (amount !== undefined) time = new Date(Date.now() - Number(amount) * (UNIT_MS[unit] ?? 0));
-  else if (hour !== undefined) {
+  let time = new Date(
+    parseLocalTime(text) ?? Math.max(0, Date.now() - (parseDuration(text) ?? NaN)),
+  );
+  if (hour !== undefined) {
     time = new Date(new Date().setHours(Number(hour), Number(minute), 0, 0));
     if (time.getTime() > Date.now()) time.setDate(time.getDate() - 1);
-  } else if (/^\d{4}-\d\d-\d\d/.test(text)) {
-    time = new Date(text.length === 10 ? `${text}T00:00` : text);
   }
   if (Number.isNaN(time.getTime())) {
     throw new InvalidArgumentError('Use a time such as 30m, 2h, 7d, 09:05 or 2026-01-05T09:05.');

@@ -2,6 +2,7 @@
 import type { ContextInfo, Message } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
+import { parseLocalTime } from '../../src/base/time.ts';
 import { call, client, contextPath, explain, loadCompactions, type Compaction } from '../api.ts';
 import { ContextFacts } from './context-facts.ts';
 import { MessageLog, type Entry } from './message-log.ts';
@@ -203,11 +204,11 @@ function GoTo({ id, lastSeq, onFound }: { readonly id: string; readonly lastSeq:
   const submit = async (event: Event): Promise<void> => {
     event.preventDefault();
     const seq = Number(text.replace(/^#/, ''));
-    const time = Date.parse(text);
+    const time = parseLocalTime(text);
     setError(null);
     try {
       if (text.trim() !== '' && Number.isInteger(seq)) onFound(Math.max(1, Math.min(seq, lastSeq)));
-      else if (!Number.isNaN(time)) onFound(await seqAt(id, time, lastSeq));
+      else if (time !== null) onFound(await seqAt(id, time, lastSeq));
       else setError('Enter the number of a message, or a time such as 2026-01-31 14:30.');
     } catch (reason) {
       setError(explain(reason));

@@ -1,6 +1,7 @@
 /** The section "Costs": its filters, which are in the URL, and the conversations that it covers. */
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
+import { parseTime } from '../../src/base/time.ts';
 import { go } from '../route.ts';
 import { numberOf, Time, useLoaded, Waiting, type Html } from '../ui.ts';
 import { Breakdown, linkWith } from './breakdown.ts';
@@ -39,7 +40,7 @@ export function AllCostsPage({ query }: { readonly query: URLSearchParams }): Ht
 function periodOf(name: string): Period | null {
   if (name === '') return { from: '', to: '' };
   if (PERIODS.has(name)) return { from: addDays(dayOf(new Date()), 1 - parseInt(name)), to: '' };
-  const isDay = !Number.isNaN(Date.parse(name)) && addDays(name, 0) === name;
+  const isDay = /^\d{4}-\d\d-\d\d$/.test(name) && parseTime(name) !== null;
   return isDay ? { from: name, to: name } : null;
 }
 

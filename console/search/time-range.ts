@@ -1,5 +1,6 @@
 /** The time range of a search: a preset in `when`, or `since` and `until`. Days are the browser's. */
 import { html } from 'htm/preact';
+import { parseTime } from '../../src/base/time.ts';
 import { go, linkTo } from '../route.ts';
 import type { Html } from '../ui.ts';
 
@@ -57,6 +58,6 @@ export function TimeRange({ filters }: { readonly filters: Filters }): Html {
 
 /** The value of a datetime-local field; empty for no time. */
 function localTime(at: string): string {
-  const time = new Date(at);
+  const time = new Date(parseTime(at) ?? NaN);
   return new Date(+time - time.getTimezoneOffset() * 60_000).toJSON()?.slice(0, 16) ?? '';
 }

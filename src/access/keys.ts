@@ -3,6 +3,7 @@ import { hash } from 'node:crypto';
 import { isTenantName, TENANT_NAMES } from '../contexts/index.ts';
 import { closed, isObject, parseFields } from '../ingest/index.ts';
 import { messageOf } from '../base/errors.ts';
+import { parseTime } from '../base/time.ts';
 import { ALL_CONTEXTS, ALL_RIGHTS, ANY_TENANT, asList, checkPatterns } from './grant.ts';
 import { CONTEXTS, RIGHTS, type Key } from './grant.ts';
 
@@ -18,8 +19,6 @@ const ENTRY = closed(
   },
   ['name', 'key_sha256', 'rights'],
 );
-/** A date alone begins in UTC. A time needs its zone, or nodes would disagree. */
-const INSTANT = /^(\d{4}-\d\d-\d\d)([T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d))?$/i;
 
 export function digestOf(credential: string): string {
   return hash('sha256', credential);
@@ -81,9 +80,7 @@ function parseKey(entry: unknown): Key {
 }
 
 function parseInstant(text: string): number {
-  const date = INSTANT.exec(text)?.[1] ?? '';
-  const ms = Date.parse(text.toUpperCase());
-  // Date.parse takes 30 February for a day of March.
-  if (!Number.isNaN(ms) && new Date(date).toJSON()?.startsWith(date) === true) return ms;
+  const ms = parseTime(text);
+  if (ms !== null) return ms;
   throw new Error('expires_at must be a date, or a time with its zone: 2030-01-31T12:00:00Z');
 }

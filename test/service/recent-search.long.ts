@@ -97,6 +97,15 @@ test('a wrong query is refused with its parameter', async () => {
   }
 });
 
+test('`since` of the events takes what `since` of a search takes', async () => {
+  const cases = { '2026-02-30T00:00:00Z': 400, '1969-01-05': 200, '2026-01-05t09:30:00z': 200 };
+  for (const [since, status] of Object.entries(cases)) {
+    for (const path of ['search/recent?q=a&', 'cluster/events?']) {
+      assert.equal((await call(`${api}/${path}since=${since}`)).status, status, path + since);
+    }
+  }
+});
+
 test('the search of the archive stays off', async () => {
   assert.equal((await call(`${api}/search?q=hello`)).status, 409);
 });

@@ -1,6 +1,7 @@
 /** `fastpaca token`: asks a node for a short-lived token with some of the key's rights. */
 import { InvalidArgumentError, type Command } from 'commander';
-import { contextsOption, rightsOption, secondsOf } from '../access-options.ts';
+import { parseDuration } from '../../../src/base/time.ts';
+import { contextsOption, rightsOption } from '../access-options.ts';
 import type { Right } from '../access.ts';
 import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
@@ -46,7 +47,7 @@ export function token(program: Command): void {
 }
 
 function ttlOf(text: string): number {
-  const seconds = secondsOf(text);
-  if (seconds !== null && seconds <= TTL_SECONDS_MAX) return seconds;
+  const seconds = Math.round((parseDuration(text) ?? 0) / 1000);
+  if (seconds > 0 && seconds <= TTL_SECONDS_MAX) return seconds;
   throw new InvalidArgumentError('Write it like 30s, 15m or 2h, up to 24h.');
 }

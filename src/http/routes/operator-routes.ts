@@ -6,6 +6,7 @@ import { JSON_TYPE } from '../error-answers.ts';
 import { limitStalls } from '../hooks/memory-limits.ts';
 import { bodyOf, errorResponses, operation, toJson, type Api, type RouteDeps, type ApiRouteDeps } from '../operation.ts';
 import { ref, text } from './schemas.ts';
+import { timeOf } from './time-range.ts';
 
 const CHANGE_ERRORS: readonly ErrorCode[] = ['invalid_request', 'unauthorized', 'not_found', 'conflict', 'would_lose_quorum', 'rate_limited', 'overloaded', 'raft_unavailable', 'timeout', 'internal'];
 const NODE = { node: { type: 'string', minLength: 1 } } as const;
@@ -31,7 +32,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
     success: { 200: ref('ClusterEvents') },
     errors: ['invalid_request', 'unauthorized', 'rate_limited', 'internal'],
   });
-  api.get('/cluster/events', { schema: getEvents }, async ({ query: { since } }, reply) => sender.sendValue(reply, 200, await cluster.events(sinceIn(since))));
+  api.get('/cluster/events', { schema: getEvents }, async ({ query: { since } }, reply) => sender.sendValue(reply, 200, await cluster.events(timeOf('since', since) ?? 0)));
 
   const getHistory = operation({
     id: 'getClusterHistory',
@@ -109,13 +110,6 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
     limitStalls(reply);
     return reply.code(200).headers({ 'content-type': 'application/octet-stream', 'cache-control': 'no-store' }).send(body);
   });
-}
-
-function sinceIn(since: string | null): number {
-  if (since === null) return 0;
-  const time = /^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/i.test(since) ? Date.parse(since) : Number.NaN;
-  if (Number.isNaN(time)) throw invalid('since', 'The query parameter since must be a time in RFC 3339, such as 2026-01-05T09:05:00Z.');
-  return time;
 }
 
 function groupIn({ group }: { readonly group: unknown }): number {
