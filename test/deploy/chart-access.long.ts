@@ -9,8 +9,17 @@ import { promisify } from 'node:util';
 import { parse, stringify } from 'yaml';
 import { limitsOf } from '../../src/config/access-settings.ts';
 import { isOpen, loadConfig, type Config } from '../../src/config/config.ts';
-import { CHART, podEnv, podSpec, render, startApiServer, the, type Manifest } from './chart.ts';
-import { needTools } from './tools.ts';
+import {
+  CHART,
+  HELM,
+  OLD_HELM,
+  podEnv,
+  podSpec,
+  render,
+  startApiServer,
+  the,
+  type Manifest,
+} from './chart.ts';
 
 const run = promisify(execFile);
 const HELM_ENV = { env: { HOME: tmpdir(), KUBECONFIG: '/dev/null' } };
@@ -21,10 +30,8 @@ function configOf(manifests: readonly Manifest[]): Config {
   return loadConfig(podEnv(manifests, 0, { hmac: { 'jwt-secret': HMAC } }));
 }
 
-test('the production values reach the node', async (t) => {
-  const tools = needTools(t, ['helm3']);
-  if (tools === null) return;
-  const config = configOf(await render(tools.helm3, { values: PRODUCTION }));
+test('the production values reach the node', async () => {
+  const config = configOf(await render({ helm: OLD_HELM, values: PRODUCTION }));
   assert.deepEqual(config.jwt, {
     secrets: [],
     jwks: 'https://login.example.com/.well-known/jwks.json',
@@ -40,11 +47,9 @@ test('the production values reach the node', async (t) => {
   assert.equal(config.audit, 'stdout');
 });
 
-test('keys and key set are mounted as folders, which Kubernetes updates', async (t) => {
-  const tools = needTools(t, ['helm4']);
-  if (tools === null) return;
+test('keys and key set are mounted as folders, which Kubernetes updates', async () => {
   const set = ['auth.keysSecret=named,auth.jwt.jwksSecret=issuer,auth.jwt.existingSecret=hmac'];
-  const manifests = await render(tools.helm4, { set });
+  const manifests = await render({ set });
   const { keysFile, jwt } = configOf(manifests);
   assert.deepEqual([keysFile, jwt?.jwks], ['/keys/keys.json', '/jwks/jwks.json']);
   assert.deepEqual(jwt?.secrets, [HMAC]);
@@ -60,8 +65,6 @@ test('keys and key set are mounted as folders, which Kubernetes updates', async 
 });
 
 test('the notes call a release open exactly if its nodes are', async (t) => {
-  const tools = needTools(t, ['helm4']);
-  if (tools === null) return;
   const { server, flags } = await startApiServer({});
   t.after(() => server.close());
   const cases = {
@@ -74,19 +77,17 @@ test('the notes call a release open exactly if its nodes are', async (t) => {
   for (const [value, open] of Object.entries(cases)) {
     const set = `auth.enabled=false,${value}`;
     const install = ['install', 'demo', CHART, '--namespace', 'chat', '--set', set, ...flags];
-    const { stdout }: { stdout: string } = await run(tools.helm4, install, HELM_ENV);
+    const { stdout }: { stdout: string } = await run(HELM, install, HELM_ENV);
     const notes = stdout.slice(stdout.indexOf('NOTES:'));
     assert.equal(notes.includes('everyone who reaches'), open, value);
     assert.equal(notes.includes('authorization: Bearer'), !open, value);
-    assert.equal(isOpen(configOf(await render(tools.helm4, { set: [set] }))), open, value);
+    assert.equal(isOpen(configOf(await render({ set: [set] }))), open, value);
   }
 });
 
-test('limited egress includes the members, DNS and the key set', async (t) => {
-  const tools = needTools(t, ['helm4']);
-  if (tools === null) return;
+test('limited egress includes the members, DNS and the key set', async () => {
   const egress = async (...set: string[]) =>
-    the(await render(tools.helm4, { values: PRODUCTION, set }), 'NetworkPolicy').spec?.egress;
+    the(await render({ values: PRODUCTION, set }), 'NetworkPolicy').spec?.egress;
   const ports = (await egress())?.map((rule) => rule.ports.map(({ port }) => port).join());
   assert.deepEqual(ports, ['4000', '53,53', '443', '5432', '4318']);
   const narrowed = await egress(
@@ -100,9 +101,7 @@ test('limited egress includes the members, DNS and the key set', async (t) => {
   assert.equal(await egress('networkPolicy.egress.enabled=false'), undefined);
 });
 
-test('wrong and contradictory values are refused', async (t) => {
-  const tools = needTools(t, ['helm4']);
-  if (tools === null) return;
+test('wrong and contradictory values are refused', async () => {
   const refused = {
     'auth.jwt.jwksUrl=/keys.json': /jwksUrl/,
     'auth.jwt.jwksUrl=https://login.example.com,auth.jwt.jwksSecret=issuer': /not both/,
@@ -113,13 +112,11 @@ test('wrong and contradictory values are refused', async (t) => {
     'audit.enabled=true,config.FASTPACA_AUDIT=file': /remove config\.FASTPACA_AUDIT/,
   };
   for (const [value, words] of Object.entries(refused)) {
-    await assert.rejects(render(tools.helm4, { set: [value] }), words, value);
+    await assert.rejects(render({ set: [value] }), words, value);
   }
 });
 
 test('values of an older release, as --reuse-values passes them, give the same pods', async (t) => {
-  const tools = needTools(t, ['helm4']);
-  if (tools === null) return;
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-chart-'));
   t.after(() => rmSync(dir, { recursive: true }));
   cpSync(CHART, dir, { recursive: true });
@@ -130,6 +127,6 @@ test('values of an older release, as --reuse-values passes them, give the same p
   writeFileSync(join(dir, 'values.yaml'), stringify(values));
   const only = ['--kube-version', '1.30.0', '--show-only', 'templates/statefulset.yaml'];
   const pods = async (chart: string): Promise<string> =>
-    (await run(tools.helm4, ['template', 'demo', chart, ...only], HELM_ENV)).stdout;
+    (await run(HELM, ['template', 'demo', chart, ...only], HELM_ENV)).stdout;
   assert.equal(await pods(dir), await pods(CHART));
 });

@@ -9,10 +9,13 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import { parseAllDocuments } from 'yaml';
-import { ROOT, TOOLS } from './tools.ts';
+import { ROOT } from '../support/programs.ts';
+import { npmTool, tool } from '../support/tools.ts';
 
 const run = promisify(execFile);
 export const CHART = join(ROOT, 'helm');
+export const HELM = tool('helm', 'newest');
+export const OLD_HELM = tool('helm', 'oldest');
 /** Helm without a cluster pretends to one; old ones pretend to one that is too old. */
 const KUBE_VERSION = '1.30.0';
 
@@ -96,13 +99,14 @@ export interface PodSpec {
 }
 
 export interface RenderOptions {
+  readonly helm?: string;
   readonly values?: string;
   readonly set?: readonly string[];
   readonly flags?: readonly string[];
 }
 
 /** `helm template demo` in namespace chat. Rejects with Helm's own words. */
-export async function render(helm: string, { values, set = [], flags = ['--kube-version', KUBE_VERSION] }: RenderOptions): Promise<Manifest[]> {
+export async function render({ helm = HELM, values, set = [], flags = ['--kube-version', KUBE_VERSION] }: RenderOptions = {}): Promise<Manifest[]> {
   const args = ['template', 'demo', CHART, '--namespace', 'chat', ...(values === undefined ? [] : ['--values', values]), ...set.flatMap((pair) => ['--set', pair]), ...flags];
   const { stdout } = await run(helm, args, { env: { HOME: tmpdir(), KUBECONFIG: '/dev/null' }, maxBuffer: 1 << 24 });
   return parseAllDocuments(stdout).flatMap((document) => {
@@ -154,13 +158,13 @@ export function podEnv(manifests: readonly Manifest[], at: number, secrets: Read
 export async function holdToKubernetes(named: Readonly<Record<string, readonly Manifest[]>>): Promise<void> {
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-manifests-'));
   try {
-    symlinkSync(TOOLS, join(dir, 'node_modules'));
+    symlinkSync(npmTool(), join(dir, 'node_modules'));
     writeFileSync(join(dir, 'package.json'), '{"type":"module"}');
     let code = '';
     for (const [name, manifests] of Object.entries(named)) {
       for (const manifest of manifests) {
         const group = manifest.apiVersion.startsWith('monitoring.coreos.com/') ? '@kubernetes-models/prometheus-operator' : 'kubernetes-models';
-        const module: Record<string, new (data: unknown) => { validate(): void }> = await import(pathToFileURL(join(TOOLS, group, manifest.apiVersion, `${manifest.kind}.js`)).href);
+        const module: Record<string, new (data: unknown) => { validate(): void }> = await import(pathToFileURL(join(npmTool(group), manifest.apiVersion, `${manifest.kind}.js`)).href);
         const Model = module[manifest.kind];
         if (Model === undefined) throw new Error(`no model of ${manifest.kind}`);
         try {

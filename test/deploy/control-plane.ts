@@ -8,13 +8,14 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { Agent, fetch } from 'undici';
 import { Authority, type Pair } from '../support/certificates.ts';
 import { freePort } from '../support/ports.ts';
 import { until } from '../support/processes.ts';
+import { tool } from '../support/tools.ts';
 
 const run = promisify(execFile);
 const COMMAND_MS = 120_000;
@@ -47,7 +48,7 @@ export class ControlPlane {
   /** Working directory and home of all commands. */
   readonly dir = mkdtempSync(join(tmpdir(), 'fastpaca-kubernetes-'));
   private readonly env = {
-    PATH: process.env['PATH'] ?? '',
+    PATH: `${dirname(tool('kube-apiserver', 'newest'))}:${process.env['PATH']}`,
     HOME: this.dir,
     KUBECONFIG: join(this.dir, 'kubeconfig'),
   };

@@ -7,7 +7,7 @@ import type { ChildProcess } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join, matchesGlob, relative } from 'node:path';
 import { promisify } from 'node:util';
-import { ROOT } from './tools.ts';
+import { ROOT } from '../support/programs.ts';
 
 const run = promisify(execFile);
 

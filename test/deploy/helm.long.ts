@@ -9,11 +9,12 @@ import { promisify } from 'node:util';
 import { parse, parseAllDocuments } from 'yaml';
 import { loadConfig, VARIABLES } from '../../src/config/config.ts';
 import { STOP_MS } from '../../src/lifecycle.ts';
-import { CHART, holdToKubernetes, podEnv, podSpec, render, startApiServer, the } from './chart.ts';
+import { ROOT } from '../support/programs.ts';
+import { tool } from '../support/tools.ts';
+import { CHART, HELM, holdToKubernetes, OLD_HELM, podEnv, podSpec, render, startApiServer, the } from './chart.ts';
 import type { Manifest, PodSpec } from './chart.ts';
 import { parseDockerfile } from './dockerfile.ts';
 import { Hosts } from './hosts.ts';
-import { needNamespaces, needTools, ROOT } from './tools.ts';
 
 const run = promisify(execFile);
 const VALUES = readdirSync(join(CHART, 'ci')).map((name) => join(CHART, 'ci', name));
@@ -24,25 +25,21 @@ function settled(manifests: readonly Manifest[]): unknown {
   return manifests.map((manifest) => (manifest.kind === 'Secret' ? { ...manifest, data: Object.keys(manifest.data ?? {}) } : manifest));
 }
 
-test('the chart passes lint, renders equally with Helm 3 and 4, and matches the Kubernetes models', async (t) => {
-  const tools = needTools(t, ['helm3', 'helm4', 'kubernetes-models']);
-  if (tools === null) return;
+test('the chart passes lint, renders equally with Helm 3 and 4, and matches the Kubernetes models', async () => {
   const rendered: Record<string, Manifest[]> = {};
   for (const values of VALUES) {
-    const [old, current]: [Manifest[], Manifest[], unknown] = await Promise.all([render(tools.helm3, { values }), render(tools.helm4, { values }), run(tools.helm4, ['lint', '--strict', CHART, '--values', values])]);
+    const [old, current]: [Manifest[], Manifest[], unknown] = await Promise.all([render({ helm: OLD_HELM, values }), render({ values }), run(HELM, ['lint', '--strict', CHART, '--values', values])]);
     assert.deepEqual(settled(old), settled(current), values);
     rendered[values] = current;
   }
   await holdToKubernetes(rendered);
 });
 
-test('the pod that restores a backup in docs/backup.md fits those of the chart', async (t) => {
-  const tools = needTools(t, ['helm4', 'kubernetes-models']);
-  if (tools === null) return;
+test('the pod that restores a backup in docs/backup.md fits those of the chart', async () => {
   const [, yaml = ''] = /```yaml\n(.*?)```/s.exec(readFileSync(join(ROOT, 'docs/backup.md'), 'utf8')) ?? [];
   const documented = parseAllDocuments(yaml).map((document): Manifest => document.toJS());
   await holdToKubernetes({ 'docs/backup.md': documented });
-  const chart = await render(tools.helm4, {});
+  const chart = await render();
   const [claim] = the(chart, 'StatefulSet').spec?.volumeClaimTemplates ?? [];
   const [member, pod] = [podSpec(chart), the(documented, 'Pod').spec as unknown as PodSpec];
   assert.equal(the(documented, 'PersistentVolumeClaim').metadata.name, `${claim?.metadata.name}-fastpaca-0`);
@@ -51,9 +48,7 @@ test('the pod that restores a backup in docs/backup.md fits those of the chart',
   assert.deepEqual({ ...pod.containers[0].securityContext, readOnlyRootFilesystem: true }, member.containers[0].securityContext);
 });
 
-test('misspelt, missing and contradictory values are refused', async (t) => {
-  const tools = needTools(t, ['helm3', 'helm4']);
-  if (tools === null) return;
+test('misspelt, missing and contradictory values are refused', async () => {
   const refused: [string, RegExp][] = [
     ['replica=3', /replica/],
     ['replicas=2', /replicas is smaller than foundingMembers/],
@@ -65,14 +60,12 @@ test('misspelt, missing and contradictory values are refused', async (t) => {
     ['metrics.serviceMonitor.clientSecret=scraper', /needs tls\.existingSecret/],
     ['storage.size=20', /storage/],
   ];
-  await Promise.all(refused.flatMap(([set, words]) => [tools.helm3, tools.helm4].map((helm) => assert.rejects(render(helm, { set: [set] }), words, set))));
+  await Promise.all(refused.flatMap(([set, words]) => [OLD_HELM, HELM].map((helm) => assert.rejects(render({ helm, set: [set] }), words, set))));
 });
 
 test('keys are generated once: existing ones are kept, and given values take precedence', async (t) => {
-  const tools = needTools(t, ['helm4']);
-  if (tools === null) return;
   const keys = async (options: { set?: string[]; flags?: readonly string[] }): Promise<Record<string, string>> => {
-    const secret = the(await render(tools.helm4, options), 'Secret');
+    const secret = the(await render(options), 'Secret');
     assert.equal(secret.metadata.annotations?.['helm.sh/resource-policy'], 'keep');
     return Object.fromEntries(Object.entries(secret.data ?? {}).map(([name, value]) => [name, Buffer.from(value, 'base64').toString()]));
   };
@@ -85,10 +78,8 @@ test('keys are generated once: existing ones are kept, and given values take pre
   assert.deepEqual(await keys({ flags, set: ['auth.apiKey=the-given-api-key\\,the-kept-api-key'] }), { 'api-key': 'the-given-api-key,the-kept-api-key', 'cluster-secret': 'kept-secret' });
 });
 
-test('members find each other before they are ready, keep name and disk, and are disrupted one at a time', async (t) => {
-  const tools = needTools(t, ['helm4']);
-  if (tools === null) return;
-  const manifests = await render(tools.helm4, {});
+test('members find each other before they are ready, keep name and disk, and are disrupted one at a time', async () => {
+  const manifests = await render();
   const peers = the(manifests, 'Service', '-peers');
   assert.deepEqual([peers.spec?.clusterIP, peers.spec?.publishNotReadyAddresses], ['None', true]);
   const set = the(manifests, 'StatefulSet');
@@ -103,10 +94,8 @@ test('members find each other before they are ready, keep name and disk, and are
   assert.equal(podSpec(manifests).topologySpreadConstraints[0]?.topologyKey, 'topology.kubernetes.io/zone');
 });
 
-test('references between objects resolve: labels, ports, volumes, Secrets', async (t) => {
-  const tools = needTools(t, ['helm4']);
-  if (tools === null) return;
-  const manifests = await render(tools.helm4, { values: join(CHART, 'ci/production-values.yaml') });
+test('references between objects resolve: labels, ports, volumes, Secrets', async () => {
+  const manifests = await render({ values: join(CHART, 'ci/production-values.yaml') });
   const set = the(manifests, 'StatefulSet').spec;
   const pod = podSpec(manifests);
   const [container] = pod.containers;
@@ -140,11 +129,9 @@ test('references between objects resolve: labels, ports, volumes, Secrets', asyn
   assert.equal(chart.appVersion, manifest.version, 'the chart starts the image of this version');
 });
 
-test('PGSSLROOTCERT names the mounted ca.crt of archiver.caSecret', async (t) => {
-  const tools = needTools(t, ['helm4']);
-  if (tools === null) return;
+test('PGSSLROOTCERT names the mounted ca.crt of archiver.caSecret', async () => {
   const set = ['archiver.enabled=true', 'archiver.databaseUrl=postgres://db/chat', 'archiver.caSecret=postgres-ca'];
-  const manifests = await render(tools.helm4, { set });
+  const manifests = await render({ set });
   const { volumes: [volume] = [], containers: [container] } = podSpec(manifests);
   assert.deepEqual(volume?.secret, { secretName: 'postgres-ca', items: [{ key: 'ca.crt', path: 'ca.crt' }] });
   const mount = container.volumeMounts.find(({ name }) => name === volume?.name);
@@ -152,21 +139,17 @@ test('PGSSLROOTCERT names the mounted ca.crt of archiver.caSecret', async (t) =>
 });
 
 test('the alerts of a release cover all its replicas, and no other release', async (t) => {
-  const tools = needTools(t, ['helm4', 'promtool']);
-  if (tools === null) return;
-  const rules = async (...set: string[]) => the(await render(tools.helm4, { set: ['metrics.prometheusRule.enabled=true', ...set] }), 'PrometheusRule').spec;
+  const rules = async (...set: string[]) => the(await render({ set: ['metrics.prometheusRule.enabled=true', ...set] }), 'PrometheusRule').spec;
   assert.deepEqual(await rules(), parse(readFileSync(join(CHART, 'files/alerts.yml'), 'utf8')), 'other scrapes may lack the labels of a release');
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-rules-'));
   t.after(() => rmSync(dir, { recursive: true }));
   writeFileSync(join(dir, 'rules.json'), JSON.stringify(await rules('metrics.serviceMonitor.enabled=true')));
   cpSync(join(import.meta.dirname, 'release.promtool.yml'), join(dir, 'tests.yml'));
-  await run(tools.promtool, ['test', 'rules', join(dir, 'tests.yml')]);
+  await run(tool('promtool'), ['test', 'rules', join(dir, 'tests.yml')]);
 });
 
-test('a pod has no privileges, fits the image, and has time to hand over', async (t) => {
-  const tools = needTools(t, ['helm4']);
-  if (tools === null) return;
-  const spec = podSpec(await render(tools.helm4, {}));
+test('a pod has no privileges, fits the image, and has time to hand over', async () => {
+  const spec = podSpec(await render());
   const [container] = spec.containers;
   const image = parseDockerfile(readFileSync(join(ROOT, 'Dockerfile'), 'utf8')).at(-1)?.instructions ?? [];
   const said = (name: string): string | undefined => image.find((instruction) => instruction.name === name)?.text;
@@ -181,11 +164,9 @@ test('a pod has no privileges, fits the image, and has time to hand over', async
   assert.ok(container.startupProbe.periodSeconds * container.startupProbe.failureThreshold >= 300, 'a member that verifies its data needs longer to listen');
 });
 
-test('every rendered environment is a valid configuration', async (t) => {
-  const tools = needTools(t, ['helm4']);
-  if (tools === null) return;
+test('every rendered environment is a valid configuration', async () => {
   for (const values of VALUES) {
-    const { POD_NAME, ...env } = podEnv(await render(tools.helm4, { values }), 0, EXISTING);
+    const { POD_NAME, ...env } = podEnv(await render({ values }), 0, EXISTING);
     assert.equal(POD_NAME, 'demo-fastpaca-0');
     for (const name of Object.keys(env)) assert.ok(name in VARIABLES || /^(OTEL_|PGSSLROOTCERT$)/.test(name), `${values}: ${name}`);
     const config = loadConfig(env);
@@ -196,9 +177,7 @@ test('every rendered environment is a valid configuration', async (t) => {
 });
 
 test('three pods found a cluster, and clients need the generated key', async (t) => {
-  const tools = needTools(t, ['helm4', 'ip', 'setpriv']);
-  if (tools === null || !needNamespaces(t)) return;
-  const manifests = await render(tools.helm4, {});
+  const manifests = await render();
   const peers = 'demo-fastpaca-peers.chat.svc.cluster.local';
   const hosts = new Hosts(3, (at) => [peers, `demo-fastpaca-${at}.${peers}`]);
   t.after(() => hosts.close());
@@ -206,9 +185,8 @@ test('three pods found a cluster, and clients need the generated key', async (t)
   for (let at = 0; at < 3; at++) {
     hosts.start(at, { ...podEnv(manifests, at), FASTPACA_RAFT_DATA_DIR: Hosts.DATA, FASTPACA_BALLAST_BYTES: '0' }, [process.execPath, join(ROOT, 'src/main.ts')]);
   }
-  await hosts.ready(4000);
-  const url = `http://${hosts.address(2)}:4000/v1/cluster`;
-  assert.equal((await fetch(url)).status, 401);
-  const cluster: { nodes: { id: string; address: string; state: string }[] } = JSON.parse(await (await fetch(url, { headers: { authorization: `Bearer ${key}` } })).text());
+  await hosts.ready();
+  assert.equal(hosts.call(2, '/v1/cluster').status, 401);
+  const cluster: { nodes: { id: string; address: string; state: string }[] } = JSON.parse(hosts.call(2, '/v1/cluster', '--oauth2-bearer', key).text);
   assert.deepEqual(cluster.nodes.map(({ id, address }) => [id, address]), [0, 1, 2].map((at) => [`demo-fastpaca-${at}`, `demo-fastpaca-${at}.${peers}:4000`]));
 });

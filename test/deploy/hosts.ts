@@ -1,13 +1,15 @@
 /**
  * Hosts with their own addresses and names: network namespaces joined by a bridge, with a common /etc/hosts. They test
- * configurations that use names and one port for all nodes unchanged.
+ * configurations that use names and one port for all nodes unchanged. The bridge has a namespace too: a new interface of
+ * the machine would make Chromium abort the requests of other tests.
  */
 import { execFileSync, spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
-import { appendFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { until } from '../support/processes.ts';
+import { tool } from '../support/tools.ts';
 
 /** Names of networks of this process: two test files at once must not meet. */
 let networks = 0;
@@ -15,7 +17,6 @@ let networks = 0;
 export class Hosts {
   readonly dir = mkdtempSync(join(tmpdir(), 'fastpaca-hosts-'));
   private readonly tag = `fp${process.pid.toString(36)}${(networks++).toString(36)}`;
-  private readonly subnet = `10.${200 + (process.pid % 50)}.${(process.pid >> 6) % 250}`;
   private readonly children: { at: number; child: ChildProcess }[] = [];
   private readonly count: number;
   /** Output of each host, by its number. */
@@ -25,15 +26,15 @@ export class Hosts {
   constructor(count: number, names: (at: number) => readonly string[]) {
     this.count = count;
     this.output = Array.from({ length: count }, () => '');
-    ip('link', 'add', this.tag, 'type', 'bridge');
-    ip('addr', 'add', `${this.subnet}.254/24`, 'dev', this.tag);
-    ip('link', 'set', this.tag, 'up');
+    ip('netns', 'add', this.tag);
+    ip('-n', this.tag, 'link', 'add', 'hub', 'up', 'type', 'bridge');
+    ip('-n', this.tag, 'addr', 'add', '10.200.0.254/24', 'dev', 'hub');
     const lines = ['127.0.0.1 localhost'];
     for (let at = 0; at < count; at++) {
       const space = this.space(at);
       ip('netns', 'add', space);
-      ip('link', 'add', `${this.tag}v${at}`, 'type', 'veth', 'peer', 'name', 'eth0', 'netns', space);
-      ip('link', 'set', `${this.tag}v${at}`, 'master', this.tag, 'up');
+      ip('-n', this.tag, 'link', 'add', `port${at}`, 'type', 'veth', 'peer', 'name', 'eth0', 'netns', space);
+      ip('-n', this.tag, 'link', 'set', `port${at}`, 'master', 'hub', 'up');
       ip('-n', space, 'addr', 'add', `${this.address(at)}/24`, 'dev', 'eth0');
       ip('-n', space, 'link', 'set', 'eth0', 'up');
       ip('-n', space, 'link', 'set', 'lo', 'up');
@@ -43,12 +44,7 @@ export class Hosts {
   }
 
   address(at: number): string {
-    return `${this.subnet}.${at + 1}`;
-  }
-
-  /** Adds a line to everybody's /etc/hosts. */
-  name(line: string): void {
-    appendFileSync(join(this.dir, 'hosts'), `${line}\n`);
+    return `10.200.0.${at + 1}`;
   }
 
   /** Runs a command on a host as uid 10001, `/data` being a directory of that host alone, with this environment and no other. */
@@ -71,19 +67,18 @@ export class Hosts {
   /** Data directory inside each host. */
   static readonly DATA = '/mnt/data';
 
-  async ready(port: number, scheme = 'http'): Promise<void> {
-    const missing = new Set(Array.from({ length: this.count }, (_, at) => at));
-    await until(
-      'all hosts to be ready',
-      async () => {
-        for (const { at, child } of this.children) if (child.exitCode !== null) throw new Error(`host ${at} ended: ${this.output[at]}`);
-        for (const at of missing) if ((await fetch(`${scheme}://${this.address(at)}:${port}/health/ready`).catch(() => null))?.status === 200) missing.delete(at);
-        return missing.size === 0;
-      },
-      40_000,
-    ).catch((error: unknown) => {
-      throw new Error(`${String(error)}; not ready: ${[...missing].join(', ')}\n${this.output.map((text) => text.slice(-1500)).join('\n---\n')}`);
-    });
+  /** Calls port 4000 of a host from the bridge. `flags`: those of curl. */
+  call(at: number, path: string, ...flags: string[]): { status: number; text: string } {
+    const output = ip('netns', 'exec', this.tag, tool('curl'), '--silent', '--noproxy', '*', '--write-out', '%{http_code}', ...flags, `http://${this.address(at)}:4000${path}`);
+    return { status: Number(output.slice(-3)), text: output.slice(0, -3) };
+  }
+
+  async ready(): Promise<void> {
+    const isReady = (): boolean => {
+      for (const { at, child } of this.children) if (child.exitCode !== null) throw new Error(`host ${at} ended: ${this.output[at]}`);
+      return this.output.every((text, at) => text.includes('"ready"') && this.call(at, '/health/ready').status === 200);
+    };
+    await until('all hosts to be ready', isReady, 60_000, async () => this.output.map((text) => text.slice(-1500)).join('\n---\n'));
   }
 
   /** Ends everything and takes the network down. */
@@ -97,7 +92,7 @@ export class Hosts {
       }),
     );
     for (let at = 0; at < this.count; at++) ip('netns', 'del', this.space(at));
-    ip('link', 'del', this.tag);
+    ip('netns', 'del', this.tag);
     rmSync(this.dir, { recursive: true, force: true });
   }
 
@@ -106,6 +101,6 @@ export class Hosts {
   }
 }
 
-function ip(...args: string[]): void {
-  execFileSync('ip', args, { stdio: 'pipe' });
+function ip(...args: string[]): string {
+  return execFileSync(tool('ip'), args, { stdio: 'pipe', encoding: 'utf8' });
 }

@@ -10,29 +10,26 @@ import { promisify } from 'node:util';
 import { VARIABLES } from '../../src/config/config.ts';
 import { freePort } from '../support/ports.ts';
 import { until } from '../support/processes.ts';
+import { ROOT } from '../support/programs.ts';
+import { npmTool, tool } from '../support/tools.ts';
 import { buildImage, bytesBelow, Container, listing, parseDockerfile, remove } from './dockerfile.ts';
 import type { Image } from './dockerfile.ts';
-import { needNamespaces, needTools, ROOT } from './tools.ts';
 
 const run = promisify(execFile);
 const text = readFileSync(join(ROOT, 'Dockerfile'), 'utf8');
 const JSON_TYPE = { 'content-type': 'application/json' };
 
-test('the Dockerfile passes its linter and shellcheck', async (t) => {
-  const tools = needTools(t, ['dockerlinter', 'shellcheck']);
-  if (tools === null) return;
+test('the Dockerfile passes its linter and shellcheck', async () => {
   // ER0012 wants versions of Debian packages pinned; Debian removes superseded ones, and the build would break.
-  const { stdout } = await run(process.execPath, [tools.dockerlinter, '--file', join(ROOT, 'Dockerfile'), '--ignore', 'ER0012', '--shellcheck', 'sh', '--json'], { cwd: tmpdir() }).catch(
+  const { stdout } = await run(process.execPath, [npmTool('dockerlinter/bin/dockerfilelinter.js'), '--file', join(ROOT, 'Dockerfile'), '--ignore', 'ER0012', '--shellcheck', 'sh', '--json'], { cwd: tmpdir() }).catch(
     (error: { stdout: string }) => error,
   );
   assert.deepEqual(JSON.parse(stdout === '' ? '[]' : stdout), []);
 });
 
-test('the scripts that install and release pass shellcheck', async (t) => {
-  const tools = needTools(t, ['shellcheck']);
-  if (tools === null) return;
+test('the scripts that install and release pass shellcheck', async () => {
   const scripts = globSync(['.ci/run', '{deploy/tools,scripts,test/install}/*.sh'], { cwd: ROOT });
-  await run(tools.shellcheck, ['--enable=quote-safe-variables', ...scripts], { cwd: ROOT }).catch((error: { stdout: string }) => assert.fail(error.stdout));
+  await run(tool('shellcheck'), ['--enable=quote-safe-variables', ...scripts], { cwd: ROOT }).catch((error: { stdout: string }) => assert.fail(error.stdout));
 });
 
 test('the bases are pinned, and Node is the version that the tests run on', () => {
@@ -65,8 +62,7 @@ describe('a container', () => {
   });
   after(() => remove(dir));
 
-  function built(t: TestContext): Image | null {
-    if (!needNamespaces(t)) return null;
+  function built(_t: TestContext): Image | null {
     if (failure !== null) throw failure;
     return image;
   }

@@ -8,7 +8,6 @@ import { Agent, fetch as fetchWith } from 'undici';
 import { WebSocket } from 'ws';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { startNginx } from './nginx.ts';
-import { needTools } from './tools.ts';
 
 const KEY = 'key-of-the-operator';
 const PAGE = { origin: 'https://chat.example.com' };
@@ -20,13 +19,11 @@ const EVENT_SOURCE = {
 };
 
 test('preflights and tokens pass, and no log has a token, also while the nodes are down', async (t) => {
-  const tools = needTools(t, ['nginx', 'openssl']);
-  if (tools === null) return;
   const cluster = await ClusterProcesses.start(1, { FASTPACA_API_KEY: KEY });
   t.after(() => cluster.stop());
   const node = cluster.node(0);
   const nodes = [node.port, node.port, node.port];
-  const port = await startNginx(t, tools.nginx, { nodes, logs: cluster.dir });
+  const port = await startNginx(t, { nodes, logs: cluster.dir });
   const dispatcher = new Agent({ connect: { rejectUnauthorized: false } });
   t.after(() => dispatcher.destroy());
   const context = `https://127.0.0.1:${port}/v1/contexts/a`;

@@ -10,18 +10,16 @@ import { VARIABLES } from '../../src/config/config.ts';
 import { CLIENT_HEARTBEAT } from '../../src/streams/sinks.ts';
 import { freePort } from '../support/ports.ts';
 import { ClusterProcesses } from '../support/processes.ts';
+import { ROOT } from '../support/programs.ts';
 import { startNginx } from './nginx.ts';
-import { needTools, ROOT } from './tools.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };
 
 test('appends, events and WebSocket pass through, dead nodes are skipped, and peer and metrics paths are blocked', async (t) => {
-  const tools = needTools(t, ['nginx', 'openssl']);
-  if (tools === null) return;
   const cluster = await ClusterProcesses.start(1);
   t.after(() => cluster.stop());
   // One of the nodes is not there.
-  const port = await startNginx(t, tools.nginx, { nodes: [await freePort(), cluster.node(0).port, cluster.node(0).port] });
+  const port = await startNginx(t, { nodes: [await freePort(), cluster.node(0).port, cluster.node(0).port] });
 
   const dispatcher = new Agent({ connect: { rejectUnauthorized: false } });
   t.after(() => dispatcher.close());

@@ -9,8 +9,9 @@ import { promisify } from 'node:util';
 import { Authority } from '../support/certificates.ts';
 import { freePort } from '../support/ports.ts';
 import { until } from '../support/processes.ts';
+import { ROOT } from '../support/programs.ts';
+import { tool } from '../support/tools.ts';
 import { listens } from './listens.ts';
-import { ROOT } from './tools.ts';
 
 interface Site {
   /** Ports of the three nodes. */
@@ -23,7 +24,6 @@ interface Site {
 /** Returns the port. nginx stops with the test. */
 export async function startNginx(
   t: TestContext,
-  program: string,
   { nodes, edit = (site) => site, logs }: Site,
 ): Promise<number> {
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-nginx-'));
@@ -50,6 +50,7 @@ export async function startNginx(
     `pid ${dir}/pid; error_log ${logs ?? dir}/error.log; events {}
     http { access_log off; proxy_ignore_headers X-Accel-Buffering; ${temporary.join(' ')} ${edit(site)} }`,
   );
+  const program = tool('nginx');
   const flags = ['-p', dir, '-e', join(dir, 'error.log'), '-c', join(dir, 'nginx.conf')];
   await promisify(execFile)(program, ['-t', '-q', ...flags]);
   const nginx = spawn(program, [...flags, '-g', 'daemon off;'], { stdio: 'inherit' });

@@ -12,7 +12,8 @@ import { promisify } from 'node:util';
 import { parse } from 'yaml';
 import { freePort } from '../support/ports.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
-import { needTools, ROOT } from './tools.ts';
+import { ROOT } from '../support/programs.ts';
+import { tool } from '../support/tools.ts';
 
 const run = promisify(execFile);
 const ALERTS = join(ROOT, 'deploy/prometheus/alerts.yml');
@@ -35,11 +36,9 @@ after(() => cluster.stop());
 
 const SCRAPES = ['prometheus.yml', 'compose.yml', 'local.yml'];
 
-test('promtool accepts the rules and every scrape configuration', async (t) => {
-  const tools = needTools(t, ['promtool']);
-  if (tools === null) return;
-  await run(tools.promtool, ['check', 'rules', '--lint=all', '--lint-fatal', ALERTS]);
-  for (const name of SCRAPES) await run(tools.promtool, ['check', 'config', join(ROOT, 'deploy/prometheus', name)]);
+test('promtool accepts the rules and every scrape configuration', async () => {
+  await run(tool('promtool'), ['check', 'rules', '--lint=all', '--lint-fatal', ALERTS]);
+  for (const name of SCRAPES) await run(tool('promtool'), ['check', 'config', join(ROOT, 'deploy/prometheus', name)]);
 });
 
 test('every scrape configuration has the job that the alerts select, all nodes, and the alerts', () => {
@@ -52,11 +51,9 @@ test('every scrape configuration has the job that the alerts select, all nodes, 
   for (const { alert, expr } of rules()) for (const [selector] of expr.matchAll(/\{[^}]*\}/g)) assert.match(selector, /job="fastpaca"/, alert);
 });
 
-test('each alert fires in its case, and none in a healthy cluster', async (t) => {
-  const tools = needTools(t, ['promtool']);
-  if (tools === null) return;
+test('each alert fires in its case, and none in a healthy cluster', async () => {
   const files = ['alerts', 'clusters'].map((name) => join(import.meta.dirname, `${name}.promtool.yml`));
-  await run(tools.promtool, ['test', 'rules', ...files]).catch((error: { stdout: string; stderr: string }) => assert.fail(error.stdout + error.stderr));
+  await run(tool('promtool'), ['test', 'rules', ...files]).catch((error: { stdout: string; stderr: string }) => assert.fail(error.stdout + error.stderr));
   const tried = files.map((file) => readFileSync(file, 'utf8')).join();
   for (const { alert } of rules()) assert.ok(tried.includes(alert), `${alert} has no unit test`);
 });
@@ -76,8 +73,6 @@ test('a started node exports every metric that an alert uses', async () => {
 });
 
 test('every query of the dashboard returns series, of the chosen cluster only', async (t) => {
-  const tools = needTools(t, ['prometheus']);
-  if (tools === null) return;
   const { panels }: { panels: { title: string; targets?: { expr: string }[] }[] } = JSON.parse(readFileSync(join(ROOT, 'deploy/prometheus/dashboard.json'), 'utf8'));
   const queries = panels.flatMap(({ title, targets = [] }) => targets.map(({ expr }) => ({ title, expr: expr.replaceAll('$__rate_interval', '1m').replace(/\$(cluster|namespace|service)/g, '') })));
   assert.ok(queries.length > 20);
@@ -86,7 +81,7 @@ test('every query of the dashboard returns series, of the chosen cluster only', 
   const targets = [`127.0.0.1:${cluster.node(0).port}`];
   const clusters = [{}, { cluster: 'b' }, { namespace: 'c' }, { service: 'd' }].map((labels) => ({ targets, labels }));
   writeFileSync(config, JSON.stringify({ scrape_configs: [{ job_name: 'fastpaca', scrape_interval: '1s', scrape_timeout: '1s', static_configs: clusters }] }));
-  const prometheus = spawn(tools.prometheus, [`--config.file=${config}`, `--storage.tsdb.path=${join(cluster.dir, 'prometheus')}`, `--web.listen-address=${address}`, '--log.level=error'], { stdio: 'inherit' });
+  const prometheus = spawn(tool('prometheus'), [`--config.file=${config}`, `--storage.tsdb.path=${join(cluster.dir, 'prometheus')}`, `--web.listen-address=${address}`, '--log.level=error'], { stdio: 'inherit' });
   t.after(async () => {
     prometheus.kill();
     await once(prometheus, 'exit');

@@ -10,7 +10,8 @@ import { promisify } from 'node:util';
 import pg from 'pg';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { PostgresServer } from '../support/postgres.ts';
-import { needTools, ROOT } from './tools.ts';
+import { ROOT } from '../support/programs.ts';
+import { tool } from '../support/tools.ts';
 
 const PAGE = readFileSync(join(ROOT, 'docs/erasure.md'), 'utf8');
 const COMMAND = /^psql .*fastpaca-scrub\.sql$/m.exec(PAGE)?.[0] ?? assert.fail('not documented');
@@ -58,8 +59,6 @@ async function tablesWith(postgres: PostgresServer, word: string): Promise<strin
 }
 
 test('erased content leaves Postgres', async (t) => {
-  const tools = needTools(t, ['psql']);
-  if (tools === null) return;
   const postgres = await PostgresServer.start({ bin: process.env['POSTGRES_BIN'] });
   t.after(() => postgres.remove());
   await postgres.query(`CREATE ROLE owner LOGIN; CREATE ROLE stranger LOGIN;
@@ -84,7 +83,7 @@ test('erased content leaves Postgres', async (t) => {
   const scrub = (role: string, flags = '') =>
     promisify(execFile)('sh', ['-c', `${COMMAND} ${flags}`], {
       cwd: join(ROOT, 'deploy/postgres'),
-      env: { PATH: `${dirname(tools.psql)}:${process.env['PATH']}`, DATABASE_URL: urlOf(role) },
+      env: { PATH: `${dirname(tool('psql'))}:${process.env['PATH']}`, DATABASE_URL: urlOf(role) },
     });
   const archived = async (rows: string, count: number) =>
     until(rows, async () => (await postgres.query(`SELECT FROM ${rows}`)).length === count);

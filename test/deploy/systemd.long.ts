@@ -12,8 +12,8 @@ import { VARIABLES } from '../../src/config/config.ts';
 import { STOP_MS } from '../../src/lifecycle.ts';
 import { freePort } from '../support/ports.ts';
 import { until } from '../support/processes.ts';
-import { commandOf, execute } from '../support/programs.ts';
-import { needTools, ROOT } from './tools.ts';
+import { commandOf, execute, ROOT } from '../support/programs.ts';
+import { tool } from '../support/tools.ts';
 
 const run = promisify(execFile);
 const UNIT = join(ROOT, 'deploy/systemd/fastpaca.service');
@@ -36,17 +36,15 @@ function said(name: string): string[] {
 }
 
 test('systemd finds neither errors nor needless privileges in the unit', async (t) => {
-  const tools = needTools(t, ['systemd-analyze']);
-  if (tools === null) return;
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-unit-'));
   t.after(() => rmSync(dir, { recursive: true, force: true }));
   symlinkSync(process.execPath, join(dir, 'fastpaca'));
   const unit = join(dir, 'fastpaca.service');
   writeFileSync(unit, text.replaceAll('/usr/local/bin', dir));
   // Unknown settings are only warned of.
-  const { stderr } = await run(tools['systemd-analyze'], ['verify', unit]);
+  const { stderr } = await run(tool('systemd-analyze'), ['verify', unit]);
   assert.equal(stderr, '');
-  const { stdout } = await run(tools['systemd-analyze'], ['security', '--offline=true', '--json=short', unit]);
+  const { stdout } = await run(tool('systemd-analyze'), ['security', '--offline=true', '--json=short', unit]);
   const findings: { json_field: string; set: boolean | null }[] = JSON.parse(stdout);
   assert.ok(findings.length > 70);
   assert.deepEqual(findings.filter(({ set }) => set === false).map(({ json_field }) => json_field).filter((name) => !OPEN.includes(name)), []);
@@ -74,12 +72,10 @@ test('it fits the server: stop timeout, exit codes, variables, files', async () 
 });
 
 test('a working server makes no system call that the filter blocks', async (t) => {
-  const tools = needTools(t, ['systemd-analyze', 'strace']);
-  if (tools === null) return;
   const allowed = new Set<string>();
   for (const line of said('SystemCallFilter')) {
     for (const group of line.replace(/^~/, '').split(' ')) {
-      for (const call of group.startsWith('@') ? await callsOf(tools['systemd-analyze'], group) : [group]) {
+      for (const call of group.startsWith('@') ? await callsOf(tool('systemd-analyze'), group) : [group]) {
         if (line.startsWith('~')) allowed.delete(call);
         else allowed.add(call);
       }
@@ -94,7 +90,7 @@ test('a working server makes no system call that the filter blocks', async (t) =
   writeFileSync(join(dir, 'keys.json'), JSON.stringify([{ name: 'backend', key_sha256: hash('sha256', key), rights: ['write'] }]));
   const access = { FASTPACA_KEYS_FILE: join(dir, 'keys.json'), FASTPACA_AUDIT: join(dir, 'audit.jsonl') };
   const env = { ...access, PATH: process.env['PATH'] ?? '', PORT: String(port), FASTPACA_HOST: '127.0.0.1', FASTPACA_RAFT_DATA_DIR: join(dir, 'data'), FASTPACA_LOG_LEVEL: 'silent' };
-  const child = spawn(tools.strace, ['-f', '-qq', '-e', 'signal=none', '-e', 'trace=all', '-o', join(dir, 'calls'), ...commandOf('cli/fastpaca.js'), 'start'], { cwd: dir, env, stdio: 'ignore' });
+  const child = spawn(tool('strace'), ['-f', '-qq', '-e', 'signal=none', '-e', 'trace=all', '-o', join(dir, 'calls'), ...commandOf('cli/fastpaca.js'), 'start'], { cwd: dir, env, stdio: 'ignore' });
   t.after(() => child.kill('SIGKILL'));
   const url = `http://127.0.0.1:${port}`;
   await until('the traced server to be ready', async () => (await fetch(`${url}/health/ready`).catch(() => null))?.status === 200, 40_000);

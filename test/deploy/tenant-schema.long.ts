@@ -9,7 +9,8 @@ import pg from 'pg';
 import { TYPELESS_VIEWS } from '../../archiver/views.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { PostgresServer } from '../support/postgres.ts';
-import { needTools, ROOT } from './tools.ts';
+import { ROOT } from '../support/programs.ts';
+import { tool } from '../support/tools.ts';
 
 const run = promisify(execFile);
 const FILE = join(ROOT, 'deploy/postgres/fastpaca-tenant.sql');
@@ -34,8 +35,6 @@ function conversation(tenant: string): object[] {
 }
 
 test('tenants with equal ids in one archive', async (t) => {
-  const tools = needTools(t, ['psql']);
-  if (tools === null) return;
   const postgres = await PostgresServer.start();
   t.after(() => postgres.remove());
   const cluster = await ClusterProcesses.start(1, {
@@ -52,7 +51,7 @@ test('tenants with equal ids in one archive', async (t) => {
       authorization: `Bearer ${KEY}`,
       ...(tenant === '-' ? {} : { 'fastpaca-tenant': tenant }),
     });
-  const psql = (...args: string[]) => run(tools.psql, [postgres.url, '--no-psqlrc', ...args]);
+  const psql = (...args: string[]) => run(tool('psql'), [postgres.url, '--no-psqlrc', ...args]);
   const create = (tenant: string, schema: string) =>
     psql('--set', `tenant=${tenant}`, '--set', `schema=${schema}`, '--file', FILE);
   const column = async (sql: string): Promise<unknown[]> =>

@@ -13,7 +13,7 @@ import { DISK_FORMAT } from '../../src/base/constants.ts';
 import { addChecksum, NODE_KEY, writeU32 } from '../../src/storage/disk-format.ts';
 import { freePort } from '../support/ports.ts';
 import { until } from '../support/processes.ts';
-import { ROOT } from './tools.ts';
+import { ROOT } from '../support/programs.ts';
 
 const MAIN = join(ROOT, 'src/main.ts');
 const page = readFileSync(join(ROOT, 'docs/troubleshoot.md'), 'utf8');

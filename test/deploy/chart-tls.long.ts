@@ -12,8 +12,9 @@ import { nameProblem } from '../../src/transport/index.ts';
 import { Authority, type Pair } from '../support/certificates.ts';
 import { freePort } from '../support/ports.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { ROOT } from '../support/programs.ts';
+import { tool } from '../support/tools.ts';
 import { certificateNames, podEnv, render, the, type SecretKey } from './chart.ts';
-import { needTools, ROOT } from './tools.ts';
 
 const run = promisify(execFile);
 let cluster: ClusterProcesses;
@@ -41,8 +42,8 @@ before(async () => {
 after(() => cluster.stop());
 
 /** The scrape of the ServiceMonitor, with files in place of Secrets. */
-async function monitorJob(helm: string, ...set: string[]): Promise<object> {
-  const manifests = await render(helm, {
+async function monitorJob(...set: string[]): Promise<object> {
+  const manifests = await render({
     set: ['tls.existingSecret=member', 'metrics.serviceMonitor.enabled=true', ...set],
   });
   const tls =
@@ -70,10 +71,8 @@ function exampleJob(): object {
   return parse(active.replaceAll('/etc/prometheus', cluster.dir)).scrape_configs[0];
 }
 
-test('the documented names cover the addresses at which members call each other', async (t) => {
-  const tools = needTools(t, ['helm4']);
-  if (tools === null) return;
-  const pod = podEnv(await render(tools.helm4, {}), 2);
+test('the documented names cover the addresses at which members call each other', async () => {
+  const pod = podEnv(await render(), 2);
   const certificate = new X509Certificate(readFileSync(member.cert));
   for (const name of ['FASTPACA_ADVERTISE', 'FASTPACA_CLUSTER_SEED']) {
     assert.equal(nameProblem(certificate, pod[name] ?? ''), null);
@@ -89,16 +88,14 @@ test('the command line reaches its node with the variables of the pod', async ()
 });
 
 test('Prometheus scrapes a node that requires client certificates', async (t) => {
-  const tools = needTools(t, ['helm4', 'prometheus']);
-  if (tools === null) return;
   const jobs = {
-    anonymous: await monitorJob(tools.helm4),
-    member: await monitorJob(tools.helm4, 'config.FASTPACA_TLS_CLIENT_AUTH=Require'),
-    scraper: await monitorJob(tools.helm4, 'metrics.serviceMonitor.clientSecret=scraper'),
+    anonymous: await monitorJob(),
+    member: await monitorJob('config.FASTPACA_TLS_CLIENT_AUTH=Require'),
+    scraper: await monitorJob('metrics.serviceMonitor.clientSecret=scraper'),
     example: exampleJob(),
   };
   const common = {
-    scrape_interval: '2s',
+    scrape_interval: '1s',
     static_configs: [{ targets: [`localhost:${cluster.node(0).port}`] }],
   };
   const scrapes = Object.entries(jobs).map(([name, job]) => ({
@@ -114,7 +111,7 @@ test('Prometheus scrapes a node that requires client certificates', async (t) =>
     `--web.listen-address=${address}`,
     '--log.level=error',
   ];
-  const prometheus = spawn(tools.prometheus, flags, { cwd: cluster.dir, stdio: 'inherit' });
+  const prometheus = spawn(tool('prometheus'), flags, { cwd: cluster.dir, stdio: 'inherit' });
   t.after(() => prometheus.kill() && once(prometheus, 'exit'));
 
   const states = async (): Promise<Record<string, string>> => {

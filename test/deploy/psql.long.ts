@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { setDefaultCACertificates } from 'node:tls';
 import { promisify } from 'node:util';
@@ -15,7 +15,7 @@ import {
   transportOf,
   type TlsPostgres,
 } from '../support/postgres-tls.ts';
-import { needPostgres } from './postgres-versions.ts';
+import { tool } from '../support/tools.ts';
 
 const run = promisify(execFile);
 const MODES = ['', 'disable', 'allow', 'prefer', 'require', 'verify-ca', 'verify-full'];
@@ -121,8 +121,7 @@ async function driverConnects(connectionString: string): Promise<boolean> {
 
 for (const ssl of [true, false]) {
   test(`the archive connects like psql to a server with ssl=${ssl}`, async (t) => {
-    const bin = needPostgres(t, 18);
-    if (bin === null) return;
+    const bin = dirname(tool('psql', 'newest'));
     const postgres = await startTlsPostgres({ bin, ssl });
     t.after(() => postgres.remove());
     await writeFiles(postgres);

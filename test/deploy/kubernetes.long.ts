@@ -1,18 +1,13 @@
-/**
- * The helm and kubectl lines of the documents, run as written against a real control plane.
- * Needs the history of this repository, and the programs of PROGRAMS on PATH. conda-forge has
- * them in kubernetes-server, kubernetes-client, kubernetes-helm and etcd.
- */
+/** The helm and kubectl lines of the documents, run as written against a real control plane. */
 import assert from 'node:assert/strict';
 import { cpSync, globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, test } from 'node:test';
 import { until } from '../support/processes.ts';
+import { ROOT } from '../support/programs.ts';
 import { certificateNames, CHART } from './chart.ts';
 import { ControlPlane } from './control-plane.ts';
-import { findTool, ROOT } from './tools.ts';
 
-const PROGRAMS = ['etcd', 'kube-apiserver', 'kube-controller-manager', 'kubectl', 'helm'];
 const RELEASED = '36119e7';
 const NEEDS_KUBELET = /^kubectl (--namespace \w+ )?(cp|exec|logs|port-forward) /;
 const CHART_PAGE = 'helm/README.md';
@@ -34,9 +29,7 @@ function documented(page: string, heading: string): string[] {
   return commands(section ?? assert.fail(`${page} has no section ${heading}`));
 }
 
-const missing = PROGRAMS.filter((name) => findTool(name) === null);
-
-describe('Kubernetes', { skip: missing.length > 0 && `not on PATH: ${missing.join(', ')}` }, () => {
+describe('Kubernetes', () => {
   let plane: ControlPlane;
   const succeeded = new Set<string>();
 

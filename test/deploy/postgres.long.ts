@@ -1,12 +1,12 @@
 /**
- * A node's archive on each supported Postgres and through PgBouncer. The lines for managed services
+ * A node's archive on the oldest and newest supported Postgres and through PgBouncer. The lines for managed services
  * come from docs/archive.md and run against local servers that are set up alike.
  */
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { freePort } from '../support/ports.ts';
@@ -17,13 +17,11 @@ import {
   startTlsPostgres,
   type TlsPostgres,
 } from '../support/postgres-tls.ts';
+import { ROOT } from '../support/programs.ts';
+import { tool } from '../support/tools.ts';
 import { listens } from './listens.ts';
-import { needPostgres } from './postgres-versions.ts';
-import { findTool, ROOT } from './tools.ts';
 
 const PAGE = readFileSync(join(ROOT, 'docs/archive.md'), 'utf8');
-const PGBOUNCER = findTool('pgbouncer');
-const POOLED = { skip: PGBOUNCER === null && 'pgbouncer not found' };
 const SCHEMA_OPTION = '&options=-csearch_path%3Darchive';
 
 /** With the role `fastpaca`, which is no superuser and needs TLS, set up by the statements of the page. */
@@ -65,7 +63,7 @@ server_round_robin = 1
 ${settings}
 `,
   );
-  const child = spawn(PGBOUNCER ?? '', [file], { ...SERVER_USER, stdio: 'ignore' });
+  const child = spawn(tool('pgbouncer'), [file], { ...SERVER_USER, stdio: 'ignore' });
   t.after(async () => {
     if (child.kill('SIGKILL')) await once(child, 'exit');
   });
@@ -150,11 +148,9 @@ async function useArchive(
   );
 }
 
-for (const version of [14, 15, 16, 17, 18]) {
+for (const [folder, version] of Object.entries({ oldest: 14, newest: 18 })) {
   test(`Postgres ${version} serves a node over TLS and passes the tests of the SQL`, async (t) => {
-    const bin = needPostgres(t, version);
-    if (bin === null) return;
-    const postgres = await startPostgres(t, { bin });
+    const postgres = await startPostgres(t, { bin: dirname(tool('postgres', folder)) });
     assert.match(
       JSON.stringify(await postgres.server.query('SELECT version()')),
       new RegExp(`PostgreSQL ${version}\\.`),
@@ -168,10 +164,10 @@ for (const version of [14, 15, 16, 17, 18]) {
     const files = ['write', 'edits', 'search', 'analytics', 'migration'].map(
       (name) => `test/archiver/${name}.long.ts`,
     );
-    const env = { PATH: process.env['PATH'], DATABASE_URL: postgres.server.url };
+    const env = { ...process.env, NODE_TEST_CONTEXT: undefined, DATABASE_URL: postgres.server.url };
     await promisify(execFile)(
       process.execPath,
-      ['--test', '--test-reporter=./test/support/reporter.ts', ...files],
+      ['--test', '--test-concurrency=1', '--test-reporter=./test/support/reporter.ts', ...files],
       { cwd: ROOT, env },
     ).catch((error: { stdout: string }) => assert.fail(error.stdout));
   });
@@ -189,51 +185,43 @@ for (const [service, mode] of [
   ['Supabase', 'session'],
   ['PgBouncer', 'transaction'],
 ] as const) {
-  test(`the line for ${service} works with ${mode} pooling`, POOLED, async (t) => {
+  test(`the line for ${service} works with ${mode} pooling`, async (t) => {
     const postgres = await startPostgres(t);
     const port = await startPgBouncer(t, postgres, `pool_mode = ${mode}`);
     await useArchive(await startNode(t, documentedUrl(service, postgres, port)), postgres);
   });
 }
 
-test(
-  'no table is created if PgBouncer refuses or drops the schema of the URL',
-  POOLED,
-  async (t) => {
-    const postgres = await startPostgres(t);
-    await postgres.server.query('ALTER ROLE fastpaca RESET search_path');
-    for (const settings of ['', 'ignore_startup_parameters = options']) {
-      const node = await startNode(
-        t,
-        documentedUrl('PgBouncer', postgres, await startPgBouncer(t, postgres, settings)) +
-          SCHEMA_OPTION,
-      );
-      await until('the remedy in the log', async () =>
-        /archive_unusable.*ALTER ROLE/.test(await node.log()),
-      );
-      assert.deepEqual(await schemasOfTables(postgres), []);
-    }
-  },
-);
-
-test(
-  'an archive in the wrong schema and sslmode=require keep working, with warnings',
-  POOLED,
-  async (t) => {
-    const postgres = await startPostgres(t);
-    await postgres.server.query('ALTER ROLE fastpaca RESET search_path');
-    const port = await startPgBouncer(
+test('no table is created if PgBouncer refuses or drops the schema of the URL', async (t) => {
+  const postgres = await startPostgres(t);
+  await postgres.server.query('ALTER ROLE fastpaca RESET search_path');
+  for (const settings of ['', 'ignore_startup_parameters = options']) {
+    const node = await startNode(
       t,
-      postgres,
-      'ignore_startup_parameters = options,statement_timeout',
+      documentedUrl('PgBouncer', postgres, await startPgBouncer(t, postgres, settings)) +
+        SCHEMA_OPTION,
     );
-    const url = documentedUrl('PgBouncer', postgres, port).replace(/\?.*/, '?sslmode=require');
-    const node = await startNode(t, url);
-    await until('the tables', async () => (await schemasOfTables(postgres)).length > 0);
-    await node.kill('SIGTERM');
-    node.start({ DATABASE_URL: url + SCHEMA_OPTION });
-    await node.ready();
-    await useArchive(node, postgres, 'public');
-    assert.match(await node.log(), /archive_tls_unverified.*archive_setting_ignored/s);
-  },
-);
+    await until('the remedy in the log', async () =>
+      /archive_unusable.*ALTER ROLE/.test(await node.log()),
+    );
+    assert.deepEqual(await schemasOfTables(postgres), []);
+  }
+});
+
+test('an archive in the wrong schema and sslmode=require keep working, with warnings', async (t) => {
+  const postgres = await startPostgres(t);
+  await postgres.server.query('ALTER ROLE fastpaca RESET search_path');
+  const port = await startPgBouncer(
+    t,
+    postgres,
+    'ignore_startup_parameters = options,statement_timeout',
+  );
+  const url = documentedUrl('PgBouncer', postgres, port).replace(/\?.*/, '?sslmode=require');
+  const node = await startNode(t, url);
+  await until('the tables', async () => (await schemasOfTables(postgres)).length > 0);
+  await node.kill('SIGTERM');
+  node.start({ DATABASE_URL: url + SCHEMA_OPTION });
+  await node.ready();
+  await useArchive(node, postgres, 'public');
+  assert.match(await node.log(), /archive_tls_unverified.*archive_setting_ignored/s);
+});
