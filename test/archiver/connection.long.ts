@@ -1,4 +1,4 @@
-/** Connections of the archive to a real Postgres. test/deploy/psql.slow.ts compares them with psql. */
+/** Connections of the archive to a real Postgres. test/deploy/psql.long.ts compares them with psql. */
 import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

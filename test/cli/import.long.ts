@@ -2,15 +2,17 @@
 import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { after, test } from 'node:test';
 import fc from 'fast-check';
 import { createFormats } from '../../cli/src/formats/index.ts';
 import { createClient, type Message } from '../../sdk/src/index.ts';
 import { ClusterProcesses } from '../support/processes.ts';
-import { execute, type Ended } from '../support/programs.ts';
+import { execute, ROOT, type Ended } from '../support/programs.ts';
+import { checkOutRelease } from '../support/released.ts';
 import '../support/seed.ts';
 import { fileText, SAMPLES, TIME, type Sample } from './import-samples.ts';
+import { SHAPES } from './shapes.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'fastpaca-import-'));
 const cluster = await ClusterProcesses.start(1);
@@ -272,4 +274,51 @@ test('a bad setting is refused once, and nothing is stored', async () => {
   }
   await assert.rejects(client.context('unset-1').info(), { code: 'context_not_found' });
   await assert.rejects(client.context('unset-2').info(), { code: 'context_not_found' });
+});
+
+test('an import of the released version continues on a released node, with times in metadata', async (t) => {
+  const released = checkOutRelease(['src', 'raft', 'archiver', 'console', 'sdk', 'cli']);
+  const old = await ClusterProcesses.create(1);
+  t.after(() => old.stop());
+  old.node(0).start({}, join(released, 'src/main.ts'));
+  await old.ready();
+  const oldEnv = { FASTPACA_URL: old.node(0).url };
+  const messages = ['User', 'Assistant', 'User'].map((role, i) => ({
+    role,
+    content: `text ${i}`,
+    created_at: TIME,
+  }));
+  const items = [
+    { type: 'reasoning', id: 'rs_1', summary: [] },
+    { type: 'function_call', id: 'fc_1', call_id: 'c', name: 'f' },
+  ];
+  const all = [
+    { id: 17, messages },
+    { id: 'prompted', system: 'Be brief.', messages },
+    { id: 'items', messages: [...items, ...messages] },
+    ...SHAPES.map((shape) => ({ id: shape.name, messages: shape.messages })),
+  ];
+  writeFileSync(
+    join(directory, 'released'),
+    fileText(all.map((each) => ({ ...each, messages: each.messages.slice(0, 2) }))),
+  );
+  const begun = await execute(
+    relative(ROOT, join(released, 'cli/fastpaca.js')),
+    ['import', 'released'],
+    { cwd: directory, env: oldEnv },
+  );
+  assert.equal(begun.code, 0, begun.err);
+
+  writeFileSync(join(directory, 'released'), fileText(all));
+  const { code, out, err } = await execute('cli/fastpaca.js', ['import', 'released', '--json'], {
+    cwd: directory,
+    env: oldEnv,
+  });
+  assert.equal(code, 0, err);
+  assert.equal(JSON.parse(out).messages, all.flatMap((each) => each.messages.slice(2)).length);
+  for (const note of [/metadata\.inserted_at/, /left out the system prompt/, /after the file/]) {
+    assert.match(err, note);
+  }
+  const last = await createClient({ baseUrl: oldEnv.FASTPACA_URL }).context('released').get(3);
+  assert.equal(last.metadata['inserted_at'], TIME);
 });

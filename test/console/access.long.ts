@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
 import { createClient } from '../../sdk/src/index.ts';
-import { ConsoleBrowser, KEY, skip } from './setup.ts';
+import { ConsoleBrowser, KEY } from './setup.ts';
 
 const KEYS = {
   support: { tenant: 'acme', rights: ['read'], contexts: ['t-*', 't-1*', 'u-*', 'chat'] },
@@ -38,7 +38,7 @@ async function photoShown(page: Page): Promise<void> {
   await page.evaluate('document.querySelector(".media img").decode()');
 }
 
-describe('the console with rights', { skip }, () => {
+describe('the console with rights', () => {
   let browser: ConsoleBrowser;
   let folder: string;
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
-import { ConsoleBrowser, skip } from './setup.ts';
+import { ConsoleBrowser, PHONE } from './setup.ts';
 
 const DISK = { state: 'ok', used_bytes: 0, free_bytes: 3e8 };
 const node = (id: string, more: object = {}): object => ({ id, state: 'active', reason: null, version: '0.1.0', disk: DISK, groups: 2, ...more });
@@ -30,7 +30,7 @@ const FINDINGS: readonly (readonly [cluster: object, ...sentences: string[]])[] 
   ],
 ];
 
-describe('the cluster page', { skip }, () => {
+describe('the cluster page', () => {
   let browser: ConsoleBrowser;
   before(async () => {
     // A drain needs three other nodes.
@@ -42,6 +42,7 @@ describe('the cluster page', { skip }, () => {
 
   test('gives a group another leader, drains a node, offers no second drain, and cancels the drain', async () => {
     await browser.inAllViews('cluster-drain', '#/cluster', async (page) => {
+      await page.setViewportSize(PHONE);
       await page.getByText('All 257 groups have a leader and three replicas.').waitFor();
       await page.getByRole('radio', { name: 'Group 17:' }).check();
       const button = page.getByRole('button', { name: 'Make leader:' }).first();

@@ -4,7 +4,7 @@ import { crc32, deflateSync } from 'node:zlib';
 import { after, before, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
 import { until as untilTrue } from '../support/processes.ts';
-import { ConsoleBrowser, skip } from './setup.ts';
+import { ConsoleBrowser, PHONE } from './setup.ts';
 
 const until = (condition: () => Promise<boolean>): Promise<void> => untilTrue(String(condition), condition, 15_000);
 
@@ -14,7 +14,7 @@ const LONG = 1500;
 /** Larger than what stays in a message, so that the page loads it. */
 const PICTURE = { width: 320, height: 180 };
 
-describe('conversations', { skip }, () => {
+describe('conversations', () => {
   let browser: ConsoleBrowser;
 
   before(async () => {
@@ -65,24 +65,24 @@ describe('conversations', { skip }, () => {
   });
 
   test('a draft is shown while it is written; a pause stops changes, and a jump finds old messages', async () => {
-    let run = 0;
     await browser.inAllViews('live', '#/conversations/long', async (page) => {
+      await page.setViewportSize(PHONE);
       const context = browser.client.context('long');
       await page.getByText('Message 1.', { exact: true }).waitFor();
       await page.getByRole('button', { name: 'Newest' }).click();
       await page.getByText(`Message ${LONG}.`, { exact: true }).waitFor();
       const draft = await context.draft().open();
-      await draft.add({ type: 'text-delta', delta: `Answer ${++run} is ` }, { type: 'text-delta', delta: 'under way' });
-      await page.getByRole('article', { name: 'Draft' }).getByText(`Answer ${run} is under way`).waitFor();
-      await draft.finish({ role: 'assistant', content: `Answer ${run} is complete` });
-      await page.getByText(`Answer ${run} is complete`).waitFor();
+      await draft.add({ type: 'text-delta', delta: `Answer 1 is ` }, { type: 'text-delta', delta: 'under way' });
+      await page.getByRole('article', { name: 'Draft' }).getByText(`Answer 1 is under way`).waitFor();
+      await draft.finish({ role: 'assistant', content: `Answer 1 is complete` });
+      await page.getByText(`Answer 1 is complete`).waitFor();
       await page.getByRole('article', { name: 'Draft' }).waitFor({ state: 'detached' });
 
       await page.getByRole('button', { name: 'Pause' }).click();
-      const { seq } = await context.append({ role: 'user', content: `Unseen ${run}` });
-      assert.equal(await page.getByText(`Unseen ${run}`).count(), 0);
+      const { seq } = await context.append({ role: 'user', content: `Unseen 1` });
+      assert.equal(await page.getByText(`Unseen 1`).count(), 0);
       await page.getByRole('button', { name: 'Resume' }).click();
-      await page.getByText(`Unseen ${run}`).waitFor();
+      await page.getByText(`Unseen 1`).waitFor();
       await context.remove(seq);
       await page.getByText(`Message ${seq} was removed`).waitFor();
 

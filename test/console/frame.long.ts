@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
-import { ConsoleBrowser, KEY, skip } from './setup.ts';
+import { ConsoleBrowser, KEY } from './setup.ts';
 
-describe('the console', { skip }, () => {
+describe('the console', () => {
   let browser: ConsoleBrowser;
   before(async () => {
     browser = await ConsoleBrowser.start(1);

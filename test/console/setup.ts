@@ -1,21 +1,18 @@
 /** The console in a real browser, wide and narrow, light and dark. */
 import assert from 'node:assert/strict';
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { chromium, type Browser, type BrowserContext, type Page } from 'playwright-core';
+import type { Browser, BrowserContext, Page } from 'playwright-core';
 import type { AxeResults } from 'axe-core';
 import { createClient, type Client } from '../../sdk/src/index.ts';
+import { launchChromium } from '../support/chromium.ts';
 import { ClusterProcesses } from '../support/processes.ts';
 
-const CHROMIUM = '/usr/bin/chromium';
 export const KEY = 'a-key-of-24-characters-x';
 const AXE = readFileSync(new URL('../../node_modules/axe-core/axe.min.js', import.meta.url), 'utf8');
-/** A flow runs in both; its last view is then looked at in both schemes. */
-const VIEWS = [{ width: 1440, height: 900, scheme: 'light' }, { width: 390, height: 844, scheme: 'dark' }] as const;
-const SCHEMES = ['light', 'dark'] as const;
-
-export const skip = existsSync(CHROMIUM) ? false : `there is no ${CHROMIUM}`;
+const DESK = { width: 1440, height: 900, colorScheme: 'light' } as const;
+export const PHONE = { width: 390, height: 844, colorScheme: 'dark' } as const;
 
 export class ConsoleBrowser {
   readonly cluster: ClusterProcesses;
@@ -31,7 +28,7 @@ export class ConsoleBrowser {
   static async start(nodes: number, env: Record<string, string> = {}): Promise<ConsoleBrowser> {
     const cluster = await ClusterProcesses.start(nodes, { FASTPACA_API_KEY: KEY, ...env });
     try {
-      return new ConsoleBrowser(cluster, await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] }));
+      return new ConsoleBrowser(cluster, await launchChromium());
     } catch (error) {
       await cluster.stop();
       throw error;
@@ -44,30 +41,23 @@ export class ConsoleBrowser {
   }
 
   /**
-   * Opens the console at `link` (such as `#/cluster`) and runs `flow`, in each view. What is then shown must be accessible, and
-   * nothing may have failed or broken the security policy. SCREENSHOTS=FOLDER saves how it looks, as NAME-WIDTH-SCHEME.png.
-   * `key`: what the tab has kept.
+   * Opens the console at `link` (such as `#/cluster`) and runs `flow`. What is then shown must be accessible in each view.
+   * SCREENSHOTS=FOLDER saves how it looks, as NAME-WIDTH-SCHEME.png. `key`: what the tab has kept.
    */
   async inAllViews(name: string, link: string, flow: (page: Page) => Promise<void>, key = KEY): Promise<void> {
-    for (const { width, height, scheme } of VIEWS) {
-      const context = await this.#browser.newContext({ viewport: { width, height }, colorScheme: scheme, reducedMotion: 'reduce' });
-      try {
-        const { page, problems } = await this.#open(context, link, key);
-        await flow(page);
-        for (const colorScheme of SCHEMES) {
-          await page.emulateMedia({ colorScheme });
-          await this.#inspect(page, `${name}-${width}-${colorScheme}`);
-        }
-        assert.deepEqual(problems, [], `${name} at ${width} px`);
-      } finally {
-        await context.close();
+    await this.inOneView(link, key, async (page) => {
+      await flow(page);
+      for (const { width, height, colorScheme } of [DESK, PHONE]) {
+        await page.setViewportSize({ width, height });
+        await page.emulateMedia({ colorScheme });
+        await this.#inspect(page, `${name}-${width}-${colorScheme}`);
       }
-    }
+    });
   }
 
-  /** Like `inAllViews`, for flows that do not depend on the view. */
+  /** Runs `flow`, in which nothing may fail or break the security policy. */
   async inOneView(link: string, key: string, flow: (page: Page) => Promise<void>): Promise<void> {
-    const context = await this.#browser.newContext({ viewport: { width: VIEWS[0].width, height: VIEWS[0].height } });
+    const context = await this.#browser.newContext({ viewport: DESK, reducedMotion: 'reduce' });
     try {
       const { page, problems } = await this.#open(context, link, key);
       await flow(page);
@@ -97,7 +87,7 @@ export class ConsoleBrowser {
       await mkdir(folder, { recursive: true });
       await page.screenshot({ path: join(folder, `${name}.png`) });
     }
-    await page.evaluate(AXE);
+    await page.evaluate(`void (window.axe ?? (() => { ${AXE}\n })())`);
     const { violations } = await page.evaluate<AxeResults>('axe.run()');
     assert.deepEqual(violations.map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html).slice(0, 3).join(' ')}`), [], name);
     const overflow = await page.evaluate('document.documentElement.scrollWidth - innerWidth');

@@ -4,7 +4,7 @@ import { after, before, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
 import type { NewMessage } from '../../sdk/src/index.ts';
 import { longAnswer } from '../sdk/long-answer.ts';
-import { ConsoleBrowser, skip } from './setup.ts';
+import { ConsoleBrowser, PHONE } from './setup.ts';
 
 const SYSTEM = 'You are the assistant of a bicycle shop. Be brief, quote prices in pounds, and never promise a date that the calendar does not show.';
 /** Question, first words of the answer, tool, and the answer. */
@@ -36,7 +36,7 @@ function turn([question, words, tool, answer]: (typeof TURNS)[number], number: n
 
 const LONG = 5000;
 
-describe('the pages of windows and calls', { skip }, () => {
+describe('the pages of windows and calls', () => {
   let browser: ConsoleBrowser;
   before(async () => {
     browser = await ConsoleBrowser.start(1);
@@ -59,6 +59,7 @@ describe('the pages of windows and calls', { skip }, () => {
       await page.getByRole('button', { name: 'left out: the window was full' }).waitFor();
     });
     await browser.inAllViews('window-message', linkOf(''), async (page) => {
+      await page.setViewportSize(PHONE);
       await page.getByRole('button', { name: '1 part removed' }).click();
       await page.getByRole('complementary').getByText('not sent, ').waitFor();
     });

@@ -5,9 +5,9 @@ import { faults } from './faults.ts';
 
 export const cases = { ...calls, ...faults };
 
-/** Ends with the first failure. `isShort`: without the faults, which take longer. */
-export async function runAll(sdk: Sdk, place: Place, isShort = false): Promise<void> {
-  for (const [name, run] of Object.entries(isShort ? calls : cases)) {
+/** Ends with the first failure. */
+export async function runAll(sdk: Sdk, place: Place): Promise<void> {
+  for (const [name, run] of Object.entries(cases)) {
     await run(given(sdk, place)).catch((cause: unknown) => {
       throw new Error(`${name}: ${cause instanceof Error ? `${cause.message} ${cause.stack}` : String(cause)}`);
     });

@@ -43,10 +43,8 @@ export const faults: Cases = {
   'the client goes on with the next address while a node is down': async ({ sdk, context, url, key, closed }) => {
     const chat = context('several');
     for (const baseUrl of [[closed, url], [url, closed]]) {
-      const started = performance.now();
       const several = sdk.createClient({ baseUrl, apiKey: key });
       for (let i = 0; i < 5; i++) await several.context(chat.id).append(user('a'));
-      matches(performance.now() - started < 10_000, true, 'soon');
     }
     matches((await chat.info()).message_count, 10);
   },

@@ -2,7 +2,6 @@
 import { after, describe, test } from 'node:test';
 import { cases } from './all.ts';
 import { given } from './cases.ts';
-import { runInChromium, skip } from './chromium.ts';
 import { cluster, placeOf, sdk } from './setup.ts';
 import './packed/packed.ts';
 import './packed/access.ts';
@@ -23,5 +22,4 @@ after(() => cluster.stop());
 
 describe('the client', () => {
   for (const [name, run] of Object.entries(cases)) test(name, () => run(given(sdk, placeOf('node'))));
-  test('works in a page', { skip }, () => runInChromium(true));
 });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { createClient, type FastpacaError } from '../../sdk/src/index.ts';
 import { call, ClusterProcesses, noise } from '../support/processes.ts';
-import { checkOutRelease, skip } from '../support/released.ts';
+import { checkOutRelease } from '../support/released.ts';
 import { user } from './cases.ts';
 
 // Of four nodes, one leads a group, two follow and one has no replica.
@@ -124,7 +124,7 @@ test('a replica that has the version needs no other node', async () => {
   }
 });
 
-test('the client reads the window itself from a released node', { skip }, async (t) => {
+test('the client reads the window itself from a released node', async (t) => {
   const old = await ClusterProcesses.create(1);
   t.after(() => old.stop());
   old

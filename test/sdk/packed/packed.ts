@@ -1,12 +1,12 @@
-/** Size and output of the package, and the code of sdk/README.md in this Node.js and the one of the system. */
+/** Size and output of the package, and the code of sdk/README.md in this Node.js and the oldest. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { delimiter, join } from 'node:path';
+import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { inspect, promisify } from 'node:util';
 import { gzipSync } from 'node:zlib';
+import { tool } from '../../support/tools.ts';
 import { compile, documentedCode } from '../package.ts';
 import { app, KEY, sdk, url } from '../setup.ts';
 
@@ -16,15 +16,6 @@ const GZIP_BYTES_MAX = 17 * 1024;
 const ADAPTER_GZIP_BYTES_MAX = 17 * 1024;
 /** Stands for the model that the page does not name. */
 const MODEL = 'async function* answer(_messages: unknown, _signal: AbortSignal): AsyncGenerator<string> { yield* ["To", "morrow."]; }\n';
-
-/** The Node.js that is installed beside the one of this repository, if there is one that the client supports. */
-async function systemNode(): Promise<string[]> {
-  const paths = (process.env['PATH'] ?? '').split(delimiter).filter((dir) => !dir.includes('node_modules')).map((dir) => join(dir, 'node'));
-  const found = paths.find((path) => existsSync(path));
-  if (found === undefined) return [];
-  const { stdout } = await run(found, ['--version']);
-  return Number(/^v(\d+)/.exec(stdout)?.[1]) >= 20 ? [found] : [];
-}
 
 describe('the packed client', () => {
   test('never prints a key', async () => {
@@ -93,7 +84,7 @@ describe('the packed client', () => {
 
   test('runs the code of sdk/README.md, which has no type error', async () => {
     await compile(app, 'docs', MODEL + documentedCode().client.replaceAll('http://localhost:4000', url));
-    for (const node of [process.execPath, ...(await systemNode())]) {
+    for (const node of [process.execPath, tool('node', 'node-20')]) {
       const { stdout } = await run(node, ['docs.mjs'], { cwd: app, env: { FASTPACA_API_KEY: KEY } });
       assert.match(stdout, /^support-17\n[\s\S]*It left our workshop\.[\s\S]*found: \d+/, node);
     }

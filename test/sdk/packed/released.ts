@@ -5,7 +5,7 @@ import { AIMessage, HumanMessage, ToolMessage } from '@langchain/core/messages';
 import { MessagesAnnotation, START, StateGraph } from '@langchain/langgraph';
 import type { AgentInputItem } from '@openai/agents';
 import type { UIMessage } from 'ai';
-import { checkOutRelease, skip } from '../../support/released.ts';
+import { checkOutRelease } from '../../support/released.ts';
 import { all } from '../cases.ts';
 import { importAdapters, importClient, packClient } from '../package.ts';
 import { app, url } from '../setup.ts';
@@ -85,7 +85,7 @@ const ADAPTERS: Readonly<Record<string, Adapter>> = {
   },
 };
 
-describe('the released client and this one', { skip }, () => {
+describe('the released client and this one', () => {
   let versions: Version[] = [];
   before(async () => {
     versions = [

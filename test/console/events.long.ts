@@ -6,11 +6,11 @@ import { after, before, describe, test } from 'node:test';
 import type { components } from '../../sdk/src/client/api.ts';
 import { call, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
-import { ConsoleBrowser, KEY, skip } from './setup.ts';
+import { ConsoleBrowser, KEY } from './setup.ts';
 
 type Story = components['schemas']['ClusterEvents'];
 
-describe('the events of a cluster', { skip }, () => {
+describe('the events of a cluster', () => {
   let browser: ConsoleBrowser;
   before(async () => {
     browser = await ConsoleBrowser.start(3);

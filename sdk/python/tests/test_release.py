@@ -1,18 +1,19 @@
-"""A released client and this one continue each other's sessions, threads and drafts.
-
-Run before a release: ``RELEASED_WHEEL=/path/to/fastpaca.whl sdk/python/test.sh slow_release``.
-"""
+"""A released client and this one continue each other's sessions, threads and drafts."""
 
 import asyncio
 import os
 import subprocess
 import sys
+import tempfile
 import unittest
+from pathlib import Path
 
 import fastpaca
 from fastpaca.langgraph import FastpacaSaver
 from fastpaca.openai_agents import FastpacaSession
 from test_langgraph import FILE, one_node
+
+RELEASE = "f4b8af1"
 
 
 def items(turn):
@@ -23,7 +24,7 @@ def items(turn):
 
 def play(turn):
     """Checks all earlier turns and adds one. The released client plays the even turns."""
-    assert (".whl" in fastpaca.__file__) == (turn % 2 == 0)
+    assert (RELEASE in fastpaca.__file__) == (turn % 2 == 0)
     session = FastpacaSession("release")
     assert asyncio.run(session.get_items()) == [item for n in range(turn) for item in items(n)]
     asyncio.run(session.add_items(items(turn)))
@@ -48,8 +49,12 @@ def play(turn):
 
 class ReleaseTest(unittest.TestCase):
     def test_each_reads_what_the_other_wrote(self) -> None:
+        released = self.enterContext(tempfile.TemporaryDirectory(RELEASE))
+        archive = ["git", "archive", f"{RELEASE}:sdk/python/src"]
+        source = subprocess.check_output(archive, cwd=Path(__file__).parents[3])
+        subprocess.run(["tar", "-x", "-C", released], input=source, check=True)
         for turn in range(5):
-            path = "" if turn % 2 else os.environ["RELEASED_WHEEL"]
+            path = "" if turn % 2 else released
             subprocess.run([sys.executable, __file__, str(turn)], env=os.environ | {"PYTHONPATH": path}, check=True)
 
 

@@ -1,7 +1,7 @@
 /** From a conversation to the cut that removed a phrase; texts of messages; the unit of tokens. */
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
-import { ConsoleBrowser, skip } from './setup.ts';
+import { ConsoleBrowser, PHONE } from './setup.ts';
 
 const TURNS = [
   ['Hello, my booking number is B-20431.', 'Thank you, I have found your booking.'],
@@ -13,7 +13,7 @@ const ARABIC = 'مرحبا، أين طلبي رقم 17؟';
 const TABLE =
   'Prices:\n| Tyre | Price |\n|---|--:|\n| **Studs** \\| <b>wide</b> | £46 |\nThat is all.';
 
-describe('why the model did not know a phrase', { skip }, () => {
+describe('why the model did not know a phrase', () => {
   let browser: ConsoleBrowser;
   before(async () => void (browser = await ConsoleBrowser.start(1)));
   after(() => browser?.stop());
@@ -26,6 +26,7 @@ describe('why the model did not know a phrase', { skip }, () => {
       await chat.append({ role: 'assistant', content: answer });
     }
     await browser.inAllViews('why', '#/conversations/booking', async (page) => {
+      await page.setViewportSize(PHONE);
       await page.getByLabel('Phrase in this conversation').fill('b-20431');
       await page.keyboard.press('Enter');
       await page.waitForURL(/booking\/why\?q=b-20431$/);

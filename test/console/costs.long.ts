@@ -1,9 +1,9 @@
-/** The section "Costs": sums over conversations, prices, filters, and what the sums cover. */
+/** The section "Costs": sums over conversations and of one, prices, filters, and what they cover. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Page } from 'playwright-core';
 import type { Client } from '../../sdk/src/index.ts';
-import { ConsoleBrowser, KEY, skip } from './setup.ts';
+import { ConsoleBrowser, KEY } from './setup.ts';
 
 const AGENTS = [
   { id: 'small', model: 'gpt-4o', user: 'u-1', scale: 1 },
@@ -46,7 +46,7 @@ async function savePrices(page: Page, model: string, prices: readonly string[]):
   await page.getByRole('button', { name: 'Save' }).click();
 }
 
-test('the section "Costs"', { skip }, async (t) => {
+test('the section "Costs"', async (t) => {
   const browser = await ConsoleBrowser.start(1);
   t.after(() => browser.stop());
   const { client } = browser;
@@ -143,6 +143,46 @@ test('the section "Costs"', { skip }, async (t) => {
       await page.getByText(/Covers only the 100 conversations .*; 0 of them/).waitFor();
       await page.getByRole('link', { name: 'Cover up to 400' }).click();
       await page.getByText('Covers all conversations: 103, of which 3 reported').waitFor();
+    });
+  });
+
+  await t.test('of one conversation sums cuts and edits, and leads to their windows', async () => {
+    const chat = browser.client.context('orders', {
+      token_budget: 2400,
+      trigger_ratio: 1,
+      policy: { strategy: 'skip_parts', config: { mask: true, max_result_tokens: 500 } },
+    });
+    let last = { version: 0, used_tokens: 0 };
+    for (let order = 1; order <= 7; order++) {
+      const call = { toolCallId: `call_${order}`, name: 'track_order' };
+      const output = 'Scanned at the depot. '.repeat(300);
+      if (order === 3) await chat.replace(1, { role: 'user', content: 'Where is my first order?' });
+      await chat.append([
+        { role: 'user', content: `Where is order ${order}?` },
+        { role: 'assistant', parts: [{ type: 'tool_call', ...call, input: { order } }] },
+        { role: 'tool', parts: [{ type: 'tool_result', ...call, output }] },
+      ]);
+      const { version, used_tokens, stable_since_version } = await chat.window();
+      const cached_tokens = stable_since_version > last.version ? 0 : last.used_tokens;
+      await chat.usage({ version, input_tokens: used_tokens, cached_tokens });
+      last = { version, used_tokens };
+    }
+    const { cut, edit } = (await chat.costs()).by_cause;
+    assert.ok(cut.extra_tokens > 0 && edit.extra_tokens > 1000, JSON.stringify({ cut, edit }));
+    const sum = `lost ${(cut.extra_tokens + edit.extra_tokens).toLocaleString('en')} cached tokens`;
+
+    await browser.inAllViews('costs', '#/conversations/orders', async (page) => {
+      await page.getByRole('main').getByRole('link', { name: 'Costs' }).click();
+      await page.getByRole('row', { name: /^track_order/ }).waitFor();
+      await page.getByText(sum).waitFor();
+      assert.equal(await page.getByRole('link', { name: /^Version/ }).count(), 7);
+    });
+    await browser.inAllViews('costs-window', '#/conversations/orders/costs', async (page) => {
+      await page.locator('tr', { hasText: 'Cut' }).getByRole('link').first().click();
+      await page.getByText(new RegExp(`${sum}. For this version the provider .*: cut`)).waitFor();
+      await page.getByText('track_order → Scanned').first().waitFor();
+      await page.getByText('shortened: mask').first().waitFor();
+      await page.getByText('shortened: max_result_tokens').first().waitFor();
     });
   });
 });

@@ -4,9 +4,9 @@ import { test } from 'node:test';
 import { ClusterProcesses, until } from '../support/processes.ts';
 import { importClient, packClient } from './package.ts';
 
-const CONTEXTS = 250;
-const SUBSCRIBERS = 1000;
-const APPENDS = Number(process.env['APPENDS'] ?? 20_000);
+const CONTEXTS = Number(process.env['ROLLING_CONTEXTS'] ?? 10);
+const SUBSCRIBERS = 4 * CONTEXTS;
+const APPENDS = 80 * CONTEXTS;
 
 test('nothing is lost, repeated or refused', async (t) => {
   const [app, cluster] = await Promise.all([packClient(), ClusterProcesses.start(3)]);

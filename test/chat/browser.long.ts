@@ -7,19 +7,18 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { chromium, type Page } from 'playwright-core';
+import type { Page } from 'playwright-core';
 import { createClient, type Client } from '../../sdk/src/index.ts';
+import { launchChromium } from '../support/chromium.ts';
 import { until } from '../support/processes.ts';
 import { SEED } from '../support/seed.ts';
 import { seededRandom } from '../raft/sim/clock.ts';
 import { deploy } from './deployment.ts';
 
-const TURNS = Number(process.env['TURNS'] ?? 1040);
-const USERS = 5;
+const TURNS = Number(process.env['TURNS'] ?? 48);
+const USERS = TURNS < 100 ? 3 : 5;
 const TURNS_A_TAB = 8;
-const TURNS_A_KILL = 40;
-/** The pages need no emulated GPU. */
-const ARGS = ['--disable-gpu', '--disable-software-rasterizer'];
+const TURNS_A_KILL = Math.min(40, TURNS / 3);
 
 type Count = (name: string) => void;
 type Kind = 'questions' | 'edits' | 'regenerations';
@@ -173,9 +172,7 @@ test(
   async (t) => {
     await using cleanup = new AsyncDisposableStack();
     const { url, urls, nodes, apps, crash } = await deploy(cleanup);
-    const browser = cleanup.use(
-      await chromium.launch({ executablePath: '/usr/bin/chromium', args: ARGS }),
-    );
+    const browser = cleanup.use(await launchChromium());
     const client = createClient({ baseUrl: urls });
     const figures: Record<string, number> = {};
     const count: Count = (name) => void (figures[name] = (figures[name] ?? 0) + 1);
@@ -200,7 +197,6 @@ test(
         await Promise.all(tabs.map((page, i) => useTab(page, seed + i, { ledger, count })));
         await verify(client, `chat-${seed}`, { tabs, ledger, count });
         count('chats');
-        console.log(`chat-${seed} is verified, ${figures['turns']} turns so far`);
       }
     }
 

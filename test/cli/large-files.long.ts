@@ -1,11 +1,13 @@
-/** Files of 1 GB are read with bounded memory, and records beyond the limit are refused. */
+/** Files larger than the heap are read with bounded memory, and records beyond the limit are refused. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { appendFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { ROOT } from '../support/programs.ts';
-import { refused, save } from './files-fixtures.ts';
+import { execute, ROOT } from '../support/programs.ts';
+import { directory, refused, save } from './files-fixtures.ts';
 
+const MB = Number(process.env['FILE_MB'] ?? 120);
+const HEAP = `--max-old-space-size=${MB < 1000 ? 64 : 128}`;
 const TEXT = 'Where is my café order? '.repeat(39);
 const RECORD = JSON.stringify({ id: 1234567, role: 'user', content: TEXT });
 const COUNT = `import { openSources } from './cli/src/files/index.ts';
@@ -13,7 +15,7 @@ const COUNT = `import { openSources } from './cli/src/files/index.ts';
   let count = 0;
   for await (const record of source.records()) count += 1;
   const mib = process.resourceUsage().maxRSS >> 10;
-  console.log(JSON.stringify({ count, mib, seconds: Math.round(process.uptime()) }));`;
+  console.log(JSON.stringify({ count, mib }));`;
 const SHAPES = {
   'JSON lines': ['', `${RECORD}\n`, RECORD],
   'one array': ['[', `${RECORD},`, `${RECORD}]`],
@@ -22,18 +24,33 @@ const SHAPES = {
 } as const;
 
 for (const [shape, [start, item, end]] of Object.entries(SHAPES)) {
-  test(`1 GB as ${shape} takes less than 400 MiB of memory`, (t) => {
+  test(`${MB} MB as ${shape} takes less than 400 MiB of memory`, () => {
     const path = save(start);
     const block = Buffer.from(item.repeat(1000));
-    for (let i = 0; i < 1000; i++) appendFileSync(path, block);
+    for (let i = 0; i < MB; i++) appendFileSync(path, block);
     appendFileSync(path, end);
-    const out = execFileSync(process.execPath, ['-e', COUNT, path], { cwd: ROOT }).toString();
-    t.diagnostic(out.trim());
+    const out = execFileSync(process.execPath, [HEAP, '-e', COUNT, path], { cwd: ROOT }).toString();
     const { count, mib } = JSON.parse(out) as { count: number; mib: number };
-    assert.equal(count, 1_000_001);
+    assert.equal(count, MB * 1000 + 1);
     assert.ok(mib < 400, `${mib} MiB`);
   });
 }
+
+test(`${MB} MB of interleaved rows in one JSON value are imported`, async () => {
+  const file = save('{"messages":[');
+  const content = 'word '.repeat(400);
+  for (let turn = 0; turn < MB / 10; turn++) {
+    const rows = Array.from({ length: 5000 }, (_, chatId) =>
+      JSON.stringify({ id: turn, chatId, role: 'user', content }),
+    );
+    appendFileSync(file, `${turn === 0 ? '' : ','}${rows.join()}`);
+  }
+  appendFileSync(file, ']}');
+  const place = { cwd: directory, env: { NODE_OPTIONS: HEAP } };
+  const { code, out, err } = await execute('cli/fastpaca.js', ['import', '--dry-run', file], place);
+  assert.equal(code, 0, err);
+  assert.match(out.slice(-200), new RegExp(`5,000 conversations with ${MB / 2},000 messages`));
+});
 
 test('a record above 256 MiB is refused with its line', async () => {
   for (const start of ['{}\n{"content":"', '[\n"', 'role,content\nuser,"']) {

@@ -4,23 +4,25 @@ import { execFile, spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
-import { chromium, type Browser, type Page } from 'playwright-core';
+import type { Browser, Page } from 'playwright-core';
+import { launchChromium } from '../support/chromium.ts';
 import { freePort } from '../support/ports.ts';
 import { ClusterProcesses, until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
 
+const cluster = await ClusterProcesses.start(1);
+after(() => cluster.stop());
+
 describe('the example chat', () => {
   const problems: string[] = [];
-  let cluster: ClusterProcesses;
   let app: ChildProcess;
   let browser: Browser;
   let page: Page;
   before(async () => {
-    cluster = await ClusterProcesses.start(1);
     const port = await freePort();
     app = spawn('npm', ['run', '--silent', 'example:chat'], { cwd: ROOT, detached: true, env: { ...process.env, CHAT_PORT: String(port), FASTPACA_URL: cluster.node(0).url }, stdio: ['ignore', 'pipe', 'inherit'] });
     const [greeting] = await once(app.stdout ?? assert.fail(), 'data');
-    browser = await chromium.launch({ executablePath: '/usr/bin/chromium', args: ['--no-sandbox'] });
+    browser = await launchChromium();
     page = await browser.newPage({ viewport: { width: 1000, height: 700 } });
     page.on('pageerror', ({ message }) => problems.push(message));
     // The store answers 404 until the first question creates the chat.
@@ -31,7 +33,6 @@ describe('the example chat', () => {
     await browser?.close();
     // npm and the server that it started.
     if (app?.pid !== undefined) process.kill(-app.pid);
-    await cluster?.stop();
   });
 
   const texts = (): Promise<string[]> => page.locator('article p').allTextContents();
@@ -90,13 +91,8 @@ describe('the example chat', () => {
 });
 
 test('the example agent remembers from one process to the next', async () => {
-  const cluster = await ClusterProcesses.start(1);
-  try {
-    const env = { ...process.env, FASTPACA_URL: cluster.node(0).url };
-    const ask = async (question: string): Promise<string> => (await promisify(execFile)('npm', ['run', '--silent', 'example:agent', '--', question], { cwd: ROOT, env })).stdout;
-    assert.match(await ask('What is 17 * 4?'), /^It is 68\.\n.* keeps 4 items/);
-    assert.match(await ask('And 3 - 4?'), /^It is -1\.\n.* keeps 8 items/);
-  } finally {
-    await cluster.stop();
-  }
+  const env = { ...process.env, FASTPACA_URL: cluster.node(0).url };
+  const ask = async (question: string): Promise<string> => (await promisify(execFile)('npm', ['run', '--silent', 'example:agent', '--', question], { cwd: ROOT, env })).stdout;
+  assert.match(await ask('What is 17 * 4?'), /^It is 68\.\n.* keeps 4 items/);
+  assert.match(await ask('And 3 - 4?'), /^It is -1\.\n.* keeps 8 items/);
 });

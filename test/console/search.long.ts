@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import type { Page } from 'playwright-core';
 import { until } from '../support/processes.ts';
 import { openDatabase } from '../support/postgres.ts';
-import { ConsoleBrowser, KEY, skip } from './setup.ts';
+import { ConsoleBrowser, KEY } from './setup.ts';
 
 function noon(daysAgo: number): string {
   const now = new Date();
@@ -39,44 +39,40 @@ async function searchYesterday(page: Page): Promise<void> {
   assert.equal(await target('Did the model know this?'), '#/conversations/trip-17/why?q=maria');
 }
 
-test(
-  'an empty store says how to begin; the box then finds without Postgres',
-  { skip },
-  async (t) => {
-    const browser = await ConsoleBrowser.start(1, { FASTPACA_REQUEST_TIMEOUT_MS: '60000' });
-    t.after(() => browser.stop());
-    let command = '';
-    await browser.inAllViews('first-steps', '#/conversations', async (page) => {
-      command = await page.locator('.first-steps pre').innerText();
-    });
-    execSync(command, { env: { PATH: process.env['PATH'], FASTPACA_API_KEY: KEY }, stdio: 'pipe' });
-    assert.equal((await browser.client.context('demo').info()).message_count, 1);
+test('an empty store says how to begin; the box then finds without Postgres', async (t) => {
+  const browser = await ConsoleBrowser.start(1, { FASTPACA_REQUEST_TIMEOUT_MS: '60000' });
+  t.after(() => browser.stop());
+  let command = '';
+  await browser.inAllViews('first-steps', '#/conversations', async (page) => {
+    command = await page.locator('.first-steps pre').innerText();
+  });
+  execSync(command, { env: { PATH: process.env['PATH'], FASTPACA_API_KEY: KEY }, stdio: 'pipe' });
+  assert.equal((await browser.client.context('demo').info()).message_count, 1);
 
-    await fill(browser);
-    await browser.inAllViews('search', '', async (page) => {
-      await searchYesterday(page);
-      await page.getByText('Searched all 3 conversations that changed since').nth(1).waitFor();
-    });
-    await browser.client.context('demo').append(Array(3).fill({ role: 'user', content: 'Hello' }));
-    await browser.inOneView('#/search?q=hello', KEY, async (page) => {
-      await page.getByRole('link', { name: 'Look for older matches' }).waitFor();
-    });
-    for (let i = 0; i < 25; i++) {
-      await browser.client.context(`chat-${i}`).append([{ role: 'user', content: 'Another one' }]);
-    }
-    await browser.inAllViews('search-further', '#/conversations?q=other', async (page) => {
-      await page.getByRole('link', { name: 'Open the conversation other' }).waitFor();
-      await page.getByText('Searched 20 conversations that changed last, back to').waitFor();
-      await page.getByRole('button', { name: 'Search further back' }).click();
-      await until('all messages', async () => (await page.locator('.search-hit').count()) === 25);
-      await page.getByRole('link', { name: 'From … to …' }).click();
-      await page.getByLabel('Before').fill('2020-01-01T00:00');
-      await page.getByText('No match.').nth(1).waitFor();
-    });
-  },
-);
+  await fill(browser);
+  await browser.inAllViews('search', '', async (page) => {
+    await searchYesterday(page);
+    await page.getByText('Searched all 3 conversations that changed since').nth(1).waitFor();
+  });
+  await browser.client.context('demo').append(Array(3).fill({ role: 'user', content: 'Hello' }));
+  await browser.inOneView('#/search?q=hello', KEY, async (page) => {
+    await page.getByRole('link', { name: 'Look for older matches' }).waitFor();
+  });
+  for (let i = 0; i < 25; i++) {
+    await browser.client.context(`chat-${i}`).append([{ role: 'user', content: 'Another one' }]);
+  }
+  await browser.inAllViews('search-further', '#/conversations?q=other', async (page) => {
+    await page.getByRole('link', { name: 'Open the conversation other' }).waitFor();
+    await page.getByText('Searched 20 conversations that changed last, back to').waitFor();
+    await page.getByRole('button', { name: 'Search further back' }).click();
+    await until('all messages', async () => (await page.locator('.search-hit').count()) === 25);
+    await page.getByRole('link', { name: 'From … to …' }).click();
+    await page.getByLabel('Before').fill('2020-01-01T00:00');
+    await page.getByText('No match.').nth(1).waitFor();
+  });
+});
 
-test('with Postgres the box finds messages in the archive', { skip }, async (t) => {
+test('with Postgres the box finds messages in the archive', async (t) => {
   const postgres = await openDatabase();
   const browser = await ConsoleBrowser.start(1, {
     FASTPACA_ARCHIVER_ENABLED: 'true',
