@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs the programs that the long tests need: Debian packages, conda-forge packages, and the npm
-# packages beside this file. Run it as root. What is installed already is left as it is.
+# Installs the programs that the long tests need: Debian packages, conda-forge packages, the npm
+# packages beside this file, and the large frameworks. Run it as root. A second run changes nothing.
 set -euo pipefail
 cd "$(dirname "$0")"
 
@@ -48,6 +48,14 @@ install_conda() {
   done
 }
 
+# Installs the packages of the folder $1 in the folder $2.
+install_npm() {
+  ! cmp -s "$1/package-lock.json" "$2/node_modules/installed.json" || return 0
+  [[ $1 == "$2" ]] || install -D --mode=644 --target-directory="$2" "$1"/package{,-lock}.json
+  npm ci --prefix "$2" --ignore-scripts --no-audit --no-fund --loglevel=error
+  cp "$1/package-lock.json" "$2/node_modules/installed.json"
+}
+
 if ! command -v micromamba > /dev/null; then
   echo 'micromamba is not on PATH. Install it: https://mamba.readthedocs.io' >&2
   exit 1
@@ -55,6 +63,6 @@ fi
 install_debian &
 apt=$!
 install_conda
-npm ci --no-audit --no-fund
-npm ci --no-audit --no-fund --ignore-scripts --prefix ../../test/frameworks
+install_npm . .
+install_npm ../../test/frameworks "$prefix/frameworks"
 wait "$apt"

@@ -3,12 +3,12 @@ import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { ROOT } from './programs.ts';
 
-const CONDA = '/opt/fastpaca-test-tools';
+export const TOOLS = '/opt/fastpaca-test-tools';
 const SYSTEM = ['/usr/sbin', '/usr/bin', ...(process.env['PATH'] ?? '').split(delimiter)];
 
 /** Path of a program of the system, or of one in a conda-forge folder of install.sh. */
 export function tool(name: string, folder?: string): string {
-  const folders = folder === undefined ? SYSTEM : [join(CONDA, folder, 'bin')];
+  const folders = folder === undefined ? SYSTEM : [join(TOOLS, folder, 'bin')];
   return installed(name, ...folders.map((each) => join(each, name)));
 }
 
