@@ -1,14 +1,19 @@
-/** Highlights phrases in a text. Phrases are literal, and case is ignored. */
+/** Highlights phrases in a text. */
 import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
+import { composed } from '../src/base/message-texts.ts';
+import { matcherOf, type Match } from '../src/base/phrases.ts';
 
-export function patternOf(phrases: readonly string[]): RegExp {
-  const escaped = phrases.map((phrase) => phrase.replaceAll(/[\\^$.*+?()[\]{}|]/g, '\\$&'));
-  return new RegExp(`(${escaped.join('|')})`, 'iu');
+/** `text` must be `composed`. */
+export function firstMatch(text: string, phrases: readonly string[]): Match | undefined {
+  const matches = phrases.flatMap((phrase) => matcherOf(phrase)(text) ?? []);
+  return matches.toSorted((a, b) => a.start - b.start || b.end - a.end)[0];
 }
 
-export function marked(text: string, phrases: readonly string[]): ComponentChildren {
-  if (phrases.length === 0) return text;
-  const pieces = text.split(patternOf(phrases));
-  return pieces.map((piece, i) => (i % 2 === 1 ? html`<mark>${piece}</mark>` : piece));
+export function marked(given: string, phrases: readonly string[]): ComponentChildren {
+  const text = composed(given);
+  const { start = 0, end = 0 } = firstMatch(text, phrases) ?? {};
+  if (end === 0 || text === '') return text;
+  const mark = html`<mark>${text.slice(start, end)}</mark>`;
+  return [text.slice(0, start), mark, marked(text.slice(end), phrases)];
 }

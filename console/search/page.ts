@@ -3,9 +3,10 @@ import { FastpacaError } from 'client/errors.ts';
 import { timeOf } from 'diagnostics/why-text.ts';
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
+import { hasPhrase, phrasesIn } from '../../src/base/phrases.ts';
 import { covers, scopeOf } from '../access.ts';
 import { client, explain } from '../api.ts';
-import { marked, patternOf } from '../marked.ts';
+import { firstMatch, marked } from '../marked.ts';
 import { go, linkTo } from '../route.ts';
 import { useLoaded, Waiting, type Html } from '../ui.ts';
 import { findFirst, findMore, reachOf } from './results.ts';
@@ -95,7 +96,7 @@ function Results({ target, query }: { readonly target: Target; readonly query: Q
 
 function Row({ result, q }: { readonly result: Result; readonly q: string }): Html {
   const { context, fields, messages, updated_at: changed } = result;
-  const phrases = phrasesOf(q);
+  const phrases = phrasesIn(q);
   const why = (snippet: string): string =>
     linkTo(['conversations', context, 'why'], { q: phraseIn(snippet, phrases) });
   const last = messages[RECENT_MESSAGES_MAX - 1];
@@ -122,22 +123,15 @@ function Row({ result, q }: { readonly result: Result; readonly q: string }): Ht
   </li>`;
 }
 
-/** Words and "phrases", as the node reads them. */
-function phrasesOf(q: string): string[] {
-  return [...q.matchAll(/"([^"]*)"|[^\s"]+/g)]
-    .map(([word, quoted]) => quoted ?? word)
-    .filter((phrase) => /[\p{L}\p{N}]/u.test(phrase));
-}
-
 /** The search inside a conversation takes one literal text: the longest that the snippet has. */
 function phraseIn(snippet: string, phrases: readonly string[]): string {
   const words = phrases.join(' ').match(/[\p{L}\p{N}]+/gu) ?? [];
   const texts = [phrases.join(' '), ...phrases, ...words].toSorted((a, b) => b.length - a.length);
-  return texts.find((text) => patternOf([text]).test(snippet)) ?? phrases[0] ?? '';
+  return texts.find((text) => hasPhrase(snippet, text)) ?? phrases[0] ?? '';
 }
 
 /** Keeps the first match within the lines that are shown. */
 function fromMatch(snippet: string, phrases: readonly string[]): string {
-  const before = Array.from(snippet.slice(0, Math.max(0, snippet.search(patternOf(phrases)))));
+  const before = Array.from(snippet.slice(0, firstMatch(snippet, phrases)?.start ?? 0));
   return before.length <= LEAD ? snippet : `…${[...snippet].slice(before.length - LEAD).join('')}`;
 }

@@ -1,8 +1,9 @@
 /** The answer that the model wrote from a window, and whether the window has a phrase. */
-import { textWith } from 'diagnostics/phrases.ts';
 import type { Message, Window } from 'client/types.ts';
 import { MODEL_ROLE } from 'diagnostics/why.ts';
 import { html } from 'htm/preact';
+import { keepSpelling as reviver } from '../../src/base/message-texts.ts';
+import { textWith } from '../../src/base/phrases.ts';
 import { call, contextPath } from '../api.ts';
 import { linkTo } from '../route.ts';
 import { useLoaded, type Html } from '../ui.ts';
@@ -27,13 +28,17 @@ export function AnswerLine({ id, window, phrase }: AnswerProps): Html | null {
   const [next] = data?.messages ?? [];
   const isAnswer = next?.version === version + 1 && MODEL_ROLE.test(next.role);
   if (!isAnswer && phrase === '') return null;
-  const has = (): boolean =>
-    window.messages.some(({ parts }) => textWith(parts, phrase) !== undefined);
-  const found =
-    phrase === ''
-      ? null
-      : html`<strong>“<bdi>${phrase}</bdi>” is ${has() ? '' : 'not '}in this window.</strong>`;
-  return html`<p class="notice written">${isAnswer ? quoted(id, next) : null} ${found}</p>`;
+  const found = html`<${Found} key=${`${id} ${version}`} id=${id} window=${window} phrase=${phrase} />`;
+  return html`<p class="notice written">${isAnswer ? quoted(id, next) : null} ${phrase === '' ? null : found}</p>`;
+}
+
+/** Reads the window again: that of the page has rounded numbers. */
+function Found({ id, window, phrase }: AnswerProps): Html {
+  const query = { at_version: window.version, attachments: 'links' };
+  const path = `${contextPath(id)}/context`;
+  const { data } = useLoaded((signal) => call<Window>(path, { query, signal, reviver }), []);
+  const has = (data ?? window).messages.some(({ parts }) => textWith(parts, phrase) !== undefined);
+  return html`<strong>“<bdi>${phrase}</bdi>” is ${has ? '' : 'not '}in this window.</strong>`;
 }
 
 function quoted(id: string, { seq, parts }: Message): Html {

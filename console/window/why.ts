@@ -89,7 +89,7 @@ function lines(id: string, { phrase, mentions, answers }: Trace): Html[] {
 function mentionLine(id: string, mention: Mention, phrase: string): Html {
   return html`<li>
     <p class="facts"><strong>Said here</strong>${place(id, mention)}<span>${historyOf(mention)}</span></p>
-    <p dir="auto"><q>${marked(mention.text, [phrase])}</q></p>
+    <p dir="auto"><q>${markedLine(mention.text, phrase)}</q></p>
   </li>`;
 }
 
@@ -107,9 +107,14 @@ function answerLine(
       ${place(id, answer)}
       <a href=${linkTo(['conversations', id, 'window'], { version, q: phrase })}>What the model saw</a>
     </p>
-    <p dir="auto"><q>${marked(text, [phrase])}</q></p>
+    <p dir="auto"><q>${markedLine(text, phrase)}</q></p>
     ${isChange ? html`<p class=${colour}>${reasonOf(verdict)}</p>` : null}
   </li>`;
+}
+
+/** An excerpt has single spaces. */
+function markedLine(text: string, phrase: string): ReturnType<typeof marked> {
+  return marked(text, [phrase.replace(/\s+/g, ' ')]);
 }
 
 function place(id: string, { seq, role, inserted_at: at }: Answer | Mention): Html {

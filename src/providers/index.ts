@@ -13,5 +13,5 @@ export { OMISSIONS } from './omissions.ts';
 export { Prompts } from './prompts.ts';
 export { omittedFor, PROVIDERS, ProviderWindow } from './provider-formats.ts';
 export type { Provider } from './provider-formats.ts';
-export { FILE_BLOCK, shownRow } from './shrunk-results.ts';
+export { shownRow } from './shrunk-results.ts';
 export { isKnownRole, speakerNamed } from './stored-parts.ts';

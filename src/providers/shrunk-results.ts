@@ -24,6 +24,7 @@ import {
   type ShrunkResult,
   type Splice,
 } from '../contexts/index.ts';
+import { FILE_BLOCK } from '../base/message-texts.ts';
 import { readContent } from './content.ts';
 import type { ProviderFormat } from './conversation.ts';
 import { FILE, headAndTail, type Allowance } from './head-and-tail.ts';
@@ -38,9 +39,6 @@ const MASK = '[This older tool result is no longer shown.]';
 const READ_BYTES_MAX = 64 * 1024;
 /** Tokens of text that a shortened result keeps before any file. */
 const TEXT_TOKENS_MIN = 200;
-/** Types of the blocks of a tool result that hold a file or its address. */
-export const FILE_BLOCK =
-  /^(?:(?:input_)?(?:image|file|audio)(?:[_-](?:url|data))?|document|media|computer_screenshot)$/;
 
 export interface ShownElement extends Pick<
   ProjectionElement,

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { createClient, type NewMessage } from '../../sdk/src/index.ts';
-import { textWith } from '../../cli/src/diagnostics/phrases.ts';
 import { tracePhrase } from '../../cli/src/diagnostics/why.ts';
 import { ClusterProcesses, until } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
@@ -164,12 +163,41 @@ test('a newest result that exceeds the budget is shortened, not left out', async
   assert.match((await cli('why', 'floor', 'B-204')).out, /shortened the tool result in message 3/);
 });
 
-test('a phrase matches the values of tool data as they are written', () => {
-  const parts = [
-    { type: 'tool_result', output: '{"type":"gold","price":34.50,"to":"K\\u00f6ln"}' },
-  ];
-  const found = ['GOLD', '34.50', 'köln', 'price', 'tool_result'].map((q) => textWith(parts, q));
-  assert.deepEqual(found, ['gold', '34.50', 'Köln', undefined, undefined]);
+test('a window has a phrase only where `find` would find it', async () => {
+  const rows = Array.from({ length: 200 }, (_, i) => ({ status: `Scan ${i}` }));
+  const output = JSON.stringify({ to: 'Köln', rows, by: 'a\\b' }).replace('ö', '\\u00f6');
+  const [call, id] = [{ toolCallId: 'call_1', name: 'track' }, '12345678901234567890'];
+  const file = { type: 'file', url: `data:image/png;base64,${'QUJD'.repeat(20_000)}` };
+  const config = { max_result_tokens: 200 };
+  const chat = client.context('agree', { policy: { strategy: 'skip_parts', config } });
+  const input = { id: (JSON as JSON & { rawJSON(text: string): unknown }).rawJSON(id) };
+  await chat.append([
+    { role: 'user', parts: [{ type: 'text', text: 'Straße', state: 'done' }, file] },
+    { role: 'assistant', parts: [{ type: 'tool_call', ...call, input }] },
+    { role: 'tool', parts: [{ type: 'tool_result', ...call, output }] },
+  ]);
+  const present = ['STRASSE', id, 'Ko\u0308ln', 'a\\b', 'scan 199'];
+  for (const phrase of [...present, 'done', 'status', 'not shown', 'attachments', 'track']) {
+    const { now, mentions } = await tracePhrase(client, { id: 'agree', phrase });
+    const expected = present.includes(phrase) ? ['had', 1] : ['unsaid', 0];
+    assert.deepEqual([now?.state, mentions.length], expected, phrase);
+  }
+});
+
+test('the note of a masked result has no phrase', async () => {
+  const policy = { strategy: 'skip_parts', config: { mask: true } } as const;
+  const chat = client.context('masked', { policy, token_budget: 1000 });
+  for (const toolCallId of ['a', 'b', 'c', 'd']) {
+    const [call, output] = [{ toolCallId, name: 'track' }, 'Scanned at the depot. '.repeat(60)];
+    await chat.append([
+      user('Track it.'),
+      { role: 'assistant', parts: [{ type: 'tool_call', ...call, input: {} }] },
+      { role: 'tool', parts: [{ type: 'tool_result', ...call, output }] },
+      ANSWER,
+    ]);
+  }
+  assert.match(JSON.stringify(await chat.window()), /older/);
+  assert.match((await cli('why', 'masked', 'older')).out, /^No message has this phrase\./);
 });
 
 test('pages lead from the newest answers to the oldest', async () => {

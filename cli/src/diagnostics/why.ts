@@ -7,7 +7,8 @@ import type { components } from '../../../sdk/src/client/api.ts';
 import type { Client } from '../../../sdk/src/client/client.ts';
 import { hasCode } from '../../../sdk/src/client/errors.ts';
 import { withOptional } from '../../../sdk/src/client/older-nodes.ts';
-import { excerpt, textsOf, textWith } from './phrases.ts';
+import { keepSpelling, textsOf } from '../../../src/base/message-texts.ts';
+import { matcherOf, textWith } from '../../../src/base/phrases.ts';
 import type { ContextInfo, Message, Window } from '../../../sdk/src/client/types.ts';
 
 type Explanation = components['schemas']['Explanation'];
@@ -21,6 +22,9 @@ const MENTIONS_MAX = 100;
 const ANSWERS_MAX = 30;
 const SCANNED_MAX = 2000;
 const COMPACTIONS_PAGE = 1000;
+/** Characters of an excerpt before the phrase, and after it. */
+const BEFORE = 60;
+const AFTER = 140;
 
 /** Roles by which stored messages name the model. */
 export const MODEL_ROLE = /^(assistant|model|ai|bot)$/;
@@ -150,8 +154,8 @@ async function scan(messages: AsyncIterable<Message> | readonly Message[], phras
     if (!isEdit) byVersion.set(version, line);
     if (!isEdit && MODEL_ROLE.test(role)) {
       // Arguments of calls would read as the model's words.
-      const words = textsOf(parts.filter(({ type }) => type === 'text')).join(' ');
-      const text = excerpt(textWith(parts, phrase) ?? (words || textsOf(parts).join(' ')), phrase);
+      const words = joined(parts.filter(({ type }) => type === 'text'));
+      const text = excerpt(textWith(parts, phrase) ?? (words || joined(parts)), phrase);
       answers.push({ ...line, text, version: version - 1 });
     }
     const last = changed.at(-1);
@@ -164,6 +168,18 @@ async function scan(messages: AsyncIterable<Message> | readonly Message[], phras
     changed.push({ ...line, text: excerpt(text, phrase), since, ended });
   }
   return { answers, changed, byVersion };
+}
+
+function joined(parts: readonly object[]): string {
+  return textsOf(parts).reduce((all, { text }) => `${all} ${text}`, '');
+}
+
+/** One line around the phrase; the beginning of a text without it. */
+function excerpt(text: string, phrase: string): string {
+  const match = matcherOf(phrase)(text) ?? { start: 0, end: BEFORE };
+  const [start, end] = [Math.max(0, match.start - BEFORE), match.end + AFTER];
+  const line = text.slice(start, end).replace(/\p{Surrogate}/gu, '');
+  return `${start > 0 ? '…' : ''}${line.replace(/\s+/g, ' ').trim()}${end < text.length ? '…' : ''}`;
 }
 
 /** Reads past windows, each once. */
@@ -319,6 +335,6 @@ class Windows {
   #get<T>(name: string, query: Query): Promise<T> {
     const { id, signal } = this.#query;
     const path = `/contexts/${encodeURIComponent(id)}/${name}`;
-    return this.#client.request<T>({ path, query, signal });
+    return this.#client.request<T>({ path, query, signal, reviver: keepSpelling });
   }
 }

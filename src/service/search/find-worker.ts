@@ -1,12 +1,11 @@
 /** Worker thread of find.ts: searches the messages of a slice and cuts their snippets. */
 import { serveRequests } from '../../ingest/index.ts';
-import { composed, folded, parseExactly, textsOf, type Text } from './find-texts.ts';
+import { parseExactly, textsOf, type Text } from '../../base/message-texts.ts';
+import { matcherOf } from '../../base/phrases.ts';
 import type { TimeRange } from '../queries.ts';
 
 /** Characters of a snippet on each side of the match. */
 const MARGIN = 200;
-/** Characters that are folded at a time to locate a match, coarsely and then exactly. */
-const STRIDES = [4096, 64, 1];
 
 export interface SliceSearch {
   /** One message a line, oldest first. */
@@ -28,15 +27,15 @@ export interface FoundMessage {
 type StoredMessage = Omit<FoundMessage, 'snippet'> & { readonly parts: unknown[] };
 
 function search({ lines, text, limit, also = [], range }: SliceSearch): FoundMessage[] {
-  const wanted = folded(composed(text));
-  const others = also.map((other) => folded(composed(other)));
+  const wanted = matcherOf(text);
+  const others = also.map(matcherOf);
   const found: FoundMessage[] = [];
   for (const line of new TextDecoder().decode(lines).split('\n').slice(0, -1).toReversed()) {
     const { seq, role, parts, inserted_at } = parseExactly(line) as StoredMessage;
     const time = Date.parse(inserted_at);
     if (time < (range?.since ?? -Infinity) || time >= (range?.until ?? Infinity)) continue;
     const texts = textsOf(parts);
-    if (!others.every((other) => texts.some((one) => folded(one.text).includes(other)))) continue;
+    if (!others.every((match) => texts.some((one) => match(one.text) !== null))) continue;
     const snippet = snippetOf(texts, wanted);
     if (snippet !== null) found.push({ seq, role, snippet, inserted_at });
     if (found.length === limit) break;
@@ -45,16 +44,16 @@ function search({ lines, text, limit, also = [], range }: SliceSearch): FoundMes
 }
 
 /** The first match among its neighbours, one text a line; null without a match. */
-function snippetOf(texts: readonly Text[], wanted: string): string | null {
+function snippetOf(texts: readonly Text[], wanted: ReturnType<typeof matcherOf>): string | null {
   for (const [index, { label, text }] of texts.entries()) {
-    const at = folded(text).indexOf(wanted);
-    if (at === -1) continue;
-    const start = unfoldedOffset(text, at);
+    const match = wanted(text);
+    if (match === null) continue;
+    const { start } = match;
     const earlier = texts.slice(Math.max(0, index - MARGIN), index).map(lineOf);
     const later = texts.slice(index + 1, index + MARGIN).map(lineOf);
     const before = [...earlier, label + text.slice(0, start)].join('\n');
     const after = [text.slice(start), ...later].join('\n');
-    const end = wanted.length + MARGIN;
+    const end = match.end - start + MARGIN;
     const head = before.length > MARGIN ? `…${before.slice(-MARGIN)}` : before;
     const tail = after.length > end ? `${after.slice(0, end)}…` : after;
     // A cut may leave half a surrogate pair, which providers refuse.
@@ -65,20 +64,6 @@ function snippetOf(texts: readonly Text[], wanted: string): string | null {
 
 function lineOf({ label, text }: Text): string {
   return label + text;
-}
-
-/** Folding makes some characters longer. */
-function unfoldedOffset(text: string, foldedOffset: number): number {
-  let offset = 0;
-  let left = foldedOffset;
-  for (const stride of STRIDES) {
-    for (; offset < text.length; offset += stride) {
-      const { length } = folded(text.slice(offset, offset + stride));
-      if (length > left) break;
-      left -= length;
-    }
-  }
-  return offset;
 }
 
 serveRequests(async (request: SliceSearch) => ({ value: search(request), transfer: [] }));

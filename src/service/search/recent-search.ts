@@ -6,8 +6,9 @@ import { setImmediate } from 'node:timers/promises';
 import { storedId, tenantOf } from '../../contexts/index.ts';
 import type { ClientName } from '../../ingest/index.ts';
 import { ApiError } from '../../base/errors.ts';
+import { parseExactly } from '../../base/message-texts.ts';
+import { hasPhrase } from '../../base/phrases.ts';
 import type { ContextService } from '../contexts.ts';
-import { composed, folded, parseExactly } from './find-texts.ts';
 import type { FoundMessage } from './find-worker.ts';
 import { cursorAfter, type Listing } from '../listing.ts';
 import type { ListSelection, TimeRange } from '../queries.ts';
@@ -161,13 +162,12 @@ export class RecentSearch {
   }
 
   private async searchMetadata(context: Listed): Promise<Matches | null> {
-    const wanted = this.phrases.map(normalized);
     const fields = fieldsOf(context.metadata);
-    const all = normalized([context.id, ...fields.map(({ value }) => value)].join('\n'));
-    if (!wanted.every((phrase) => all.includes(phrase))) return null;
+    const all = [context.id, ...fields.map(({ value }) => value)];
+    if (!this.phrases.every((phrase) => all.some((text) => hasPhrase(text, phrase)))) return null;
     if (!(await this.beganBefore(context, this.query.range.until ?? Infinity))) return null;
     const { match = [], other = [] } = Object.groupBy(fields, ({ value }) =>
-      wanted.some((phrase) => normalized(value).includes(phrase)) ? 'match' : 'other',
+      this.phrases.some((phrase) => hasPhrase(value, phrase)) ? 'match' : 'other',
     );
     const shown = [...match, ...other].slice(0, FIELDS_MAX);
     return {
@@ -201,10 +201,6 @@ function fieldsOf(metadata: object): Field[] {
 function valuesOf(value: unknown): string[] {
   if (value === null) return [];
   return typeof value === 'object' ? Object.values(value).flatMap(valuesOf) : [String(value)];
-}
-
-function normalized(text: string): string {
-  return folded(composed(text));
 }
 
 function shortened(text: string): string {

@@ -3,6 +3,7 @@ import type { SearchAnswer, SearchHit, SearchQuery } from '../../../archiver/ind
 import { plainId } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../ingest/index.ts';
 import { ApiError } from '../../base/errors.ts';
+import { phrasesIn } from '../../base/phrases.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
 import { timestamp } from '../render.ts';
 
@@ -57,7 +58,7 @@ export class Search {
 
 /** Throws ApiError invalid_request. */
 export function phrasesOf(text: string): string[] {
-  const phrases = [...text.matchAll(/"([^"]*)"|[^\s"]+/g)].map(([word, quoted]) => quoted ?? word).filter((phrase) => /[\p{L}\p{N}]/u.test(phrase));
+  const phrases = phrasesIn(text);
   if (phrases.length === 0) throw new ApiError('invalid_request', 'q must have at least one letter or digit.', { path: 'q' });
   if (phrases.length > PHRASES_MAX) throw new ApiError('invalid_request', `q has ${phrases.length} words and phrases; the limit is ${PHRASES_MAX}.`, { path: 'q' });
   return phrases;

@@ -1,5 +1,4 @@
 /** Extracts the searchable texts from parts of any layout: prose, and the values of tool data. */
-import { FILE_BLOCK } from '../../providers/index.ts';
 
 export interface Text {
   /** The field of a value in tool data, as `name: `. Snippets show it; it is not searched. */
@@ -28,6 +27,9 @@ const DATA_FIELDS = namesOf(
   'input rawInput args arguments parameters action operation code queries payload',
   'output outputs result results content response value error',
 );
+/** Types of the blocks of a tool result that hold a file or its address. */
+export const FILE_BLOCK =
+  /^(?:(?:input_)?(?:image|file|audio)(?:[_-](?:url|data))?|document|media|computer_screenshot)$/;
 /** Types of the blocks that wrap tool data, and their fields without content. */
 const TEXT_BLOCK = /^(?:(?:input_|output_|reasoning_|error-)?(?:text|json)|content)$/;
 const FILE_SOURCE = /^(?:base64|binary)$/;
@@ -41,11 +43,18 @@ const FILE = '\ufffc';
 /** A reference to an attachment, after the start of its base64. */
 // oxlint-disable-next-line no-control-regex
 const REFERENCE = /[\w+/]{0,16}\u0001[0-9a-f]{64}/g;
+const LINK = /\/v1\/contexts\/[^\s/]+\/attachments\/[0-9a-f]{64}(?:\?base64|\?type=[\w%.-]+)?/g;
+/** Notes of a window in the place of a result, a file, or the middle of a result (src/providers). */
+const NOTE = /\[(?:This older tool result is no longer shown\.|file not shown)\]/g;
+const GAP = /\n\[… (?:about )?\d+ characters not shown …\]\n/;
 const DATA_URL = /data:[\w.+/;=-]{0,128};base64,[\w+/=-]*/g;
 /** Shorter runs may be ids, hashes or paths. */
 const BASE64_RUN = /(?<![\w+/-])[\w+/-]{200}[\w+/-]*=*/g;
 /** Numbers that JSON.parse may round or spell differently. */
-const INEXACT_NUMBER = /[:,[]\s*-?(?:[\d.]{16}|\d+\.\d*0\b|0\.0{6}|[\d.]+[eE])/;
+const INEXACT_NUMBER = /(?:^|[:,[])\s*-?(?:[\d.]{16}|\d+\.\d*0\b|0\.0{6}|[\d.]+[eE])/;
+const QUOTE_OR_NUMBER = /\\.|"|(-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)/g;
+/** In JSON that is cut off: a string, with its colon if it is a key; or a number or literal. */
+const TOKEN = /"([^"\\]*(?:\\.[^"\\]*)*)"(\s*:)?|[^\s,:[\]{}"]+/g;
 
 /** In the order of the message. Not recursive: JSON in a string may have any depth. */
 export function textsOf(parts: readonly unknown[]): Text[] {
@@ -61,7 +70,7 @@ export function textsOf(parts: readonly unknown[]): Text[] {
       const fields = (scope === 'part' ? partFields : dataFields)(value as Record<string, unknown>);
       for (const inner of fields.toReversed()) stack.push(inner);
     } else {
-      texts.push({ label: name && `${name}: `, text: composed(withoutFiles(String(value))) });
+      texts.push({ label: name && `${name}: `, text: composed(withoutStandIns(String(value))) });
     }
   }
   return texts;
@@ -102,25 +111,68 @@ function dataFields(data: Record<string, unknown>): Field[] {
 
 /** Arguments and results often are JSON in a string, with escapes of their own. */
 function unpacked(value: unknown): unknown {
-  if (typeof value !== 'string' || !/^\s*["[{]/.test(value)) return value;
-  if (!/["\]}]/.test(value.trimEnd().slice(-1))) return value;
+  if (typeof value !== 'string') return value;
   try {
-    return parseExactly(value);
+    const [head = '', tail, further] = value.split(GAP, 3);
+    if (tail !== undefined && further === undefined) return endsOf(head, tail);
+    const isJson = /^\s*["[{]/.test(value) && /["\]}]/.test(value.trimEnd().slice(-1));
+    return isJson ? parseExactly(value) : value;
   } catch {
     return value;
   }
 }
 
+/** The head and tail of a shortened result, each as its values if it is cut from JSON. */
+function endsOf(head: string, tail: string): unknown[] {
+  const isInString = (json: string): boolean => json.replace(/\\.|[^"]/gs, '').length % 2 === 1;
+  // A string that the gap cuts may be JSON too, so it keeps the gap.
+  const note = '\\n[… 0 characters not shown …]\\n';
+  const start = isInString(head)
+    ? `${head.replace(/(\\\\)|\\(?:u\w{0,3})?$/g, '$1')}${note}"`
+    : head;
+  const end = isInString(tail) ? `"${note}${tail}` : tail;
+  return [
+    (/^\s*[[{]/.test(head) && valuesOf(start)) || head,
+    (/[\]}]/.test(tail.trimEnd().slice(-1)) && valuesOf(end)) || tail,
+  ];
+}
+
+/** Each value of a stretch of JSON in an object with its key; null for another text. */
+function valuesOf(json: string): object[] | null {
+  const values: object[] = [];
+  let name = '';
+  for (const [token, string, colon] of json.matchAll(TOKEN)) {
+    if (string === undefined && !/^(?:[\d.eE+-]+|[truefalsn]{1,5})$/.test(token)) return null;
+    const value: string = string === undefined ? token : JSON.parse(`"${string}"`);
+    if (colon !== undefined) name = value;
+    else if (token !== 'null') values.push({ [name]: value });
+  }
+  return json.includes('"') ? values : null;
+}
+
 /** As JSON.parse, but a number that would lose its spelling becomes a string. */
 export function parseExactly(json: string): unknown {
   if (!INEXACT_NUMBER.test(json)) return JSON.parse(json);
-  return JSON.parse(json, (_name, value: unknown, context?: { readonly source?: string }) =>
-    typeof value === 'number' && String(value) !== context?.source ? context?.source : value,
-  );
+  let isInString = false;
+  const quoted = (token: string, number?: string): string => {
+    if (token === '"') isInString = !isInString;
+    return isInString || number === undefined || `${Number(number)}` === number
+      ? token
+      : `"${number}"`;
+  };
+  return JSON.parse(json.replace(QUOTE_OR_NUMBER, quoted));
 }
 
-function withoutFiles(text: string): string {
+/** `parseExactly` for calls of the client. Node.js 20 does not pass the source. */
+export function keepSpelling(_key: string, value: unknown, context?: { source?: string }): unknown {
+  return typeof value === 'number' && context?.source ? parseExactly(context.source) : value;
+}
+
+function withoutStandIns(text: string): string {
   return (text.includes('\u0001') ? text.replace(REFERENCE, FILE) : text)
+    .replace(LINK, FILE)
+    .replace(NOTE, FILE)
+    .replace(GAP, FILE)
     .replace(DATA_URL, FILE)
     .replace(BASE64_RUN, (run) => (/[a-z]/.test(run) && /[A-Z]/.test(run) ? FILE : run));
 }
@@ -128,9 +180,4 @@ function withoutFiles(text: string): string {
 /** Unicode NFC, except with very long runs of combining marks, which take quadratic time. */
 export function composed(text: string): string {
   return /\p{M}{32}/u.test(text) ? text : text.normalize();
-}
-
-/** Both conversions together equate ß, ẞ and ss, the Greek sigmas, and the Turkish forms of i. */
-export function folded(text: string): string {
-  return text.replaceAll('İ', 'i').toLowerCase().toUpperCase();
 }

@@ -1,0 +1,37 @@
+/** The searchable texts of parts, and the matches of a phrase. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { textsOf } from '../../src/base/message-texts.ts';
+import { matcherOf, textWith } from '../../src/base/phrases.ts';
+
+test('the type of a file block is not searched, its title is', () => {
+  for (const type of ['image', 'document', 'computer_screenshot']) {
+    const texts = textsOf([{ type: 'tool_result', content: [{ type, title: 'Map' }] }]);
+    assert.deepEqual(texts, [{ label: 'title: ', text: 'Map' }]);
+  }
+});
+
+test('a phrase matches the values of tool data as they are written', () => {
+  const output = '{"type":"gold","price":34.50,"to":"K\\u00f6ln \\" 1.0"}';
+  const phrases = ['GOLD', '34.50', 'köln " 1.0', 'koln', 'price', 'tool_result'];
+  const found = phrases.map((phrase) => textWith([{ type: 'tool_result', output }], phrase) ?? '');
+  assert.deepEqual(found, ['gold', '34.50', 'Köln " 1.0', '', '', '']);
+});
+
+test('a match has its place in the text, whose folded form is longer', () => {
+  assert.deepEqual(matcherOf('STRASSE')('Große Straße 1'), { start: 6, end: 12 });
+});
+
+test('a shortened result has the values of its ends, wherever the gap cuts its JSON', () => {
+  const json = JSON.stringify({ first: 'A\n"b', inner: '{"key":"c"}', no: [1, true], last: 'Z\n' });
+  const shortened = (head: string, tail: string) => [
+    { output: `${head}\n[… 9 characters not shown …]\n${tail}` },
+  ];
+  for (let at = json.indexOf(','); at < json.indexOf('"last'); at++) {
+    const parts = shortened(json.slice(0, at), json.slice(at));
+    const found = ['a\n"b', 'z\n', 'first', 'last', 'shown'].map((one) => !!textWith(parts, one));
+    assert.deepEqual(found, [true, true, false, false, false], `${at}`);
+  }
+  const prose = shortened('[2026] "a": b c', 'd "e": f [1]');
+  assert.ok(textWith(prose, '"a": b c') && textWith(prose, 'd "e": f'));
+});
