@@ -1,6 +1,6 @@
 /**
  * Input cost of a long conversation, as a multiple of the minimum that knows the future. Prints the
- * table of docs/windows.md. Without a file it plays generated conversations of an agent.
+ * table of docs/benchmarks.md. Without a file it plays generated conversations of an agent.
  */
 import { parseArgs } from 'node:util';
 import { chatsOf, synthetic } from './chats.ts';

@@ -1,4 +1,4 @@
-/** Cache prices of current models. Source and date are in docs/windows.md. */
+/** Cache prices of current models. Source and date are in docs/prompt-caches.md. */
 import type { Prices } from './bill.ts';
 
 const MODELS: ReadonlyMap<string, Prices> = new Map([

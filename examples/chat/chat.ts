@@ -1,4 +1,4 @@
-/** The chat's calls, as sdk/README.md shows them. */
+/** The chat's calls, as docs/frameworks/ai-sdk.md shows them. */
 import { client, model } from './setup.ts';
 import { createChatStore, type ChatRequest } from '@fastpaca/client/ai-sdk';
 import type { Settings } from '@fastpaca/client';

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the adapters of frameworks.md: test-frameworks.sh, or test-frameworks.sh test_guide for one file.
+# Tests Pydantic AI, the Claude Agent SDK and ADK: test-frameworks.sh, or test-frameworks.sh test_guide for one file.
 # Apart from test.sh, as the frameworks are slow to install. They go into .venv-frameworks here.
 set -euo pipefail
 cd "$(dirname "$0")"

@@ -8,7 +8,7 @@ import {
 } from '../contexts/index.ts';
 import { closed, invalid, validate, type ValueOf } from './validation.ts';
 
-/** Sources and dates are in docs/windows.md. A context keeps the numbers that it was given. */
+/** Sources and dates are in docs/prompt-caches.md. A context keeps the numbers that it was given. */
 export const CACHE_PRESETS = {
   anthropic: { write: 1.25, read: 0.05, ttlSeconds: 300, stepTokens: 0 },
   openai: { write: 1.25, read: 0.1, ttlSeconds: 1800, stepTokens: 272_000 },

@@ -1,6 +1,6 @@
 /**
  * Marks for the providers' prompt caches. They move with every request, so they are added to a
- * rendered window, as text: all else keeps its bytes. The rules are in docs/providers.md.
+ * rendered window, as text: all else keeps its bytes. The rules are in docs/prompt-caches.md.
  */
 import { hash } from 'node:crypto';
 import { elementTexts, memberText, withMembers } from './json.ts';

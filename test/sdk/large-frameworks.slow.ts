@@ -1,19 +1,26 @@
 /** Installs the packages of test/frameworks beside the packed client, and runs the tests there. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
 import { compileCommonJs } from './packed/commonjs.ts';
+import { documentedCode } from './package.ts';
 import { app, cluster, KEY, url } from './setup.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 /** Set it to a folder of your own to install only once. */
 const KEPT = process.env['FRAMEWORKS_DIR'];
 const dir = KEPT ?? mkdtempSync(join(tmpdir(), 'fastpaca-frameworks-'));
-const SAMPLES = ['claude', 'mastra', 'erase', 'assistant-ui'];
+/** Pages of docs/frameworks whose last code block the tests import. */
+const SAMPLES = {
+  claude: 'claude-agent-sdk',
+  mastra: 'mastra',
+  erase: 'README',
+  'assistant-ui': 'assistant-ui',
+};
 /** Nothing else is inherited, so that no framework finds a real account. */
 const ENVIRONMENT = {
   PATH: process.env['PATH'],
@@ -45,14 +52,12 @@ before(async () => {
   );
   copy(join(app, 'node_modules/@fastpaca'), 'node_modules/@fastpaca');
   for (const path of ['sdk/src', 'sdk/tsconfig.json']) copy(join(ROOT, path), path);
-  const page = readFileSync(join(ROOT, 'sdk/frameworks.md'), 'utf8');
-  const samples = [...page.matchAll(/^```ts\n([\s\S]*?)^```/gm)].map(([, code = '']) => code);
-  assert.equal(samples.length, SAMPLES.length);
   const model =
     "model: { id: 'mock/model', url: String(process.env['MODEL_URL']), apiKey: 'none' },";
-  for (const [i, code] of samples.entries()) {
+  for (const [name, page] of Object.entries(SAMPLES)) {
+    const code = documentedCode(`docs/frameworks/${page}.md`).at(-1) ?? assert.fail(page);
     writeFileSync(
-      join(dir, `${SAMPLES[i]}-sample.ts`),
+      join(dir, `${name}-sample.ts`),
       code.replace(/model: .*/, model).replace('http://localhost:4000', url),
     );
   }

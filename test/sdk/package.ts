@@ -49,11 +49,10 @@ export async function compileCases(app: string): Promise<void> {
   await run(process.execPath, [join(ROOT, 'node_modules/typescript/bin/tsc'), '--ignoreConfig', ...options, join(import.meta.dirname, 'all.ts')]);
 }
 
-/** The code of sdk/README.md before and after the heading of the adapters. */
-export function documentedCode(): { readonly client: string; readonly adapters: string } {
-  const parts = readFileSync(join(ROOT, 'sdk/README.md'), 'utf8').split('\n## Adapters\n');
-  const [client = '', adapters = ''] = parts.map((part) => [...part.matchAll(/^```ts\n([\s\S]*?)^```/gm)].map(([, block]) => block).join('\n'));
-  return { client, adapters };
+/** The code blocks of a page in one language. `page`: path in the repository. */
+export function documentedCode(page: string, language = 'ts'): string[] {
+  const blocks = readFileSync(join(ROOT, page), 'utf8').matchAll(new RegExp(`^\`{3}${language}\n([^]*?)^\`{3}`, 'gm'));
+  return [...blocks].map(([, code = '']) => code);
 }
 
 /** Compiles an application's module to `name`.mjs as a strict application would. */

@@ -20,7 +20,7 @@ after(async () => {
 const home = dirname(app);
 const env = { ...environmentOf(cluster.node(0).url, model.baseUrl), npm_config_cache: process.env['npm_config_cache'] ?? join(process.env['HOME'] ?? '', '.npm') };
 
-for (const start of quickStartsOf('README.md')) {
+for (const start of quickStartsOf('js')) {
   test(`${start.file} runs with the packed client`, async () => {
     const folder = join(home, start.file.replace('.', '-'));
     mkdirSync(folder);
@@ -29,7 +29,7 @@ for (const start of quickStartsOf('README.md')) {
   });
 }
 
-for (const start of quickStartsOf('python/README.md')) {
+for (const start of quickStartsOf('python')) {
   test(`${start.file} runs with the wheel`, async () => {
     const folder = join(home, start.file.replace('.', '-'));
     // pip builds in the folder of the source.
@@ -42,6 +42,6 @@ for (const start of quickStartsOf('python/README.md')) {
 }
 
 test('every framework has a quick start', () => {
-  assert.equal(quickStartsOf('README.md').length, 4);
-  assert.equal(quickStartsOf('python/README.md').length, 2);
+  assert.equal(quickStartsOf('js').length, 4);
+  assert.equal(quickStartsOf('python').length, 2);
 });

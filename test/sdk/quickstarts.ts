@@ -1,13 +1,13 @@
-/** Quick starts of the READMEs of both packages: a program to save as a file, and the commands that install and run it. */
+/** Quick starts of docs/frameworks: a program to save as a file, and the commands that install and run it. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 
 const run = promisify(execFile);
-const SDK = join(import.meta.dirname, '../../sdk');
+const ROOT = join(import.meta.dirname, '../..');
 
 export interface QuickStart {
   readonly file: string;
@@ -18,12 +18,13 @@ export interface QuickStart {
   readonly runs: readonly { readonly command: string; readonly output: string }[];
 }
 
-/** `page`: path below sdk/. */
-export function quickStartsOf(page: string): readonly QuickStart[] {
-  const blocks = /Save (?:this|it) as `([\w.-]+)`:\n\n```\w+\n([\s\S]*?)^```\n\n```sh\n([\s\S]*?)^```/gm;
+/** The programs that call OpenAI. sdk/python/tests/frameworks runs the others. */
+export function quickStartsOf(language: 'js' | 'python'): readonly QuickStart[] {
+  const blocks = new RegExp('[Ss]ave this as `([\\w.-]+)`:\\n\\n```' + language + '\\n([^]*?)^```\\n\\n```sh\\n([^]*?)^```', 'gm');
   const installs = (text: string): string[] => [...text.matchAll(/^(?:npm|pip) install .*$/gm)].map(([command]) => command);
-  const text = readFileSync(join(SDK, page), 'utf8');
-  const [introduction = ''] = text.split('\n## ');
+  const read = (page: string): string => readFileSync(join(ROOT, page), 'utf8');
+  const text = globSync('docs/frameworks/{ai-sdk,lang*,openai-agents}.md', { cwd: ROOT }).map(read).join('');
+  const introduction = read(language === 'js' ? 'sdk/README.md' : 'sdk/python/README.md');
   return [...text.matchAll(blocks)].map(([, file = '', code = '', commands = '']) => ({
     file,
     code,

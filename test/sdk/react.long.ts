@@ -1,6 +1,5 @@
 /** The hooks of the packed client in React's StrictMode, against a node. */
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, describe, test, type TestContext } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
@@ -14,7 +13,7 @@ import type * as ChatHook from '../../sdk/src/ai-sdk-react.ts';
 import type * as ChatStore from '../../sdk/src/ai-sdk.ts';
 import type * as Hooks from '../../sdk/src/react.ts';
 import { until } from '../support/processes.ts';
-import { compile } from './package.ts';
+import { compile, documentedCode } from './package.ts';
 import { app, client, cluster, url } from './setup.ts';
 
 const packed = (name: string) => import(join(app, `node_modules/@fastpaca/client/dist/${name}.js`));
@@ -273,9 +272,8 @@ describe('useStoredChat', () => {
     assert.equal(Reflect.get(tab.now().messages[1]?.parts[0] ?? {}, 'output'), 'yes');
   });
 
-  test('runs the components of sdk/README.md, which have no type error', async (t) => {
-    const readme = readFileSync(join(import.meta.dirname, '../../sdk/README.md'), 'utf8');
-    const blocks = [...readme.matchAll(/^```tsx\n([\s\S]*?)^```/gm)].map(([, code]) => code);
+  test('runs the components of docs/frameworks/react.md, which have no type error', async (t) => {
+    const blocks = documentedCode('docs/frameworks/react.md', 'tsx');
     const code = blocks.join('').replace('http://localhost:4000', url);
     await compile(app, 'page', code, ['--skipLibCheck', '--jsx', 'react-jsx'], 'tsx');
     t.mock.method(globalThis, 'fetch', backend);

@@ -106,6 +106,12 @@ test('links of every page lead somewhere, to a heading too', () => {
   }
 });
 
+test('no page but the references and the changelog has more than 2,500 words', () => {
+  const exclude = ['CHANGELOG.md', 'docs/api.md', 'docs/configuration.md', '**/reference.md'];
+  const long = globSync(PAGES, { cwd: ROOT, exclude }).filter((path) => page(path).trim().split(/\s+/).length > 2500);
+  assert.deepEqual(long, [], 'a page answers one question: split it by task');
+});
+
 /** Commands of a page: code blocks, and what stands between backticks. */
 function commands(path: string): string[] {
   return [...page(path).matchAll(/^```.*\n([\s\S]*?)^```|`([^`\n]+)`/gm)].map(([, block, inline]) => block ?? inline ?? '');

@@ -70,7 +70,7 @@ const STATES = {
   summarised: { label: 'summarised', format: 'magenta' },
 } as const;
 
-/** See docs/windows.md. */
+/** See docs/explain.md. */
 const REASONS = {
   skip_parts: 'old tool parts cut',
   last_n: 'oldest cut',

@@ -1,4 +1,4 @@
-"""Runs the code of the README as it is printed, from top to bottom."""
+"""Runs the code of the README, and of the pages of two frameworks, as it is printed."""
 
 import ast
 import asyncio
@@ -17,8 +17,10 @@ import run
 
 README_FILE = Path(__file__).parents[1] / "README.md"
 README = README_FILE.read_text()
+PAGES = run.ROOT / "docs/frameworks"
+FRAMEWORKS = "".join((PAGES / name).read_text() for name in ("openai-agents.md", "langgraph.md"))
 #: Programs to save as files, each with the commands that run it.
-PROGRAM = re.compile(r"Save (?:this|it) as `([\w.]+)`:\n\n```python\n(.*?)```\n\n```sh\n(.*?)```", re.DOTALL)
+PROGRAM = re.compile(r"Save this as `([\w.]+)`:\n\n```python\n(.*?)```\n\n```sh\n(.*?)```", re.DOTALL)
 
 
 class ReadmeTest(unittest.TestCase):
@@ -27,7 +29,7 @@ class ReadmeTest(unittest.TestCase):
         names = {"answer": lambda messages: ["Tomor", "row."], "summarise": lambda messages: "A trip."}
 
         async def play() -> None:
-            for code in re.findall(r"```python\n(.*?)```", PROGRAM.sub("", README), re.DOTALL):
+            for code in re.findall(r"```python\n(.*?)```", README, re.DOTALL):
                 compiled = compile(
                     code.replace("http://localhost:4000", run.server.url),
                     "README.md",
@@ -43,7 +45,7 @@ class ReadmeTest(unittest.TestCase):
         self.assertEqual(names["texts"], ["Where is my order?", "It left our workshop."])
 
     def test_the_programs_print_what_the_page_says(self) -> None:
-        programs = PROGRAM.findall(README)
+        programs = PROGRAM.findall(FRAMEWORKS)
         self.assertEqual([name for name, _, _ in programs], ["agent.py", "graph.py"])
         env = os.environ | {
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
@@ -70,12 +72,15 @@ class ReadmeTest(unittest.TestCase):
     def test_the_wheel_has_it_for_coding_agents(self) -> None:
         with tempfile.TemporaryDirectory() as directory:
             # pip builds in the folder of the source.
-            source = Path(directory, "source")
+            source = Path(directory, "sdk/python")
+            shutil.copytree(PAGES, Path(directory, "docs/frameworks"))
             shutil.copytree(README_FILE.parent, source, ignore=shutil.ignore_patterns(".*", "build", "*.egg-info"))
             pip = [sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", directory, source]
             subprocess.run(pip, check=True)
             [wheel] = Path(directory).glob("fastpaca-*.whl")
             with zipfile.ZipFile(wheel) as files:
                 text = files.read("fastpaca/llms.txt").decode()
-        self.assertEqual(re.findall(r"```.*?```", text, re.DOTALL), re.findall(r"```.*?```", README, re.DOTALL))
+        for page in [README_FILE, *PAGES.glob("*.md")]:
+            for code in re.findall(r"```python\n.*?```", page.read_text(), re.DOTALL):
+                self.assertIn(code, text)
         self.assertNotRegex(text, r"\]\(")

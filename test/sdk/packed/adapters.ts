@@ -129,7 +129,7 @@ describe('the adapter', () => {
     assert.deepEqual(await history.getMessages(), []);
   });
 
-  test('of each framework runs the code of sdk/README.md', async () => {
+  test('of each framework runs the code of docs/frameworks', async () => {
     const setup = `
       import { createClient } from '@fastpaca/client';
       import { simulateReadableStream } from 'ai';
@@ -144,20 +144,21 @@ describe('the adapter', () => {
       await stop('docs');
       console.log((await store.loadChat('docs')).length, (await resume('none')).status, (await history.getMessages()).length, (await session.getItems()).length, await checkpointer.getTuple({ configurable: { thread_id: 'none' } }));
     `;
-    await compile(app, 'docs', setup + documentedCode().adapters + use, ['--skipLibCheck']);
+    const [options = ''] = documentedCode('docs/frameworks/README.md');
+    await compile(app, 'docs', setup + options + documentedCode('docs/frameworks/ai-sdk.md').join('') + use, ['--skipLibCheck']);
     const { stdout } = await run(process.execPath, ['docs.mjs'], { cwd: app });
     assert.match(stdout, /^2 204 1 1 undefined$/m);
   });
 
   test('for the AI SDK is documented with the code of the example chat', async () => {
     const example = await readFile(new URL('../../../examples/chat/chat.ts', import.meta.url), 'utf8');
-    assert.ok(documentedCode().adapters.includes(example.slice(example.indexOf('import { createChatStore'))));
+    assert.ok(documentedCode('docs/frameworks/ai-sdk.md').includes(example.slice(example.indexOf('import { createChatStore'))));
   });
 
   test('of each framework runs its quick start', async (t) => {
     const model = await startModel();
     t.after(() => model.server.close());
-    const starts = quickStartsOf('README.md');
+    const starts = quickStartsOf('js');
     assert.equal(starts.length, 4);
     await Promise.all(starts.map((start) => playQuickStart(start, app, environmentOf(url, model.baseUrl))));
   });

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { createOpenAI } from '@ai-sdk/openai';
@@ -11,7 +10,7 @@ import { RESULT_LAYOUTS, toolStep } from '../../providers/result-layouts.ts';
 import { textOf, user } from '../cases.ts';
 import { startModel } from '../model.ts';
 import { olderNode } from '../older-node.ts';
-import { compile } from '../package.ts';
+import { compile, documentedCode } from '../package.ts';
 import { app, client, sdk, url } from '../setup.ts';
 
 const SUMMARY = 'Summary of the conversation so far: ';
@@ -182,12 +181,11 @@ describe('compactWith', () => {
     }
   });
 
-  test('runs the code of docs/windows.md', async (t) => {
-    const page = readFileSync(join(import.meta.dirname, '../../../docs/windows.md'), 'utf8');
-    await compile(app, 'windows', /^```ts\n([\s\S]*?)^```/m.exec(page)?.[1] ?? '', [
+  test('runs the code of docs/summaries.md', async (t) => {
+    await compile(app, 'summaries', documentedCode('docs/summaries.md').join(''), [
       '--skipLibCheck',
     ]);
-    const { compact } = await import(join(app, 'windows.mjs'));
+    const { compact } = await import(join(app, 'summaries.mjs'));
     const { server, baseUrl } = await startModel();
     t.after(() => void server.close());
     const chat = await longChat('documented', ['My name is Ada', 'a1', 'q2', 'a2']);

@@ -50,9 +50,10 @@ describe('the packed client', () => {
 
   test('has its pages in the package, for coding agents', async () => {
     const [text = '', reference = ''] = await Promise.all(['llms.txt', 'reference.md'].map((name) => readFile(join(app, 'node_modules/@fastpaca/client', name), 'utf8')));
-    const readme = await readFile(join(import.meta.dirname, '../../../sdk/README.md'), 'utf8');
-    const code = (page: string): string[] => page.match(/^```[\s\S]*?^```/gm) ?? [];
-    assert.deepEqual(code(text), code(readme));
+    const frameworks = ['ai-sdk', 'assistant-ui', 'claude-agent-sdk', 'langchain', 'langgraph', 'mastra', 'openai-agents', 'react', 'README'];
+    for (const page of ['sdk/README.md', ...frameworks.map((name) => `docs/frameworks/${name}.md`)]) {
+      for (const code of documentedCode(page, '[jt]sx?')) assert.ok(text.includes(code), page);
+    }
     assert.doesNotMatch(text, /\]\(/, 'the package does not have the pages that links lead to');
     assert.match(reference, /^## createClient/m);
   });
@@ -83,7 +84,7 @@ describe('the packed client', () => {
   });
 
   test('runs the code of sdk/README.md, which has no type error', async () => {
-    await compile(app, 'docs', MODEL + documentedCode().client.replaceAll('http://localhost:4000', url));
+    await compile(app, 'docs', MODEL + documentedCode('sdk/README.md').join('').replaceAll('http://localhost:4000', url));
     for (const node of [process.execPath, tool('node', 'node-20')]) {
       const { stdout } = await run(node, ['docs.mjs'], { cwd: app, env: { FASTPACA_API_KEY: KEY } });
       assert.match(stdout, /^support-17\n[\s\S]*It left our workshop\.[\s\S]*found: \d+/, node);

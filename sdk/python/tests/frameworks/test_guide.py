@@ -1,4 +1,4 @@
-"""Runs the programs of frameworks.md as they are printed, and checks their types."""
+"""Runs the programs of docs/frameworks as they are printed, and checks their types."""
 
 import os
 import re
@@ -12,8 +12,9 @@ from pathlib import Path
 from .model import Model
 
 PACKAGE = Path(__file__).parents[2]
-PROGRAM = re.compile(r"Save this as `([\w.]+)`:\n\n```python\n(.*?)```\n\n```sh\n(.*?)```", re.DOTALL)
-PROGRAMS = PROGRAM.findall((PACKAGE / "frameworks.md").read_text())
+PROGRAM = re.compile(r"[Ss]ave this as `([\w.]+)`:\n\n```python\n(.*?)```\n\n```sh\n(.*?)```", re.DOTALL)
+PAGES = ("pydantic-ai.md", "claude-agent-sdk.md", "google-adk.md")
+PROGRAMS = PROGRAM.findall("".join((PACKAGE / "../../docs/frameworks" / page).read_text() for page in PAGES))
 
 
 class GuideTest(unittest.TestCase):
