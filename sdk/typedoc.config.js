@@ -24,7 +24,25 @@ class Theme extends MarkdownTheme {
   }
 }
 
+/** Turns the tables of properties into lists, without anchors, empty cells and rules. */
+function condense(page) {
+  const described = new Set();
+  return page
+    .replace(/^\| (Property|-+) \|.*\n|^\*\*\*\n\n|<a id="property-[^>]*><\/a> /gm, '')
+    .replace(/^\| (`\S+`) \| (?:\\\| )?(.*?)(?: \| (.*))? \|\n/gm, (_row, name, type, text = '-') => {
+      const code = type.includes('](') ? type : `\`${type.replace(/[`\\]/g, '')}\``;
+      if (!name.includes('.')) return `- ${name}: ${code}${text === '-' ? '' : `. ${text}`}\n`;
+      // The type of the outer property shows this one already.
+      if (text === '-' || described.has(text)) return '';
+      described.add(text);
+      return `- ${name}: ${text}\n`;
+    })
+    // Properties that follow methods need a heading.
+    .replace(/^### (?:(?!^#)[^])*?(?=^- `)/gm, '$&### Properties\n\n');
+}
+
 function load(app) {
+  app.renderer.on('endPage', (page) => (page.contents = condense(page.contents)));
   app.renderer.defineTheme('reference', Theme);
   app.converter.on('resolveBegin', ({ project }) => {
     for (const reflection of project.getReflectionsByKind(ReflectionKind.All)) {
