@@ -30,14 +30,13 @@ const cluster = await ClusterProcesses.create(3);
 const rows: string[] = [];
 try {
   const disk = await buildFaultyDisk(cluster.dir);
-  for (const node of cluster.nodes) node.start(disk?.env(node));
+  for (const node of cluster.nodes) node.start(disk.env(node));
   await cluster.ready();
   const contexts = await createContexts(cluster.node(0).url, 'stall', 60);
   const history = new History(contexts);
   for (const node of cluster.nodes) history.load(node.url, 3);
   let turn = 0;
   for (const how of ['SIGSTOP', 'hanging syncs'] as const) {
-    if (how === 'hanging syncs' && disk === null) continue;
     for (const seconds of values.seconds.split(',').map(Number)) {
       const victim = cluster.node(turn++ % 3);
       const survivors = cluster.nodes.filter((node) => node !== victim);
@@ -49,11 +48,11 @@ try {
       let isOver = false;
       const end = new Promise((resolve) => setTimeout(resolve, seconds * 1000)).then(() => (isOver = true));
       if (how === 'SIGSTOP') process.kill(victim.pid, 'SIGSTOP');
-      else await disk?.say(victim, String(seconds * 1000));
+      else await disk.say(victim, String(seconds * 1000));
       const took = await replaced(survivors, victim, () => isOver);
       await end;
       if (how === 'SIGSTOP') process.kill(victim.pid, 'SIGCONT');
-      else await disk?.say(victim, '');
+      else await disk.say(victim, '');
       const before = history.acknowledged(victim.url);
       await until('the node to serve again', () => history.acknowledged(victim.url) > before + 50, 60_000);
       rows.push(`| ${how}, ${seconds} s | ${took === null ? 'it went on before' : `${Math.round(took).toLocaleString('en')} ms`} |`);

@@ -1,4 +1,4 @@
-/** A backup of a running cluster, continued after a kill, becomes a new cluster with equal answers. Bad backups are refused. */
+/** A backup of four nodes under load, continued after a kill, becomes a new cluster with equal answers. Bad backups are refused. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -11,14 +11,17 @@ import { groupOf } from '../../src/base/constants.ts';
 import { answersAbout, assertReplayed, createKinds } from '../service/conversation-kinds.ts';
 import { call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
+import { createContexts, textsOf, Writers } from '../support/retrying.ts';
 
 let cluster: ClusterProcesses;
 let restored: NodeProcess;
 let folder = '';
+/** Texts of the contexts under load, as acknowledged before the backup began. */
+let acknowledged = new Map<string, string[]>();
 let ids: readonly string[] = [];
 let answers: Awaited<ReturnType<typeof answersAbout>> = {};
 before(async () => {
-  cluster = await ClusterProcesses.start(3, { FASTPACA_CLUSTER_SECRET: 'secret-of-the-backup-test' });
+  cluster = await ClusterProcesses.start(4, { FASTPACA_CLUSTER_SECRET: 'secret-of-the-backup-test' });
   restored = await cluster.add('restored');
   folder = join(cluster.dir, 'backup');
   ids = await createKinds(cluster.node(0).url);
@@ -43,8 +46,12 @@ test('the copy of a group has the messages that were acknowledged right before',
   }
 });
 
-test('a killed backup is incomplete, and goes on when it runs again', async () => {
+test('a killed backup is incomplete, and goes on when it runs again', async (t) => {
   const { url } = cluster.node(1);
+  const writers = new Writers(cluster.nodes.map((node) => node.url), await createContexts(url, 'busy', 16));
+  t.after(() => writers.stop());
+  await until('appends to flow', () => writers.count > 100);
+  acknowledged = structuredClone(writers.acked);
   const child = spawn(process.execPath, [join(ROOT, 'cli/fastpaca.js'), 'backup', folder, '--url', url], { stdio: 'inherit' });
   const copied = async (): Promise<string[]> => (await readdir(folder).catch(() => [])).filter((name) => name.endsWith('.gz'));
   await until('some groups to be copied', async () => (await copied()).length > 5);
@@ -78,9 +85,10 @@ test('the backup becomes a new cluster with equal answers', async () => {
   await Promise.all(cluster.nodes.map((node) => node.kill('SIGKILL')));
   const { code, out, err } = await execute('cli/fastpaca.js', ['restore', folder], { cwd: cluster.dir, env: restored.env });
   assert.deepEqual([code, err], [0, '']);
-  assert.match(out, /node 'restored' is the only member of the new cluster .*\n.* has every message that was acknowledged before .*\n\ngroups +256 restored, 0 begun empty\ncontexts +9, /);
+  assert.match(out, /node 'restored' is the only member of the new cluster .*\n.* has every message that was acknowledged before .*\n\ngroups +256 restored, 0 begun empty\ncontexts +25, /);
   restored.start();
   await restored.ready();
   assert.deepEqual(await answersAbout(restored.url, ids), answers);
   await assertReplayed(restored.url);
+  for (const [id, texts] of acknowledged) assert.deepEqual((await textsOf(restored.url, id)).slice(0, texts.length), texts);
 });

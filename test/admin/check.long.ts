@@ -1,6 +1,6 @@
 /** Command line of the server: `--check`, `--help`, `--version` and refusals. */
 import assert from 'node:assert/strict';
-import { chmod, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
@@ -102,10 +102,8 @@ describe('the server\'s command line', () => {
     assert.match(broken.err, /^fastpaca: FASTPACA_RAFT_DATA_DIR: .*db cannot be opened: /);
   });
 
-  test('--check reports a directory that cannot be written', { skip: process.getuid?.() === 0 ? 'root can write everywhere' : false }, async () => {
-    const locked = join(directory, 'locked');
-    await mkdir(locked);
-    await chmod(locked, 0o500);
-    assert.match((await server(['--check'], { FASTPACA_RAFT_DATA_DIR: locked })).err, /locked cannot be read and written/);
+  test('--check reports a directory that cannot be written', async () => {
+    // Root may write wherever the mode forbids it, but not below /proc.
+    assert.match((await server(['--check'], { FASTPACA_RAFT_DATA_DIR: '/proc/sys/kernel' })).err, /kernel cannot be read and written/);
   });
 });

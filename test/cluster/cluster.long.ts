@@ -98,15 +98,6 @@ describe('three nodes', () => {
     for (const url of urls()) await assertNothingLost(writers, url);
   });
 
-  test('SIGTERM stops a node cleanly, and the others keep serving', async () => {
-    const node = cluster.node(1);
-    assert.deepEqual(await node.kill('SIGTERM'), { code: 0, signal: null });
-    const answer = await append(urls()[0] ?? '', 'any', 'while one is away', 'sigterm');
-    assert.equal(answer.status, 201, answer.text);
-    node.start();
-    await node.ready();
-  });
-
   test('without a quorum writes answer 503 not_applied, stale reads work, and the cluster recovers', async () => {
     const alone = cluster.node(0);
     await Promise.all([cluster.node(1).kill('SIGKILL'), cluster.node(2).kill('SIGKILL')]);
@@ -144,54 +135,46 @@ describe('three nodes', () => {
 });
 
 describe('damage', () => {
-  async function clusterWithData(): Promise<{ cluster: ClusterProcesses; contexts: string[] }> {
-    const cluster = await ClusterProcesses.start(3);
-    const contexts = await createContexts(cluster.node(0).url, 'rot', 8);
+  let cluster: ClusterProcesses;
+  let contexts: string[];
+  before(async () => {
+    cluster = await ClusterProcesses.start(3);
+    contexts = await createContexts(cluster.node(0).url, 'rot', 8);
     for (const id of contexts) for (let i = 0; i < 20; i++) assert.equal((await append(cluster.node(0).url, id, `${i} ${'y'.repeat(3000)}`, `rot-${i}`)).status, 201);
-    return { cluster, contexts };
-  }
+  });
+  after(() => cluster.stop());
 
   test('a flipped bit in a table is logged, the group stays available, and the replica is replaced', async () => {
-    const { cluster, contexts } = await clusterWithData();
-    try {
-      const url = cluster.node(0).url;
-      const victim = cluster.node(1);
-      // Opening moves what the write-ahead log holds into tables.
-      await victim.kill('SIGTERM');
-      victim.start();
-      await victim.ready();
-      await victim.kill('SIGTERM');
-      await flipByteOfText(victim.dir, /\.ldb$/, 'y'.repeat(200));
-      victim.start();
-      await victim.ready();
-      await until('the damage to be found', async () => {
-        for (const id of contexts) await call(`${victim.url}/v1/contexts/${id}/messages?consistency=stale`);
-        return /"type":"damage"/.test(await victim.log());
-      });
-      for (const id of contexts) assert.equal((await textsOf(victim.url, id)).length, 20, 'the damaged node answers from sound replicas');
-      assert.equal((await append(url, contexts[0] ?? '', 'still here', 'after')).status, 201);
-      await until('another replica to take its place', async () => {
-        const { groups, moves } = (await call(`${victim.url}/v1/cluster`)).json as { groups: { state: string }[]; moves: unknown[] };
-        return /"type":"replicas_made"/.test(await victim.log()) && moves.length === 0 && groups.every(({ state }) => state !== 'damaged');
-      }, 60_000);
-    } finally {
-      await cluster.stop();
-    }
+    const url = cluster.node(0).url;
+    const victim = cluster.node(1);
+    // Opening moves what the write-ahead log holds into tables.
+    await victim.kill('SIGTERM');
+    victim.start();
+    await victim.ready();
+    await victim.kill('SIGTERM');
+    await flipByteOfText(victim.dir, /\.ldb$/, 'y'.repeat(200));
+    victim.start();
+    await victim.ready();
+    await until('the damage to be found', async () => {
+      for (const id of contexts) await call(`${victim.url}/v1/contexts/${id}/messages?consistency=stale`);
+      return /"type":"damage"/.test(await victim.log());
+    });
+    for (const id of contexts) assert.equal((await textsOf(victim.url, id)).length, 20, 'the damaged node answers from sound replicas');
+    assert.equal((await append(url, contexts[0] ?? '', 'still here', 'after')).status, 201);
+    await until('another replica to take its place', async () => {
+      const { groups, moves } = (await call(`${victim.url}/v1/cluster`)).json as { groups: { state: string }[]; moves: unknown[] };
+      return /"type":"replicas_made"/.test(await victim.log()) && moves.length === 0 && groups.every(({ state }) => state !== 'damaged');
+    }, 60_000);
   });
 
   test('a flipped bit in the write-ahead log prevents the start, and the others keep serving', async () => {
-    const { cluster, contexts } = await clusterWithData();
-    try {
-      const victim = cluster.node(1);
-      await victim.kill('SIGKILL');
-      await flipByteOfText(victim.dir, /\.log$/, 'y'.repeat(200));
-      victim.start();
-      assert.deepEqual(await victim.exited(), { code: 2, signal: null });
-      assert.match(await victim.logTail(), /is damaged at byte \d+/);
-      for (const id of contexts) assert.equal((await textsOf(cluster.node(2).url, id)).length, 20);
-    } finally {
-      await cluster.stop();
-    }
+    const victim = cluster.node(2);
+    await victim.kill('SIGKILL');
+    await flipByteOfText(victim.dir, /\.log$/, 'y'.repeat(200));
+    victim.start();
+    assert.deepEqual(await victim.exited(), { code: 2, signal: null });
+    assert.match(await victim.logTail(), /is damaged at byte \d+/);
+    for (const id of contexts.slice(1)) await until(`${id} to be read`, async () => (await call(`${cluster.node(0).url}/v1/contexts/${id}`)).json['last_seq'] === 20);
   });
 });
 

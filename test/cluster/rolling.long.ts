@@ -1,11 +1,11 @@
-/** Stops and restarts: no errors for clients that retry as documented, and no connection delays a stop. */
+/** No connection and no peer delays a stop. versions.long.ts restarts all nodes under load. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { Agent, request } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { after, before, describe, test } from 'node:test';
 import { call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
-import { assertNothingLost, createContexts, Writers } from '../support/retrying.ts';
+import { createContexts } from '../support/retrying.ts';
 import { StreamClient, streamUrl } from '../support/stream-client.ts';
 
 async function stopped(node: NodeProcess, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
@@ -29,26 +29,6 @@ describe('stopping nodes of three', () => {
     cluster = await ClusterProcesses.start(3, { FASTPACA_REQUEST_TIMEOUT_MS: '2000' });
   });
   after(() => cluster.stop());
-  const urls = () => cluster.nodes.map((node) => node.url);
-
-  test('a rolling restart under load fails no request of a client that retries as documented', async () => {
-    const contexts = await createContexts(cluster.node(0).url, 'rolling', 24);
-    const writers = new Writers(urls(), contexts);
-    for (const node of cluster.nodes) {
-      const before = writers.count;
-      await until('appends to flow', () => writers.count > before + 100);
-      await stopped(node);
-      const gone = writers.count;
-      await until('appends to flow without it', () => writers.count > gone + 100);
-      node.start();
-      await node.ready();
-    }
-    await writers.stop();
-    const { failures } = writers.totals();
-    assert.deepEqual(failures, []);
-    assert.deepEqual(writers.staleReads, []);
-    for (const url of urls()) await assertNothingLost(writers, url);
-  });
 
   test('idle clients, a stalled peer and repeated signals do not delay a stop, and streams close with 1012', async () => {
     const node = cluster.node(0);
@@ -92,7 +72,7 @@ describe('stopping nodes of three', () => {
     const [last, dead, stalled] = [cluster.node(1), cluster.node(0), cluster.node(2)];
     await dead.kill('SIGKILL');
     process.kill(stalled.pid, 'SIGSTOP');
-    const lonely = call(`${last.url}/v1/contexts/rolling-0/messages`, 'POST', { message: { role: 'user', parts: [{ type: 'text', text: 'lonely' }] } });
+    const lonely = call(`${last.url}/v1/contexts/big-0/messages`, 'POST', { message: { role: 'user', parts: [{ type: 'text', text: 'lonely' }] } });
     try {
       await stopped(last, 'SIGINT');
       const { status, json } = await lonely;

@@ -59,19 +59,17 @@ describe('a stalled node', () => {
 
 describe('a disk', () => {
   let cluster: ClusterProcesses;
-  let disk: FaultyDisk | null;
+  let disk: FaultyDisk;
 
   before(async () => {
     cluster = await ClusterProcesses.create(3);
     disk = await buildFaultyDisk(cluster.dir);
-    if (disk === null) return;
     for (const node of cluster.nodes) node.start(disk.env(node));
     await cluster.ready();
   });
   after(() => cluster.stop());
 
   test('whose syncs hang for seconds causes neither lost writes nor stale reads', async (t) => {
-    if (disk === null) return t.skip('needs Linux and a C compiler');
     const contexts = await createContexts(cluster.node(0).url, 'slow', 30);
     const history = new History(contexts);
     t.after(() => history.stop());
@@ -91,7 +89,6 @@ describe('a disk', () => {
   });
 
   test('whose sync fails stops the process with a clear error, and acknowledged writes survive', async (t) => {
-    if (disk === null) return t.skip('needs Linux and a C compiler');
     const contexts = await createContexts(cluster.node(0).url, 'eio', 12);
     const history = new History(contexts);
     t.after(() => history.stop());

@@ -1,6 +1,6 @@
 /** After a killed process or a failed write, every acknowledged write is there, and no state beyond the log. */
 import assert from 'node:assert/strict';
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -72,7 +72,7 @@ describe('storage across crashes', () => {
     }
   });
 
-  it('acknowledges nothing after a failed write, and keeps every acknowledged write', { skip: spawnSync('prlimit', ['--version']).status !== 0 }, async () => {
+  it('acknowledges nothing after a failed write, and keeps every acknowledged write', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'storage-full-'));
     const { acked, refused, failed } = await run(['prlimit', '--fsize=3000000', '--'], directory, Number.MAX_SAFE_INTEGER);
     assert.ok(acked > 0);

@@ -13,20 +13,15 @@ export interface FaultyDisk {
   say(node: NodeProcess, sickness: string): Promise<void>;
 }
 
-/** Builds `name`.c of this folder into `dir` for LD_PRELOAD; null where that is not possible: no Linux, no C compiler. */
-export async function buildPreload(dir: string, name: string): Promise<string | null> {
-  if (process.platform !== 'linux') return null;
+/** Builds `name`.c of this folder into `dir` for LD_PRELOAD. Needs Linux and a C compiler. */
+export async function buildPreload(dir: string, name: string): Promise<string> {
   const library = join(dir, `${name}.so`);
-  return await promisify(execFile)('cc', ['-shared', '-fPIC', '-O1', '-o', library, join(import.meta.dirname, `${name}.c`), '-ldl']).then(
-    () => library,
-    () => null,
-  );
+  await promisify(execFile)('cc', ['-shared', '-fPIC', '-O1', '-o', library, join(import.meta.dirname, `${name}.c`), '-ldl']);
+  return library;
 }
 
-/** Null where the library cannot be built. */
-export async function buildFaultyDisk(dir: string): Promise<FaultyDisk | null> {
+export async function buildFaultyDisk(dir: string): Promise<FaultyDisk> {
   const library = await buildPreload(dir, 'faulty-disk');
-  if (library === null) return null;
   const file = (node: NodeProcess) => `${node.dir}.sickness`;
   return {
     env(node) {

@@ -1,4 +1,4 @@
-/** Small filesystem that a test can fill or cut the power of: ext4 on a loop device, or else a tmpfs. Needs root. */
+/** Small filesystem that a test can fill or cut the power of: ext4 on a loop device. Needs root. */
 import { execFile } from 'node:child_process';
 import { mkdir, open, rm, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -31,39 +31,25 @@ export class SmallDisk {
     this.image = image;
   }
 
-  /** Null where this process may mount nothing. */
-  static async mount(dir: string, mebibytes: number): Promise<SmallDisk | null> {
+  static async mount(dir: string, mebibytes: number): Promise<SmallDisk> {
     await mkdir(dir, { recursive: true });
     const image = `${dir}.img`;
     await writeFile(image, '');
-    try {
-      await run('truncate', ['-s', `${mebibytes}M`, image]);
-      await run('mkfs.ext4', ['-q', '-m', '0', image]);
-      await run('mount', ['-o', 'loop', image, dir]);
-    } catch {
-      const isMounted = await run('mount', ['-t', 'tmpfs', '-o', `size=${mebibytes}m`, 'tmpfs', dir]).then(
-        () => true,
-        () => false,
-      );
-      if (!isMounted) return null;
-    }
+    await run('truncate', ['-s', `${mebibytes}M`, image]);
+    await run('mkfs.ext4', ['-q', '-m', '0', image]);
+    await run('mount', ['-o', 'loop', image, dir]);
     return new SmallDisk(dir, image);
   }
 
   /** Kills the processes and shuts the filesystems down in one moment, without flushing data or journal. Needs python3. */
   static async cutPower(disks: readonly SmallDisk[], pids: readonly number[]): Promise<void> {
-    const mounts = await Promise.all(disks.map(async (disk) => {
-      const device = await disk.loopDevice();
-      if (device === null) throw new Error(`${disk.dir} is not on a loop device`);
-      return [disk.dir, device];
-    }));
+    const mounts = await Promise.all(disks.map(async (disk) => [disk.dir, await disk.loopDevice()]));
     await run('python3', ['-c', CUT_POWER, JSON.stringify([mounts, pids])]);
   }
 
-  /** The device of this disk's image; null for a tmpfs. */
-  async loopDevice(): Promise<string | null> {
+  private async loopDevice(): Promise<string> {
     const { stdout } = await run('losetup', ['--noheadings', '--output', 'NAME', '--associated', this.image]);
-    return stdout.trim() || null;
+    return stdout.trim();
   }
 
   /** Drops the page cache and replays the journal, as a boot does. Nothing may use the directory. */

@@ -11,10 +11,8 @@ export interface WrongClock {
   jump(node: NodeProcess, seconds: number): Promise<void>;
 }
 
-/** Null where the library cannot be built. */
-export async function buildWrongClock(dir: string): Promise<WrongClock | null> {
+export async function buildWrongClock(dir: string): Promise<WrongClock> {
   const library = await buildPreload(dir, 'wrong-clock');
-  if (library === null) return null;
   const file = (node: NodeProcess) => `${node.dir}.clock`;
   return {
     env(node) {

@@ -46,11 +46,7 @@ describe('three nodes, two of them on small disks', () => {
 
   before(async () => {
     cluster = await ClusterProcesses.create(3, { ...MARKS, FASTPACA_REQUEST_TIMEOUT_MS: '2000' });
-    for (const node of cluster.nodes.slice(1)) {
-      const mounted = await SmallDisk.mount(node.dir, DISK_MIB);
-      if (mounted === null) return;
-      disks.push(mounted);
-    }
+    for (const node of cluster.nodes.slice(1)) disks.push(await SmallDisk.mount(node.dir, DISK_MIB));
     for (const node of cluster.nodes) node.start();
     await cluster.ready();
     contexts = await createContexts(cluster.node(0).url, 'space', 60);
@@ -62,8 +58,7 @@ describe('three nodes, two of them on small disks', () => {
     await cluster.stop();
   });
 
-  test('below the soft mark a leader refuses writes that grow the data, and recovers with space', async (t) => {
-    if (disks.length < 2) return t.skip('needs root, to mount a small disk');
+  test('below the soft mark a leader refuses writes that grow the data, and recovers with space', async () => {
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const [mine = '', doomed = ''] = await ledBy(b, contexts);
     const [other = ''] = await ledBy(a, contexts);
@@ -77,8 +72,7 @@ describe('three nodes, two of them on small disks', () => {
     await until('the leader to take appends again', async () => !(await isReadOnly(a.url, mine)));
   });
 
-  test('while a quorum of disks is low every leader refuses, and elections work', async (t) => {
-    if (disks.length < 2) return t.skip('needs root, to mount a small disk');
+  test('while a quorum of disks is low every leader refuses, and elections work', async () => {
     const [a, b, c] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     const [mine = ''] = await ledBy(a, contexts);
     await disk(1).fill(BETWEEN_THE_MARKS);
@@ -95,7 +89,6 @@ describe('three nodes, two of them on small disks', () => {
   });
 
   test('below the hard mark a node hands over its leaderships, answers only stale reads, and returns with space', async (t) => {
-    if (disks.length < 2) return t.skip('needs root, to mount a small disk');
     const [a, b] = [cluster.node(0), cluster.node(1)];
     const history = new History(await createContexts(a.url, 'hard', 30));
     t.after(() => history.stop());
@@ -124,12 +117,11 @@ describe('three nodes, two of them on small disks', () => {
 });
 
 describe('a disk that is full during a write', () => {
-  test('stops the process with a clear error, and acknowledged writes survive', async (t) => {
+  test('stops the process with a clear error, and acknowledged writes survive', async () => {
     const cluster = await ClusterProcesses.create(1, { FASTPACA_DISK_SOFT_FREE_BYTES: '0', FASTPACA_DISK_HARD_FREE_BYTES: '0', FASTPACA_BALLAST_BYTES: '0' });
     const node = cluster.node(0);
     const disk = await SmallDisk.mount(node.dir, 64);
     try {
-      if (disk === null) return t.skip('needs root, to mount a small disk');
       node.start();
       await node.ready();
       const [id = ''] = await createContexts(node.url, 'full', 1);
@@ -157,7 +149,7 @@ describe('a disk that is full during a write', () => {
       assert.equal((await call(`${node.url}/v1/contexts/${id}/messages`, 'POST', message('on it goes'))).status, 201);
     } finally {
       if (node.running) await node.kill('SIGKILL');
-      await disk?.unmount();
+      await disk.unmount();
       await cluster.stop();
     }
   });

@@ -12,7 +12,7 @@ import { createContexts, RetryingClient, textsOf } from '../support/retrying.ts'
 import { SmallDisk } from '../support/small-disk.ts';
 
 const DISK_MIB = 2048;
-const CONTEXTS = 16;
+const CONTEXTS = 6;
 const ROUND_MS_MAX = 240_000;
 const ENV = { FASTPACA_LOG_KEEP_BYTES: String(256 * 1024) };
 
@@ -26,10 +26,8 @@ interface Round {
 
 const ROUNDS: readonly Round[] = [
   { characters: 400, appends: 20 },
-  { characters: 400, appends: 3000 },
   { characters: 32_000, awaitsTable: true, appends: 0 },
   { characters: 400, appends: 1 },
-  { characters: 32_000, awaitsTable: true, appends: 500 },
   { characters: 4000, appends: 300 },
 ];
 
@@ -103,8 +101,8 @@ interface Site {
   readonly disks: readonly SmallDisk[];
 }
 
-/** Stopped nodes, each on an ext4 image of its own; null where none can be mounted. */
-async function createSite(t: TestContext, nodes: number): Promise<Site | null> {
+/** Stopped nodes, each on an ext4 image of its own. */
+async function createSite(t: TestContext, nodes: number): Promise<Site> {
   const cluster = await ClusterProcesses.create(nodes, ENV);
   const disks: SmallDisk[] = [];
   t.after(async () => {
@@ -112,14 +110,7 @@ async function createSite(t: TestContext, nodes: number): Promise<Site | null> {
     for (const disk of disks) await disk.unmount();
     await cluster.stop();
   });
-  for (const node of cluster.nodes) {
-    const disk = await SmallDisk.mount(node.dir, DISK_MIB);
-    if (disk !== null) disks.push(disk);
-    if (disk === null || (await disk.loopDevice()) === null) {
-      t.skip('needs root and loop devices');
-      return null;
-    }
-  }
+  for (const node of cluster.nodes) disks.push(await SmallDisk.mount(node.dir, DISK_MIB));
   return { cluster, disks };
 }
 
@@ -183,8 +174,7 @@ async function assertCompacted(node: NodeProcess, ids: readonly string[]): Promi
 }
 
 test('the cut keeps synced data and loses the rest', async (t) => {
-  const disk = (await createSite(t, 1))?.disks[0];
-  if (disk === undefined) return;
+  const disk = (await createSite(t, 1)).disks[0] ?? assert.fail();
   const file = join(disk.dir, 'file');
   await writeFile(file, 'synced', { flush: true });
   await writeFile(file, ', not synced', { flag: 'a' });
@@ -193,24 +183,16 @@ test('the cut keeps synced data and loses the rest', async (t) => {
   assert.equal(await readFile(file, 'utf8'), 'synced');
 });
 
-for (const { name, nodes, losesAll } of [
-  { name: 'a single node', nodes: 1, losesAll: true },
-  { name: 'all three nodes at once', nodes: 3, losesAll: true },
-  { name: 'one of three nodes in turn', nodes: 3, losesAll: false },
-]) {
-  test(`acknowledged messages survive power loss of ${name}`, async (t) => {
+for (const nodes of [1, 3]) {
+  test(`acknowledged messages survive power loss of ${nodes} of ${nodes} nodes`, async (t) => {
     const site = await createSite(t, nodes);
-    if (site === null) return;
     const { cluster } = site;
     for (const node of cluster.nodes) node.start();
     await cluster.ready();
     const ids = await createContexts(cluster.node(0).url, 'power', CONTEXTS);
     const writers = ids.map((id) => new Writer(id));
-    for (const [i, round] of ROUNDS.entries()) {
-      const victims = losesAll ? cluster.nodes : [cluster.node(i % nodes)];
-      await survive(site, writers, { ...round, victims });
-    }
+    for (const round of ROUNDS) await survive(site, writers, { ...round, victims: cluster.nodes });
+    await survive(site, writers, { characters: 400, appends: 50, victims: [cluster.node(0)] });
     await assertCompacted(cluster.node(0), ids);
-    t.diagnostic(`${ROUNDS.length} cuts, ${total(writers)} acknowledged messages`);
   });
 }

@@ -18,14 +18,14 @@ function ids(name: string, half: 'lower' | 'upper'): string[] {
 
 describe('a clock that jumps', () => {
   let cluster: ClusterProcesses;
-  let clock: WrongClock | null;
+  let clock: WrongClock;
   const contexts = ids('lives', 'lower');
   const claims = new Map<string, unknown>();
 
   before(async () => {
     cluster = await ClusterProcesses.create(3);
     clock = await buildWrongClock(cluster.dir);
-    for (const node of cluster.nodes) node.start(clock?.env(node));
+    for (const node of cluster.nodes) node.start(clock.env(node));
     await cluster.ready();
     await each(contexts, async (id) => {
       assert.equal((await ask(id, 'PUT', '', { ttl_seconds: 3600 })).status, 201);
@@ -41,8 +41,7 @@ describe('a clock that jumps', () => {
   const append = (id: string): Promise<Answer> => ask(id, 'POST', '/messages', { message: { role: 'user', parts: [{ type: 'text', text: 'hi' }] } }, { 'idempotency-key': 'first' });
   const each = async (list: readonly string[], work: (id: string) => Promise<void>): Promise<void> => void (await Promise.all(list.map(work)));
 
-  test('ahead expires no context, idempotency key or claim, and changes no timestamp', async (t) => {
-    if (clock === null) return t.skip('needs Linux and a C compiler');
+  test('ahead expires no context, idempotency key or claim, and changes no timestamp', async () => {
     await clock.jump(cluster.node(1), TWO_DAYS);
     await each(contexts, async (id) => {
       assert.equal((await append(id)).headers.get('idempotent-replayed'), 'true');
@@ -60,8 +59,7 @@ describe('a clock that jumps', () => {
     });
   });
 
-  test('back does not extend a claim', async (t) => {
-    if (clock === null) return t.skip('needs Linux and a C compiler');
+  test('back does not extend a claim', async () => {
     await clock.jump(cluster.node(1), -TWO_DAYS);
     await each(contexts, async (id) => assert.equal((await ask(id, 'POST', '/compact/claim', { ttl_seconds: 1, claim: claims.get(id) })).status, 200));
     await each(contexts, (id) => until(`another worker to get the claim of ${id}`, async () => (await ask(id, 'POST', '/compact/claim', { ttl_seconds: 600 })).status === 200, 20_000));
