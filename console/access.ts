@@ -1,7 +1,9 @@
 /** The rights of this tab's key, from GET /v1/access, and what they allow. The node enforces them. */
 import { effect, signal } from '@preact/signals';
 import { FastpacaError } from 'client/errors.ts';
-import type { Access as NodeAccess } from 'client/types.ts';
+import { OLDER_NODE, type Access } from 'client/older-nodes.ts';
+import { coversContext, coversPattern, hasRight, scopeWithin } from '../src/base/rights.ts';
+import type { CallNeeds, Right } from '../src/base/rights.ts';
 import { call, explain, isKeyWanted, refusals } from './api.ts';
 import { apiKey } from './key.ts';
 
@@ -9,25 +11,7 @@ import { apiKey } from './key.ts';
 const CHECK_MS = 15_000;
 /** The clocks of browser and node may disagree about an expiry. */
 const CHECK_MS_MIN = 1000;
-/** Calls that need only the right `append`. */
-const APPENDING = /^PUT \/v1\/contexts\/[^/]+$|^POST .*\/(messages|items|usage)$|\/drafts(\/|$)/;
-
-type Right = NodeAccess['rights'][number];
-
-export interface Access extends Omit<NodeAccess, 'via' | 'limits'> {
-  /** `unknown`: the node has neither rights nor tenants. */
-  readonly via: NodeAccess['via'] | 'unknown';
-}
-
-const OLDER_NODE: Access = {
-  via: 'unknown',
-  name: null,
-  tenant: null,
-  contexts: ['*'],
-  rights: ['read', 'write', 'admin'],
-  operator: true,
-  expires_at: null,
-};
+const NOTHING = { rights: [], contexts: [] };
 
 /** Null until the node has accepted the key. It stays when the node refuses the key later. */
 export const access = signal<Access | null>(null);
@@ -72,8 +56,7 @@ async function check(aborted: AbortSignal): Promise<void> {
 }
 
 export function may(right: Right): boolean {
-  const rights = access.value?.rights ?? [];
-  return rights.includes(right) || (right === 'append' && rights.includes('write'));
+  return hasRight(access.value ?? NOTHING, right);
 }
 
 export function isOperator(): boolean {
@@ -86,43 +69,22 @@ export function choosesTenant(): boolean {
 }
 
 export function covers(id: string): boolean {
-  const { prefixes, ids } = scopeOf('');
-  return ids.includes(id) || prefixes.some((prefix) => id.startsWith(prefix));
+  return coversContext(access.value ?? NOTHING, id);
 }
 
-/** The key's contexts that begin with `asked`, each once. A listing takes one prefix, and no ids. */
-export function scopeOf(asked: string): { prefixes: string[]; ids: string[] } {
-  const patterns = [...new Set(access.value?.contexts)];
-  const own = patterns.filter((one) => one.endsWith('*')).map((one) => one.slice(0, -1));
-  if (own.some((prefix) => asked.startsWith(prefix))) return { prefixes: [asked], ids: [] };
-  const isOutermost = (text: string, self?: string): boolean =>
-    text.startsWith(asked) && !own.some((other) => other !== self && text.startsWith(other));
-  return {
-    prefixes: own.filter((prefix) => isOutermost(prefix, prefix)),
-    ids: patterns.filter((id) => !id.endsWith('*') && isOutermost(id)),
+export function scopeOf(asked: string): ReturnType<typeof scopeWithin> {
+  return scopeWithin(access.value ?? NOTHING, asked);
+}
+
+/** Whether the key may make a call of the API for some context. */
+export function mayCall({ 'x-needs': needs }: { readonly 'x-needs'?: CallNeeds }): boolean {
+  const has: Record<CallNeeds['on'], boolean> = {
+    caller: true,
+    context: true,
+    prefix: scopeOf('').prefixes.length > 0,
+    tenant: coversPattern(access.value ?? NOTHING, '*'),
+    key: access.value?.via === 'key' || access.value?.via === 'open',
+    cluster: isOperator(),
   };
-}
-
-/** Whether the key may make a call of the API for some context. Follows src/http/hooks/rights.ts. */
-export function mayCall({ method, path }: { method: string; path: string }): boolean {
-  if (!path.startsWith('/v1/') || path === '/v1/access') return true;
-  if (path.startsWith('/v1/cluster')) {
-    return isOperator() && (!path.endsWith('/backup') || may('read'));
-  }
-  if (path.startsWith('/v1/tenants/')) return may('admin') && scopeOf('').prefixes.includes('');
-  if (path === '/v1/tokens') {
-    return ['key', 'open'].includes(access.value?.via ?? '') && (may('read') || may('append'));
-  }
-  if (path === '/v1/contexts' || path.startsWith('/v1/search')) {
-    return may(method === 'GET' ? 'read' : 'write') && scopeOf('').prefixes.length > 0;
-  }
-  if (path === '/v1/conversations') {
-    return (
-      may('append') &&
-      scopeOf(access.value?.contexts.length === 1 ? '' : 'conv_').prefixes.length > 0
-    );
-  }
-  if (path.endsWith('/fork')) return may('read') && may('write');
-  if (method === 'GET') return may('read');
-  return may(APPENDING.test(`${method} ${path}`) ? 'append' : 'write');
+  return needs === undefined || (has[needs.on] && needs.rights.every(may));
 }

@@ -1,6 +1,7 @@
 /** The caller in the header, its page with rights and tenant, and the question for a key. */
+import type { Access } from 'client/older-nodes.ts';
 import { html } from 'htm/preact';
-import { access, choosesTenant, isOperator, may, type Access } from './access.ts';
+import { access, choosesTenant, isOperator, may } from './access.ts';
 import { apiKey, forgetKey, useKey } from './key.ts';
 import { go, linkTo, tenant } from './route.ts';
 import type { Html } from './ui.ts';

@@ -1,9 +1,8 @@
-/** Parsers of the options that describe a key or token. Their limits are those of src/access. */
+/** Parsers of the options that describe a key or token. */
 import { InvalidArgumentError, Option } from 'commander';
 import { parseDuration, parseTime } from '../../src/base/time.ts';
-import type { Right } from './access.ts';
+import { hasInnerStar, PATTERNS_MAX, STAR_RULE, type Right } from '../../src/base/rights.ts';
 
-const PATTERNS_MAX = 100;
 const PATTERN_BYTES_MAX = 256;
 
 export function rightsOption(allowed: readonly Right[]): Option {
@@ -24,9 +23,7 @@ export function contextsOption(): Option {
         `Use 1 to ${PATTERN_BYTES_MAX} bytes without control characters.`,
       );
     }
-    if (text.slice(0, -1).includes('*')) {
-      throw new InvalidArgumentError('A pattern may have * only at its end, as in user-17/*.');
-    }
+    if (hasInnerStar(text)) throw new InvalidArgumentError(`A pattern ${STAR_RULE}.`);
     if (before.length < PATTERNS_MAX) return [...before, text];
     throw new InvalidArgumentError(`At most ${PATTERNS_MAX} are allowed. Use a prefix.`);
   };

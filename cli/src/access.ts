@@ -1,30 +1,10 @@
 /** The rights of the key, and checks that refuse a command before it has done half of its work. */
-import {
-  FastpacaError,
-  type Access as NodeAccess,
-  type Call,
-  type Client,
-} from '../../sdk/src/index.ts';
+import { OLDER_NODE, type Access } from '../../sdk/src/client/older-nodes.ts';
+import { FastpacaError, type Call, type Client } from '../../sdk/src/index.ts';
+import { coversContext, coversPattern, hasRight, type Right } from '../../src/base/rights.ts';
 import { CliError, ExitCode, FORBIDDEN_REMEDY } from './errors.ts';
 
-export const RIGHTS = ['read', 'append', 'write', 'admin'] as const;
-export type Right = (typeof RIGHTS)[number];
-
-export interface Access extends Omit<NodeAccess, 'via'> {
-  /** `unknown`: the node has no such call. */
-  readonly via: NodeAccess['via'] | 'unknown';
-}
-
-const OLDER_NODE: Access = {
-  via: 'unknown',
-  name: null,
-  tenant: null,
-  contexts: ['*'],
-  rights: ['read', 'write', 'admin'],
-  operator: true,
-  expires_at: null,
-  limits: {},
-};
+export type { Access, Right };
 
 export async function accessOf(
   client: Client,
@@ -40,12 +20,8 @@ export async function accessOf(
   return OLDER_NODE;
 }
 
-export function covers({ contexts }: Access, id: string): boolean {
-  return contexts.some((own) => (own.endsWith('*') ? id.startsWith(own.slice(0, -1)) : own === id));
-}
-
-export function coversAll({ contexts }: Access): boolean {
-  return contexts.includes('*');
+export function coversAll(access: Access): boolean {
+  return coversPattern(access, '*');
 }
 
 export function forbidden({ via, name }: Access, fact: string): CliError {
@@ -55,8 +31,7 @@ export function forbidden({ via, name }: Access, fact: string): CliError {
 
 /** `job`: the command that needs them. */
 export function assertRights(access: Access, rights: readonly Right[], job: string): void {
-  const held = access.rights.includes('write') ? [...access.rights, 'append'] : access.rights;
-  const missing = rights.filter((right) => !held.includes(right));
+  const missing = rights.filter((right) => !hasRight(access, right));
   if (missing.length === 0) return;
   const names = missing.map((right) => `"${right}"`).join(' and ');
   const noun = missing.length === 1 ? 'right' : 'rights';
@@ -64,7 +39,7 @@ export function assertRights(access: Access, rights: readonly Right[], job: stri
 }
 
 export function assertCovers(access: Access, ids: readonly string[]): void {
-  const id = ids.find((each) => !covers(access, each));
+  const id = ids.find((each) => !coversContext(access, each));
   if (id === undefined) return;
   throw forbidden(access, `does not cover the conversation ${JSON.stringify(id)}`);
 }

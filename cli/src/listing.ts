@@ -6,31 +6,15 @@ import type {
   SearchQuery,
   SearchResult,
 } from '../../sdk/src/index.ts';
-import { covers, forbidden, type Access } from './access.ts';
+import { scopeWithin } from '../../src/base/rights.ts';
+import { forbidden, type Access } from './access.ts';
 import { ifFound, type Session } from './connection.ts';
 import { counted, note } from './terminal.ts';
 
-/** No conversation is in two of its entries. */
-interface Scope {
-  readonly prefixes: readonly string[];
-  readonly ids: readonly string[];
-}
-
-/** The key's contexts that begin with `asked`. */
-export function scopeOf(access: Access, asked = ''): Scope {
-  const patterns = [...new Set(access.contexts)];
-  const own = patterns.filter((each) => each.endsWith('*')).map((each) => each.slice(0, -1));
-  if (own.some((prefix) => asked.startsWith(prefix))) return { prefixes: [asked], ids: [] };
-  const prefixes = own.filter(
-    (prefix) =>
-      prefix.startsWith(asked) &&
-      !own.some((other) => other !== prefix && prefix.startsWith(other)),
-  );
-  const wide = { ...access, contexts: prefixes.map((prefix) => `${prefix}*`) };
-  const ids = patterns.filter(
-    (id) => !id.endsWith('*') && id.startsWith(asked) && !covers(wide, id),
-  );
-  if (prefixes.length + ids.length > 0) return { prefixes, ids };
+/** Throws CliError if the key has no context that begins with `asked`. */
+export function scopeOf(access: Access, asked = ''): ReturnType<typeof scopeWithin> {
+  const scope = scopeWithin(access, asked);
+  if (scope.prefixes.length + scope.ids.length > 0) return scope;
   throw forbidden(access, `covers no conversation with the prefix ${JSON.stringify(asked)}`);
 }
 

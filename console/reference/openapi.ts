@@ -1,4 +1,5 @@
 /** The node's OpenAPI document: its types, its calls in groups, and examples of bodies. */
+import type { CallNeeds } from '../../src/base/rights.ts';
 
 export interface Schema {
   readonly $ref?: string;
@@ -34,6 +35,8 @@ type Content = Readonly<Record<string, { readonly schema?: Schema }>>;
 
 interface Operation {
   readonly operationId: string;
+  /** Absent outside /v1. */
+  readonly 'x-needs'?: CallNeeds;
   readonly summary: string;
   readonly description?: string;
   readonly parameters?: readonly Parameter[];

@@ -6,8 +6,8 @@ import type { JWTVerifyResult, JWTPayload } from 'jose';
 import { isTenantName, TENANT_NAMES } from '../contexts/index.ts';
 import { isObject, validate } from '../ingest/index.ts';
 import { messageOf, StartError } from '../base/errors.ts';
-import { ALL_CONTEXTS, asList, checkPatterns, CONTEXTS, coversPattern } from './grant.ts';
-import { RIGHTS, type Grant } from './grant.ts';
+import { coversPattern, RIGHTS } from '../base/rights.ts';
+import { ALL_CONTEXTS, asList, checkPatterns, CONTEXTS, type Grant } from './grant.ts';
 import { isForPerson } from './persons.ts';
 
 /** Fixed texts at even places, and between them the names of claims. */

@@ -1,10 +1,8 @@
 /** Grants: the holder of a credential, its rights, and the contexts that they apply to. */
 import { invalid } from '../ingest/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../base/constants.ts';
-
-/** `write` includes `append`. No other right includes one. */
-export const RIGHTS = ['read', 'append', 'write', 'admin'] as const;
-export type Right = (typeof RIGHTS)[number];
+import { coversPattern, hasInnerStar, hasRight, PATTERNS_MAX, STAR_RULE } from '../base/rights.ts';
+import type { Right } from '../base/rights.ts';
 
 export interface Grant {
   /** `open`: the node asks for no credential. `none`: the credential is missing or invalid. */
@@ -46,32 +44,17 @@ const PATTERN = { type: 'string', minLength: 1, maxLength: CONTEXT_ID_BYTES_MAX 
 export const CONTEXTS = {
   type: 'array',
   minItems: 1,
-  maxItems: 100,
+  maxItems: PATTERNS_MAX,
   items: PATTERN,
   description: 'Context ids, and prefixes that end in *.',
 } as const;
 
-/** Throws ApiError invalid_request for a `*` that would be taken for a letter of an id. */
+/** Throws ApiError invalid_request. */
 export function checkPatterns(patterns: readonly string[]): readonly string[] {
-  const wrong = patterns.findIndex((pattern) => pattern.slice(0, -1).includes('*'));
+  const wrong = patterns.findIndex(hasInnerStar);
   if (wrong === -1) return patterns;
   const path = `contexts[${wrong}]`;
-  throw invalid(path, `${path} may have * only at its end, as in user-17/*.`);
-}
-
-export function hasRight({ rights }: Grant, right: Right): boolean {
-  return rights.includes(right) || (right === 'append' && rights.includes('write'));
-}
-
-export function coversContext({ contexts }: Pick<Grant, 'contexts'>, id: string): boolean {
-  return contexts.some((own) => (own.endsWith('*') ? id.startsWith(own.slice(0, -1)) : own === id));
-}
-
-/** Whether the grant has every context of an id, or of a prefix that ends in `*`. */
-export function coversPattern(grant: Pick<Grant, 'contexts'>, pattern: string): boolean {
-  if (!pattern.endsWith('*')) return coversContext(grant, pattern);
-  const prefix = pattern.slice(0, -1);
-  return grant.contexts.some((own) => own.endsWith('*') && prefix.startsWith(own.slice(0, -1)));
+  throw invalid(path, `${path} ${STAR_RULE}.`);
 }
 
 /** An operator runs the cluster, and may act in any tenant. */

@@ -4,8 +4,9 @@ import { isTenantName, TENANT_NAMES } from '../contexts/index.ts';
 import { closed, isObject, parseFields } from '../ingest/index.ts';
 import { messageOf } from '../base/errors.ts';
 import { parseTime } from '../base/time.ts';
+import { RIGHTS } from '../base/rights.ts';
 import { ALL_CONTEXTS, ALL_RIGHTS, ANY_TENANT, asList, checkPatterns } from './grant.ts';
-import { CONTEXTS, RIGHTS, type Key } from './grant.ts';
+import { CONTEXTS, type Key } from './grant.ts';
 
 const KEYS_MAX = 100_000;
 const ENTRY = closed(

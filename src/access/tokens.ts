@@ -7,7 +7,8 @@ import { hkdfSync } from 'node:crypto';
 import { base64url, decodeJwt, SignJWT } from 'jose';
 import { closed, invalid, type ValueOf } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
-import { checkPatterns, CONTEXTS, covers, type Grant, type Key, type Right } from './grant.ts';
+import type { Right } from '../base/rights.ts';
+import { checkPatterns, CONTEXTS, covers, type Grant, type Key } from './grant.ts';
 import { verifiedBy } from './jwt.ts';
 
 const HEADER = { alg: 'HS256', typ: 'fastpaca+jwt' };

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { base64url, exportJWK, exportSPKI, generateKeyPair } from 'jose';
+import { RIGHTS, type CallNeeds } from '../../src/base/rights.ts';
 import { call, until } from '../support/processes.ts';
 import { refusal, SseClient, StreamClient, streamUrl } from '../support/stream-client.ts';
 import { CALLS, fill, send, type Example } from './calls.ts';
@@ -156,15 +157,22 @@ async function filled(): Promise<string> {
   return id;
 }
 
-test('the table has every call of the OpenAPI document', async () => {
+test('the table has every call of the OpenAPI document, with its x-needs', async () => {
   const { json } = await call(`${cluster.url()}/openapi.json`);
-  const paths = Object.entries(
-    json['paths'] as Record<string, Record<string, { operationId: string }>>,
-  );
-  const documented = paths
+  type Operation = { operationId: string; 'x-needs': CallNeeds };
+  const documented = Object.entries(json['paths'] as Record<string, Record<string, Operation>>)
     .filter(([path]) => path.startsWith('/v1'))
-    .flatMap(([, methods]) => Object.values(methods).map(({ operationId }) => operationId));
-  assert.deepEqual(new Set(CALLS.map(({ name }) => name)), new Set(documented));
+    .flatMap(([, methods]) => Object.values(methods));
+  const names = documented.map(({ operationId }) => operationId);
+  assert.deepEqual(new Set(CALLS.map(({ name }) => name)), new Set(names));
+  for (const { operationId, 'x-needs': needs } of documented) {
+    const row = CALLS.find(({ name }) => name === operationId)?.needs ?? [];
+    // The rights of a token are in its request.
+    const wanted = row.includes('key') ? [] : row.map((one) => one.replace('operator', 'admin'));
+    const rights = RIGHTS.filter((right) => wanted.includes(right));
+    assert.deepEqual(needs.rights.toSorted(), rights.toSorted(), operationId);
+    assert.equal(needs.on === 'cluster', row.includes('operator'), operationId);
+  }
 });
 
 for (const example of CALLS) {

@@ -1,6 +1,7 @@
 /** `fastpaca doctor`: finds conversations that providers refuse or models misread, and mends them. */
 import type { Command } from 'commander';
-import { assertRights, covers } from '../access.ts';
+import { coversContext } from '../../../src/base/rights.ts';
+import { assertRights } from '../access.ts';
 import type { Found } from '../broken-messages.ts';
 import { authorize, isJson, type Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
@@ -35,8 +36,8 @@ It finds:
       if ((ids.length > 0) === (all === true)) throw new CliError(ExitCode.usage, 'name the conversations, or pass --all');
       const { client, access } = await authorize(command, { rights: ['read'], patient: true });
       if (fix === true) assertRights(access, ['write'], 'doctor --fix');
-      for (const id of ids) if (!covers(access, id)) note(`${id} is skipped: the key does not cover it`);
-      const checked = ids.length > 0 ? ids.filter((id) => covers(access, id)) : await allIds({ client, access });
+      for (const id of ids) if (!coversContext(access, id)) note(`${id} is skipped: the key does not cover it`);
+      const checked = ids.length > 0 ? ids.filter((id) => coversContext(access, id)) : await allIds({ client, access });
       const progress = new Progress('Checking', checked.length);
       const { examine } = await import('../broken-messages.ts');
       const found: Found[] = [];

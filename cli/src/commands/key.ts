@@ -1,8 +1,8 @@
 /** `fastpaca key`: generates a key and its entry for the keys file (src/access/keys.ts). */
 import { createHash, randomBytes } from 'node:crypto';
 import type { Command } from 'commander';
+import { RIGHTS, type Right } from '../../../src/base/rights.ts';
 import { contextsOption, futureTime, rightsOption } from '../access-options.ts';
-import { RIGHTS, type Right } from '../access.ts';
 import { isJson, tenantOf } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { addToKeysFile } from '../keys-file.ts';

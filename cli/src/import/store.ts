@@ -5,7 +5,8 @@ import {
   POLICY_LIMIT_MAX,
 } from '../../../src/contexts/index.ts';
 import { FastpacaError, type Client, type Context, type Settings } from '../../../sdk/src/index.ts';
-import { covers, type Access } from '../access.ts';
+import { coversContext } from '../../../src/base/rights.ts';
+import type { Access } from '../access.ts';
 import { ifFound, type Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { knownRole, readParts, Refusal, type ForeignMessage } from '../formats/index.ts';
@@ -144,7 +145,8 @@ export class Store {
   /** An import that began under the name of the file continues there. */
   async #idOf(conversation: Conversation): Promise<string> {
     const { id, formerId = id, slots, place } = conversation;
-    if (formerId === id || !isContextId(formerId) || !covers(this.#access, formerId)) return id;
+    if (formerId === id || !isContextId(formerId) || !coversContext(this.#access, formerId))
+      return id;
     const former = this.#client.context(formerId);
     const info = await ifFound(former.info());
     if (

@@ -79,7 +79,9 @@ export function identifyCallers(api: FastifyInstance, { authenticator }: CallerD
   for (const field of ['call', 'grant', 'failure', 'audited']) api.decorateRequest(field, null);
   api.decorateRequest('byOperator', null);
   api.addHook('onRoute', (route) => {
-    route.config = { ...route.config, call: describeCall(route) };
+    const call = describeCall(route);
+    route.config = { ...route.config, call };
+    Object.assign(route.schema ?? {}, { 'x-needs': { rights: call.rights, on: call.on } });
   });
   const begin = (request: FastifyRequest): void => {
     request.call ??= request.routeOptions.config.call as Call;

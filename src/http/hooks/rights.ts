@@ -3,23 +3,15 @@
  * `write` otherwise, unless it is listed here. Any other call must be listed here, or the node does not start.
  */
 import type { FastifyRequest, RouteOptions } from 'fastify';
-import {
-  ANY_TENANT,
-  coversContext,
-  coversPattern,
-  hasRight,
-  isOperator,
-} from '../../access/index.ts';
-import type { Grant, Right } from '../../access/index.ts';
+import { ANY_TENANT, isOperator, type Grant } from '../../access/index.ts';
 import { invalid, shorten } from '../../ingest/index.ts';
 import { ApiError } from '../../base/errors.ts';
+import { coversContext, coversPattern, hasRight } from '../../base/rights.ts';
+import type { CallNeeds, Right } from '../../base/rights.ts';
 
-export interface Call {
+export interface Call extends CallNeeds {
   /** Its operation id. */
   readonly name: string;
-  readonly rights: readonly Right[];
-  /** `own`: the handler limits the call to the caller's contexts or tenant. */
-  readonly on: 'context' | 'cluster' | 'own';
   /** It runs for as long as the client reads. */
   readonly lasting?: 'stream' | 'export';
   /** Browsers make it without headers, so it takes `?access_token=`. */
@@ -33,14 +25,14 @@ const APPEND = { rights: ['append'] } as const;
 const CLUSTER = { on: 'cluster', rights: ['admin'] } as const;
 
 const SPECIAL: Readonly<Record<string, Partial<Call>>> = {
-  listContexts: { on: 'own' },
-  eraseContexts: { on: 'own' },
-  searchMessages: { on: 'own' },
-  searchRecent: { on: 'own' },
-  createConversation: { ...APPEND, on: 'own', creates: 'another' },
-  getAccess: { on: 'own', rights: [] },
-  createToken: { on: 'own', rights: [] },
-  eraseTenant: { on: 'own', rights: ['admin'] },
+  listContexts: { on: 'prefix' },
+  eraseContexts: { on: 'prefix' },
+  searchMessages: { on: 'prefix' },
+  searchRecent: { on: 'prefix' },
+  createConversation: { ...APPEND, on: 'prefix', creates: 'another' },
+  getAccess: { on: 'caller', rights: [] },
+  createToken: { on: 'key', rights: [] },
+  eraseTenant: { on: 'tenant', rights: ['admin'] },
   // These three need `write` to change what is there: the handler tells the store.
   putContext: { ...APPEND, creates: 'this' },
   appendMessages: { ...APPEND, creates: 'this' },
@@ -93,7 +85,7 @@ export function lastingOf({ call, headers }: FastifyRequest): Call['lasting'] {
 /** Throws ApiError forbidden. */
 export function assertMayCall(grant: Grant, call: Call): void {
   for (const right of call.rights) assertRight(grant, right);
-  if (grant.tenant === ANY_TENANT && call.on !== 'cluster' && call.name !== 'getAccess') {
+  if (grant.tenant === ANY_TENANT && call.on !== 'cluster' && call.on !== 'caller') {
     throw invalid('Fastpaca-Tenant', 'This key acts in any tenant. Name one in Fastpaca-Tenant.');
   }
   if (call.on === 'cluster' && !isOperator(grant)) {

@@ -1,6 +1,6 @@
 /** Limits of FASTPACA_TENANT_LIMITS, and the metrics of each tenant. */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { coversPattern } from '../../access/index.ts';
+import { coversPattern } from '../../base/rights.ts';
 import { limitsOf, type Limits } from '../../config/access-settings.ts';
 import { ApiError } from '../../base/errors.ts';
 import { checking } from './guards.ts';

@@ -1,6 +1,7 @@
 /** Calls about access: the caller's own rights, tokens for browsers, and the erasure of a tenant. */
-import { isOperator, RIGHTS, TOKEN_BODY } from '../../access/index.ts';
+import { isOperator, TOKEN_BODY } from '../../access/index.ts';
 import { closed, parseFields } from '../../ingest/index.ts';
+import { RIGHTS } from '../../base/rights.ts';
 import { limitsOf } from '../../config/access-settings.ts';
 import { actingIn } from '../hooks/callers.ts';
 import { assertPrefix } from '../hooks/rights.ts';
