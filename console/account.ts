@@ -1,14 +1,12 @@
 /** The caller in the header, its page with rights and tenant, and the question for a key. */
 import type { Access } from 'client/older-nodes.ts';
 import { html } from 'htm/preact';
+import { isTenantName, TENANT_NAMES } from '../src/base/tenant-names.ts';
 import { access, choosesTenant, isOperator, may } from './access.ts';
 import { apiKey, forgetKey, useKey } from './key.ts';
 import { go, linkTo, tenant } from './route.ts';
 import type { Html } from './ui.ts';
 
-/** As in src/contexts/records/tenants.ts. */
-const TENANT = '[A-Za-z0-9][A-Za-z0-9._:@\\|\\-]{0,63}';
-const TENANT_RULE = '1 to 64 letters, digits or ._:@|-, starting with a letter or digit';
 const KINDS: Readonly<Record<Access['via'], string>> = {
   key: 'Key',
   jwt: 'JWT',
@@ -22,7 +20,7 @@ export function tenantProblem({ via, operator, tenant: own }: Access): string | 
   if (tenant.value === '' && own === '*')
     return 'This key acts in any tenant. Choose one under its name, at the top.';
   if (tenant.value === '' || tenant.value === own) return null;
-  if (!new RegExp(`^${TENANT}$`).test(tenant.value)) return `A tenant has ${TENANT_RULE}.`;
+  if (!isTenantName(tenant.value)) return `A tenant has ${TENANT_NAMES}.`;
   if (via === 'unknown') return 'This node is too old to have tenants.';
   return operator || own === '*'
     ? null
@@ -69,7 +67,7 @@ function TenantForm(): Html {
     go(linkTo(['conversations'], { tenant: entered(event) }));
   return html`<form onSubmit=${submit}>
     <h2>Act in a tenant</h2>
-    <label>Tenant <input defaultValue=${tenant.value} placeholder="none" pattern=${TENANT} title=${TENANT_RULE} autocapitalize="off" /></label>
+    <label>Tenant <input defaultValue=${tenant.value} placeholder="none" title=${TENANT_NAMES} autocapitalize="off" /></label>
     <p class="actions"><button class="primary">Show its conversations</button></p>
   </form>`;
 }

@@ -2,13 +2,12 @@
 import { readFile } from 'node:fs/promises';
 import { InvalidArgumentError, Option, type Command } from 'commander';
 import { createClient, FastpacaError, type Client } from '../../sdk/src/index.ts';
+import { isTenantName, TENANT_NAMES } from '../../src/base/tenant-names.ts';
 import { accessOf, assertCovers, assertRights, type Access, type Right } from './access.ts';
 import { CliError, ExitCode } from './errors.ts';
 
 /** A person waits for an answer: less than a second. */
 const RETRIES = 2;
-/** As in src/contexts/records/tenants.ts, whose room is too large to load for every command. */
-const TENANT_NAME = /^[A-Za-z0-9][\w.:@|-]{0,63}$/;
 
 interface Options {
   readonly url?: string;
@@ -38,8 +37,8 @@ export function isJson(command: Command): boolean {
 
 /** Parser of arguments. An empty one, as of an unset variable, must not mean "no tenant". */
 export function tenantName(text: string): string {
-  if (TENANT_NAME.test(text)) return text;
-  throw new InvalidArgumentError('A tenant has 1 to 64 letters, digits or "._:@|-", starting with a letter or digit.');
+  if (isTenantName(text)) return text;
+  throw new InvalidArgumentError(`A tenant has ${TENANT_NAMES}.`);
 }
 
 export function tenantOf(command: Command): string | undefined {

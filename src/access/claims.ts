@@ -3,7 +3,7 @@
  * templates of claims such as `{sub}/*`, and without them from `tenant`, `contexts` and `scope`.
  */
 import type { JWTVerifyResult, JWTPayload } from 'jose';
-import { isTenantName, TENANT_NAMES } from '../contexts/index.ts';
+import { isTenantName, TENANT_NAMES } from '../base/tenant-names.ts';
 import { isObject, validate } from '../ingest/index.ts';
 import { messageOf, StartError } from '../base/errors.ts';
 import { coversPattern, RIGHTS } from '../base/rights.ts';

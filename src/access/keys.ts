@@ -1,6 +1,6 @@
 /** Keys: those of FASTPACA_API_KEY, and the format of FASTPACA_KEYS_FILE. */
 import { hash } from 'node:crypto';
-import { isTenantName, TENANT_NAMES } from '../contexts/index.ts';
+import { isTenantName, TENANT_NAMES } from '../base/tenant-names.ts';
 import { closed, isObject, parseFields } from '../ingest/index.ts';
 import { messageOf } from '../base/errors.ts';
 import { parseTime } from '../base/time.ts';

@@ -229,6 +229,7 @@ test('limits and the audit trail are set as people write them, or refused', () =
     'streams=0',
     '{',
     'bytes=1,bytes=2',
+    '_acme.bytes=1',
   ]) {
     assert.throws(() => limits(text), /FASTPACA_TENANT_LIMITS is .*allowed: a list/, text);
   }

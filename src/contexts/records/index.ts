@@ -119,16 +119,7 @@ export {
 export type { TermRow } from './metadata-index.ts';
 export { ERASED_TABLES } from './tables.ts';
 export type { RowKey, Rows, Table, Write } from './tables.ts';
-export {
-  isTenantName,
-  plainId,
-  quotedId,
-  storedId,
-  TENANT_FORMAT,
-  TENANT_NAMES,
-  tenantOf,
-  tenantTerm,
-} from './tenants.ts';
+export { plainId, quotedId, storedId, TENANT_FORMAT, tenantOf, tenantTerm } from './tenants.ts';
 export {
   isPydanticFile,
   isPydanticPart,

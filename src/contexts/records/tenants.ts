@@ -8,14 +8,6 @@ const MARK = '\x1f';
 
 /** The command format that contexts of tenants need. */
 export const TENANT_FORMAT = 4;
-const TENANT_LENGTH_MAX = 64;
-const TENANT_NAME = new RegExp(`^[A-Za-z0-9][\\w.:@|-]{0,${TENANT_LENGTH_MAX - 1}}$`);
-/** The names that `isTenantName` accepts, to follow "must be" in a message. */
-export const TENANT_NAMES = `1 to ${TENANT_LENGTH_MAX} letters, digits or "._:@|-", starting with a letter or digit`;
-
-export function isTenantName(name: string): boolean {
-  return TENANT_NAME.test(name);
-}
 
 /** Also for prefixes of ids, and for metadata terms. `tenant` '': none. */
 export function storedId(tenant: string, id: string): string {

@@ -12,7 +12,8 @@ import {
   type Authenticator,
   type Grant,
 } from '../../access/index.ts';
-import { isTenantName, storedId, TENANT_NAMES } from '../../contexts/index.ts';
+import { isTenantName, TENANT_NAMES } from '../../base/tenant-names.ts';
+import { storedId } from '../../contexts/index.ts';
 import { invalid } from '../../ingest/index.ts';
 import type { TenantApi } from '../../service/index.ts';
 import { checkContextId } from '../../base/constants.ts';
