@@ -84,6 +84,10 @@ class StoredWindow {
     this.messages.push(Buffer.from(json.buffer, json.byteOffset, json.length));
   }
 
+  addRendered(message: Buffer): void {
+    this.messages.push(message);
+  }
+
   take(): { readonly system: null; readonly settled: readonly Buffer[]; readonly open: readonly Buffer[] } {
     const settled = this.messages;
     this.messages = settled.splice(-1);
@@ -129,6 +133,15 @@ export class RenderedWindow {
     this.format.add(shown, prompts);
     this.openBytes += element.row.bytes.length + texts.bytesRead - bytesRead;
     if (texts.bytesRead > ANSWER_BYTES_MAX) throw new ApiError('payload_too_large', `The large texts of the window take more than ${ANSWER_BYTES_MAX} bytes. Ask for fewer tokens (budget_tokens), or set max_result_tokens.`);
+  }
+
+  /** Adds message `index` of another window without rendering it. False if it is not settled, or depends on its neighbours. */
+  protected copy({ settled }: RenderedWindow, index: number): boolean {
+    if (!(this.format instanceof StoredWindow) || index >= settled.count) return false;
+    const message = settled.slice(index, index);
+    this.format.addRendered(message);
+    this.openBytes += message.length;
+    return true;
   }
 
   /** False if too much must be rendered for each read, or the window from its first element. */
@@ -199,6 +212,8 @@ class WholeWindow extends RenderedWindow {
   /** Replacement and pinned messages that are not added yet, then the seq that follows. */
   private readonly leading: number[];
   private next: number;
+  /** Places of the messages, in their order. */
+  private readonly added: number[] = [];
 
   constructor(provider: Provider | null, window: WindowState) {
     super(provider);
@@ -212,25 +227,34 @@ class WholeWindow extends RenderedWindow {
     return this.window.replacementVersion === window.replacementVersion && sameSelection(this.window, window);
   }
 
-  /** Adds the messages of `view`; false if that is too much to cache. Throws what reading rows throws: call again to go on. */
-  extend(rows: Rows, id: string, view: WindowView): boolean {
+  /**
+   * Adds the messages of `view`; false if that is too much to cache. Those that a cut has kept are copied from the window `before` it.
+   * Throws what reading rows throws: call again to go on.
+   */
+  extend(rows: Rows, id: string, view: WindowView, before: WholeWindow | undefined): boolean {
     const prompts = new Prompts({ rows, context: id, view, query: { budgetTokens: null, full: true } });
     for (let place = this.leading[0]; place !== undefined; place = this.leading[0]) {
-      this.addPlace({ rows, id, view, prompts }, place);
+      this.addPlace(prompts, place, before);
       this.leading.shift();
     }
     for (; this.next <= view.lastSeq; this.next++) {
-      if (inWindow(this.window, this.next)) this.addPlace({ rows, id, view, prompts }, this.next);
+      if (inWindow(this.window, this.next)) this.addPlace(prompts, this.next, before);
       if (this.size > TEXT_BYTES_MAX || !this.settle()) return false;
     }
     return true;
   }
 
-  private addPlace({ rows, id, view, prompts }: { readonly rows: Rows; readonly id: string; readonly view: WindowView; readonly prompts: Prompts }, place: number): void {
+  private copyKept(before: WholeWindow | undefined, seq: number): boolean {
+    if (before === undefined || before === this || shortensMessages(before.window) || shortensMessages(this.window)) return false;
+    const index = firstWhere(0, before.added.length, (i) => (before.added[i] ?? 0) >= seq);
+    return before.added[index] === seq && this.copy(before, index);
+  }
+
+  private addPlace(prompts: Prompts, place: number, before: WholeWindow | undefined): void {
+    const { rows, context: id, view } = prompts.read;
     const last = this.segments.at(-1);
     if (place > 0) {
-      const row = messageRow(storedRow(rows, id, 'message', place));
-      this.add(wholeElement(view, place, row), prompts);
+      if (!this.copyKept(before, place)) this.add(wholeElement(view, place, messageRow(storedRow(rows, id, 'message', place))), prompts);
       if (last?.type === 'live' && last.toSeq === place - 1) last.toSeq = place;
       else this.segments.push({ type: 'live', fromSeq: place, toSeq: place });
     } else {
@@ -243,7 +267,12 @@ class WholeWindow extends RenderedWindow {
       }
       this.add(wholeElement(view, place, row), prompts);
     }
+    this.added.push(place);
   }
+}
+
+function shortensMessages({ shrink, reduced }: WindowState): boolean {
+  return shrink !== undefined || reduced !== undefined;
 }
 
 /** The newest messages of a log as stored, from message `first` on. */
@@ -299,12 +328,10 @@ export class RenderCache {
     const context = this.contextOf(id);
     try {
       for (;;) {
-        let whole = context.windows.get(provider);
-        if (whole === undefined || !whole.isBeginningOf(view.window)) {
-          whole = new WholeWindow(provider, view.window);
-          context.windows.set(provider, whole);
-        }
-        const isSmall = whole.extend(rows, id, view);
+        const before = context.windows.get(provider);
+        const whole = before?.isBeginningOf(view.window) === true ? before : new WholeWindow(provider, view.window);
+        context.windows.set(provider, whole);
+        const isSmall = whole.extend(rows, id, view, before);
         const text = isSmall ? whole.text(marks) : null;
         if (text !== null) return { ...text, segments: whole.segments };
         context.windows.delete(provider);

@@ -125,6 +125,21 @@ describe('rendered messages', () => {
     for (const bytesMax of [64 * 1024 * 1024, 6000, 0]) fc.assert(fc.property(step, (steps) => replay(steps, bytesMax)), { numRuns: 40 });
   });
 
+  it('a cut reads again only the newest message of those that it keeps', (t) => {
+    const rows = new MemoryRows();
+    const cache = new RenderCache(new ContextCache());
+    const verb = { verb: 'window', query: WINDOW } as const;
+    rows.run(put({ tokenBudget: 1_000_000, policy: policy({ limit: 12 }) }));
+    rows.run(append(Array.from({ length: 12 }, () => user())));
+    answerOf(rows, verb, cache);
+    rows.run(append([user()]));
+    assert.ok((rows.header('c')?.window.firstSeq ?? 0) > 1);
+    const expected = fromRows(rows, verb);
+    const get = t.mock.method(rows, 'get');
+    assert.equal(answerOf(rows, verb, cache), expected);
+    assert.deepEqual(get.mock.calls.flatMap(({ arguments: [table, , key] }) => (table === 'message' ? [key] : [])), [12, 13]);
+  });
+
   it('what was handed out stays as it was while the log grows', () => {
     const rows = new MemoryRows();
     const cache = new RenderCache(new ContextCache());
