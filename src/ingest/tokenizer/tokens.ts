@@ -83,6 +83,13 @@ export class Encoding {
     let tokens = 0;
     let start = 0;
     while (start < text.length) {
+      // A comma or full stop before a space is one piece, and a byte is one token.
+      const code = text.charCodeAt(start);
+      if ((code === 0x2c || code === 0x2e) && start + 1 < text.length && text.charCodeAt(start + 1) === 0x20) {
+        tokens += 1;
+        start += 1;
+        continue;
+      }
       const wordEnd = this.#word(text, start);
       if (wordEnd > start) {
         tokens += this.#whole(text, start, wordEnd);
@@ -103,8 +110,8 @@ export class Encoding {
   }
 
   /**
-   * Fills #bytes with a space and the lower-case ASCII word after it, which is one piece in every encoding, and returns its end.
-   * Returns `start` where the pattern must decide.
+   * Fills #bytes with a space and the ASCII word after it, in lower case but for its first letter, which is one piece in every
+   * encoding, and returns its end. Returns `start` where the pattern must decide.
    */
   #word(text: string, start: number): number {
     let code = text.charCodeAt(start);
@@ -117,7 +124,7 @@ export class Encoding {
       bytes[length++] = code;
       prefix[length] = hash = (Math.imul(hash, HASH_FACTOR) + code + BYTE_BIAS) | 0;
       code = start + length < text.length ? text.charCodeAt(start + length) : 0x20;
-    } while (code >= 0x61 && code <= 0x7a && length < CACHED_UNITS_MAX);
+    } while (length === 1 ? isLetter(code) : code >= 0x61 && code <= 0x7a && length < CACHED_UNITS_MAX);
     this.#length = length;
     // An apostrophe may begin a contraction, which some encodings join to the word.
     return length === 1 || code >= 0x80 || code === 0x27 || isLetter(code) ? start : start + length;
