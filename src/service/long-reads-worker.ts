@@ -92,7 +92,10 @@ class RemoteRows implements Rows, ColdSource {
     const { port, signal } = this.request;
     Atomics.store(signal, 0, 0);
     port.postMessage({ name, ...question });
-    if (Atomics.wait(signal, 0, 0, ANSWER_TIMEOUT_MS) === 'timed-out') throw new Error('the main thread does not serve rows');
+    // The wakeup for the previous answer may arrive only now, if the main thread was preempted before it.
+    while (Atomics.load(signal, 0) === 0) {
+      if (Atomics.wait(signal, 0, 0, ANSWER_TIMEOUT_MS) === 'timed-out') throw new Error('the main thread does not serve rows');
+    }
     const answer = receiveMessageOnPort(port)?.message as Answer | undefined;
     if (answer === undefined || 'failed' in answer) throw new Error('the rows could not be read');
     return answer.value;
