@@ -1,4 +1,4 @@
-/** The writer of the trail: its chain after each kind of interruption, its quota, and --check. */
+/** The writer of the trail: its chain after each kind of interruption, and its quota. */
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import * as fs from 'node:fs';
@@ -6,7 +6,6 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { AuditQuota } from '../../src/access/audit-quota.ts';
 import { until } from '../support/processes.ts';
-import { execute } from '../support/programs.ts';
 import { folderFor, LINE, Trail } from './audit-trail.ts';
 
 const REFUSAL = { ...LINE, outcome: 'refused', status: 401 } as const;
@@ -97,23 +96,4 @@ test('on a disk that is nearly full, refusals are only counted, once an hour', (
       ['omitted', 3],
     ],
   );
-});
-
-test('--check refuses the paths that stop a start, and creates nothing', async (t) => {
-  const cwd = folderFor(t);
-  fs.writeFileSync(join(cwd, 'plain'), '');
-  fs.symlinkSync('absent/audit.jsonl', join(cwd, 'link.jsonl'));
-  const check = (path: string) => {
-    const env = { FASTPACA_AUDIT: path, FASTPACA_RAFT_DATA_DIR: 'new/data' };
-    return execute('src/main.ts', ['--check'], { cwd, env });
-  };
-  for (const path of ['absent/a.jsonl', cwd, 'plain/a.jsonl', 'link.jsonl', 'new/data', 'logs/']) {
-    const { code, err } = await check(path);
-    assert.equal(code, 1, path);
-    assert.match(err, /FASTPACA_AUDIT cannot be written: /);
-  }
-  for (const path of ['file', 'stdout', 'a.jsonl', './plain', 'new/a.jsonl']) {
-    assert.equal((await check(path)).code, 0, path);
-  }
-  assert.deepEqual(fs.readdirSync(cwd).sort(), ['link.jsonl', 'plain']);
 });

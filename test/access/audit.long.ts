@@ -7,6 +7,7 @@ import { after, test } from 'node:test';
 import { call, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 import { StreamClient, streamUrl } from '../support/stream-client.ts';
+import { folderFor } from './audit-trail.ts';
 import { bearer, GuardedCluster, jwt, keyOf, OPERATOR, said, SECRET } from './setup.ts';
 
 const OLD_KEY = 'the-old-key-of-the-operator';
@@ -265,4 +266,23 @@ test('on standard output the chain goes on after a kill', async () => {
   const { code, out } = await cli('', 'audit', 'verify', node.logFile, `${path}.1`, path);
   assert.equal(code, 0, out);
   assert.match(out, /skipped \d+ other lines\nnode-1: \d+ lines verified, n=1 to/);
+});
+
+test('--check refuses the paths that stop a start, and creates nothing', async (t) => {
+  const cwd = folderFor(t);
+  fs.writeFileSync(join(cwd, 'plain'), '');
+  fs.symlinkSync('absent/audit.jsonl', join(cwd, 'link.jsonl'));
+  const check = (path: string) => {
+    const env = { FASTPACA_AUDIT: path, FASTPACA_RAFT_DATA_DIR: 'new/data' };
+    return execute('src/main.ts', ['--check'], { cwd, env });
+  };
+  for (const path of ['absent/a.jsonl', cwd, 'plain/a.jsonl', 'link.jsonl', 'new/data', 'logs/']) {
+    const { code, err } = await check(path);
+    assert.equal(code, 1, path);
+    assert.match(err, /FASTPACA_AUDIT cannot be written: /);
+  }
+  for (const path of ['file', 'stdout', 'a.jsonl', './plain', 'new/a.jsonl']) {
+    assert.equal((await check(path)).code, 0, path);
+  }
+  assert.deepEqual(fs.readdirSync(cwd).sort(), ['link.jsonl', 'plain']);
 });

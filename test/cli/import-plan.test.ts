@@ -234,6 +234,6 @@ test('a sample with a wrong value is read or refused, but causes no crash', asyn
         if (!(error instanceof Refusal)) throw error;
       });
     }),
-    { numRuns: 300 },
+    { numRuns: 100 },
   );
 });

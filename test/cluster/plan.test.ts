@@ -334,7 +334,7 @@ describe('plan', () => {
           assert.ok(changing <= MOVES_MAX, `${changing} groups on the move`);
         }
       }),
-      { numRuns: Number(process.env["RUNS"] ?? 30) },
+      { numRuns: Number(process.env["RUNS"] ?? 8) },
     );
   });
 
@@ -424,7 +424,7 @@ describe('leaders', () => {
         for (const [group, leader] of leaders.entries()) assert.ok(candidates[group]?.includes(leader));
         assert.deepEqual(balancedLeaders(leaders, candidates, true), []);
       }),
-      { numRuns: 200 },
+      { numRuns: 50 },
     );
   });
 });

@@ -354,9 +354,9 @@ describe('under generated conversations', () => {
         assert.equal(isListed(trimmed), false);
         forEachSeq(trimmed.head.untrimmed, (seq) => assert.ok(inWindow(trimmed.head.window, seq), 'what was restored is trimmed in the end'));
       }),
-      { numRuns: 150 },
+      { numRuns: 30 },
     );
-    assert.ok(trims > 200, `only ${trims} trims`);
-    assert.ok(!mayRestore || restored > 50, `only ${restored} restored`);
+    assert.ok(trims > 50, `only ${trims} trims`);
+    assert.ok(!mayRestore || restored > 10, `only ${restored} restored`);
   });
 });

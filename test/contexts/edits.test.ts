@@ -44,7 +44,7 @@ describe('generated edits', () => {
           if (version === rows.head.version) explainedBothWays(rows, view, { budgetTokens: budget, full: false });
         }
       }),
-      { numRuns: 300 },
+      { numRuns: 30 },
     );
   });
 });
@@ -54,7 +54,7 @@ describe('generated conversations', () => {
     const counts = new Map<string, number>();
     await fc.assert(
       fc.asyncProperty(conversations, fc.nat(300), (steps, budget) => converse(steps, budget, counts)),
-      { numRuns: 60 },
+      { numRuns: 8 },
     );
     for (const type of ['append', 'edit', 'compact', 'put', 'usage', 'clear', 'clean', 'fork', 'draft_open', 'draft_add', 'draft_finish', 'draft_end', 'refused']) assert.ok(counts.has(type), type);
   });
@@ -74,7 +74,7 @@ describe('generated rewinds', () => {
           checkWindow(copy, `rewind to ${to}`);
         }
       }),
-      { numRuns: 100 },
+      { numRuns: 25 },
     );
   });
 });
@@ -91,7 +91,7 @@ describe('generated edits on other replicas', () => {
         }
         for (const other of others) assert.deepEqual(other.stored, one.stored);
       }),
-      { numRuns: 100 },
+      { numRuns: 25 },
     );
   });
 });

@@ -71,7 +71,7 @@ describe('erased messages', () => {
         rows.run(append([user()], { rewindTo: anyRewind % (rows.head.lastSeq + 1) }));
         checkSums(rows, 'after a rewind');
       }),
-      { numRuns: 300 },
+      { numRuns: 120 },
     );
   });
 

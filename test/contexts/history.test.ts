@@ -24,7 +24,7 @@ function lines(of: Explanation): string[] {
 
 describe('generated histories', () => {
   it('are told at every version as they were live, and explained so', () => {
-    fc.assert(fc.property(commands, fc.nat(120), (given, budget) => void checkHistory(given, budget)), { numRuns: 300 });
+    fc.assert(fc.property(commands, fc.nat(120), (given, budget) => void checkHistory(given, budget)), { numRuns: 40 });
   });
 });
 

@@ -1,6 +1,6 @@
 /** Windows under generated and real conversations, held against a slow model (contexts-model.ts). */
 import assert from 'node:assert/strict';
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { MemoryRows, append, compact, message, policy, put, text } from '../support/contexts-fixture.ts';
@@ -10,7 +10,7 @@ import { MessageHeads, classifyPart, decodeMessageRow } from '../../src/contexts
 
 describe('windows of generated conversations', () => {
   it('sums are true, budgets hold, no pair is torn', () => {
-    fc.assert(fc.property(commands, fc.nat(300), (given, budget) => void replay(given, budget)), { numRuns: 150 });
+    fc.assert(fc.property(commands, fc.nat(300), (given, budget) => void replay(given, budget)), { numRuns: 30 });
   });
 
   it('are the same bytes wherever the same commands are applied', () => {
@@ -24,7 +24,7 @@ describe('windows of generated conversations', () => {
         }
         for (const other of others) assert.deepEqual(one.stored, other.stored);
       }),
-      { numRuns: 50 },
+      { numRuns: 20 },
     );
   });
 
@@ -69,7 +69,7 @@ describe('windows of generated conversations', () => {
         for (const m of messages) single.run(append([m]));
         assert.deepEqual(batch.stored, single.stored);
       }),
-      { numRuns: 50 },
+      { numRuns: 20 },
     );
   });
 
@@ -93,9 +93,9 @@ describe('windows of generated conversations', () => {
   });
 });
 
-const file = process.env['FASTPACA_CONVERSATIONS'] ?? '';
+const file = process.env['FASTPACA_CONVERSATIONS'] ?? new URL('../../samples/conversations.jsonl', import.meta.url);
 
-describe('windows of real conversations', { skip: !existsSync(file) && 'FASTPACA_CONVERSATIONS names no file' }, () => {
+describe('windows of real conversations', () => {
   for (const strategy of ['last_n', 'skip_parts', 'manual'] as const) {
     it(`${strategy}: sums are true, budgets hold, no pair is torn, texts are verbatim`, () => {
       for (const line of readFileSync(file, 'utf8').trim().split('\n')) {

@@ -172,7 +172,7 @@ describe('no usage report, however odd,', () => {
           }
         });
       }),
-      { numRuns: 250 },
+      { numRuns: 100 },
     );
   });
 

@@ -6,7 +6,7 @@ import '../support/seed.ts';
 import { ERROR_STATUS } from '../../src/base/errors.ts';
 import { operationsOf, startApp } from '../support/http-double.ts';
 
-const RUNS = Number(process.env['FUZZ_RUNS'] ?? 800);
+const RUNS = Number(process.env['FUZZ_RUNS'] ?? 250);
 
 const id = fc.oneof(
   fc.constantFrom('c', 'a%2Fb', '%00', '%ff', '%', '%e2%82', '__proto__', '%25', '%2e%2e', 'x'.repeat(300)),

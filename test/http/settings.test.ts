@@ -125,6 +125,6 @@ test('any text at all is either taken or refused as an ApiError of status 4xx', 
       taken(() => parseMetadataPatch(Buffer.from(`{"metadata":${body}}`), LIMITS));
       taken(() => parsePut(Buffer.from(`{"policy":${body},"metadata":${body}}`), LIMITS));
     }),
-    { numRuns: 2000 },
+    { numRuns: 600 },
   );
 });

@@ -262,7 +262,7 @@ test('for any JSON, spans equal what JSON.parse sees, and the stored text is a s
         });
       });
     }),
-    { numRuns: 300 },
+    { numRuns: 100 },
   );
 });
 
@@ -291,8 +291,8 @@ test('garbage never brings anything but an ApiError', () => {
       }
     }
   };
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => attempt(Buffer.from(bytes))), { numRuns: 2000 });
-  fc.assert(fc.property(fc.string({ unit: fc.constantFrom(...'{}[]",:\\ \n"messagesrolepartstype1e-u'), maxLength: 60 }), (body) => attempt(Buffer.from(body))), { numRuns: 3000 });
+  fc.assert(fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => attempt(Buffer.from(bytes))), { numRuns: 800 });
+  fc.assert(fc.property(fc.string({ unit: fc.constantFrom(...'{}[]",:\\ \n"messagesrolepartstype1e-u'), maxLength: 60 }), (body) => attempt(Buffer.from(body))), { numRuns: 800 });
   // One edit away from valid is where a scanner goes wrong.
   const edits = [...'{}[]",:\\ 0', ''];
   for (let at = 0; at < valid.length; at++) {

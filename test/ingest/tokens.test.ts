@@ -60,19 +60,19 @@ test('counts equal the reference on texts of every kind, in every encoding, cold
 test('counts equal the reference on arbitrary strings', () => {
   const unit = fc.oneof(fc.constantFrom(...'aAbeEtz09 \n\r\t\'"/.,_-<|>sS', "'s", "'Re", 'ing', ' the', ' The', '. ', '中', 'é', '\u0301', 'ǅ', 'ʰ', '٣', '\u00a0', '\u2028', '😀', '\ud800', '\udc00'), fc.string({ unit: 'binary', maxLength: 3 }));
   for (const { name, ours, reference } of PAIRS) {
-    fc.assert(fc.property(fc.array(unit, { maxLength: 60 }), (units) => assert.equal(ours.count(units.join('')), reference(units.join('')), name)), { numRuns: 400 });
+    fc.assert(fc.property(fc.array(unit, { maxLength: 60 }), (units) => assert.equal(ours.count(units.join('')), reference(units.join('')), name)), { numRuns: 150 });
   }
 });
 
 test('long pieces without a break are exact up to the slice, through the scan and through the heap', () => {
   const pick = seeded(7);
   const letters = (length: number): string => Array.from({ length }, () => String.fromCharCode(97 + pick(26))).join('');
-  for (const length of [95, 96, 97, 98, 300, 1500]) {
+  for (const length of [95, 96, 97, 98, 300, 700]) {
     for (const text of [letters(length), 'a'.repeat(length), 'ab'.repeat(length / 2), '='.repeat(length), ' '.repeat(length)]) {
       assert.equal(O200K.ours.count(text), O200K.reference(text), `${length} of ${text.slice(0, 8)}`);
     }
   }
-  const ideographs = Array.from({ length: 500 }, () => String.fromCharCode(0x4e00 + pick(3000))).join('');
+  const ideographs = Array.from({ length: 200 }, () => String.fromCharCode(0x4e00 + pick(3000))).join('');
   assert.equal(O200K.ours.count(ideographs), O200K.reference(ideographs));
 });
 

@@ -1,5 +1,5 @@
 /**
- * Long run of test/providers/simulation.test.ts: random conversations with stand-ins for the providers.
+ * Long run of test/providers/simulation.long.ts: random conversations with stand-ins for the providers.
  *
  *   npm run property -- conversations [--conversations 100000] [--seed N] [--trace]
  *

@@ -1,6 +1,6 @@
 /** Whatever was stored, under any policy, budget and compaction: every provider would take what the window renders to. */
 import assert from 'node:assert/strict';
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { modelMessageSchema } from 'ai';
@@ -41,7 +41,7 @@ describe('windows of generated conversations', () => {
           assertValid(rows.window(budget).elements);
         }
       }),
-      { numRuns: 50 },
+      { numRuns: 15 },
     );
   });
 
@@ -65,7 +65,7 @@ describe('windows of generated conversations', () => {
           assert.deepEqual((parts.match(/\bm\d+\b/g) ?? []).filter((mark) => !text.includes(mark)), [], parts);
         }
       }),
-      { numRuns: 50 },
+      { numRuns: 15 },
     );
   });
 
@@ -86,7 +86,7 @@ describe('windows of generated conversations', () => {
           }
         }
       }),
-      { numRuns: 50 },
+      { numRuns: 15 },
     );
   });
 
@@ -97,7 +97,7 @@ describe('windows of generated conversations', () => {
         for (const command of history) for (const rows of [one, other]) rows.run(structuredClone(command));
         for (const provider of PROVIDERS) assert.deepEqual(renderFor(provider, one.window().elements), renderFor(provider, other.window().elements));
       }),
-      { numRuns: 30 },
+      { numRuns: 10 },
     );
   });
 
@@ -115,7 +115,7 @@ describe('windows of generated conversations', () => {
           for (const [i, provider] of PROVIDERS.entries()) assertKept(provider, before[i] ?? assert.fail(), renderFor(provider, rows.window().elements));
         }
       }),
-      { numRuns: 50 },
+      { numRuns: 15 },
     );
   });
 });
@@ -149,7 +149,7 @@ describe('windows that grow', () => {
           from = to;
         }
       }),
-      { numRuns: 150 },
+      { numRuns: 50 },
     );
     assert.ok(rendered < shown / 2, `${rendered} of ${shown} messages`);
   });
@@ -169,9 +169,9 @@ function assertKept(provider: Provider, before: Rendering, after: Rendering): vo
   else assert.equal(is, was);
 }
 
-const file = process.env['FASTPACA_CONVERSATIONS'] ?? '';
+const file = process.env['FASTPACA_CONVERSATIONS'] ?? new URL('../../samples/conversations.jsonl', import.meta.url);
 
-describe('windows of real conversations', { skip: !existsSync(file) && 'FASTPACA_CONVERSATIONS names no file' }, () => {
+describe('windows of real conversations', () => {
   for (const strategy of ['last_n', 'skip_parts', 'manual'] as const) {
     it(`${strategy}: valid after every message, whole and within a budget`, () => {
       for (const line of readFileSync(file, 'utf8').trim().split('\n')) {

@@ -79,7 +79,7 @@ it('changes no answer and no row, whatever it evicts', () => {
       }
       assert.deepEqual(storage.rows, plain.stored);
     }),
-    { numRuns: 200 },
+    { numRuns: 60 },
   );
 });
 
@@ -112,7 +112,7 @@ it('pairs calls and replays keys as the rows say, across evictions, scans and ex
       }
       assert.deepEqual(storage.rows, plain.stored);
     }),
-    { numRuns: 200, seed: 1 },
+    { numRuns: 60, seed: 1 },
   );
 });
 

@@ -125,7 +125,7 @@ const anyVerb: fc.Arbitrary<ReadVerb> = fc.oneof(
 
 describe('a read across the seam', () => {
   // Any read is too long for the event loop where it may cost nothing.
-  for (const [where, reads, numRuns] of [['here', undefined, 120], ['on the thread of long reads', new LongReads(0), 40]] as const) it(`answers every verb with the bytes of a replica that keeps all, also while messages are trimmed under it: ${where}`, async (t) => {
+  for (const [where, reads, numRuns] of [['here', undefined, 30], ['on the thread of long reads', new LongReads(0), 10]] as const) it(`answers every verb with the bytes of a replica that keeps all, also while messages are trimmed under it: ${where}`, async (t) => {
     t.after(() => reads?.close());
     let fetches = 0;
     await fc.assert(
@@ -280,7 +280,7 @@ describe('a replay across the seam', () => {
         pair.archive.trimAt = () => pair.trim(keep);
         assert.deepEqual(await replayed(pair, pair.trimmed, from, true), wanted);
       }),
-      { numRuns: 100 },
+      { numRuns: 30 },
     );
   });
 

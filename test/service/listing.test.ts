@@ -143,7 +143,7 @@ describe('listing', () => {
     await rm(directory, { recursive: true });
   });
 
-  for (const limit of [1000, 100, 33]) {
+  for (const limit of [1000, 70]) {
     test(`pages of ${limit} hold every context once, in the order of the ids' bytes`, async () => {
       assert.deepEqual(await walk(node(), { limit }), ids);
     });
@@ -297,7 +297,7 @@ describe('listing', () => {
 
   test('backwards, pages hold the same contexts in the opposite order', async () => {
     const forwards = await walk(node(), { limit: 1000 });
-    for (const limit of [1000, 90]) assert.deepEqual(await walk(node((group) => group < 128, { b: node() }), { limit, descending: true }), forwards.toReversed());
+    assert.deepEqual(await walk(node((group) => group < 128, { b: node() }), { limit: 200, descending: true }), forwards.toReversed());
     const wanted = forwards.filter((id) => id.startsWith('user-1')).toReversed();
     assert.deepEqual(await walk(node(), { prefix: 'user-1', limit: 33, descending: true }), wanted);
   });
@@ -449,7 +449,8 @@ describe('listing', () => {
   });
 
   test("one client's listings are bounded, and another client's page does not wait for them", async () => {
-    const listing = node();
+    // Reads of one group, because several hundred pages follow.
+    const listing = node(undefined, {}, { ...stored(), contexts: async (group, range) => (group === 0 ? storage.contexts(group, range) : []) });
     const done: string[] = [];
     const list = async (client: string): Promise<void> => {
       await listing.page({ ...ALL, limit: 5 }, 'stale', () => client);

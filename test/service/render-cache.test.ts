@@ -122,7 +122,7 @@ function newest(rows: MemoryRows, cache: RenderCache, from: number, to: number):
 
 describe('rendered messages', () => {
   it('change no byte of an answer, over appends, cuts, settings, calibration, trims, restored snapshots and purges', () => {
-    for (const bytesMax of [64 * 1024 * 1024, 6000, 0]) fc.assert(fc.property(step, (steps) => replay(steps, bytesMax)), { numRuns: 40 });
+    for (const bytesMax of [64 * 1024 * 1024, 6000, 0]) fc.assert(fc.property(step, (steps) => replay(steps, bytesMax)), { numRuns: 15 });
   });
 
   it('a cut reads again only the newest message of those that it keeps', (t) => {

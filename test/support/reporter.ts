@@ -1,9 +1,13 @@
-/** Test reporter: a line per file with its duration, then every failure with its full error and the output of its file. */
+/**
+ * Test reporter: a line per file with its duration, coverage by room where it is measured, then every failure with its
+ * full error and the output of its file. A skipped test fails the run.
+ */
 import { relative } from 'node:path';
 import type { TestEvent } from 'node:test/reporters';
 import { inspect } from 'node:util';
 
 type Failure = Extract<TestEvent, { readonly type: 'test:fail' }>['data'];
+type Coverage = Extract<TestEvent, { readonly type: 'test:coverage' }>['data']['summary'];
 
 interface FileResult {
   readonly failures: Failure[];
@@ -25,7 +29,12 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
         if (!('failureType' in data.details.error) || data.details.error.failureType !== 'subtestsFailed') fileResult(data.file).failures.push(data);
         break;
       case 'test:pass':
-        if (data.skip !== undefined) skipped.push(`${data.name}${typeof data.skip === 'string' ? `: ${data.skip}` : ''}`);
+        if (data.skip === undefined && data.todo === undefined) break;
+        skipped.push(`${relative(process.cwd(), data.file ?? '')}: ${data.name} (${data.skip ?? data.todo})`);
+        process.exitCode = 1;
+        break;
+      case 'test:coverage':
+        yield* coverageTable(data.summary);
         break;
       case 'test:stdout':
       case 'test:stderr':
@@ -41,6 +50,19 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
   }
 }
 
+function* coverageTable({ files, workingDirectory }: Coverage): Generator<string> {
+  const row = (name: string, cells: readonly string[]): string => `${name.padEnd(16)}${cells.map((cell) => cell.padStart(11)).join('')}\n`;
+  const rooms = Map.groupBy(files, ({ path }) => /^(src\/)?[^/]+(?=\/)/.exec(relative(workingDirectory, path))?.[0] ?? '');
+  yield `\nCoverage by the files above and the nodes that they stop by SIGTERM, without other tests:\n${row('room', ['lines', 'branches', 'functions'])}`;
+  for (const [room, members] of [...rooms, ['all', files] as const]) {
+    const shares = (['Line', 'Branch', 'Function'] as const).map((kind) => {
+      const sum = (part: 'covered' | 'total'): number => members.reduce((count, file) => count + file[`${part}${kind}Count`], 0);
+      return sum('total') === 0 ? '-' : `${((100 * sum('covered')) / sum('total')).toFixed(1)} %`;
+    });
+    yield row(room, shares);
+  }
+}
+
 function* summary(files: ReadonlyMap<string, FileResult>, skipped: readonly string[], total: string): Generator<string> {
   for (const [file, { failures, output }] of files) {
     for (const { name, line, details } of failures) {
@@ -48,6 +70,6 @@ function* summary(files: ReadonlyMap<string, FileResult>, skipped: readonly stri
     }
     if (failures.length > 0 && output !== '') yield `\nOutput of ${relative(process.cwd(), file)}:\n${output}`;
   }
-  if (skipped.length > 0) yield `\nSkipped:\n${skipped.map((test) => `  ${test}\n`).join('')}`;
+  if (skipped.length > 0) yield `\nFAILED, because these tests did not run:\n${skipped.map((test) => `  ${test}\n`).join('')}`;
   yield `\n${total}`;
 }

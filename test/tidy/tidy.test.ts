@@ -193,7 +193,7 @@ describe('habits', () => {
 
   test('prose uses plain words', async () => {
     const banned = /\b(whoever|anew|lets? go|in vain|dear)\b/i;
-    const opening = /(?:\/\*[\s*]*|(?<!\/\/.*\n\s*)\/\/ ?)(?:What|Who|Where)\b.*/;
+    const opening = /(?:\/\*[\s*]*|\/\/(?<!\/\/.*\n\s*\/\/) ?)(?:What|Who|Where)\b.*/;
     const found: string[] = [];
     for (const path of globSync(['README.md', '{src,raft,archiver,console,test,bench,scripts,docs,sdk/src,cli/src}/**/*.{ts,js,md,txt}'], { cwd: root, exclude: ['test/tidy/**', 'bench/packages/node_modules'] })) {
       const text = await readFile(join(root, path), 'utf8');
