@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Checks format and types, and runs the tests of the Python client: test.sh, or test.sh test_client for one file.
+# Checks format and types, and runs the tests of the Python client: test.sh, or one file as test.sh test_client or
+# test.sh frameworks.test_guide.
 # Needs python3 >= 3.11 and `npm ci`. Packages are installed into .venv here; --install does only that.
 set -euo pipefail
 cd "$(dirname "$0")"
 if ! cmp -s requirements.txt .venv/installed.txt; then
   python3 -m venv --clear .venv
-  .venv/bin/pip install --quiet --disable-pip-version-check -r requirements.txt -e .
+  .venv/bin/pip install --quiet --disable-pip-version-check --no-compile -r requirements.txt -e .
   cp requirements.txt .venv/installed.txt
 fi
 if [[ ${1:-} == --install ]]; then exit; fi

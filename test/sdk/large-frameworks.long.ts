@@ -1,19 +1,17 @@
-/** Installs the packages of test/frameworks beside the packed client, and runs the tests there. */
+/** Runs the tests of test/frameworks with their packages and the packed client. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
+import { installed, TOOLS } from '../support/tools.ts';
 import { compileCommonJs } from './packed/commonjs.ts';
 import { documentedCode } from './package.ts';
 import { app, cluster, KEY, url } from './setup.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
-/** Set it to a folder of your own to install only once. */
-const KEPT = process.env['FRAMEWORKS_DIR'];
-const dir = KEPT ?? mkdtempSync(join(tmpdir(), 'fastpaca-frameworks-'));
 /** Pages of docs/frameworks whose last code block the tests import. */
 const SAMPLES = {
   claude: 'claude-agent-sdk',
@@ -21,6 +19,9 @@ const SAMPLES = {
   erase: 'README',
   'assistant-ui': 'assistant-ui',
 };
+const parent = mkdtempSync(join(tmpdir(), 'fastpaca-frameworks-'));
+/** Has the client in its own `node_modules`, and the frameworks in that of its parent. */
+const dir = join(parent, 'app');
 /** Nothing else is inherited, so that no framework finds a real account. */
 const ENVIRONMENT = {
   PATH: process.env['PATH'],
@@ -32,24 +33,17 @@ const ENVIRONMENT = {
   MASTRA_OFFLINE: '1',
 };
 
-async function run(
-  file: string,
-  args: string[],
-  env: NodeJS.ProcessEnv = ENVIRONMENT,
-): Promise<string> {
+async function run(...args: string[]): Promise<void> {
   const fail = (error: { stdout: string; stderr: string }): never =>
     assert.fail(error.stdout + error.stderr);
-  return (await promisify(execFile)(file, args, { cwd: dir, env }).catch(fail)).stdout;
+  await promisify(execFile)(process.execPath, args, { cwd: dir, env: ENVIRONMENT }).catch(fail);
 }
 
 before(async () => {
   const copy = (from: string, to: string): void => cpSync(from, join(dir, to), { recursive: true });
   copy(join(ROOT, 'test/frameworks'), '.');
-  await run(
-    'npm',
-    [KEPT === undefined ? 'ci' : 'install', '--no-audit', '--ignore-scripts'],
-    process.env,
-  );
+  const packages = installed('Mastra', join(TOOLS, 'frameworks/node_modules'));
+  symlinkSync(packages, join(parent, 'node_modules'));
   copy(join(app, 'node_modules/@fastpaca'), 'node_modules/@fastpaca');
   for (const path of ['sdk/src', 'sdk/tsconfig.json']) copy(join(ROOT, path), path);
   const model =
@@ -65,17 +59,15 @@ before(async () => {
 
 after(async () => {
   await cluster.stop();
-  if (KEPT === undefined) rmSync(dir, { recursive: true, force: true });
+  rmSync(parent, { recursive: true, force: true });
 });
 
 test('adapters, samples and tests have no type error', async () => {
-  await run(process.execPath, [join(ROOT, 'node_modules/typescript/bin/tsc'), '-p', '.']);
+  await run(join(ROOT, 'node_modules/typescript/bin/tsc'), '-p', '.');
 });
 
 for (const file of ['assistant-ui.ts', 'claude.ts', 'mastra.ts', 'commonjs.cts']) {
-  test(`test/frameworks/${file} passes`, async (t) => {
-    t.diagnostic(await run(process.execPath, ['--test', '--test-timeout=300000', file]));
-  });
+  test(`test/frameworks/${file} passes`, () => run('--test', '--test-timeout=300000', file));
 }
 
 for (const module of ['node16', 'commonjs']) {

@@ -1,0 +1,1 @@
+"""Adapters for Pydantic AI, the Claude Agent SDK and Google ADK."""
