@@ -1,11 +1,10 @@
 /** Reads a replayed conversation back and counts lost, changed and repeated messages. */
-import { JsonScanner } from '../src/ingest/scanner.ts';
+import { isObject } from '../src/base/json.ts';
 import type { ReplayClient } from './replay-client.ts';
-import { scanMessages, scanValue } from './replay-file.ts';
+import { membersIn, messagesIn } from './replay-file.ts';
 import type { Members, ReplayMessage } from './replay-file.ts';
 
 const PAGE = 500;
-const DEPTH_MAX = 1000;
 
 export interface ReadMessage {
   readonly seq: number;
@@ -38,21 +37,9 @@ export async function readBack(client: ReplayClient, path: string, node: number)
 }
 
 function scanPage(body: Buffer): { messages: ReadMessage[]; nextSeq: number | null } {
-  JSON.parse(body.toString('utf8'));
-  const scanner = new JsonScanner(body, DEPTH_MAX);
-  let messages: ReadMessage[] = [];
-  let nextSeq: number | null = null;
-  if (!scanner.peekIsObject()) throw new Error('a page must be an object');
-  scanner.open();
-  while (scanner.nextMember()) {
-    const key = scanner.key();
-    if (key === 'messages' && scanner.peekIsArray()) messages = scanMessages(scanner, readMessage);
-    else if (key === 'next_seq') {
-      const text = scanValue(scanner).toString();
-      nextSeq = text === 'null' ? null : Number(text);
-    } else scanner.skipValue();
-  }
-  return { messages, nextSeq };
+  const page: unknown = JSON.parse(body.toString('utf8'));
+  if (!isObject(page)) throw new Error('a page must be an object');
+  return { messages: messagesIn(membersIn(body)).map(readMessage), nextSeq: page['next_seq'] == null ? null : Number(page['next_seq']) };
 }
 
 function readMessage(members: Members): ReadMessage {

@@ -3,10 +3,8 @@
  * Texts stay the bytes of the file, so that answers can be compared byte for byte.
  */
 import { readFile } from 'node:fs/promises';
-import { JsonScanner } from '../src/ingest/scanner.ts';
+import { elementsOf, forEachMember, isObject } from '../src/base/json.ts';
 
-/** Deeper than the server's default limit: the server is to judge, not this tool. */
-const DEPTH_MAX = 1000;
 const NEWLINE = 0x0a;
 
 export interface ReplayMessage {
@@ -72,41 +70,22 @@ function parseLine(text: Buffer, fallbackId: string): Conversation {
     if (typeof message['role'] !== 'string') throw new Error(`messages[${i}].role must be a string`);
     if (!Array.isArray(message['parts'])) throw new Error(`messages[${i}].parts must be a list`);
   });
-  const scanner = new JsonScanner(text, DEPTH_MAX);
-  const messages: ReplayMessage[] = [];
-  let metadata = Buffer.from('{}');
-  scanner.peek();
-  scanner.open();
-  while (scanner.nextMember()) {
-    const key = scanner.key();
-    if (key === 'messages') messages.push(...scanMessages(scanner, replayMessage));
-    else if (key === 'metadata') metadata = Buffer.from(scanValue(scanner));
-    else scanner.skipValue();
-  }
-  return { id, metadata, messages };
+  const members = membersIn(text);
+  return { id, metadata: members.get('metadata') ?? Buffer.from('{}'), messages: messagesIn(members).map(replayMessage) };
 }
 
 /** Members of one JSON object, each the bytes of its value. */
 export type Members = ReadonlyMap<string, Buffer>;
 
-/** Scans the array at the scanner: one `make` per object in it. */
-export function scanMessages<T>(scanner: JsonScanner, make: (members: Members) => T): T[] {
-  const made: T[] = [];
-  scanner.open();
-  while (scanner.nextElement()) {
-    const members = new Map<string, Buffer>();
-    scanner.open();
-    while (scanner.nextMember()) members.set(scanner.key(), scanValue(scanner));
-    made.push(make(members));
-  }
-  return made;
+export function membersIn(object: Buffer): Members {
+  const members = new Map<string, Buffer>();
+  forEachMember(object, (keyStart, keyEnd, start, end) => members.set(String(JSON.parse(object.toString('utf8', keyStart, keyEnd))), object.subarray(start, end)));
+  return members;
 }
 
-/** Bytes of the value at the scanner, which moves behind it. */
-export function scanValue(scanner: JsonScanner): Buffer {
-  const start = scanner.position;
-  scanner.skipValue();
-  return scanner.bytes.subarray(start, scanner.position);
+export function messagesIn(members: Members): Members[] {
+  const list = members.get('messages') ?? Buffer.alloc(0);
+  return elementsOf(list).map(({ start, end }) => membersIn(list.subarray(start, end)));
 }
 
 function replayMessage(members: Members): ReplayMessage {
@@ -122,8 +101,4 @@ function replayMessage(members: Members): ReplayMessage {
     metadata: members.get('metadata') ?? Buffer.from('{}'),
     body: Buffer.concat([Buffer.from('{"message":{'), ...pieces, Buffer.from('}}')]),
   };
-}
-
-function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }

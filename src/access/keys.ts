@@ -1,7 +1,8 @@
 /** Keys: those of FASTPACA_API_KEY, and the format of FASTPACA_KEYS_FILE. */
 import { hash } from 'node:crypto';
 import { isTenantName, TENANT_NAMES } from '../base/tenant-names.ts';
-import { closed, isObject, parseFields } from '../ingest/index.ts';
+import { isObject } from '../base/json.ts';
+import { closed, parseFields } from '../ingest/index.ts';
 import { messageOf } from '../base/errors.ts';
 import { parseTime } from '../base/time.ts';
 import { RIGHTS } from '../base/rights.ts';

@@ -6,7 +6,8 @@ import type { FastifyInstance, FastifyReply, FastifyRequest, FastifySchemaCompil
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { Readable } from 'node:stream';
 import type { Authenticator, Shares } from '../access/index.ts';
-import { closed, expected, invalid, matches, SETTINGS_BODY_BYTES_MAX, shorten, type JsonObject, type Schema, type ValueOf } from '../ingest/index.ts';
+import { type JsonObject } from '../base/json.ts';
+import { closed, expected, invalid, matches, SETTINGS_BODY_BYTES_MAX, shorten, type Schema, type ValueOf } from '../ingest/index.ts';
 import type { ExportApi, ListingApi, ReadAnswer, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
 import type { Config } from '../config/config.ts';
 import { ERROR_STATUS, type ErrorCode } from '../base/errors.ts';

@@ -3,6 +3,7 @@
  * src/contexts/records/attachments.ts), so that the rest of the program handles short texts.
  */
 import { hash } from 'node:crypto';
+import { QUOTE, stringEnd } from '../base/json.ts';
 import { ATTACHMENT_BYTES_MAX, findReferences, INLINE_BYTES, referenceText, mediaTypeOf } from '../contexts/index.ts';
 
 /** Shorter strings stay in the message. */
@@ -10,8 +11,6 @@ export const ATTACHMENT_CHARS_MIN = 64 * 1024;
 /** Text files up to this stay in the message too: models are sent their text. Texts in any 8-bit encoding have no zero byte, other files do. */
 const TEXT_BYTES_MAX = 512 * 1024;
 const INLINE_CHARS = (INLINE_BYTES / 3) * 4;
-const QUOTE = 0x22;
-const BACKSLASH = 0x5c;
 const DATA_URL = /^data:(?:[\w.+-]+\/[\w.+-]+(?:;[\w.+-]+=[\w.+-]+)*)?;base64,/;
 /** A link as answers with attachments=links have it. Without parameters it stands for a data URL whose type the content shows. */
 const LINK = /^\/v1\/contexts\/[^/"\\]+\/attachments\/([0-9a-f]{64})(?:\?(?:(base64)|type=([\w.%-]*)))?$/;
@@ -54,7 +53,7 @@ export function detach(body: Buffer, linked: LinkedAttachments, kept: ReadonlySe
   const attachments = new Map<string, Attachment>();
   let copied = 0;
   for (let open = body.indexOf(QUOTE); open >= 0; ) {
-    const end = endOfString(body, open);
+    const end = stringEnd(body, open) - 1;
     const length = end - open - 1;
     const found = length >= ATTACHMENT_CHARS_MIN ? fileIn(body, open, end) : linked.size > 0 && length <= LINK_CHARS_MAX ? linkIn(body.toString('latin1', open + 1, end), linked) : null;
     if (found !== null && !kept.has(found.sha)) {
@@ -72,16 +71,6 @@ interface Match {
   /** Stands in the message. */
   readonly text: string;
   readonly content: Uint8Array | null;
-}
-
-/** Position of the closing quote, or the end of a body that is no JSON. */
-function endOfString(body: Buffer, open: number): number {
-  for (let end = body.indexOf(QUOTE, open + 1); end >= 0; end = body.indexOf(QUOTE, end + 1)) {
-    let escapes = 0;
-    while (body[end - 1 - escapes] === BACKSLASH) escapes++;
-    if (escapes % 2 === 0) return end;
-  }
-  return body.length;
 }
 
 function fileIn(body: Buffer, open: number, end: number): Match | null {

@@ -1,8 +1,8 @@
 /** Drafts: the request bodies that open one and add chunks to it. The body that finishes one is that of an append. */
+import { elementsOf } from '../base/json.ts';
 import { randomUUID } from 'node:crypto';
 import { DRAFT_METADATA_BYTES_MAX, DRAFT_TTL_SECONDS_MAX, isDraftId } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
-import { JsonScanner } from './scanner.ts';
 import { closed, invalid, parseFields } from './validation.ts';
 
 /** Chunks of one call. */
@@ -66,15 +66,7 @@ export function parseDraft(body: Buffer, limits: { readonly depthMax: number }):
 export function parseChunks(body: Buffer, { depthMax }: { readonly depthMax: number }): ChunksRequest {
   const { fields, texts } = parseFields(body, CHUNKS_BODY, depthMax);
   const text = onOneLine(texts.get('chunks') ?? EMPTY_OBJECT);
-  const scanner = new JsonScanner(text, depthMax);
-  const lines: Buffer[] = [];
-  scanner.open();
-  while (scanner.nextElement()) {
-    const start = scanner.position;
-    scanner.skipValue();
-    if (lines.length > 0) lines.push(LINE_END);
-    lines.push(text.subarray(start, scanner.position));
-  }
+  const lines = elementsOf(text).flatMap(({ start, end }) => [LINE_END, text.subarray(start, end)]).slice(1);
   return { offset: fields.offset, lines: lines.length === 1 ? (lines[0] as Buffer) : Buffer.concat(lines) };
 }
 

@@ -1,7 +1,7 @@
 /** The `inserted_at` that a client gives a new message. */
 import { parseTime } from '../base/time.ts';
 import { isGivenTime } from '../contexts/index.ts';
-import type { JsonObject } from './scanner.ts';
+import type { JsonObject } from '../base/json.ts';
 
 /**
  * Milliseconds since the epoch; undefined if the message gets the time of its write. Clients may

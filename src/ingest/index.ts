@@ -16,8 +16,6 @@ export { commandBytes, idTextOf, Ingest, packCommand, unpackCommand, ZSTD_OPTION
 export type { CommandRequest, MadeCommand, MessageName } from './ingest.ts';
 export { ID_BYTES_MAX, MESSAGES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from './messages.ts';
 export { KNOWN_MODELS, tokenizerOf } from './tokenizer/models.ts';
-export { isObject } from './scanner.ts';
-export type { JsonObject } from './scanner.ts';
 export { assertStorable, savingsJson } from './savings.ts';
 export { mergeSettings, parseMetadataPatch, parsePut, PATCH_BODY, patchMetadataText, POLICIES, PUT_BODY, SETTINGS_BODY_BYTES_MAX } from './settings.ts';
 export type { PutSettings } from './settings.ts';

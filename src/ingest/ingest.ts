@@ -15,7 +15,7 @@ import { parseAppend, parseCompact, parseEdit, parseRewind, withoutTime, type In
 import { encodingOf, type EncodingName } from './tokenizer/models.ts';
 import { OUTLINE_SYNC_BYTES_MAX, outlineOf } from './outline.ts';
 import { assertStorable } from './savings.ts';
-import type { JsonObject } from './scanner.ts';
+import type { JsonObject } from '../base/json.ts';
 import { ServiceThread } from './threads.ts';
 
 /** Largest body for the main thread: 3 ms for the worst text (random characters of rare scripts) on a busy core. */

@@ -5,7 +5,8 @@
 import { PartRole, RoleKind, classifyPart, partType, type ContextConfig } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { givenTime } from './given-time.ts';
-import { isObject, JsonScanner, parseJson, type JsonObject } from './scanner.ts';
+import { isObject, type JsonObject } from '../base/json.ts';
+import { JsonScanner, parseJson } from './scanner.ts';
 import { mergeSettings, parsePut } from './settings.ts';
 import { invalid, shorten } from './validation.ts';
 

@@ -2,7 +2,8 @@
  * The outline of a request body, for the audit trail: the parameters that change what a call
  * destroys or hands out. It holds no text of the client, and skips all messages.
  */
-import { JsonScanner, type JsonObject } from './scanner.ts';
+import { type JsonObject } from '../base/json.ts';
+import { JsonScanner } from './scanner.ts';
 import { POLICIES, SETTINGS_BODY_BYTES_MAX } from './settings.ts';
 
 /** Largest body that the main thread outlines. It parses settings of this size too. */

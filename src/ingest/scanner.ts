@@ -1,23 +1,10 @@
 /**
- * JSON request bodies: a scanner that finds the bytes of each value, so that client text is stored as it was sent. It
- * follows structure and bounds nesting; JSON.parse, which always runs after it, decides whether the text is valid.
+ * JSON request bodies: a cursor over the scanner of src/base, so that client text is stored as it was sent. It refuses
+ * broken structure and deep nesting; JSON.parse, which always runs after it, decides whether the text is valid.
  */
 import { isUtf8 } from 'node:buffer';
 import { ApiError } from '../base/errors.ts';
-
-const QUOTE = 0x22;
-const BACKSLASH = 0x5c;
-const COMMA = 0x2c;
-const COLON = 0x3a;
-const OPEN_ARRAY = 0x5b;
-const CLOSE_ARRAY = 0x5d;
-const OPEN_OBJECT = 0x7b;
-const CLOSE_OBJECT = 0x7d;
-
-export type JsonObject = Readonly<Record<string, unknown>>;
-
-/** Strings are read byte by byte up to this length; beyond it the native search is faster. */
-const STRING_LOOP_BYTES = 32;
+import { afterSpace, BACKSLASH, CLOSE_ARRAY, CLOSE_OBJECT, COLON, COMMA, OPEN_ARRAY, OPEN_OBJECT, QUOTE, TOO_DEEP, valueEnd } from '../base/json.ts';
 
 function invalidJson(reason: string): ApiError {
   return new ApiError('invalid_json', `The body is not valid JSON: ${reason}. Send one JSON object encoded as UTF-8.`);
@@ -36,11 +23,6 @@ export function parseJson(body: Buffer, scan: () => void): unknown {
   }
 }
 
-export function isObject(value: unknown): value is JsonObject {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
-/** Not recursive: hostile nesting costs neither stack nor memory. */
 export class JsonScanner {
   /** Next byte to read. */
   position = 0;
@@ -70,7 +52,7 @@ export class JsonScanner {
   /** Enters the object or array at `position`. Throws ApiError payload_too_large. */
   open(): void {
     this.position += 1;
-    this.deepen();
+    if (++this.depth > this.depthMax) throw this.tooDeep();
     this.isFirst = true;
   }
 
@@ -79,7 +61,7 @@ export class JsonScanner {
     if (!this.separate(CLOSE_OBJECT)) return false;
     if (this.peek() !== QUOTE) throw this.malformed();
     this.keyStart = this.position;
-    this.skipString();
+    this.skipValue();
     this.keyEnd = this.position;
     if (this.peek() !== COLON) throw this.malformed();
     this.position += 1;
@@ -98,9 +80,11 @@ export class JsonScanner {
   skipValue(): void {
     this.isFirst = false;
     const first = this.peek();
-    if (first === QUOTE) return this.skipString();
-    if (first === OPEN_OBJECT || first === OPEN_ARRAY) return this.skipNested();
-    this.skipScalar();
+    const end = valueEnd(this.bytes, this.position, this.depthMax - this.depth);
+    if (end === TOO_DEEP) throw this.tooDeep();
+    if (end === this.position) throw this.malformed();
+    if (end > this.bytes.length) throw invalidJson(first === QUOTE ? 'a string does not end' : 'it ends inside an object or array, or in one of its strings');
+    this.position = end;
   }
 
   /** Throws unless only white space is left. */
@@ -133,18 +117,8 @@ export class JsonScanner {
 
   /** Skips white space and returns the byte at `position`; -1 at the end. */
   peek(): number {
-    const { bytes } = this;
-    let at = this.position;
-    while (at < bytes.length) {
-      const byte = bytes[at] as number;
-      if (byte !== 0x20 && byte !== 0x0a && byte !== 0x0d && byte !== 0x09) {
-        this.position = at;
-        return byte;
-      }
-      at += 1;
-    }
-    this.position = at;
-    return -1;
+    this.position = afterSpace(this.bytes, this.position);
+    return this.position < this.bytes.length ? (this.bytes[this.position] as number) : -1;
   }
 
   private separate(close: number): boolean {
@@ -164,69 +138,8 @@ export class JsonScanner {
     return true;
   }
 
-  private skipString(): void {
-    const { bytes } = this;
-    let at = this.position + 1;
-    const loopEnd = Math.min(bytes.length, at + STRING_LOOP_BYTES);
-    while (at < loopEnd) {
-      const byte = bytes[at] as number;
-      if (byte === QUOTE) {
-        this.position = at + 1;
-        return;
-      }
-      at += byte === BACKSLASH ? 2 : 1;
-    }
-    // A quote ends the string unless an odd number of backslashes precedes it. The loop may have skipped an escaped
-    // backslash just before `at`, so none is counted before it.
-    for (let from = at; ; ) {
-      const quote = bytes.indexOf(QUOTE, from);
-      if (quote === -1) throw invalidJson('a string does not end');
-      let backslashes = 0;
-      while (quote - 1 - backslashes >= at && bytes[quote - 1 - backslashes] === BACKSLASH) backslashes += 1;
-      from = quote + 1;
-      if (backslashes % 2 === 1) continue;
-      this.position = from;
-      return;
-    }
-  }
-
-  private skipNested(): void {
-    const { bytes } = this;
-    const outside = this.depth;
-    for (;;) {
-      if (this.position >= bytes.length) throw invalidJson('it ends inside an object or array');
-      const byte = bytes[this.position] as number;
-      if (byte === QUOTE) {
-        this.skipString();
-        continue;
-      }
-      this.position += 1;
-      if (byte === OPEN_OBJECT || byte === OPEN_ARRAY) {
-        this.deepen();
-      } else if (byte === CLOSE_OBJECT || byte === CLOSE_ARRAY) {
-        this.depth -= 1;
-        if (this.depth === outside) return;
-      }
-    }
-  }
-
-  private skipScalar(): void {
-    const { bytes } = this;
-    const start = this.position;
-    let at = start;
-    while (at < bytes.length) {
-      const byte = bytes[at] as number;
-      if (byte === COMMA || byte === CLOSE_OBJECT || byte === CLOSE_ARRAY || byte <= 0x20) break;
-      at += 1;
-    }
-    if (at === start) throw this.malformed();
-    this.position = at;
-  }
-
-  private deepen(): void {
-    this.depth += 1;
-    if (this.depth <= this.depthMax) return;
-    throw new ApiError('payload_too_large', `The body nests objects and arrays deeper than ${this.depthMax} levels. Flatten it, or send the deep value as a string.`);
+  private tooDeep(): ApiError {
+    return new ApiError('payload_too_large', `The body nests objects and arrays deeper than ${this.depthMax} levels. Flatten it, or send the deep value as a string.`);
   }
 
   private malformed(): ApiError {

@@ -2,7 +2,7 @@
 import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, POLICY_LIMIT_MAX, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { MASK_FIELDS, parseSavings, SAVINGS_FIELDS } from './savings.ts';
-import { isObject, type JsonObject } from './scanner.ts';
+import { isObject, type JsonObject } from '../base/json.ts';
 import { closed, invalid, parseFields, shorten, validate, type Schema, type ValueOf } from './validation.ts';
 
 /** PUT body after validation; absent fields do not change. */

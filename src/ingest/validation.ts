@@ -3,7 +3,8 @@
  * Supports the keywords of `Schema`; `pattern` and `oneOf` are left to the code that decodes the value.
  */
 import { ApiError } from '../base/errors.ts';
-import { isObject, JsonScanner, parseJson, type JsonObject } from './scanner.ts';
+import { isObject, type JsonObject } from '../base/json.ts';
+import { JsonScanner, parseJson } from './scanner.ts';
 
 type Type = 'integer' | 'number' | 'string' | 'boolean' | 'array' | 'object';
 

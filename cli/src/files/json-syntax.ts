@@ -1,22 +1,17 @@
 /**
- * Scanner for one JSON value. It finds the end or the first fault, and the spots that JSON.parse
- * would refuse or round: Python's NaN and Infinity, long numbers.
+ * Validator for one JSON value. It finds the end or the first fault, and the spots that JSON.parse
+ * would refuse or round: Python's NaN and Infinity, long numbers. The scanner of src/base skips
+ * what is inside a value: after a lost quote it would read on to the end of the file.
  */
 import { randomUUID } from 'node:crypto';
+import { BACKSLASH, CLOSE_ARRAY, CLOSE_OBJECT, COLON, COMMA } from '../../../src/base/json.ts';
+import { isSpace, OPEN_ARRAY, OPEN_OBJECT, QUOTE } from '../../../src/base/json.ts';
 import { CR, LF } from './cursor.ts';
 import { ExactNumber, fitsDouble } from './exact-number.ts';
 
 /** Readers and JSON.stringify recurse. */
 const MAX_DEPTH = 2000;
 const NUMBER = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
-const QUOTE = 0x22;
-const BACKSLASH = 0x5c;
-const COMMA = 0x2c;
-const COLON = 0x3a;
-const OPEN_LIST = 0x5b;
-const CLOSE_LIST = 0x5d;
-const OPEN_OBJECT = 0x7b;
-const CLOSE_OBJECT = 0x7d;
 const WORD_BYTES = byteSet(/[\w.+-]/);
 const ESCAPE_BYTES = byteSet(/["\\/bfnrt]/);
 const HEX_BYTES = byteSet(/[\da-f]/i);
@@ -61,10 +56,6 @@ function byteSet(pattern: RegExp): Uint8Array {
   return Uint8Array.from({ length: 256 }, (_, byte) => Number(has(byte)));
 }
 
-export function isSpace(byte: number | undefined): boolean {
-  return byte === 0x20 || byte === LF || byte === CR || byte === 0x09;
-}
-
 /** Shows one character only: the text around it may be a secret. */
 export function unexpected(bytes: Buffer, at: number, expected: string): JsonFault {
   const text = bytes.toString('utf8', at, at + 64);
@@ -105,11 +96,11 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
       expected = 'a colon';
     } else if (expected !== 'a value') {
       throw unexpected(bytes, start, expected);
-    } else if (byte === OPEN_OBJECT || byte === OPEN_LIST) {
-      if (closers.push(byte === OPEN_LIST ? CLOSE_LIST : CLOSE_OBJECT) > MAX_DEPTH) {
+    } else if (byte === OPEN_OBJECT || byte === OPEN_ARRAY) {
+      if (closers.push(byte === OPEN_ARRAY ? CLOSE_ARRAY : CLOSE_OBJECT) > MAX_DEPTH) {
         throw new JsonFault(start, `it is nested deeper than ${MAX_DEPTH} levels. Flatten it.`);
       }
-      expected = byte === OPEN_LIST ? 'a value' : 'a name';
+      expected = byte === OPEN_ARRAY ? 'a value' : 'a name';
     } else if (byte === QUOTE) {
       at = stringEnd(bytes, at);
       expected = 'a comma';

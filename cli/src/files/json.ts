@@ -2,10 +2,10 @@
  * Splits JSON into records: top-level values, or the elements of one array or of a large object's
  * list. One cursor scouts the shape and others follow it, so that memory holds one record.
  */
+import { isSpace } from '../../../src/base/json.ts';
 import type { CliError } from '../errors.ts';
 import { Cursor, startsWithByteOrderMark } from './cursor.ts';
 import {
-  isSpace,
   JsonFault,
   parseValue,
   scanValue,

@@ -6,7 +6,7 @@
  */
 import { findReferences, PIECE_BYTES, pieceKey, referenceText } from './attachments.ts';
 import { readUtf8 } from '../../base/codec.ts';
-import type { Span } from '../../base/json-members.ts';
+import type { Span } from '../../base/json.ts';
 import { decodeMessageRow, encodeMessageRow, messageOf, rowLinks } from './message.ts';
 import type { MessageRow, NewMessage } from './message.ts';
 import type { Rows } from './tables.ts';

@@ -2,7 +2,7 @@
  * Recognises parts whose layout has no `type`: all of Pydantic AI, and calls and results of Gemini and Bedrock Converse. They are
  * stored unchanged, so that they can go back to where they came from.
  */
-type Fields = Readonly<Record<string, unknown>>;
+import { isObject, type JsonObject } from '../../base/json.ts';
 
 export const TOOL_MEMBERS: readonly string[] = [
   'functionCall',
@@ -28,29 +28,25 @@ const FILE_KINDS: ReadonlySet<unknown> = new Set([
 const TEXT_KINDS: ReadonlySet<unknown> = new Set(['text-content', 'structured-content']);
 
 /** The `type` of a part, or its equivalent. Appends refuse a part for which it is no string. */
-export function partType(part: Fields): unknown {
+export function partType(part: JsonObject): unknown {
   if (part['type'] !== undefined) return part['type'];
-  return part['part_kind'] ?? TOOL_MEMBERS.find((name) => isFields(part[name]));
+  return part['part_kind'] ?? TOOL_MEMBERS.find((name) => isObject(part[name]));
 }
 
 /** Clients may have copied `part_kind` to `type`. */
-export function isPydanticPart(part: Fields): boolean {
+export function isPydanticPart(part: JsonObject): boolean {
   return typeof part['part_kind'] === 'string' && partType(part) === part['part_kind'];
 }
 
 /** Whether an item of a part's content is a file. Data of a tool may have a `kind` too, but hardly a media type beside it. */
-export function isPydanticFile(item: unknown): item is Fields {
-  return isFields(item) && FILE_KINDS.has(item['kind']) && 'media_type' in item;
+export function isPydanticFile(item: unknown): item is JsonObject {
+  return isObject(item) && FILE_KINDS.has(item['kind']) && 'media_type' in item;
 }
 
 /** Text for the model of any other item. */
 export function pydanticText(item: unknown): string {
   if (typeof item === 'string') return item;
-  const { kind, content }: Fields = isFields(item) ? item : {};
+  const { kind, content }: JsonObject = isObject(item) ? item : {};
   if (kind === 'cache-point') return '';
   return TEXT_KINDS.has(kind) && typeof content === 'string' ? content : JSON.stringify(item);
-}
-
-function isFields(value: unknown): value is Fields {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }

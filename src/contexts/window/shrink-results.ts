@@ -3,7 +3,7 @@
  * (`max_result_tokens`, the budget), and what they then count. src/providers/shrunk-results.ts writes the texts.
  */
 import { firstWhere } from '../../base/binary-search.ts';
-import { membersOf, nameIn, type Span } from '../../base/json-members.ts';
+import { membersOf, nameIn, type Span } from '../../base/json.ts';
 import { wholeBytes } from '../records/large-texts.ts';
 import {
   messageOf,

@@ -3,7 +3,7 @@
  * limit drops whole (unit-set.ts). Cuts and answers read windows; an append that merely adds does not.
  */
 import type { MessageHeads } from '../records/apply-caches.ts';
-import type { Span } from '../../base/json-members.ts';
+import type { Span } from '../../base/json.ts';
 import { decodeMessageHead, decodeMessageRow, rowLinks } from '../records/message.ts';
 import type { Link, MessageRow, Place } from '../records/message.ts';
 import { messageAt } from '../records/past-messages.ts';

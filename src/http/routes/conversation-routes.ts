@@ -5,7 +5,8 @@
 import { hash, randomUUID } from 'node:crypto';
 import type { FastifyReply } from 'fastify';
 import { plainId, quotedId, storedId } from '../../contexts/index.ts';
-import { closed, ID_BYTES_MAX, invalid, parseFields, parsePut, type JsonObject, type MessageName } from '../../ingest/index.ts';
+import { type JsonObject } from '../../base/json.ts';
+import { closed, ID_BYTES_MAX, invalid, parseFields, parsePut, type MessageName } from '../../ingest/index.ts';
 import { itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage } from '../../providers/index.ts';
 import { checkContextId } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';

@@ -19,7 +19,7 @@ import { Encoding } from './tokens.ts';
 import { RankTable, buildRankTable } from './tokens-table.ts';
 import type { MessageDraft, PartDraft } from '../messages.ts';
 import type { EncodingName } from './models.ts';
-import { isObject, type JsonObject } from '../scanner.ts';
+import { isObject, type JsonObject } from '../../base/json.ts';
 
 export const NESTED_MEDIA_CHARS = 4000;
 /** The model reads the plain text: about 4 bytes a token, and base64 takes a third more. As text it would count three times as much. */

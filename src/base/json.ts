@@ -1,0 +1,153 @@
+/**
+ * JSON scanner: finds values in a text without parsing them, so that they keep their digits and key
+ * order. It does not validate. Total: other text gives wrong spans within the same bounds.
+ * Apply reads the spans, so a change of them needs a new command format.
+ */
+import { readUtf8 } from './codec.ts';
+
+export type JsonObject = Readonly<Record<string, unknown>>;
+/** Positions count bytes of UTF-8, or units of a string. */
+type Text = Uint8Array | string;
+
+/** From `start` to before `end`. */
+export interface Span {
+  readonly start: number;
+  readonly end: number;
+}
+
+export const QUOTE = 0x22;
+export const COMMA = 0x2c;
+export const COLON = 0x3a;
+export const BACKSLASH = 0x5c;
+export const OPEN_ARRAY = 0x5b;
+export const CLOSE_ARRAY = 0x5d;
+export const OPEN_OBJECT = 0x7b;
+export const CLOSE_OBJECT = 0x7d;
+export const TOO_DEEP = -1;
+const NAME_BYTES_MAX = 1024;
+/** Strings are read byte by byte up to this length; beyond it the native search is faster. */
+const STRING_LOOP_BYTES = 32;
+
+export function isObject(value: unknown): value is JsonObject {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+export function isSpace(unit: number | undefined): boolean {
+  return unit === 0x20 || unit === 0x0a || unit === 0x0d || unit === 0x09;
+}
+
+function unitAt(text: Text, at: number): number {
+  if (typeof text === 'string') return at < text.length ? text.charCodeAt(at) : -1;
+  return at < text.length ? (text[at] as number) : -1;
+}
+
+export function afterSpace(text: Text, from: number): number {
+  let at = from;
+  while (isSpace(unitAt(text, at))) at += 1;
+  return at;
+}
+
+/** Behind the string whose quote is at `start`; beyond the text's length if it does not end. */
+export function stringEnd(text: Text, start: number): number {
+  return typeof text === 'string' ? endInString(text, start + 1) : endInBytes(text, start + 1);
+}
+
+// Two loops, because one for both kinds of text takes half as long again.
+function endInString(text: string, from: number): number {
+  for (let quote = text.indexOf('"', from); quote !== -1; quote = text.indexOf('"', quote + 1)) {
+    let escapes = 0;
+    while (text.charCodeAt(quote - 1 - escapes) === BACKSLASH) escapes += 1;
+    if (escapes % 2 === 0) return quote + 1;
+  }
+  return text.length + 1;
+}
+
+function endInBytes(text: Uint8Array, from: number): number {
+  const loopEnd = Math.min(text.length, from + STRING_LOOP_BYTES);
+  let at = from;
+  for (; at < loopEnd; at += text[at] === BACKSLASH ? 2 : 1) if (text[at] === QUOTE) return at + 1;
+  for (let quote = text.indexOf(QUOTE, at); quote !== -1; quote = text.indexOf(QUOTE, quote + 1)) {
+    let escapes = 0;
+    while (text[quote - 1 - escapes] === BACKSLASH) escapes += 1;
+    if (escapes % 2 === 0) return quote + 1;
+  }
+  return text.length + 1;
+}
+
+/**
+ * Behind the value at `start`; beyond the text's length if it does not end; TOO_DEEP if it has more
+ * than `depthMax` levels. Not recursive: hostile nesting costs neither stack nor memory.
+ */
+export function valueEnd(text: Text, start: number, depthMax = Infinity): number {
+  let at = start;
+  let unit = unitAt(text, at);
+  if (unit === QUOTE) return stringEnd(text, at);
+  if (unit !== OPEN_OBJECT && unit !== OPEN_ARRAY) {
+    while (unit > 0x20 && unit !== COMMA && unit !== CLOSE_OBJECT && unit !== CLOSE_ARRAY) {
+      unit = unitAt(text, ++at);
+    }
+    return at;
+  }
+  for (let depth = 0; unit !== -1; unit = unitAt(text, at)) {
+    at = unit === QUOTE ? stringEnd(text, at) : at + 1;
+    if ((unit === OPEN_OBJECT || unit === OPEN_ARRAY) && ++depth > depthMax) return TOO_DEEP;
+    if ((unit === CLOSE_OBJECT || unit === CLOSE_ARRAY) && --depth === 0) return at;
+  }
+  return text.length + 1;
+}
+
+/** Calls `visit` with the bounds of each key, quotes included, and of its value. */
+export function forEachMember(
+  object: Text,
+  visit: (keyStart: number, keyEnd: number, start: number, end: number) => void,
+): void {
+  let at = afterSpace(object, 0);
+  for (let before = OPEN_OBJECT; unitAt(object, at) === before; before = COMMA) {
+    const keyStart = afterSpace(object, at + 1);
+    if (unitAt(object, keyStart) !== QUOTE) return;
+    const keyEnd = stringEnd(object, keyStart);
+    const start = afterSpace(object, afterSpace(object, keyEnd) + 1);
+    const end = valueEnd(object, start);
+    if (end > object.length) return;
+    visit(keyStart, keyEnd, start, end);
+    at = afterSpace(object, end);
+  }
+}
+
+export function elementsOf(array: Text): Span[] {
+  const elements: Span[] = [];
+  let at = afterSpace(array, 0);
+  for (let before = OPEN_ARRAY; unitAt(array, at) === before; before = COMMA) {
+    const start = afterSpace(array, at + 1);
+    const end = valueEnd(array, start);
+    if (end === start || end > array.length) break;
+    elements.push({ start, end });
+    at = afterSpace(array, end);
+  }
+  return elements;
+}
+
+/** Spans of the values, with the white space around them, by name. The last of a name counts. */
+export function membersOf(bytes: Uint8Array, { start, end }: Span): Map<string, Span> {
+  const members = new Map<string, Span>();
+  const object = bytes.subarray(start, end);
+  let separator = afterSpace(object, 0);
+  forEachMember(object, (_keyStart, keyEnd, _start, last) => {
+    const colon = afterSpace(object, keyEnd);
+    const name = nameIn(object, { start: separator + 1, end: colon });
+    separator = afterSpace(object, last);
+    if (name !== null) members.set(name, { start: start + colon + 1, end: start + separator });
+  });
+  return members;
+}
+
+/** The short string in `span`; null for any other value. */
+export function nameIn(bytes: Uint8Array, { start, end }: Span): string | null {
+  if (end - start > NAME_BYTES_MAX) return null;
+  try {
+    const value: unknown = JSON.parse(readUtf8(bytes, start, end) ?? '');
+    return typeof value === 'string' ? value : null;
+  } catch {
+    return null;
+  }
+}
