@@ -1,4 +1,5 @@
 /** Whole conversations in the formats of other tools. Windows, which fit a budget, come from the server. */
+import { speakerNamed } from '../../src/base/roles.ts';
 import { itemsOfMessage } from '../../src/providers/index.ts';
 import { isFromLangChain, toStored } from '../../sdk/src/adapters/langchain/langchain-messages.ts';
 import type { Message } from '../../sdk/src/index.ts';
@@ -33,12 +34,12 @@ function turnsOf(messages: readonly Message[]): readonly Turn[] {
 }
 
 function isAssistant({ message: { role }, calls }: Turn): boolean {
-  return calls.length > 0 || ['assistant', 'ai', 'model', 'bot'].includes(role);
+  return calls.length > 0 || speakerNamed(role) === 'assistant';
 }
 
 function roleOf(turn: Turn): 'system' | 'user' | 'assistant' {
   if (isAssistant(turn)) return 'assistant';
-  return turn.message.role === 'system' || turn.message.role === 'developer' ? 'system' : 'user';
+  return speakerNamed(turn.message.role) === 'system' ? 'system' : 'user';
 }
 
 /** Text, and what no call asked for. */

@@ -1,4 +1,5 @@
 /** Messages as people read them: text, and tool calls beside their results, whatever format they are stored in. */
+import { ROLES } from '../../src/base/roles.ts';
 import { itemsOfMessage } from '../../src/providers/index.ts';
 import type { Message, WindowMessage } from '../../sdk/src/index.ts';
 import { ago, oneLine, paragraph, plain, style, terminalColumns, truncated } from './terminal.ts';
@@ -94,10 +95,10 @@ function reasoningOf(part: Item): string[] {
   return text === undefined ? [] : [textOf(text)];
 }
 
-const ROLE_STYLES = { system: 'magenta', developer: 'magenta', user: 'cyan', human: 'cyan', assistant: 'green', ai: 'green', tool: 'yellow' } as const;
+const ROLE_STYLES = { system: 'magenta', user: 'cyan', assistant: 'green', tool: 'yellow', other: 'blue' } as const;
 
 export function styledRole(role: string): string {
-  const colour = Object.entries(ROLE_STYLES).find(([name]) => name === role)?.[1] ?? 'blue';
+  const colour = ROLE_STYLES[ROLES.get(role) ?? 'other'];
   return style(['bold', colour], oneLine(role));
 }
 

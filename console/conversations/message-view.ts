@@ -2,6 +2,7 @@
 import type { Message } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
+import { speakerNamed } from '../../src/base/roles.ts';
 import { Attachment } from './attachment.ts';
 import { Copy } from '../copy.ts';
 import { blocksOf, type Block, type CallBlock, type ResultBlock } from './message-parts.ts';
@@ -28,13 +29,13 @@ export function MessageView({ context, seq, entry, log, isSelected, previousAt, 
   const { message, blocks, former, isRemoved } = entry;
   const { role, version = 0, inserted_at: at } = message;
   const tokens = Math.round(message.token_count * calibration);
-  const isAnswer = roleClass(role) === 'assistant';
+  const isAnswer = speakerNamed(role) === 'assistant';
   // The model wrote its answer after the window before it.
   const window = linkTo(['conversations', context, 'window'], { version: isAnswer ? version - 1 : version });
   const toggle = (what: typeof opened) => (): void => open(opened === what ? null : what);
   const time = new Date(at);
   const day = time.toDateString();
-  return html`<article class=${`message ${roleClass(role)}${isRemoved ? ' removed' : ''}${isSelected ? ' selected' : ''}`} aria-labelledby=${`m${seq}`}>
+  return html`<article class=${`message ${speakerNamed(role)}${isRemoved ? ' removed' : ''}${isSelected ? ' selected' : ''}`} aria-labelledby=${`m${seq}`}>
     <header>
       <strong id=${`m${seq}`}>${role}</strong>
       <a href=${linkTo(['conversations', context], { seq })} aria-label=${`Message ${seq}`}>#${seq}</a>
@@ -56,12 +57,6 @@ export function MessageView({ context, seq, entry, log, isSelected, previousAt, 
 
 function Former({ message }: { readonly message: Message }): Html {
   return html`<div class="former"><p class="quiet">Until version ${message.replaced_at_version}</p>${blocksOf(message.parts).map((block) => html`<${Content} block=${block} />`)}</div>`;
-}
-
-function roleClass(role: string): string {
-  if (role === 'system' || role === 'developer') return 'system';
-  if (role === 'tool' || role === 'function') return 'tool';
-  return /^(assistant|model|ai|bot)$/.test(role) ? 'assistant' : 'user';
 }
 
 /** A block in the log, where calls have their results beside them. */

@@ -1,7 +1,7 @@
 /** The answer that the model wrote from a window, and whether the window has a phrase. */
 import type { Message, Window } from 'client/types.ts';
-import { MODEL_ROLE } from 'diagnostics/why.ts';
 import { html } from 'htm/preact';
+import { speakerNamed } from '../../src/base/roles.ts';
 import { keepSpelling as reviver } from '../../src/base/message-texts.ts';
 import { textWith } from '../../src/base/phrases.ts';
 import { call, contextPath } from '../api.ts';
@@ -26,7 +26,7 @@ export function AnswerLine({ id, window, phrase }: AnswerProps): Html | null {
     [id, version],
   );
   const [next] = data?.messages ?? [];
-  const isAnswer = next?.version === version + 1 && MODEL_ROLE.test(next.role);
+  const isAnswer = next?.version === version + 1 && speakerNamed(next.role) === 'assistant';
   if (!isAnswer && phrase === '') return null;
   const found = html`<${Found} key=${`${id} ${version}`} id=${id} window=${window} phrase=${phrase} />`;
   return html`<p class="notice written">${isAnswer ? quoted(id, next) : null} ${phrase === '' ? null : found}</p>`;

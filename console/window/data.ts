@@ -1,7 +1,7 @@
 /** Calls of the window page: the window at a version, the window before, and the reasons. */
 import { FastpacaError } from 'client/errors.ts';
 import type { Message, Provider, ProviderWindow, ResponsesWindow, Window } from 'client/types.ts';
-import { MODEL_ROLE } from 'diagnostics/why.ts';
+import { speakerNamed } from '../../src/base/roles.ts';
 import { call, contextPath } from '../api.ts';
 import { calibrated, type Explanation, type Range, type Unsent } from './rows.ts';
 
@@ -36,7 +36,7 @@ export async function loadView(id: string, { version, provider, since: chosen }:
     call<Explanation>(`${contextPath(id)}/context`, { query: { at_version: version, explain: true, fold: true, for: provider }, signal }).then(calibrated),
   ]);
   // The model was last asked just before its newest message.
-  const answer = window.messages.findLast(({ seq, role }) => seq !== undefined && MODEL_ROLE.test(role));
+  const answer = window.messages.findLast(({ seq, role }) => seq !== undefined && speakerNamed(role) === 'assistant');
   const since = chosen ?? (answer?.version === undefined ? null : answer.version - 1);
   const before = since === null ? null : await windowOf(since, provider).catch(orNone);
   return { version, window, sent: request ?? window, since, before, explanation };

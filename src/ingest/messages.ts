@@ -2,6 +2,7 @@
  * Validates the body of an append, a rewind, an edit or a compact. One scan finds the byte spans to store, JSON.parse gives the values to
  * check, and the stored text is what the client sent. Replicas can apply everything that passes.
  */
+import { STORED_ROLES } from '../base/roles.ts';
 import { PartRole, RoleKind, classifyPart, partType, type ContextConfig } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { givenTime } from './given-time.ts';
@@ -319,7 +320,7 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
     partPath: (index) => (typeof content === 'string' ? `${path}.content` : `${path}.${content === undefined ? 'parts' : 'content'}[${index}]`),
     bytes,
     roleText: spans.text(body, 'role'),
-    roleKind: roleKindOf(role),
+    roleKind: RoleKind[STORED_ROLES.get(role) ?? 'other'],
     idText: id === undefined || id === '' ? EMPTY : idLiteral(id, spans.text(body, 'id')),
     partsText: typeof content === 'string' ? Buffer.concat([TEXT_PART[0], spans.text(body, 'content'), TEXT_PART[1]]) : spans.text(body, content === undefined ? 'parts' : 'content'),
     metadataText: metadata === undefined ? EMPTY_OBJECT : spans.text(body, 'metadata'),
@@ -364,23 +365,6 @@ function partDrafts({ parts: bounds, fields }: MessageSpans, name: 'parts' | 'co
     const { role, callId } = classifyPart(value);
     return { start: start - base, end: end - base, kind, role, callId, value };
   });
-}
-
-function roleKindOf(role: string): RoleKind {
-  switch (role) {
-    case 'system':
-    case 'developer':
-      return RoleKind.system;
-    case 'user':
-    case 'human':
-      return RoleKind.user;
-    case 'assistant':
-      return RoleKind.assistant;
-    case 'tool':
-      return RoleKind.tool;
-    default:
-      return RoleKind.other;
-  }
 }
 
 function integer(value: unknown, path: string, { min, max, absent }: { min: number; max: number; absent: number }): number {

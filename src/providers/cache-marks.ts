@@ -3,6 +3,7 @@
  * rendered window, as text: all else keeps its bytes. The rules are in docs/prompt-caches.md.
  */
 import { hash } from 'node:crypto';
+import { speakerNamed } from '../base/roles.ts';
 import { elementTexts, memberText, withMembers } from './json.ts';
 import type { Provider } from './provider-formats.ts';
 
@@ -102,7 +103,7 @@ function openaiMarks(window: UnmarkedWindow, textType: string, model: string): M
 
 /** An `additional_tools` item has such a role too, but takes no breakpoint. */
 function isSystemText(message: string): boolean {
-  return ['system', 'developer'].includes(roleOf(message)) && blocksOf(message).length > 0;
+  return speakerNamed(roleOf(message)) === 'system' && blocksOf(message).length > 0;
 }
 
 /** Models before GPT-5.6 answer 400 to a breakpoint, as do many compatible servers. */

@@ -14,4 +14,3 @@ export { Prompts } from './prompts.ts';
 export { omittedFor, PROVIDERS, ProviderWindow } from './provider-formats.ts';
 export type { Provider } from './provider-formats.ts';
 export { shownRow } from './shrunk-results.ts';
-export { isKnownRole, speakerNamed } from './stored-parts.ts';

@@ -2,6 +2,7 @@
  * Items of OpenAI's Responses and Conversations APIs, to stored messages and back. An item that came as one returns as it was; parts
  * in other layouts become messages, function calls and their outputs.
  */
+import { speakerNamed } from '../base/roles.ts';
 import { classifyPart, pairType, PartRole } from '../contexts/index.ts';
 import { mediaNote } from './conversation.ts';
 import type { Content, Output } from './conversation.ts';
@@ -9,7 +10,6 @@ import { readContent } from './content.ts';
 import { isObject, objectOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 import { fromPydantic } from './pydantic.ts';
-import { speakerNamed } from './stored-parts.ts';
 import { contentOf, readCall, readOutput } from './tools.ts';
 
 /** A message as appends take it. */

@@ -2,10 +2,11 @@
  * Follows which parts of a window still stand together as they were stored. OpenAI refuses reasoning without the item that it led
  * to, and that item's id without the reasoning. A cut, a removal or skip_parts can separate the two.
  */
+import type { Speaker } from '../base/roles.ts';
 import { isReasoning, marksOf, type MessageRow, type PartInfo } from '../contexts/index.ts';
 import { encryptedOf } from './content.ts';
 import type { Origin } from './conversation.ts';
-import type { MessagePart, Speaker } from './stored-parts.ts';
+import type { MessagePart } from './stored-parts.ts';
 
 export class Origins {
   #seq = 0;

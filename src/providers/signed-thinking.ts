@@ -6,6 +6,7 @@
  * Each decision depends only on the messages so far. So a block whose messages are unchanged also follows the same blocks as when
  * it was written.
  */
+import type { Speaker } from '../base/roles.ts';
 import { PartRole, isReasoning } from '../contexts/index.ts';
 import { fileText, optionsOf, readContent } from './content.ts';
 import { isBlank, isClientCall, isSigned } from './conversation.ts';
@@ -19,7 +20,7 @@ import type {
 } from './conversation.ts';
 import { toolName } from './ids.ts';
 import { objectOf, stringOf } from './json.ts';
-import type { MessagePart, Speaker } from './stored-parts.ts';
+import type { MessagePart } from './stored-parts.ts';
 import { contentOf, readOutput } from './tools.ts';
 
 type Thought = Answered<ReasoningContent>;

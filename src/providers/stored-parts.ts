@@ -1,4 +1,5 @@
 /** Parses the parts, the speaker and the metadata of a stored message. */
+import { speakerNamed, type Speaker } from '../base/roles.ts';
 import {
   RoleKind,
   pairType,
@@ -19,12 +20,6 @@ export interface MessagePart extends StoredPart {
   /** It was stored as an item of OpenAI's Responses API, whatever its type. */
   readonly isItem?: boolean;
 }
-
-/** `tool`: text of a tool message that answers no call. It is shown as the user's, with a label. */
-export type Speaker = 'system' | 'user' | 'assistant' | 'tool';
-
-/** Other names of the assistant's role. Unknown roles are the user's. */
-const ASSISTANTS: ReadonlySet<string> = new Set(['model', 'ai', 'bot']);
 
 export function partsOf(row: MessageRow): MessagePart[] {
   return rowParts(row).map((info, index) => partAt(row, info, index));
@@ -68,18 +63,6 @@ export function speakerOf(row: MessageRow): Speaker {
     case RoleKind.other:
       return speakerNamed(roleOf(row));
   }
-}
-
-export function speakerNamed(role: string): Speaker {
-  if (role === 'system' || role === 'developer') return 'system';
-  // OpenAI's old name for tool messages.
-  if (role === 'tool' || role === 'function') return 'tool';
-  return role === 'assistant' || ASSISTANTS.has(role) ? 'assistant' : 'user';
-}
-
-/** Whether a role is the user's by its name, or another speaker's. */
-export function isKnownRole(role: string): boolean {
-  return role === 'user' || role === 'human' || speakerNamed(role) !== 'user';
 }
 
 function textOf(bytes: Uint8Array, start: number, end: number): string {

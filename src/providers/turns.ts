@@ -10,6 +10,7 @@
  * 5. Reasoning shares a turn with the message that it led to. Any other message is one turn; an empty one is none.
  * 6. A system note keeps its place. Where a format has no system messages, it is text of the user.
  */
+import { speakerNamed, type Speaker } from '../base/roles.ts';
 import { PartRole, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement, type WindowRead } from '../contexts/index.ts';
 import { isClientCall, isSigned, textContent } from './conversation.ts';
 import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, ProviderFormat, SystemTurn, Turn, UserTurn } from './conversation.ts';
@@ -23,8 +24,8 @@ import { Origins } from './origins.ts';
 import { RequestFiles, retype, type Slot } from './request-files.ts';
 import type { ShownElement } from './shrunk-results.ts';
 import { SignedThinking } from './signed-thinking.ts';
-import { partAt, roleOf, speakerNamed, speakerOf } from './stored-parts.ts';
-import type { MessagePart, Speaker } from './stored-parts.ts';
+import { partAt, roleOf, speakerOf } from './stored-parts.ts';
+import type { MessagePart } from './stored-parts.ts';
 import { decisionOf, readCall, readOutput } from './tools.ts';
 
 export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept' | 'shrunk' | 'isLegacy'> & ShownElement;

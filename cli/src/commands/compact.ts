@@ -1,5 +1,6 @@
 /** `fastpaca compact`: puts a summary in place of older messages of the window. */
 import type { Command } from 'commander';
+import { speakerNamed } from '../../../src/base/roles.ts';
 import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { textOrInput } from '../input.ts';
@@ -8,7 +9,6 @@ import { wholeNumber } from './ls.ts';
 
 /** For the program that writes the summary. */
 const CLAIM_SECONDS = 600;
-const SYSTEM: ReadonlySet<string> = new Set(['system', 'developer']);
 
 export function compact(program: Command): void {
   const command = program
@@ -25,7 +25,7 @@ export function compact(program: Command): void {
       const { claim } = await context.claim({ ttl_seconds: CLAIM_SECONDS });
       const { messages, used_tokens: before } = await context.window({ full: true });
       const { last_seq: lastSeq } = await context.info();
-      const opening = messages.findIndex(({ role }) => !SYSTEM.has(role));
+      const opening = messages.findIndex(({ role }) => speakerNamed(role) !== 'system');
       const live = opening === -1 ? [] : messages.slice(opening).filter(({ seq }) => seq !== undefined);
       try {
         if (live.length <= keep) throw new CliError(ExitCode.refused, `there is nothing to summarise: the window has ${counted(live.length, 'message')} beside the system prompt, and --keep is ${keep}`);

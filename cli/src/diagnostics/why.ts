@@ -9,6 +9,7 @@ import { hasCode } from '../../../sdk/src/client/errors.ts';
 import { withOptional } from '../../../sdk/src/client/older-nodes.ts';
 import { keepSpelling, textsOf } from '../../../src/base/message-texts.ts';
 import { matcherOf, textWith } from '../../../src/base/phrases.ts';
+import { speakerNamed } from '../../../src/base/roles.ts';
 import type { ContextInfo, Message, Window } from '../../../sdk/src/client/types.ts';
 
 type Explanation = components['schemas']['Explanation'];
@@ -25,9 +26,6 @@ const COMPACTIONS_PAGE = 1000;
 /** Characters of an excerpt before the phrase, and after it. */
 const BEFORE = 60;
 const AFTER = 140;
-
-/** Roles by which stored messages name the model. */
-export const MODEL_ROLE = /^(assistant|model|ai|bot)$/;
 
 export type Cause = NonNullable<Explained['rule']> | 'edit' | 'removal';
 
@@ -152,7 +150,7 @@ async function scan(messages: AsyncIterable<Message> | readonly Message[], phras
     previous = message;
     const line = { seq, role, inserted_at };
     if (!isEdit) byVersion.set(version, line);
-    if (!isEdit && MODEL_ROLE.test(role)) {
+    if (!isEdit && speakerNamed(role) === 'assistant') {
       // Arguments of calls would read as the model's words.
       const words = joined(parts.filter(({ type }) => type === 'text'));
       const text = excerpt(textWith(parts, phrase) ?? (words || joined(parts)), phrase);

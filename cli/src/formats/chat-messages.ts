@@ -2,7 +2,7 @@
  * Messages with a role and content: those of chat APIs, the AI SDK, ShareGPT, and the tables of
  * applications. Fields without a meaning here become metadata.
  */
-import { isKnownRole, speakerNamed } from '../../../src/providers/index.ts';
+import { ROLES, speakerNamed } from '../../../src/base/roles.ts';
 import {
   described,
   Fields,
@@ -89,7 +89,7 @@ const SEQ_FIELDS = [
 const PARENT_FIELDS = ['parentid', 'parentmessageid'];
 
 /** Names of data sets and products that the renderer does not know. */
-const ROLES: ReadonlyMap<string, string> = new Map([
+const FOREIGN_ROLES: ReadonlyMap<string, string> = new Map([
   ...['gpt', 'chatgpt', 'chatbot', 'bard', 'bing', 'function_call'].map(
     (name) => [name, 'assistant'] as const,
   ),
@@ -167,7 +167,7 @@ export function readRole(
 
 export function knownRole(given: unknown): string | undefined {
   const name = typeof given === 'string' ? given.trim().toLowerCase() : '';
-  return isKnownRole(name) ? name : ROLES.get(name);
+  return ROLES.has(name) ? name : FOREIGN_ROLES.get(name);
 }
 
 export function readPosition(fields: Fields, reading: Reading): Position {

@@ -1,4 +1,5 @@
 /** Records of single model calls: traces, request logs, batch files and preference data. */
+import { ROLES } from '../../../src/base/roles.ts';
 import { answerIn, CONVERSATION, readAnswer, readConversation } from './conversations.ts';
 import {
   Fields,
@@ -216,8 +217,7 @@ function readCall({ id, request, response, time, metadata }: Call, reading: Read
 
 /** An output that has a question is the whole conversation, as the state of a graph is. */
 function joined(asked: readonly Entry[], answer: readonly Entry[]): Entry[] {
-  const isQuestion = ({ message }: Entry): boolean =>
-    message?.role === 'user' || message?.role === 'human';
+  const isQuestion = ({ message }: Entry): boolean => ROLES.get(message?.role ?? '') === 'user';
   const question = JSON.stringify(asked.find(isQuestion)?.message?.parts);
   const isWhole = answer.some(
     (entry) => isQuestion(entry) && JSON.stringify(entry.message?.parts) === question,

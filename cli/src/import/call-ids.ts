@@ -1,6 +1,6 @@
 /** Gives ids to tool calls and results that have none, since the store pairs them by id. */
 import { classifyPart, PartRole, partType } from '../../../src/contexts/index.ts';
-import { speakerNamed } from '../../../src/providers/index.ts';
+import { speakerNamed } from '../../../src/base/roles.ts';
 import { objectIn, type ForeignMessage, type Json } from '../formats/index.ts';
 
 /** Calls that a result is looked up in. Older ones stay unanswered. */

@@ -1,5 +1,5 @@
 /** Puts the messages of one conversation in order, and parts a tree into its branches. */
-import { speakerNamed } from '../../../src/providers/index.ts';
+import { speakerNamed } from '../../../src/base/roles.ts';
 import { quoted, Refusal, type Arrangement, type Position } from '../formats/index.ts';
 
 /** Each branch repeats the messages before it. */
