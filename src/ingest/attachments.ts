@@ -3,11 +3,10 @@
  * src/contexts/records/attachments.ts), so that the rest of the program handles short texts.
  */
 import { hash } from 'node:crypto';
+import { ATTACHMENT_CHARS_MIN } from '../base/message-limits.ts';
 import { QUOTE, stringEnd } from '../base/json.ts';
 import { ATTACHMENT_BYTES_MAX, findReferences, INLINE_BYTES, referenceText, mediaTypeOf } from '../contexts/index.ts';
 
-/** Shorter strings stay in the message. */
-export const ATTACHMENT_CHARS_MIN = 64 * 1024;
 /** Text files up to this stay in the message too: models are sent their text. Texts in any 8-bit encoding have no zero byte, other files do. */
 const TEXT_BYTES_MAX = 512 * 1024;
 const INLINE_CHARS = (INLINE_BYTES / 3) * 4;

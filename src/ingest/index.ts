@@ -14,7 +14,6 @@ export { FairQueue } from './fair-queue.ts';
 export type { ClientName } from './fair-queue.ts';
 export { commandBytes, idTextOf, Ingest, packCommand, unpackCommand, ZSTD_OPTIONS } from './ingest.ts';
 export type { CommandRequest, MadeCommand, MessageName } from './ingest.ts';
-export { ID_BYTES_MAX, MESSAGES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from './messages.ts';
 export { KNOWN_MODELS, tokenizerOf } from './tokenizer/models.ts';
 export { assertStorable, savingsJson } from './savings.ts';
 export { mergeSettings, parseMetadataPatch, parsePut, PATCH_BODY, patchMetadataText, POLICIES, PUT_BODY, SETTINGS_BODY_BYTES_MAX } from './settings.ts';

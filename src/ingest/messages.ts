@@ -2,26 +2,15 @@
  * Validates the body of an append, a rewind, an edit or a compact. One scan finds the byte spans to store, JSON.parse gives the values to
  * check, and the stored text is what the client sent. Replicas can apply everything that passes.
  */
+import { CALLS_MAX, ID_BYTES_MAX, MESSAGES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../base/message-limits.ts';
 import { STORED_ROLES } from '../base/roles.ts';
 import { PartRole, RoleKind, classifyPart, partType, type ContextConfig } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { givenTime } from './given-time.ts';
-import { isObject, type JsonObject } from '../base/json.ts';
+import { BACKSLASH, isObject, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
 import { mergeSettings, parsePut } from './settings.ts';
 import { invalid, shorten } from './validation.ts';
-
-export const MESSAGES_MAX = 1000;
-/** Over all messages of a body, which apply handles in one step. */
-export const PARTS_MAX = 10_000;
-/** Tool calls and results over all messages. Each costs apply a row. */
-export const CALLS_MAX = 4096;
-export const ROLE_BYTES_MAX = 64;
-export const ID_BYTES_MAX = 256;
-/** Bounds a part's `type`, which windows compare with skip_kinds. */
-export const PART_TYPE_BYTES_MAX = 128;
-/** Above any model's window; a million such messages still sum to a safe integer. */
-export const TOKEN_COUNT_MAX = 10_000_000;
 
 /** Soft limits, from configuration. */
 export interface IngestLimits {
@@ -90,7 +79,6 @@ const PARTS_FIELD = MESSAGE_FIELDS.indexOf('parts');
 const CONTENT_FIELD = MESSAGE_FIELDS.indexOf('content');
 /** Around the string of a `content`, to make one text part of it. */
 const TEXT_PART = [Buffer.from('[{"type":"text","text":'), Buffer.from('}]')] as const;
-const BACKSLASH = 0x5c;
 const EMPTY = new Uint8Array(0);
 const EMPTY_OBJECT = Uint8Array.from(Buffer.from('{}'));
 /** Commands hold the number above it. */

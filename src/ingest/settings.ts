@@ -1,4 +1,5 @@
 /** Settings of a context: the bodies of PUT and PATCH metadata, and how a change merges with the settings in force. */
+import { METADATA_BYTES_MAX } from '../base/message-limits.ts';
 import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, POLICY_LIMIT_MAX, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { MASK_FIELDS, parseSavings, SAVINGS_FIELDS } from './savings.ts';
@@ -19,7 +20,6 @@ export interface PutSettings {
   readonly ttlSeconds?: number;
 }
 
-export const METADATA_BYTES_MAX = 64 * 1024;
 /** Body limit of PUT and PATCH: metadata, a policy and white space. */
 export const SETTINGS_BODY_BYTES_MAX = 256 * 1024;
 const TEN_YEARS_SECONDS = 315_360_000;

@@ -3,7 +3,8 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import '../support/seed.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { mergeSettings, METADATA_BYTES_MAX, parseMetadataPatch, parsePut, patchMetadataText } from '../../src/ingest/settings.ts';
+import { METADATA_BYTES_MAX } from '../../src/base/message-limits.ts';
+import { mergeSettings, parseMetadataPatch, parsePut, patchMetadataText } from '../../src/ingest/settings.ts';
 import type { PutSettings } from '../../src/ingest/settings.ts';
 
 const LIMITS = { depthMax: 64 };

@@ -6,7 +6,8 @@ import { PartRole, RoleKind, FILE_TOKENS } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { estimate } from '../../src/ingest/tokenizer/estimate.ts';
 import { assertNumbersSurvive } from '../../src/ingest/settings.ts';
-import { CALLS_MAX, MESSAGES_MAX, PARTS_MAX, TOKEN_COUNT_MAX, parseAppend, parseCompact } from '../../src/ingest/messages.ts';
+import { CALLS_MAX, MESSAGES_MAX, PARTS_MAX, TOKEN_COUNT_MAX } from '../../src/base/message-limits.ts';
+import { parseAppend, parseCompact } from '../../src/ingest/messages.ts';
 import type { MessageDraft, ParsedAppend } from '../../src/ingest/messages.ts';
 
 const LIMITS = { messageBytesMax: 1 << 20, depthMax: 64 };

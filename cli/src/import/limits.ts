@@ -1,21 +1,16 @@
 /** The limits of the API (docs/api.md), checked before an import stores anything. */
+import * as limit from '../../../src/base/message-limits.ts';
 import { classifyPart, PartRole, partType } from '../../../src/contexts/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import { quoted, Refusal, type ForeignMessage } from '../formats/index.ts';
 
-export const CALLS_MAX = 4096;
-const PARTS_MAX = 10_000;
-const ID_BYTES_MAX = 256;
-const ROLE_BYTES_MAX = 64;
-const TYPE_BYTES_MAX = 128;
-const TOKENS_MAX = 10_000_000;
-const METADATA_BYTES_MAX = 64 * 1024;
-const FILE_CHARACTERS_MIN = 64 * 1024;
 /** Keeps recursive readers within the stack. Nodes allow 64 by default. */
 const DEPTH_MAX = 1000;
 
 export function isMessageId(id: string): boolean {
-  return Buffer.byteLength(id) <= ID_BYTES_MAX && id.isWellFormed() && id !== '.' && id !== '..';
+  return (
+    Buffer.byteLength(id) <= limit.ID_BYTES_MAX && id.isWellFormed() && id !== '.' && id !== '..'
+  );
 }
 
 export function isContextId(id: string): boolean {
@@ -25,12 +20,12 @@ export function isContextId(id: string): boolean {
 export function checkConversation(id: string, { metadata = {} }: Settings): void {
   if (!isContextId(id)) {
     throw new Refusal(
-      `${quoted(id)} cannot name a conversation. Use 1 to ${ID_BYTES_MAX} bytes without control characters.`,
+      `${quoted(id)} cannot name a conversation. Use 1 to ${limit.ID_BYTES_MAX} bytes without control characters.`,
     );
   }
   checkCount(
     Buffer.byteLength(JSON.stringify(metadata)),
-    METADATA_BYTES_MAX,
+    limit.METADATA_BYTES_MAX,
     'bytes of fields beside its messages',
   );
 }
@@ -40,19 +35,19 @@ export function checkMessage({ role, parts, token_count: tokens = 0 }: ForeignMe
   if (!Number.isInteger(tokens) || tokens < 0) {
     throw new Refusal(`"token_count" is ${tokens}. Remove it.`);
   }
-  checkCount(tokens, TOKENS_MAX, 'tokens');
-  checkCount(Buffer.byteLength(role), ROLE_BYTES_MAX, 'bytes in its role');
-  checkCount(parts.length, PARTS_MAX, 'parts');
+  checkCount(tokens, limit.TOKEN_COUNT_MAX, 'tokens');
+  checkCount(Buffer.byteLength(role), limit.ROLE_BYTES_MAX, 'bytes in its role');
+  checkCount(parts.length, limit.PARTS_MAX, 'parts');
   checkCount(
     parts.filter((part) => classifyPart(part).role !== PartRole.none).length,
-    CALLS_MAX,
+    limit.CALLS_MAX,
     'calls and results',
   );
   for (const type of parts.map(partType)) {
     if (typeof type !== 'string') {
       throw new Refusal('one of its parts has no "type". Add one, such as "text".');
     }
-    checkCount(Buffer.byteLength(type), TYPE_BYTES_MAX, 'bytes in the type of a part');
+    checkCount(Buffer.byteLength(type), limit.PART_TYPE_BYTES_MAX, 'bytes in the type of a part');
   }
 }
 
@@ -72,7 +67,7 @@ export function depthOf(value: unknown, above = 0): number {
 export function fileBytesOf(value: unknown): number {
   if (typeof value === 'string') {
     const isFile =
-      value.length >= FILE_CHARACTERS_MIN &&
+      value.length >= limit.ATTACHMENT_CHARS_MIN &&
       !/[^A-Za-z\d+/=]/.test(value.replace(/^data:[^,]{0,200},/, ''));
     return isFile ? value.length : 0;
   }

@@ -10,7 +10,8 @@ import type { Access } from '../access.ts';
 import { ifFound, type Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { knownRole, readParts, Refusal, type ForeignMessage } from '../formats/index.ts';
-import { CALLS_MAX, isContextId } from './limits.ts';
+import { CALLS_MAX } from '../../../src/base/message-limits.ts';
+import { isContextId } from './limits.ts';
 import type { Conversation, Plan, PlannedMessage } from './plan.ts';
 
 /** Of a conversation that somebody else changes. */

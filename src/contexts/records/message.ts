@@ -2,6 +2,7 @@
  * Messages: as commands carry them, and as rows store them. The edge parses their JSON and describes it here, so that apply
  * never parses any. Text from clients stays the bytes that came in (`…Text`: UTF-8 JSON text), and answers copy it.
  */
+import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { list, oneOf, Reader, Writer } from '../../base/codec.ts';
 import type { Codec } from '../../base/codec.ts';
 
@@ -29,8 +30,6 @@ export interface PartInfo {
 
 /** Longest prefix that a kind is compared with, in UTF-16 units. */
 export const KIND_UNITS_MAX = 128;
-/** Messages in one append or one replacement. */
-export const MESSAGES_MAX = 1000;
 /** Of one message: sums over any log that fits a disk stay exact integers. */
 export const TOKENS_MAX = 100_000_000;
 

@@ -1,5 +1,6 @@
 /** Calls for the message log: append, read, replace, remove, rewind. */
-import { closed, ID_BYTES_MAX, invalid, MESSAGES_MAX, PUT_BODY, type MessageName } from '../../ingest/index.ts';
+import { ID_BYTES_MAX, MESSAGES_MAX } from '../../base/message-limits.ts';
+import { closed, invalid, PUT_BODY, type MessageName } from '../../ingest/index.ts';
 import { acceptsLines, isAppendOnly } from '../hooks/rights.ts';
 import { LineExports } from './line-exports.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';

@@ -1,6 +1,7 @@
 /** Schemas that several calls share: parameters, pages, error lists, and the named schemas of the OpenAPI document. */
 import { TOOL_MEMBERS } from '../../contexts/index.ts';
-import { closed, ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, POLICIES, PUT_BODY, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../../ingest/index.ts';
+import { ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../../base/message-limits.ts';
+import { closed, POLICIES, PUT_BODY } from '../../ingest/index.ts';
 import type { Consistency, Freshness } from '../../service/index.ts';
 import { OMISSIONS } from '../../providers/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/constants.ts';

@@ -27,7 +27,7 @@ const ENCRYPTED_CHARS_PER_TOKEN = 5;
 const ENCRYPTED = /(?<="encrypted(?:_c|C)ontent":")[^"]*/g;
 const REFERENCE_START = referenceText('');
 
-/** Stored counts depend on this list. Unlike FILE_BLOCK of src/providers, it has video and no `image-url`. */
+/** Stored counts depend on this list. Unlike FILE_BLOCK of src/base, it has video and no `image-url`. */
 export const MEDIA_TYPES: ReadonlySet<unknown> = new Set(['image', 'image_url', 'input_image', 'file', 'input_file', 'document', 'audio', 'input_audio', 'video', 'input_video', 'media', 'image-data', 'file-data', 'computer_screenshot']);
 /** Types of items of the Responses API and the Agents SDKs. `tool_call` and its relatives are LangChain's. */
 const ITEM = /^(?:message|reasoning|compaction|program|(?:program|tool_search)_output|mcp_(?:list_tools|approval_\w+)|(?!(?:invalid_|server_)?tool_call$)\w+_call(?:_output|_result)?)$/;

@@ -1,0 +1,18 @@
+/** Limits of the API on messages. Imports check them before they store anything. */
+
+/** In one append or replacement. Apply reads it, so a change needs a new command format. */
+export const MESSAGES_MAX = 1000;
+/** Over all messages of a body, which apply handles in one step. */
+export const PARTS_MAX = 10_000;
+/** Tool calls and results over all messages. Each costs apply a row. */
+export const CALLS_MAX = 4096;
+export const ROLE_BYTES_MAX = 64;
+export const ID_BYTES_MAX = 256;
+/** Bounds a part's `type`, which windows compare with skip_kinds. */
+export const PART_TYPE_BYTES_MAX = 128;
+/** Above any model's window; a million such messages still sum to a safe integer. */
+export const TOKEN_COUNT_MAX = 10_000_000;
+/** Of a context. */
+export const METADATA_BYTES_MAX = 64 * 1024;
+/** Shorter strings stay in the message. */
+export const ATTACHMENT_CHARS_MIN = 64 * 1024;
