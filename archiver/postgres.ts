@@ -1,4 +1,5 @@
 /** Postgres failures: classification of errors, and the circuit breaker with its backoff. */
+import { messageOf } from '../src/base/errors.ts';
 
 /** The archive cannot be used until an operator changes something. The message is one line for the log. */
 export class ArchiveSetupError extends Error {}
@@ -27,7 +28,7 @@ export function isBlocked(error: unknown): boolean {
 export function errorText(error: unknown): string {
   if (error instanceof AggregateError) return error.errors.map(errorText).join(', ');
   const state = sqlState(error);
-  const message = error instanceof Error ? error.message : String(error);
+  const message = messageOf(error);
   return state === '' ? message : `${message} (SQLSTATE ${state})`;
 }
 

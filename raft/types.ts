@@ -34,6 +34,9 @@ export interface ConfState {
   readonly autoLeave: boolean;
 }
 
+/** Membership of a replica that has none yet. */
+export const NO_CONF: ConfState = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+
 export const ConfChangeType = { addVoter: 0, addLearner: 1, remove: 2 } as const;
 export type ConfChangeType = (typeof ConfChangeType)[keyof typeof ConfChangeType];
 

@@ -14,7 +14,7 @@ import { StreamServer } from './streams/index.ts';
 import { CompactionWebhook, Erasure, Expiry, openNodeArchive } from './jobs/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
 import type { Config } from './config/config.ts';
-import { StartError } from './base/errors.ts';
+import { StartError, messageOf } from './base/errors.ts';
 import type { Logger, NodeLogger } from './telemetry/log.ts';
 import { createMetrics, type Metrics, type NodeSample } from './telemetry/metrics.ts';
 import type { OtlpTraces } from './telemetry/tracing.ts';
@@ -166,7 +166,7 @@ async function openStorage(config: Config, logger: Logger, events: Pick<StorageO
     });
   } catch (error) {
     const cause = error instanceof Error && error.cause instanceof Error ? ` (${error.cause.message})` : '';
-    throw new StartError(`cannot open the data directory ${config.dataDir}: ${error instanceof Error ? error.message : String(error)}${cause}`);
+    throw new StartError(`cannot open the data directory ${config.dataDir}: ${messageOf(error)}${cause}`);
   }
 }
 
@@ -307,7 +307,7 @@ async function serve({ config, logger, metrics, tls, traces, identity }: Base, c
   try {
     await listen(app, { host: config.host, port: config.port });
   } catch (error) {
-    throw new StartError(`cannot listen on ${config.host}:${config.port}: ${error instanceof Error ? error.message : String(error)} (FASTPACA_HOST, PORT)`);
+    throw new StartError(`cannot listen on ${config.host}:${config.port}: ${messageOf(error)} (FASTPACA_HOST, PORT)`);
   }
   return app;
 }

@@ -1,6 +1,7 @@
 /** The client that a command uses, from the options that all commands take and their variables. */
 import { readFile } from 'node:fs/promises';
 import { InvalidArgumentError, Option, type Command } from 'commander';
+import { messageOf } from '../../src/base/errors.ts';
 import { createClient, FastpacaError, type Client } from '../../sdk/src/index.ts';
 import { isTenantName, TENANT_NAMES } from '../../src/base/tenant-names.ts';
 import { accessOf, assertCovers, assertRights, type Access, type Right } from './access.ts';
@@ -114,7 +115,7 @@ async function fetchWith(files: Readonly<Record<'ca' | 'cert' | 'key', string | 
     try {
       connect[name] = await readFile(path);
     } catch (error) {
-      throw new CliError(ExitCode.usage, `cannot read the file of --${name}: ${error instanceof Error ? error.message : String(error)}`);
+      throw new CliError(ExitCode.usage, `cannot read the file of --${name}: ${messageOf(error)}`);
     }
   }
   const { Agent, fetch } = await import('undici');

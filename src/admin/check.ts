@@ -87,6 +87,6 @@ async function checkDirectory({ dataDir, nodeName }: Pick<Config, 'dataDir' | 'n
     checkStoredName(found, nodeName);
   } catch (error) {
     if (error instanceof IdentityError) problems.push(error.message);
-    else problems.push(`FASTPACA_RAFT_DATA_DIR: ${error instanceof Error ? error.message : String(error)}`);
+    else problems.push(`FASTPACA_RAFT_DATA_DIR: ${messageOf(error)}`);
   }
 }

@@ -113,7 +113,7 @@ function readOptions(): Options {
     return { nodes, zones, host: shared?.host ?? HOST, basePort, dir: resolve(values.dir), fresh: values.fresh, restart: values.restart };
   } catch (error) {
     if (IS_PROGRAM) fail(`${messageOf(error)}\n'fastpaca cluster start --help' lists the options.`);
-    fail(`${error instanceof Error ? error.message : String(error)}\nKnown: --nodes N, --zones N, --base-port PORT, --dir DIRECTORY, --fresh (delete the data first), --restart (start a dead node again).`);
+    fail(`${messageOf(error)}\nKnown: --nodes N, --zones N, --base-port PORT, --dir DIRECTORY, --fresh (delete the data first), --restart (start a dead node again).`);
   }
 }
 

@@ -9,7 +9,7 @@ import { access, mkdir, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
-import type { GroupId } from '../../raft/types.ts';
+import { NO_CONF, type GroupId } from '../../raft/types.ts';
 import { foundingTopology, syncDirectory, tooOldFor, writeTableCopy } from '../cluster/index.ts';
 import type { Config } from '../config/config.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
@@ -25,7 +25,6 @@ const MANIFEST_FORMAT = 1;
 const BUILDING = 'db.restoring';
 /** Names that an empty volume may have. */
 const IGNORED: ReadonlySet<string> = new Set([BUILDING, 'lost+found']);
-const NO_CONF = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
 
 const asManifest = asObject({
   format: asCount,

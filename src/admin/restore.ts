@@ -5,6 +5,7 @@
  */
 import { randomBytes, randomUUID } from 'node:crypto';
 import { stat } from 'node:fs/promises';
+import { messageOf } from '../base/errors.ts';
 import type { ConfState, GroupId, ReplicaId } from '../../raft/types.ts';
 import { COMMAND_FORMAT } from '../contexts/index.ts';
 import { DamageError, OfflineStore, type FreshGroup, type KeptGroup, type NodeFacts, type SoundGroup, type Survey } from '../storage/index.ts';
@@ -41,7 +42,7 @@ export async function restoreDirectory(directory: string): Promise<Restored> {
   const isThere = await stat(directory).then((found) => found.isDirectory(), () => false);
   if (!isThere) throw new RestoreError(`there is no directory ${directory}`);
   const store = await OfflineStore.open(directory).catch((error: unknown) => {
-    throw new RestoreError(error instanceof Error ? error.message : String(error));
+    throw new RestoreError(messageOf(error));
   });
   if (store === 'in_use') throw new RestoreError(`${directory} is in use by a running node: stop it first`);
   if (store === 'new') throw new RestoreError(`${directory} is not the data directory of a node: it holds no database (db/CURRENT)`);
@@ -79,7 +80,7 @@ async function restoreStore(store: OfflineStore, directory: string): Promise<Res
   // Facts about the former cluster.
   for (const fact of [CHECKPOINT_FACT, PEERS_FACT, FENCED_FACT, REJOIN_FACT]) planned.drop(fact);
   await store.commit({ ...groupsOf(survey, replicas, table), facts: planned.changed }).catch((error: unknown) => {
-    throw new RestoreError(`${directory} could not be written. It is either unchanged or restored: run --restore again to see. Cause: ${error instanceof Error ? error.message : String(error)}`);
+    throw new RestoreError(`${directory} could not be written. It is either unchanged or restored: run --restore again to see. Cause: ${messageOf(error)}`);
   });
   return {
     directory,

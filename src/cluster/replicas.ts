@@ -4,7 +4,7 @@
  * votes, so it never starts again under its number. It counts as damaged, and the coordinator replaces it.
  */
 import type { RaftHost } from '../../raft/host.ts';
-import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
+import { NO_CONF, type GroupId, type NodeId, type ReplicaId } from '../../raft/types.ts';
 import { DamageError, type NewGroup, type NodeFacts, type Storage } from '../storage/index.ts';
 import { asCount, asList, encodeDocument, readFact } from '../transport/index.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
@@ -189,8 +189,6 @@ export class Replicas {
     this.timer.unref();
   }
 }
-
-const NO_CONF = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
 
 /** Stores the highest replica number that ever existed here, by group; resolves when synced. */
 export function writeHighest(facts: NodeFacts, highest: readonly number[]): Promise<void> {

@@ -3,7 +3,7 @@
  * broken structure and deep nesting; JSON.parse, which always runs after it, decides whether the text is valid.
  */
 import { isUtf8 } from 'node:buffer';
-import { ApiError } from '../base/errors.ts';
+import { ApiError, messageOf } from '../base/errors.ts';
 import { afterSpace, BACKSLASH, CLOSE_ARRAY, CLOSE_OBJECT, COLON, COMMA, OPEN_ARRAY, OPEN_OBJECT, QUOTE, TOO_DEEP, valueEnd } from '../base/json.ts';
 
 function invalidJson(reason: string): ApiError {
@@ -19,7 +19,7 @@ export function parseJson(body: Buffer, scan: () => void): unknown {
   try {
     return JSON.parse(body.toString());
   } catch (error) {
-    throw invalidJson(error instanceof Error ? error.message : String(error));
+    throw invalidJson(messageOf(error));
   }
 }
 

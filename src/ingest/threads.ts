@@ -4,7 +4,7 @@
  */
 import { setPriority } from 'node:os';
 import { parentPort, Worker, type Transferable } from 'node:worker_threads';
-import { ApiError } from '../base/errors.ts';
+import { ApiError, messageOf } from '../base/errors.ts';
 
 /** `refusal` is the body of an ApiError, because errors lose their class between threads. */
 type Answer = { readonly value: unknown } | { readonly refusal: unknown } | { readonly failure: string };
@@ -57,7 +57,7 @@ export class ServiceThread<Request, Value> {
     worker.on('message', (answer: Answer) => {
       if (this.worker === worker) this.answered(worker, answer);
     });
-    worker.on('error', (error: unknown) => crashed(error instanceof Error ? error.message : String(error)));
+    worker.on('error', (error: unknown) => crashed(messageOf(error)));
     worker.on('exit', (code) => crashed(`exit code ${code}`));
     return worker;
   }

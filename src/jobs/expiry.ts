@@ -3,6 +3,7 @@
  * write keeps them alive. There are no timers per context; an unchanged group is not read again before its next expiry.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { messageOf } from '../base/errors.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { decodeConfig, decodeHeader, draftDueAt, encodeCommand, FINGERPRINT_FORMAT, expiresAt, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
@@ -87,7 +88,7 @@ export class Expiry {
           await this.scan(group);
         } catch (error) {
           // No leader, a full disk, or a removed replica: the next scan tries again.
-          this.options.logger.warn({ type: 'expiry_waits', group, reason: error instanceof Error ? error.message : String(error) }, 'could not end expired contexts, will retry');
+          this.options.logger.warn({ type: 'expiry_waits', group, reason: messageOf(error) }, 'could not end expired contexts, will retry');
         }
       }
       await this.pause(this.options.scanIntervalMs ?? SCAN_INTERVAL_MS);

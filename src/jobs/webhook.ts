@@ -7,6 +7,7 @@
 import { createHmac } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent, request } from 'undici';
+import { messageOf } from '../base/errors.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { decodeConfig, decodeHeader, needsCompaction, usedTokens, plainId, tenantOf } from '../contexts/index.ts';
 import type { Logger } from '../telemetry/log.ts';
@@ -251,7 +252,7 @@ export class CompactionWebhook {
       if (status >= 200 && status < 300) return { kind: 'delivered' };
       return { kind: status >= 500 || status === 429 || status === 408 ? 'retry' : 'refused', reason: `status ${status}` };
     } catch (error) {
-      return { kind: 'retry', reason: error instanceof Error ? error.message : String(error) };
+      return { kind: 'retry', reason: messageOf(error) };
     }
   }
 }

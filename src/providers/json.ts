@@ -48,6 +48,10 @@ export function quote(text: string): string {
   return JSON.stringify(shown.isWellFormed() ? shown : shown.toWellFormed());
 }
 
+export function textBlock(text: string): string {
+  return `{"type":"text","text":${quote(text)}}`;
+}
+
 /** Text of a member of the JSON object `text`; of the last one if the name is repeated, like JSON.parse. */
 export function memberText(text: string, name: string): string | null {
   let found: string | null = null;

@@ -7,6 +7,7 @@
  *
  * A failed write is final. LevelDB may accept later batches and lose them, so nothing more is written or acknowledged.
  */
+import { messageOf } from '../base/errors.ts';
 import type { Database } from './database.ts';
 
 /** Collects the rows of a batch. Copies keys and values at once: callers may reuse their buffers. */
@@ -139,7 +140,7 @@ export class DurableWriter {
   }
 
   private fail(cause: unknown): void {
-    const reason = cause instanceof Error ? cause.message : String(cause);
+    const reason = messageOf(cause);
     const error = new Error(`writing to disk failed, nothing more will be written: ${reason}`, { cause });
     this.failed = error;
     this.onError(error);

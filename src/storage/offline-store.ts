@@ -5,6 +5,7 @@
 import { constants } from 'node:fs';
 import { access, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
+import { messageOf } from '../base/errors.ts';
 import { EntryType } from '../../raft/types.ts';
 import type { GroupId, ReplicaId } from '../../raft/types.ts';
 import { decodeHeader, formatOf, isVisible, stampOf, type Write } from '../contexts/index.ts';
@@ -100,7 +101,7 @@ export class OfflineStore {
     } catch (error) {
       const cause = error instanceof Error && error.cause instanceof Error ? error.cause : error;
       if (codeOf(cause) === 'LEVEL_LOCKED') return 'in_use';
-      throw new Error(`${location} cannot be opened: ${cause instanceof Error ? cause.message : String(cause)}`);
+      throw new Error(`${location} cannot be opened: ${messageOf(cause)}`);
     }
     try {
       await isFormatted(db, directory);
@@ -186,7 +187,7 @@ export class OfflineStore {
       const counts = await this.countContexts(group, slot);
       return { group, record, ...log, ...counts, newestAt: Math.max(log.newestAt, counts.newestAt) };
     } catch (error) {
-      return `its rows cannot be read: ${error instanceof Error ? error.message : String(error)}`;
+      return `its rows cannot be read: ${messageOf(error)}`;
     }
   }
 
@@ -250,7 +251,7 @@ async function assertWritable(path: string, problem: string): Promise<void> {
   try {
     await access(path, constants.R_OK | constants.W_OK | constants.X_OK);
   } catch (error) {
-    throw new Error(`${problem}: ${error instanceof Error ? error.message : String(error)}`);
+    throw new Error(`${problem}: ${messageOf(error)}`);
   }
 }
 

@@ -2,6 +2,7 @@
  * Background scrubber: reads every live log entry and state row at a limited rate and reports damaged ones while the
  * other replicas still have good copies. Goes group by group, so that an unreadable range is reported for its group.
  */
+import { messageOf } from '../base/errors.ts';
 import type { GroupId } from '../../raft/types.ts';
 import type { Database } from './database.ts';
 import { isIntact, isRowIntact, readLogIndex, slotKey, Space } from './disk-format.ts';
@@ -90,7 +91,7 @@ export class Scrubber {
       if (last !== undefined) this.rest.push({ ...position, after: last[0] });
       return rows.length;
     } catch (error) {
-      this.options.onDamage(group.id, `rows of group ${group.id} cannot be read: ${error instanceof Error ? error.message : String(error)}`);
+      this.options.onDamage(group.id, `rows of group ${group.id} cannot be read: ${messageOf(error)}`);
       return 1;
     } finally {
       await iterator.close();

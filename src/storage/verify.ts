@@ -2,6 +2,7 @@
  * Checks that open makes before a node serves: the disk format, every group record, and every log entry, contiguous up to
  * the last index. Damage of one group is reported for that group; only damage of the whole node fails the open.
  */
+import { messageOf } from '../base/errors.ts';
 import { entryBytes } from '../../raft/log.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { DISK_FORMAT } from '../base/constants.ts';
@@ -90,7 +91,7 @@ export async function verifyLog(db: Database, group: GroupId, record: GroupRecor
       }
     }
   } catch (error) {
-    return `the log of group ${group} cannot be read: ${error instanceof Error ? error.message : String(error)}`;
+    return `the log of group ${group} cannot be read: ${messageOf(error)}`;
   }
   if (expected !== lastIndex + 1) return `the log of group ${group} ends at ${expected - 1} instead of ${lastIndex}`;
   if (record.term < term) return `the record of group ${group} is at term ${record.term}, its log at ${term}`;

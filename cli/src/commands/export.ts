@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { createReadStream, existsSync } from 'node:fs';
 import { open, realpath, rename, stat, truncate, type FileHandle } from 'node:fs/promises';
 import { Option, type Command } from 'commander';
+import { messageOf } from '../../../src/base/errors.ts';
 import type { Client, ContextInfo, Message } from '../../../sdk/src/index.ts';
 import { coversAll } from '../access.ts';
 import { authorize, ifFound, isJson, type Session } from '../connection.ts';
@@ -160,7 +161,7 @@ class PartialFile {
 
 /** The message of Node.js names the file. */
 function cannotWrite(error: unknown): never {
-  throw new CliError(ExitCode.refused, `cannot write: ${error instanceof Error ? error.message : String(error)}`);
+  throw new CliError(ExitCode.refused, `cannot write: ${messageOf(error)}`);
 }
 
 const LINE_BREAK = 0x0a;

@@ -2,6 +2,7 @@
 import { access, constants, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { InvalidArgumentError, Option, type Command } from 'commander';
+import { messageOf } from '../../../src/base/errors.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
@@ -82,7 +83,7 @@ async function sizeOf(file: string): Promise<number> {
     const found = await stat(file);
     if (!found.isDirectory()) return found.size;
   } catch (error) {
-    throw new CliError(ExitCode.usage, `cannot read ${file}: ${error instanceof Error ? error.message : String(error)}`);
+    throw new CliError(ExitCode.usage, `cannot read ${file}: ${messageOf(error)}`);
   }
   throw new CliError(ExitCode.usage, `${file} is a folder: name its files, such as ${join(file, '*.json')}`);
 }

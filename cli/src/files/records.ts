@@ -1,4 +1,5 @@
 /** The records that a file yields, their limit, and the error for a file that cannot be read. */
+import { messageOf } from '../../../src/base/errors.ts';
 import { CliError, ExitCode } from '../errors.ts';
 
 export const MIB = 1024 * 1024;
@@ -57,5 +58,5 @@ export function printable(text: string): string {
 }
 
 export function reasonOf(error: unknown): string {
-  return printable(error instanceof Error ? error.message : String(error));
+  return printable(messageOf(error));
 }

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { messageOf } from '../../../src/base/errors.ts';
 import { CliError, ExitCode } from '../errors.ts';
 
 const MEMORY_BYTES = 64 * 1024 * 1024;
@@ -62,7 +63,7 @@ export class Spool {
       }
       writeFileSync(this.#file, this.#buffer.subarray(0, this.#buffered));
     } catch (error) {
-      const cause = error instanceof Error ? error.message : String(error);
+      const cause = messageOf(error);
       throw new CliError(
         ExitCode.refused,
         `cannot write a temporary file in ${tmpdir()}: ${cause}. ` +

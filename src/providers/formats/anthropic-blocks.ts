@@ -2,7 +2,15 @@
 import { IMAGES, fileText } from '../content.ts';
 import { isBlank, mediaNote } from '../conversation.ts';
 import type { Call, Content, MediaContent, Sent } from '../conversation.ts';
-import { memberText, objectOf, objectsOf, quote, stringOf, withMembers } from '../json.ts';
+import {
+  memberText,
+  objectOf,
+  objectsOf,
+  quote,
+  stringOf,
+  textBlock,
+  withMembers,
+} from '../json.ts';
 import type { JsonObject, StoredPart } from '../json.ts';
 import { contentOf, isResultBlock, outcomeOf } from '../tools.ts';
 
@@ -32,10 +40,6 @@ export function asStored(
     if (ADDED.has(name) || (value === 'null' && name !== 'citations')) return null;
     return Object.hasOwn(changes, name) && value !== 'null' ? (changes[name] ?? null) : value;
   });
-}
-
-export function textBlock(text: string): string {
-  return `{"type":"text","text":${quote(text)}}`;
 }
 
 export function resultBlock(call: Call, sent: Sent): string {

@@ -1,11 +1,11 @@
 /** Anthropic's Messages API: `system` and `messages`, whose roles alternate. Pages are at platform.claude.com, types in @anthropic-ai/sdk. */
-import { asStored, citationsOf, contentBlock, mediaBlock, noteSources, resultBlock, textBlock } from './anthropic-blocks.ts';
+import { asStored, citationsOf, contentBlock, mediaBlock, noteSources, resultBlock } from './anthropic-blocks.ts';
 import { isOpaque } from '../content.ts';
 import { OPENING, isClientCall, isSigned, mediaNote, withoutTrailingSpace } from '../conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, Content, ProviderFormat, ReasoningContent, Rendering, Sent, Turn } from '../conversation.ts';
 import { ANTHROPIC_FILES } from '../file-limits.ts';
 import { toolName } from '../ids.ts';
-import { isObject, objectOf, quote, stringOf } from '../json.ts';
+import { isObject, objectOf, quote, stringOf, textBlock } from '../json.ts';
 import type { StoredPart } from '../json.ts';
 import { sentItems } from '../omissions.ts';
 

@@ -4,7 +4,7 @@ import { mediaNote, textContent } from '../conversation.ts';
 import type { AssistantTurn, Call, Content, MediaContent, Output, ProviderFormat, Turn } from '../conversation.ts';
 import { OPENAI_FILES } from '../file-limits.ts';
 import { toolName } from '../ids.ts';
-import { isObject, memberText, quote } from '../json.ts';
+import { isObject, memberText, quote, textBlock } from '../json.ts';
 import { sentItems } from '../omissions.ts';
 import { contentOf, outcomeOf } from '../tools.ts';
 
@@ -32,7 +32,7 @@ export const openai: ProviderFormat = {
 function messagesOf(turn: Turn): string[] {
   switch (turn.role) {
     case 'system':
-      return [`{"role":"system","content":${oneOrMany(turn.texts.map(textPart), turn.texts)}}`];
+      return [`{"role":"system","content":${oneOrMany(turn.texts.map(textBlock), turn.texts)}}`];
     case 'user':
       return [userMessage(turn.content)];
     case 'assistant':
@@ -55,7 +55,7 @@ function assistantMessages(turn: AssistantTurn): string[] {
     else if (item.type === 'call') calls.push(item);
   }
   if (texts.length === 0 && calls.length === 0) return [];
-  const content = texts.length === 0 ? 'null' : oneOrMany(texts.map(textPart), texts);
+  const content = texts.length === 0 ? 'null' : oneOrMany(texts.map(textBlock), texts);
   if (calls.length === 0) return [`{"role":"assistant","content":${content}}`];
   const messages = [`{"role":"assistant","content":${content},"tool_calls":[${calls.map(toolCall).join(',')}]}`];
   const shown: Content[] = [];
@@ -92,13 +92,9 @@ function oneOrMany(parts: readonly string[], texts: readonly string[]): string {
   return parts.length === 1 && only !== undefined ? quote(only) : `[${parts.join(',')}]`;
 }
 
-function textPart(text: string): string {
-  return `{"type":"text","text":${quote(text)}}`;
-}
-
 function userPart(item: Content): string {
-  if (item.type === 'text') return textPart(item.text);
-  return userMedia(item) ?? textPart(fileText(item) ?? mediaNote(item));
+  if (item.type === 'text') return textBlock(item.text);
+  return userMedia(item) ?? textBlock(fileText(item) ?? mediaNote(item));
 }
 
 const AUDIO: ReadonlyMap<string, string> = new Map([
