@@ -15,14 +15,25 @@ export interface Span {
   readonly end: number;
 }
 
-export const QUOTE = 0x22;
-export const COMMA = 0x2c;
-export const COLON = 0x3a;
-export const BACKSLASH = 0x5c;
-export const OPEN_ARRAY = 0x5b;
-export const CLOSE_ARRAY = 0x5d;
-export const OPEN_OBJECT = 0x7b;
-export const CLOSE_OBJECT = 0x7d;
+const QUOTE = 0x22;
+const COMMA = 0x2c;
+const COLON = 0x3a;
+const BACKSLASH = 0x5c;
+const OPEN_ARRAY = 0x5b;
+const CLOSE_ARRAY = 0x5d;
+const OPEN_OBJECT = 0x7b;
+const CLOSE_OBJECT = 0x7d;
+/** Not exported one by one: V8 does not fold exported constants, and the loops would be slower. */
+export const SIGNS = {
+  QUOTE,
+  COMMA,
+  COLON,
+  BACKSLASH,
+  OPEN_ARRAY,
+  CLOSE_ARRAY,
+  OPEN_OBJECT,
+  CLOSE_OBJECT,
+};
 export const TOO_DEEP = -1;
 const NAME_BYTES_MAX = 1024;
 /** Strings are read byte by byte up to this length; beyond it the native search is faster. */
@@ -52,7 +63,7 @@ export function stringEnd(text: Text, start: number): number {
   return typeof text === 'string' ? endInString(text, start + 1) : endInBytes(text, start + 1);
 }
 
-// Two loops, because one for both kinds of text takes half as long again.
+// One loop for both kinds of text would be slower: V8 could not specialise it.
 function endInString(text: string, from: number): number {
   for (let quote = text.indexOf('"', from); quote !== -1; quote = text.indexOf('"', quote + 1)) {
     let escapes = 0;
@@ -88,8 +99,15 @@ export function valueEnd(text: Text, start: number, depthMax = Infinity): number
     }
     return at;
   }
-  for (let depth = 0; unit !== -1; unit = unitAt(text, at)) {
-    at = unit === QUOTE ? stringEnd(text, at) : at + 1;
+  for (let depth = 0, { length } = text; at < length;) {
+    if (typeof text === 'string') {
+      unit = text.charCodeAt(at++);
+      if (unit === QUOTE) at = endInString(text, at);
+    } else {
+      unit = text[at++] as number;
+      if (unit === QUOTE) at = endInBytes(text, at);
+    }
+    if (unit < OPEN_ARRAY) continue;
     if ((unit === OPEN_OBJECT || unit === OPEN_ARRAY) && ++depth > depthMax) return TOO_DEEP;
     if ((unit === CLOSE_OBJECT || unit === CLOSE_ARRAY) && --depth === 0) return at;
   }

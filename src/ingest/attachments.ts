@@ -4,7 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import { ATTACHMENT_CHARS_MIN } from '../base/message-limits.ts';
-import { QUOTE, stringEnd } from '../base/json.ts';
+import { SIGNS, stringEnd } from '../base/json.ts';
 import { ATTACHMENT_BYTES_MAX, findReferences, INLINE_BYTES, referenceText, mediaTypeOf } from '../contexts/index.ts';
 
 /** Text files up to this stay in the message too: models are sent their text. Texts in any 8-bit encoding have no zero byte, other files do. */
@@ -51,7 +51,7 @@ export function detach(body: Buffer, linked: LinkedAttachments, kept: ReadonlySe
   const pieces: Buffer[] = [];
   const attachments = new Map<string, Attachment>();
   let copied = 0;
-  for (let open = body.indexOf(QUOTE); open >= 0; ) {
+  for (let open = body.indexOf(SIGNS.QUOTE); open >= 0; ) {
     const end = stringEnd(body, open) - 1;
     const length = end - open - 1;
     const found = length >= ATTACHMENT_CHARS_MIN ? fileIn(body, open, end) : linked.size > 0 && length <= LINK_CHARS_MAX ? linkIn(body.toString('latin1', open + 1, end), linked) : null;
@@ -60,7 +60,7 @@ export function detach(body: Buffer, linked: LinkedAttachments, kept: ReadonlySe
       copied = end;
       if (found.content !== null) attachments.set(found.sha, { sha: found.sha, content: found.content });
     }
-    open = body.indexOf(QUOTE, end + 1);
+    open = body.indexOf(SIGNS.QUOTE, end + 1);
   }
   return { body: pieces.length === 0 ? body : Buffer.concat([...pieces, body.subarray(copied)]), attachments: [...attachments.values()] };
 }

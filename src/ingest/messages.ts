@@ -7,7 +7,7 @@ import { STORED_ROLES } from '../base/roles.ts';
 import { PartRole, RoleKind, classifyPart, partType, type ContextConfig } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { givenTime } from './given-time.ts';
-import { BACKSLASH, isObject, type JsonObject } from '../base/json.ts';
+import { isObject, SIGNS, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
 import { mergeSettings, parsePut } from './settings.ts';
 import { invalid, shorten } from './validation.ts';
@@ -330,7 +330,7 @@ function isMessageId(id: unknown): id is string {
 
 /** One spelling of each id, so that the same id is found again. */
 function idLiteral(id: string, text: Buffer): Uint8Array {
-  return text.includes(BACKSLASH) ? Buffer.from(JSON.stringify(id)) : text;
+  return text.includes(SIGNS.BACKSLASH) ? Buffer.from(JSON.stringify(id)) : text;
 }
 
 /** The part that a string in `content` becomes; `length`: bytes of its literal. */

@@ -4,7 +4,9 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { ApiError, messageOf } from '../base/errors.ts';
-import { afterSpace, BACKSLASH, CLOSE_ARRAY, CLOSE_OBJECT, COLON, COMMA, OPEN_ARRAY, OPEN_OBJECT, QUOTE, TOO_DEEP, valueEnd } from '../base/json.ts';
+import { afterSpace, SIGNS, TOO_DEEP, valueEnd } from '../base/json.ts';
+
+const { BACKSLASH, CLOSE_ARRAY, CLOSE_OBJECT, COLON, COMMA, OPEN_ARRAY, OPEN_OBJECT, QUOTE } = SIGNS;
 
 function invalidJson(reason: string): ApiError {
   return new ApiError('invalid_json', `The body is not valid JSON: ${reason}. Send one JSON object encoded as UTF-8.`);
@@ -117,8 +119,10 @@ export class JsonScanner {
 
   /** Skips white space and returns the byte at `position`; -1 at the end. */
   peek(): number {
+    const byte = this.bytes[this.position] ?? -1;
+    if (byte > 0x20) return byte;
     this.position = afterSpace(this.bytes, this.position);
-    return this.position < this.bytes.length ? (this.bytes[this.position] as number) : -1;
+    return this.bytes[this.position] ?? -1;
   }
 
   private separate(close: number): boolean {

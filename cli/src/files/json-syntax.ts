@@ -4,14 +4,15 @@
  * what is inside a value: after a lost quote it would read on to the end of the file.
  */
 import { randomUUID } from 'node:crypto';
-import { BACKSLASH, CLOSE_ARRAY, CLOSE_OBJECT, COLON, COMMA } from '../../../src/base/json.ts';
-import { isSpace, OPEN_ARRAY, OPEN_OBJECT, QUOTE } from '../../../src/base/json.ts';
+import { isSpace, SIGNS } from '../../../src/base/json.ts';
 import { CR, LF } from './cursor.ts';
 import { ExactNumber, fitsDouble } from './exact-number.ts';
 
 /** Readers and JSON.stringify recurse. */
 const MAX_DEPTH = 2000;
 const NUMBER = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
+const { QUOTE, BACKSLASH, COMMA, COLON, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT } =
+  SIGNS;
 const WORD_BYTES = byteSet(/[\w.+-]/);
 const ESCAPE_BYTES = byteSet(/["\\/bfnrt]/);
 const HEX_BYTES = byteSet(/[\da-f]/i);
