@@ -9,7 +9,7 @@ const TEXT_CHARACTERS_MAX = 100;
 const CLOCK =
   /(?:t|,? (?:at )?)(\d\d?):(\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:([ap])\.?m\.?)? ?(.*)$/;
 const ZONE =
-  /^(?=[zug+-])(?:z|utc|gmt)? ?(?:([+-])([01]?\d|2[0-3])(?::?([0-5]\d))?)?(?: utc| \(.*\)|\[.*\])?$/;
+  /^(?=[zug+-])(?:z|utc?|gmt)? ?(?:([+-])([01]?\d|2[0-3])(?::?([0-5]\d))?)?(?: utc| \(.*\)|\[.*\])?$/;
 const UNIT_MS = { ms: 1, s: 1e3, m: 6e4, min: 6e4, h: 36e5, d: 864e5 };
 
 export type DateOrder = 'day-first' | 'month-first';
