@@ -79,9 +79,10 @@ test('a generated key works with its rights, and gets narrower tokens', async ()
   assert.deepEqual(idsIn(await output(token, 'ls --json')), ['t-2']);
 
   fs.writeFileSync(join(cwd, 'notes'), 'a secret');
+  const files = fs.readdirSync(cwd).toSorted();
   await assertRefused('', 'key a --rights read --file notes', /not a JSON list of keys/);
   await assertRefused('', 'key a --rights read --expires 2999-02-30', /like 90d/, 2);
-  assert.deepEqual(fs.readdirSync(cwd).toSorted(), ['keys.json', 'notes']);
+  assert.deepEqual(fs.readdirSync(cwd).toSorted(), files);
   assert.equal(fs.readFileSync(join(cwd, 'notes'), 'utf8'), 'a secret');
 });
 
