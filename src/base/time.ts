@@ -10,6 +10,11 @@ const CLOCK =
   /(?:t|,? (?:at )?)(\d\d?):(\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:([ap])\.?m\.?)? ?(.*)$/;
 const ZONE =
   /^(?=[zug+-])(?:z|utc?|gmt)? ?(?:([+-])([01]?\d|2[0-3])(?::?([0-5]\d))?)?(?: utc| \(.*\)|\[.*\])?$/;
+/** RFC 5322, as `date` prints them. Files get no such guess: CST is also China's zone. */
+// prettier-ignore
+const US_ZONES: Readonly<Record<string, string>> = {
+  EDT: '-04', EST: '-05', CDT: '-05', CST: '-06', MDT: '-06', MST: '-07', PDT: '-07', PST: '-08',
+};
 const UNIT_MS = { ms: 1, s: 1e3, m: 6e4, min: 6e4, h: 36e5, d: 864e5 };
 
 export type DateOrder = 'day-first' | 'month-first';
@@ -32,7 +37,7 @@ export function parseTime(text: string): number | null {
 
 /** For input beside a display in local time: a text without a zone is local too. */
 export function parseLocalTime(text: string): number | null {
-  const time = scanTime(text);
+  const time = scanTime(text.replace(/\b[ECMP][SD]T\b/, (name) => US_ZONES[name] ?? name));
   if (time === null) return null;
   return time.hasZone ? time.ms : Date.parse(new Date(time.ms).toISOString().slice(0, -1));
 }

@@ -5,7 +5,7 @@ import { futureTime } from '../../cli/src/access-options.ts';
 import { sinceOf } from '../../cli/src/cluster-events.ts';
 import { readTime } from '../../cli/src/formats/times.ts';
 import { parseKeys } from '../../src/access/keys.ts';
-import { parseDuration } from '../../src/base/time.ts';
+import { parseLocalTime, parseDuration } from '../../src/base/time.ts';
 import { timeOf } from '../../src/http/routes/time-range.ts';
 import { givenTime } from '../../src/ingest/given-time.ts';
 
@@ -63,4 +63,9 @@ test('without a zone, a time is local only beside a display in local time', () =
 test('a duration needs its unit', () => {
   const texts = ['90s', '2m', '2min', '1.5h', '7d', '5', '-1s', '1w'];
   assert.deepEqual(texts.map(parseDuration), [9e4, 12e4, 12e4, 54e5, 6048e5, null, null, null]);
+});
+
+test('a flag takes the zones that `date` prints in the United States', () => {
+  assert.equal(parseLocalTime('Sat Dec 26 10:00:00 EST 2026'), Date.UTC(2026, 11, 26, 15));
+  assert.equal(parseLocalTime('2026-07-01 10:00 PDT'), Date.UTC(2026, 6, 1, 17));
 });
