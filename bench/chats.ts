@@ -3,7 +3,7 @@
  */
 import o200k from 'js-tiktoken/ranks/o200k_base';
 import { Encoding } from '../src/ingest/tokenizer/tokens.ts';
-import { RoleKind, type NewMessage } from '../src/contexts/index.ts';
+import { type NewMessage } from '../src/contexts/index.ts';
 import { buildRankTable } from '../src/ingest/tokenizer/tokens-table.ts';
 import { estimate } from '../src/ingest/tokenizer/estimate.ts';
 import { parseAppend } from '../src/ingest/messages.ts';
@@ -43,32 +43,17 @@ export async function chatsOf(file: string): Promise<Chat[]> {
   return conversations.map(({ id, messages }) => ({ name: id, messages: messages.map(({ body }) => describeBody(body)) }));
 }
 
-/** The chats one after the other in one context, the system messages of the first alone in front. */
-export function joined(chats: readonly Chat[]): Chat {
-  const messages = chats.flatMap((chat, i) => (i === 0 ? chat.messages : chat.messages.filter((m) => m.roleKind !== RoleKind.system)));
-  return { name: 'joined', messages };
-}
-
-export type ChatKind = 'chat' | 'agent' | 'documents';
-export const CHAT_KINDS: readonly ChatKind[] = ['chat', 'agent', 'documents'];
-
-/**
- * A chat of at least `tokens` tokens, opening with a system prompt. `chat`: questions and answers in turn; `agent`:
- * 2 to 8 tool calls a turn, some in parallel, with results of some hundred tokens; `documents`: a text of 500 to 3000
- * words in every fourth question.
- */
-export function synthetic(kind: ChatKind, tokens: number, seed: number): Chat {
+/** An agent's chat of at least `tokens` tokens: a system prompt, then 2 to 8 tool calls a turn, some in parallel. */
+export function synthetic(tokens: number, seed: number): Chat {
   const pick = seeded(seed);
   const messages = [message('system', [prose(pick, 400)])];
   let sum = messages[0]?.tokens ?? 0;
   for (let turn = 0; sum < tokens; turn++) {
     const from = messages.length;
-    if (kind === 'chat') messages.push(message('user', [prose(pick, 10 + pick(60))]), message('assistant', [prose(pick, 40 + pick(160))]));
-    else if (kind === 'agent') agentTurn(pick, turn, messages);
-    else messages.push(message('user', [prose(pick, turn % 4 === 0 ? 500 + pick(2500) : 10 + pick(60))]), message('assistant', [prose(pick, 80 + pick(240))]));
+    agentTurn(pick, turn, messages);
     for (const added of messages.slice(from)) sum += added.tokens;
   }
-  return { name: kind, messages };
+  return { name: 'agent', messages };
 }
 
 function agentTurn(pick: Pick, turn: number, messages: NewMessage[]): void {

@@ -45,9 +45,7 @@ async function readArguments(): Promise<{ setting: Setting; subjects: Subject[] 
   if (second !== undefined) throw new Error(`Give one file; "${second}" is a second one.`);
   const conversation = new Conversation(
     file === undefined
-      ? Array.from({ length: GENERATED.visits }, (_, i) =>
-          synthetic('agent', GENERATED.tokens, i + 1),
-        )
+      ? Array.from({ length: GENERATED.visits }, (_, i) => synthetic(GENERATED.tokens, i + 1))
       : await chatsOf(file),
   );
   if (conversation.calls.length === 0) throw new Error(`${file} has no answer of an assistant.`);

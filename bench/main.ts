@@ -11,10 +11,9 @@ import { applicationSubjects } from './applications/subjects.ts';
 import { isInMemory } from './measure/proc.ts';
 import { parseOptions, USAGE, UsageError } from './options.ts';
 import type { Options } from './options.ts';
-import { PROBES } from './probes.ts';
+import { restart } from './probes.ts';
 import type { ProbeFigure } from './probes.ts';
 import { applicationChart } from './report/application-chart.ts';
-import { chart } from './report/chart.ts';
 import { section, writePage } from './report/page.ts';
 import { machineName, mergeEntries, readEntries, writeEntries } from './report/results.ts';
 import type { Entry } from './report/results.ts';
@@ -22,18 +21,14 @@ import { growths, ratios, summarise } from './report/summary.ts';
 import { measureSubject } from './runner.ts';
 import type { Measurement, RunOptions } from './runner.ts';
 import { pointsOf, SCENARIOS } from './scenarios.ts';
-import type { ApplicationScenario, Axes, LoadScenario, ProbeScenario } from './scenarios.ts';
+import type { ApplicationScenario, Axes, LoadScenario } from './scenarios.ts';
 import { etcd } from './subjects/etcd.ts';
 import { fastpaca, runningCluster } from './subjects/fastpaca.ts';
-import { postgres } from './subjects/postgres.ts';
-import { bare, ready, symmetric } from './subjects/spikes.ts';
 import type { Subject } from './subjects/types.ts';
 
 const DOCS = resolve(import.meta.dirname, '../docs');
-/** The scenario that the chart shows. */
-const CHARTED = 'append';
 const PROBE_NODES = 3;
-const YARDSTICKS = [symmetric, bare, ready, etcd, postgres];
+const YARDSTICKS = [etcd];
 
 /** Upper bounds of the axes with --quick, so that a scenario takes seconds. */
 const QUICK: { readonly [axis in 'clients' | 'contexts' | 'messagesEach' | 'subscribers' | 'rate']: number } = { clients: 16, contexts: 50, messagesEach: 60, subscribers: 20, rate: 200 };
@@ -93,10 +88,10 @@ function measureApplications(scenario: ApplicationScenario, options: Options, ru
   return new Passes({ ...run, scenario: chosen, points, runs: options.runs }).run(subjects);
 }
 
-async function measureProbe({ name }: ProbeScenario, options: Options, run: RunOptions): Promise<ProbeFigure[]> {
+async function measureProbe(options: Options, run: RunOptions): Promise<ProbeFigure[]> {
   const figures: ProbeFigure[] = [];
   const probe = { ...run, nodes: options.nodes ?? PROBE_NODES, messages: options.messages };
-  for (let pass = 1; pass <= options.runs; pass++) figures.push(...(await PROBES[name](pass, probe)));
+  for (let pass = 1; pass <= options.runs; pass++) figures.push(...(await restart(pass, probe)));
   return figures;
 }
 
@@ -108,7 +103,7 @@ async function main(args: readonly string[]): Promise<void> {
   for (const scenario of options.scenarios) {
     const outcome = scenario.kind === 'application' ? await measureApplications(scenario, options, run) : null;
     const measurements = scenario.kind === 'load' ? await measureLoad(scenario, options, run) : (outcome?.measurements ?? []);
-    const figures = scenario.kind === 'probe' ? await measureProbe(scenario, options, run) : [];
+    const figures = scenario.kind === 'probe' ? await measureProbe(options, run) : [];
     const entry: Entry = {
       name: scenario.name,
       title: scenario.title,
@@ -142,8 +137,6 @@ function keep(entry: Entry): void {
   const entries = mergeEntries(readEntries(file('json')), [entry], SCENARIOS.map(({ name }) => name));
   writeEntries(file('json'), entries);
   writePage(file('md'), entries);
-  const appends = entries.find(({ name }) => name === CHARTED);
-  if (appends !== undefined) writeFileSync(file('svg'), chart(appends.rows));
   if (entry.name === 'turns') writeFileSync(join(DOCS, 'benchmarks-turns.svg'), applicationChart(entry.rows, 'Turns'));
   if (entry.name === 'client') writeFileSync(join(DOCS, 'benchmarks-client.svg'), applicationChart(entry.rows, 'Appends'));
 }

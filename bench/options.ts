@@ -32,7 +32,7 @@ export interface Options {
 export const USAGE = `npm run bench -- [options]
 
   --scenario a,b      ${SCENARIOS.map(({ name }) => name).join(', ')}; default: all
-  --against a,b       beside the product, in the same runs: symmetric, bare, ready, etcd, postgres, a path of another checkout, or none
+  --against a,b       beside the product, in the same runs: etcd, a path of another checkout, or none
                       for turns: drafts, postgres, redis, mastra, langgraph, agents-redis, agents-postgres, six-nodes
                       for client: unrouted, etcd, six-nodes
   --runs N            passes over everything, interleaved (3); medians are reported
@@ -44,7 +44,7 @@ export const USAGE = `npm run bench -- [options]
   --nodes N           nodes of the product, where the scenario says otherwise; 6 or 9 share three zones
   --url a,b,c         measure a cluster that runs already; --pids 1,2,3 are its processes here, for CPU and memory
   --env NAME=VALUE    setting of the product's nodes; may be repeated
-  --messages N        stored messages of the restart and trimming probes (1,000,000)
+  --messages N        stored messages of the restart probe (1,000,000)
   --profile DIR       leave CPU profiles of the product's nodes in DIR, of applications in its subfolders
   --out FILE          write all measurements as JSON
   --write             update docs/benchmarks.md, .json and the charts with the scenarios measured

@@ -37,11 +37,9 @@ export interface LoadScenario {
   readonly grows: 'contexts' | 'messagesEach' | null;
 }
 
-export type ProbeName = 'idle' | 'restart' | 'trimming';
-
 export interface ProbeScenario {
   readonly kind: 'probe';
-  readonly name: ProbeName;
+  readonly name: 'restart';
   readonly title: string;
 }
 
@@ -94,24 +92,22 @@ export const SCENARIOS: readonly Scenario[] = [
     axes: { ...BASE, clients: [1, 64, 256] },
     against: ['unrouted', 'etcd'],
   },
-  load('append', { title: 'Appends, clients spread over three nodes', axes: { clients: [1, 16, 64, 256] }, against: ['symmetric', 'bare', 'etcd', 'postgres'] }),
+  load('append', { title: 'Appends, clients spread over three nodes', axes: { clients: [1, 16, 64, 256] }, against: ['etcd'] }),
   load('append-one', { title: 'Appends to a single node', nodes: 1, axes: { clients: [1, 64, 256] } }),
   load('append-leader', { title: 'Appends sent to the leader of their context', axes: { clients: [1, 64, 256], route: ['spread', 'leader'] } }),
-  load('sizes', { title: 'Appends by size of the message', axes: { messageBytes: [100, 1024, 4096, 16_384, 65_536] }, against: ['symmetric'] }),
+  load('sizes', { title: 'Appends by size of the message', axes: { messageBytes: [100, 1024, 4096, 16_384, 65_536] } }),
   load('batches', { title: 'Appends of several messages at once', axes: { batch: [1, 10, 100] } }),
   load('contexts', { title: 'Appends by number of contexts', axes: { contexts: [1, 100, 10_000, 100_000] } }),
   load('open', { title: 'Appends at a fixed rate, latency from the moment each was due', axes: { clients: [256], rate: [500, 1000, 2000, 4000] } }),
-  load('tail', { title: 'Reads of the newest 50 messages, one node', nodes: 1, axes: { operation: ['tail'], clients: [1, 64], messagesEach: [50] }, against: ['ready'] }),
-  load('window', { title: 'Reads of the LLM window, one node', nodes: 1, axes: { operation: ['window'], contexts: [200], messagesEach: [50, 400] }, against: ['ready'] }),
+  load('tail', { title: 'Reads of the newest 50 messages, one node', nodes: 1, axes: { operation: ['tail'], clients: [1, 64], messagesEach: [50] } }),
+  load('window', { title: 'Reads of the LLM window, one node', nodes: 1, axes: { operation: ['window'], contexts: [200], messagesEach: [50, 400] } }),
   load('reads', { title: 'Reads from the leader and from a follower, three nodes', axes: { operation: ['tail', 'window'], messagesEach: [50], route: ['leader', 'follower', 'spread'] } }),
   load('mixed', { title: 'A fifth appends, the rest reads of tails and windows, three nodes', axes: { operation: ['mixed'], clients: [16, 64], messagesEach: [50] } }),
   load('fanout', { title: 'Streams: frames delivered by one node', nodes: 1, axes: { clients: [4], contexts: [10], subscribers: [100, 1000] } }),
   // Windows first: appends lengthen the contexts that they are read from.
   load('growth-messages', { title: 'Cost by messages in the context, one node', nodes: 1, grows: 'messagesEach', axes: { operation: ['window', 'append'], clients: [16], contexts: [1], messagesEach: [1000, 10_000, 100_000, 1_000_000] } }),
   load('growth-contexts', { title: 'Cost by number of contexts, one node', nodes: 1, grows: 'contexts', axes: { operation: ['window', 'append'], contexts: [1000, 10_000, 100_000, 1_000_000], messagesEach: [1] } }),
-  { kind: 'probe', name: 'idle', title: 'Three nodes without any request' },
   { kind: 'probe', name: 'restart', title: 'Ready again after a stop' },
-  { kind: 'probe', name: 'trimming', title: 'Appends at a fixed rate while what is archived is trimmed' },
 ];
 
 /** Messages that a tail read asks for, and the share of appends in a mixed load. */

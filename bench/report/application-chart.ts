@@ -1,5 +1,4 @@
 /** SVG chart of an application scenario: a column for each point, a bar for each subject. */
-import { escaped } from './chart.ts';
 import { figure } from './markdown.ts';
 import type { Row } from './summary.ts';
 
@@ -40,4 +39,8 @@ export function applicationChart(rows: readonly Row[], unit: string): string {
     '</svg>',
     '',
   ].join('\n');
+}
+
+function escaped(text: string): string {
+  return text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
 }

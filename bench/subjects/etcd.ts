@@ -9,7 +9,6 @@ const QUOTA_BYTES = 8 * 1024 ** 3;
 
 export const etcd: Subject = {
   name: 'etcd',
-  acknowledges: 'fsynced on a majority of three, Raft; the client makes up the key, no sequence number, no tokens',
   speaks: 'puts',
   start: ({ directory }) => startEtcd(directory),
 };

@@ -18,7 +18,6 @@ const ZONES = 3;
 export function fastpaca(name = 'fastpaca', root = HERE): Subject {
   return {
     name,
-    acknowledges: 'fsynced on a majority of three, Raft; of one node: fsynced there',
     speaks: 'everything',
     start: (options) => startNodes(root, options),
   };
@@ -38,10 +37,10 @@ async function startNodes(root: string, options: SubjectOptions): Promise<Runnin
     await processes.stop('SIGKILL');
     throw error;
   }
-  const restart = async (signal: NodeJS.Signals, env: Readonly<Record<string, string>> = {}): Promise<number> => {
+  const restart = async (signal: NodeJS.Signals): Promise<number> => {
     await processes.stop(signal);
     const start = performance.now();
-    processes = launch(root, ports, { ...options, env: { ...options.env, ...env } });
+    processes = launch(root, ports, options);
     await ready();
     return performance.now() - start;
   };
@@ -80,7 +79,6 @@ function launch(root: string, ports: readonly number[], { env, directory, profil
 export function runningCluster(urls: readonly string[], pids: readonly number[]): Subject {
   return {
     name: 'fastpaca',
-    acknowledges: 'as configured at the given URLs',
     speaks: 'everything',
     start: () => Promise.resolve({ ...servedAt(urls), pids: () => pids, restart: null, stop: () => Promise.resolve() }),
   };

@@ -1,4 +1,4 @@
-/** A subject: a server that accepts appends over HTTP, with the guarantee that its acknowledgement gives. */
+/** A subject: a server that accepts appends over HTTP. */
 import type { ContextSet, Endpoint } from '../load/job.ts';
 
 export interface SubjectOptions {
@@ -23,17 +23,15 @@ export interface RunningSubject {
   readonly metricsUrls: readonly string[];
   /** Endpoints for a set of contexts; null where it cannot route that way. */
   endpoints(contexts: ContextSet, route: Route): Promise<readonly Endpoint[] | null>;
-  /** Stops by `signal` and starts again over the same data, with `env` besides; milliseconds until it is ready. null where it cannot. */
-  readonly restart: ((signal: NodeJS.Signals, env?: Readonly<Record<string, string>>) => Promise<number>) | null;
+  /** Stops by `signal` and starts again over the same data; milliseconds until it is ready. null where it cannot. */
+  readonly restart: ((signal: NodeJS.Signals) => Promise<number>) | null;
   stop(): Promise<void>;
 }
 
 export interface Subject {
   readonly name: string;
-  /** Guarantee for a message once its append is answered. */
-  readonly acknowledges: string;
-  /** The whole contract; creating contexts and appending; the same to be read afterwards; or etcd's puts. */
-  readonly speaks: 'everything' | 'appends' | 'reads' | 'puts';
+  /** The whole API, or etcd's puts. */
+  readonly speaks: 'everything' | 'puts';
   /** null where its programs are not installed. */
   start(options: SubjectOptions): Promise<RunningSubject | null>;
 }

@@ -15,7 +15,6 @@ import { appendBody, scattered } from '../../bench/load/requests.ts';
 import { Subscriber } from '../../bench/load/subscribers.ts';
 import { Window } from '../../bench/load/window.ts';
 import { applicationChart } from '../../bench/report/application-chart.ts';
-import { chart } from '../../bench/report/chart.ts';
 import { mergeEntries } from '../../bench/report/results.ts';
 import type { Entry } from '../../bench/report/results.ts';
 import { growths, ratios, summarise } from '../../bench/report/summary.ts';
@@ -210,11 +209,6 @@ test('a scenario measured again replaces its entry and no other', () => {
   const entry = (name: string, date: string): Entry => ({ name, date, title: name, command: '', machine: '', runs: 1, seconds: 1, rows: [], ratios: [], figures: [] });
   const merged = mergeEntries([entry('a', '1'), entry('b', '1')], [entry('c', '2'), entry('a', '2')], ['a', 'b', 'c']);
   assert.deepEqual(merged.map(({ name, date }) => name + date), ['a2', 'b1', 'c2']);
-});
-
-test('the chart has a bar for each subject in both panels', () => {
-  const svg = chart(summarise([measurement('fastpaca', 1, 500, 1), measurement('a<b', 1, 1000, 1)]));
-  assert.equal(svg.match(/<title>(fastpaca|a&lt;b), 4 clients/g)?.length, 4);
 });
 
 test('a conversation belongs to one worker, and short ones are replaced after some turns', () => {

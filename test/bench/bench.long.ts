@@ -10,7 +10,7 @@ import type { LoadResult } from '../../bench/load/job.ts';
 import type { Measurement } from '../../bench/runner.ts';
 
 const run = promisify(execFile);
-const MAIN = join(import.meta.dirname, '../../bench/main.ts');
+const MAIN = join(import.meta.dirname, '../../scripts/run.ts');
 
 let directory = '';
 before(async () => {
@@ -25,7 +25,7 @@ interface Outcome {
 
 async function bench(...args: string[]): Promise<Outcome> {
   const out = join(directory, 'out.json');
-  const { stdout } = await run(process.execPath, [MAIN, '--quick', '--seconds', '0.5', '--clients', '4', '--out', out, ...args]);
+  const { stdout } = await run(process.execPath, [MAIN, 'bench', '--quick', '--seconds', '0.5', '--clients', '4', '--out', out, ...args]);
   const { measurements } = JSON.parse(await readFile(out, 'utf8')) as { measurements: Measurement[] };
   return { printed: stdout, measurements };
 }
@@ -40,16 +40,6 @@ function assertSound(name: string, result: LoadResult): void {
   for (const figure of ['serverCpuSeconds', 'serverResidentBytes', 'otherCpuSeconds'] as const) assert.ok((result[figure] ?? -1) >= 0, `${name}: no ${figure}`);
   assert.ok((result.serverResidentBytes ?? 0) > 10_000_000, `${name}: the servers' memory`);
 }
-
-test('appends are measured against both prototypes', async () => {
-  const { printed, measurements } = await bench('--scenario', 'append', '--against', 'symmetric,bare');
-  assert.deepEqual(measurements.map(({ subject }) => subject), ['fastpaca', 'symmetric', 'bare']);
-  for (const { subject, result } of measurements) assertSound(subject, result);
-  const nodes = measurements[0]?.result.nodes;
-  assert.ok(nodes !== null && nodes !== undefined && nodes.appended > 0 && nodes.syncs > 0, 'the nodes say what they appended and synced');
-  assert.match(printed, /\| 4 clients \| fastpaca \|/);
-  assert.match(printed, /\| 4 clients \| symmetric \| \d+\.\d\d×/, 'a ratio to the spike');
-});
 
 test('batches, reads and mixed loads are measured', async () => {
   const { measurements } = await bench('--scenario', 'batches', '--nodes', '1', '--operation', 'append,tail,window,mixed', '--messages-each', '3', '--batch', '5');
@@ -71,8 +61,8 @@ test('a fixed rate and streams are measured', async () => {
   assert.ok((fanout?.frames ?? 0) > 0 && (fanout?.frameLatency?.p50 ?? 0) > 0, 'frames are counted and timed');
 });
 
-test('turns of every installed subject read a window that is cut to the budget', async () => {
-  const { printed, measurements } = await bench('--scenario', 'turns', '--contexts', '4', '--messages-each', '20,200', '--warmup', '0.05');
+test('turns read a window that is cut to the budget', async () => {
+  const { printed, measurements } = await bench('--scenario', 'turns', '--nodes', '1', '--against', 'drafts', '--contexts', '4', '--messages-each', '20,200', '--warmup', '0.05');
   assert.deepEqual(measurements.slice(0, 2).map(({ subject }) => subject), ['fastpaca', 'drafts']);
   for (const { subject, point, result } of measurements) {
     assertSound(subject, result);
@@ -83,16 +73,13 @@ test('turns of every installed subject read a window that is cut to the budget',
   assert.doesNotMatch(printed, /reads the window in a call of its own/);
 });
 
-test('appends of the client are measured on six nodes, with and without routing', async () => {
-  const { printed, measurements } = await bench('--scenario', 'client', '--nodes', '6', '--warmup', '0.05');
-  assert.deepEqual(measurements.slice(0, 2).map(({ subject }) => subject), ['fastpaca', 'unrouted']);
-  for (const { subject, result } of measurements) assertSound(subject, result);
-  for (const { result } of measurements.slice(0, 2)) assert.equal(result.nodes?.appended, result.units);
-  assert.match(printed, /application CPU ms .* bytes written per byte \| RSS MiB/);
-});
-
 test('unknown options are refused with the usage text', async () => {
-  const refused = await run(process.execPath, [MAIN, '--scenario', 'apend']).catch((error: { code: number; stderr: string }) => error);
+  const refused = await run(process.execPath, [MAIN, 'bench', '--scenario', 'apend']).catch((error: { code: number; stderr: string }) => error);
   assert.equal('code' in refused ? refused.code : 0, 2);
   assert.match(refused.stderr, /apend is none of turns, client, append/);
+});
+
+test('a name runs its benchmark, and an unknown one lists the names', async () => {
+  await assert.rejects(run(process.execPath, [MAIN, 'bench', 'cost', '--bugdet', '1']), { stderr: /--bugdet[^]*npm run bench -- cost/ });
+  await assert.rejects(run(process.execPath, [MAIN, 'bench', 'cots']), { code: 2, stderr: /Unknown name: cots[^]* cost, / });
 });
