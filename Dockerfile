@@ -5,17 +5,17 @@
 #   docker run --rm -v fastpaca:/data fastpaca --check            # validates the configuration and ends
 #   docker exec CONTAINER fastpaca ls                             # the command line, on this node
 #
-# To pin the bases by digest as well: --build-arg NODE_IMAGE=node@sha256:… --build-arg BASE_IMAGE=debian@sha256:…
-ARG NODE_IMAGE=node:26.10.0-trixie-slim
-ARG BASE_IMAGE=debian:13.7-slim
+# To replace a base, or pin it by digest: --build-context debian:TAG=docker-image://debian@sha256:…
 
-FROM ${NODE_IMAGE} AS build
+FROM node:26.10.0-trixie-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
 COPY cli/package.json cli/
 COPY sdk/package.json sdk/
-COPY src/package.json src/
-RUN npm ci --omit=dev --no-audit --no-fund
+# npm sbom refuses a tree that lacks its devDependencies.
+RUN npm ci --omit=dev --no-audit --no-fund \
+  && npm pkg delete devDependencies --workspaces --include-workspace-root \
+  && npm sbom --sbom-format=cyclonedx --sbom-type=application > sbom.cdx.json
 # What a server never reads: types, source maps, C++ sources and binaries of other systems. The native addon has to load
 # here, so that a platform without a binary fails the build and not the start.
 RUN find node_modules -type f \( -name '*.map' -o -name '*.d.ts' -o -name '*.d.cts' -o -name '*.d.mts' \) -delete \
@@ -39,7 +39,7 @@ RUN install --directory --owner=10001 --group=10001 .compile-cache /tmp/first-ru
   && chmod --recursive a+rX .compile-cache
 
 # Only the node binary is taken along: no npm, no compiler, nothing to install more with.
-FROM ${BASE_IMAGE}
+FROM debian:13.7-slim
 RUN apt-get update \
   && apt-get install --yes --no-install-recommends libatomic1 \
   && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/apt /var/log/dpkg.log \

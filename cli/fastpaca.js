@@ -12,15 +12,16 @@ const installed = ['../node_modules/node/bin/node', '../bin/node'].map(pathTo).f
 
 // Halves the time to start. Node 20 has none.
 module.enableCompileCache?.();
-if (!existsSync(pathTo('src/main.ts'))) {
+// Node runs no TypeScript below node_modules, where bun puts the sources of a git URL.
+if (!existsSync(pathTo('src/main.ts')) || import.meta.url.includes('/node_modules/')) {
   // Of the packages @fastpaca/cli and fastpaca.
   const compiled = ['./dist/cli/src/main.js', '../dist/fastpaca.js'].find((path) => existsSync(pathTo(path)));
   const [major, minor] = process.versions.node.split('.').map(Number);
   if (major < 20 || (major === 20 && minor < 12)) {
-    process.stderr.write(`fastpaca: needs Node 22.19, 24 or newer (20.12 without the server), and this is ${process.versions.node}.\n`);
+    process.stderr.write(`fastpaca: needs Node 20.12 or newer, and this is ${process.versions.node}.\n`);
     process.exitCode = 1;
   } else if (compiled === undefined) {
-    process.stderr.write('fastpaca: this package was not built. Install a git URL without --ignore-scripts and --global, or install the file of npm pack.\n');
+    process.stderr.write('fastpaca: this package was not built, because its install script did not run. Run "npm ci && npm pack" in a clone of its repository, and install that file.\n');
     process.exitCode = 1;
   } else {
     await import(compiled);

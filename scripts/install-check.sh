@@ -2,31 +2,37 @@
 # Builds package, binary and wheels, and takes each way in from nothing to a window. Then runs a
 # selection of end-to-end tests against the installed package and the binary. Linux only.
 #
-#   npm run test:install [-- npm git binary pip]
+#   npm run test:install [-- npm git npm12 pnpm bun binary pip]
 #
 # Each way has an empty home folder and environment. Under root it also runs as `nobody`, with the
-# checkout hidden.
+# checkout hidden. All ways but binary and pip need the Nodes of deploy/tools/install.sh.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 END_TO_END=(test/{admin/start,install/on-demand,storage/memory}.long.ts)
+TOOLS=/opt/fastpaca-test-tools
+# Each major version that the package supports is tried once; the end-to-end tests run on 26.
+declare -A NODES=([npm]=20 [git]=20 [npm12]=22 [pnpm]=24 [bun]=24)
+MANAGERS=(npm@12.2.3 pnpm@12.30.1 bun@1.5.0)
 SYSTEM_PATH=/usr/local/bin:/usr/bin:/bin
 NOBODY=65534
 
-: "${npm_execpath:?run this as npm run test:install}"
-(($# > 0)) || set -- npm git binary pip
+(($# > 0)) || set -- git npm npm12 pnpm bun binary pip
 for way; do
-  if [[ ! $way =~ ^(npm|git|binary|pip)$ ]]; then
-    echo "Unknown way in: $way. Choose from npm, git, binary and pip." >&2
+  if [[ ! $way =~ ^(npm|git|npm12|pnpm|bun|binary|pip)$ ]]; then
+    echo "Unknown way in: $way. Choose from npm, git, npm12, pnpm, bun, binary and pip." >&2
     exit 2
+  elif [[ -v NODES[$way] && ! -x $TOOLS/node-${NODES[$way]}/bin/node ]]; then
+    echo "Node ${NODES[$way]} is missing: run deploy/tools/install.sh" >&2
+    exit 1
   fi
 done
 
 work=$(mktemp -d)
-trap 'chmod -R u+w "$work"; rm -rf "$work"' EXIT
+trap 'wait; chmod -R u+w "$work"; rm -rf "$work"' EXIT
 downloads=$work/downloads
 binary=fastpaca-linux-$(node --print process.arch)
-mkdir -p "$downloads" "$work/bin" "$work/node/bin"
+mkdir -p "$downloads" "$work/bin"
 
 # Settings that the registries need are the only ones passed on.
 registries=("npm_config_registry=$(npm config get registry)")
@@ -42,8 +48,12 @@ prepare_downloads() {
     npm run --silent build:binary
   fi
   if [[ $* == *binary* ]]; then cp "build/$binary" "$downloads"; fi
-  if [[ $* == *npm* ]]; then npm pack --pack-destination "$downloads"; fi
-  if [[ $* == *git* ]]; then
+  if [[ $* =~ npm|bun ]]; then npm pack --pack-destination "$downloads"; fi
+  if [[ $* =~ npm12|pnpm|bun ]]; then
+    echo '{"allowScripts":{"bun":true,"pnpm":true}}' > "$work/package.json"
+    npm install --prefix "$work" --prefer-offline --no-audit --silent "${MANAGERS[@]}"
+  fi
+  if [[ $* =~ git|bun ]]; then
     # A new repository has the uncommitted changes too.
     local git=(git --git-dir "$downloads/repository.git" --work-tree .)
     git init --quiet --bare --initial-branch main "$downloads/repository.git"
@@ -54,17 +64,14 @@ prepare_downloads() {
   for name in bash curl python3 sleep; do
     ln -s "$(PATH=$SYSTEM_PATH:$PATH command -v "$name")" "$work/bin"
   done
-  # Copies, because `nobody` can read neither the checkout nor root's home folder.
-  cp "$(node --print process.execPath)" "$work/node/bin/node"
-  cp -RL "${npm_execpath%/bin/*}" "$work/node/npm"
-  for name in npm npx; do ln -s "../npm/bin/$name-cli.js" "$work/node/bin/$name"; done
   chmod -R a+rX "$work"
   chmod -R a-w "$downloads"
 }
 
 first_window() {
   local way=$1 home="$work/$1 user" path=$work/bin isolate=() port
-  if [[ $way == npm || $way == git ]]; then path=$work/node/bin:$SYSTEM_PATH; fi
+  if [[ -v NODES[$way] ]]; then path=$TOOLS/node-${NODES[$way]}/bin:$SYSTEM_PATH; fi
+  if [[ $way =~ npm12|pnpm|bun ]]; then path=$work/node_modules/.bin:$path; fi
   port=$(node --eval "import('./test/support/ports.ts').then(async ({ freePort }) =>
     console.log(String(await freePort())))")
   mkdir -p "$home/tmp"
@@ -82,11 +89,21 @@ first_window() {
 end_to_end() {
   echo "End-to-end tests of the $1:"
   TEST_PROGRAM=$2 node --test --test-concurrency=2 --test-timeout=600000 \
-    --test-reporter=./test/support/reporter.ts "${END_TO_END[@]}"
+    --test-reporter=./test/support/reporter.ts "test/install/$1.ts" "${END_TO_END[@]}"
 }
 
 prepare_downloads "$@"
 echo "Built in $SECONDS s"
-for way; do first_window "$way"; done
-if [[ $* == *npm* ]]; then end_to_end package "$work/npm user/node_modules/.bin/fastpaca"; fi
+# The git way builds the package, which takes as long as all others together.
+git_way=
+for way; do
+  if [[ $way == git ]]; then
+    first_window git &
+    git_way=$!
+  else
+    first_window "$way"
+  fi
+done
+if [[ -n $git_way ]]; then wait "$git_way"; fi
+if [[ " $* " == *' npm '* ]]; then end_to_end package "$work/npm user/node_modules/.bin/fastpaca"; fi
 if [[ $* == *binary* ]]; then end_to_end binary "$downloads/$binary"; fi

@@ -12,6 +12,8 @@ const PACKAGE = new URL(import.meta.url.endsWith('.ts') ? '../' : '../../../', i
 const manifest = readFileSync(new URL('package.json', PACKAGE), 'utf8');
 
 export const VERSION = (JSON.parse(manifest) as { readonly version: string }).version;
+/** Version of the Node to fetch where this one cannot serve. null: the launcher has chosen one. */
+export const SERVER_NODE: string | null = null;
 export const ENTRIES: Entries = {
   node: entryAt('src/main.ts'),
   cluster: entryAt('src/admin/local-cluster.ts'),

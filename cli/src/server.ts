@@ -1,7 +1,8 @@
 /** Runs the server in this process, so that signals and the exit code are those of the server. */
 import type { Command } from 'commander';
 import { CliError, ExitCode } from './errors.ts';
-import { ENTRIES, type Entries } from './installation.ts';
+import { ENTRIES, SERVER_NODE, type Entries } from './installation.ts';
+import { canServe, rerunOnNode } from './server-node.ts';
 
 /** Options of all commands that describe a client, and those of a node in their place. */
 const CLIENT_OPTIONS = {
@@ -19,7 +20,7 @@ export async function runServer(entry: keyof Entries, args: readonly string[]): 
       `this installation cannot run a ${entry}: use the package 'fastpaca', the binary or a checkout`,
     );
   }
-  checkNode(process.versions.node);
+  if (SERVER_NODE !== null && !canServe(process.versions)) return rerunOnNode(SERVER_NODE);
   process.argv = [...process.argv.slice(0, 2), '--dotenv', ...args];
   await load();
 }
@@ -39,15 +40,4 @@ export function passedOptions(command: Command): string[] {
   }
   const { apiKey } = command.optsWithGlobals<{ readonly apiKey?: string }>();
   return [...command.args, ...(isGiven('apiKey') ? [`--api-key=${apiKey}`] : [])];
-}
-
-/** The other commands also run on Node 20. */
-function checkNode(version: string): void {
-  const [major = 0, minor = 0] = version.split('.').map(Number);
-  if (major >= 24 || (major === 22 && minor >= 19)) return;
-  throw new CliError(
-    ExitCode.usage,
-    `the server needs Node 22.19, 24 or newer, and this is ${version}. ` +
-      "Upgrade Node, or run 'npm install node@26' here: 'npx fastpaca' then uses that one.",
-  );
 }

@@ -35,6 +35,8 @@ registerHooks({
 
 if (process.argv[2] === '--licenses') {
   console.log(getAsset('LICENSES.txt', 'utf8'));
+} else if (process.argv[2] === '--sbom') {
+  console.log(getAsset('sbom.cdx.json', 'utf8'));
 } else {
   const { load } = createRequire(`${FOLDER}loader.cjs`)('./import.js') as {
     readonly load: (url: string | undefined) => Promise<unknown>;

@@ -9,7 +9,7 @@ import { parseArgs } from 'node:util';
 import { build } from 'rolldown';
 import { messageOf } from '../../src/base/errors.ts';
 import { bundle, ROOT } from './bundle.ts';
-import { licensesOf, section } from './licenses.ts';
+import { librariesOf, licensesOf, sbomOf, type Library } from './libraries.ts';
 
 const BUILD = join(ROOT, 'build');
 const LEVEL = join(ROOT, 'node_modules/classic-level');
@@ -78,12 +78,41 @@ async function writeAssets(dir: string, addon: string, node: string): Promise<vo
   // The loader can only require(), which refuses a module with top-level await.
   fs.writeFileSync(join(dir, 'import.js'), 'export const load = (url) => import(url);');
   fs.copyFileSync(addon, join(dir, 'classic-level.node'));
-  const licenses = Object.entries({
-    'Fastpaca Context Store': join(ROOT, 'LICENSE'),
-    [`Node.js ${process.versions.node}`]: join(node, 'LICENSE'),
-    LevelDB: join(LEVEL, 'deps/leveldb/leveldb-1.20/LICENSE'),
-    Snappy: join(LEVEL, 'deps/snappy/snappy/COPYING'),
-    'napi-macros': join(ROOT, 'node_modules/napi-macros/LICENSE'),
-  }).map(([title, path]) => section(title, fs.readFileSync(path, 'utf8')));
-  fs.writeFileSync(join(dir, 'LICENSES.txt'), licenses.join('') + licensesOf(files));
+  const libraries = [
+    ...nativeLibraries(node),
+    ...librariesOf([...files, join(ROOT, 'node_modules/napi-macros')]),
+  ];
+  fs.writeFileSync(join(dir, 'LICENSES.txt'), licensesOf(libraries));
+  fs.writeFileSync(join(dir, 'sbom.cdx.json'), sbomOf(libraries));
+}
+
+/** Node, and the C++ libraries in LevelDB's addon. */
+function nativeLibraries(node: string): Library[] {
+  const read = (...path: string[]): string => fs.readFileSync(join(...path), 'utf8');
+  const header = read(LEVEL, 'deps/snappy/linux/snappy-stubs-public.h');
+  const snappy = header.match(/(?<=#define SNAPPY_(?:MAJOR|MINOR|PATCHLEVEL) )\d+/g)?.join('.');
+  if (snappy === undefined) throw new Error("Snappy's header names no version");
+  return [
+    {
+      name: 'node',
+      version: process.versions.node,
+      license: 'MIT',
+      purl: `pkg:generic/node@${process.versions.node}`,
+      text: read(node, 'LICENSE'),
+    },
+    {
+      name: 'leveldb',
+      version: '1.20',
+      license: 'BSD-3-Clause',
+      purl: 'pkg:github/google/leveldb@v1.20',
+      text: read(LEVEL, 'deps/leveldb/leveldb-1.20/LICENSE'),
+    },
+    {
+      name: 'snappy',
+      version: snappy,
+      license: 'BSD-3-Clause',
+      purl: `pkg:github/google/snappy@${snappy}`,
+      text: read(LEVEL, 'deps/snappy/snappy/COPYING'),
+    },
+  ];
 }

@@ -1,8 +1,9 @@
 /**
- * Compiles command line, server, console and their libraries to one flat folder of modules, which
- * read no file beside them. Parts that the source loads on demand stay modules of their own.
+ * Compiles command line, server and console to one flat folder of modules, with or without their
+ * libraries. Parts that the source loads on demand stay modules of their own.
  */
 import { basename, dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { build, type Plugin } from 'rolldown';
 import { consoleFiles, LIBRARIES } from '../../src/http/routes/console-files.ts';
 
@@ -12,7 +13,7 @@ const OPTIONAL = ['bufferutil', 'utf-8-validate', 'pg-native'];
 const THREAD = /new URL\('(\.\/[\w-]+\.ts)', import\.meta\.url\)/g;
 
 interface Options {
-  /** Packages that stay outside. */
+  /** Packages that stay outside, and are loaded from node_modules. */
   readonly external?: readonly string[];
   /** Code in the place of files, by their paths from the root. */
   readonly replaced?: Readonly<Record<string, string>>;
@@ -20,19 +21,18 @@ interface Options {
 
 /** Writes fastpaca.js and its modules to `dir`. Returns the paths of all files that went in. */
 export async function bundle(dir: string, { external = [], replaced }: Options): Promise<string[]> {
-  const texts = [...consoleFiles()].map(
-    ([path, read]) => `[${JSON.stringify(path)}, () => ${JSON.stringify(read())}]`,
-  );
+  const isExternal = (id: string): boolean =>
+    [...OPTIONAL, ...external].some((name) => id === name || id.startsWith(`${name}/`));
   const replacements = replace({
     'cli/src/installation.ts': "export * from '../../scripts/build/installation.ts';",
-    'src/http/routes/console-files.ts': `export const consoleFiles = () => new Map([${texts.join()}]);`,
+    'src/http/routes/console-files.ts': consoleModule(isExternal),
     ...replaced,
   });
   const { output } = await build({
     cwd: ROOT,
     input: { fastpaca: 'cli/src/main.ts' },
     platform: 'node',
-    external: [...OPTIONAL, ...external],
+    external: isExternal,
     transform: { target: 'node20.12' },
     plugins: [replacements, threads()],
     checks: { pluginTimings: false },
@@ -42,8 +42,23 @@ export async function bundle(dir: string, { external = [], replaced }: Options):
   });
   return [
     ...output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : [])),
-    ...Object.values(LIBRARIES).map((path) => join(ROOT, 'node_modules', path)),
+    ...Object.values(LIBRARIES)
+      .filter((name) => !isExternal(name))
+      .map((name) => fileURLToPath(import.meta.resolve(name))),
   ];
+}
+
+function consoleModule(isExternal: (id: string) => boolean): string {
+  const files = [...consoleFiles()].map(([path, read]) => {
+    const library = LIBRARIES[path];
+    const text =
+      library !== undefined && isExternal(library)
+        ? `readFileSync(new URL(import.meta.resolve('${library}')), 'utf8')`
+        : JSON.stringify(read());
+    return `[${JSON.stringify(path)}, () => ${text}]`;
+  });
+  return `import { readFileSync } from 'node:fs';
+    export const consoleFiles = () => new Map([${files.join()}]);`;
 }
 
 function replace(files: Readonly<Record<string, string>>): Plugin {

@@ -1,17 +1,19 @@
 /** `npm run build`: writes dist/, the content of the package `fastpaca`. */
 import { execFileSync } from 'node:child_process';
-import { copyFileSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import manifest from '../../package.json' with { type: 'json' };
 import { bundle, ROOT } from './bundle.ts';
-import { licensesOf } from './licenses.ts';
+import { librariesOf } from './libraries.ts';
 
 const DIST = join(ROOT, 'dist');
 
 rmSync(DIST, { recursive: true, force: true });
 try {
   const files = await bundle(DIST, { external: Object.keys(manifest.dependencies) });
-  writeFileSync(join(DIST, 'THIRD-PARTY-LICENSES.txt'), licensesOf(files));
+  // Scanners would not see a bundled library, and users would not get its fixes.
+  const bundled = librariesOf(files).map(({ name }) => name);
+  if (bundled.length > 0) throw new Error(`name in "dependencies": ${bundled.join(', ')}`);
   compileClient();
 } catch (error) {
   rmSync(DIST, { recursive: true, force: true });

@@ -175,7 +175,7 @@ describe('fastpaca cluster', () => {
 
 test('npm ci prints no warning on an older Node', async () => {
   const root = join(import.meta.dirname, '../..');
-  for (const file of ['package-lock.json', '.npmrc', 'src/package.json']) await cp(join(root, file), join(directory, file));
+  for (const file of ['package-lock.json', '.npmrc']) await cp(join(root, file), join(directory, file));
   const manifest = await readFile(join(root, 'package.json'), 'utf8');
   // Newer than any there is.
   await writeFile(join(directory, 'package.json'), manifest.replace(/"node": ".*>=\d+"/, '"node": ">=999"'));

@@ -22,18 +22,16 @@ export interface Stage {
   readonly instructions: readonly Instruction[];
 }
 
-/** Stages in order; ARG of the preamble are filled into FROM. Comments and continuations are taken out. */
+/** Stages in order. Comments and continuations are taken out. */
 export function parseDockerfile(text: string): Stage[] {
   const lines = text.replace(/^\s*#.*\n/gm, '').replace(/\\\n/g, ' ').split('\n').map((line) => line.trim()).filter((line) => line !== '');
-  const args = new Map<string, string>();
   const stages: { base: string; name: string; instructions: Instruction[] }[] = [];
   for (const line of lines) {
     const [, name = '', rest = ''] = /^(\S+)\s+(.*)$/.exec(line) ?? [];
     const text = rest.replace(/\s+/g, ' ');
-    if (name === 'ARG' && stages.length === 0) args.set(text.split('=')[0] ?? '', text.slice(text.indexOf('=') + 1));
-    else if (name === 'FROM') {
+    if (name === 'FROM') {
       const [base = '', stage = ''] = text.split(' AS ');
-      stages.push({ base: base.replace(/\$\{(\w+)\}/g, (_, arg: string) => args.get(arg) ?? ''), name: stage, instructions: [] });
+      stages.push({ base, name: stage, instructions: [] });
     } else stages.at(-1)?.instructions.push({ name, text });
   }
   return stages;

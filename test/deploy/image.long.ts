@@ -28,7 +28,7 @@ test('the Dockerfile passes its linter and shellcheck', async () => {
 });
 
 test('the scripts that install and release pass shellcheck', async () => {
-  const scripts = globSync(['.ci/run', '{deploy/tools,scripts,test/install}/*.sh'], { cwd: ROOT });
+  const scripts = globSync(['.ci/run', '{.github,deploy/tools,scripts,test/install}/*.sh'], { cwd: ROOT });
   await run(tool('shellcheck'), ['--enable=quote-safe-variables', ...scripts], { cwd: ROOT }).catch((error: { stdout: string }) => assert.fail(error.stdout));
 });
 
@@ -71,10 +71,15 @@ describe('a container', () => {
     const found = built(t);
     if (found === null) return;
     const app = found.root.of('/app');
-    assert.deepEqual(listing(app), ['.compile-cache', 'LICENSE', 'archiver', 'cli', 'console', 'deploy', 'node_modules', 'package-lock.json', 'package.json', 'raft', 'sdk', 'src']);
+    assert.deepEqual(listing(app), ['.compile-cache', 'LICENSE', 'archiver', 'cli', 'console', 'deploy', 'node_modules', 'package-lock.json', 'package.json', 'raft', 'sbom.cdx.json', 'sdk', 'src']);
     assert.deepEqual(listing(join(app, 'deploy')), ['healthcheck.ts']);
     for (const name of ['typescript', 'node', 'fast-check', '@types']) assert.ok(!existsSync(join(app, 'node_modules', name)), `${name} is for development`);
     assert.ok(existsSync(join(app, 'node_modules/fastify')));
+    const { components }: { components: { name: string; version: string }[] } = JSON.parse(readFileSync(join(app, 'sbom.cdx.json'), 'utf8'));
+    const listed = new Set(components.map(({ name, version }) => `${name}@${version}`));
+    const shipped = globSync('**/node_modules/{[!@.]*,@*/*}/package.json', { cwd: app }).filter((path) => !/@fastpaca|\/test\//.test(path)).map((path) => JSON.parse(readFileSync(join(app, path), 'utf8')));
+    assert.ok(shipped.length > 100);
+    assert.deepEqual(shipped.map(({ name, version }) => `${name}@${version}`).filter((id) => !listed.has(id)), [], 'the SBOM lacks these packages');
     const data = statSync(found.root.of('/data'));
     assert.deepEqual([data.uid, data.gid, data.mode & 0o777], [10_001, 10_001, 0o700]);
     const megabytes = Math.round(bytesBelow(app) / 1e6);

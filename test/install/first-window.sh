@@ -4,6 +4,7 @@
 set -euo pipefail
 way=$1 downloads=$2 port=$3
 url=http://127.0.0.1:$port
+repository=git+file://$downloads/repository.git
 cd "$HOME"
 
 fail() {
@@ -19,19 +20,36 @@ tenths() {
   echo $((${EPOCHREALTIME/./} / 100000))
 }
 
-if [[ $way == binary || $way == pip ]] && command -v node; then fail 'Node is on the PATH'; fi
+if [[ $way == binary || $way == pip ]]; then
+  if command -v node; then fail 'Node is on the PATH'; fi
+else
+  echo '{"name":"app","version":"1.0.0","type":"module"}' > package.json
+  git config --global safe.directory '*'
+  # Only npm reads this setting from the environment.
+  echo "registry=${npm_config_registry:?}" > .npmrc
+fi
 
 began=$(tenths)
 case $way in
-  npm | git)
-    echo '{}' > package.json
+  npm | npm12 | git)
     source=("$downloads"/fastpaca-*.tgz)
-    if [[ $way == git ]]; then
-      git config --global safe.directory '*'
-      source=("git+file://$downloads/repository.git")
-    fi
+    if [[ $way == git ]]; then source=("$repository"); fi
     npm install --loglevel=error --no-audit --no-fund --no-update-notifier "${source[@]}" > /dev/null
     fastpaca=(npx --no-install --no-update-notifier fastpaca)
+    ;;
+  pnpm)
+    said=$(pnpm add --allow-build=classic-level "$downloads"/fastpaca-*.tgz 2>&1) || fail "$said"
+    said=$(pnpm peers check 2>&1) || fail "$said"
+    fastpaca=(pnpm exec fastpaca)
+    ;;
+  bun)
+    # bun does not build a git URL, so the program has to name the way that works.
+    bun add --silent "$repository"
+    said=$(bun x fastpaca start 2>&1) && fail 'a git URL started'
+    [[ $said == *'npm pack'* ]] || fail "$said"
+    bun remove --silent fastpaca
+    bun add --silent "$downloads"/fastpaca-*.tgz
+    fastpaca=(bun x fastpaca)
     ;;
   binary)
     fastpaca=("$downloads"/fastpaca-linux-*)
@@ -58,7 +76,7 @@ until call "$url/health/ready" > /dev/null; do
 done
 
 case $way in
-  npm | git)
+  npm | git | npm12 | pnpm | bun)
     window=$(node --input-type=module --eval "
       import { createClient } from 'fastpaca';
       const chat = createClient({ baseUrl: '$url' }).context('demo', { budget: 8000 });

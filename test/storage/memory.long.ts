@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { call, ClusterProcesses } from '../support/processes.ts';
 
-const hasFfi = Number.parseInt(process.env['TEST_PROGRAM_NODE'] ?? process.versions.node) >= 26;
+const hasFfi = Number.parseInt(process.versions.node) >= 26;
 const skip = (process.platform !== 'linux' || !hasFfi) && 'needs Linux and node:ffi';
 
 test('a node reads its tables without mapping them', { skip }, async (t) => {

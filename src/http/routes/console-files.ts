@@ -6,16 +6,16 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { stripTypeScriptTypes } from 'node:module';
 
 const ROOT = new URL('../../../', import.meta.url);
-/** Names of index.html's import map, and the files of the packages. */
+/** Names of index.html's import map, and their modules in the installed packages. */
 export const LIBRARIES: Readonly<Record<string, string>> = {
-  'preact.mjs': 'preact/dist/preact.mjs',
-  'hooks.mjs': 'preact/hooks/dist/hooks.mjs',
-  'htm.mjs': 'htm/dist/htm.mjs',
-  'htm-preact.mjs': 'htm/preact/index.mjs',
-  'signals-core.mjs': '@preact/signals-core/dist/signals-core.mjs',
-  'signals.mjs': '@preact/signals/dist/signals.mjs',
-  'uplot.mjs': 'uplot/dist/uPlot.esm.js',
-  'uplot.css': 'uplot/dist/uPlot.min.css',
+  'lib/preact.mjs': 'preact',
+  'lib/hooks.mjs': 'preact/hooks',
+  'lib/htm.mjs': 'htm',
+  'lib/htm-preact.mjs': 'htm/preact',
+  'lib/signals-core.mjs': '@preact/signals-core',
+  'lib/signals.mjs': '@preact/signals',
+  'lib/uplot.mjs': 'uplot/dist/uPlot.esm.js',
+  'lib/uplot.css': 'uplot/dist/uPlot.min.css',
 };
 /** Served under their paths in the checkout, so that their imports of each other resolve. */
 const SHARED_FOLDERS = ['sdk/src/client/', 'cli/src/diagnostics/', 'src/base/'];
@@ -30,7 +30,7 @@ export function consoleFiles(): ReadonlyMap<string, () => string> {
   for (const folder of SHARED_FOLDERS) {
     for (const name of readdirSync(new URL(folder, ROOT))) add(folder + name, folder + name);
   }
-  for (const [name, path] of Object.entries(LIBRARIES)) add(`lib/${name}`, `node_modules/${path}`);
+  for (const [path, name] of Object.entries(LIBRARIES)) add(path, import.meta.resolve(name));
   return files;
 }
 
