@@ -5,10 +5,17 @@ updates:
     directory: /
     schedule:
       interval: monthly
+    # The lock file pins; a range changes only for a new major version.
+    versioning-strategy: increase-if-necessary
     groups:
       minor:
         update-types: [minor, patch]
+  # The image's Node must be that of package.json: a test fails until both are raised.
   - package-ecosystem: docker
+    directories: [/, /.github]
+    schedule:
+      interval: monthly
+  - package-ecosystem: docker-compose
     directory: /
     schedule:
       interval: monthly

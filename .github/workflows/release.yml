@@ -1,5 +1,6 @@
 # Tests and builds everything, and publishes it for a tag vX.Y.Z. A manual run publishes nothing.
-# Each destination has its own job, which can be run again. Secrets: NPM_TOKEN, PYPI_TOKEN.
+# Each destination has its own job, which can be run again. There are no tokens: npm and PyPI must
+# list release.yml and the environment `release` as the trusted publisher of each package.
 name: Release
 
 on:
@@ -20,6 +21,9 @@ jobs:
   test:
     uses: ./.github/workflows/test.yml
 
+  soak:
+    uses: ./.github/workflows/soak.yml
+
   packages:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
@@ -30,23 +34,20 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 24
-      - name: Check the tag and the secrets
+      - name: Check the tag
         if: github.event_name == 'push'
-        env:
-          HAS_SECRETS: ${{ secrets.NPM_TOKEN != '' && secrets.PYPI_TOKEN != '' }}
         run: |
           version=$(node --print "require('./package.json').version")
           if [[ $GITHUB_REF_NAME != "v$version" ]]; then
             echo "::error::The tag is $GITHUB_REF_NAME, but package.json has $version"
             exit 1
           fi
-          if [[ $HAS_SECRETS != true ]]; then
-            echo '::error::Add the secrets NPM_TOKEN and PYPI_TOKEN to the repository'
-            exit 1
-          fi
       - run: npm ci
       - name: Pack the npm packages
         run: |
+          # npm accepts the provenance only from the repository that the manifest names.
+          npm pkg set --workspaces --include-workspace-root repository.type=git \
+            "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
           mkdir -p build/npm
           npm pack --pack-destination build/npm
           npm pack --pack-destination build/npm --workspace sdk --workspace cli
@@ -60,66 +61,24 @@ jobs:
             build/chart
           if-no-files-found: error
 
-  platforms:
-    strategy:
-      matrix:
-        include:
-          - { arch: x64, runner: ubuntu-24.04 }
-          - { arch: arm64, runner: ubuntu-24.04-arm }
-    runs-on: ${{ matrix.runner }}
-    timeout-minutes: 30
-    env:
-      ARCH: ${{ matrix.arch }}
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          persist-credentials: false
-      - uses: actions/setup-node@v6
-        with:
-          node-version: 24
-      - run: npm ci
-      - name: Build and test the binary and the wheels
-        run: npm run test:install -- binary pip
-      - name: Keep one copy of the client's wheel
-        if: matrix.arch != 'x64'
-        run: rm build/wheels/*-any.whl
-      - uses: actions/upload-artifact@v6
-        with:
-          name: program-${{ matrix.arch }}
-          path: |
-            build/fastpaca-linux-${{ matrix.arch }}
-            build/wheels
-          if-no-files-found: error
-      - name: Build and start the image
-        run: |
-          docker build --tag "fastpaca:$ARCH" \
-            --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
-          docker run --detach --name store --read-only -p 127.0.0.1:4000:4000 "fastpaca:$ARCH"
-          curl --fail --retry 60 --retry-delay 1 --retry-all-errors 127.0.0.1:4000/health/ready
-          docker exec store fastpaca cluster status
-          docker stop store
-          docker save --output "build/image-$ARCH.tar" "fastpaca:$ARCH"
-      - uses: actions/upload-artifact@v6
-        with:
-          name: image-${{ matrix.arch }}
-          path: build/image-${{ matrix.arch }}.tar
-          if-no-files-found: error
-          retention-days: 7
-
   publish-npm:
     if: github.event_name == 'push'
-    needs: [test, packages, platforms]
+    needs: [test, soak, packages]
     strategy:
       fail-fast: false
       matrix:
         package: [fastpaca, fastpaca-client, fastpaca-cli]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
+    environment: release
+    permissions:
+      id-token: write
     steps:
       - uses: actions/setup-node@v6
         with:
+          # Its npm is newer than 11.5.1, the first that has trusted publishing.
           node-version: 24
-          registry-url: https://registry.npmjs.org
+          package-manager-cache: false
       - uses: actions/download-artifact@v7
         with:
           name: packages
@@ -127,35 +86,29 @@ jobs:
       - run: npm publish "./build/npm/$PACKAGE-${GITHUB_REF_NAME#v}.tgz" --access public
         env:
           PACKAGE: ${{ matrix.package }}
-          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
 
   publish-pypi:
     if: github.event_name == 'push'
-    needs: [test, packages, platforms]
+    needs: [test, soak, packages]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
+    environment: release
+    permissions:
+      id-token: write
     steps:
       - uses: actions/download-artifact@v7
         with:
           pattern: program-*
           merge-multiple: true
           path: build
-      - name: Check the wheels
-        run: |
-          python3 -m venv build/venv
-          build/venv/bin/pip install --quiet twine
-          build/venv/bin/twine check --strict build/wheels/*
-      - name: Upload the server, then the client that depends on it
-        run: |
-          build/venv/bin/twine upload --skip-existing build/wheels/fastpaca_server-*
-          build/venv/bin/twine upload --skip-existing build/wheels/fastpaca-*
-        env:
-          TWINE_USERNAME: __token__
-          TWINE_PASSWORD: ${{ secrets.PYPI_TOKEN }}
+      - uses: pypa/gh-action-pypi-publish@release/v1
+        with:
+          packages-dir: build/wheels
+          skip-existing: true
 
   publish-image:
     if: github.event_name == 'push'
-    needs: [test, packages, platforms]
+    needs: [test, soak, packages]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -202,7 +155,7 @@ jobs:
       - name: Collect the files
         run: |
           mkdir build/release
-          cp build/fastpaca-linux-{x64,arm64} build/npm/* build/wheels/* \
+          cp build/fastpaca-linux-{x64,arm64}{,.cdx.json} build/npm/* build/wheels/* \
             deploy/systemd/fastpaca.service deploy/postgres/*.sql \
             fastpaca.example.env build/release
           cp build/chart/*.tgz "build/release/fastpaca-chart-${GITHUB_REF_NAME#v}.tgz"
