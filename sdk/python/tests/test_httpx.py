@@ -86,7 +86,7 @@ class HttpxTest(unittest.TestCase):
 
 class RoutingTest(unittest.TestCase):
     def setUp(self) -> None:
-        self.leader, self.down = "b", None
+        self.leader, self.down, self.limiting = "b", None, None
         self.chat = mocked(self.answer, [f"http://{name}.test" for name in "abc"]).context("é/1")
 
     def answer(self, request):
@@ -94,6 +94,9 @@ class RoutingTest(unittest.TestCase):
         self.asked += node
         if node == self.down:
             raise httpx.ConnectError("refused")
+        if node == self.limiting:
+            self.limiting = None
+            return httpx.Response(429, json={"error": "rate_limited", "message": "Slow down."})
         headers = {"fastpaca-node": node, "fastpaca-leader": self.leader} if self.leader else {}
         return httpx.Response(201, json={}, headers=headers)
 
@@ -112,6 +115,11 @@ class RoutingTest(unittest.TestCase):
         self.down = "b"
         with mock.patch("time.monotonic", return_value=1.0):
             self.assertEqual(self.append().count("b"), 1)
+
+    def test_a_rate_limit_does_not_turn_calls_away_from_the_leader(self) -> None:
+        self.append()
+        self.limiting = "b"
+        self.assertEqual(self.append(), "bcbbbbb")
 
     def test_calls_stay_with_one_node_if_the_leader_has_no_configured_address(self) -> None:
         for self.leader in (None, "d"):

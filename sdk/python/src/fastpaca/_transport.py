@@ -40,6 +40,7 @@ SILENCE_MAX = 75.0
 """A node sends a comment on each stream every 30 s."""
 ANSWERS = ("application/json", "text/event-stream")
 """Other types come from something that is not a node."""
+NODE_FAILED = (0, 502, 503, 504)
 TRANSIENT = (429, 502, 503, 504)
 TENANT = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@|-]{0,63}")
 
@@ -95,7 +96,7 @@ class Transport:
         self._timeout = timeout
         self._retries = retries
         self._pools = pools
-        self._nodes = Nodes(self.urls)
+        self._nodes = Nodes(len(self.urls))
         self._has_tls = any(urlsplit(url).scheme == "https" for url in self.urls)
 
     def __deepcopy__(self, memo: object) -> Transport:
@@ -150,20 +151,21 @@ class Transport:
             await self._pools.close(self.net.is_async)
 
     async def _repeat(self, request: Request, read: Read[T], repeat: Repeat, retries: int | None) -> T:
-        urls, first = self.urls, self._nodes.first(request.group)
+        urls, first = self.urls, self._nodes.first(request.group, may_probe=repeat == "always")
         ready_at: dict[str, float] = {}
         is_unknown = False
         for attempt in itertools.count():
-            url = urls[(first + attempt) % len(urls)]
+            index = (first + attempt) % len(urls)
+            url = urls[index]
             if (wait := ready_at.get(url, 0) - time.monotonic()) > 0:
                 await self.net.sleep(wait)
             try:
                 # A node may close an idle connection at any time, which looks like a lost answer.
-                return await self._attempt(url, request, read, is_new=repeat == "never")
+                return await self._attempt(index, request, read, is_new=repeat == "never")
             except AttemptFailed as failure:
                 error = failure.error
-                if failure.is_transient or error.status == 0:
-                    self._nodes.forget(url, request.group, is_down=error.status == 0)
+                if error.status in NODE_FAILED:
+                    self._nodes.failed(index)
                 is_unknown = is_unknown or error.outcome == "unknown"
                 is_out = retries is not None and attempt + 1 >= len(urls) * (retries + 1)
                 is_refused = not failure.is_transient or failure.retry_after > RETRY_AFTER_MAX
@@ -176,18 +178,19 @@ class Transport:
                 ready_at[url] = time.monotonic() + failure.retry_after + backoff(attempt // len(urls))
         raise AssertionError("unreachable")
 
-    async def _attempt(self, url: str, request: Request, read: Read[T], *, is_new: bool) -> T:
+    async def _attempt(self, index: int, request: Request, read: Read[T], *, is_new: bool) -> T:
         try:
-            return await self.net.within(self._timeout, self._ask(url, request, read, is_new=is_new))
+            return await self.net.within(self._timeout, self._ask(index, request, read, is_new=is_new))
         except NETWORK_ERRORS as cause:
             reason = str(cause) or type(cause).__name__
+            url = self.urls[index]
             message = f"{url} did not answer: {reason}. Check that the node runs and that base_url is its address."
             is_sent = request.method != "GET" and not isinstance(cause, NOT_SENT)
             error = FastpacaError(message, code="unreachable", outcome="unknown" if is_sent else "not_applied")
             raise AttemptFailed(error, is_transient=not _is_untrusted(cause)) from cause
 
-    async def _ask(self, url: str, request: Request, read: Read[T], *, is_new: bool) -> T:
-        deadline = time.monotonic() + self._timeout
+    async def _ask(self, index: int, request: Request, read: Read[T], *, is_new: bool) -> T:
+        url, deadline = self.urls[index], time.monotonic() + self._timeout
         headers = self._headers(request)
         pool = self._pools.current(self.net.is_async)
         http = pool.take(self._pools.tls(self._has_tls), is_new=is_new)
@@ -198,7 +201,7 @@ class Transport:
         )
         answer = await exchange(self.net, pool, http, sent)
         if answer.status not in TRANSIENT:
-            self._nodes.learn(url, request.group, answer.headers)
+            self._nodes.answered(index, request.group, answer.headers)
         is_api = answer.status == 204 or answer.headers.get("content-type", "").startswith(ANSWERS)
         if answer.status < 300 and is_api:
             if request.is_stream:
