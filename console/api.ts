@@ -1,11 +1,12 @@
 /** Calls of the API with the key of this tab. */
 import { computed, signal } from '@preact/signals';
-import type { components } from 'client/api.ts';
 import { createClient } from 'client/client.ts';
 import { FastpacaError } from 'client/errors.ts';
 import { Transport, type Call } from 'client/transport.ts';
 import { apiKey } from './key.ts';
 import { tenant } from './route.ts';
+
+export { contextPath } from 'client/context.ts';
 
 /** Whether the node refused the last call for its key. */
 export const isKeyWanted = signal(false);
@@ -33,24 +34,6 @@ export async function get(url: string, signal: AbortSignal | null = null): Promi
   // /metrics has a token of its own, so the check of the key decides.
   if (answer.status === 401 || answer.status === 403) refusals.value += 1;
   return answer;
-}
-
-/** Path of a conversation, for `call`. */
-export function contextPath(id: string): string {
-  return `/contexts/${encodeURIComponent(id)}`;
-}
-
-export type Compaction = components['schemas']['Compaction'];
-
-/** All compactions of a conversation, in their order. */
-export async function loadCompactions(id: string, signal: AbortSignal): Promise<readonly Compaction[]> {
-  const all: Compaction[] = [];
-  for (let cursor: string | null = ''; cursor !== null; ) {
-    const page: { readonly compactions: readonly Compaction[]; readonly next_cursor: string | null } = await call(`${contextPath(id)}/compactions`, { query: { limit: 1000, cursor: cursor || null }, signal });
-    all.push(...page.compactions);
-    cursor = page.next_cursor;
-  }
-  return all;
 }
 
 const NO_MAJORITY = 'Too few nodes of the cluster are reachable, so conversations cannot be read or written right now. Start the missing nodes, or check the network.';

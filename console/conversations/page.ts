@@ -1,9 +1,10 @@
 /** One conversation as people read it, with every change as it happens. */
 import type { ContextInfo, Message } from 'client/types.ts';
+import { loadCompactions, type Compaction } from 'diagnostics/compactions.ts';
 import { html } from 'htm/preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { parseLocalTime } from '../../src/base/time.ts';
-import { call, client, contextPath, explain, loadCompactions, type Compaction } from '../api.ts';
+import { call, client, contextPath, explain } from '../api.ts';
 import { ContextFacts } from './context-facts.ts';
 import { MessageLog, type Entry } from './message-log.ts';
 import { isShownElsewhere, MessageView } from './message-view.ts';
@@ -29,7 +30,7 @@ function Conversation({ info, query, reload }: { readonly info: ContextInfo; rea
   const { id } = info;
   const [log] = useState(() => new MessageLog(id, info.last_seq));
   useEffect(() => () => log.close(), []);
-  const cuts = useLoaded((signal) => loadCompactions(id, signal), [id]);
+  const cuts = useLoaded((signal) => loadCompactions(client.value, id, signal), [id]);
   const [isLive, setLive] = useState(info.status === 'active');
   const streamError = useStream(log, info, isLive, (isCut) => {
     reload();

@@ -2,10 +2,8 @@
 import { FastpacaError } from 'client/errors.ts';
 import type { Message, Provider, ProviderWindow, ResponsesWindow, Window } from 'client/types.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
-import { call, contextPath } from '../api.ts';
+import { call, client, contextPath } from '../api.ts';
 import { calibrated, type Explanation, type Range, type Unsent } from './rows.ts';
-
-const PAGE = 1000;
 
 export type Format = Provider | 'openai-responses';
 
@@ -63,15 +61,8 @@ export async function loadUnsent(id: string, version: number, [from, to]: Range,
 /** As they were at `version`: an edit leaves the former content, with the version that replaced it. */
 export async function loadMessages(id: string, version: number, [from, to]: Range, signal: AbortSignal): Promise<Message[]> {
   const found = new Map<number, Message>();
-  for (let next: number | null = from; next !== null; ) {
-    const page: MessagesPage = await call(`${contextPath(id)}/messages`, { query: { from_seq: next, to_seq: to, include: 'all', limit: PAGE, attachments: 'links' }, signal });
-    for (const message of page.messages) if ((message.replaced_at_version ?? Infinity) > version && !found.has(message.seq)) found.set(message.seq, message);
-    next = page.next_seq;
+  for await (const message of client.value.context(id).messages({ from_seq: from, to_seq: to, include: 'all', attachments: 'links', signal })) {
+    if ((message.replaced_at_version ?? Infinity) > version && !found.has(message.seq)) found.set(message.seq, message);
   }
   return [...found.values()];
-}
-
-interface MessagesPage {
-  readonly messages: readonly Message[];
-  readonly next_seq: number | null;
 }

@@ -1,8 +1,9 @@
 /** The window that a model was sent, beside the log: what was sent, why the rest was not, and what a prompt cache can reuse. */
 import type { ContextInfo, ProviderWindow } from 'client/types.ts';
+import { loadCompactions, type Compaction } from 'diagnostics/compactions.ts';
 import { html } from 'htm/preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { call, contextPath, explain, loadCompactions, type Compaction } from '../api.ts';
+import { call, client, contextPath, explain } from '../api.ts';
 import { Copy, curlOf } from '../copy.ts';
 import { go, linkTo } from '../route.ts';
 import { Timeline, type Span } from './timeline.ts';
@@ -54,7 +55,7 @@ function Versions({ info: { id, version: latest, config_revision: revision }, qu
 
   const lastCut = useRef(-1);
   lastCut.current = Math.max(lastCut.current, view.data?.window.stable_since_version ?? -1);
-  const cuts = useLoaded(async (signal) => (lastCut.current < 0 ? [] : loadCompactions(id, signal)), [lastCut.current]);
+  const cuts = useLoaded(async (signal) => (lastCut.current < 0 ? [] : loadCompactions(client.value, id, signal)), [lastCut.current]);
 
   const spans = view.data === null ? [] : spansOf(view.data, latest);
   return html`

@@ -11,18 +11,17 @@ import { keepSpelling, textsOf } from '../../../src/base/message-texts.ts';
 import { matcherOf, textWith } from '../../../src/base/phrases.ts';
 import { speakerNamed } from '../../../src/base/roles.ts';
 import type { ContextInfo, Message, Window } from '../../../sdk/src/client/types.ts';
+import { loadCompactions, type Compaction } from './compactions.ts';
 
 type Explanation = components['schemas']['Explanation'];
 type Explained = Explanation['messages'][number];
 type Query = Readonly<Record<string, string | number | boolean>>;
-type Compaction = components['schemas']['Compaction'];
 type Reduction = Compaction & { readonly rule: Exclude<Compaction['rule'], 'refill'> };
 
 /** Bounds of one trace. It keeps the newest, and `next_to_seq` leads to older answers. */
 const MENTIONS_MAX = 100;
 const ANSWERS_MAX = 30;
 const SCANNED_MAX = 2000;
-const COMPACTIONS_PAGE = 1000;
 /** Characters of an excerpt before the phrase, and after it. */
 const BEFORE = 60;
 const AFTER = 140;
@@ -256,14 +255,8 @@ class Windows {
   }
 
   #allCompactions(): Promise<readonly Compaction[]> {
-    const from = async (cursor: string): Promise<Compaction[]> => {
-      const page = await this.#get<{ compactions: Compaction[]; next_cursor: string | null }>(
-        'compactions',
-        { cursor, limit: COMPACTIONS_PAGE },
-      );
-      return page.compactions.concat(page.next_cursor === null ? [] : await from(page.next_cursor));
-    };
-    return (this.#compactions ??= from('0'));
+    const { id, signal } = this.#query;
+    return (this.#compactions ??= loadCompactions(this.#client, id, signal));
   }
 
   /** The newest message of a window that has the phrase: null for a summary, undefined for none. */

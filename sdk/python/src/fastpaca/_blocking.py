@@ -13,7 +13,7 @@ import httpx
 from ._client import AsyncClient
 from ._context import AsyncContext
 from ._draft import AsyncDraft
-from ._net import BlockingNet, Net, run
+from ._net import BlockingNet, Net, iterate, run
 from ._pools import Pools
 from ._stream import AsyncStream
 from ._transport import Key, Transport
@@ -34,13 +34,7 @@ def blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> C
 def iterating(method: Callable[Concatenate[Any, P], AsyncIterator[T]]) -> Callable[Concatenate[Any, P], Iterator[T]]:
     @functools.wraps(method)
     def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
-        items = method(self._inner, *args, **kwargs)
-        while True:
-            try:
-                item = run(items.__anext__())
-            except StopAsyncIteration:
-                return
-            yield item
+        yield from iterate(method(self._inner, *args, **kwargs))
 
     return call
 

@@ -7,9 +7,10 @@ event loop.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import sys
 import time
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
 from typing import Any, Protocol, TypeVar
 
 T = TypeVar("T")
@@ -37,6 +38,13 @@ def run(call: Any) -> Any:
     except StopIteration as end:
         return end.value
     raise RuntimeError("a blocking call was suspended")
+
+
+def iterate(items: AsyncIterator[T]) -> Iterator[T]:
+    """The items of an iterator that never suspends."""
+    with contextlib.suppress(StopAsyncIteration):
+        while True:
+            yield run(items.__anext__())
 
 
 class BlockingNet:

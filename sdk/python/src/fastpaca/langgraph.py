@@ -38,7 +38,7 @@ from ._blocking import Client, client_over
 from ._client import AsyncClient
 from ._context import AsyncContext
 from ._errors import FastpacaError
-from ._net import AsyncioNet, BlockingNet, run
+from ._net import AsyncioNet, BlockingNet, iterate, run
 from ._pruning import Entry, ThreadIndex
 from ._types import Message
 
@@ -89,13 +89,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         before: RunnableConfig | None = None,
         limit: int | None = None,
     ) -> Iterator[CheckpointTuple]:
-        found = self._list(self._blocking, config, filter or {}, before, limit)
-        while True:
-            try:
-                item = run(found.__anext__())
-            except StopAsyncIteration:
-                return
-            yield item
+        yield from iterate(self._list(self._blocking, config, filter or {}, before, limit))
 
     async def alist(
         self,
