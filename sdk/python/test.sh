@@ -10,7 +10,8 @@ if ! cmp -s requirements.txt .venv/installed.txt; then
   cp requirements.txt .venv/installed.txt
 fi
 if [[ ${1:-} == --install ]]; then exit; fi
-.venv/bin/ruff check --quiet
-.venv/bin/ruff format --check --quiet
-.venv/bin/mypy
-.venv/bin/python tests/run.py "$@"
+status=0
+.venv/bin/ruff check --quiet || status=1
+.venv/bin/ruff format --check --quiet || status=1
+.venv/bin/mypy || status=1
+.venv/bin/python tests/run.py "$@" && exit "$status"

@@ -152,7 +152,8 @@ class FastpacaSessionService(BaseSessionService):
             attempts += 1
             version = await _version_if_current(context, session)
             try:
-                written = await save_rest([message], partial(context.append, if_version=version))
+                # partial() has the type of the first overload, which takes one message.
+                written: Any = await save_rest([message], partial(context.append, if_version=version))
                 return written["messages"][0]["seq"]
             except FastpacaError as error:
                 if error.code != "conflict" or attempts == APPEND_ATTEMPTS:

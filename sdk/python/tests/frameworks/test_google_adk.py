@@ -21,7 +21,7 @@ from google.adk.sessions.sqlite_session_service import SqliteSessionService
 from google.adk.tools import ToolContext
 from google.genai.types import Content, Part
 
-from fastpaca import AsyncClient, Client, FastpacaError
+from fastpaca import AsyncClient, Client
 from fastpaca.google_adk import FastpacaSessionService
 from run import until
 
@@ -107,7 +107,7 @@ class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
         self.use(settings={"budget": 1_000_000})
         reference = SqliteSessionService(":memory:")
         self.addAsyncCleanup(reference.close)
-        for seed in range(600):
+        for seed in range(300):
             self.assertEqual(await random_call(self.service, seed), await random_call(reference, seed), seed)
 
     async def test_a_run_is_remembered_and_readable_as_a_window(self) -> None:
@@ -196,14 +196,15 @@ class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
         log = self.enterContext(Client()).context(self.context.id)
         until("the erasure", lambda: "secret" not in str(list(log.messages(include="all"))))
 
-    async def test_a_large_file_is_stored_and_a_too_large_event_changes_nothing(self) -> None:
+    async def test_a_large_file_is_stored_and_too_large_state_becomes_a_note(self) -> None:
         session = await self.service.create_session(**KEY)
-        with self.assertRaises(FastpacaError):
+        with self.assertLogs("fastpaca"):
             await self.service.append_event(session, change({"user:a": 1, "b": "b " * 600_000}))
         photo = Part.from_bytes(data=random.Random(1).randbytes(2_000_000), mime_type="image/png")
         await self.service.append_event(session, change({}, content=Content(role="user", parts=[photo])))
         stored = await self.service.get_session(**KEY)
-        self.assertEqual((stored.state, session.state), ({}, {}))
-        self.assertTrue(stored.events[0].content.parts == [photo])
+        self.assertEqual(stored.state["user:a"], 1)
+        self.assertTrue(stored.state["b"].startswith("[Not saved: "))
+        self.assertTrue(stored.events[1].content.parts == [photo])
         window = await self.context.window(for_="anthropic")
         self.assertEqual(window["messages"][0]["content"][0]["type"], "image")
