@@ -2,7 +2,7 @@
  * Test reporter: a line per file with its duration, coverage by room where it is measured, then every failure with its
  * full error and the output of its file. A skipped test fails the run.
  */
-import { relative } from 'node:path';
+import { relative, resolve } from 'node:path';
 import type { TestEvent } from 'node:test/reporters';
 import { inspect } from 'node:util';
 
@@ -17,8 +17,9 @@ interface FileResult {
 export default async function* report(events: AsyncIterable<TestEvent>): AsyncGenerator<string> {
   const files = new Map<string, FileResult>();
   const fileResult = (file = ''): FileResult => {
-    const result = files.get(file) ?? { failures: [], output: '' };
-    files.set(file, result);
+    // Output names a file as it was given, a failure by its full path.
+    const result = files.get(resolve(file)) ?? { failures: [], output: '' };
+    files.set(resolve(file), result);
     return result;
   };
   const skipped: string[] = [];

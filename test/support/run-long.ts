@@ -19,7 +19,7 @@ const files = globSync('test/**/*.long.ts')
   .toSorted()
   .toSorted((a, b) => rank(a) - rank(b));
 const events = run({ files, concurrency: 2, timeout: 600_000 });
-events.on('test:summary', ({ success, counts }) => {
-  if (!success || counts.skipped > 0) process.exitCode = 1;
+events.on('test:summary', ({ success }) => {
+  if (!success) process.exitCode = 1;
 });
 await pipeline(events, report, process.stdout);
