@@ -7,7 +7,7 @@ import pg from 'pg';
 import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
 import { ArchiveSearch } from '../../archiver/search.ts';
 import { until } from '../support/processes.ts';
-import { checkOutRelease, skip } from '../support/released.ts';
+import { checkOutRelease } from '../support/released.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
 import { openDatabase, type TestDatabase } from '../support/postgres.ts';
 
@@ -73,7 +73,7 @@ async function resultsOf(database: TestDatabase, Search: typeof ArchiveSearch) {
   }
 }
 
-test('an archive of schema 1 is migrated with the same results', { skip }, async (t) => {
+test('an archive of schema 1 is migrated with the same results', async (t) => {
   const dir = checkOutRelease(['archiver', 'src', 'raft']);
   const modules = ['migrations', 'search', 'writer'].map(
     (name) => import(`${dir}/archiver/${name}.ts`),

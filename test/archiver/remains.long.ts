@@ -12,7 +12,7 @@ import { decodeMessageRow, erasedRow } from '../../src/contexts/index.ts';
 import { renderBody } from '../../src/jobs/archive.ts';
 import { prepareArchive } from '../../archiver/migrations.ts';
 import { until } from '../support/processes.ts';
-import { checkOutRelease, skip } from '../support/released.ts';
+import { checkOutRelease } from '../support/released.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { append, MemoryRows, put, user } from '../support/contexts-fixture.ts';
@@ -92,38 +92,34 @@ async function openArchive(t: TestContext, prepare = prepareArchive) {
 describe('statistics of content', () => {
   for (const release of ['36119e7', 'f4b8af1']) {
     for (const role of ['owner', 'superuser'] as const) {
-      test(
-        `from ${release} are deleted by the ${role}, and not taken again`,
-        { skip },
-        async (t) => {
-          const dir = checkOutRelease(['archiver', 'src', 'raft'], release);
-          const released = {
-            ...(await import(`${dir}/archiver/migrations.ts`)),
-            ...(await import(`${dir}/archiver/writer.ts`)),
-          };
-          const archive = await openArchive(t, released.prepareArchive);
-          const { owner, log } = archive;
-          await prepareArchive(owner, SETUP);
-          await owner.query(`
+      test(`from ${release} are deleted by the ${role}, and not taken again`, async (t) => {
+        const dir = checkOutRelease(['archiver', 'src', 'raft'], release);
+        const released = {
+          ...(await import(`${dir}/archiver/migrations.ts`)),
+          ...(await import(`${dir}/archiver/writer.ts`)),
+        };
+        const archive = await openArchive(t, released.prepareArchive);
+        const { owner, log } = archive;
+        await prepareArchive(owner, SETUP);
+        await owner.query(`
           CREATE VIEW "Own view" WITH (security_barrier) AS SELECT * FROM messages JOIN message_words USING (context_id, seq);
           GRANT SELECT ON "Own view", current_messages TO PUBLIC;
           CREATE INDEX ON contexts USING gin (metadata);
           ALTER TABLE messages ALTER body SET STORAGE EXTERNAL, ALTER parts SET COMPRESSION pglz;
           ANALYZE contexts, messages, message_words`);
-          assert.equal(await archive.isSampled(), true);
-          const definitions = (await owner.query(DEFINITIONS)).rows;
+        assert.equal(await archive.isSampled(), true);
+        const definitions = (await owner.query(DEFINITIONS)).rows;
 
-          assert.equal(await stopSampling(archive[role], { migrate: true, log }), true);
-          assert.deepEqual(log.lines, []);
-          assert.equal(await archive.isSampled(), false);
-          assert.deepEqual((await owner.query(DEFINITIONS)).rows, definitions);
+        assert.equal(await stopSampling(archive[role], { migrate: true, log }), true);
+        assert.deepEqual(log.lines, []);
+        assert.equal(await archive.isSampled(), false);
+        assert.deepEqual((await owner.query(DEFINITIONS)).rows, definitions);
 
-          await released.prepareArchive(owner, SETUP);
-          assert.equal((await released.writeBatch(owner, [slice('new', WORD, 9)])).rowsInserted, 9);
-          await archive.superuser.query('ANALYZE');
-          assert.equal(await archive.isSampled(), false);
-        },
-      );
+        await released.prepareArchive(owner, SETUP);
+        assert.equal((await released.writeBatch(owner, [slice('new', WORD, 9)])).rowsInserted, 9);
+        await archive.superuser.query('ANALYZE');
+        assert.equal(await archive.isSampled(), false);
+      });
     }
   }
 

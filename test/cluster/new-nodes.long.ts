@@ -8,7 +8,7 @@ import { FOUNDING_FORMATS } from '../../src/cluster/formats.ts';
 import { readTableCopy } from '../../src/cluster/topology-machine.ts';
 import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import { Storage } from '../../src/storage/index.ts';
-import { checkOutRelease, skip } from '../support/released.ts';
+import { checkOutRelease } from '../support/released.ts';
 import { assertFeaturesStored, SMALL_MESSAGES, writeFeatures } from './newest-features.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 
@@ -60,7 +60,7 @@ test('writes are stored as sent while a cluster is founded, loses a disk and gro
   t.diagnostic(`${names.length} rounds of writes`);
 });
 
-test('an upgrade: nodes serve in the old format, and never after it', { skip }, async (t) => {
+test('an upgrade: nodes serve in the old format, and never after it', async (t) => {
   const paths = ['src', 'raft', 'archiver', 'console', 'sdk'];
   const released = join(checkOutRelease(paths), 'src/main.ts');
   const cluster = await ClusterProcesses.create(3, ENV);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import * as today from '../../src/contexts/index.ts';
-import { checkOutRelease, skip } from '../support/released.ts';
+import { checkOutRelease } from '../support/released.ts';
 import { anyEdit } from './models/edits.ts';
 import { append, MemoryRows, policy, put, user } from '../support/contexts-fixture.ts';
 import { anyUsage, commands } from './models/windows.ts';
@@ -15,7 +15,7 @@ function shown({ elements, ...rest }: today.Projection): unknown {
   return { ...rest, parts };
 }
 
-it('applies and shows commands of format 4 as the release does', { skip }, async () => {
+it('applies and shows commands of format 4 as the release does', async () => {
   const folder = checkOutRelease(['src/contexts'], 'f4b8af1');
   const released: typeof today = await import(`${folder}/src/contexts/index.ts`);
   const later = fc.array(fc.oneof({ weight: 5, arbitrary: anyEdit }, anyUsage), { maxLength: 20 });

@@ -1,4 +1,4 @@
-/** Bad input gets the documented 4xx, changes no state and never reaches Raft. */
+/** Bad input gets the documented 4xx, changes no state and never reaches Raft. input.test.ts has each field. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
@@ -26,33 +26,8 @@ const post = (name: string, body: unknown, at: string): Bad => ({ name, method: 
 
 const CASES: readonly Bad[] = [
   put('a budget of zero', { token_budget: 0 }, 'token_budget'),
-  put('a budget that is text', { token_budget: '8000' }, 'token_budget'),
-  put('a fractional budget', { token_budget: 1.5 }, 'token_budget'),
-  put('a ratio of zero', { trigger_ratio: 0 }, 'trigger_ratio'),
-  put('a ratio above one', { trigger_ratio: 1.1 }, 'trigger_ratio'),
-  put('an unknown field', { budget: 1 }, 'budget'),
-  put('an unknown strategy', { policy: { strategy: 'newest' } }, 'policy.strategy'),
-  put('a limit of zero', { policy: { strategy: 'last_n', config: { limit: 0 } } }, 'policy.config.limit'),
-  put('an unknown policy option', { policy: { strategy: 'last_n', config: { limits: 5 } } }, 'policy.config.limits'),
   put('a target above the trigger', { trigger_ratio: 0.5, policy: { strategy: 'last_n', config: { target_ratio: 0.6 } } }, 'policy.config.target_ratio'),
-  put('metadata that is a list', { metadata: [] }, 'metadata'),
-  post('no message', {}, 'message'),
-  post('both forms', { ...message(), messages: [] }, 'messages'),
-  post('an empty list', { messages: [] }, 'messages'),
   post('1001 messages', { messages: Array.from({ length: 1001 }, () => message().message) }, 'messages'),
-  post('an empty role', message({ role: '' }), 'message.role'),
-  post('a role that is a number', message({ role: 1 }), 'message.role'),
-  post('no parts', { message: { role: 'user' } }, 'message.parts'),
-  post('parts that are text', message({ parts: 'hi' }), 'message.parts'),
-  post('a part that is text', message({ parts: ['hi'] }), 'message.parts[0]'),
-  post('a part without a type', message({ parts: [text('a'), { text: 'b' }] }), 'message.parts[1].type'),
-  post('a type that is null', message({ parts: [{ type: null }] }), 'message.parts[0].type'),
-  post('metadata that is text', message({ metadata: 'x' }), 'message.metadata'),
-  post('a negative token count', message({ token_count: -1 }), 'message.token_count'),
-  post('a fractional token count', message({ token_count: 0.5 }), 'message.token_count'),
-  post('an unknown field of a message', message({ content: 'hi' }), 'message.content'),
-  post('an unknown field', { ...message(), force: true }, 'force'),
-  post('a negative if_version', { ...message(), if_version: -1 }, 'if_version'),
   post('the second message of a list is bad', { messages: [message().message, { role: 'user', parts: [{}] }] }, 'messages[1].parts[0].type'),
   { name: 'not JSON', method: 'POST', path: '/v1/contexts/bad/messages', body: '{"message":', status: 400, error: 'invalid_json' },
   { name: 'an empty body', method: 'POST', path: '/v1/contexts/bad/messages', body: '', status: 400, error: 'invalid_json' },
@@ -63,19 +38,10 @@ const CASES: readonly Bad[] = [
   { name: 'a version that does not hold', method: 'POST', path: '/v1/contexts/bad/messages', body: { ...message(), if_version: 99 }, status: 409, error: 'conflict' },
   { name: 'a context that is not there', method: 'POST', path: '/v1/contexts/none/messages', body: message(), status: 404, error: 'context_not_found' },
   { name: 'reading a context that is not there', method: 'GET', path: '/v1/contexts/none/context', status: 404, error: 'context_not_found' },
-  { name: 'an id that is too long', method: 'GET', path: `/v1/contexts/${'x'.repeat(257)}`, status: 400, error: 'invalid_context_id' },
-  { name: 'an id with a control character', method: 'GET', path: '/v1/contexts/a%0Ab', status: 400, error: 'invalid_context_id' },
   { name: 'an id that is not UTF-8', method: 'GET', path: '/v1/contexts/%ff', status: 400, error: 'invalid_context_id' },
-  { name: 'an unknown query parameter', method: 'GET', path: '/v1/contexts/bad/tail?page=1', status: 400, error: 'invalid_request', at: 'page' },
-  { name: 'a limit that is text', method: 'GET', path: '/v1/contexts/bad/tail?limit=ten', status: 400, error: 'invalid_request', at: 'limit' },
-  { name: 'a negative offset', method: 'GET', path: '/v1/contexts/bad/tail?offset=-1', status: 400, error: 'invalid_request', at: 'offset' },
-  { name: 'an unknown consistency', method: 'GET', path: '/v1/contexts/bad?consistency=eventual', status: 400, error: 'invalid_request', at: 'consistency' },
-  { name: 'a budget of zero for a read', method: 'GET', path: '/v1/contexts/bad/context?budget_tokens=0', status: 400, error: 'invalid_request', at: 'budget_tokens' },
   { name: 'compact without a replacement', method: 'POST', path: '/v1/contexts/bad/compact', body: {}, status: 400, error: 'invalid_request', at: 'replacement' },
   { name: 'keep_from_seq past the end', method: 'POST', path: '/v1/contexts/bad/compact', body: { replacement: [], keep_from_seq: 99 }, status: 400, error: 'invalid_request', at: 'keep_from_seq' },
-  { name: 'a metadata patch that is a list', method: 'PATCH', path: '/v1/contexts/bad/metadata', body: { metadata: [] }, status: 400, error: 'invalid_request', at: 'metadata' },
   { name: 'a metadata number that a double cannot hold', method: 'PATCH', path: '/v1/contexts/bad/metadata', body: '{"metadata":{"n":9007199254740993}}', status: 400, error: 'invalid_request', at: 'metadata.n' },
-  { name: 'an idempotency key that is too long', method: 'POST', path: '/v1/contexts/bad/messages', body: message(), headers: { 'idempotency-key': 'k'.repeat(201) }, status: 400, error: 'invalid_request' },
   { name: 'a path that is not there', method: 'GET', path: '/v1/conversations', status: 404, error: 'not_found' },
 ];
 

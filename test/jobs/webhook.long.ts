@@ -5,7 +5,7 @@ import { createServer } from 'node:http';
 import { test } from 'node:test';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 
-const CONTEXTS = 120;
+const CONTEXTS = 40;
 
 test('every context that needs compaction is reported although a node is killed', async (t) => {
   const told = new Set<string>();

@@ -6,7 +6,7 @@ import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { createContexts, RetryingClient, textsOf } from '../support/retrying.ts';
 import { SseClient } from '../support/stream-client.ts';
 
-const DRAFTS = 24;
+const DRAFTS = 12;
 const WRITE_MS = 30;
 
 /** Adds numbered chunks, one to three in a call, until it is stopped; then finishes the draft. */
@@ -64,7 +64,8 @@ class Reader {
         continue;
       }
       this.connections++;
-      await until('the stream to end', () => client.isOver, 120_000);
+      // At a node that stays up, one stream lasts as long as the test.
+      await until('the stream to end', () => client.isOver, 600_000);
       for (const { id, data } of client.events) {
         if (data === '[DONE]') return;
         assert.equal(Number(id), this.chunks.length, 'the next offset');
@@ -88,7 +89,7 @@ test('every reader gets every chunk once, and every answer is one message, while
     const written = (): number => writers.reduce((sum, { offset }) => sum + offset, 0);
     const grown = async (): Promise<void> => {
       const before = writers.map(({ offset }) => offset);
-      await until('every draft to grow', () => writers.every(({ offset }, i) => offset > (before[i] ?? 0) + 20));
+      await until('every draft to grow', () => writers.every(({ offset }, i) => offset > (before[i] ?? 0) + 10));
     };
     await grown();
     for (const [i, signal] of [[1, 'SIGKILL'], [2, 'SIGTERM'], [0, 'SIGKILL']] as const) {

@@ -107,6 +107,10 @@ describe('a node with a key and room for one stream', () => {
     next.close();
   });
 
+  test('a client key opens no peer connection', async () => {
+    assert.equal((await refusal(`${url}/_peer/stream/1?context=nobody`, bearer(KEY))).status, 404);
+  });
+
   test('each refusal counts as one request', async () => {
     const counted = async (): Promise<number> => {
       const text = (await call(`${url}/metrics`)).text;

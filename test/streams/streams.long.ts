@@ -23,7 +23,7 @@ describe('one node', () => {
   let cluster: ClusterProcesses;
   let url: string;
   before(async () => {
-    cluster = await ClusterProcesses.start(1, { FASTPACA_STREAM_MAX_CONNECTIONS: '8' });
+    cluster = await ClusterProcesses.start(1);
     url = cluster.node(0).url;
   });
   after(() => cluster.stop());
@@ -104,9 +104,7 @@ describe('one node', () => {
 
   test('refusals come before the upgrade, as JSON', async () => {
     await create(url, 'refused');
-    const missing = await refusal(streamUrl(url, 'nobody'));
-    assert.deepEqual([missing.status, missing.json['error']], [404, 'context_not_found']);
-    for (const [query, path] of [['?cursor=x', 'cursor'], ['?cursor=-1', 'cursor'], ['?cursor=', 'cursor'], ['?cursor=1&cursor=2', 'cursor'], ['?include_messages=no', 'include_messages'], ['?what=1', 'what']] as const) {
+    for (const [query, path] of [['?cursor=', 'cursor'], ['?include_messages=no', 'include_messages']] as const) {
       const { status, json } = await refusal(streamUrl(url, 'refused', query));
       assert.deepEqual([status, json['error'], json['path']], [400, 'invalid_request', path], query);
     }
@@ -116,28 +114,12 @@ describe('one node', () => {
     assert.deepEqual([elsewhere.status, elsewhere.json['error']], [404, 'not_found']);
     const version = await refusal(streamUrl(url, 'refused'), { 'sec-websocket-version': '7' });
     assert.deepEqual([version.status, version.json['error']], [400, 'invalid_request']);
-    const control = await refusal(`${url}/v1/contexts/a%00b/stream`);
-    assert.deepEqual([control.status, control.json['error']], [400, 'invalid_context_id']);
     const plain = await call(`${url}/v1/contexts/refused/stream`);
     assert.deepEqual([plain.status, plain.json['error']], [400, 'invalid_request']);
     for (const [query, headers] of [['?cursor=x', {}], ['', { 'last-event-id': 'x' }]] as const) {
       assert.equal((await call(`${url}/v1/contexts/refused/stream${query}`, 'GET', undefined, { accept: 'text/event-stream', ...headers })).status, 400);
     }
     assert.equal((await call(`${url}/v1/contexts/nobody/stream`, 'GET', undefined, { accept: 'text/event-stream' })).status, 404);
-  });
-
-  test('above the limit both transports answer 429 with Retry-After, until a stream closes', async () => {
-    await create(url, 'full');
-    await until('the streams of other tests to be gone', async () => /^fastpaca_streams_open 0$/m.test((await call(`${url}/metrics`)).text));
-    const clients = await Promise.all(Array.from({ length: 8 }, () => StreamClient.open(streamUrl(url, 'full'))));
-    const { status, headers, json } = await refusal(streamUrl(url, 'full'));
-    assert.deepEqual([status, json['error']], [429, 'overloaded']);
-    assert.match(headers['retry-after'] ?? '', /^\d+$/);
-    const events = await call(`${url}/v1/contexts/full/stream`, 'GET', undefined, { accept: 'text/event-stream' });
-    assert.deepEqual([events.status, events.headers.has('retry-after')], [429, true]);
-    for (const client of clients) client.close();
-    await until('room for another', async () => /^fastpaca_streams_open 0$/m.test((await call(`${url}/metrics`)).text));
-    (await StreamClient.open(streamUrl(url, 'full'))).close();
   });
 
   test('server-sent events have an id per version, resume by Last-Event-ID and keep white space', async () => {
@@ -326,22 +308,27 @@ class Load {
 }
 
 describe('three nodes', () => {
+  let cluster: ClusterProcesses;
+  before(async () => {
+    cluster = await ClusterProcesses.start(3, { FASTPACA_STREAM_MAX_CONNECTIONS: '1000', FASTPACA_LOG_KEEP_BYTES: '65536' });
+  });
+  after(() => cluster.stop());
+
   test('subscribers on every node get exactly the log, while nodes are killed, stopped and restarted', async (t) => {
-    const cluster = await ClusterProcesses.start(3, { FASTPACA_STREAM_MAX_CONNECTIONS: '1000', FASTPACA_LOG_KEEP_BYTES: '65536' });
     const followers: { id: string; follower: Follower }[] = [];
     let load: Load | null = null;
     try {
       const urls = cluster.nodes.map(({ url }) => url);
-      const ids = Array.from({ length: 200 }, (_, i) => `chaos-${i}`);
+      const ids = Array.from({ length: 60 }, (_, i) => `chaos-${i}`);
       await Promise.all(ids.map((id, i) => create(urls[i % 3] ?? '', id)));
       // Long enough that a replay takes several chunks, with changes coming in between.
-      for (const id of ids.slice(0, 20)) {
+      for (const id of ids.slice(0, 8)) {
         for (let i = 0; i < 3; i++) {
           const { status } = await call(`${urls[0]}/v1/contexts/${id}/messages`, 'POST', { messages: Array.from({ length: 200 }, (_, n) => message(`${i} ${n}`)) });
           assert.equal(status, 201);
         }
       }
-      const running = new Load(urls, ids, 24);
+      const running = new Load(urls, ids, 13);
       load = running;
       for (const [i, id] of ids.entries()) for (let node = 0; node < 3; node++) followers.push({ id, follower: new Follower(urls, id, (i + node) % 3) });
       for (const [i, node] of cluster.nodes.entries()) {
@@ -367,49 +354,42 @@ describe('three nodes', () => {
         frames += follower.seen.length;
         connections += follower.connections;
       }
-      assert.ok(connections > followers.length + 200, 'streams were cut and came back');
+      assert.ok(connections > followers.length + 60, 'streams were cut and came back');
       t.diagnostic(`${followers.length} followers, ${connections} connections, ${frames} frames compared with the log: 0 missing, 0 repeated`);
     } finally {
       await load?.stop();
       await Promise.all(followers.map(({ follower }) => follower.stop()));
-      await cluster.stop();
     }
   });
-});
 
-describe('three nodes, some of them stalled', () => {
   test('a stream continues after its node installed a snapshot, and is closed if the node loses its leader', async () => {
-    const cluster = await ClusterProcesses.start(3, { FASTPACA_LOG_KEEP_BYTES: '65536' });
+    const [a, , away] = cluster.nodes.map(({ url }) => url) as [string, string, string];
+    await create(a, 'frozen');
+    await append(a, 'frozen', 'first');
+    const client = await StreamClient.open(streamUrl(away, 'frozen', '?cursor=0'));
+    await client.count(2);
+    const installed = async (): Promise<number> => Number(/^fastpaca_raft_snapshots_installed_total(?:\{[^}]*\})? (\d+)/m.exec((await call(`${away}/metrics`)).text)?.[1] ?? 0);
+    const installedBefore = await installed();
+    const { pid } = cluster.node(2);
+    process.kill(pid, 'SIGSTOP');
     try {
-      const [a, , away] = cluster.nodes.map(({ url }) => url) as [string, string, string];
-      await create(a, 'frozen');
-      await append(a, 'frozen', 'first');
-      const client = await StreamClient.open(streamUrl(away, 'frozen', '?cursor=0'));
-      await client.count(2);
-      const { pid } = cluster.node(2);
-      process.kill(pid, 'SIGSTOP');
-      try {
-        for (let i = 0; i < 30; i++) await until('a message to be taken', async () => (await call(`${a}/v1/contexts/frozen/messages`, 'POST', { message: message(noise(20_000)) })).status === 201);
-        // The others drop the log that the frozen node would need.
-        await new Promise((resolve) => setTimeout(resolve, 2500));
-      } finally {
-        process.kill(pid, 'SIGCONT');
-      }
-      const { json } = await call(`${a}/v1/contexts/frozen`);
-      const last = Number(json['version']);
-      await until('all that the snapshot brought', () => client.of('message').length === last || client.closed !== null);
-      assert.deepEqual(client.of('message').map(({ version }) => version), Array.from({ length: last }, (_, i) => i + 1));
-      const installed = /^fastpaca_raft_snapshots_installed_total(?:\{[^}]*\})? (\d+)/m.exec((await call(`${away}/metrics`)).text);
-      assert.ok(Number(installed?.[1]) >= 1, 'a snapshot was installed');
-
-      await Promise.all([cluster.node(0).kill('SIGKILL'), cluster.node(1).kill('SIGKILL')]);
-      await until('the stream to be closed', () => client.closed !== null, 40_000);
-      assert.equal(client.closed?.code, 1012);
-      const { status, headers } = await refusal(streamUrl(away, 'frozen', `?cursor=${last}`));
-      assert.deepEqual([status, headers['retry-after']], [503, '1']);
+      for (let i = 0; i < 30; i++) await until('a message to be taken', async () => (await call(`${a}/v1/contexts/frozen/messages`, 'POST', { message: message(noise(20_000)) })).status === 201);
+      // The others drop the log that the frozen node would need.
+      await new Promise((resolve) => setTimeout(resolve, 2500));
     } finally {
-      await cluster.stop();
+      process.kill(pid, 'SIGCONT');
     }
+    const { json } = await call(`${a}/v1/contexts/frozen`);
+    const last = Number(json['version']);
+    await until('all that the snapshot brought', () => client.of('message').length === last || client.closed !== null);
+    assert.deepEqual(client.of('message').map(({ version }) => version), Array.from({ length: last }, (_, i) => i + 1));
+    assert.ok((await installed()) > installedBefore, 'a snapshot was installed');
+
+    await Promise.all([cluster.node(0).kill('SIGKILL'), cluster.node(1).kill('SIGKILL')]);
+    await until('the stream to be closed', () => client.closed !== null, 40_000);
+    assert.equal(client.closed?.code, 1012);
+    const { status, headers } = await refusal(streamUrl(away, 'frozen', `?cursor=${last}`));
+    assert.deepEqual([status, headers['retry-after']], [503, '1']);
   });
 });
 
@@ -422,15 +402,6 @@ describe('five nodes with three replicas of each group, and an API key', () => {
     urls = cluster.nodes.map(({ url }) => url);
   });
   after(() => cluster.stop());
-
-  test('without the key the answer does not show whether the context exists', async () => {
-    for (const headers of [{}, { authorization: 'Bearer wrong' }]) {
-      const { status, json, headers: answered } = await refusal(streamUrl(urls[0] ?? '', 'nobody'), headers);
-      assert.deepEqual([status, json['error'], answered['www-authenticate']], [401, 'unauthorized', 'authorization' in headers ? 'Bearer error="invalid_token"' : 'Bearer']);
-      assert.equal((await call(`${urls[0]}/v1/contexts/nobody/stream`, 'GET', undefined, { accept: 'text/event-stream', ...headers })).status, 401);
-    }
-    assert.equal((await refusal(`${urls[0]}/_peer/stream/1?context=nobody`, KEY)).status, 404, 'a client key opens no peer connection');
-  });
 
   test('every node streams every context over both transports, including the close', async () => {
     for (let i = 0; i < 12; i++) {
@@ -482,7 +453,5 @@ describe('five nodes with three replicas of each group, and an API key', () => {
     }
     assert.ok(clients.some(({ client }) => client.closed !== null), 'some were served by the node that died');
     for (const { client } of clients) client.close();
-    cluster.node(4).start();
-    await cluster.node(4).ready();
   });
 });

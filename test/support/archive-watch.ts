@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import pg from 'pg';
+import { queryOnce } from './postgres.ts';
 import { call, type ClusterProcesses, type NodeProcess } from './processes.ts';
 
 /** Contexts of a listing page. */
@@ -81,17 +81,6 @@ export class MarksWatch {
 async function archivedCounts(url: string, ids: readonly string[]): Promise<Map<string, number>> {
   const rows = await queryOnce<{ context_id: string; count: number }>(url, 'SELECT context_id, count(*)::int AS count FROM messages WHERE context_id = ANY($1::text[]) GROUP BY context_id', [ids]);
   return new Map(rows.map(({ context_id: id, count }) => [id, count]));
-}
-
-async function queryOnce<Row extends pg.QueryResultRow>(url: string, text: string, values: readonly unknown[]): Promise<Row[]> {
-  const client = new pg.Client({ connectionString: url, connectionTimeoutMillis: 2000, query_timeout: 60_000 });
-  client.on('error', () => undefined);
-  await client.connect();
-  try {
-    return (await client.query<Row>(text, [...values])).rows;
-  } finally {
-    await client.end();
-  }
 }
 
 /** Digest of a message. */

@@ -7,16 +7,14 @@ import { join } from 'node:path';
 const RELEASE = '36119e7';
 const ROOT = join(import.meta.dirname, '../..');
 
-/** Option of tests that need the release. */
-export const skip =
-  spawnSync('git', ['cat-file', '-e', RELEASE], { cwd: ROOT }).status !== 0 &&
-  `this clone lacks the released commit ${RELEASE}: run git fetch --unshallow`;
-
 /**
  * A folder with these paths of the release and today's packages, until this process ends. Its server
  * needs @fastify/cors, which is a dev dependency for that.
  */
 export function checkOutRelease(paths: readonly string[], release = RELEASE): string {
+  if (spawnSync('git', ['cat-file', '-e', release], { cwd: ROOT }).status !== 0) {
+    throw new Error(`this clone lacks the released commit ${release}: run git fetch --unshallow`);
+  }
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-released-'));
   process.once('exit', () => rmSync(dir, { recursive: true, force: true }));
   const tar = join(dir, 'source.tar');

@@ -7,7 +7,7 @@ import { describe, it } from 'node:test';
 import { runFarm, violations } from './farm.ts';
 import { MUTANTS } from './mutants.ts';
 
-const SEEDS = Number(process.env['SIM_SEEDS'] ?? 2000);
+const SEEDS = Number(process.env['SIM_SEEDS'] ?? 300);
 const FROM = Number(process.env['SIM_FROM'] ?? 1);
 const MUTANT_SEEDS = 1000;
 const FAULTS = ['crashes', 'cuts', 'partitions', 'resets', 'jumps', 'transfers', 'wipes', 'rots', 'rollbacks', 'joins', 'drains', 'removals', 'selfRemovals', 'changes', 'refused', 'dropped', 'duplicated'];

@@ -1,4 +1,4 @@
-/** Costs with real processes: upgrade from the release, pages, backup, clear and purge. */
+/** Costs, given times and large texts in a backup; costs in pages, and after clear and purge. */
 import assert from 'node:assert/strict';
 import { readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -6,20 +6,11 @@ import { test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
 import { openDatabase } from '../../src/storage/database.ts';
 import { Space, tableRange } from '../../src/storage/disk-format.ts';
-import { checkOutRelease, skip } from '../support/released.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
+import { ask, assertLarge, DATED, LARGE, TIMES, timesOf } from './stored-samples.ts';
 
 const chatOf = ({ url }: NodeProcess, id = 'chat') => createClient({ baseUrl: url }).context(id);
-
-/** A question, and the report of its call, sent twice. */
-async function ask(node: NodeProcess, id = 'chat'): Promise<void> {
-  await call(`${node.url}/v1/contexts/${id}`, 'PUT', {});
-  const chat = chatOf(node, id);
-  const { version } = await chat.append({ role: 'user', content: 'Hello', token_count: 500 });
-  const usage = { version, input_tokens: 500 * version, cached_tokens: 500 * (version - 1) };
-  await Promise.all([chat.usage(usage), chat.usage(usage)]);
-}
 
 /** The contexts that have rows in the table `cost` of a stopped node. */
 async function contextsWithCosts({ dir }: NodeProcess): Promise<string[]> {
@@ -36,37 +27,7 @@ async function contextsWithCosts({ dir }: NodeProcess): Promise<string[]> {
   return [...new Set(ids)];
 }
 
-test('calls are stored once all nodes are upgraded', { skip }, async (t) => {
-  const released = checkOutRelease(['src', 'raft', 'archiver', 'console', 'sdk']);
-  const cluster = await ClusterProcesses.create(3);
-  t.after(() => cluster.stop());
-  for (const node of cluster.nodes) node.start({}, join(released, 'src/main.ts'));
-  await cluster.ready();
-  const [first, last] = [cluster.node(0), cluster.node(2)];
-  for (const node of cluster.nodes) {
-    if (node === last) {
-      await ask(first);
-      assert.equal((await chatOf(last).info()).last_usage?.input_tokens, 500);
-      await assert.rejects(chatOf(first).costs(), /Finish the upgrade/);
-    }
-    await node.kill('SIGTERM');
-    node.start();
-    await node.ready();
-  }
-  for (const { url } of cluster.nodes) {
-    await until('costs', async () => (await call(`${url}/v1/contexts/chat/costs`)).status === 200);
-  }
-  await ask(first);
-  for (const node of cluster.nodes) {
-    const { calls } = await chatOf(node).costs();
-    assert.deepEqual(
-      calls.map(({ version }) => version),
-      [2],
-    );
-  }
-});
-
-test('a backup has the calls; clear and purge delete their rows', async (t) => {
+test('a backup has costs, given times and large texts; clear and purge delete costs', async (t) => {
   const cluster = await ClusterProcesses.start(1);
   t.after(() => cluster.stop());
   const node = cluster.node(0);
@@ -83,6 +44,9 @@ test('a backup has the calls; clear and purge delete their rows', async (t) => {
   await assert.rejects(chat.costs({ cursor: 'x' }), /must be the next_cursor/);
   assert.equal((await (await chat.fork('fork')).costs()).total.calls, 0);
 
+  for (const [id, messages] of Object.entries({ dated: DATED, large: [LARGE] })) {
+    await call(`${node.url}/v1/contexts/${id}/messages`, 'POST', { create: true, messages });
+  }
   const restored = await cluster.add('restored');
   for (const args of [
     ['backup', 'saved', '--url', node.url],
@@ -95,6 +59,8 @@ test('a backup has the calls; clear and purge delete their rows', async (t) => {
   restored.start();
   await restored.ready();
   assert.deepEqual(await chatOf(restored).costs(), all);
+  assert.deepEqual(await timesOf(restored, 'dated'), TIMES);
+  await assertLarge(restored, 'large');
 
   for (const path of ['cleared?purge=true&keep_id=true', 'purged?purge=true']) {
     const url = `${node.url}/v1/contexts/${path}`;

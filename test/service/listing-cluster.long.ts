@@ -106,8 +106,6 @@ describe('four nodes, three replicas of each group', () => {
     // The others go on listing without it.
     await until('all leaders to be elsewhere', async () => (await call(`${cluster.node(0).url}/v1/contexts?limit=1`)).status === 200);
     assert.equal((await page(0, 'limit=1000&prefix=list/')).contexts.length, ids.length);
-    cluster.node(2).start();
-    await cluster.ready();
   });
 
   test('a scrape is small, and its histograms have counted the writes', async () => {
