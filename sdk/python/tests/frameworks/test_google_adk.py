@@ -196,15 +196,14 @@ class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
         log = self.enterContext(Client()).context(self.context.id)
         until("the erasure", lambda: "secret" not in str(list(log.messages(include="all"))))
 
-    async def test_a_large_file_is_stored_and_too_large_state_becomes_a_note(self) -> None:
+    async def test_a_large_file_and_large_state_are_stored(self) -> None:
         session = await self.service.create_session(**KEY)
-        with self.assertLogs("fastpaca"):
-            await self.service.append_event(session, change({"user:a": 1, "b": "b " * 600_000}))
+        state = {"user:a": 1, "b": "b " * 600_000}
+        await self.service.append_event(session, change(state))
         photo = Part.from_bytes(data=random.Random(1).randbytes(2_000_000), mime_type="image/png")
         await self.service.append_event(session, change({}, content=Content(role="user", parts=[photo])))
         stored = await self.service.get_session(**KEY)
-        self.assertEqual(stored.state["user:a"], 1)
-        self.assertTrue(stored.state["b"].startswith("[Not saved: "))
+        self.assertTrue(stored.state == session.state == state)
         self.assertTrue(stored.events[1].content.parts == [photo])
         window = await self.context.window(for_="anthropic")
         self.assertEqual(window["messages"][0]["content"][0]["type"], "image")
