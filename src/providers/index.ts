@@ -13,4 +13,4 @@ export { OMISSIONS } from './omissions.ts';
 export { Prompts } from './prompts.ts';
 export { omittedFor, PROVIDERS, ProviderWindow } from './provider-formats.ts';
 export type { Provider } from './provider-formats.ts';
-export { shownRow } from './shrunk-results.ts';
+export { shownRow } from './result-notes.ts';

@@ -8,7 +8,7 @@ import { omissionsOf, type Omission } from './omissions.ts';
 import { openai } from './formats/openai.ts';
 import { openaiResponses } from './formats/openai-responses.ts';
 import { signaturesOf, type Prompts } from './prompts.ts';
-import { shownRow } from './shrunk-results.ts';
+import { shownRow } from './result-notes.ts';
 
 const FORMATS = { openai, anthropic, 'ai-sdk': aiSdk, 'openai-responses': openaiResponses } satisfies Record<string, ProviderFormat>;
 

@@ -22,7 +22,7 @@ import { sentItems } from './omissions.ts';
 import { Opening } from './opening.ts';
 import { Origins } from './origins.ts';
 import { RequestFiles, retype, type Slot } from './request-files.ts';
-import type { ShownElement } from './shrunk-results.ts';
+import type { ShownElement } from './result-notes.ts';
 import { SignedThinking } from './signed-thinking.ts';
 import { partAt, roleOf, speakerOf } from './stored-parts.ts';
 import type { MessagePart } from './stored-parts.ts';

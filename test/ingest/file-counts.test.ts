@@ -7,7 +7,7 @@ import { shrunkResults } from '../../src/contexts/window/shrink-results.ts';
 import { makeCommand, unpackCommand } from '../../src/ingest/ingest.ts';
 import { parseAppend } from '../../src/ingest/messages.ts';
 import { renderFor, type Provider } from '../../src/providers/provider-formats.ts';
-import { shownRow } from '../../src/providers/shrunk-results.ts';
+import { shownRow } from '../../src/providers/result-notes.ts';
 import { partsOf } from '../../src/providers/stored-parts.ts';
 
 const png = (bytes: number): string =>

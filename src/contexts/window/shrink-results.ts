@@ -1,6 +1,6 @@
 /**
  * Decides which tool results a window shows as a note (`mask`) or by head and tail
- * (`max_result_tokens`, the budget), and what they then count. src/providers/shrunk-results.ts writes the texts.
+ * (`max_result_tokens`, the budget), and what they then count. src/providers/result-notes.ts writes the texts.
  */
 import { firstWhere } from '../../base/binary-search.ts';
 import { membersOf, nameIn, type Span } from '../../base/json.ts';
