@@ -12,6 +12,8 @@ export function groupOf(contextId: string): number {
 }
 
 export const CONTEXT_ID_BYTES_MAX = 256;
+/** Metadata filters of one call. */
+export const FILTERS_MAX = 8;
 
 /** Returns `id` if it is 1 to 256 bytes of UTF-8 without control characters. Throws ApiError invalid_context_id. */
 export function checkContextId(id: string): string {

@@ -1,9 +1,9 @@
 /** The `details` of an audit line that come from its URL. Those of the body are in src/ingest. */
 import type { FastifyRequest } from 'fastify';
+import { FILTERS_MAX } from '../../base/constants.ts';
 
 /** Of text that the client chose. A context id has at most as many characters. */
 const TEXT_MAX = 256;
-const FILTERS_MAX = 8;
 /** Flags and numbers of the query. No valid one is longer. */
 const QUERY = ['purge', 'keep_id', 'erase', 'from_seq', 'to_seq', 'at_version'];
 const NUMBER_MAX = 20;

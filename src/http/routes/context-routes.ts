@@ -3,14 +3,12 @@ import type { Grant } from '../../access/index.ts';
 import { closed, FairQueue, invalid, parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
 import { metadataTerm, TERM_LENGTH_MAX, storedId } from '../../contexts/index.ts';
 import { LIST_ORDERS, RecentSearch } from '../../service/index.ts';
-import { CONTEXT_ID_BYTES_MAX } from '../../base/constants.ts';
+import { CONTEXT_ID_BYTES_MAX, FILTERS_MAX } from '../../base/constants.ts';
 import { isAppendOnly, listedPrefix } from '../hooks/rights.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
 import { TIME_RANGE, timeRangeOf } from './time-range.ts';
 
-/** Metadata filters of one call. */
-const FILTERS_MAX = 8;
 /** Each reads all groups, as a listing does. */
 const ERASURES = { what: 'erasures', running: 8, runningPerClient: 2, waiting: 256, waitingPerClient: 64 };
 const QUERY_BYTES_MAX = 1024;
