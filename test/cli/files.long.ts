@@ -106,7 +106,7 @@ test('edited JSON is read as JSON.parse reads it, or refused without a crash', a
     if (expected === null) return;
     assert.equal(JSON.stringify(JSON.parse(JSON.stringify(found))), JSON.stringify([expected]));
   });
-  await fc.assert(property, { seed: SEED, numRuns: 60 });
+  await fc.assert(property, { seed: SEED, numRuns: 200 });
 });
 
 test('a read may end at any byte of a record', async () => {
