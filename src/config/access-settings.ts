@@ -1,6 +1,5 @@
 /** Values of FASTPACA_TENANT_LIMITS and FASTPACA_AUDIT. Each parser returns null for an invalid one. */
 import { join } from 'node:path';
-import { isTenantName, TENANT_NAMES } from '../base/tenant-names.ts';
 
 const LIMIT_NAMES = ['requests', 'bytes', 'contexts', 'streams', 'share'] as const;
 const EVERY_TENANT = '*';
@@ -12,8 +11,7 @@ export type TenantLimits = ReadonlyMap<string, Limits>;
 
 export const TENANT_LIMITS_ALLOWED =
   `a list such as requests=6000,contexts=1000,acme.streams=50 with whole numbers from 1 on for ` +
-  `${LIMIT_NAMES.join(', ')}, each once; or JSON such as {"requests":6000,"acme":{"streams":50}}; ` +
-  `a tenant has ${TENANT_NAMES}`;
+  `${LIMIT_NAMES.join(', ')}, each once; or JSON such as {"requests":6000,"acme":{"streams":50}}`;
 
 export function limitsOf(all: TenantLimits, tenant: string): Limits {
   return all.get(tenant) ?? all.get(EVERY_TENANT) ?? {};
@@ -24,11 +22,10 @@ export function parseTenantLimits(text: string): TenantLimits | null {
   if (entries === null) return null;
   const all = new Map<string, Limits>();
   for (const entry of entries.filter((one) => one.trim() !== '')) {
-    const match = /^\s*(?:(\S+)\.)?(\w+)\s*=\s*([1-9]\d{0,14})\s*$/.exec(entry) ?? [];
+    const match = /^\s*(?:([\w.:@|-]+|\*)\.)?(\w+)\s*=\s*([1-9]\d{0,14})\s*$/.exec(entry) ?? [];
     const [, tenant = EVERY_TENANT, given, value] = match;
     const name = LIMIT_NAMES.find((known) => known === given?.toLowerCase());
     if (name === undefined || all.get(tenant)?.[name] !== undefined) return null;
-    if (tenant !== EVERY_TENANT && !isTenantName(tenant)) return null;
     all.set(tenant, { ...all.get(tenant), [name]: Number(value) });
   }
   return new Map([...all].map(([tenant, own]) => [tenant, { ...all.get(EVERY_TENANT), ...own }]));

@@ -222,6 +222,8 @@ test('limits and the audit trail are set as people write them, or refused', () =
   );
   assert.deepEqual(limits(' Requests = 60, a.eu.streams=5,'), wanted);
   assert.deepEqual(limits('{"requests":60,"a.eu":{"streams":5}}'), wanted);
+  // Released nodes start with a limit for a name that no tenant can have.
+  assert.deepEqual(limits('_acme.bytes=1'), new Map([['_acme', { bytes: 1 }]]));
   for (const text of [
     'requests=6,000',
     'bytes=1MB',
@@ -229,7 +231,6 @@ test('limits and the audit trail are set as people write them, or refused', () =
     'streams=0',
     '{',
     'bytes=1,bytes=2',
-    '_acme.bytes=1',
   ]) {
     assert.throws(() => limits(text), /FASTPACA_TENANT_LIMITS is .*allowed: a list/, text);
   }
