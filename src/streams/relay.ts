@@ -2,16 +2,15 @@
  * Relays a stream from a node that hosts the context. Each client has its own connection between the nodes, so the other
  * node handles order, cursor and pace. If it ends, the client's stream ends with the same code or with 1012.
  */
-import type { IncomingMessage } from 'node:http';
 import type { createConnection } from 'node:net';
 import { WebSocket } from 'ws';
 import { ApiError } from '../base/errors.ts';
+import { readRefusal } from '../transport/index.ts';
 import { decodePeerFrame, encodeFrame } from './frames.ts';
 import { BUFFERED_BYTES_MAX, CloseCode, PEER_HEARTBEAT, type Sink } from './sinks.ts';
 
 /** Far above the largest message. */
 const FRAME_BYTES_MAX = 256 * 1024 * 1024;
-const REFUSAL_BYTES_MAX = 64 * 1024;
 /** A client that reads nothing for this long while frames wait is too slow. */
 const PAUSED_MS_MAX = 10_000;
 
@@ -30,9 +29,9 @@ export function dialPeer(address: string, target: string, { createConnection, ti
     const ws = new WebSocket(`ws://${address}${target}`, { createConnection, perMessageDeflate: false, maxPayload: FRAME_BYTES_MAX, handshakeTimeout: timeoutMs, skipUTF8Validation: true });
     ws.once('error', ({ message }) => resolve({ refused: new ApiError('raft_unavailable', `No node that hosts this context can be reached (${message}). Retry.`) }));
     ws.once('unexpected-response', (request, response) => {
-      readRefusal(response, (outcome) => {
+      readRefusal(response, (status, body) => {
         request.destroy();
-        resolve(outcome);
+        resolve(status === 204 ? { ended: true } : { refused: refusalOf(status, body) });
       });
     });
     ws.once('open', () => {
@@ -40,20 +39,6 @@ export function dialPeer(address: string, target: string, { createConnection, ti
       resolve({ ws });
     });
   });
-}
-
-function readRefusal(response: IncomingMessage, done: (outcome: DialOutcome) => void): void {
-  if (response.statusCode === 204) return done({ ended: true });
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  const finish = (): void => done({ refused: refusalOf(response.statusCode ?? 0, Buffer.concat(chunks)) });
-  response.on('data', (chunk: Buffer) => {
-    bytes += chunk.length;
-    if (bytes <= REFUSAL_BYTES_MAX) chunks.push(chunk);
-    else response.destroy();
-  });
-  response.on('error', finish);
-  response.on('end', finish);
 }
 
 /** The error that the other node answered. An unknown one is a problem between the nodes. */

@@ -8,7 +8,7 @@ export { asBoolean, asCount, asList, asNullable, asObject, asOptional, asString,
 export { FENCED_FACT, isPermanent, readFenced, StoreFence } from './fencing.ts';
 export { asFormats, asFoundingRecord, asMembers, CHECKPOINT_FACT, checkStoredName, compareNames, IDENTITY_FACT, IdentityError, MEMBER_FIELDS, openIdentity, readFact, readFounded, recordDigest, renewIdentity, storedIdentity, writeFounded } from './identity.ts';
 export type { Formats, FoundingRecord, Member, NodeIdentity } from './identity.ts';
-export { LINK_PATH } from './link-dialer.ts';
+export { LINK_PATH, readRefusal } from './link-dialer.ts';
 export { PeerLinks } from './links.ts';
 export { PeerRequests, RequestKind, type PeerNetwork } from './peer-network.ts';
 export { PeerRegistry, PEERS_FACT } from './peer-registry.ts';

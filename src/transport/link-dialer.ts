@@ -1,6 +1,7 @@
 /** Opens the WebSocket of a link, and reads the reason if the peer refuses the upgrade. */
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
+import { finished } from 'node:stream';
 import { WebSocket } from 'ws';
 import { NoCommonKeyError, type PeerDialer } from './channel.ts';
 import { DocumentError, asObject, asText, decodeDocument } from './documents.ts';
@@ -8,7 +9,7 @@ import { FRAME_BYTES_MAX } from './link-frames.ts';
 
 export const LINK_PATH = '/link';
 const DIAL_TIMEOUT_MS = 1000;
-const REFUSAL_BODY_BYTES_MAX = 4096;
+const REFUSAL_BYTES_MAX = 64 * 1024;
 
 /** Options of every WebSocket between nodes. */
 export const WEBSOCKET_OPTIONS = { perMessageDeflate: false, maxPayload: FRAME_BYTES_MAX, skipUTF8Validation: true } as const;
@@ -44,7 +45,7 @@ export function dialLink(dialer: PeerDialer, address: string, handler: DialHandl
   ws.on('upgrade', (response) => {
     socket = response.socket;
   });
-  ws.on('unexpected-response', (_request, response) => readRefusal(response, (reason) => fail(reason, true)));
+  ws.on('unexpected-response', (_request, response) => readRefusal(response, (status, body) => fail(reasonOf(status, body), true)));
   ws.on('error', (error) => fail(error.message, error instanceof NoCommonKeyError));
   ws.on('close', () => fail('closed'));
   ws.on('open', () => {
@@ -58,24 +59,25 @@ export function dialLink(dialer: PeerDialer, address: string, handler: DialHandl
   };
 }
 
-/** The JSON reason of a refused upgrade, or its status. */
-function readRefusal(response: IncomingMessage, done: (reason: string) => void): void {
+/** Calls `done` once with the body of a refused upgrade. It is cut short if it is too long or breaks off. */
+export function readRefusal(response: IncomingMessage, done: (status: number, body: Buffer) => void): void {
   const chunks: Buffer[] = [];
   let bytes = 0;
-  const finish = (): void => {
-    const status = `HTTP ${response.statusCode ?? 0}`;
-    try {
-      done(`${status}: ${decodeDocument(Buffer.concat(chunks), 'refusal', asObject({ message: asText })).message}`);
-    } catch (error) {
-      if (!(error instanceof DocumentError)) throw error;
-      done(status);
-    }
-  };
   response.on('data', (chunk: Buffer) => {
     bytes += chunk.length;
-    if (bytes <= REFUSAL_BODY_BYTES_MAX) chunks.push(chunk);
+    if (bytes <= REFUSAL_BYTES_MAX) chunks.push(chunk);
     else response.destroy();
   });
-  response.on('error', finish);
-  response.on('end', finish);
+  // A destroyed response has neither 'end' nor 'error'.
+  finished(response, () => done(response.statusCode ?? 0, Buffer.concat(chunks)));
+}
+
+/** The status of a refusal, with its JSON reason if it has one. */
+function reasonOf(status: number, body: Buffer): string {
+  try {
+    return `HTTP ${status}: ${decodeDocument(body, 'refusal', asObject({ message: asText })).message}`;
+  } catch (error) {
+    if (!(error instanceof DocumentError)) throw error;
+    return `HTTP ${status}`;
+  }
 }

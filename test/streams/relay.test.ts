@@ -1,0 +1,24 @@
+/** The dial of a relayed stream, when the other node refuses it. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { createConnection, type AddressInfo } from 'node:net';
+import { test } from 'node:test';
+import { ApiError } from '../../src/base/errors.ts';
+import { dialPeer } from '../../src/streams/relay.ts';
+
+test('a refusal of any size ends the dial', { timeout: 20_000 }, async (t) => {
+  const server = createServer(({ url }, response) => {
+    const error = new ApiError('conflict', 'x'.repeat(Number(url?.slice(1))));
+    response.writeHead(url === '/0' ? 204 : 409).end(JSON.stringify(error.toBody()));
+  });
+  t.after(() => server.close());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const dial = (path: string) => dialPeer(address, path, { createConnection, timeoutMs: 10_000 });
+  assert.deepEqual(await dial('/0'), { ended: true });
+  for (const [bytes, code] of Object.entries({ 10: 'conflict', 1_000_000: 'raft_unavailable' })) {
+    const outcome = await dial(`/${bytes}`);
+    assert.equal('refused' in outcome && outcome.refused.code, code);
+  }
+});
