@@ -4,6 +4,7 @@
  * last one, and a large index is left to deploy/postgres/fastpaca-scrub.sql.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { pause } from '../src/base/pause.ts';
 import type pg from 'pg';
 import { Connector } from './connection.ts';
 import type { DatabaseConfig } from './database-url.ts';
@@ -77,7 +78,7 @@ export class IndexCleaner {
   }
 
   private async run(): Promise<void> {
-    if (!(await this.pause(this.restsUntil - performance.now()))) return;
+    if (!(await pause(this.restsUntil - performance.now(), this.closing.signal))) return;
     this.isQueued = false;
     try {
       await this.rebuild();
@@ -95,14 +96,9 @@ export class IndexCleaner {
     const [table] = (await this.pool.query<{ horizon: string; bytes: number }>(SURVEY)).rows;
     if (table === undefined || table.bytes > TABLE_BYTES_MAX) return;
     while ((await this.pool.query(IS_PAST, [table.horizon])).rows.length === 0) {
-      if (!(await this.pause(POLL_MS))) return;
+      if (!(await pause(POLL_MS, this.closing.signal))) return;
     }
     await this.pool.query(REBUILD);
     this.restsUntil = performance.now() + table.bytes / REST_BYTES_PER_MS;
-  }
-
-  /** Returns false once the cleaner is closed. */
-  private pause(ms: number): Promise<boolean> {
-    return sleep(Math.max(0, ms), true, { signal: this.closing.signal }).catch(() => false);
   }
 }

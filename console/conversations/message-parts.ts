@@ -2,6 +2,8 @@
  * Reads messages for display, in the layouts of OpenAI, Anthropic, the AI SDK, LangChain and others. It is lenient: what it does not
  * know is shown as JSON. src/providers/ reads the same layouts exactly, for models.
  */
+import { isObject, type JsonObject as Fields } from '../../src/base/json.ts';
+
 export interface FileBlock {
   readonly type: 'file';
   readonly kind: 'image' | 'audio' | 'file';
@@ -31,8 +33,6 @@ export type Block =
   | FileBlock
   | CallBlock
   | ResultBlock;
-
-type Fields = Readonly<Record<string, unknown>>;
 
 /** Parts whose fields are in a member named like their type, which some layouts leave out. */
 const NESTING = ['function', 'custom', 'functionCall', 'functionResponse', 'toolUse', 'toolResult'];
@@ -153,10 +153,6 @@ function textIn(fields: Fields, ...names: readonly string[]): string {
     if (typeof value === 'string' && value !== '') return value;
   }
   return '';
-}
-
-function isObject(value: unknown): value is Fields {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 /** The text that a chunk of a draft adds, in the layouts of streams; null for anything else. */

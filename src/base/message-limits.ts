@@ -16,3 +16,14 @@ export const TOKEN_COUNT_MAX = 10_000_000;
 export const METADATA_BYTES_MAX = 64 * 1024;
 /** Shorter strings stay in the message. */
 export const ATTACHMENT_CHARS_MIN = 64 * 1024;
+
+/** Whether paths can name the message by this id. An empty one means none, as the AI SDK sends it. */
+export function isMessageId(id: unknown): id is string {
+  if (typeof id !== 'string' || id === '.' || id === '..') return false;
+  return !exceeds(id, ID_BYTES_MAX) && id.isWellFormed();
+}
+
+/** Whether `text` has more than `max` bytes of UTF-8. A UTF-16 unit has at most three. */
+export function exceeds(text: string, max: number): boolean {
+  return text.length * 3 > max && Buffer.byteLength(text) > max;
+}

@@ -2,7 +2,7 @@
  * Validates the body of an append, a rewind, an edit or a compact. One scan finds the byte spans to store, JSON.parse gives the values to
  * check, and the stored text is what the client sent. Replicas can apply everything that passes.
  */
-import { CALLS_MAX, ID_BYTES_MAX, MESSAGES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../base/message-limits.ts';
+import { CALLS_MAX, exceeds, ID_BYTES_MAX, isMessageId, MESSAGES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../base/message-limits.ts';
 import { STORED_ROLES } from '../base/roles.ts';
 import { PartRole, RoleKind, classifyPart, partType, type ContextConfig } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
@@ -323,11 +323,6 @@ export function withoutTime(message: MessageDraft): MessageDraft {
   return { ...message, givenMs: undefined };
 }
 
-/** Whether paths can name the message by this id. An empty one means none, as the AI SDK sends it. */
-function isMessageId(id: unknown): id is string {
-  return typeof id === 'string' && !exceeds(id, ID_BYTES_MAX) && id.isWellFormed() && id !== '.' && id !== '..';
-}
-
 /** One spelling of each id, so that the same id is found again. */
 function idLiteral(id: string, text: Buffer): Uint8Array {
   return text.includes(SIGNS.BACKSLASH) ? Buffer.from(JSON.stringify(id)) : text;
@@ -359,9 +354,4 @@ function integer(value: unknown, path: string, { min, max, absent }: { min: numb
   if (value === undefined) return absent;
   if (typeof value === 'number' && Number.isInteger(value) && value >= min && value <= max) return value;
   throw invalid(path, `${path} must be an integer from ${min} to ${max}.`);
-}
-
-/** Whether `text` has more than `max` bytes of UTF-8. A UTF-16 unit has at most three, so most texts need no count. */
-function exceeds(text: string, max: number): boolean {
-  return text.length * 3 > max && Buffer.byteLength(text) > max;
 }

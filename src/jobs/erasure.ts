@@ -3,7 +3,7 @@
  * messages, through the log; erases both in the archive; waits until every replica has removed them from its files; and then
  * proposes `purge_done` or `erase_done`. The contexts are listed in replicated state, so a new leader continues. Groups take turns.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
+import { pause } from '../base/pause.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
@@ -114,7 +114,7 @@ export class Erasure {
 
   private async run(): Promise<void> {
     // `check` is called while an entry is applied, which must end first.
-    await this.pause(0);
+    await pause(0, this.closing.signal);
     while (this.queue.size > 0 && !this.isClosed) {
       for (const group of [...this.queue]) {
         if (this.isClosed) return;
@@ -122,7 +122,7 @@ export class Erasure {
         if (!(await this.tryStep(group))) this.queue.add(group);
       }
       this.report();
-      if (this.queue.size > 0) await this.pause(this.options.retryMs ?? RETRY_MS);
+      if (this.queue.size > 0) await pause(this.options.retryMs ?? RETRY_MS, this.closing.signal);
     }
   }
 
@@ -272,9 +272,5 @@ export class Erasure {
     this.reported = reasons.join();
     if (reasons.length === 0) this.options.logger.info({ type: 'erasure_resumed' }, 'erasure of purged contexts resumed');
     else this.options.logger.warn({ type: 'erasure_waits', groups: heldUp.length, waits_for: reasons }, 'erasure of purged contexts is held up');
-  }
-
-  private async pause(ms: number): Promise<void> {
-    await sleep(ms, undefined, { signal: this.closing.signal }).catch(() => undefined);
   }
 }

@@ -2,7 +2,7 @@
  * Ends contexts and drafts whose ttl has passed, in the groups this node leads. The command itself decides, so an earlier
  * write keeps them alive. There are no timers per context; an unchanged group is not read again before its next expiry.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
+import { pause } from '../base/pause.ts';
 import { messageOf } from '../base/errors.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
@@ -91,7 +91,7 @@ export class Expiry {
           this.options.logger.warn({ type: 'expiry_waits', group, reason: messageOf(error) }, 'could not end expired contexts, will retry');
         }
       }
-      await this.pause(this.options.scanIntervalMs ?? SCAN_INTERVAL_MS);
+      await pause(this.options.scanIntervalMs ?? SCAN_INTERVAL_MS, this.closing.signal);
     }
   }
 
@@ -117,7 +117,7 @@ export class Expiry {
       after = page.at(-1);
       // A page of drafts has a context once, whatever the number of its rows.
       if (after === undefined || (table === 'expiring' && page.length < PAGE)) break;
-      await this.pause(PAGE_PAUSE_MS);
+      await pause(PAGE_PAUSE_MS, this.closing.signal);
     }
     return dueAt;
   }
@@ -157,9 +157,5 @@ export class Expiry {
     const header = headerRow === undefined ? null : decodeHeader(headerRow);
     const config = configRow === undefined ? null : decodeConfig(configRow);
     return header === null ? Number.POSITIVE_INFINITY : expiresAt(header, config);
-  }
-
-  private async pause(ms: number): Promise<void> {
-    await sleep(ms, undefined, { signal: this.closing.signal }).catch(() => undefined);
   }
 }

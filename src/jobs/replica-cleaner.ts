@@ -2,7 +2,7 @@
  * Removes the traces of purged contexts from this node's files, when the leader of a group requests it: truncates the
  * group's log and compacts storage. Compaction is expensive, so groups take turns, with pauses of four times the work.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
+import { pause } from '../base/pause.ts';
 import type { GroupId } from '../../raft/types.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { WorkTimer } from './work-timer.ts';
@@ -101,7 +101,7 @@ export class ReplicaCleaner {
       }
       // The next request starts a failed task again.
       if (!task.isDone && this.tasks.get(task.trace.group) === task) this.tasks.delete(task.trace.group);
-      await this.pause(Math.min(PAUSE_MS_MAX, this.work.take() * PAUSE_FACTOR));
+      await pause(Math.min(PAUSE_MS_MAX, this.work.take() * PAUSE_FACTOR), this.closing.signal);
     }
   }
 
@@ -117,12 +117,8 @@ export class ReplicaCleaner {
       if (status === undefined) return false;
       if (status.firstIndex <= upTo) host.trimLog(group, upTo);
       else if (!status.fetchingSnapshot && (await this.work.measure(() => storage.purgeDeleted(group, contexts)))) return true;
-      await this.pause(POLL_MS);
+      await pause(POLL_MS, this.closing.signal);
     }
     return false;
-  }
-
-  private async pause(ms: number): Promise<void> {
-    await sleep(ms, undefined, { signal: this.closing.signal }).catch(() => undefined);
   }
 }

@@ -7,14 +7,8 @@ import { quoted, Refusal, type ForeignMessage } from '../formats/index.ts';
 /** Keeps recursive readers within the stack. Nodes allow 64 by default. */
 const DEPTH_MAX = 1000;
 
-export function isMessageId(id: string): boolean {
-  return (
-    Buffer.byteLength(id) <= limit.ID_BYTES_MAX && id.isWellFormed() && id !== '.' && id !== '..'
-  );
-}
-
 export function isContextId(id: string): boolean {
-  return id !== '' && isMessageId(id) && !/\p{Cc}/u.test(id);
+  return id !== '' && limit.isMessageId(id) && !/\p{Cc}/u.test(id);
 }
 
 export function checkConversation(id: string, { metadata = {} }: Settings): void {

@@ -2,6 +2,7 @@
  * The conversations of an import, between reading and storing. Messages and their index are in a
  * spool. Memory holds one offset for each conversation, and the index of those being stored.
  */
+import { isMessageId } from '../../../src/base/message-limits.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import {
@@ -14,7 +15,7 @@ import {
   type Piece,
 } from '../formats/index.ts';
 import { CallIds } from './call-ids.ts';
-import { checkConversation, checkMessage, depthOf, fileBytesOf, isMessageId } from './limits.ts';
+import { checkConversation, checkMessage, depthOf, fileBytesOf } from './limits.ts';
 import { branchesOf, isRows, type Branch, type OrderOptions, type Slot } from './order.ts';
 import { Spool } from './spool.ts';
 
