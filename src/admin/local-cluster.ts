@@ -9,6 +9,7 @@ import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync } from
 import { createServer } from 'node:net';
 import { join, relative, resolve } from 'node:path';
 import { isSea } from 'node:sea';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { takeSettings } from '../config/setting-options.ts';
 import { VARIABLES } from '../config/config.ts';
@@ -25,6 +26,8 @@ const NODES_MAX = 16;
 const READY_TIMEOUT_MS = 60_000;
 const READY_POLL_MS = 50;
 const STOP_TIMEOUT_MS = 15_000;
+/** Launchers such as npm pass on a signal that the whole process group got too. */
+const REPEATED_SIGNAL_MS = 500;
 const RESTART_DELAY_MS = 1000;
 const LOG_TAIL_LINES = 8;
 
@@ -53,6 +56,7 @@ interface Node {
 const options = readOptions();
 const nodes = describeNodes(options);
 let stopping = false;
+let killsFrom = Infinity;
 
 process.on('SIGINT', () => void stop(0));
 process.on('SIGTERM', () => void stop(0));
@@ -190,7 +194,7 @@ async function restart(node: Node): Promise<void> {
       console.log(`${node.name} is ready again after ${seconds(performance.now() - started)} (pid ${node.child.pid ?? '-'}).`);
       return;
     }
-    await pause(READY_POLL_MS);
+    await sleep(READY_POLL_MS);
   }
 }
 
@@ -208,7 +212,7 @@ async function allReady(): Promise<boolean> {
       await stop(1);
       return false;
     }
-    await pause(READY_POLL_MS);
+    await sleep(READY_POLL_MS);
   }
 }
 
@@ -226,10 +230,11 @@ async function readiness(node: Node): Promise<string | null> {
 /** Asks every node to stop, waits, and ends this process. A second call kills what is left. */
 async function stop(code: number): Promise<void> {
   if (stopping) {
-    for (const node of nodes) node.child?.kill('SIGKILL');
+    if (performance.now() >= killsFrom) for (const node of nodes) node.child?.kill('SIGKILL');
     return;
   }
   stopping = true;
+  killsFrom = performance.now() + REPEATED_SIGNAL_MS;
   const running = nodes.filter((node) => node.child !== null);
   console.log(`\nStopping ${running.length} node${running.length === 1 ? '' : 's'} (again to kill)`);
   await Promise.all(running.map(stopNode));
@@ -284,10 +289,6 @@ function walkthrough(): string {
 
 Then open ${first?.url}/console/ in a browser to see the cluster and this conversation.
 `;
-}
-
-function pause(ms: number): Promise<void> {
-  return new Promise((done) => setTimeout(done, ms));
 }
 
 function seconds(ms: number): string {

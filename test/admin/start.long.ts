@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test, type TestContext } from 'node:test';
@@ -81,6 +81,16 @@ test('--cluster runs three nodes with the settings of .env, and stops them', asy
   child.kill('SIGHUP');
   assert.deepEqual(await closed, [0, null]);
   for (const node of [0, 1, 2]) await assert.rejects(call(at(node)));
+});
+
+test('a signal that a launcher repeats does not kill the nodes', async (t) => {
+  const [cwd, port] = [newFolder(), await freePort()];
+  const words = [...FASTPACA, 'start', '--cluster', '--nodes=1', `--port=${port}`];
+  const { child, closed } = await launch(t, words, { cwd, awaited: `:${port}/console/` });
+  // Two of a kind could arrive as one.
+  for (const signal of ['SIGINT', 'SIGTERM'] as const) child.kill(signal);
+  assert.deepEqual(await closed, [0, null]);
+  assert.match(readFileSync(join(cwd, 'data/cluster/node-1.log'), 'utf8'), /"type":"stopped"/);
 });
 
 test('a bad option is named, and nothing is written', async () => {
