@@ -9,7 +9,8 @@ import { RenderCache } from '../../src/service/render-cache.ts';
 import type { ReadVerb } from '../../src/service/queries.ts';
 import { read } from '../../src/service/replica-reads.ts';
 import { MemoryRows, append, policy, put, user } from '../support/contexts-fixture.ts';
-import { commands } from '../contexts/models/windows.ts';
+import { anyEdit, anyErasure } from '../contexts/models/edits.ts';
+import { CachingRows, commands } from '../contexts/models/windows.ts';
 import { GROUP, Mesh } from '../support/mesh.ts';
 import type { WindowQuery } from '../../src/service/queries.ts';
 
@@ -34,6 +35,8 @@ function fromRows(rows: MemoryRows, verb: ReadVerb): string {
     case 'window':
       return answerOf(rows, { verb: 'window', query: { ...verb.query, atVersion: header.version, revision: header.configRevision } }, none);
     case 'tail': {
+      // A tail skips removed messages, so its range is not that of a page.
+      if (header.removedCount > 0) return answerOf(rows, verb, none);
       const to = header.lastSeq - verb.offset;
       const fromSeq = Math.max(1, to - verb.limit + 1);
       const page = answerOf(rows, { verb: 'messages', query: { fromSeq, toSeq: Math.max(0, to), afterVersion: null, limit: verb.limit } }, none);
@@ -55,12 +58,12 @@ const wanted: fc.Arbitrary<ReadVerb> = fc.oneof(
     .map((query): ReadVerb => ({ verb: 'window', query: { ...WINDOW, ...query, full: query.full && query.budgetTokens === null } })),
 );
 
-/** Steps of a history; `restore` replaces the state like an installed snapshot. */
+/** Steps of a history; `restore` empties the cache like an installed snapshot. */
 type Step = { readonly command: Command } | { readonly restore: true } | { readonly read: readonly ReadVerb[] };
 
 const step: fc.Arbitrary<Step[]> = fc
   .tuple(
-    commands,
+    fc.oneof(commands, fc.array(fc.oneof({ weight: 6, arbitrary: anyEdit }, anyErasure), { minLength: 20, maxLength: 60 })),
     fc.array(
       fc.oneof(
         { weight: 12, arbitrary: fc.array(wanted, { minLength: 1, maxLength: 4 }).map((verbs): Step => ({ read: verbs })) },
@@ -94,8 +97,8 @@ function current(rows: MemoryRows, command: Command): Command | null {
 }
 
 function replay(steps: readonly Step[], bytesMax: number): void {
-  let rows = new MemoryRows();
-  const contexts = new ContextCache(bytesMax);
+  const rows = new CachingRows(bytesMax);
+  const contexts = rows.cache;
   const cache = new RenderCache(contexts);
   rows.run(put({ tokenBudget: 300, policy: policy({ limit: 12 }) }));
   for (const [i, one] of steps.entries()) {
@@ -103,11 +106,7 @@ function replay(steps: readonly Step[], bytesMax: number): void {
       const command = current(rows, one.command);
       if (command === null) continue;
       rows.run(command);
-      if (rows.header('c')?.status === 'purged') contexts.delete('c');
     } else if ('restore' in one) {
-      const other = new MemoryRows();
-      for (const [name, row] of rows.stored) other.stored.set(name, row);
-      rows = other;
       contexts.clear();
     } else {
       for (const verb of one.read) assert.equal(answerOf(rows, verb, cache), fromRows(rows, verb), `step ${i}: ${JSON.stringify(verb)}`);
@@ -121,7 +120,7 @@ function newest(rows: MemoryRows, cache: RenderCache, from: number, to: number):
 }
 
 describe('rendered messages', () => {
-  it('change no byte of an answer, over appends, cuts, settings, calibration, trims, restored snapshots and purges', () => {
+  it('change no byte of an answer, over appends, cuts, edits, erasures, settings, calibration, trims, restored snapshots and purges', () => {
     for (const bytesMax of [64 * 1024 * 1024, 6000, 0]) fc.assert(fc.property(step, (steps) => replay(steps, bytesMax)), { numRuns: 15 });
   });
 
