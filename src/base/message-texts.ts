@@ -6,8 +6,11 @@ export interface Text {
   readonly text: string;
 }
 
-/** In a `part` only known fields have content. In tool `data` all have, and strings may be JSON. */
-type Scope = 'part' | 'data';
+/**
+ * In a `part` only known fields have content. In tool `data` all have, and strings may be JSON.
+ * Windows put no notes in `prose`, the fields of a text part.
+ */
+type Scope = 'part' | 'prose' | 'data';
 
 interface Field {
   readonly value: unknown;
@@ -43,7 +46,7 @@ const FILE = '\ufffc';
 /** A reference to an attachment, after the start of its base64. */
 // oxlint-disable-next-line no-control-regex
 const REFERENCE = /[\w+/]{0,16}\u0001[0-9a-f]{64}/g;
-const LINK = /\/v1\/contexts\/[^\s/]+\/attachments\/[0-9a-f]{64}(?:\?base64|\?type=[\w%.-]+)?/g;
+const LINK = /^\/v1\/contexts\/[^\s/]+\/attachments\/[0-9a-f]{64}(?:\?base64|\?type=[\w%.-]+)?$/;
 /** Notes of a window in the place of a result, a file, or the middle of a result (src/providers). */
 const NOTE = /\[(?:This older tool result is no longer shown\.|file not shown)\]/g;
 const GAP = /\n\[… (?:about )?\d+ characters not shown …\]\n/;
@@ -67,10 +70,11 @@ export function textsOf(parts: readonly unknown[]): Text[] {
     if (Array.isArray(value)) {
       for (const item of value.toReversed()) stack.push({ value: item, scope, name });
     } else if (typeof value === 'object') {
-      const fields = (scope === 'part' ? partFields : dataFields)(value as Record<string, unknown>);
+      const fields = (scope === 'data' ? dataFields : partFields)(value as Record<string, unknown>);
       for (const inner of fields.toReversed()) stack.push(inner);
     } else {
-      texts.push({ label: name && `${name}: `, text: composed(withoutStandIns(String(value))) });
+      const text = scope === 'prose' ? String(value) : withoutNotes(String(value));
+      texts.push({ label: name && `${name}: `, text: composed(withoutFiles(text)) });
     }
   }
   return texts;
@@ -85,11 +89,12 @@ function partFields(part: Record<string, unknown>): Field[] {
     (name === 'data' && part['type'] === 'text');
   // Results of OpenAI's chat format and of LangChain are text parts.
   const isResult = 'tool_call_id' in part;
+  const scope = part['type'] === 'text' && !('toolCallId' in part) ? 'prose' : 'part';
   return Object.entries(part)
     .filter(([name]) => isProse(name) || DATA_FIELDS.has(name))
     .map(([name, value]) => ({
       value,
-      scope: isProse(name) && !isResult ? 'part' : 'data',
+      scope: isProse(name) && !isResult ? scope : 'data',
       name: '',
     }));
 }
@@ -168,11 +173,13 @@ export function keepSpelling(_key: string, value: unknown, context?: { source?: 
   return typeof value === 'number' && context?.source ? parseExactly(context.source) : value;
 }
 
-function withoutStandIns(text: string): string {
+function withoutNotes(text: string): string {
+  return text.replace(NOTE, FILE).replace(GAP, FILE);
+}
+
+function withoutFiles(text: string): string {
   return (text.includes('\u0001') ? text.replace(REFERENCE, FILE) : text)
     .replace(LINK, FILE)
-    .replace(NOTE, FILE)
-    .replace(GAP, FILE)
     .replace(DATA_URL, FILE)
     .replace(BASE64_RUN, (run) => (/[a-z]/.test(run) && /[A-Z]/.test(run) ? FILE : run));
 }

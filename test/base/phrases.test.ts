@@ -35,3 +35,12 @@ test('a shortened result has the values of its ends, wherever the gap cuts its J
   const prose = shortened('[2026] "a": b c', 'd "e": f [1]');
   assert.ok(textWith(prose, '"a": b c') && textWith(prose, 'd "e": f'));
 });
+
+test('prose that quotes a note or a link is searched whole', () => {
+  const link = `/v1/contexts/chat/attachments/${'a'.repeat(64)}`;
+  for (const text of ['Why [file not shown]?', `GET ${link} fails`]) {
+    assert.equal(textWith([{ type: 'text', text }], text), text);
+  }
+  const result = { type: 'text', toolCallId: 'a', text: '[file not shown]' };
+  assert.equal(textWith([result], 'shown') ?? textWith([{ text: link }], 'chat'), undefined);
+});
