@@ -130,6 +130,18 @@ test('issuer and audience take lists, and one value may have commas', async (t) 
   }
 });
 
+test('the audience is aud, else client_id, else azp', async (t) => {
+  const access = await open(t, { AUDIENCE: 'web' });
+  for (const [first, second] of [
+    ['aud', 'client_id'],
+    ['aud', 'azp'],
+    ['client_id', 'azp'],
+  ] as const) {
+    assert.equal((await access({ [first]: 'web', [second]: 'x' })).via, 'jwt', first);
+    assert.equal((await access({ [first]: 'x', [second]: 'web' })).error, 'unauthorized', second);
+  }
+});
+
 test('a setting that cannot mean what it seems to stops the start', async () => {
   for (const [name, text, cause] of [
     ['AUDIENCE', '', /set but empty/],

@@ -103,6 +103,15 @@ describe('idempotency keys', () => {
     assert.equal(rows.run(append([user()], { key: 'k' }), start + KEYED_AGE_MS_MAX + 3).writes.length, 0);
   });
 
+  it('keep their new answer when they are used again before the old one is swept', () => {
+    const rows = created();
+    const keyed = (i: number, stampMs: number) => rows.run(append([user()], { key: `k${i}` }), 1_700_000_000_000 + stampMs);
+    for (let i = 0; i < 20; i++) keyed(i, 0);
+    for (let i = 19; i >= 0; i--) keyed(i, KEYED_AGE_MS_MAX + 1);
+    for (let i = 0; i < 20; i++) keyed(i, KEYED_AGE_MS_MAX + 2);
+    assert.equal(rows.head.lastSeq, 40);
+  });
+
   it('are kept for the newest 10,000 keyed writes, and storage stays bounded', () => {
     const rows = created();
     for (let i = 0; i < KEYED_MAX; i++) rows.run(append([user()], { key: `k${i}` }));

@@ -98,6 +98,13 @@ for (const [name, chosen] of Object.entries(POLICIES)) {
       for (let i = 0; i < 20; i++) rows.run(append(step(`${i}`, 100)));
       assert.match(sent(rows), /^1,2,3,/);
     });
+
+    it('the newest of several such texts stays', () => {
+      const remarked = (id: string) => [assistant(call(id)), message('user', [result(id), text()])];
+      const rows = context(chosen, user(), ...remarked('a'), ...remarked('b'));
+      for (let i = 0; i < 20; i++) rows.run(append(step(`${i}`, 100)));
+      assert.match(sent(rows), /^1,(.*,)?5\b/);
+    });
   });
 }
 

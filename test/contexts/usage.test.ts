@@ -62,6 +62,19 @@ describe('usage', () => {
     assert.deepEqual([calibration, fixedTokens], [1024, 300]);
   });
 
+  it('of a former model is discarded, and outlasts other changes of settings', () => {
+    for (const [settings, fixedTokens] of [[{ model: 'gpt-4' }, 900], [{ tokenBudget: 90_000 }, 300]] as const) {
+      const rows = created(100_000);
+      for (let i = 0; i < 5; i++) {
+        rows.run(append([user(10)]));
+        charge(rows, (counted) => counted + 300);
+      }
+      rows.run(put(settings));
+      charge(rows, (counted) => counted + 900);
+      assert.equal(rows.head.fixedTokens, fixedTokens);
+    }
+  });
+
   it('that is sent again and again counts once', () => {
     const rows = created();
     rows.run(usage(2, 500));

@@ -42,6 +42,9 @@ test('what an update leaves out stays as it is', () => {
   assert.deepEqual(mergeSettings(before, put({})), before);
   const after = mergeSettings(before, put({ token_budget: 7 }));
   assert.deepEqual(after, { ...before, tokenBudget: 7 });
+  const cached = put({ policy: { strategy: 'last_n', config: { cache: 'anthropic' } } });
+  assert.deepEqual(mergeSettings(before, cached), { ...before, policy: cached.policy });
+  assert.equal(mergeSettings(null, cached).triggerRatio, 1, 'only a new context gets the default of cache');
 });
 
 test('a ttl lasts until it is set to null', () => {

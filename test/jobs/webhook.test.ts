@@ -90,6 +90,15 @@ test('trying ends after its time', async (t) => {
   assert.deepEqual(counts, { sent: 0, failed: 1, dropped: 0 });
 });
 
+test('a notice that arises while the one before is in flight is sent too, whatever the answer', async (t) => {
+  for (const status of [200, 400, 500]) {
+    const { webhook, told, settled } = await sink(t, (_, nth): number => (nth > 1 ? 200 : (webhook.notify(1, due('c', 8)), status)));
+    webhook.notify(1, due('c'));
+    await settled();
+    assert.deepEqual(told.map(({ body }) => JSON.parse(body).version), [7, 8], `after ${status}`);
+  }
+});
+
 test('one notice a context waits, the newest; beyond the bound the oldest goes', async (t) => {
   const gate = Promise.withResolvers<number>();
   const { webhook, told, counts, settled } = await sink(t, () => gate.promise, { bounds: { notices: 3 } });

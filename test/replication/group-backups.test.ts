@@ -18,6 +18,7 @@ describe('streams of groups for backups', () => {
   let storage: Storage;
   let sender: SnapshotSender;
   let backups: GroupBackups;
+  const router = { hosts: () => true, barrier: async () => true };
   beforeEach(async () => {
     directory = await mkdtemp(join(tmpdir(), 'backups-'));
     storage = await Storage.open(directory);
@@ -25,7 +26,6 @@ describe('streams of groups for backups', () => {
     const rows = Array.from({ length: 30 }, (_, key) => ({ table: 'message' as const, context: 'c', key, value: Buffer.alloc(100_000, key) }));
     await storage.createGroups([0, 1, 2, 3, 4].map((group) => ({ group, replica: 1, conf: CONF, index: 1, term: 1, rows })));
     sender = new SnapshotSender(storage, () => performance.now());
-    const router = { hosts: () => true, barrier: async () => true };
     backups = new GroupBackups({ storage, sender, router, appliedIndex: () => 1, addresses: () => [], dialer: { connector: (timeout) => buildConnector({ timeout }) }, timeoutMs: 100 });
   });
   afterEach(async () => {
@@ -40,6 +40,16 @@ describe('streams of groups for backups', () => {
     const stream = await buffer(await open(0));
     assert.ok(stream.length > 3_000_000 && stream.toString('latin1').endsWith('\0\0\0\0complete'));
     await until('the snapshot to be closed', () => sender.open === 0);
+  });
+
+  it('begin when the replica has caught up, and never on one that cannot', async (t) => {
+    const { mock } = t.mock.method(router, 'barrier', async (): Promise<boolean> => {
+      storage.put(0, { table: 'message', context: 'c', key: 30, value: Buffer.from('acknowledged before') });
+      return new Promise((resolve) => storage.write([], () => resolve(true)));
+    });
+    assert.ok((await buffer(await open(0))).includes('acknowledged before'));
+    mock.mockImplementation(async () => false);
+    await assert.rejects(open(0), { code: 'raft_unavailable' });
   });
 
   it('are bounded: another one starts when one ends, read or not', async () => {

@@ -1,9 +1,10 @@
-/** Calls that go straight to Node's dispatcher behave as those through `fetch`. */
+/** The client's transport: calls straight to Node's dispatcher, and the waits between attempts. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { after, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { getGlobalDispatcher, MockAgent, setGlobalDispatcher } from 'undici';
 import { createClient, type ClientOptions } from '../../sdk/src/index.ts';
 
@@ -61,3 +62,20 @@ test('half an answer and no answer are failures', async () => {
   await assert.rejects(get('/torn'), { code: 'unreachable' });
   await assert.rejects(get('/silent', { timeoutMs: 20 }), /no answer for 20 ms/);
 });
+
+for (const status of [429, 503]) {
+  test(`after ${status} another node is asked at once, and the same after Retry-After`, async (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });
+    t.mock.method(performance, 'now', Date.now);
+    const seconds: number[] = [];
+    const refusing = async (): Promise<Response> =>
+      seconds.push(Date.now() / 1000) > 2
+        ? Response.json({})
+        : Response.json({ error: 'overloaded' }, { status, headers: { 'retry-after': '3' } });
+    const nodes = [`${baseUrl}/a`, `${baseUrl}/b`];
+    const answer = get('/echo', { baseUrl: nodes, retries: 1, fetch: refusing });
+    while (seconds.length < 3 && Date.now() < 5000) t.mock.timers.tick(await setImmediate(10));
+    assert.deepEqual(seconds.map(Math.floor), [0, 0, 3]);
+    await answer;
+  });
+}

@@ -65,6 +65,21 @@ describe('reads', () => {
   const windowQuery = (query: Partial<WindowQuery>): WindowQuery => ({ ...WINDOW, ...query });
   const window = async (query: Partial<WindowQuery> = {}): Promise<Window> => JSON.parse((await store.window(id, windowQuery(query), 'linearizable')).body.toString()) as Window;
 
+  it('find gives every match once to a caller that follows next_to_seq', async () => {
+    const messages = Array.from({ length: 150 }, (_, i) => ({ role: 'user', content: i % 30 === 0 ? 'needle' : 'straw' }));
+    await store.append(id, Buffer.from(JSON.stringify({ messages })), null);
+    for (const limit of [1, 2, 5]) {
+      const seqs: number[] = [];
+      for (let toSeq: number | null = 150; toSeq !== null; ) {
+        const { body } = await store.find(id, { text: 'needle', limit, toSeq }, 'linearizable');
+        const found = JSON.parse(body.toString()) as { messages: Message[]; next_to_seq: number | null };
+        seqs.push(...found.messages.map(({ seq }) => seq));
+        toSeq = found.next_to_seq;
+      }
+      assert.deepEqual(seqs, [121, 91, 61, 31, 1], `limit ${limit}`);
+    }
+  });
+
   it('the tail counts from the newest, oldest first, and is empty past the beginning', async () => {
     assert.deepEqual(await tail(0, 10), []);
     await append(10);
