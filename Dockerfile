@@ -5,9 +5,14 @@
 #   docker run --rm -v fastpaca:/data fastpaca --check            # validates the configuration and ends
 #   docker exec CONTAINER fastpaca ls                             # the command line, on this node
 #
-# To replace a base, or pin it by digest: --build-context debian:TAG=docker-image://debian@sha256:…
+# To pin the bases by digest as well: --build-arg NODE_IMAGE=node@sha256:… --build-arg BASE_IMAGE=debian@sha256:…
+ARG NODE_IMAGE=default-node
+ARG BASE_IMAGE=default-base
+# Dependabot reads only FROM lines without arguments.
+FROM node:26.10.0-trixie-slim AS default-node
+FROM debian:13.7-slim AS default-base
 
-FROM node:26.10.0-trixie-slim AS build
+FROM ${NODE_IMAGE} AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
 COPY cli/package.json cli/
@@ -39,7 +44,7 @@ RUN install --directory --owner=10001 --group=10001 .compile-cache /tmp/first-ru
   && chmod --recursive a+rX .compile-cache
 
 # Only the node binary is taken along: no npm, no compiler, nothing to install more with.
-FROM debian:13.7-slim
+FROM ${BASE_IMAGE}
 RUN apt-get update \
   && apt-get install --yes --no-install-recommends libatomic1 \
   && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/apt /var/log/dpkg.log \

@@ -22,7 +22,7 @@ export interface Stage {
   readonly instructions: readonly Instruction[];
 }
 
-/** Stages in order. Comments and continuations are taken out. */
+/** Stages with instructions, in order; an ARG in FROM names an earlier stage. Comments and continuations are taken out. */
 export function parseDockerfile(text: string): Stage[] {
   const lines = text.replace(/^\s*#.*\n/gm, '').replace(/\\\n/g, ' ').split('\n').map((line) => line.trim()).filter((line) => line !== '');
   const stages: { base: string; name: string; instructions: Instruction[] }[] = [];
@@ -31,10 +31,11 @@ export function parseDockerfile(text: string): Stage[] {
     const text = rest.replace(/\s+/g, ' ');
     if (name === 'FROM') {
       const [base = '', stage = ''] = text.split(' AS ');
-      stages.push({ base, name: stage, instructions: [] });
+      const named = new RegExp(`^ARG ${base.slice(2, -1)}=(.*)`, 'm').exec(lines.join('\n'))?.[1];
+      stages.push({ base: stages.find((one) => one.name === named)?.base ?? base, name: stage, instructions: [] });
     } else stages.at(-1)?.instructions.push({ name, text });
   }
-  return stages;
+  return stages.filter(({ instructions }) => instructions.length > 0);
 }
 
 /** Copies what .dockerignore lets through: the last pattern that matches a path, or a folder above it, decides. */
