@@ -15,14 +15,24 @@ const lines = (line: (i: number) => string): string =>
 const shorten = (text: string, isLegacy = false): string =>
   headAndTail(text, { tokens: count(text), room: ROOM, isLegacy });
 
+const lockEntry = (i: number) => ({
+  version: `4.0.${i}`,
+  integrity: `sha512-${hash('sha512', `${i}`, 'base64')}`,
+  dev: true,
+  license: 'MIT',
+  engines: { node: '>=18' },
+});
+
 const PROSE = read('../../LICENSE').replace(/\s+/g, ' ').repeat(60);
 const ENDS = {
   csv: lines((i) => `${i},${(i * 7) % 97},${i % 13},0.${(i * 31) % 1000}`),
-  json: read('../../package-lock.json').slice(0, 30_000),
+  json: lines((i) => JSON.stringify({ [`node_modules/a-${i}`]: lockEntry(i) }, null, 2)),
   rows: lines((i) => JSON.stringify({ id: i, name: `row ${i}`, tags: ['a', 'b'], ok: true })),
   log: lines((i) => `2026-01-01T10:00:${i % 60}Z INFO req=${hash('md5', `${i}`)} GET /v1/a ${i}ms`),
   code: lines((i) => `  if (rows[${i}]?.isDone !== true) { sum += getValue(ctx, 'k', i); }`),
-  markdown: read('../../docs/api.md'),
+  markdown: lines(
+    (i) => `| \`limit_${i}\` | Returns at most [${i} messages](api.md#pages), the newest first. |`,
+  ),
   chinese: lines(() => '服务器收到请求后，会先检查权限，再把消息写入日志。'),
   japanese: lines(() => 'サーバーは要求を受け取ると、権限を確認して記録します。'),
   base64: lines((i) => hash('sha512', `${i}`, 'base64')),
