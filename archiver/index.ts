@@ -13,10 +13,10 @@ export { joinRow } from './archived-rows.ts';
 export type { ArchivedMessage } from './archived-rows.ts';
 export { ColdMiss, ColdPages, ColdReads, TieredRows } from './cold-reads.ts';
 export type { ColdNeed, ColdSource } from './cold-reads.ts';
-export { parseDatabase, postgresVariables, type DatabaseConfig } from './database-url.ts';
+export { parseDatabase, postgresVariables } from './database-url.ts';
 export { ArchiveSetupError } from './postgres.ts';
 export type { SearchAnswer, SearchHit, SearchQuery } from './search.ts';
-export { connectionWarnings };
+export { connectionWarnings, type ArchiveOptions };
 
 /** An open archive. */
 export interface Archive {

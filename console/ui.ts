@@ -107,13 +107,6 @@ export function tokensOf(count: number): string {
   return `${numberOf(count)} ${count === 1 ? 'token' : 'tokens'}`;
 }
 
-/** 1536 is 1.5 KiB. */
-export function bytesOf(bytes: number): string {
-  const power = Math.min(5, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
-  const value = bytes / 1024 ** power;
-  return `${value.toFixed(value < 10 && power > 0 ? 1 : 0)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'][power]}`;
-}
-
 const UNITS = [['year', 31_536_000], ['month', 2_592_000], ['day', 86_400], ['hour', 3600], ['minute', 60], ['second', 1]] as const;
 const RELATIVE = new Intl.RelativeTimeFormat('en', { numeric: 'auto' });
 

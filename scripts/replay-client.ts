@@ -22,9 +22,6 @@ export interface Answer {
   readonly node: number;
 }
 
-/** Thrown when a call has no final answer by its deadline, with the last failure. */
-export class DeadlineError extends Error {}
-
 export class ReplayClient {
   readonly urls: readonly string[];
   retries: number;
@@ -42,7 +39,7 @@ export class ReplayClient {
     );
   }
 
-  /** Calls node `first`, then others until one answers for good. Throws DeadlineError. */
+  /** Calls node `first`, then others until one answers for good. Throws at the deadline, with the last failure. */
   async call(call: Call, first: number): Promise<Answer> {
     const deadline = performance.now() + this.#deadlineMs;
     let last = 'no try';
@@ -59,7 +56,7 @@ export class ReplayClient {
         last = `${this.urls[node]}: ${reason(error)}`;
       }
       if (performance.now() + waitMs > deadline) {
-        throw new DeadlineError(`${call.method} ${call.path} found no answer within ${this.#deadlineMs / 1000} s; last: ${last}`);
+        throw new Error(`${call.method} ${call.path} found no answer within ${this.#deadlineMs / 1000} s; last: ${last}`);
       }
       this.retries += 1;
       await new Promise((resolve) => setTimeout(resolve, waitMs));

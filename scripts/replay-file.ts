@@ -4,6 +4,7 @@
  */
 import { readFile } from 'node:fs/promises';
 import { elementsOf, forEachMember, isObject } from '../src/base/json.ts';
+import { messageOf } from '../src/base/errors.ts';
 
 const NEWLINE = 0x0a;
 
@@ -34,7 +35,7 @@ export async function readConversations(file: string): Promise<Conversation[]> {
   try {
     bytes = await readFile(file);
   } catch (error) {
-    throw new ReplayFileError(`Cannot read ${file}: ${error instanceof Error ? error.message : String(error)}`);
+    throw new ReplayFileError(`Cannot read ${file}: ${messageOf(error)}`);
   }
   const conversations: Conversation[] = [];
   const ids = new Map<string, number>();
@@ -51,7 +52,7 @@ export async function readConversations(file: string): Promise<Conversation[]> {
       ids.set(conversation.id, uses);
       conversations.push(uses === 1 ? conversation : { ...conversation, id: `${conversation.id}#${uses}` });
     } catch (error) {
-      throw new ReplayFileError(`${file}, line ${line}: ${error instanceof Error ? error.message : String(error)}`);
+      throw new ReplayFileError(`${file}, line ${line}: ${messageOf(error)}`);
     }
   }
   if (conversations.length === 0) throw new ReplayFileError(`${file} holds no conversation. Expected one JSON object a line.`);

@@ -14,11 +14,13 @@ import { compare, readBack } from './replay-check.ts';
 import { ReplayClient } from './replay-client.ts';
 import { ReplayFileError, readConversations } from './replay-file.ts';
 import type { Conversation } from './replay-file.ts';
+import { CONTEXT_ID_BYTES_MAX } from '../src/base/constants.ts';
+import { messageOf } from '../src/base/errors.ts';
+import { inTurns } from '../src/base/in-turns.ts';
 
 const DEFAULT_URLS = 'http://127.0.0.1:4000,http://127.0.0.1:4001,http://127.0.0.1:4002';
 const USAGE = 'Usage: npm run replay -- FILE [--url URL,URL…] [--in-flight 16] [--prefix P] [--token-budget N] [--deadline SECONDS] [--api-key KEY]';
 const SERVER_WAIT_MS = 15_000;
-const CONTEXT_ID_BYTES_MAX = 256;
 const PROBLEMS_SHOWN = 5;
 
 interface Options {
@@ -80,7 +82,7 @@ async function replay(client: ReplayClient, conversations: readonly Conversation
   const latencies: number[] = [];
   const writing = new Progress('writing', total, () => client.retries);
   const started = performance.now();
-  await eachOf(runs, options.inFlight, (run, index) => write(client, run, index % client.urls.length, options, latencies, writing));
+  await inTurns(runs, options.inFlight, (run, index) => write(client, run, index % client.urls.length, options, latencies, writing));
   const seconds = (performance.now() - started) / 1000;
   writing.done();
   const retries = client.retries;
@@ -88,7 +90,7 @@ async function replay(client: ReplayClient, conversations: readonly Conversation
   const reading = new Progress('reading back', total, () => client.retries);
   const sums = { written: 0, lost: 0, changed: 0, repeated: 0 };
   const problems: string[] = [];
-  await eachOf(runs, options.inFlight, async (run, index) => {
+  await inTurns(runs, options.inFlight, async (run, index) => {
     const id = options.prefix + run.conversation.id;
     if (run.failure !== null) problems.push(`${id}: ${run.failure}`);
     sums.written += run.acknowledged;
@@ -167,18 +169,6 @@ async function waitForServer(client: ReplayClient): Promise<string | null> {
   }
 }
 
-/** Runs `work` over all items, at most `width` at a time. */
-async function eachOf<T>(items: readonly T[], width: number, work: (item: T, index: number) => Promise<void>): Promise<void> {
-  let next = 0;
-  const lane = async (): Promise<void> => {
-    for (let index = next++; index < items.length; index = next++) {
-      const item = items[index];
-      if (item !== undefined) await work(item, index);
-    }
-  };
-  await Promise.all(Array.from({ length: Math.min(width, items.length) }, lane));
-}
-
 function readOptions(): Options | string {
   try {
     const { values, positionals } = parseArgs({
@@ -227,10 +217,6 @@ function numberIn(body: Buffer, field: string): number {
 
 function refusal(method: string, answer: { status: number; body: Buffer }): string {
   return `${method} answered ${answer.status} ${answer.body.toString('utf8').slice(0, 300)}`;
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
 
 function complain(text: string): number {

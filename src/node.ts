@@ -5,9 +5,9 @@ import type { FastifyInstance } from 'fastify';
 import { ColdReads, type Archive } from '../archiver/index.ts';
 import { Ingest } from './ingest/index.ts';
 import { Storage, type StorageOptions } from './storage/index.ts';
-import { IdentityError, LINK_PATH, NodeTls, PEER_PATH, TlsError, openIdentity, ownAddress, type NodeIdentity } from './transport/index.ts';
+import { IdentityError, LINK_PATH, NodeTls, PEER_PATH, TlsError, openIdentity, ownAddress } from './transport/index.ts';
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
-import { ClusterNode, openStore, stopServing } from './cluster/index.ts';
+import { ClusterNode, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
 import { ContextService, Listing, LongReads, MessageExporter, RecentContexts, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
@@ -16,7 +16,7 @@ import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from '.
 import type { Config } from './config/config.ts';
 import { StartError, messageOf } from './base/errors.ts';
 import type { Logger, NodeLogger } from './telemetry/log.ts';
-import { createMetrics, type Metrics, type NodeSample } from './telemetry/metrics.ts';
+import { createMetrics, type NodeSample } from './telemetry/metrics.ts';
 import type { OtlpTraces } from './telemetry/tracing.ts';
 
 const SCRUB_ROWS_PER_SECOND = 1000;
@@ -31,13 +31,7 @@ interface NodeHooks {
 }
 
 /** Parts that exist before the node joins its cluster. */
-interface Base {
-  readonly config: Config;
-  readonly logger: Logger;
-  readonly metrics: Metrics;
-  readonly storage: Storage;
-  readonly identity: NodeIdentity;
-  readonly tls: NodeTls | null;
+interface Base extends NodeParts {
   readonly traces: OtlpTraces | null;
 }
 

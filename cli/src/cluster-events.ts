@@ -5,7 +5,8 @@ import type { components } from '../../sdk/src/client/api.ts';
 import { FastpacaError, type Client } from '../../sdk/src/index.ts';
 import { parseDuration, parseLocalTime } from '../../src/base/time.ts';
 import { CliError, ExitCode } from './errors.ts';
-import { counted, note, oneLine, style } from './terminal.ts';
+import { note, oneLine, style } from './terminal.ts';
+import { counted } from '../../src/base/amounts.ts';
 
 type Status = components['schemas']['Cluster'];
 export type Story = components['schemas']['ClusterEvents'];
@@ -74,15 +75,6 @@ export function healthLine({ nodes, groups, damaged, waiting }: Status): string 
   const least = Math.min(...groups.map(({ replicas }) => replicas.length));
   const text = `All ${groups.length} groups have a leader and ${counted(least, 'replica')}.`;
   return style('green', text);
-}
-
-/** 1536 is 1.5 KiB. */
-export function sizeOf(bytes: number | undefined): string {
-  if (bytes === undefined) return '-';
-  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
-  const value = bytes / 1024 ** power;
-  const unit = ['B', 'KiB', 'MiB', 'GiB', 'TiB'][power];
-  return `${value.toFixed(value < 10 && power > 0 ? 1 : 0)} ${unit}`;
 }
 
 /** Resolves when the node is drained. Throws if the drain is cancelled. */

@@ -4,6 +4,7 @@ import { itemsOfMessage } from '../../src/providers/index.ts';
 import { isFromLangChain, toStored } from '../../sdk/src/adapters/langchain/langchain-messages.ts';
 import type { Message } from '../../sdk/src/index.ts';
 import { fileNote, Transcript, type Call, type Turn } from './transcript.ts';
+import { parseOr } from '../../src/base/json.ts';
 
 type Json = Readonly<Record<string, unknown>>;
 
@@ -108,9 +109,5 @@ function uiFile(file: Json): object {
 }
 
 function parsed(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return text;
-  }
+  return parseOr(text, text);
 }

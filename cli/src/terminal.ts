@@ -5,6 +5,8 @@ import { stripVTControlCharacters, styleText } from 'node:util';
 import measure from 'fast-string-truncated-width';
 import { wrapAnsi } from 'fast-wrap-ansi';
 
+export { counted } from '../../src/base/amounts.ts';
+
 type Style = Parameters<typeof styleText>[0];
 
 /** Longer lines are hard to read. */
@@ -84,10 +86,6 @@ export function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[]
   };
   const header = line(columns.map(({ title }) => title), () => 'dim');
   return [header, ...rows.map((row, i) => line(cells[i] ?? [], (column) => column.style?.(row)))].join('\n');
-}
-
-export function counted(count: number, noun: string): string {
-  return `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`;
 }
 
 const UNITS = [['d', 86_400], ['h', 3600], ['m', 60], ['s', 1]] as const;

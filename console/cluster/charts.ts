@@ -7,7 +7,8 @@ import type uPlot from 'uplot';
 import { EVENT_LEVELS, type StoryEvent } from './events.ts';
 import type { ClusterNode } from './health.ts';
 import { Chip, colorOf } from './node-color.ts';
-import { bytesOf, Waiting, type Html, type Loaded } from '../ui.ts';
+import { Waiting, type Html, type Loaded } from '../ui.ts';
+import { bytesOf } from '../../src/base/amounts.ts';
 
 export type History = components['schemas']['ClusterHistory'];
 type MetricName = Exclude<keyof History['nodes'][number], 'id'>;

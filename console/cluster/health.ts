@@ -1,6 +1,6 @@
 /** Health of a cluster in sentences: causes and remedies, from the answer of GET /v1/cluster. docs/troubleshoot.md says more. */
 import type { components } from 'client/api.ts';
-import { bytesOf, numberOf } from '../ui.ts';
+import { bytesOf, counted } from '../../src/base/amounts.ts';
 
 export type Cluster = components['schemas']['Cluster'];
 export type ClusterNode = Cluster['nodes'][number];
@@ -100,8 +100,4 @@ function progress({ nodes, moves }: Cluster): Finding[] {
   const versions = [...new Set(nodes.flatMap(({ version }) => version ?? []))].sort();
   if (versions.length > 1) out.push({ level: 'quiet', text: `The nodes run versions ${LIST.format(versions)}. New formats are used once all run the latest.` });
   return out;
-}
-
-function counted(count: number, noun: string): string {
-  return `${numberOf(count)} ${noun}${count === 1 ? '' : 's'}`;
 }

@@ -8,7 +8,8 @@ import { Groups } from './groups.ts';
 import { healthOf, isUp, type Cluster, type ClusterNode, type Finding } from './health.ts';
 import { stuckMessages } from './history.ts';
 import { Chip } from './node-color.ts';
-import { bytesOf, Confirm, numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
+import { Confirm, numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
+import { bytesOf } from '../../src/base/amounts.ts';
 
 /** An answer has 30 KB, so a cluster is watched closely only while something is wrong or moves. */
 const CALM_MS = 5000;

@@ -2,7 +2,7 @@
  * Reads messages for display, in the layouts of OpenAI, Anthropic, the AI SDK, LangChain and others. It is lenient: what it does not
  * know is shown as JSON. src/providers/ reads the same layouts exactly, for models.
  */
-import { isObject, type JsonObject as Fields } from '../../src/base/json.ts';
+import { isObject, parseOr, type JsonObject as Fields } from '../../src/base/json.ts';
 
 export interface FileBlock {
   readonly type: 'file';
@@ -136,11 +136,7 @@ function fileOf(type: string, fields: Fields): FileBlock | null {
 /** Arguments and results are often JSON in a text. */
 function parsed(value: unknown): unknown {
   if (typeof value !== 'string' || !/^\s*[[{]/.test(value)) return value ?? '';
-  try {
-    return JSON.parse(value) as unknown;
-  } catch {
-    return value;
-  }
+  return parseOr(value, value);
 }
 
 function textsOf(list: unknown): string {

@@ -13,6 +13,7 @@ import { go, linkTo } from '../route.ts';
 import { numberOf, useLoaded, Waiting, windowTokens, type Html } from '../ui.ts';
 import { VirtualList } from './virtual-list.ts';
 import { PhraseForm } from '../window/phrase-form.ts';
+import { firstWhere } from '../../src/base/binary-search.ts';
 
 
 /** Messages of one list: browsers limit the height of a page. */
@@ -131,12 +132,7 @@ function cutsAfter(log: MessageLog, seq: number, entry: Entry, cuts: readonly Co
   const next = log.entry(seq + 1);
   const from = appendedAt(entry);
   const to = next !== null ? appendedAt(next) : seq === log.lastSeq ? Infinity : from + 1;
-  let [low, high] = [0, cuts.length];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if ((cuts[middle]?.version ?? 0) < from) low = middle + 1;
-    else high = middle;
-  }
+  const low = firstWhere(0, cuts.length, (i) => (cuts[i]?.version ?? 0) >= from);
   const after = cuts.findIndex(({ version }, i) => i >= low && version >= to);
   return low === cuts.length ? [] : cuts.slice(low, after === -1 ? undefined : after);
 }

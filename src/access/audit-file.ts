@@ -4,6 +4,7 @@ import * as fs from 'node:fs';
 import { dirname, join, resolve, sep } from 'node:path';
 import type { AuditTarget } from '../config/access-settings.ts';
 import { messageOf } from '../base/errors.ts';
+import { isObject, parseOr } from '../base/json.ts';
 
 const HEAD_FILE = 'audit.head';
 /** Padded to this length, so that one write replaces it and needs no new block of a full disk. */
@@ -137,13 +138,9 @@ function readAt(fd: number, position: number, length: number): Buffer {
 
 /** 0 unless it is a whole, chained line of this node. Nodes on one machine may share a file. */
 function numberOf(line: string, node: string): number {
-  try {
-    const fields = JSON.parse(line) as Record<string, unknown>;
-    const isOwn = fields['type'] === 'audit' && fields['node'] === node;
-    return isOwn && Number.isSafeInteger(fields['n']) ? Number(fields['n']) : 0;
-  } catch {
-    return 0;
-  }
+  const fields = parseOr(line, null);
+  const isOwn = isObject(fields) && fields['type'] === 'audit' && fields['node'] === node;
+  return isOwn && Number.isSafeInteger(fields['n']) ? Number(fields['n']) : 0;
 }
 
 export function unwritable(cause: string): string {

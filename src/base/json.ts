@@ -162,10 +162,15 @@ export function membersOf(bytes: Uint8Array, { start, end }: Span): Map<string, 
 /** The short string in `span`; null for any other value. */
 export function nameIn(bytes: Uint8Array, { start, end }: Span): string | null {
   if (end - start > NAME_BYTES_MAX) return null;
+  const value = parseOr(readUtf8(bytes, start, end) ?? '', null);
+  return typeof value === 'string' ? value : null;
+}
+
+/** The value of a JSON text; `fallback` if the text is not JSON. */
+export function parseOr(text: string, fallback: unknown): unknown {
   try {
-    const value: unknown = JSON.parse(readUtf8(bytes, start, end) ?? '');
-    return typeof value === 'string' ? value : null;
+    return JSON.parse(text);
   } catch {
-    return null;
+    return fallback;
   }
 }

@@ -41,15 +41,18 @@ const WATCH_MS = 1000;
 /** A node whose last sync took longer should lead no group. A sound disk syncs within a few milliseconds. */
 const SLOW_DISK_MS = 500;
 
-interface ClusterNodeOptions {
+export interface NodeParts {
   readonly config: Config;
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly storage: Storage;
   readonly identity: NodeIdentity;
+  readonly tls: NodeTls | null;
+}
+
+interface ClusterNodeOptions extends NodeParts {
   /** host:port at which peers reach this node. */
   readonly address: string;
-  readonly tls: NodeTls | null;
   readonly traces: (CommandTraces & { timed(machine: StateMachine): StateMachine }) | null;
   /** Called at most once, when the process must end. */
   readonly fatal: (error: Error) => void;

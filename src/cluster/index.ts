@@ -1,5 +1,5 @@
 /** Membership of the cluster and placement of replicas: founding, topology, readiness. Does not know the API. */
-export { ClusterNode } from './cluster-node.ts';
+export { ClusterNode, type NodeParts } from './cluster-node.ts';
 export { tooOldFor } from './formats.ts';
 export { PROMISE_FACT } from './founding.ts';
 export { stopServing } from './graceful-stop.ts';

@@ -2,7 +2,7 @@
  * Configuration: environment variables, parsed once, validated against each other and frozen. Unknown FASTPACA_ variables stop
  * the start, so that a misspelt one is noticed. Constants of the stored data are in constants.ts.
  */
-import { ArchiveSetupError, parseDatabase, postgresVariables, type DatabaseConfig } from '../../archiver/index.ts';
+import { ArchiveSetupError, parseDatabase, postgresVariables, type ArchiveOptions } from '../../archiver/index.ts';
 import { KNOWN_MODELS, tokenizerOf } from '../ingest/index.ts';
 import { AUDIT_ALLOWED, parseAuditTarget, parseTenantLimits, TENANT_LIMITS_ALLOWED } from './access-settings.ts';
 import { readTraceSettings } from './trace-settings.ts';
@@ -38,12 +38,7 @@ interface WebhookConfig {
   readonly secret: string;
 }
 
-interface ArchiverConfig extends DatabaseConfig {
-  readonly poolSize: number;
-  readonly flushIntervalMs: number;
-  readonly batchSize: number;
-  readonly migrateOnBoot: boolean;
-}
+type ArchiverConfig = ArchiveOptions['config'];
 
 const MiB = 1024 * 1024;
 

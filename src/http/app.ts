@@ -5,7 +5,7 @@ import swagger, { type FastifyDynamicSwaggerOptions } from '@fastify/swagger';
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
 import type { AuditLog } from '../access/index.ts';
 import type { Ingest } from '../ingest/index.ts';
-import type { ServerTls } from '../transport/index.ts';
+import type { NodeTls } from '../transport/index.ts';
 import { limitsOf } from '../config/access-settings.ts';
 import { PEER_PROTOCOL } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
@@ -44,7 +44,7 @@ export interface AppDeps extends RouteDeps {
   readonly leaders?: Leaders;
   readonly traces?: RequestTraces | null;
   /** null: plain TCP. */
-  readonly tls?: ServerTls | null;
+  readonly tls?: NodeTls | null;
   /** Default: unbounded. */
   readonly connections?: Connections;
   readonly timeouts?: ReceiveTimeouts;

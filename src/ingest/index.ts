@@ -3,7 +3,7 @@
  * storage nor http.
  */
 export { linksIn } from './attachments.ts';
-export type { Attachment, LinkedAttachments } from './attachments.ts';
+export type { LinkedAttachments } from './attachments.ts';
 export { CLAIM_BODY, CLAIM_PATTERN, encodeClaimToken, parseClaim, parseUsage, USAGE_BODY } from './claims-and-usage.ts';
 export type { ClaimRequest } from './claims-and-usage.ts';
 export { FORK_BODY, parseFork } from './fork.ts';
@@ -12,7 +12,7 @@ export { checkDraftId, CHUNKS_BODY, DRAFT_BODY, LATEST_DRAFT, parseChunks, parse
 export type { ChunksRequest, DraftRequest } from './drafts.ts';
 export { FairQueue } from './fair-queue.ts';
 export type { ClientName } from './fair-queue.ts';
-export { commandBytes, idTextOf, Ingest, packCommand, unpackCommand, ZSTD_OPTIONS } from './ingest.ts';
+export { commandBytes, idTextOf, Ingest, packCommand, unpackCommand } from './ingest.ts';
 export type { CommandRequest, MadeCommand, MessageName } from './ingest.ts';
 export { KNOWN_MODELS, tokenizerOf } from './tokenizer/models.ts';
 export { assertStorable, savingsJson } from './savings.ts';

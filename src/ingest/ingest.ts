@@ -258,7 +258,7 @@ const PACKED_BYTES_MAX = 1024 * 1024;
 /** Smallest saving that is worth unpacking on each replica. */
 const SAVED_MIN = 0.25;
 /** The fastest of the usual levels, because requests wait for it. */
-export const ZSTD_OPTIONS = { params: { [constants.ZSTD_c_compressionLevel]: 1 } };
+const ZSTD_OPTIONS = { params: { [constants.ZSTD_c_compressionLevel]: 1 } };
 
 /** Compresses a command if that saves enough. Every replica writes its log entry, and LevelDB rewrites it several times. */
 export function packCommand(command: Uint8Array): Uint8Array {

@@ -4,7 +4,7 @@
  */
 import { CALLS_MAX, exceeds, ID_BYTES_MAX, isMessageId, MESSAGES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../base/message-limits.ts';
 import { STORED_ROLES } from '../base/roles.ts';
-import { PartRole, RoleKind, classifyPart, partType, type ContextConfig } from '../contexts/index.ts';
+import { PartRole, RoleKind, classifyPart, partType, type ContextConfig, type PartInfo } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { givenTime } from './given-time.ts';
 import { isObject, SIGNS, type JsonObject } from '../base/json.ts';
@@ -21,12 +21,7 @@ export interface IngestLimits {
 }
 
 /** A part before its tokens are counted. `start` and `end` are relative to partsText. */
-export interface PartDraft {
-  readonly start: number;
-  readonly end: number;
-  readonly kind: string;
-  readonly role: PartRole;
-  readonly callId: string;
+export interface PartDraft extends Omit<PartInfo, 'tokens'> {
   readonly value: JsonObject;
 }
 

@@ -1,23 +1,11 @@
 /** Connects the archive to this node: its groups, rows and proposals. */
 import { Backlog, openArchive, type Archive } from '../../archiver/index.ts';
-import type { ClusterNode } from '../cluster/index.ts';
-import type { MessageRow } from '../contexts/index.ts';
-import type { Config } from '../config/config.ts';
+import type { ClusterNode, NodeParts } from '../cluster/index.ts';
 import { groupOf, TOPOLOGY_GROUP } from '../base/constants.ts';
-import type { Logger } from '../telemetry/log.ts';
-import type { Metrics } from '../telemetry/metrics.ts';
 import { policyText, renderMessage } from '../service/index.ts';
-import type { Storage } from '../storage/index.ts';
 
 /** Programs with this command format plan their searches without statistics of words. */
 const OWN_PLANS_FORMAT = 5;
-
-export interface NodeParts {
-  readonly config: Config;
-  readonly storage: Storage;
-  readonly metrics: Metrics;
-  readonly logger: Logger;
-}
 
 /** null where no archive is configured; nothing of Postgres is loaded then. */
 export async function openNodeArchive({ config, storage, metrics, logger }: NodeParts, { host, machine, router }: ClusterNode): Promise<Archive | null> {
@@ -29,16 +17,11 @@ export async function openNodeArchive({ config, storage, metrics, logger }: Node
     groups: () => host.groups().filter((group) => group !== TOPOLOGY_GROUP),
     leads: (group) => host.isLeader(group),
     propose: (group, command) => router.proposeLed(group, command),
-    renderMessage: renderBody,
+    renderMessage,
     renderPolicy: policyText,
     tailKeep: config.tailKeep,
     trimmed: metrics.archive.trimmed,
   });
   const needsStatistics = (): boolean => !router.hasFormat(OWN_PLANS_FORMAT);
   return openArchive({ config: config.archiver, backlog, metrics: metrics.archive, log: logger, needsStatistics, random: Math.random });
-}
-
-/** A message as the API returns it. */
-export function renderBody(seq: number, row: MessageRow): Uint8Array {
-  return renderMessage(seq, row);
 }

@@ -7,13 +7,13 @@ import { pause } from '../base/pause.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { ERASED_TABLES, PURGE_STEP_ROWS_MAX, encodeCommand, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
+import { ERASED_TABLES, PURGE_STEP_ROWS_MAX, encodeCommand, type ErasedRange, type RowKey, type Table, type MessageRow } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
-import { renderBody } from './archive.ts';
 import { eraseMessages, headerOf, type ErasedRows } from './message-erasure.ts';
 import { ReplicaCleaner, type ErasureQuestion, type ReplicaCleanerOptions, type Trace } from './replica-cleaner.ts';
+import { renderMessage } from '../service/index.ts';
 
 /** Contexts whose traces the replicas remove together. */
 const ROUND_CONTEXTS_MAX = 64;
@@ -52,7 +52,7 @@ export interface ErasureOptions {
 
 interface ErasedArchive {
   erase(context: string): Promise<{ readonly ok: boolean }>;
-  eraseMessages(context: string, range: { readonly from: number; readonly to: number }, render: typeof renderBody): Promise<{ readonly ok: boolean }>;
+  eraseMessages(context: string, range: { readonly from: number; readonly to: number }, render: (seq: number, row: MessageRow) => Uint8Array): Promise<{ readonly ok: boolean }>;
   /** Ends within seconds, and never rejects. */
   cleanIndex(): Promise<void>;
 }
@@ -221,7 +221,7 @@ export class Erasure {
       if (header === null || (ranges === undefined && header.forkedFrom !== null)) continue;
       if (ranges === undefined && !(await archive.erase(context)).ok) return false;
       for (const { fromSeq, endSeq, version } of ranges ?? []) {
-        if (fromSeq < endSeq && !(await archive.eraseMessages(context, { from: fromSeq, to: endSeq - 1 }, renderBody)).ok) return false;
+        if (fromSeq < endSeq && !(await archive.eraseMessages(context, { from: fromSeq, to: endSeq - 1 }, renderMessage)).ok) return false;
         // A flush under way may still write what it has read before.
         if (header.archivedSeq < endSeq - 1 || header.archivedVersion < version) isDone = false;
       }

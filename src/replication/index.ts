@@ -4,7 +4,6 @@
  */
 export { GroupBackups } from './backups.ts';
 export { StateComparison } from './comparison.ts';
-export type { ComparisonStats } from './comparison.ts';
 export { Machine } from './machine.ts';
 export type { Urgency } from './proposal-codec.ts';
 export { Router } from './router.ts';

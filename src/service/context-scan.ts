@@ -7,6 +7,7 @@ import { decodeListedHeader, decodeTerm, plainId, type ListedHeader, type RowKey
 import { ApiError } from '../base/errors.ts';
 import { compareIds, comparePositions, type Position } from './cursor.ts';
 import type { ListSelection } from './queries.ts';
+import { inTurns } from '../base/in-turns.ts';
 
 /** Rows read for one page: if a filter matches few of them, the page ends early. */
 const SCAN_ROWS_MAX = 10_000;
@@ -216,13 +217,4 @@ export function hasStatus(header: ListedHeader | null, status: ListSelection['st
 export function decoded<T>(row: T | null): T {
   if (row === null) throw new Error('a row of a context does not decode');
   return row;
-}
-
-/** Runs `work` over `items`, at most `atOnce` at a time. The first failure stops the rest. */
-export async function inTurns<T>(items: readonly T[], atOnce: number, work: (item: T) => Promise<void>): Promise<void> {
-  let next = 0;
-  const lane = async (): Promise<void> => {
-    for (let item = items[next++]; item !== undefined; item = items[next++]) await work(item);
-  };
-  await Promise.all(Array.from({ length: Math.min(atOnce, items.length) }, lane));
 }

@@ -40,14 +40,8 @@ const COMMAND_BYTES_MIN = 16 * 1024;
 const NO_CLIENT: ClientName = () => '';
 
 /** A request whose messages are counted for the context's model. */
-interface CountedRequest {
+interface CountedRequest extends Omit<CommandRequest, 'context' | 'model' | 'linked' | 'format'> {
   readonly kind: 'append' | 'rewind' | 'edit';
-  readonly idempotencyKey: string | null;
-  readonly isAppendOnly?: boolean;
-  readonly message?: MessageName;
-  readonly erase?: boolean;
-  /** Draft that the messages finish. */
-  readonly draft?: string;
 }
 
 interface ContextServiceOptions extends ContextReadsOptions {

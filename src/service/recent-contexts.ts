@@ -6,8 +6,9 @@
 import { setImmediate } from 'node:timers/promises';
 import { decodeListedHeader, isVisible, plainId, tenantOf, type ContextHeader, type ListedHeader } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
-import { decoded, hasStatus, inTurns, type Found, type ListedRows, type ScanQuery } from './context-scan.ts';
+import { decoded, hasStatus, type Found, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, type Position } from './cursor.ts';
+import { inTurns } from '../base/in-turns.ts';
 
 /** Contexts of a group: trimmed to KEPT when there are twice as many, and read again when erased ones leave fewer than KEPT_MIN. */
 const KEPT = 100;

@@ -10,8 +10,9 @@ import {
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
-import { decoded, GroupTerms, headerOf, inTurns, type ListedRows } from './context-scan.ts';
+import { decoded, GroupTerms, headerOf, type ListedRows } from './context-scan.ts';
 import type { ListSelection } from './queries.ts';
+import { inTurns } from '../base/in-turns.ts';
 
 /** Contexts of each group that one round of an erasure purges, and purges at a time. */
 const IDS_PER_GROUP = 32;

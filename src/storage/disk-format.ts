@@ -47,10 +47,10 @@ export function isIntact(key: Uint8Array, value: Uint8Array, seed = 0): boolean 
 }
 
 /** `payload` followed by the checksum of `key` and `payload`. */
-export function addChecksum(key: Uint8Array, payload: Uint8Array, seed = 0): Uint8Array {
+export function addChecksum(key: Uint8Array, payload: Uint8Array): Uint8Array {
   const value = new Uint8Array(payload.length + CHECKSUM_BYTES);
   value.set(payload);
-  writeU32(value, payload.length, checksum(payload, checksum(key, seed)));
+  writeU32(value, payload.length, checksum(payload, checksum(key, 0)));
   return value;
 }
 

@@ -31,7 +31,7 @@ const BULK_ALONE_BYTES = 1024 * 1024;
 
 export class DurableWriter {
   /** `lastBatchMs` includes the sync; `batchStartedAt` is 0 while no batch is in flight. */
-  readonly stats = { batches: 0, rows: 0, bytes: 0, lastBatchMs: 0, batchStartedAt: 0 };
+  readonly stats = { rows: 0, lastBatchMs: 0, batchStartedAt: 0 };
   private readonly db: Database;
   private readonly onError: (error: Error) => void;
   private readonly onSynced: (ms: number) => void;
@@ -95,18 +95,7 @@ export class DurableWriter {
     stats.batchStartedAt = performance.now();
     try {
       const batch = this.db.batch();
-      const sink: RowSink = {
-        put: (key, value) => {
-          batch.put(key, value);
-          stats.bytes += key.length + value.length;
-        },
-        del: (key) => {
-          batch.del(key);
-          stats.bytes += key.length;
-        },
-      };
-      for (const job of jobs) job.encode(sink);
-      stats.batches++;
+      for (const job of jobs) job.encode(batch);
       stats.rows += batch.length;
       batch.write({ sync: true }).then(
         () => this.finish(jobs),

@@ -8,6 +8,7 @@ import { readSync } from './database.ts';
 import type { Database } from './database.ts';
 import { DamageError, entryTerm, logKey, readEntry } from './disk-format.ts';
 import type { GroupRecord } from './disk-format.ts';
+import { firstWhere } from '../base/binary-search.ts';
 
 export class GroupLog implements LogReader {
   private readonly group: GroupId;
@@ -204,14 +205,7 @@ class EntrySizes {
   /** Number of entries to drop from the front so that at most `bytes` remain. */
   dropToKeep(bytes: number): number {
     const limit = this.end(this.count) - bytes;
-    let low = 0;
-    let high = this.count;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.end(middle) >= limit) high = middle;
-      else low = middle + 1;
-    }
-    return low;
+    return firstWhere(0, this.count, (dropped) => this.end(dropped) >= limit);
   }
 
   /** Running sum after `count` entries. */

@@ -78,9 +78,7 @@ export interface GroupInfo {
 }
 
 export interface StorageStats {
-  readonly batches: number;
   readonly rows: number;
-  readonly bytes: number;
   readonly lastBatchMs: number;
   /** Age of the batch in flight; 0 without one. */
   readonly stalledMs: number;

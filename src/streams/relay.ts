@@ -8,6 +8,7 @@ import { ApiError } from '../base/errors.ts';
 import { readRefusal } from '../transport/index.ts';
 import { decodePeerFrame, encodeFrame } from './frames.ts';
 import { BUFFERED_BYTES_MAX, CloseCode, PEER_HEARTBEAT, type Sink } from './sinks.ts';
+import { parseOr } from '../base/json.ts';
 
 /** Far above the largest message. */
 const FRAME_BYTES_MAX = 256 * 1024 * 1024;
@@ -43,13 +44,9 @@ export function dialPeer(address: string, target: string, { createConnection, ti
 
 /** The error that the other node answered. An unknown one is a problem between the nodes. */
 function refusalOf(status: number, body: Buffer): ApiError {
-  try {
-    const error = ApiError.fromBody(JSON.parse(body.toString()));
-    // `not_found` refers to the request of this node, not to the client's.
-    if (error !== null && error.code !== 'not_found') return error;
-  } catch {
-    // Answered below.
-  }
+  const error = ApiError.fromBody(parseOr(body.toString(), null));
+  // `not_found` refers to the request of this node, not to the client's.
+  if (error !== null && error.code !== 'not_found') return error;
   return new ApiError('raft_unavailable', `A node that hosts this context answered ${status}. Retry.`);
 }
 

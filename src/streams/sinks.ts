@@ -3,6 +3,7 @@ import type { ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
 import { textFrame, type Encoding } from './frames.ts';
+import { isObject, parseOr } from '../base/json.ts';
 
 /** Close codes of RFC 6455 §7.4.1 and its registry. */
 export const CloseCode = {
@@ -123,12 +124,8 @@ export class SocketSink implements Sink {
 
 function isPing(data: WebSocket.RawData): boolean {
   if (!Buffer.isBuffer(data)) return false;
-  try {
-    const value: unknown = JSON.parse(data.toString('utf8'));
-    return typeof value === 'object' && value !== null && 'type' in value && value.type === 'ping';
-  } catch {
-    return false;
-  }
+  const value = parseOr(data.toString('utf8'), null);
+  return isObject(value) && value['type'] === 'ping';
 }
 
 /** Server-sent events (WHATWG HTML §9.2). The client only reads, so it is silent if it reads nothing. */

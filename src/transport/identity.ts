@@ -6,7 +6,7 @@ import { createHash, randomBytes, randomUUID } from 'node:crypto';
 import type { NodeFacts } from '../storage/index.ts';
 import { DocumentError, asCount, asList, asObject, asOptional, asString, asText, decodeDocument, encodeDocument, type Decoder } from './documents.ts';
 
-export const IDENTITY_FACT = 'identity';
+const IDENTITY_FACT = 'identity';
 /** A fact of its own, because it is written often. */
 export const CHECKPOINT_FACT = 'identity/checkpoint';
 const FOUNDED_FACT = 'founding/record';

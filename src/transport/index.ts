@@ -6,11 +6,11 @@ export { NoCommonKeyError, PEER_PATH, PeerDialer, PeerDoor, PeerKeys } from './c
 export { ClusterClock, MACHINE_TIME } from './clock.ts';
 export { asBoolean, asCount, asList, asNullable, asObject, asOptional, asString, asText, decodeDocument, DocumentError, encodeDocument, type Decoder } from './documents.ts';
 export { FENCED_FACT, isPermanent, readFenced, StoreFence } from './fencing.ts';
-export { asFormats, asFoundingRecord, asMembers, CHECKPOINT_FACT, checkStoredName, compareNames, IDENTITY_FACT, IdentityError, MEMBER_FIELDS, openIdentity, readFact, readFounded, recordDigest, renewIdentity, storedIdentity, writeFounded } from './identity.ts';
+export { asFormats, asFoundingRecord, asMembers, CHECKPOINT_FACT, checkStoredName, compareNames, IdentityError, MEMBER_FIELDS, openIdentity, readFact, readFounded, recordDigest, renewIdentity, storedIdentity, writeFounded } from './identity.ts';
 export type { Formats, FoundingRecord, Member, NodeIdentity } from './identity.ts';
 export { LINK_PATH, readRefusal } from './link-dialer.ts';
 export { PeerLinks } from './links.ts';
 export { PeerRequests, RequestKind, type PeerNetwork } from './peer-network.ts';
 export { PeerRegistry, PEERS_FACT } from './peer-registry.ts';
 export { Deadline, Ticker, TimeoutWheel, Turn, type Every } from './timers.ts';
-export { nameProblem, NodeTls, readCertificate, TlsError, type ServerTls } from './tls.ts';
+export { nameProblem, NodeTls, readCertificate, TlsError } from './tls.ts';

@@ -20,12 +20,6 @@ import type { Logger } from '../telemetry/log.ts';
 /** Callers of a route. */
 export type Audience = 'peer' | 'probe' | 'client';
 
-export interface ServerTls {
-  createServer(options: ServerOptions, handler: RequestListener): Server;
-  /** Why the connection may not call routes of this audience, or null. */
-  refusal(socket: Duplex, audience: Audience): string | null;
-}
-
 /** Interval at which the files are read. */
 const WATCH_MS = 10_000;
 const HANDSHAKE_MS = 10_000;
@@ -63,7 +57,7 @@ interface TlsHooks {
   readonly watchMs?: number;
 }
 
-export class NodeTls implements ServerTls {
+export class NodeTls {
   private readonly config: TlsConfig;
   private readonly hooks: TlsHooks;
   private readonly servers = new Set<TlsServer>();

@@ -5,9 +5,9 @@ import { Backlog, TRIM_ROWS_AT_ONCE, type ContextSlice, type PendingContext } fr
 import { groupOf } from '../../src/base/constants.ts';
 import type { ArchiveAck } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { renderBody } from '../../src/jobs/archive.ts';
 import { policyText } from '../../src/service/render.ts';
 import { Mesh, type MeshNode } from '../support/mesh.ts';
+import { renderMessage } from '../../src/service/index.ts';
 
 const ALL = { fromSeq: 1, afterVersion: 0, countMax: 10_000, bytesMax: 64 * 1024 * 1024 };
 const TAIL_KEEP = 5;
@@ -39,7 +39,7 @@ function source(): Backlog {
       const commit = (): Promise<boolean> => node.router.proposeLed(group, command);
       return onPropose === null ? commit() : onPropose(group, commit);
     },
-    renderMessage: renderBody,
+    renderMessage,
     renderPolicy: policyText,
     tailKeep: TAIL_KEEP,
     trimmed: { inc: (count) => void (trimmed += count) },

@@ -7,11 +7,11 @@ import { Backlog, ColdReads, openArchive, type Archive } from '../../archiver/in
 import { groupOf } from '../../src/base/constants.ts';
 import type { ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { renderBody } from '../../src/jobs/archive.ts';
 import { policyText } from '../../src/service/render.ts';
 import { CountingMetrics, KeptLog } from '../support/memory-archive.ts';
 import { openDatabase, type TestDatabase } from '../support/postgres.ts';
 import { Mesh, until, type MeshNode } from '../support/mesh.ts';
+import { renderMessage } from '../../src/service/index.ts';
 
 const GROUPS = 8;
 const SMALL = { tokenBudget: 1000, policy: { strategy: 'last_n', limit: 6, skipKinds: [], targetRatio: 0.5, pin: true } } as const;
@@ -33,7 +33,7 @@ before(async () => {
     groups: () => node.host.groups(),
     leads: (group) => node.host.isLeader(group),
     propose: (group, command) => node.router.proposeLed(group, command),
-    renderMessage: renderBody,
+    renderMessage,
     renderPolicy: policyText,
     tailKeep: 2,
     trimmed: { inc: () => undefined },

@@ -9,13 +9,13 @@ import { ArchiveSearch } from '../../archiver/search.ts';
 import { stopSampling } from '../../archiver/statistics.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { decodeMessageRow, erasedRow } from '../../src/contexts/index.ts';
-import { renderBody } from '../../src/jobs/archive.ts';
 import { prepareArchive } from '../../archiver/migrations.ts';
 import { until } from '../support/processes.ts';
 import { checkOutRelease } from '../support/released.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { append, MemoryRows, put, user } from '../support/contexts-fixture.ts';
+import { renderMessage } from '../../src/service/index.ts';
 
 const WORD = 'zebrafinch';
 const SETUP = { migrate: true, clusterId: 'c' };
@@ -210,9 +210,9 @@ describe('the words of a message', () => {
     rows.run(append([user()]));
     const row = decodeMessageRow(rows.get('message', 'c', 1) ?? assert.fail()) ?? assert.fail();
     await write(slice('c', WORD, 1));
-    const messages = [splitRow(1, erasedRow(row), renderBody, 2)];
+    const messages = [splitRow(1, erasedRow(row), renderMessage, 2)];
     await writeBatch(owner, [{ ...slice('c', WORD, 1), messages }]);
-    await reader.eraseMessages('c', { from: 1, to: 1 }, renderBody);
+    await reader.eraseMessages('c', { from: 1, to: 1 }, renderMessage);
     assert.equal(await has(`message_words WHERE context_id = 'c'`), false);
   });
 

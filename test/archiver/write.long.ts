@@ -9,10 +9,10 @@ import { ArchiveSetupError } from '../../archiver/postgres.ts';
 import { ArchiveReader } from '../../archiver/reader.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { decodeMessageRow, erasedRow } from '../../src/contexts/index.ts';
-import { renderBody } from '../../src/jobs/archive.ts';
 import { KeptLog, MemoryBacklog, type NewArchiveMessage } from '../support/memory-archive.ts';
 import { append, MemoryRows, put, user } from '../support/contexts-fixture.ts';
 import { openDatabase, type TestDatabase } from '../support/postgres.ts';
+import { renderMessage } from '../../src/service/index.ts';
 
 const CLUSTER = 'cluster-1';
 let database: TestDatabase;
@@ -336,11 +336,11 @@ describe('erasure', () => {
     stored.run(put());
     stored.run(append([user(), user(), user(), user()]));
     const rowOf = (seq: number): Uint8Array => stored.get('message', 'c', seq) ?? assert.fail();
-    const entry = { ...conversation('in-part', [{}, {}, {}, {}]).entry, messages: [1, 2, 3, 4].map((seq) => splitRow(seq, rowOf(seq), renderBody)) };
+    const entry = { ...conversation('in-part', [{}, {}, {}, {}]).entry, messages: [1, 2, 3, 4].map((seq) => splitRow(seq, rowOf(seq), renderMessage)) };
     await writeBatch(client, [entry]);
-    const erased = await reader.eraseMessages('in-part', { from: 2, to: 3 }, renderBody);
+    const erased = await reader.eraseMessages('in-part', { from: 2, to: 3 }, renderMessage);
     assert.equal(erased.ok && erased.value, 2);
-    const again = await reader.eraseMessages('in-part', { from: 2, to: 3 }, renderBody);
+    const again = await reader.eraseMessages('in-part', { from: 2, to: 3 }, renderMessage);
     assert.equal(again.ok && again.value, 0);
     const rows = await database.query<{ seq: number; parts: unknown }>(`SELECT seq::int, parts IS NULL AS "isErased" FROM messages WHERE context_id = 'in-part' ORDER BY seq`);
     assert.deepEqual(rows, [false, true, true, false].map((isErased, i) => ({ seq: i + 1, isErased })));
@@ -348,7 +348,7 @@ describe('erasure', () => {
     const found = page.ok ? page.value.map((message) => decodeMessageRow(joinRow(message)) ?? assert.fail()) : assert.fail();
     assert.deepEqual(found.map(({ isErased = false }) => isErased), [false, true, true, false]);
     // A flush that is repeated after the replicas have erased them too.
-    const messages = [1, 2, 3, 4].map((seq) => splitRow(seq, seq === 2 || seq === 3 ? erasedRow(decodeMessageRow(rowOf(seq)) ?? assert.fail()) : rowOf(seq), renderBody));
+    const messages = [1, 2, 3, 4].map((seq) => splitRow(seq, seq === 2 || seq === 3 ? erasedRow(decodeMessageRow(rowOf(seq)) ?? assert.fail()) : rowOf(seq), renderMessage));
     assert.equal((await writeBatch(client, [{ ...entry, messages }])).rejected.size, 0);
   });
 

@@ -5,7 +5,6 @@ import { existsSync, globSync, mkdtempSync, readFileSync, statSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { VARIABLES } from '../../src/config/config.ts';
 import { freePort } from '../support/ports.ts';
@@ -51,26 +50,14 @@ test('the declared port and stop signal are those of the server', () => {
 
 describe('a container', () => {
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-image-'));
-  let image: Image | null = null;
-  let failure: unknown = null;
+  let image: Image;
   before(async () => {
-    try {
-      image = await buildImage(dir, process.execPath);
-    } catch (error) {
-      failure = error;
-    }
+    image = await buildImage(dir, process.execPath);
   });
   after(() => remove(dir));
 
-  function built(_t: TestContext): Image | null {
-    if (failure !== null) throw failure;
-    return image;
-  }
-
   test('contains the server and nothing else', (t) => {
-    const found = built(t);
-    if (found === null) return;
-    const app = found.root.of('/app');
+    const app = image.root.of('/app');
     assert.deepEqual(listing(app), ['.compile-cache', 'LICENSE', 'archiver', 'cli', 'console', 'deploy', 'node_modules', 'package-lock.json', 'package.json', 'raft', 'sbom.cdx.json', 'sdk', 'src']);
     assert.deepEqual(listing(join(app, 'deploy')), ['healthcheck.ts']);
     for (const name of ['typescript', 'node', 'fast-check', '@types']) assert.ok(!existsSync(join(app, 'node_modules', name)), `${name} is for development`);
@@ -80,22 +67,20 @@ describe('a container', () => {
     const shipped = globSync('**/node_modules/{[!@.]*,@*/*}/package.json', { cwd: app }).filter((path) => !/@fastpaca|\/test\//.test(path)).map((path) => JSON.parse(readFileSync(join(app, path), 'utf8')));
     assert.ok(shipped.length > 100);
     assert.deepEqual(shipped.map(({ name, version }) => `${name}@${version}`).filter((id) => !listed.has(id)), [], 'the SBOM lacks these packages');
-    const data = statSync(found.root.of('/data'));
+    const data = statSync(image.root.of('/data'));
     assert.deepEqual([data.uid, data.gid, data.mode & 0o777], [10_001, 10_001, 0o700]);
     const megabytes = Math.round(bytesBelow(app) / 1e6);
-    t.diagnostic(`/app has ${megabytes} MB, the node binary ${Math.round(statSync(found.root.of('/usr/local/bin/node')).size / 1e6)} MB`);
+    t.diagnostic(`/app has ${megabytes} MB, the node binary ${Math.round(statSync(image.root.of('/usr/local/bin/node')).size / 1e6)} MB`);
     assert.ok(megabytes < 80, `/app has grown to ${megabytes} MB`);
   });
 
   test('runs without privileges on a read-only root, is healthy, exits with 0 on SIGTERM and keeps its data', async (t) => {
-    const found = built(t);
-    if (found === null) return;
-    assert.deepEqual([found.user, found.volume], ['10001:10001', '/data']);
+    assert.deepEqual([image.user, image.volume], ['10001:10001', '/data']);
     // Docker fills an empty volume with what the image has there, its owner included.
-    const volume = found.root.of(found.volume);
+    const volume = image.root.of(image.volume);
     const env = { PORT: String(await freePort()), FASTPACA_NODE_NAME: 'single', FASTPACA_BALLAST_BYTES: '0' };
     const url = `http://127.0.0.1:${env.PORT}`;
-    let container = new Container(found, { volume, env: { ...env, NODE_DEBUG_NATIVE: 'COMPILE_CACHE' } });
+    let container = new Container(image, { volume, env: { ...env, NODE_DEBUG_NATIVE: 'COMPILE_CACHE' } });
     t.after(() => container.kill());
     await until('the container to be ready', () => isReady(container, url));
     assert.ok((container.output.match(/was accepted/g) ?? []).length > 300, 'what the build compiled is what runs');
@@ -104,22 +89,22 @@ describe('a container', () => {
     // The compile cache of the build is used by this user.
     const cache = (await container.exec(['node', '-p', 'require("node:module").getCompileCacheDir()'], env)).trim();
     assert.match(cache, /^\/app\/\.compile-cache\/.*-10001$/);
-    assert.ok(listing(found.root.of(cache)).length > 300, 'the sources and the packages');
+    assert.ok(listing(image.root.of(cache)).length > 300, 'the sources and the packages');
     assert.match(status, /^Uid:\t10001\t10001\t10001\t10001$/m);
     assert.match(status, /^CapEff:\t0+$/m);
     assert.match(status, /^NSpid:\t\d+\t1$/m);
     await assert.rejects(container.exec(['touch', '/app/x'], env), /Read-only file system/);
     await assert.rejects(container.exec(['touch', '/tmp/x'], env), /Read-only file system/);
-    assert.match(await container.exec(found.healthcheck, env), /HTTP 200/);
+    assert.match(await container.exec(image.healthcheck, env), /HTTP 200/);
     assert.match(await container.exec(['fastpaca', 'cluster', 'status'], env), /single .* active/);
-    await assert.rejects(container.exec(found.healthcheck, { ...env, PORT: '1' }), /ECONNREFUSED/, 'a health check that cannot fail');
+    await assert.rejects(container.exec(image.healthcheck, { ...env, PORT: '1' }), /ECONNREFUSED/, 'a health check that cannot fail');
 
     assert.equal((await fetch(`${url}/v1/contexts/kept`, { method: 'PUT', headers: JSON_TYPE, body: '{}' })).status, 201);
     assert.equal((await fetch(`${url}/console/main.ts`)).status, 200);
     assert.equal(await container.stop('SIGTERM'), 0, container.output);
     assert.match(container.output, /"type":"stopped"/);
 
-    container = new Container(found, { volume, env });
+    container = new Container(image, { volume, env });
     await until('the container to be ready again', () => isReady(container, url));
     assert.equal((await fetch(`${url}/v1/contexts/kept`)).status, 200);
     assert.equal(await container.stop('SIGTERM'), 0, container.output);

@@ -7,7 +7,6 @@ import { ColdPages, ColdReads } from '../../archiver/index.ts';
 import type { ArchiveRead, ArchiveReader, RangeQuery } from '../../archiver/reader.ts';
 import type { Command, NewMessage } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { renderBody } from '../../src/jobs/archive.ts';
 import { LongReads } from '../../src/service/long-reads.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
 import { RenderCache } from '../../src/service/render-cache.ts';
@@ -18,11 +17,12 @@ import { LogReplay } from '../../src/streams/replay.ts';
 import { MemoryRows, append, compact, message, policy, put, text, user } from '../support/contexts-fixture.ts';
 import { edit, edits, rewind, runRestoring } from '../contexts/models/edits.ts';
 import { anyMessage, commands } from '../contexts/models/windows.ts';
+import { renderMessage } from '../../src/service/index.ts';
 
 type Reader = Pick<ArchiveReader, 'readRange' | 'firstSeqAfter'>;
 
 function archived(seq: number, row: Uint8Array): ArchiveMessage {
-  return splitRow(seq, row, renderBody);
+  return splitRow(seq, row, renderMessage);
 }
 
 /** The archive as it would be if all of `whole` were in it; trims `trimmed` a bit further at each fetch. */

@@ -4,6 +4,7 @@ import { decompress, headOf, openBytes } from '../files/bytes.ts';
 import { toUtf8 } from '../files/encoding.ts';
 import { MIB, refusal, type Chunks } from '../files/records.ts';
 import { packingOf, refuseKnownBinary } from '../files/signatures.ts';
+import { isObject, parseOr, type JsonObject } from '../../../src/base/json.ts';
 
 const LF = 0x0a;
 const CR = 0x0d;
@@ -74,8 +75,8 @@ function lineOf(raw: Buffer): Line {
   if (bytes[0] === LF) bytes = bytes.subarray(1);
   const text = bytes.toString();
   if (text.trim() === '') return { kind: 'empty' };
-  const fields = text.trimStart().startsWith('{') ? parse(text) : null;
-  if (fields !== null) return classify(fields, bytes);
+  const fields = text.trimStart().startsWith('{') ? parseOr(text, null) : null;
+  if (isObject(fields)) return classify(fields, bytes);
   // Collectors of logs put a time or a name before each line.
   const start = bytes.lastIndexOf(START);
   if (start > 0) return lineOf(bytes.subarray(start));
@@ -86,15 +87,7 @@ function lineOf(raw: Buffer): Line {
   return { kind: start === 0 || START.startsWith(text) ? 'torn' : 'other' };
 }
 
-function parse(text: string): Record<string, unknown> | null {
-  try {
-    return JSON.parse(text) as Record<string, unknown>;
-  } catch {
-    return null;
-  }
-}
-
-function classify(fields: Record<string, unknown>, bytes: Buffer): Line {
+function classify(fields: JsonObject, bytes: Buffer): Line {
   const { type, node, n, prev, time, lost } = fields;
   if (type !== 'audit')
     return { kind: n === undefined || prev === undefined ? 'other' : 'invalid' };

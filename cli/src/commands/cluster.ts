@@ -3,11 +3,12 @@ import { randomBytes } from 'node:crypto';
 import { InvalidArgumentError, type Command } from 'commander';
 import type { components } from '../../../sdk/src/client/api.ts';
 import type { Call } from '../../../sdk/src/index.ts';
-import { adviceLines, eventLines, healthLine, loadStory, sinceOf, sizeOf, waitForDrain } from '../cluster-events.ts';
+import { adviceLines, eventLines, healthLine, loadStory, sinceOf, waitForDrain } from '../cluster-events.ts';
 import { connect, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { passedOptions, passOptions, runServer } from '../server.ts';
-import { counted, print, printJson, style, table } from '../terminal.ts';
+import { print, printJson, style, table } from '../terminal.ts';
+import { counted, bytesOf } from '../../../src/base/amounts.ts';
 
 /** Further groups and rows are only counted. */
 const GROUPS_MAX = 10;
@@ -97,8 +98,8 @@ function renderStatus(status: Status): string {
         { title: 'STATE', cell: ({ state }) => state, style: ({ state }) => STATE_STYLES[state] ?? 'dim' },
         { title: 'GROUPS', cell: (node) => String(node.groups), align: 'right' },
         { title: 'LEADERS', cell: ({ leaders }) => String(leaders), align: 'right' },
-        { title: 'DATA', cell: ({ disk }) => sizeOf(disk?.used_bytes), align: 'right' },
-        { title: 'FREE', cell: ({ disk }) => sizeOf(disk?.free_bytes), align: 'right' },
+        { title: 'DATA', cell: ({ disk }) => (disk ? bytesOf(disk.used_bytes) : '-'), align: 'right' },
+        { title: 'FREE', cell: ({ disk }) => (disk ? bytesOf(disk.free_bytes) : '-'), align: 'right' },
       ],
       nodes,
     ),

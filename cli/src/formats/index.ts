@@ -22,16 +22,7 @@ export {
   type Json,
 } from './fields.ts';
 export { at, Refusal } from './format.ts';
-export type {
-  Arrangement,
-  Entry,
-  ForeignMessage,
-  Format,
-  Piece,
-  Position,
-  Reading,
-  ReadOptions,
-} from './format.ts';
+export type { Arrangement, Entry, ForeignMessage, Piece, Position, ReadOptions } from './format.ts';
 export { isMessage, readMessages } from './messages.ts';
 export { readParts } from './parts.ts';
 

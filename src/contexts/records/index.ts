@@ -52,7 +52,6 @@ export { CLAIM_TOKEN_BYTES, CLAIM_TTL_SECONDS_MAX } from './claims.ts';
 export {
   BODY_AT,
   COMMAND_FORMAT,
-  COMMAND_FORMAT_MIN,
   decodeCommand,
   encodeCommand,
   formatOf,

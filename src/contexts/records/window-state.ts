@@ -5,6 +5,7 @@ import { replacementKey } from './message.ts';
 import type { Place } from './message.ts';
 import { gaps, holds, join, rangesOf } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
+import { firstWhere } from '../../base/binary-search.ts';
 
 /** One run of skip_parts: log messages below `before` are shown without parts whose kind starts with one of `kinds`. */
 const STRIPPED = record({
@@ -128,14 +129,7 @@ export function replacementPlaces(window: WindowState): Place[] {
 
 /** Binary search. */
 function includes(ascending: readonly number[], value: number): boolean {
-  let low = 0;
-  let high = ascending.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((ascending[middle] ?? 0) < value) low = middle + 1;
-    else high = middle;
-  }
-  return ascending[low] === value;
+  return ascending[firstWhere(0, ascending.length, (i) => (ascending[i] ?? 0) >= value)] === value;
 }
 
 function sameNumbers(a: readonly number[], b: readonly number[]): boolean {

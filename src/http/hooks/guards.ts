@@ -10,7 +10,7 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 import { isIP } from 'node:net';
 import type { FastifyInstance, FastifyReply, FastifyRequest, onRequestHookHandler } from 'fastify';
-import type { ServerTls } from '../../transport/index.ts';
+import type { NodeTls } from '../../transport/index.ts';
 import type { Config } from '../../config/config.ts';
 import { ApiError } from '../../base/errors.ts';
 
@@ -92,7 +92,7 @@ export function checking(check: (request: FastifyRequest, reply: FastifyReply) =
 }
 
 /** Tells probes from clients by the registered path, which no spelling of a URL can change. */
-export function requireCertificates(app: FastifyInstance, tls: ServerTls): void {
+export function requireCertificates(app: FastifyInstance, tls: NodeTls): void {
   app.addHook('onRequest', checking((request) => {
     const audience = request.routeOptions.url?.startsWith('/health/') === true ? 'probe' : 'client';
     const refusal = tls.refusal(request.raw.socket, audience);
