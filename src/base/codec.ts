@@ -249,7 +249,7 @@ export function textOf(bytes: Uint8Array): string {
   return readUtf8(bytes, 0, bytes.length) ?? '';
 }
 
-function encodeUtf8(value: string): number[] {
+export function encodeUtf8(value: string): number[] {
   const bytes: number[] = [];
   for (const character of value) {
     let point = character.codePointAt(0) ?? 0;

@@ -1,4 +1,5 @@
 /** Limits of the API on messages. Imports check them before they store anything. */
+import { encodeUtf8 } from './codec.ts';
 
 /** In one append or replacement. Apply reads it, so a change needs a new command format. */
 export const MESSAGES_MAX = 1000;
@@ -23,7 +24,7 @@ export function isMessageId(id: unknown): id is string {
   return !exceeds(id, ID_BYTES_MAX) && id.isWellFormed();
 }
 
-/** Whether `text` has more than `max` bytes of UTF-8. A UTF-16 unit has at most three. */
+/** Whether `text` has more than `max` bytes of UTF-8. A UTF-16 unit has one to three. */
 export function exceeds(text: string, max: number): boolean {
-  return text.length * 3 > max && Buffer.byteLength(text) > max;
+  return text.length > max || (text.length * 3 > max && encodeUtf8(text).length > max);
 }
