@@ -41,11 +41,12 @@ type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 
 
 function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, shown: ShownWindow): Buffer {
   const used = usedTokens(shown.countedTokens, settings);
+  const budget = query.budgetTokens ?? settings.tokenBudget;
   const segments = shown.segments.map(({ type, fromSeq, toSeq }) => ({ type, from_seq: fromSeq, to_seq: toSeq }));
   const head = `{"version":${version},"config_revision":${settings.revision},`;
   const rest =
-    `,"used_tokens":${used},"needs_compaction":${needsCompaction(settings, window.tokens, settings)},"token_budget":${settings.tokenBudget},` +
-    `"segments":${JSON.stringify(segments)},"truncated":${shown.truncated},"over_budget":${used > (query.budgetTokens ?? settings.tokenBudget)},` +
+    `,"used_tokens":${used},"needs_compaction":${needsCompaction(settings, window.tokens, settings)},"token_budget":${budget},` +
+    `"segments":${JSON.stringify(segments)},"truncated":${shown.truncated},"over_budget":${used > budget},` +
     `"prefix_hash":"${shown.prefixHash}","stable_since_version":${window.stableSinceVersion}` +
     (shown.turns === undefined ? '' : `,"turns":[${shown.turns.join()}]`) +
     (shown.cacheKey === null ? '' : `,"prompt_cache_key":"${shown.cacheKey}"`) +

@@ -18,6 +18,7 @@ interface Window {
   readonly version: number;
   readonly messages: Message[];
   readonly used_tokens: number;
+  readonly token_budget: number;
   readonly needs_compaction: boolean;
   readonly truncated: boolean;
   readonly over_budget: boolean;
@@ -147,6 +148,7 @@ describe('reads', () => {
     assert.deepEqual([whole.truncated, whole.over_budget], [false, false]);
     const part = await window({ budgetTokens: 250 });
     assert.deepEqual([part.messages.map(({ seq }) => seq), part.used_tokens, part.truncated, part.over_budget], [[5, 6], 200, true, false]);
+    assert.equal(part.token_budget, 250);
     const newest = await window({ budgetTokens: 50 });
     assert.deepEqual([newest.messages.map(({ seq }) => seq), newest.used_tokens, newest.truncated, newest.over_budget], [[6], 100, true, true]);
     assert.equal((await window({ budgetTokens: 50, full: true })).messages.length, 6);
