@@ -95,6 +95,8 @@ test('a refused request uses up neither requests nor bytes', async (t) => {
   assert.equal((await append(ACME, 201)).statusCode, 413);
   store.failure = new ApiError('overloaded', 'Too many appends.');
   assert.equal((await append(ACME, 200)).json().error, 'overloaded');
+  store.failure = new ApiError('raft_unavailable', 'No leader.');
+  assert.equal((await append(ACME, 200)).statusCode, 503);
   store.failure = null;
   assert.equal((await append(ACME, 150)).statusCode, 201);
   assert.equal((await append(ACME, 51)).json().limit, 'bytes');
@@ -102,6 +104,13 @@ test('a refused request uses up neither requests nor bytes', async (t) => {
   assert.equal((await append(ACME)).json().limit, 'requests');
   clock.now += 60_000;
   assert.equal((await append(ACME, 200)).statusCode, 201);
+});
+
+test('a request that lacks its right is not counted', async (t) => {
+  const { read } = await start(t, { FASTPACA_TENANT_LIMITS: 'requests=1' });
+  const user = await personOf('u-1');
+  assert.deepEqual(await statuses(2, () => read(user, '/v1/contexts/other')), [403, 403]);
+  assert.deepEqual(await statuses(2, () => read(user)), [200, 429]);
 });
 
 test('a request that the node has worked on counts, also if it fails', async (t) => {

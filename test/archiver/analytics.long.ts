@@ -127,6 +127,14 @@ describe('sums', () => {
     assert.deepEqual(new Map(rows.map(({ role, messages, tokens }) => [role, { messages, tokens }])), expected);
   });
 
+  test('no view shows removed messages', async (t) => {
+    t.after(() => client.query('ROLLBACK'));
+    await client.query('BEGIN; UPDATE messages SET replaced_at_version = version + 1');
+    for (const view of ['current_messages', 'usage_daily', 'conversations', 'tool_parts', 'tool_calls', 'tool_call_stats']) {
+      assert.equal((await client.query(`SELECT FROM ${view}`)).rowCount, 0, view);
+    }
+  });
+
   test('conversations hold totals, times and metadata', async () => {
     const [row] = await database.query(`SELECT messages::int, tokens::int, user_messages::int, extract(epoch FROM duration)::int AS seconds, metadata->>'channel' AS channel FROM conversations WHERE id = 'bike-shop-1'`);
     assert.deepEqual(row, { messages: 9, tokens: 126, user_messages: 2, seconds: 8, channel: 'web' });

@@ -135,6 +135,12 @@ test('doctor finds what is broken, and mends it', async () => {
   assert.deepEqual(exported.messages.slice(0, 4), [messages[0], { role: 'assistant', content: 'I look.', tool_calls: [call('a')] }, messages[3], messages[6]]);
 });
 
+test('doctor takes a repetition for a retry only within a minute', async () => {
+  const messages = ['00:00', '01:01', '02:01'].map((time) => ({ role: 'user', content: 'Yes', inserted_at: `2026-01-05T09:${time}Z` }));
+  await api('repeated/messages', { create: true, messages });
+  assert.equal((await cli('doctor', 'repeated', '--json')).out, '{"id":"repeated","seq":3,"problem":"duplicate"}\n');
+});
+
 test('tail follows a conversation, and shows an answer while it is written', async (t) => {
   await output('append', 'live', 'Hello', '--create');
   // On a terminal.

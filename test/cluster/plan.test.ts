@@ -9,10 +9,12 @@ import '../support/seed.ts';
 import { changedConf, LEAVE_JOINT } from '../../raft/confchange.ts';
 import type { ConfState, GroupId, NodeId, RaftStatus, ReplicaId } from '../../raft/types.ts';
 
+import { ClusterApi } from '../../src/cluster/cluster-api.ts';
 import { balancedLeaders, Rendezvous, topologyVoterCount, zoneOf } from '../../src/cluster/placement.ts';
 import { MOVES_MAX, MOVES_PER_NODE, planReplicas, type DamagedReplica } from '../../src/cluster/replica-planner.ts';
 import { nextStep } from '../../src/cluster/replica-mover.ts';
 import { applyTopology, foundingConf, foundingTopology, type Placement, type SettledGroup, type Topology, type TopologyCommand, type TopologyReply } from '../../src/cluster/topology.ts';
+import { TopologyView } from '../../src/cluster/topology-view.ts';
 import { TOPOLOGY_GROUP } from '../../src/base/constants.ts';
 
 const NAMES = ['a', 'b', 'c', 'd', 'e', 'f', 'g'];
@@ -410,6 +412,18 @@ describe('the leader of a group on the move', () => {
 });
 
 describe('leaders', () => {
+  it('are not transferred to a draining node, though it still has its replica', async () => {
+    const model = new Model(4);
+    const [draining = '', active = ''] = model.topology.groups[0]?.replicas.map(({ node }) => node) ?? [];
+    model.apply({ type: 'drain', name: draining, drain: true });
+    const view = new TopologyView(active);
+    view.update(model.topology);
+    const membership = { propose: async (command: TopologyCommand) => (model.apply(command).ok ? null : 'invalid_command') };
+    const api = new ClusterApi({ view, membership } as unknown as ConstructorParameters<typeof ClusterApi>[0]);
+    await assert.rejects(api.transfer(0, draining), { code: 'conflict', message: /only an active node/ });
+    await api.transfer(0, active);
+  });
+
   it('come out even from any start, where every node can lead enough, and move no more than needed', () => {
     fc.assert(
       fc.property(fc.integer({ min: 3, max: 7 }), fc.infiniteStream(fc.nat(1000)), (count, numbers) => {

@@ -46,6 +46,14 @@ it('cuts once the growth costs more than a cut', () => {
   assert.deepEqual(cutsOf(talk(dearerReads, 55)), [['cache_cost', 4750, 4000]]);
 });
 
+it('prices writes twice after marks for one hour, but only for the preset of Anthropic', () => {
+  for (const [name, write] of Object.entries({ anthropic: 2, openai: 1.25, '': 1.25 })) {
+    const marked = context({ name });
+    marked.run({ type: 'cache_marks', context: 'c', isHour: true });
+    assert.deepEqual(cutsOf(talk(marked, 90)), cutsOf(talk(context({ write }), 90)), name);
+  }
+});
+
 it('cuts with a large result or answer, which the cache does not hold yet', () => {
   const step = (answer: number, output: number): MemoryRows => {
     const rows = talk(context(), 40);

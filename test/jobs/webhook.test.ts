@@ -1,9 +1,10 @@
 /** The compaction webhook against a real HTTP server on loopback. */
 import assert from 'node:assert/strict';
+import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { test, type TestContext } from 'node:test';
-import { CompactionWebhook, signature, SIGNATURE_HEADER, type WebhookOptions } from '../../src/jobs/webhook.ts';
+import { CompactionWebhook, SIGNATURE_HEADER, type WebhookOptions } from '../../src/jobs/webhook.ts';
 
 const QUIET = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined };
 
@@ -65,12 +66,12 @@ test('a notice says which context, and is signed over time and body', async (t) 
   assert.deepEqual(JSON.parse(one.body), { type: 'needs_compaction', context_id: 'c', version: 7, used_tokens: 900, token_budget: 1000 });
   const seconds = Number(/^t=(\d+),v1=[0-9a-f]{64}$/.exec(one.signature)?.[1]);
   assert.ok(Math.abs(seconds - Date.now() / 1000) < 10);
-  assert.equal(one.signature, signature('key', seconds, one.body));
+  assert.equal(one.signature, `t=${seconds},v1=${createHmac('sha256', 'key').update(`${seconds}.${one.body}`).digest('hex')}`);
   assert.deepEqual(counts, { sent: 1, failed: 0, dropped: 0 });
 });
 
 test('what may pass is tried again, what will not is given up', async (t) => {
-  const answers = [500, 429, 503, 200];
+  const answers = [500, 429, 408, 200];
   const { webhook, told, counts, settled } = await sink(t, ({ context }, nth) => (context === 'bad' ? 400 : (answers[nth - 1] ?? 200)));
   webhook.notify(1, due('c'));
   await settled();
@@ -79,6 +80,13 @@ test('what may pass is tried again, what will not is given up', async (t) => {
   await settled();
   assert.equal(told.length, 5);
   assert.deepEqual(counts, { sent: 1, failed: 1, dropped: 0 });
+});
+
+test('a notice without an answer is sent again', async (t) => {
+  const { webhook, counts, settled } = await sink(t, (_, nth) => (nth === 1 ? new Promise(() => undefined) : 200), { bounds: { timeoutMs: 200 } });
+  webhook.notify(1, due('c'));
+  await settled();
+  assert.deepEqual(counts, { sent: 1, failed: 0, dropped: 0 });
 });
 
 test('trying ends after its time', async (t) => {

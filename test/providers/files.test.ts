@@ -125,6 +125,21 @@ describe('files above the limits of a request', () => {
     assert.deepEqual(chat.shown('ai-sdk'), range(53, 102));
   });
 
+  it('are all but 20 images once one has a side above 2,000 pixels', () => {
+    const shown = (height: number): number[] => {
+      const chat = new Chat();
+      chat.append(user(...range(1, 21).map((n) => image(small(n, n === 21 ? height : 1)))));
+      return chat.shown('anthropic');
+    };
+    assert.deepEqual([shown(2000), shown(2001)], [range(1, 21), range(2, 21)]);
+  });
+
+  it('are all but 1,500 images for OpenAI', () => {
+    const chat = new Chat();
+    chat.append(user(...range(1, 1501).map((n) => image(small(n)))));
+    assert.deepEqual(chat.shown('openai'), range(2, 1501));
+  });
+
   it('leave alone if one is too large, and count only where they are sent', () => {
     const chat = new Chat();
     const video = { type: 'file', mediaType: 'video/mp4', data: chat.attach(hex('01'), 20 * MB) };

@@ -132,6 +132,15 @@ test('a restarted candidate votes for nobody else in its term', () => {
   assert.equal(raft.ready().messagesAfterPersist[0]?.reject, true);
 });
 
+test('a vote needs a later last term, or the same one and a log at least as long', () => {
+  const isRefused = ([logTerm = 0, index = 0]: number[]): boolean | undefined => {
+    const raft = open(diskWith(3, [entry(1, 1), entry(2, 2)]));
+    raft.step(message(MessageType.vote, 2, 4, { logTerm, index }));
+    return raft.ready().messagesAfterPersist[0]?.reject;
+  };
+  assert.deepEqual([[1, 9], [2, 1], [2, 2], [3, 1]].map(isRefused), [true, true, false, false]);
+});
+
 test('a granted vote of an earlier campaign does not count', () => {
   const raft = open(diskWith(4, []));
   raft.campaign();

@@ -63,6 +63,21 @@ test('half an answer and no answer are failures', async () => {
   await assert.rejects(get('/silent', { timeoutMs: 20 }), /no answer for 20 ms/);
 });
 
+test('a stream outlasts the retries of its client, except at its first connection', async () => {
+  const frames = (...types: string[]) => {
+    const fetch = async (): Promise<Response> => {
+      const type = types.shift();
+      if (type === 'down') throw new TypeError('fetch failed');
+      const headers = { 'content-type': 'text/event-stream' };
+      return new Response(`data: {"type":"${type}","version":1}\n\n`, { headers });
+    };
+    const stream = createClient({ baseUrl, retries: 0, fetch }).context('c').stream({ cursor: 0 });
+    return Array.fromAsync(stream, ({ type }) => type);
+  };
+  assert.deepEqual(await frames('rewound', 'down', 'down', 'purged'), ['rewound', 'purged']);
+  await assert.rejects(frames('down', 'purged'), { code: 'unreachable' });
+});
+
 for (const status of [429, 503]) {
   test(`after ${status} another node is asked at once, and the same after Retry-After`, async (t) => {
     t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });

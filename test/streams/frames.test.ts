@@ -65,6 +65,12 @@ describe('frames', () => {
     assert.equal(readEvent(sse('{}', false))?.id, null);
   });
 
+  test('a stream without messages gets no edits either, but all other changes', () => {
+    const kinds = ['message', 'message_replaced', 'message_removed', 'rewound', 'compaction'] as const;
+    const batch = new Batch(kinds.map((kind, i) => ({ kind, version: i + 1, json: Buffer.from(kind) })));
+    assert.deepEqual(batch.encode('sse', false).toString().match(/(?<=data: ).+/g), kinds.slice(2));
+  });
+
   test('only the last frame of a version carries an id, and a gap none', () => {
     const batch = new Batch([gapFrame(2, 3), compactionFrame(3, 1, 2), contextFrame(3, false, 1), compactionFrame(4, 1, 2), contextFrame(4, false, 1)]);
     const ids = batch.encode('sse', true).toString().split('\n\n').slice(0, -1).map((text) => /^id: (\d+)/.exec(text)?.[1] ?? null);
