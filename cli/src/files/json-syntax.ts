@@ -74,7 +74,7 @@ export function trailingComma(bytes: Buffer, at: number): JsonFault {
 }
 
 /** Scans the value at the start of `bytes`; null if it goes on after them. Throws JsonFault. */
-export function scanValue(bytes: Buffer): Scan | null {
+export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
   const closers: number[] = [];
   const repairs: Repair[] = [];
   let expected: 'a value' | 'a name' | 'a colon' | 'a comma' = 'a value';
@@ -108,7 +108,7 @@ export function scanValue(bytes: Buffer): Scan | null {
     } else {
       at = start;
       while (WORD_BYTES[bytes[at] ?? 0] === 1) at += 1;
-      if (at === bytes.length && closers.length > 0) return null;
+      if (at === bytes.length && (!ended || closers.length > 0)) return null;
       const kind = repairOfWord(bytes, start, at);
       if (kind !== null) repairs.push({ kind, start, end: at });
       expected = 'a comma';

@@ -77,7 +77,7 @@ async function* largeObject(cursors: Cursors): AsyncGenerator<FileRecord, void> 
 /** The scout passed these bytes, but it allows byte order marks and one level more. */
 function rescan(bytes: Buffer, cursor: Cursor): Scan {
   try {
-    const scan = scanValue(bytes);
+    const scan = scanValue(bytes, true);
     if (scan === null) throw truncated(cursor);
     return scan;
   } catch (error) {
