@@ -2,6 +2,7 @@
 import rateLimit, { type FastifyRateLimitStore } from '@fastify/rate-limit';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { ApiError } from '../../base/errors.ts';
+import { LruCache } from '../../base/lru-cache.ts';
 
 const RATE_WINDOW_MS = 60_000;
 /** Beyond it, the rate limit forgets the client that has been silent for longest. */
@@ -42,8 +43,10 @@ export async function limitRate(
 
 /** The store of the plugin uses the wall clock, which would refuse clients for long after a jump back. */
 class RequestCounts implements FastifyRateLimitStore {
-  /** The most recent client is last. */
-  private readonly windows = new Map<string, { count: number; readonly endsMs: number }>();
+  private readonly windows = new LruCache<{ count: number; readonly endsMs: number }>(
+    CLIENTS_MAX,
+    () => 1,
+  );
 
   incr(
     client: string,
@@ -55,10 +58,7 @@ class RequestCounts implements FastifyRateLimitStore {
     const window =
       known === undefined || known.endsMs <= now ? { count: 0, endsMs: now + windowMs } : known;
     window.count++;
-    this.windows.delete(client);
-    this.windows.set(client, window);
-    const [oldest] = this.windows.keys();
-    if (this.windows.size > CLIENTS_MAX && oldest !== undefined) this.windows.delete(oldest);
+    this.windows.keep(client, window);
     done(null, { current: window.count, ttl: window.endsMs - now });
   }
 
