@@ -118,8 +118,10 @@ export class PeerRegistry {
 
   #checkMembership({ name, storeId }: PeerHello): Refusal | null {
     const member = this.#options.memberStore(name);
-    if (member !== null && member !== storeId) return { code: 'store_changed', reason: `node '${name}' is a member with data directory ${member}; it came with another one (${storeId})` };
-    if (!this.#options.isRetired(storeId)) return null;
+    const isRetired = this.#options.isRetired(storeId);
+    // A store that is not retired has just joined, and the table here lags: 'store_changed' would fence it.
+    if (member !== null && member !== storeId) return { code: isRetired ? 'store_changed' : 'stale', reason: `node '${name}' is a member with data directory ${member}; it came with another one (${storeId})` };
+    if (!isRetired) return null;
     return { code: 'removed', reason: `data directory ${storeId} of node '${name}' was removed from the cluster; the node may come back with an empty one` };
   }
 

@@ -39,6 +39,7 @@ interface NodeOptions {
   readonly disk?: string;
   readonly secret?: string;
   readonly stores?: ReadonlyMap<string, string>;
+  readonly retired?: string;
   readonly port?: number;
 }
 
@@ -79,7 +80,7 @@ class TestNode {
       turn: new Turn(),
       wireFormatInUse: () => 1,
       fence: (this.fence = new StoreFence({ facts, identity, promises: () => this.promises })),
-      registry: (this.registry = new PeerRegistry({ facts, storeId: identity.storeId, clusterId: () => CLUSTER, memberStore: (name) => options.stores?.get(name) ?? null, isRetired: () => false })),
+      registry: (this.registry = new PeerRegistry({ facts, storeId: identity.storeId, clusterId: () => CLUSTER, memberStore: (name) => options.stores?.get(name) ?? null, isRetired: (store) => store === options.retired })),
       dialer: new PeerDialer(keys, null),
       clock: { reading: () => ({ clockMs: 7, agreedMs: 5 }), observe: (from, reading) => this.readings.push({ from, reading, frames: this.frames.length }) },
       onFrame: (from, frame) => this.frames.push({ from, frame: Buffer.from(frame) }),
@@ -327,9 +328,19 @@ test('a peer without the key gets no link; it says why once, and the other side 
   assert.deepEqual([a.ups, b.ups], [[], []]);
 });
 
+test('a member with a new disk waits for a peer that has not heard of it yet', async () => {
+  const stores = new Map([['b', 'the-former-store']]);
+  const [a, b] = [await TestNode.start({ name: 'a', stores }), await TestNode.start({ name: 'b' })];
+  for (const node of [a, b]) node.links.setPeers(peerMap(a, b));
+  await until(() => b.links.refusals().length === 1, 'refused');
+  assert.deepEqual([b.fenced, a.links.up()], [[], []]);
+  stores.set('b', b.identity.storeId);
+  await until(() => b.links.isUp('a'), 'up');
+});
+
 test('a second node with the name of a member but another disk is refused with the reason', async () => {
   const b = await TestNode.start({ name: 'b' });
-  const a = await TestNode.start({ name: 'a', stores: new Map([['b', 'the-real-store']]) });
+  const a = await TestNode.start({ name: 'a', stores: new Map([['b', 'the-real-store']]), retired: b.identity.storeId });
   for (const node of [a, b]) node.links.setPeers(peerMap(a, b));
   await until(() => a.links.refusals().length === 1 && b.links.refusals().length === 1, 'refused');
   assert.match(a.links.refusals()[0]?.reason ?? '', /member with data directory the-real-store/);

@@ -63,7 +63,7 @@ function registryOn(facts: FileFacts): PeerRegistry {
 
 test('a wiped disk never votes: its new store is not the one of the member, and the old one is retired', async () => {
   const registry = new PeerRegistry({ facts: new FileFacts(join(directory, 'wiped')), storeId: 'own', clusterId: () => 'c', memberStore: () => 'store-before', isRetired: (store) => store === 'store-before' });
-  assert.equal((await registry.admit(hello('p', generations('1'))))?.code, 'store_changed');
+  assert.equal((await registry.admit(hello('p', generations('1'))))?.code, 'stale');
   assert.equal((await registry.admit({ ...hello('p', generations('1')), storeId: 'store-before' }))?.code, 'removed');
 });
 
