@@ -68,6 +68,11 @@ export async function answer(
   options: AnswerOptions,
 ): Promise<Response> {
   if (options.model == null) throw new TypeError('answer needs a model, as streamText does.');
+  if (!('toUIMessageStream' in (await import('ai')))) {
+    throw new Error(
+      'answer needs AI SDK 7, and an older "ai" is installed, as npm picks on Node 20. Run: npm install ai@7',
+    );
+  }
   await drafts.recoverAbandoned();
   const turn = await saveRequest(chat, options.messages ?? [options.message], options);
   const { anchor, version, answer: stored } = turn;
