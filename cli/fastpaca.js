@@ -6,9 +6,21 @@ import module from 'node:module';
 import { fileURLToPath } from 'node:url';
 
 const NODE_MIN = 26;
+/** Short, so that a local cluster takes this signal and one to its process group for the same. */
+const PARENT_CHECK_MS = 100;
 const pathTo = (path) => fileURLToPath(new URL(path, import.meta.url));
 /** Installed by `npm ci`, or for a service as in docs/install.md. */
 const installed = ['../node_modules/node/bin/node', '../bin/node'].map(pathTo).find(existsSync);
+
+// npm passes a signal only to its shell, which dies of it and leaves this process behind.
+if (/^['"]?fastpaca['"]?( [^&]*)?$/.test(process.env.npm_lifecycle_script ?? '')) {
+  const shell = process.ppid;
+  const watch = setInterval(() => {
+    if (process.ppid === shell) return;
+    clearInterval(watch);
+    process.kill(process.pid, 'SIGTERM');
+  }, PARENT_CHECK_MS).unref();
+}
 
 // Halves the time to start. Node 20 has none.
 module.enableCompileCache?.();

@@ -18,8 +18,8 @@ const PATH = process.env['PATH'];
 const missing = ['curl', 'jq'].filter((tool) => spawnSync(tool, ['--version']).status !== 0);
 const skip = missing.length > 0 && `not on PATH: ${missing.join(', ')}`;
 
-/** Runs the command in the checkout, with a port and data of its own. Returns the node's URL. */
-async function startNode(t: TestContext, command: string): Promise<string> {
+/** Runs the command in the checkout, with a port and data of its own. */
+async function startNode(t: TestContext, command: string) {
   const home = mkdtempSync(join(tmpdir(), 'fastpaca-readme-'));
   const env = {
     PATH,
@@ -33,8 +33,10 @@ async function startNode(t: TestContext, command: string): Promise<string> {
   };
   const shell = spawn('bash', ['-c', command], { cwd: ROOT, env, detached: true });
   const output = Promise.all([text(shell.stdout), text(shell.stderr)]);
+  let isClosed = false;
+  shell.on('close', () => (isClosed = true));
   t.after(async () => {
-    if (shell.pid !== undefined && shell.exitCode === null) process.kill(-shell.pid, 'SIGKILL');
+    if (shell.pid !== undefined && !isClosed) process.kill(-shell.pid, 'SIGKILL');
     await output;
     rmSync(home, { recursive: true, force: true });
   });
@@ -43,7 +45,13 @@ async function startNode(t: TestContext, command: string): Promise<string> {
     if (shell.exitCode !== null) assert.fail((await output).join(''));
     return (await call(`${url}/health/ready`).catch(() => null))?.status === 200;
   });
-  return url;
+  const stop = async (): Promise<string> => {
+    // Bash has become npx. The server holds the pipes open.
+    shell.kill('SIGTERM');
+    await until('the node to end', () => isClosed);
+    return (await output).join('');
+  };
+  return { url, stop };
 }
 
 /** A model that records its requests. */
@@ -66,7 +74,7 @@ test('the README starts a node, writes, and sends the window to a model', { skip
   const start = /^npm ci && (.*)\nnpm test\b/.exec(first)?.[1] ?? assert.fail(first);
   const [node, model] = await Promise.all([startNode(t, start), startModel(t)]);
 
-  const script = rest.join('').replaceAll('http://localhost:4000', node);
+  const script = rest.join('').replaceAll('http://localhost:4000', node.url);
   assert.doesNotMatch(script, /localhost|(?<!OPENAI_BASE_URL:-)https:/, 'calls another server');
   const env = { PATH, OPENAI_BASE_URL: model.url, OPENAI_API_KEY: 'key' };
   const { stdout } = await promisify(execFile)('bash', ['-euo', 'pipefail', '-c', script], { env });
@@ -79,4 +87,8 @@ test('the README starts a node, writes, and sends the window to a model', { skip
   const [body = '', ...head] = model.requests.flat();
   assert.deepEqual(head, ['POST /v1/chat/completions', 'Bearer key', 'application/json']);
   assert.deepEqual(JSON.parse(body), { model: 'gpt-5-mini', messages });
+
+  await t.test('a SIGTERM to npx alone stops the node in order', async () => {
+    assert.match(await node.stop(), /"type":"stopped"/);
+  });
 });
