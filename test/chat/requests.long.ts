@@ -1,6 +1,5 @@
 /** Requests of a chat with notes and photos, from a node through the real client and AI SDK. */
 import assert from 'node:assert/strict';
-import { randomBytes } from 'node:crypto';
 import { after, test } from 'node:test';
 import { createAnthropic } from '@ai-sdk/anthropic';
 import { createChatStore } from '../../sdk/src/ai-sdk.ts';
@@ -62,23 +61,4 @@ test('a system note follows the cached request', async () => {
   const note = '<system-reminder>\nNew date\n</system-reminder>';
   assert.deepEqual(blocksOf(await read('note')), [...start, `${note}*`]);
   assert.deepEqual(blocksOf(await ask('note', 'Two')), [...start, note, 'Two*']);
-});
-
-test('nine large photos with a wrong type make a valid request', async () => {
-  const chat = client.context('photos', { budget: 32_000 });
-  for (let i = 0; i < 9; i++) {
-    const photo = Buffer.concat([Buffer.from('89504e470d0a1a0a', 'hex'), randomBytes(3_000_000)]);
-    const source = { type: 'base64', media_type: 'image/jpeg', data: photo.toString('base64') };
-    await chat.append([
-      { role: 'user', content: [{ type: 'image', source }] },
-      { role: 'assistant', content: 'Fine.' },
-    ]);
-  }
-  for (const request of [await ask('photos', 'Hello?'), await read('photos')]) {
-    const photos = blocksOf(request).filter((block) => block.includes('image'));
-    assert.deepEqual(
-      photos.map((block) => block.includes('not shown')),
-      [true, true, true, true, false, false, false, false, false],
-    );
-  }
 });

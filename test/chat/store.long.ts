@@ -39,8 +39,13 @@ const shows = (page: Chat<UIMessage>, text: string) =>
   until(text, () => page.messages.some((each) => textOf(each) === text));
 const draftsOf = async (id: string) => {
   const path = `/contexts/${id}/drafts`;
-  return (await client.request<{ drafts: { draft: string; offset: number }[] }>({ path })).drafts;
+  return (await client.request<{ drafts: { offset: number; ttl_seconds: number }[] }>({ path }))
+    .drafts;
 };
+
+/** The whole response to a request, by default to the question q1. */
+const answered = async (options: AnswerOptions, server = store) =>
+  (await server.answer({ message: ui('q1'), ...options })).text();
 
 async function open(id: string, options = {}, server = store): Promise<Chat<UIMessage>> {
   const transport = new DefaultChatTransport({
@@ -92,19 +97,14 @@ describe('answer', { concurrency: true }, () => {
 
   test('reports the tokens of the call that got the window, unless told not to', async () => {
     const reported = async (id: string, reportUsage?: boolean) => {
-      const work = Promise.withResolvers<void>();
-      const response = await store.answer({
-        id,
-        message: ui('q1'),
-        model: scripted([...calls('add'), ...counts(40, 30)], [...says('a1'), ...counts(90, 40)]),
-        tools: { add: tool({ inputSchema, execute: () => 2 }) },
-        stopWhen: stepCountIs(2),
-        reportUsage,
-        waitUntil: work.resolve,
-      });
-      await Promise.all([response.text(), work.promise]);
-      const costs = await client.context(id).costs();
-      return costs.calls.map((one) => [one.version, one.input_tokens, one.cached_tokens]);
+      const steps = [
+        [...calls('add'), ...counts(40, 30)],
+        [...says('a1'), ...counts(90, 40)],
+      ];
+      const tools = { add: tool({ inputSchema, execute: () => 2 }) };
+      const options = { model: scripted(...steps), tools, stopWhen: stepCountIs(2), reportUsage };
+      const { bills } = await reportOf(id, [], fetch, options);
+      return bills.map((one) => [one.version, one.input_tokens, one.cached_tokens]);
     };
     assert.deepEqual(await reported('usage'), [[1, 40, 30]]);
     assert.deepEqual(await reported('no-usage', false), []);
@@ -125,7 +125,7 @@ describe('answer', { concurrency: true }, () => {
   };
 
   /** The reported calls of one answer, and whether the context learned from them. */
-  async function reportOf(id: string, script: Script, through = fetch) {
+  async function reportOf(id: string, script: Script, through = fetch, options = {}) {
     const work = Promise.withResolvers<void>();
     const errors: unknown[] = [];
     const response = await createChatStore(createClient({ baseUrl, fetch: through })).answer({
@@ -134,6 +134,7 @@ describe('answer', { concurrency: true }, () => {
       model: scripted([...script, ...says('a1')]),
       onError: ({ error }) => void errors.push(error),
       waitUntil: work.resolve,
+      ...options,
     });
     await Promise.all([response.text(), work.promise]);
     assert.deepEqual(errors, []);
@@ -178,7 +179,7 @@ describe('answer', { concurrency: true }, () => {
     await chat.update({ budget: 100_000 });
     const model = scripted(says('a2'));
     const request = { id: chat.id, message: ui('q2'), trigger: 'submit-message', model } as const;
-    await (await store.answer(request)).text();
+    await answered(request);
     const prompt = JSON.stringify(model.doStreamCalls[0]?.prompt);
     assert.deepEqual([...new Set(prompt.match(/word|q\d/g))], ['q2']);
   });
@@ -210,23 +211,42 @@ describe('answer', { concurrency: true }, () => {
     }
   });
 
-  test('keeps the text of a dead server for a user who returns much later', async () => {
+  test('keeps the text of a dead server for a day, and saves it after 70 s', async () => {
     await crashInAnswer('later');
-    const aged: typeof fetch = async (url, init) => {
-      const response = await fetch(url, init);
-      if (!String(url).endsWith('/drafts')) return response;
-      return new Response(
-        (await response.text()).replace(/("updated_at":")\d{4}/, '$12000'),
-        response,
-      );
+    const aged = (ms: number) => {
+      const send: typeof fetch = async (url, init) => {
+        const response = await fetch(url, init);
+        if (!String(url).endsWith('/drafts')) return response;
+        const time = new Date(Date.now() - ms).toISOString();
+        return new Response(
+          (await response.text()).replace(/(?<=updated_at":")[^"]*/, time),
+          response,
+        );
+      };
+      return createChatStore(createClient({ baseUrl, fetch: send }));
     };
-    const [, kept] = await createChatStore(createClient({ baseUrl, fetch: aged })).loadChat(
-      'later',
-    );
-    assert.partialDeepStrictEqual(kept, {
-      parts: [{ text: 'half' }],
-      metadata: { unfinished: 'interrupted' },
-    });
+    assert.equal((await draftsOf('later'))[0]?.ttl_seconds, 86_400);
+    assert.equal((await aged(62_000).loadChat('later')).length, 1);
+    const kept = { parts: [{ text: 'half' }], metadata: { unfinished: 'interrupted' } };
+    assert.partialDeepStrictEqual((await aged(70_001).loadChat('later'))[1], kept);
+    await crashInAnswer('asked');
+    await answered({ id: 'asked', message: ui('q2'), model: scripted(says('a2')) }, aged(70_001));
+    assert.equal(await texts('asked'), 'q1 half q2 a2');
+  });
+
+  test('takes settings and the options of ui, and regenerates a repeated question', async () => {
+    const own = createChatStore(client, { settings: { budget: 1000 } });
+    const chat = client.context('options');
+    const options = { generateMessageId: () => 'mine', messageMetadata: () => ({ n: 1 }) };
+    const model = scripted(says('a1'), says('a2'));
+    const request = { id: chat.id, model, instructions: 'FIRST', ui: options };
+    await answered({ ...request, settings: { budget: 2000 } }, own);
+    assert.equal((await chat.info()).token_budget, 2000);
+    await chat.rewind(0, [{ role: 'system', content: 'SECOND' }, ui('q1'), ui('a1')]);
+    await answered(request, own);
+    const again = { id: 'mine', metadata: { n: 1 }, parts: [{ text: 'a2' }] };
+    assert.partialDeepStrictEqual((await own.loadChat(chat.id)).slice(2), [again]);
+    assert.match(JSON.stringify(model.doStreamCalls[1]?.prompt), /FIRST.*SECOND.*q1"}\]/);
   });
 
   test('keeps the text of a model that fails', async () => {
@@ -266,9 +286,7 @@ describe('answer', { concurrency: true }, () => {
       message: ui('q1'),
       model: scripted([...says('old'), NEVER]),
     });
-    await (
-      await store.answer({ id: 'edit', message: ui('q1', 'new'), model: scripted(says('a1')) })
-    ).text();
+    await answered({ id: 'edit', message: ui('q1', 'new'), model: scripted(says('a1')) });
     assert.match(await old.text(), /broke off/);
     assert.equal(await texts('edit'), 'new a1');
   });
@@ -281,7 +299,7 @@ describe('answer', { concurrency: true }, () => {
       trigger: 'submit-message',
       model,
     } as const;
-    for (let i = 0; i < 2; i++) assert.match(await (await store.answer(request)).text(), /"a1"/);
+    for (let i = 0; i < 2; i++) assert.match(await answered(request), /"a1"/);
     assert.deepEqual([await texts('twice'), model.doStreamCalls.length], ['q0 q1 a1', 1]);
   });
 
@@ -296,9 +314,7 @@ describe('answer', { concurrency: true }, () => {
       scripted(says('a1')),
       createChatStore(createClient({ baseUrl, fetch: overtaken })),
     ];
-    await (
-      await server.answer({ id: chat.id, message: ui('q1'), trigger: 'submit-message', model })
-    ).text();
+    await answered({ id: chat.id, trigger: 'submit-message', model }, server);
     assert.match(JSON.stringify(model.doStreamCalls[0]?.prompt), /q1/);
   });
 
@@ -384,15 +400,7 @@ describe('answer', { concurrency: true }, () => {
     await own.saveChat({ chatId: 'ada-1', messages: [ui('q0', 'long '.repeat(200)), ui('a0')] });
     const saved = Promise.withResolvers<UIMessage>();
     for (const id of ['ada-1', 'ada-2']) {
-      await (
-        await own.answer({
-          id,
-          message: ui('q1'),
-          model,
-          instructions: 'Help.',
-          onSaved: saved.resolve,
-        })
-      ).text();
+      await answered({ id, model, instructions: 'Help.', onSaved: saved.resolve }, own);
     }
     await own.streamFor('ada-3').consumeSseStream({ stream: ReadableStream.from<string>([]) });
     assert.equal(textOf(await saved.promise), 'a1');
@@ -442,6 +450,26 @@ describe('answer', { concurrency: true }, () => {
     await store.stop('silent');
     await until('the stop', () => writers[0]?.signal.aborted === true);
   });
+});
+
+test('a page resumes from a draft that was written without the chat store', async () => {
+  const chat = client.context('raw');
+  await chat.append([ui('q1'), ui('a1', 'begun')]);
+  const draft = chat.draft();
+  await draft.add({ type: 'start', messageId: 'a1' }, ...says('done'));
+  await draft.open();
+  const stream = () => fetch(`${baseUrl}/v1/contexts/raw/drafts/latest/stream`);
+  const page = new Chat({ transport: new DefaultChatTransport({ fetch: stream }) });
+  const resumed = page.resumeStream();
+  await shows(page, 'done');
+  const body = { message: page.lastMessage, upsert: true };
+  await client.request({ method: 'POST', path: `/contexts/raw/drafts/${draft.id}/finish`, body });
+  await resumed;
+  await page.resumeStream();
+  assert.deepEqual(
+    [page.error, page.messages.length, await texts('raw')],
+    [undefined, 1, 'q1 done'],
+  );
 });
 
 describe('saveChat', () => {

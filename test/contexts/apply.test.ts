@@ -4,13 +4,7 @@ import { describe, it } from 'node:test';
 import { LISTED_MAX } from '../../src/contexts/window/cut-window.ts';
 import { KEYED_AGE_MS_MAX, KEYED_MAX } from '../../src/contexts/records/idempotency.ts';
 import { KEPT_MAX, decodeCompaction, decodeMessageRow } from '../../src/contexts/index.ts';
-import { MemoryRows, TOMBSTONE, append, assistant, call, codeOf, compact, message, policy, put, system, text, textOf, tool, user } from '../support/contexts-fixture.ts';
-
-function created(): MemoryRows {
-  const rows = new MemoryRows();
-  assert.deepEqual(rows.run(put()).reply, { ok: true, type: 'put', created: true });
-  return rows;
-}
+import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, put, system, text, textOf, TOMBSTONE, tool, user } from '../support/contexts-fixture.ts';
 
 describe('versions and seqs', () => {
   it('a new context has version 0 and revision 0, each message adds one version', () => {
@@ -30,9 +24,7 @@ describe('versions and seqs', () => {
   });
 
   it('automatic compaction adds no version', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ policy: policy({ limit: 4 }) }));
-    rows.run(append(Array.from({ length: 20 }, () => user())));
+    const rows = created({ policy: policy({ limit: 4 }) }, Array.from({ length: 20 }, () => user()));
     assert.equal(rows.head.version, 20);
     assert.equal(rows.head.window.stableSinceVersion, 20);
   });
@@ -156,8 +148,7 @@ describe('put', () => {
   });
 
   it('leaves the window to the next append', () => {
-    const rows = created();
-    rows.run(append(Array.from({ length: 10 }, () => user())));
+    const rows = created({}, Array.from({ length: 10 }, () => user()));
     rows.run(put({ tokenBudget: 50 }));
     assert.equal(rows.head.window.count, 10);
     assert.equal(rows.window().needsCompaction, true);
@@ -178,8 +169,7 @@ describe('tombstone', () => {
 
 describe('costs', () => {
   it('an append that does not compact reads no message and writes header and message only', () => {
-    const rows = created();
-    rows.run(append([user(), assistant(call('a'))]));
+    const rows = created({}, [user(), assistant(call('a'))]);
     rows.reads.clear();
     const outcome = rows.run(append([user()]));
     assert.deepEqual(outcome.writes.map((write) => write.table), ['message', 'header']);
@@ -192,8 +182,7 @@ describe('costs', () => {
 
 describe('compact', () => {
   it('replaces the window, keeps live messages, records itself', () => {
-    const rows = created();
-    rows.run(append([system(), user(), user(), user()]));
+    const rows = created({}, [system(), user(), user(), user()]);
     rows.run(compact([user(5), assistant()], { keepFromSeq: 4 }));
     assert.equal(rows.shown(), 'r0,r1,4');
     assert.equal(rows.head.window.tokens, 25);
@@ -216,16 +205,13 @@ describe('compact', () => {
   });
 
   it('moves keep_from_seq back so that no unit is torn', () => {
-    const rows = created();
-    rows.run(append([user(), assistant(call('a'), call('b')), user(), tool('a'), tool('b'), user()]));
+    const rows = created({}, [user(), assistant(call('a'), call('b')), user(), tool('a'), tool('b'), user()]);
     rows.run(compact([user()], { keepFromSeq: 5 }));
     assert.equal(rows.shown(), 'r0,2,3,4,5,6');
   });
 
   it('keeps no result whose call lies too far back or leaves with the old replacement', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual' }) }));
-    rows.run(append([assistant(call('far'))]));
+    const rows = created({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual' }) }, [assistant(call('far'))]);
     for (let i = 0; i < 2 * KEPT_MAX; i += 1000) rows.run(append(Array.from({ length: 1000 }, () => user())));
     rows.run(append([tool('far'), user()]));
     const { lastSeq } = rows.head;
@@ -239,8 +225,7 @@ describe('compact', () => {
   });
 
   it('names no more messages than a window can describe, however many results have lost their call', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual', pin: false }) }));
+    const rows = created({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual', pin: false }) });
     rows.run(append([assistant(call('far'))]));
     for (let i = 0; i < 9; i++) rows.run(append(Array.from({ length: 1000 }, (_, at) => (at % 4 === 3 ? user() : tool('far')))));
     rows.run(compact([user()], { keepFromSeq: rows.head.lastSeq + 1 - KEPT_MAX }));
@@ -250,8 +235,7 @@ describe('compact', () => {
   });
 
   it('refuses to keep more messages than a node may read at a time, however many there are', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ policy: policy({ strategy: 'manual' }) }));
+    const rows = created({ policy: policy({ strategy: 'manual' }) });
     for (let i = 0; i <= KEPT_MAX; i += 1000) rows.run(append(Array.from({ length: 1000 }, () => user())));
     const { lastSeq } = rows.head;
     const firstSeq = lastSeq + 1 - KEPT_MAX;
@@ -262,8 +246,7 @@ describe('compact', () => {
   });
 
   it('refuses a keep_from_seq outside 1 … last_seq + 1', () => {
-    const rows = created();
-    rows.run(append([user()]));
+    const rows = created({}, [user()]);
     assert.deepEqual(rows.run(compact([], { keepFromSeq: 3 })).reply, { ok: false, code: 'invalid_keep_from_seq', firstSeq: 1, lastSeq: 1 });
     rows.run(compact([], { keepFromSeq: 2 }));
     assert.equal(rows.shown(), '');
@@ -271,8 +254,7 @@ describe('compact', () => {
   });
 
   it('keeps earlier replacements stored', () => {
-    const rows = created();
-    rows.run(append([user()]));
+    const rows = created({}, [user()]);
     rows.run(compact([message('user', [text('first')])]));
     rows.run(compact([message('user', [text('second')])]));
     const old = decodeMessageRow(rows.get('replacement', 'c', 2 * 2 ** 20) ?? assert.fail()) ?? assert.fail();

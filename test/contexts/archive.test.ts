@@ -8,7 +8,7 @@ import { countOf, forEachSeq } from '../../src/base/seq-ranges.ts';
 import { isRefillDue } from '../../src/contexts/window/refill.ts';
 import { logRanges } from '../../src/contexts/records/window-state.ts';
 import { anyEdit, anyErasure, edit, edits, rewind, runRestoring } from './models/edits.ts';
-import { assistant, MemoryRows, TOMBSTONE, append, call, codeOf, compact, message, policy, put, result, system, text, usage, user } from '../support/contexts-fixture.ts';
+import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, put, result, system, text, TOMBSTONE, usage, user } from '../support/contexts-fixture.ts';
 import { anyMessage, commands } from './models/windows.ts';
 
 const NOTHING: ArchiveAck = { context: 'c', upto: 0, version: 0, configRevision: 0 };
@@ -55,8 +55,7 @@ describe('a context is listed', () => {
   });
 
   it('with one write when it falls behind, and none while it is', () => {
-    const rows = new MemoryRows();
-    rows.run(put());
+    const rows = created();
     rows.run(ackAll(rows));
     const listings = (command: Command): number => rows.run(command).writes.filter(({ table }) => table === 'unarchived').length;
     assert.deepEqual([listings(talk(1)), listings(talk(1)), listings(put({ tokenBudget: 5 }))], [1, 0, 0]);
@@ -64,8 +63,7 @@ describe('a context is listed', () => {
   });
 
   it('until all is confirmed: messages, state and settings each on their own', () => {
-    const rows = new MemoryRows();
-    rows.run(put());
+    const rows = created();
     rows.run(talk(3));
     rows.run(put({ tokenBudget: 5 }));
     for (const marks of [{ upto: 3 }, { version: 3 }, { configRevision: 0 }]) {
@@ -77,8 +75,7 @@ describe('a context is listed', () => {
   });
 
   it('where an older format left it unlisted, by the first word from the archive', () => {
-    const rows = new MemoryRows();
-    rows.run(put());
+    const rows = created();
     rows.run(talk(1));
     rows.stored.delete('unarchived|c|');
     rows.run(ack());
@@ -125,8 +122,7 @@ describe('marks', () => {
   });
 
   it('are set on a tombstoned context too', () => {
-    const rows = new MemoryRows();
-    rows.run(put());
+    const rows = created();
     rows.run(talk(2));
     rows.run(TOMBSTONE);
     rows.run(ackAll(rows));
@@ -137,8 +133,7 @@ describe('marks', () => {
 
 describe('trimming', () => {
   const long = (): MemoryRows => {
-    const rows = new MemoryRows();
-    rows.run(put({ policy: policy({ limit: 5, targetRatio: 0.5 }) }));
+    const rows = created({ policy: policy({ limit: 5, targetRatio: 0.5 }) });
     for (let i = 0; i < 10; i++) rows.run(talk(10));
     return rows;
   };
@@ -201,8 +196,7 @@ describe('trimming', () => {
   });
 
   it('leaves a long manual window whole', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ policy: policy({ strategy: 'manual' }) }));
+    const rows = created({ policy: policy({ strategy: 'manual' }) });
     rows.run(talk(200));
     rows.run(ackAll(rows));
     assert.deepEqual([rows.head.trimmedSeq, isListed(rows)], [0, false]);
@@ -212,8 +206,7 @@ describe('trimming', () => {
   });
 
   it('is bounded in one command; the context stays listed until the rest is done', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ policy: policy({ limit: 2 }) }));
+    const rows = created({ policy: policy({ limit: 2 }) });
     for (let i = 0; i < 5; i++) rows.run(talk(1000));
     const steps: number[] = [];
     while (isListed(rows)) {
@@ -246,9 +239,7 @@ describe('trimming', () => {
   });
 
   it('passes over pinned messages, which go with the next ack once a cut has let them go', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ policy: policy({ limit: 6 }), tokenBudget: 1000 }));
-    rows.run(append([system(), system(), user()]));
+    const rows = created({ policy: policy({ limit: 6 }), tokenBudget: 1000 }, [system(), system(), user()]);
     for (let i = 0; i < 20; i++) rows.run(talk(2));
     assert.deepEqual(rows.head.window.pinned, [1, 2]);
     rows.run(ackAll(rows));
@@ -262,9 +253,7 @@ describe('trimming', () => {
   });
 
   it('lets pinned messages go with an append’s cut as well', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ policy: policy({ limit: 4 }), tokenBudget: 1000 }));
-    rows.run(append([system()]));
+    const rows = created({ policy: policy({ limit: 4 }), tokenBudget: 1000 }, [system()]);
     for (let i = 0; i < 10; i++) rows.run(talk(2));
     rows.run(ackAll(rows));
     assert.deepEqual(hotSeqs(rows)[0], 1);
@@ -275,9 +264,7 @@ describe('trimming', () => {
   });
 
   it('keeps a far answer whole whose call was trimmed', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ policy: policy({ limit: 4 }) }));
-    rows.run(append([message('assistant', [call('far')])]));
+    const rows = created({ policy: policy({ limit: 4 }) }, [message('assistant', [call('far')])]);
     for (let i = 0; i < 60; i++) rows.run(talk(2));
     rows.run(ackAll(rows));
     assert.ok(rows.head.trimmedSeq > 1);

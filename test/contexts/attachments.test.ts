@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
 import { findReferences, PIECE_BYTES, readAttachment, referenceText, type Command } from '../../src/contexts/index.ts';
-import { append, codeOf, compact, MemoryRows, message, put, user, type Part } from '../support/contexts-fixture.ts';
+import { append, codeOf, compact, created, MemoryRows, message, user, type Part } from '../support/contexts-fixture.ts';
 
 const START = 1_700_000_000_000;
 const HOUR = 3_600_000;
@@ -15,12 +15,6 @@ function fileOf(bytes: number, fill = 1): { readonly sha: string; readonly piece
   return { sha, pieces, part: { type: 'image', image: `AQEBAQEB\u0001${sha}` } };
 }
 
-function context(): MemoryRows {
-  const rows = new MemoryRows();
-  rows.run(put());
-  return rows;
-}
-
 const next = (rows: MemoryRows, command: Command | undefined, stampMs = START): unknown[] => {
   const { reply } = rows.run(command ?? assert.fail(), stampMs);
   return reply.ok && reply.type === 'attach' ? [reply.next, reply.isWhole] : [codeOf(reply)];
@@ -29,7 +23,7 @@ const piecesIn = (rows: MemoryRows): number => [...rows.stored.keys()].filter((n
 
 describe('attachments', () => {
   it('take their pieces in order, each once', () => {
-    const rows = context();
+    const rows = created();
     const { pieces, sha } = fileOf(2 * PIECE_BYTES + 5);
     assert.deepEqual(next(rows, pieces[1]), [0, false]);
     assert.deepEqual(next(rows, pieces[0]), [1, false]);
@@ -42,7 +36,7 @@ describe('attachments', () => {
   });
 
   it('must be whole before a message refers to them', () => {
-    const rows = context();
+    const rows = created();
     const { pieces, part, sha } = fileOf(PIECE_BYTES + 1);
     next(rows, pieces[0]);
     assert.equal(codeOf(rows.run(append([message('user', [part])])).reply), 'attachment_missing');
@@ -55,7 +49,7 @@ describe('attachments', () => {
   });
 
   it('are deleted after an hour without a message, when another one comes', () => {
-    const rows = context();
+    const rows = created();
     const [left, used, later] = [fileOf(2 * PIECE_BYTES, 1), fileOf(PIECE_BYTES, 2), fileOf(PIECE_BYTES, 3)];
     for (const piece of [...left.pieces, ...used.pieces]) next(rows, piece);
     rows.run(append([message('user', [used.part])]));
@@ -67,7 +61,7 @@ describe('attachments', () => {
   });
 
   it('may come again long after an erasure deleted them', () => {
-    const rows = context();
+    const rows = created();
     const { pieces, part, sha } = fileOf(5);
     next(rows, pieces[0]);
     rows.stored.delete(`attachment|c|${sha}`);
@@ -76,7 +70,7 @@ describe('attachments', () => {
   });
 
   it('know each message once, also after edits', () => {
-    const rows = context();
+    const rows = created();
     const { pieces, part, sha } = fileOf(5);
     next(rows, pieces[0]);
     rows.run(append([user(), message('user', [part, part]), message('user', [part])]));

@@ -1,10 +1,13 @@
 /** Policies with `cache`: when they cut, and what they keep. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { explain, listCuts, windowNow, type CachePrices } from '../../src/contexts/index.ts';
+import { listCuts, type CachePrices } from '../../src/contexts/index.ts';
+import { parsePut } from '../../src/ingest/index.ts';
 import {
   append,
   call,
+  created,
+  explained,
   MemoryRows,
   message,
   policy,
@@ -21,10 +24,8 @@ const said = (role: string, each = 50) => message(role, [text()], { each });
 function context(change: Partial<CachePrices> = {}): MemoryRows {
   const cache = { name: '', write: 1.25, read: 0.1, ttlSeconds: 300, stepTokens: 0, ...change };
   const savings = { cache, resultTokensMax: 0, mask: false, keepTools: [] };
-  const rows = new MemoryRows();
   const chosen = policy({ limit: 10_000, targetRatio: 0.25, savings });
-  rows.run(put({ tokenBudget: 16_000, triggerRatio: 1, policy: chosen }));
-  return rows;
+  return created({ tokenBudget: 16_000, triggerRatio: 1, policy: chosen });
 }
 
 function talk(rows: MemoryRows, turns: number, each = 50): MemoryRows {
@@ -54,6 +55,38 @@ it('prices writes twice after marks for one hour, but only for the preset of Ant
   }
 });
 
+it('assumes one hour after marks for one hour, unless the provider takes no lifetime', () => {
+  for (const [name, ms] of Object.entries({
+    anthropic: 3_600_000,
+    '': 3_600_000,
+    openai: TTL_MS,
+  })) {
+    const rows = talk(context({ name }), 45);
+    rows.run({ type: 'cache_marks', context: 'c', isHour: true });
+    const cuts = [ms, ms + 1].map((later) => rows.run(append([said('user')]), START + later));
+    assert.deepEqual(
+      cuts.map(({ header }) => header?.cutCount),
+      [0, 1],
+      name,
+    );
+  }
+});
+
+it('knows the prices of the presets, and takes those that are given', () => {
+  const table = [
+    ['anthropic', 1.25, 0.05, 300, 0],
+    ['openai', 1.25, 0.1, 1800, 272_000],
+    ['gemini', 1, 0.1, 300, 200_000],
+    ['', 2, 0.5, 60, 100_000],
+  ] as const;
+  for (const [name, write, read, ttlSeconds, stepTokens] of table) {
+    const cache = name || { write, read, ttl_seconds: ttlSeconds, step_tokens: stepTokens };
+    const body = JSON.stringify({ policy: { strategy: 'last_n', config: { cache } } });
+    const { savings } = parsePut(Buffer.from(body), { depthMax: 8 }).policy ?? {};
+    assert.deepEqual(savings?.cache, { name, write, read, ttlSeconds, stepTokens });
+  }
+});
+
 it('cuts with a large result or answer, which the cache does not hold yet', () => {
   const step = (answer: number, output: number): MemoryRows => {
     const rows = talk(context(), 40);
@@ -70,7 +103,8 @@ it('cuts with a large result or answer, which the cache does not hold yet', () =
 it('keeps at least the target, and stays within budget and price step', () => {
   assert.deepEqual(cutsOf(talk(context({ read: 0.001 }), 12, 700)), [['last_n', 16_100, 4200]]);
   assert.deepEqual(cutsOf(talk(context({ stepTokens: 5000 }), 51)), [['last_n', 5050, 4000]]);
-  assert.deepEqual(cutsOf(talk(context({ stepTokens: 3000 }), 51)), []);
+  assert.deepEqual(cutsOf(talk(context({ stepTokens: 4399 }), 51)), []);
+  assert.deepEqual(cutsOf(talk(context({ stepTokens: 4400 }), 45)), [['last_n', 4450, 4000]]);
 });
 
 it('cuts at the first question after the cache has expired, and explains it', () => {
@@ -81,8 +115,7 @@ it('cuts at the first question after the cache has expired, and explains it', ()
   rows.run(append([said('user')]), START + TTL_MS + 1);
   rows.run(append([said('user')]), START + TTL_MS + 2);
   assert.deepEqual(cutsOf(rows), [['cache_expired', 4600, 4000]]);
-  const query = { budgetTokens: null, full: false, fromSeq: 1, limit: 1 };
-  const [first] = explain(rows, 'c', windowNow(rows, 'c') ?? assert.fail(), query).messages;
+  const [first] = explained(rows).messages;
   assert.deepEqual([first?.rule, first?.atVersion], ['cache_expired', 92]);
 });
 

@@ -1,24 +1,18 @@
 /** Compaction claims. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { MemoryRows, TOMBSTONE, append, codeOf, compact, put, user } from '../support/contexts-fixture.ts';
+import { append, codeOf, compact, created, MemoryRows, TOMBSTONE, user } from '../support/contexts-fixture.ts';
 import { CLAIM_TOKEN_BYTES, type Command } from '../../src/contexts/index.ts';
 
 const START = 1_700_000_000_000;
 const token = (n: number): Uint8Array => new Uint8Array(CLAIM_TOKEN_BYTES).fill(n);
 const claim = (n: number, ttlSeconds = 60): Command => ({ type: 'claim', context: 'c', ttlSeconds, token: token(n) });
 const claimed = (n: number, keepFromSeq = 0): Command => ({ type: 'compact', context: 'c', replacement: [user()], ifVersion: -1, keepFromSeq, claim: token(n) });
-
-function created(): MemoryRows {
-  const rows = new MemoryRows();
-  rows.run(put({ tokenBudget: 1000 }), START);
-  rows.run(append([user(100), user(100)]), START);
-  return rows;
-}
+const twoMessages = (): MemoryRows => created({ tokenBudget: 1000 }, [user(100), user(100)]);
 
 describe('a claim', () => {
   it('is held by one, extended by its holder, free after its time', () => {
-    const rows = created();
+    const rows = twoMessages();
     assert.deepEqual(rows.run(claim(1), START).reply, { ok: true, type: 'claim', expiresAt: START + 60_000 });
     assert.deepEqual(rows.run(claim(2), START + 59_999).reply, { ok: false, code: 'claim_held', expiresAt: START + 60_000 });
     assert.deepEqual(rows.run(claim(1), START + 59_999).reply, { ok: true, type: 'claim', expiresAt: START + 119_999 });
@@ -26,7 +20,7 @@ describe('a claim', () => {
   });
 
   it('changes neither version nor revision', () => {
-    const rows = created();
+    const rows = twoMessages();
     const { version, configRevision, window } = rows.head;
     rows.run(claim(1), START);
     assert.deepEqual([rows.head.version, rows.head.configRevision], [version, configRevision]);
@@ -34,7 +28,7 @@ describe('a claim', () => {
   });
 
   it('stops other compactions and ends with its own', () => {
-    const rows = created();
+    const rows = twoMessages();
     rows.run(claim(1), START);
     const held = { ok: false, code: 'claim_held', expiresAt: START + 60_000 };
     assert.deepEqual(rows.run(compact([user()]), START + 1).reply, held);
@@ -49,7 +43,7 @@ describe('a claim', () => {
   });
 
   it('that is over or given back stops nobody', () => {
-    const rows = created();
+    const rows = twoMessages();
     rows.run(claim(1), START);
     assert.equal(codeOf(rows.run(compact([user()]), START + 60_000).reply), 'ok');
     rows.run(claim(1), START + 60_000);
@@ -60,11 +54,11 @@ describe('a claim', () => {
   });
 
   it('that is over in time still compacts, unless somebody else has claimed or compacted since', () => {
-    const rows = created();
+    const rows = twoMessages();
     rows.run(claim(1), START);
     assert.equal(codeOf(rows.run(claimed(1), START + 90_000).reply), 'ok');
 
-    const raced = created();
+    const raced = twoMessages();
     raced.run(append(Array.from({ length: 8 }, () => user())), START);
     raced.run(claim(1), START);
     raced.run(claim(2), START + 60_000);
@@ -83,7 +77,7 @@ describe('a claim', () => {
 
   it('is refused where there is nothing to claim, and when malformed', () => {
     assert.equal(codeOf(new MemoryRows().run(claim(1)).reply), 'context_not_found');
-    const rows = created();
+    const rows = twoMessages();
     assert.equal(codeOf(rows.run(claim(1, 3601)).reply), 'invalid_command');
     assert.equal(codeOf(rows.run({ type: 'claim', context: 'c', ttlSeconds: 5, token: new Uint8Array(0) }).reply), 'invalid_command');
     rows.run(TOMBSTONE);

@@ -278,6 +278,7 @@ describe('rows as bytes', () => {
   });
 });
 
+// The usual pairs of each SDK are in providers/sdks.test.ts.
 describe('tool pairs', () => {
   const CALL = PartRole.call;
   const RESULT = PartRole.result;
@@ -285,34 +286,10 @@ describe('tool pairs', () => {
   const BOTH = PartRole.both;
   const table: [Record<string, unknown>, PartRole, string][] = [
     [{ type: 'text', text: 'x' }, NONE, ''],
-    [{ type: 'text', text: 'x', tool_call_id: 'a' }, RESULT, 'a'],
-    [{ type: 'function', id: 'a', function: {} }, CALL, 'a'],
-    [{ type: 'custom', id: 'a' }, CALL, 'a'],
     [{ type: 'function', function: {} }, NONE, ''],
-    [{ type: 'function_call', id: 'fc', call_id: 'a' }, CALL, 'a'],
-    [{ type: 'function_call_output', id: 'fco', call_id: 'a' }, RESULT, 'a'],
-    [{ type: 'custom_tool_call', call_id: 'a' }, CALL, 'a'],
-    [{ type: 'custom_tool_call_output', call_id: 'a' }, RESULT, 'a'],
-    [{ type: 'computer_call', id: 'x', call_id: 'a' }, CALL, 'a'],
-    [{ type: 'computer_call_output', call_id: 'a' }, RESULT, 'a'],
-    [{ type: 'local_shell_call', call_id: 'a' }, CALL, 'a'],
-    [{ type: 'local_shell_call_output', id: 'a' }, RESULT, 'a'],
-    [{ type: 'shell_call', call_id: 'a' }, CALL, 'a'],
-    [{ type: 'shell_call_output', call_id: 'a' }, RESULT, 'a'],
-    [{ type: 'apply_patch_call', call_id: 'a' }, CALL, 'a'],
-    [{ type: 'apply_patch_call_output', call_id: 'a' }, RESULT, 'a'],
-    [{ type: 'tool_use', id: 'a' }, CALL, 'a'],
     [{ type: 'tool_result', tool_use_id: 'a', id: 'own' }, RESULT, 'a'],
-    [{ type: 'server_tool_use', id: 'a' }, CALL, 'a'],
-    [{ type: 'web_search_tool_result', tool_use_id: 'a' }, RESULT, 'a'],
-    [{ type: 'mcp_tool_use', id: 'a' }, CALL, 'a'],
-    [{ type: 'mcp_tool_result', tool_use_id: 'a' }, RESULT, 'a'],
     [{ type: 'tool_call', toolCallId: 'a' }, CALL, 'a'],
-    [{ type: 'tool_call', id: 'a' }, CALL, 'a'],
     [{ type: 'tool_result', toolCallId: 'a' }, RESULT, 'a'],
-    [{ type: 'tool-call', toolCallId: 'a' }, CALL, 'a'],
-    [{ type: 'tool-result', toolCallId: 'a' }, RESULT, 'a'],
-    [{ type: 'tool-error', toolCallId: 'a' }, RESULT, 'a'],
     [{ type: 'tool-weather', toolCallId: 'a', state: 'input-available' }, CALL, 'a'],
     [{ type: 'tool-weather', toolCallId: 'a', state: 'output-available' }, BOTH, 'a'],
     [{ type: 'tool-weather', toolCallId: 'a', output: 0 }, BOTH, 'a'],

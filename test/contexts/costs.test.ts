@@ -12,9 +12,11 @@ import {
   usage,
   user,
 } from '../support/contexts-fixture.ts';
+import { edit } from './models/edits.ts';
 
 const NOW = 1_700_000_000_000;
 const CLEAR: Command = { type: 'clear', context: 'c' };
+const SHORTER = { ...user(900), tokensGiven: true };
 const ASK = append([user(1000)]);
 /** Turns a window of four messages into one of the newest two. */
 const CUT = [put({ tokenBudget: 4500, triggerRatio: 1 }), ASK];
@@ -49,17 +51,6 @@ class Chat extends MemoryRows {
   }
 }
 
-function edit(seq: number): Command {
-  const fields = { idText: new Uint8Array(), ifVersion: -1, model: '', erase: false };
-  return {
-    type: 'edit',
-    context: 'c',
-    seq,
-    message: { ...user(900), tokensGiven: true },
-    ...fields,
-  };
-}
-
 const MANUAL = put({ tokenBudget: 4500, policy: policy({ strategy: 'manual' }) });
 const REWIND = append([user(500)], { rewindTo: 2 });
 /** Name, commands between two calls, cached tokens of the second, its cause and extra tokens. */
@@ -70,9 +61,9 @@ const MISSES = [
   ['a cut', CUT, 0, 'cut', 1000],
   ['a window over its budget', [MANUAL, ASK], 0, 'cut', 3000],
   ['a summary', [ASK, compact([user(300)]), ASK], 0, 'compact', 300],
-  ['an edit', [edit(2), ASK], 1000, 'edit', 2900],
-  ['an edit of an unsent message', [ASK, edit(5)], 0, 'expired', 4000],
-  ['an edit and a cut', [edit(2), ...CUT], 0, 'cut', 1000],
+  ['an edit', [edit(2, SHORTER), ASK], 1000, 'edit', 2900],
+  ['an edit of an unsent message', [ASK, edit(5, SHORTER)], 0, 'expired', 4000],
+  ['an edit and a cut', [edit(2, SHORTER), ...CUT], 0, 'cut', 1000],
   ['a rewind to a cached prefix', [ASK, REWIND], 2000, null, 0],
   ['a rewind to an uncached prefix', [ASK, REWIND], 0, 'edit', 2000],
 ] as const;
@@ -105,7 +96,7 @@ test("a cut is not the cause after the lifetime of the policy's cache", () => {
 test('late and repeated reports give the calls and sums of reports in order', () => {
   const [expected, ...others] = ['0123', '3210', '0312', '20213300'].map((order) => {
     const chat = Chat.start();
-    const reports = [[], [edit(2)], CUT, [ASK]].map((commands) => {
+    const reports = [[], [edit(2, SHORTER)], CUT, [ASK]].map((commands) => {
       chat.runAll(commands);
       return chat.call(1000, 7);
     });

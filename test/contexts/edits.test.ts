@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { MemoryRows, append, assistant, call, codeOf, compact, message, policy, put, reasoning, result, system, text, textOf, tool, user } from '../support/contexts-fixture.ts';
+import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, put, reasoning, result, system, text, textOf, tool, user } from '../support/contexts-fixture.ts';
 import { Log, checkWindow, current, edit, edits, rewind, runRestoring, withId } from './models/edits.ts';
 import { conversations, converse } from './models/conversation.ts';
 import { CachingRows, answered, explainedBothWays } from './models/windows.ts';
@@ -64,8 +64,7 @@ describe('generated rewinds', () => {
   it('to any message leave true sums and whole pairs', () => {
     fc.assert(
       fc.property(edits, (given) => {
-        const rows = new MemoryRows();
-        rows.run(put({ tokenBudget: 300, policy: policy({ limit: 12 }) }));
+        const rows = created({ tokenBudget: 300, policy: policy({ limit: 12 }) });
         for (const command of given) rows.run(command);
         for (let to = 0; to <= rows.head.lastSeq; to++) {
           const copy = new MemoryRows();
@@ -98,8 +97,7 @@ describe('generated edits on other replicas', () => {
 
 describe('edits', () => {
   const started = (...messages: NewMessage[]): MemoryRows => {
-    const rows = new MemoryRows();
-    rows.run(put());
+    const rows = created();
     if (messages.length > 0) rows.run(append(messages));
     return rows;
   };
@@ -208,8 +206,7 @@ describe('edits', () => {
   });
 
   it('a result that skip_parts took out stays out when an edit takes out its call', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 60, policy: policy({ strategy: 'skip_parts', skipKinds: ['tool'] }) }));
+    const rows = created({ tokenBudget: 60, policy: policy({ strategy: 'skip_parts', skipKinds: ['tool'] }) });
     rows.run(append([assistant(call('a'), text()), assistant(result('a'), text()), user()]));
     assert.equal(rows.shown(), '1[1],2[1],3');
     rows.run(edit(1, user()));
@@ -217,8 +214,7 @@ describe('edits', () => {
   });
 
   it('an edit that ends the opening counts what skip_parts then leaves of it', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 100, policy: policy({ strategy: 'skip_parts', limit: 10, skipKinds: ['reasoning'], targetRatio: 0.5 }) }));
+    const rows = created({ tokenBudget: 100, policy: policy({ strategy: 'skip_parts', limit: 10, skipKinds: ['reasoning'], targetRatio: 0.5 }) });
     rows.run(append([system(), message('system', [text(), reasoning]), user()]));
     rows.run(append([user(), user(), user(20)]));
     rows.run(edit(1, user()));
@@ -239,8 +235,7 @@ describe('edits', () => {
   });
 
   it('write nothing where the content is the same', () => {
-    const rows = new MemoryRows();
-    rows.run(put());
+    const rows = created();
     const conversation = ['a', 'b', 'c'].map((id) => withId(id, user()));
     rows.run(append(conversation, { upsert: true }));
     const { version } = rows.head;

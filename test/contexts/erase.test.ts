@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { projectView, windowAt, type Command, type NewMessage } from '../../src/contexts/index.ts';
-import { append, assistant, call, codeOf, compact, MemoryRows, message, policy, put, result, system, text, textOf, tool, user, type Part } from '../support/contexts-fixture.ts';
+import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, result, system, text, textOf, tool, user, type Part } from '../support/contexts-fixture.ts';
 import { checkSums, erase, fork } from './models/edits.ts';
 
 const bytes = (value: string): Uint8Array => new TextEncoder().encode(value);
@@ -36,8 +36,7 @@ describe('erased messages', () => {
   it('of any conversation leave no word in any row, and earlier windows either as they were or refused', async () => {
     await fc.assert(
       fc.asyncProperty(steps, fc.infiniteStream(anyParts), fc.nat(), async (given, parts, anyRewind) => {
-        const rows = new MemoryRows();
-        rows.run(put({ tokenBudget: 400, policy: policy({ limit: 12 }) }));
+        const rows = created({ tokenBudget: 400, policy: policy({ limit: 12 }) });
         let count = 0;
         const next = (): NewMessage => {
           const n = ++count;
@@ -76,8 +75,7 @@ describe('erased messages', () => {
   });
 
   const lively = (): MemoryRows => {
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 500, metadataText: new TextEncoder().encode('{"who":"kept"}') }));
+    const rows = created({ tokenBudget: 500, metadataText: new TextEncoder().encode('{"who":"kept"}') });
     rows.run(append([{ ...system(), idText: new TextEncoder().encode('"osprey"') }, message('user', [text('osprey')]), assistant(call('osprey')), tool('osprey')], { key: 'osprey' }));
     rows.run(edit(2, message('user', [text('osprey again')])));
     rows.run(compact([message('user', [text('osprey'), call('osprey-2')])]));
@@ -102,9 +100,7 @@ describe('erased messages', () => {
   });
 
   it('a rewind to a window whose summary was erased leaves the summary out', async () => {
-    const rows = new MemoryRows();
-    rows.run(put());
-    rows.run(append([user(), user()]));
+    const rows = created({}, [user(), user()]);
     rows.run(append([], { rewindTo: 1 }));
     rows.run(compact([user()], { keepFromSeq: 1 }));
     rows.run(append([], { rewindTo: 1, erase: true }));
@@ -118,9 +114,7 @@ describe('erased messages', () => {
   });
 
   it('a fork from before the summary was erased leaves it out', async () => {
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 10, policy: policy({ limit: 1, pin: false }) }));
-    rows.run(append([user(), user()]));
+    const rows = created({ tokenBudget: 10, policy: policy({ limit: 1, pin: false }) }, [user(), user()]);
     rows.run(compact([user()]));
     rows.run(edit(2, null));
     rows.run(append([], { rewindTo: 1, erase: true }));

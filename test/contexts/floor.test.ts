@@ -1,13 +1,15 @@
 /** The floor: the system prompt, the newest question and the newest step are in every window. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { explain, windowNow, type NewMessage, type Policy } from '../../src/contexts/index.ts';
+import { type NewMessage, type Policy } from '../../src/contexts/index.ts';
 import { edit } from './models/edits.ts';
 import {
   append,
   assistant,
   call,
   compact,
+  created,
+  explained,
   MemoryRows,
   message,
   policy,
@@ -28,12 +30,8 @@ const POLICIES: Record<string, Policy> = {
   cache: policy({ savings: { cache: CACHE, resultTokensMax: 0, mask: false, keepTools: [] } }),
 };
 
-function context(chosen = policy(), ...messages: NewMessage[]): MemoryRows {
-  const rows = new MemoryRows();
-  rows.run(put({ tokenBudget: 1000, policy: chosen }));
-  for (const one of messages) rows.run(append([one]));
-  return rows;
-}
+const context = (chosen = policy(), ...messages: NewMessage[]): MemoryRows =>
+  created({ tokenBudget: 1000, policy: chosen }, ...messages.map((one) => [one]));
 
 const result = (id: string): Part => ({ type: 'tool_result', toolCallId: id, output: 'x' });
 const answered = (id: string, each: number) => message('tool', [result(id)], { each });
@@ -50,9 +48,7 @@ function longAnswer(count: number): NewMessage {
 }
 
 function rulesOf(rows: MemoryRows): string[] {
-  const query = { budgetTokens: null, full: false, fromSeq: 1, limit: 100 };
-  const { messages } = explain(rows, 'c', windowNow(rows, 'c') ?? assert.fail(), query);
-  return messages.flatMap(({ seq, state, rule, atVersion }) =>
+  return explained(rows).messages.flatMap(({ seq, state, rule, atVersion }) =>
     state === 'stripped' ? [`${seq} ${rule}@${atVersion}`] : [],
   );
 }

@@ -48,28 +48,6 @@ test('a model that needs five times our count is not sent too much', async () =>
   assert.equal((await send('')).calibration, 5);
 });
 
-const SEARCH = [{ type: 'server_tool_use', id: 's', name: 'web_search', input: {} }];
-const SDK_SEARCH = [{ type: 'tool-web', toolCallId: 's', output: 1, providerExecuted: true }];
-const BILLS: Record<string, [report: object, parts?: object[]]> = {
-  'calibrate false': [{ input_tokens: 4000, calibrate: false }],
-  'a further step': [{ input_tokens: 4000, step: 1 }],
-  'a server tool': [{ input_tokens: 4000 }, SEARCH],
-  'a server tool of the AI SDK': [{ input_tokens: 4000 }, SDK_SEARCH],
-  'no cached tokens': [{ input_tokens: 3 }],
-  'more than any tokenizer counts': [{ input_tokens: 40_000 }],
-};
-for (const [name, [report, parts = [{ type: 'text', text: 'Hi' }]]] of Object.entries(BILLS)) {
-  test(`a report with ${name} is only a bill`, async () => {
-    const { send, append } = await context(name.replaceAll(' ', '-'));
-    await append(say('user', 3000), { role: 'assistant', parts });
-    for (const output of [1, 2]) {
-      const { changed } = await send('/usage', { version: 1, output_tokens: output, ...report });
-      assert.equal(changed, false);
-    }
-    assert.equal((await send('/costs')).calls.length, 2);
-  });
-}
-
 test('a report that would cut the window counts only if the next one agrees', async () => {
   const { send, append } = await context('alarm');
   await append(say('user', 3000));

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { copyCommand, decodeMessageRow, Removals, windowAt, type Command, type CommandOf, type MessageRow, type NewMessage } from '../../src/contexts/index.ts';
-import { append, assistant, call, codeOf, compact, MemoryRows, policy, put, system, textOf, tool, user } from '../support/contexts-fixture.ts';
+import { append, assistant, call, codeOf, compact, created, MemoryRows, policy, put, system, textOf, tool, user } from '../support/contexts-fixture.ts';
 import { checkSums, checkWindow, fork, slices } from './models/edits.ts';
 import { anyMessage, anyPut, plainMessage } from './models/windows.ts';
 
@@ -73,8 +73,7 @@ describe('a fork', () => {
   it('has the messages of its source and a valid window, whatever tools were called', () => checkForks(anyMessage, false));
 
   const started = (): MemoryRows => {
-    const rows = new MemoryRows();
-    rows.run(put({ ttlSeconds: 5, policy: policy({ strategy: 'manual' }) }));
+    const rows = created({ ttlSeconds: 5, policy: policy({ strategy: 'manual' }) });
     rows.run(append([system(), user(), assistant(call('a')), tool('a'), user(), assistant()]), 1_600_000_000_000);
     return rows;
   };
@@ -92,9 +91,7 @@ describe('a fork', () => {
   });
 
   it('pairs no result of its window with a call that has left it', () => {
-    const source = new MemoryRows();
-    source.run(put({ policy: policy({ strategy: 'manual' }) }));
-    source.run(append([user(), user(), tool('a'), user()]));
+    const source = created({ policy: policy({ strategy: 'manual' }) }, [user(), user(), tool('a'), user()]);
     source.run(compact([], { keepFromSeq: 3 }));
     source.run(edit(1, assistant(call('a'))));
     const copy = new MemoryRows();

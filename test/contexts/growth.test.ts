@@ -2,13 +2,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { explain, windowNow, type Command, type NewMessage } from '../../src/contexts/index.ts';
-import { MemoryRows, append, assistant, call, compact, message, policy, put, result, system, text, tool, usage, user } from '../support/contexts-fixture.ts';
+import { append, assistant, call, compact, created, MemoryRows, message, policy, put, result, system, text, tool, usage, user } from '../support/contexts-fixture.ts';
 
 /** A manual context of `count` messages after the given ones. */
 function long(count: number, first: readonly NewMessage[] = [system()]): MemoryRows {
-  const rows = new MemoryRows();
-  rows.run(put({ tokenBudget: 800, policy: policy({ strategy: 'manual' }) }));
-  rows.run(append(first));
+  const rows = created({ tokenBudget: 800, policy: policy({ strategy: 'manual' }) }, first);
   for (let left = count - first.length; left > 0; left -= 1000) rows.run(append(Array.from({ length: Math.min(left, 1000) }, () => user())));
   assert.equal(rows.head.lastSeq, count);
   return rows;
@@ -84,8 +82,7 @@ describe('a window of 20,000 messages', () => {
   });
 
   it('is refused whole where it is too large to send', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ policy: policy({ strategy: 'manual' }) }));
+    const rows = created({ policy: policy({ strategy: 'manual' }) });
     const big = message('user', [text('x'.repeat(1 << 20))], { each: 100 });
     for (let i = 0; i < 70; i++) rows.run(append([big]));
     const whole = rows.window(null, true);

@@ -2,20 +2,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { MemoryRows, TOMBSTONE, append, assistant, call, compact, message, policy, put, reasoning, system, text, tool, user } from '../support/contexts-fixture.ts';
+import { append, assistant, call, compact, created, explained, MemoryRows, message, policy, put, reasoning, system, text, TOMBSTONE, tool, user } from '../support/contexts-fixture.ts';
 import { checkHistory, commands } from './models/windows.ts';
-import { explain, listCuts, projectView, windowAt, windowNow, type ContextConfig, type Explanation } from '../../src/contexts/index.ts';
-
-function created(settings: Partial<ContextConfig> = {}): MemoryRows {
-  const rows = new MemoryRows();
-  assert.equal(rows.run(put(settings)).reply.ok, true);
-  return rows;
-}
-
-function explained(rows: MemoryRows, budgetTokens: number | null = null, page: { fromSeq?: number; limit?: number } = {}): Explanation {
-  const { fromSeq = 1, limit = 100 } = page;
-  return explain(rows, 'c', windowNow(rows, 'c') ?? assert.fail(), { budgetTokens, full: false, fromSeq, limit });
-}
+import { explain, listCuts, projectView, windowAt, type Explanation } from '../../src/contexts/index.ts';
 
 /** seq:state:rule@version, as shown/counted. */
 function lines(of: Explanation): string[] {
@@ -53,14 +42,12 @@ describe('at_version', () => {
   });
 
   it('inside one append tells what the messages before would have made', () => {
-    const rows = created({ policy: policy({ limit: 4 }) });
-    rows.run(append([user(), user(), user(), user(), user(), user()]));
+    const rows = created({ policy: policy({ limit: 4 }) }, [user(), user(), user(), user(), user(), user()]);
     assert.deepEqual([3, 5, 6].map((version) => seqs(rows, version)), ['1,2,3', '1,2,3,4,5', '5,6']);
   });
 
   it('refuses versions that are not there, and those before the history of a context began', () => {
-    const rows = created();
-    rows.run(append([user()]));
+    const rows = created({}, [user()]);
     assert.deepEqual(windowAt(rows, 'c', 2), { code: 'version_not_kept', from: 0, version: 1 });
     assert.deepEqual(windowAt(rows, 'c', -1), { code: 'version_not_kept', from: 0, version: 1 });
     assert.deepEqual(windowAt(rows, 'c', 0.5), { code: 'version_not_kept', from: 0, version: 1 });
@@ -100,8 +87,7 @@ describe('compactions', () => {
 
 describe('explain', () => {
   it('names the rule and the version of everything that is not there', () => {
-    const rows = created({ policy: policy({ limit: 7 }) });
-    rows.run(append([system(), assistant(call('a')), user(), user()]));
+    const rows = created({ policy: policy({ limit: 7 }) }, [system(), assistant(call('a')), user(), user()]);
     rows.run(append([user(), user(), user(), user()]));
     rows.run(append([tool('a')]));
     assert.deepEqual(lines(explained(rows)), [
@@ -122,9 +108,7 @@ describe('explain', () => {
   });
 
   it('does not name a cut that a rewind has undone', () => {
-    const rows = created({ policy: policy({ limit: 4 }) });
-    rows.run(append([user(), user()]));
-    rows.run(append([user()]));
+    const rows = created({ policy: policy({ limit: 4 }) }, [user(), user()], [user()]);
     for (let i = 0; i < 3; i++) rows.run(compact([user(5)], { keepFromSeq: 3 }));
     rows.run(append([], { rewindTo: 2 }));
     assert.equal(rows.shown(), '1,2');
@@ -133,8 +117,7 @@ describe('explain', () => {
   });
 
   it('tells a result that a compaction took out because its call went with the old replacement', () => {
-    const rows = created();
-    rows.run(append([user()]));
+    const rows = created({}, [user()]);
     rows.run(compact([assistant(call('a'))]));
     rows.run(append([tool('a'), user()]));
     rows.run(compact([user()], { keepFromSeq: 2 }));
@@ -187,8 +170,7 @@ describe('explain', () => {
   });
 
   it('does the sum: what is stored, what the budget left out, what is shown', () => {
-    const rows = created({ tokenBudget: 1000, policy: policy({ strategy: 'manual' }) });
-    rows.run(append([system(7), user(), user()]));
+    const rows = created({ tokenBudget: 1000, policy: policy({ strategy: 'manual' }) }, [system(7), user(), user()]);
     rows.run(compact([user(5)], { keepFromSeq: 1 }));
     const told = explained(rows, 25);
     assert.deepEqual(lines(told), ['1 in 7/7', '2 dropped budget@4 0/10', '3 in 10/10']);
@@ -210,8 +192,7 @@ describe('explain', () => {
   });
 
   it('pages through the log', () => {
-    const rows = created();
-    rows.run(append([user(), user(), user()]));
+    const rows = created({}, [user(), user(), user()]);
     const page = explained(rows, null, { fromSeq: 2, limit: 1 });
     assert.deepEqual([page.messages.map((m) => m.seq), page.nextSeq], [[2], 3]);
     assert.deepEqual([explained(rows, null, { fromSeq: 3 }).nextSeq, explained(rows, null, { fromSeq: 9 }).messages.length], [null, 0]);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { MemoryRows, append, compact, message, policy, put, text } from '../support/contexts-fixture.ts';
+import { append, compact, created, MemoryRows, message, policy, put, text } from '../support/contexts-fixture.ts';
 import type { Part } from '../support/contexts-fixture.ts';
 import { CachingRows, Model, anyMessage, assertNotDue, check, commands, replay } from './models/windows.ts';
 import { MessageHeads, classifyPart, decodeMessageRow } from '../../src/contexts/index.ts';
@@ -51,8 +51,7 @@ describe('windows of generated conversations', () => {
 
   it('heads of a pinned message and of a window a long way behind it take no more than their own', () => {
     const heads = new MessageHeads();
-    const rows = new MemoryRows();
-    rows.run(put());
+    const rows = created();
     const row = rows.run(append([message('user', [text()])])).writes.find(({ table }) => table === 'message')?.value ?? assert.fail();
     for (const seq of [1, 1_000_000, 1_000_001]) heads.add(seq, row);
     assert.ok(heads.size < 10_000, `${heads.size} bytes`);
@@ -77,8 +76,7 @@ describe('windows of generated conversations', () => {
     const plain = fc.record({ system: fc.nat(3), tokens: fc.array(fc.integer({ min: 1, max: 60 }), { maxLength: 60, size: 'max' }), limit: fc.integer({ min: 1, max: 15 }) });
     fc.assert(
       fc.property(plain, ({ system, tokens, limit }) => {
-        const rows = new MemoryRows();
-        rows.run(put({ tokenBudget: 400, policy: policy({ limit, pin: false }) }));
+        const rows = created({ tokenBudget: 400, policy: policy({ limit, pin: false }) });
         let list: [number, number][] = [];
         tokens.forEach((n, index) => {
           rows.run(append([message(index < system ? 'system' : 'user', [text()], { each: n })]));

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { ERASED_TABLES, PURGE_STEP_ROWS_MAX, type Command, type RowRef } from '../../src/contexts/index.ts';
-import { MemoryRows, TOMBSTONE, append, call, codeOf, compact, message, policy, put, system, text, textOf, tool, usage, user } from '../support/contexts-fixture.ts';
+import { append, call, codeOf, compact, created, MemoryRows, message, policy, put, system, text, textOf, TOMBSTONE, tool, usage, user } from '../support/contexts-fixture.ts';
 import { commands } from './models/windows.ts';
 
 const PURGE: Command = { type: 'purge', context: 'c' };
@@ -33,8 +33,7 @@ function erase(rows: MemoryRows): void {
 }
 
 function lively(): MemoryRows {
-  const rows = new MemoryRows();
-  rows.run(put({ policy: policy({ strategy: 'skip_parts', skipKinds: ['osprey'], limit: 6 }), metadataText: new TextEncoder().encode('{"who":"osprey"}'), model: 'osprey', ttlSeconds: 60 }));
+  const rows = created({ policy: policy({ strategy: 'skip_parts', skipKinds: ['osprey'], limit: 6 }), metadataText: new TextEncoder().encode('{"who":"osprey"}'), model: 'osprey', ttlSeconds: 60 });
   rows.run(append([system(), message('osprey', [text('osprey'), call('osprey')])], { key: 'osprey-key', model: 'osprey' }));
   rows.run(append([tool('osprey')], { model: 'osprey' }));
   for (let i = 0; i < 10; i++) rows.run(append([user(), message('assistant', [{ type: 'osprey-thought' }])], { model: 'osprey' }));

@@ -3,20 +3,19 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import {
   copyCommand,
-  explain,
   listCuts,
   projectView,
   windowAt,
-  windowNow,
   type ContextConfig,
 } from '../../src/contexts/index.ts';
-import { ARCHIVE_RETRY_MS } from '../../src/contexts/window/refill.ts';
 import { edit } from './models/edits.ts';
 import {
   append,
   assistant,
   call,
   compact,
+  created,
+  explained,
   MemoryRows,
   message,
   namesOf,
@@ -65,18 +64,26 @@ it('takes back all that stays below the trigger, once, as a recorded change', ()
   const past = windowAt(rows, 'c', 41);
   assert.ok(past !== null && !('code' in past));
   assert.equal(namesOf(projectView(rows, 'c', past, WHOLE)), before);
-  const view = windowNow(rows, 'c') ?? assert.fail();
-  const { messages } = explain(rows, 'c', view, { ...WHOLE, fromSeq: 37, limit: 2 });
-  assert.deepEqual(
-    messages.map(({ returnedAt }) => returnedAt),
-    [42, undefined],
-  );
+  const returned = explained(rows).messages.map(({ returnedAt }) => returnedAt);
+  assert.deepEqual(returned.slice(36, 38), [42, undefined]);
 });
 
 it('takes back the newest up to the target if not all fit', () => {
   assert.equal(after(cut(), { tokenBudget: 400 }), `1,${seqs(24, 42)}`);
+  assert.equal(after(cut(), { tokenBudget: 600 }), seqs(1, 42));
   const limited = cut({ tokenBudget: 10_000, policy: policy({ limit: 7 }) });
   assert.equal(after(limited, { policy: policy({ limit: 28 }) }), `1,${seqs(24, 42)}`);
+});
+
+it('follows every setting that leaves room', () => {
+  const low = { tokenBudget: 200, triggerRatio: 0.4, policy: policy({ targetRatio: 0.1 }) };
+  const changes: Partial<ContextConfig>[] = [
+    { triggerRatio: 1 },
+    { policy: policy({ targetRatio: 0.3 }) },
+    { policy: policy({ targetRatio: 0.1, strategy: 'manual' }) },
+    { model: 'gpt-4' },
+  ];
+  for (const change of changes) assert.ok(cut(low).run(put(change)).header?.rules?.isRefillDue);
 });
 
 it('takes back nothing after lower limits or other metadata', () => {
@@ -95,13 +102,12 @@ it('brings back parts that skip_parts took', () => {
   assert.equal(after(rows, { tokenBudget: 1000 }), seqs(1, 6));
 });
 
-it('follows a large change of the calibration, but no small one', () => {
+it('follows a calibration that leaves room for a quarter more', () => {
   for (const [fixed, count] of [
-    [50, 0],
-    [300, 1],
+    [139, 0],
+    [140, 1],
   ] as const) {
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 1000 }));
+    const rows = created({ tokenBudget: 1000 });
     const turn = (tools: number): void => {
       rows.run(append([user(50), message('assistant', [text()], { each: 50 })]));
       rows.run(usage(rows.head.version, rows.head.window.tokens + tools, tools));
@@ -121,6 +127,22 @@ it('leaves away what a compaction or a removal took, and brings back a summary',
   assert.equal(after(rows, { tokenBudget: 1000 }), `r0,40,41,42,${seqs(44, 52)}`);
 });
 
+it('leaves away a summary with calls, or from before an erasure', () => {
+  for (const erase of [false, true]) {
+    const rows = cut({ policy: policy({ pin: false }) });
+    rows.run(compact([erase ? user() : assistant(call('a'))], { keepFromSeq: 40 }));
+    for (let i = 0; i < 10; i++) rows.run(append([user()]));
+    rows.run(edit(43, null, { erase }));
+    assert.match(after(rows, { tokenBudget: 1000 }), /^40,/);
+  }
+});
+
+it('looks 2,048 cuts back', () => {
+  const cuts = Array.from({ length: 2100 }, () => [user(1)]);
+  const rows = created({ policy: policy({ limit: 1 }) }, ...cuts);
+  assert.match(after(rows, { policy: policy({ limit: 10_000 }) }), /^54,/);
+});
+
 it('ignores a compaction that a rewind took back, and is repeated after a rewind', () => {
   const rows = cut();
   rows.run(append([user()]));
@@ -132,9 +154,7 @@ it('ignores a compaction that a rewind took back, and is repeated after a rewind
 });
 
 it("brings back the question before when the window's only one is removed", () => {
-  const rows = new MemoryRows();
-  rows.run(put({ tokenBudget: 100 }));
-  rows.run(append([user(40), assistant(), user(40), assistant()]));
+  const rows = created({ tokenBudget: 100 }, [user(40), assistant(), user(40), assistant()]);
   assert.equal(rows.shown(), '3,4');
   rows.run(edit(3, null));
   assert.equal(rows.shown(), '1,2,4');
@@ -175,8 +195,8 @@ it('asks for archived messages, and again some time after the archive has failed
   assert.equal(isRefused(now), true);
   rows.run({ type: 'restore_messages', context: 'c', messages: [], erasedVersion: 0 }, now);
   assert.deepEqual([isRefused(now), rows.shown()], [false, `1,${seqs(32, 42)}`]);
-  assert.equal(isRefused(now + ARCHIVE_RETRY_MS - 1), false);
-  assert.equal(isRefused(now + ARCHIVE_RETRY_MS), true);
+  assert.equal(isRefused(now + 29_999), false);
+  assert.equal(isRefused(now + 30_000), true);
 });
 
 it('fills no more than the budget under manual', () => {

@@ -2,19 +2,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { MemoryRows, TOMBSTONE, append, assistant, call, codeOf, compact, message, policy, put, result, system, text, usage, user } from '../support/contexts-fixture.ts';
+import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, put, result, system, text, TOMBSTONE, usage, user } from '../support/contexts-fixture.ts';
 import { type NewMessage, type Outcome, type Reply } from '../../src/contexts/index.ts';
 import { CALIBRATION_MAX, learnCost } from '../../src/contexts/records/budget.ts';
 
-const START = 1_700_000_000_000;
 const toolResult = (id: string, tokens: number): NewMessage => message('tool', [result(id)], { each: tokens });
-
-function created(tokenBudget = 1000): MemoryRows {
-  const rows = new MemoryRows();
-  rows.run(put({ tokenBudget }), START);
-  rows.run(append([user(100), user(100)]), START);
-  return rows;
-}
+const twoMessages = (tokenBudget = 1000): MemoryRows => created({ tokenBudget }, [user(100), user(100)]);
 
 /** Reports what a provider charges for the present window. */
 function charge(rows: MemoryRows, charged: (counted: number) => number, toolTokens = 0): Outcome {
@@ -22,24 +15,13 @@ function charge(rows: MemoryRows, charged: (counted: number) => number, toolToke
 }
 
 describe('usage', () => {
-  it('that includes tool definitions removes neither the system prompt nor the question', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 8000 }));
-    rows.run(append([system(17), user(17)]));
-    rows.run(usage(2, 900));
-    rows.run(append([assistant(call('a')), toolResult('a', 1244)]));
-    assert.equal(rows.shown(), '1,2,3,4');
-    assert.equal(rows.window().usedTokens, 866 + 17 + 17 + 10 + 1244);
-  });
-
   it('tells the fixed part and the factor apart once windows of different sizes were reported', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 100_000 }));
+    const rows = created({ tokenBudget: 100_000 });
     for (let i = 0; i < 6; i++) {
       rows.run(append([user(500)]));
       charge(rows, (counted) => 866 + 1.25 * counted);
     }
-    assert.deepEqual([rows.head.calibration, rows.head.fixedTokens], [1280, 866]);
+    assert.deepEqual([rows.head.calibration, rows.head.fixedTokens, rows.head.reports.length], [1280, 866, 5]);
   });
 
   it('takes what is charged beyond the count for the fixed part, until there is more to go by', () => {
@@ -47,15 +29,35 @@ describe('usage', () => {
     assert.deepEqual(learnCost([{ counted: 200, charged: 150 }], 1024), { calibration: 768, fixedTokens: 0 });
   });
 
+  it('learns a factor from 0.5 to 8, from windows that differ by a quarter', () => {
+    const factorOf = (smaller: number, factor: number): number =>
+      learnCost([smaller, 1000].map((counted) => ({ counted, charged: factor * counted })), 1024, CALIBRATION_MAX).calibration / 1024;
+    assert.deepEqual([factorOf(750, 2), factorOf(751, 2), factorOf(500, 9), factorOf(500, 0.4)], [2, 1, 8, 0.5]);
+  });
+
+  it('is only a bill below a quarter of the count, or above eight times the count plus the budget', () => {
+    const isLearned = (inputTokens: number) => twoMessages().run(usage(2, inputTokens)).header?.reports.length === 1;
+    assert.deepEqual([49, 50, 2600, 2601].map(isLearned), [false, true, true, false]);
+  });
+
+  it('is only a bill if the provider ran tools for the answer', () => {
+    const types = 'server_tool_use mcp_tool_use server_tool_call builtin-tool-call web_search_call file_search_call code_interpreter_call image_generation_call mcp_call';
+    const served = [...types.split(' ').map((type) => ({ type })), { ...call('a'), providerExecuted: true }];
+    for (const part of [...served, { ...call('a'), providerExecuted: false }]) {
+      const rows = created({}, [user(100)], [assistant(), assistant(text(), part)]);
+      assert.equal(rows.run(usage(1, 400)).header?.fixedTokens, served.includes(part) ? 0 : 300, part.type);
+    }
+  });
+
   it('of odd size changes nothing among others', () => {
-    const rows = created(100_000);
+    const rows = twoMessages(100_000);
     const honest = (counted: number): number => 300 + counted;
     for (let i = 0; i < 5; i++) {
       rows.run(append([user(50)]));
       charge(rows, honest);
     }
     const { calibration, fixedTokens } = rows.head;
-    for (const odd of [1, 1_000_000_000]) {
+    for (const odd of [200, 3000, 1, 1_000_000_000]) {
       rows.run(append([user(50)]));
       assert.deepEqual(charge(rows, () => odd).reply, { ok: true, type: 'usage', calibration, fixedTokens, changed: false });
     }
@@ -64,7 +66,7 @@ describe('usage', () => {
 
   it('of a former model is discarded, and outlasts other changes of settings', () => {
     for (const [settings, fixedTokens] of [[{ model: 'gpt-4' }, 900], [{ tokenBudget: 90_000 }, 300]] as const) {
-      const rows = created(100_000);
+      const rows = twoMessages(100_000);
       for (let i = 0; i < 5; i++) {
         rows.run(append([user(10)]));
         charge(rows, (counted) => counted + 300);
@@ -76,7 +78,7 @@ describe('usage', () => {
   });
 
   it('that is sent again and again counts once', () => {
-    const rows = created();
+    const rows = twoMessages();
     rows.run(usage(2, 500));
     for (let i = 0; i < 5; i++) rows.run(usage(2, 2000));
     assert.equal(rows.head.reports.length, 2);
@@ -84,7 +86,7 @@ describe('usage', () => {
   });
 
   it('that names tool definitions takes them into account at once', () => {
-    const rows = created(100_000);
+    const rows = twoMessages(100_000);
     for (let i = 0; i < 3; i++) {
       rows.run(append([user(10)]));
       charge(rows, (counted) => counted + 40);
@@ -98,7 +100,7 @@ describe('usage', () => {
   });
 
   it('changes what the window costs, when it is cut and what fits, but no token_count', () => {
-    const rows = created();
+    const rows = twoMessages();
     assert.deepEqual(rows.run(usage(2, 500)).reply, { ok: true, type: 'usage', calibration: 1024, fixedTokens: 300, changed: true });
     assert.equal(rows.head.configRevision, 1);
     const window = rows.window();
@@ -113,17 +115,14 @@ describe('usage', () => {
   });
 
   it('is about the window as it was sent at its version', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 150, policy: policy({ strategy: 'manual' }) }));
-    rows.run(append([user(100)]));
-    rows.run(append([user(100)]));
+    const rows = created({ tokenBudget: 150, policy: policy({ strategy: 'manual' }) }, [user(100)], [user(100)]);
     rows.run(append([user(10)]));
     // At version 2 only the second message fitted.
     assert.deepEqual(rows.run(usage(2, 170)).reply, { ok: true, type: 'usage', calibration: 1024, fixedTokens: 70, changed: true });
   });
 
   it('is kept as it came, the newest one, without a change of settings', () => {
-    const rows = created();
+    const rows = twoMessages();
     const report = { version: 2, inputTokens: 201, outputTokens: 40, cachedTokens: 128, toolTokens: 3 };
     assert.equal(rows.head.lastUsage, null);
     rows.run({ type: 'usage', context: 'c', ...report });
@@ -135,7 +134,7 @@ describe('usage', () => {
   });
 
   it('says so when nothing changes, and refuses versions that are not there', () => {
-    const rows = created();
+    const rows = twoMessages();
     const same = rows.run(usage(2, 201));
     assert.deepEqual(same.reply, { ok: true, type: 'usage', calibration: 1024, fixedTokens: 0, changed: false });
     assert.equal(rows.head.configRevision, 0);
@@ -163,8 +162,7 @@ describe('no usage report, however odd,', () => {
     const conversation = fc.record({ prompt: fc.nat(300), steps: fc.array(anyStep, { maxLength: 40, size: 'max' }), strategy: fc.constantFrom('last_n', 'skip_parts', 'manual'), smaller: fc.integer({ min: 1, max: BUDGET }), compactAt: fc.nat(60), triggerRatio: fc.constantFrom(0.3, 0.7, 1), targetRatio: fc.constantFrom(0.1, 0.5, 1) });
     fc.assert(
       fc.property(conversation, ({ prompt, steps, strategy, smaller, compactAt, triggerRatio, targetRatio }) => {
-        const rows = new MemoryRows();
-        rows.run(put({ tokenBudget: BUDGET, triggerRatio, policy: policy({ strategy, skipKinds: ['tool'], targetRatio }) }));
+        const rows = created({ tokenBudget: BUDGET, triggerRatio, policy: policy({ strategy, skipKinds: ['tool'], targetRatio }) });
         rows.run(append([system(prompt)]));
         let question: number[] = [];
         let newest: number[] = [];
@@ -198,9 +196,7 @@ describe('no usage report, however odd,', () => {
         assert.ok(Number.isSafeInteger(fixedTokens) && fixedTokens >= 0);
       }),
     );
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 1000 }));
-    rows.run(append([user(100)]));
+    const rows = created({ tokenBudget: 1000 }, [user(100)]);
     rows.run(usage(1, 1_000_000_000, 999_999_900));
     for (let i = 0; i < 2; i++) rows.run(append([user(100)]));
     assert.equal(rows.shown(), '1,2,3');

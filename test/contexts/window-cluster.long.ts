@@ -112,20 +112,6 @@ describe('windows on three nodes', () => {
     assert.ok(new Set([...live.values()].map(({ etag }) => etag)).size === live.size, 'each answer has a tag of its own');
   });
 
-  test('in provider formats every tool result directly follows its call', async () => {
-    for (const [path, { text }] of live) {
-      if (!path.endsWith('for=openai')) continue;
-      const { messages }: { messages: { role: string; tool_calls?: { id: string }[]; tool_call_id?: string }[] } = JSON.parse(text);
-      const open: string[] = [];
-      for (const message of messages) {
-        if (message.role === 'tool') assert.equal(message.tool_call_id, open.shift(), path);
-        else assert.deepEqual(open, [], path);
-        open.push(...(message.tool_calls ?? []).map(({ id }) => id));
-      }
-      assert.deepEqual(open, [], path);
-    }
-  });
-
   test('a window at an older version has the bytes of the original answer, on every node', async () => {
     const compare = async (nodes: readonly number[]): Promise<void> => {
       let at = 0;
@@ -282,10 +268,5 @@ describe('windows on three nodes', () => {
       const refused = await ask('agent/usage', 'POST', body);
       assert.deepEqual([refused.status, refused.json['error'], refused.json['path']], [400, 'invalid_request', path], refused.text);
     }
-  });
-
-  test('an unknown model is accepted, and the answer names its tokenizer', async () => {
-    assert.deepEqual((await done('other', 'PUT', { model: 'gtp-4o' })).json['tokenizer'], { encoding: 'o200k_base', source: 'default' });
-    assert.equal((await done('other', 'PUT', { model: 'ft:gpt-4o-mini:org::id' })).json['model'], 'ft:gpt-4o-mini:org::id');
   });
 });

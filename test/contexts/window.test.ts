@@ -1,29 +1,18 @@
 /** Windows by example: policies, pinning, units, late results, budgets. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { MemoryRows, append, assistant, call, compact, message, policy, put, reasoning, result, system, text, tool, user } from '../support/contexts-fixture.ts';
-import type { ContextConfig } from '../../src/contexts/index.ts';
-
-function created(settings: Partial<ContextConfig>): MemoryRows {
-  const rows = new MemoryRows();
-  assert.equal(rows.run(put(settings)).reply.ok, true);
-  return rows;
-}
+import { append, assistant, call, compact, created, explained, MemoryRows, message, policy, put, reasoning, result, system, text, tool, user } from '../support/contexts-fixture.ts';
+import { type ContextConfig, type NewMessage, type Savings } from '../../src/contexts/index.ts';
+import { SPAN_MAX } from '../../src/contexts/records/window-state.ts';
+import { LISTED_MAX } from '../../src/contexts/window/cut-window.ts';
+import { ANSWER_BYTES_MAX } from '../../src/contexts/window/fit-window.ts';
 
 const users = (count: number) => Array.from({ length: count }, () => user());
 
 describe('last_n', () => {
   it('compacts above the trigger, not at it, and cuts to the target', () => {
-    const rows = created({ tokenBudget: 100 });
-    rows.run(append(users(7)));
+    const rows = created({ tokenBudget: 100 }, users(7));
     assert.equal(rows.shown(), '1,2,3,4,5,6,7');
-    rows.run(append([user()]));
-    assert.equal(rows.shown(), '4,5,6,7,8');
-  });
-
-  it('counts messages against limit and cuts to its share', () => {
-    const rows = created({ policy: policy({ limit: 7 }) });
-    rows.run(append(users(7)));
     rows.run(append([user()]));
     assert.equal(rows.shown(), '4,5,6,7,8');
   });
@@ -34,9 +23,14 @@ describe('last_n', () => {
     assert.equal(rows.shown(), '4,5,6');
   });
 
+  it('takes steps of the newest turn only while the window exceeds the trigger', () => {
+    const turn = [user(), assistant(call('a')), tool('a'), assistant(call('b')), tool('b'), assistant(call('c')), tool('c')];
+    assert.equal(created({ tokenBudget: 100 }, [user(), ...turn]).shown(), '2,3,4,5,6,7,8');
+    assert.equal(created({ tokenBudget: 100 }, [user(), ...turn, assistant()]).shown(), '2,7,8,9');
+  });
+
   it('keeps the newest message, however large', () => {
-    const rows = created({ tokenBudget: 100 });
-    rows.run(append([user(), user(1000)]));
+    const rows = created({ tokenBudget: 100 }, [user(), user(1000)]);
     assert.equal(rows.shown(), '2');
     const window = rows.window();
     assert.deepEqual([window.overBudget, window.truncated, window.needsCompaction], [true, false, true]);
@@ -52,29 +46,30 @@ describe('last_n', () => {
 
 describe('pinning', () => {
   it('keeps leading system messages until all else is gone', () => {
-    const rows = created({ policy: policy({ limit: 7 }) });
-    rows.run(append([system(), system(), ...users(4), system(), user()]));
+    const rows = created({ policy: policy({ limit: 7 }) }, [system(), system(), ...users(4), system(), user()]);
     assert.equal(rows.shown(), '1,2,6,7,8');
     assert.deepEqual(rows.window().segments.map((s) => [s.fromSeq, s.toSeq]), [[1, 2], [6, 8]]);
   });
 
   it('keeps a system message larger than the target, and one that no cut can live with', () => {
-    const rows = created({ tokenBudget: 100 });
-    rows.run(append([system(55), user(10), user(10)]));
+    const rows = created({ tokenBudget: 100 }, [system(55), user(10), user(10)]);
     assert.equal(rows.shown(), '1,3');
     rows.run(append([user(40)]));
     assert.equal(rows.shown(), '1,4');
   });
 
+  it('holds for 64 opening system messages', () => {
+    const rows = created({ tokenBudget: 200 }, [...Array(65).fill(system(1)), ...users(8)]);
+    assert.match(rows.shown(), /^1,.*,63,64,71,72,73$/);
+  });
+
   it('can be turned off', () => {
-    const rows = created({ policy: policy({ limit: 4, pin: false }) });
-    rows.run(append([system(), ...users(4)]));
+    const rows = created({ policy: policy({ limit: 4, pin: false }) }, [system(), ...users(4)]);
     assert.equal(rows.shown(), '4,5');
   });
 
   it('keeps a replacement, and drops its last messages first when even that is too much', () => {
-    const rows = created({ tokenBudget: 100 });
-    rows.run(append(users(3)));
+    const rows = created({ tokenBudget: 100 }, users(3));
     rows.run(compact([user(20), user(20), user(20)]));
     rows.run(append([user(5)]));
     assert.equal(rows.shown(), 'r0,r1,r2,4');
@@ -87,8 +82,7 @@ describe('pinning', () => {
 
 describe('late results', () => {
   it('of a call that left the window stay out of it', () => {
-    const rows = created({ policy: policy({ limit: 3 }) });
-    rows.run(append([assistant(call('a')), ...users(3)]));
+    const rows = created({ policy: policy({ limit: 3 }) }, [assistant(call('a')), ...users(3)]);
     assert.equal(rows.shown(), '3,4');
     rows.run(append([tool('a')]));
     assert.equal(rows.shown(), '3,4');
@@ -98,8 +92,7 @@ describe('late results', () => {
   });
 
   it('take what they are tied to along', () => {
-    const rows = created({ policy: policy({ limit: 4 }) });
-    rows.run(append([assistant(call('a')), ...users(4), assistant(call('b'))]));
+    const rows = created({ policy: policy({ limit: 4 }) }, [assistant(call('a')), ...users(4), assistant(call('b'))]);
     assert.equal(rows.shown(), '5,6');
     rows.run(append([message('user', [result('a'), result('b')])]));
     assert.equal(rows.shown(), '5');
@@ -107,8 +100,7 @@ describe('late results', () => {
   });
 
   it('that are all the log ends with do not make an answer end with a replacement', () => {
-    const rows = created({ policy: policy({ strategy: 'manual' }) });
-    rows.run(append([assistant(call('a'))]));
+    const rows = created({ policy: policy({ strategy: 'manual' }) }, [assistant(call('a'))]);
     rows.run(compact([message('user', [text()], { each: 2 })]));
     rows.run(append([message('user', [text()], { each: 1 })]));
     for (let i = 0; i < 20; i++) rows.run(append([tool('a')]));
@@ -117,8 +109,7 @@ describe('late results', () => {
   });
 
   it('further results join the call that was answered', () => {
-    const rows = created({ policy: policy({ limit: 5 }) });
-    rows.run(append([assistant(call('a')), tool('a'), user(), user(), tool('a'), user()]));
+    const rows = created({ policy: policy({ limit: 5 }) }, [assistant(call('a')), tool('a'), user(), user(), tool('a'), user()]);
     assert.equal(rows.shown(), '3,4,6');
   });
 
@@ -129,14 +120,12 @@ describe('late results', () => {
   });
 
   it('without any call are ordinary messages', () => {
-    const rows = created({});
-    rows.run(append([user(), tool('nobody')]));
+    const rows = created({}, [user(), tool('nobody')]);
     assert.equal(rows.shown(), '1,2');
   });
 
   it('may answer a call that the replacement left open', () => {
-    const rows = created({});
-    rows.run(append([user(), assistant(call('a'))]));
+    const rows = created({}, [user(), assistant(call('a'))]);
     rows.run(compact([user(), assistant(call('a'))]));
     rows.run(append([tool('a')]));
     assert.equal(rows.shown(), 'r0,r1,3');
@@ -146,8 +135,7 @@ describe('late results', () => {
   });
 
   it('are bounded in the descriptor', () => {
-    const rows = created({ policy: policy({ strategy: 'manual' }) });
-    rows.run(append([user(), assistant(call('a'))]));
+    const rows = created({ policy: policy({ strategy: 'manual' }) }, [user(), assistant(call('a'))]);
     rows.run(compact([], { keepFromSeq: 3 }));
     for (let i = 0; i < 5; i++) rows.run(append(Array.from({ length: 1000 }, (_, n) => (n % 10 === 0 ? user() : tool('a')))));
     assert.ok(rows.head.window.excluded.length <= 4096);
@@ -205,8 +193,7 @@ describe('skip_parts', () => {
   });
 
   it('goes on hiding such a result after its call has left the window for good', () => {
-    const rows = created({ tokenBudget: 100, policy: skipping() });
-    rows.run(append([assistant(call('a')), user(40), user(40)]));
+    const rows = created({ tokenBudget: 100, policy: skipping() }, [assistant(call('a')), user(40), user(40)]);
     assert.equal(rows.shown(), '3');
     rows.run(append([message('tool', [result('a'), text()], { each: 5 })]));
     rows.run(append([user(40), user(5)]));
@@ -217,8 +204,7 @@ describe('skip_parts', () => {
   });
 
   it('a second result in the newest turn does not bring back a call that went without its first', () => {
-    const rows = created({ tokenBudget: 35, policy: skipping({ targetRatio: 0.7 }) });
-    rows.run(append([assistant(text(), call('a')), user()]));
+    const rows = created({ tokenBudget: 35, policy: skipping({ targetRatio: 0.7 }) }, [assistant(text(), call('a')), user()]);
     assert.equal(rows.shown(), '1[0],2');
     rows.run(append([tool('a')]));
     assert.equal(rows.shown(), '1[0],2');
@@ -236,17 +222,80 @@ describe('skip_parts', () => {
     assert.equal(rows.head.window.count, 2);
   });
 
+  it('goes by the beginning of a type, and spares the system prompt and a replacement', () => {
+    const rows = created({ tokenBudget: 200, policy: skipping({ targetRatio: 0.7 }) }, [message('system', [text(), reasoning])]);
+    rows.run(compact([assistant(text(), reasoning)], { keepFromSeq: 1 }));
+    rows.run(append([assistant({ type: 'server_tool_use' }, { type: 'tooltip' }), user(81)]));
+    assert.equal(rows.shown(), 'r0,1,2[0],3');
+  });
+
   it('then drops the oldest like last_n', () => {
-    const rows = created({ tokenBudget: 100, policy: skipping() });
-    rows.run(append([assistant(text(), reasoning), ...users(7)]));
+    const rows = created({ tokenBudget: 100, policy: skipping() }, [assistant(text(), reasoning), ...users(7)]);
     assert.equal(rows.shown(), '4,5,6,7,8');
+  });
+});
+
+describe('shrunk results', () => {
+  const saving = (change: Partial<Savings>, skipKinds = ['tool']) => policy({ strategy: 'skip_parts', skipKinds, savings: { cache: null, resultTokensMax: 0, mask: false, keepTools: [], ...change } });
+  const step = (each: number, type = 'function_call_output', output = 'x'): NewMessage[] => [
+    assistant({ type: 'function_call', call_id: 'a' }),
+    message('tool', [{ type, call_id: 'a', output }], { each }),
+  ];
+  const shrunk = (rows: MemoryRows): number[] => rows.window().elements.flatMap((e) => (e.shrunk?.length ? e.seq : []));
+
+  it('a mask keeps calls of every kind, and spares small results and those with a required structure', () => {
+    const custom = [assistant({ type: 'custom', id: 'b' }), message('tool', [{ ...text(), tool_call_id: 'b' }])];
+    const old = [user(), ...step(600), ...step(16), ...step(40), ...step(40, 'computer_call_output'), ...custom];
+    const rows = created({ tokenBudget: 1000, policy: saving({ mask: true }, ['tool', 'function', 'custom']) }, [...old, user()]);
+    assert.deepEqual([rows.shown(), shrunk(rows)], ['1,2,3,4,5,6,7,8,9,10,11,12', [3, 7]]);
+  });
+
+  it('a mask spares a newest turn within the target, and of a longer one half the target', () => {
+    const masked = (first: number, second: number): number[] =>
+      shrunk(created({ tokenBudget: 1000, policy: saving({ mask: true }) }, [user(300), user(), ...step(first), ...step(second), ...step(100)]));
+    assert.deepEqual([masked(220, 140), masked(221, 140), masked(220, 141)], [[], [4], [4, 6]]);
+  });
+
+  it('with cache, a cut shortens results only above the trigger', () => {
+    const cached = { ...saving({ cache: { name: '', write: 1, read: 1, ttlSeconds: 300, stepTokens: 0 } }), strategy: 'last_n' } as const;
+    const after = (tokens: number, chosen = policy()) => shrunk(created({ tokenBudget: 1000, policy: chosen }, [user(200), user(), ...step(tokens), assistant()]));
+    assert.deepEqual([after(500), after(501), after(600, cached), after(701, cached)], [[], [4], [], [4]]);
+  });
+
+  it('older messages keep half the room beside a large new result', () => {
+    const rows = created({ tokenBudget: 1000, policy: policy({ strategy: 'manual' }) }, [...users(80), ...step(50_000)]);
+    assert.equal(rows.window().elements.at(-1)?.tokens, 500);
+  });
+
+  it('leave at a cut, the oldest first, if their messages exceed 16 MiB', () => {
+    const large = step(100, 'function_call_output', 'x'.repeat(2 ** 20 - 1000));
+    const firstRule = (count: number) => explained(created({ policy: saving({ resultTokensMax: 20 }) }, [user(), ...Array(count).fill(large).flat()])).messages[1]?.rule;
+    assert.deepEqual([16, 17].map(firstRule), [null, 'bounds']);
+  });
+});
+
+describe('bounds', () => {
+  it('have the documented sizes', () => {
+    assert.deepEqual([LISTED_MAX, SPAN_MAX, ANSWER_BYTES_MAX], [2048, 16_384, 64 * 2 ** 20]);
+  });
+
+  it('the newest unit keeps 1,024 messages', () => {
+    const results = Array(600).fill(tool('a'));
+    assert.equal(created({ tokenBudget: 100_000 }, [assistant(call('a')), ...results], results).head.window.count, 1024);
+  });
+
+  it('a read finds the question among the newest 32,768 messages', () => {
+    const answers = (count: number) => Array(count).fill(assistant());
+    const rows = created({ tokenBudget: 20, policy: policy({ strategy: 'manual' }) }, [user()], ...Array(32).fill(answers(1000)), answers(767));
+    assert.equal(rows.shown(20), '1,32768');
+    rows.run(append(answers(1)));
+    assert.equal(rows.shown(20), '32768,32769');
   });
 });
 
 describe('manual', () => {
   it('drops nothing and says so', () => {
-    const rows = created({ tokenBudget: 50, policy: policy({ strategy: 'manual' }) });
-    rows.run(append(users(10)));
+    const rows = created({ tokenBudget: 50, policy: policy({ strategy: 'manual' }) }, users(10));
     assert.equal(rows.shown().split(',').length, 10);
     const window = rows.window();
     assert.equal(window.needsCompaction, true);
@@ -257,8 +306,7 @@ describe('manual', () => {
 
 describe('GET context', () => {
   it('leaves out the oldest units, keeps the system prompt, never splits a unit', () => {
-    const rows = created({});
-    rows.run(append([system(), user(), assistant(call('a')), tool('a'), user()]));
+    const rows = created({}, [system(), user(), assistant(call('a')), tool('a'), user()]);
     assert.equal(rows.shown(50, false), '1,2,3,4,5');
     assert.equal(rows.shown(45, false), '1,3,4,5');
     assert.equal(rows.shown(39, false), '1,5');

@@ -151,6 +151,16 @@ test('threads are renamed, archived, restored and erased, for their user alone',
   await shows((await open(t, useHook)).list, [[], []]);
 });
 
+test('a new thread has the settings, and the name that title gives it', async () => {
+  const token = () => tokenFor('own/');
+  const options = { settings: { budget: 77, metadata: { a: 1 } }, title: () => 'Mine' };
+  const adapter = createThreadListAdapter({ baseUrl, prefix: 'own/', token, ...options });
+  const { remoteId } = await adapter.initialize('local');
+  await adapter.generateTitle(remoteId, []);
+  const info = { token_budget: 77, metadata: { a: 1, title: 'Mine' } };
+  assert.partialDeepStrictEqual(await client.context(remoteId).info(), info);
+});
+
 test('messages return as they were, with large attachments, and close up after a deletion', async (t) => {
   const useHook = localRuntime('files/');
   const page = await open(t, useHook);

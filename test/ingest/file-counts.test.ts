@@ -61,6 +61,34 @@ test('a file in an unknown place counts as a file, whatever its size', () => {
   }
 });
 
+test('each type of media counts 1000, and each type of text its text', () => {
+  const media = `image image_url input_image file input_file document audio input_audio video
+    input_video media image-data file-data computer_screenshot`;
+  for (const type of media.split(/\s+/)) assert.equal(stored({ type }).tokens, 1000, type);
+  for (const type of ['text', 'input_text', 'output_text', 'reasoning', 'thinking'])
+    assert.equal(stored({ type, text: 'word' }).tokens, 1, type);
+  for (const type of ['reasoning', 'compaction']) {
+    const count = (chars: number) => stored({ type, encrypted_content: 'e'.repeat(chars) }).tokens;
+    assert.equal(count(500) - count(0), 100, type);
+  }
+});
+
+test('a nested medium is a file above 4000 characters, and base64 from 1500 on', () => {
+  const nested = (chars: number) => stored(ui([{ type: 'video', at: ' '.repeat(chars - 24) }]));
+  assert.deepEqual(
+    [4000, 4001].map((chars) => nested(chars).tokens === nested(9000).tokens),
+    [false, true],
+  );
+  const starts = `data:a/b;base64, iVBORw0KGgo /9j/ R0lGOD UklGR JVBERi SUQz T2dnUw UEsDB
+    AAAAGGZ0eX`;
+  for (const start of starts.split(/\s+/)) {
+    const isFile = (chars: number) => stored(ui(start.padEnd(chars, 'A'))).tokens > 1000;
+    assert.deepEqual([isFile(1499), isFile(1500)], [false, true], start);
+  }
+  for (const name of ['input', 'rawInput', 'args', 'arguments'])
+    assert.ok(stored({ ...ui('done'), [name]: url(30_000) }).tokens > 10_000, name);
+});
+
 test('base64 that a model reads or wrote counts as text', () => {
   const encrypted = Buffer.alloc(30_000, 7).toString('base64');
   for (const part of [

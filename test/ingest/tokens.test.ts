@@ -127,7 +127,8 @@ test('every model of the reference maps to its encoding; others to the fallback'
   for (const model of models) assert.ok(isKnownModel(model), model);
   assert.equal(encodingOf('some-model-of-2031'), 'o200k_base');
   assert.equal(encodingOf('ft:gpt-3.5-turbo-0125:org::id'), 'cl100k_base');
-  assert.equal(encodingOf('r50k_base'), 'r50k_base');
+  for (const name of ['o200k_base', 'cl100k_base', 'p50k_base', 'p50k_edit', 'r50k_base', 'gpt2']) assert.equal(encodingOf(name), name);
+  assert.equal(SLICE_BYTES, 16_384);
 });
 
 test('every model that the reference lists is known by a name or a family; what is only like one is not', () => {
@@ -135,6 +136,8 @@ test('every model that the reference lists is known by a name or a family; what 
   const listed = [...source.matchAll(/case "([^"]+)"/g)].map((match) => match[1] ?? '');
   assert.ok(listed.length > 90, String(listed.length));
   for (const model of listed) assert.ok(isKnownModel(model) && isKnownModel(`ft:${model}:org::id`), model);
+  for (const model of listed) assert.equal(encodingOf(model), getEncodingNameForModel(model as never), model);
+  assert.ok(isKnownModel('gpt-35-turbo-16k'));
   for (const name of KNOWN_MODELS) assert.ok(isKnownModel(name.replace('…', '2026')), name);
   for (const other of ['', 'claude-x', 'gpt-4-', 'gpt-4x1', 'xgpt-4', 'gpt-4 ', 'gpt-4\n', 'gpt-4o-é', 'ft:', 'ft:claude-x', 'ft:ft:gpt-4', 'gpt-4:o', 'o2']) assert.ok(!isKnownModel(other), other);
 });

@@ -38,7 +38,7 @@ async function sink(t: TestContext, status: (told: Told, nth: number) => number 
     now: Date.now,
     random: () => 0.5,
     ...options,
-    bounds: { backoffMs: 5, timeoutMs: 2000, ...options.bounds },
+    bounds: { backoffMs: 5, ...options.bounds },
   });
   t.after(async () => {
     await webhook.close();
@@ -118,4 +118,16 @@ test('one notice a context waits, the newest; beyond the bound the oldest goes',
   await settled();
   assert.deepEqual(told.map(({ body }) => [JSON.parse(body).context_id, JSON.parse(body).version]).sort(), [['b', 9], ['c', 7], ['d', 7]]);
   assert.deepEqual(counts, { sent: 3, failed: 0, dropped: 1 });
+});
+
+test('by default a node queues 10,000 notices, waits 10 s for an answer, and tries for an hour', async (t) => {
+  const { mock } = t.mock.method(AbortSignal, 'timeout');
+  const times = [3_590_000, 3_600_000];
+  let now = 0;
+  const { webhook, told, settled } = await sink(t, () => ((now = times.shift() ?? now), 599), { now: () => now });
+  webhook.notify(1, due('c'));
+  await settled();
+  assert.deepEqual([told.length, mock.calls[0]?.arguments], [2, [10_000]]);
+  for (let i = 0; i <= 10_000; i++) webhook.notify(1, due(`c${i}`));
+  assert.equal(webhook.waiting, 10_000);
 });

@@ -117,6 +117,14 @@ it('OpenAI gets a breakpoint only for models that take one', () => {
   }
 });
 
+it('all but Anthropic get a cache key, and only with marks', () => {
+  const store = storeOf([said('user', 'q')]);
+  for (const provider of ['openai', 'openai-responses', 'anthropic', 'ai-sdk'] as const) {
+    const has = (query = {}) => /prompt_?cache_?key/i.test(store.text({ provider, ...query }));
+    assert.deepEqual([has(), has({ cacheTtl: '5m' })], [false, provider !== 'anthropic']);
+  }
+});
+
 it('the answer of a node that ignored the parameter is not passed on', () => {
   assert.throws(() => assertMarked('"1-0-default-anthropic"', '5m'), /cache=5m/);
 });

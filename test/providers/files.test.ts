@@ -4,6 +4,7 @@ import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
 import { COMMAND_FORMAT, FLOOR_FORMAT, PIECE_BYTES } from '../../src/contexts/index.ts';
 import { PROVIDERS, type Provider } from '../../src/providers/index.ts';
+import { ANTHROPIC_FILES, OPENAI_FILES } from '../../src/providers/file-limits.ts';
 import { policy, put } from '../support/contexts-fixture.ts';
 import { RULES } from './rules/index.ts';
 import type { Fields, Request } from './rules/json.ts';
@@ -132,6 +133,14 @@ describe('files above the limits of a request', () => {
       return chat.shown('anthropic');
     };
     assert.deepEqual([shown(2000), shown(2001)], [range(1, 21), range(2, 21)]);
+  });
+
+  it('are those beyond the documented sizes, not at them', () => {
+    const sizes = [ANTHROPIC_FILES, OPENAI_FILES].map((each) => [each.bytes, each.imageBytes]);
+    assert.deepEqual(sizes.flat(), [28 * MB, 10 * 2 ** 20, 45 * MB, (80 * 2 ** 20) / 3]);
+    const chat = new Chat();
+    chat.append(user(image(chat.attach(png(8000), 7.5 * 2 ** 20))));
+    assert.doesNotMatch(chat.text({ provider: 'anthropic' }), /not shown/);
   });
 
   it('are all but 1,500 images for OpenAI', () => {

@@ -394,6 +394,8 @@ describe('turns', () => {
   });
 
   it('other roles speak for the one they mean', () => {
+    for (const role of ['ai', 'bot']) assert.deepEqual(openai([role, said('a')]), [{ role: 'assistant', content: 'a' }]);
+    assert.deepEqual(openai(['function', said('a')]), openai(['tool', said('a')]));
     assert.deepEqual(openai(['human', said('a')], ['model', said('b')], ['data', said('c')]), [
       { role: 'user', content: 'a' },
       { role: 'assistant', content: 'b' },
@@ -529,5 +531,62 @@ describe('images and files', () => {
       ['openai', { type: 'image', source: { type: 'file', file_id: 'file_1' } }, [{ type: 'text', text: '[image not shown]' }]],
     ];
     for (const [provider, part, content] of table) assert.deepEqual(request(provider, ['user', part]).messages[0]?.['content'], content, JSON.stringify(part));
+  });
+});
+
+describe('the table of translations', () => {
+  const sent = (provider: Provider, ...stored: Stored[]): string => JSON.stringify(request(provider, ...stored).messages);
+  const takers = (pattern: RegExp, ...stored: Stored[]): Provider[] => FOUR.filter((provider) => pattern.test(sent(provider, ...stored)));
+  const FOUR: Provider[] = ['openai', 'openai-responses', 'anthropic', 'ai-sdk'];
+
+  it('a file is known by its first bytes, and reaches the providers that take its type', () => {
+    const table: [start: string, type: RegExp, Provider[]][] = [
+      ['\xff\xd8\xff', /image\/jpeg/, FOUR],
+      ['GIF87a', /image\/gif/, FOUR],
+      ['GIF89a', /image\/gif/, FOUR],
+      ['RIFF....WEBP', /image\/webp/, FOUR],
+      ['%PDF-1', /application\/pdf/, FOUR],
+      ['ID3\x03\0.', /"mp3"|audio\/mpeg/, ['openai', 'ai-sdk']],
+      ['RIFF....WAVE', /"wav"|audio\/wav/, ['openai', 'ai-sdk']],
+    ];
+    for (const [start, type, expected] of table) {
+      const file: Stored = ['user', { type: 'file', data: btoa(start), mediaType: 'video/mp4' }];
+      assert.deepEqual([takers(type, file), takers(/^(?!.*not shown)/, file)], [FOUR, expected], start);
+    }
+  });
+
+  it('an address reaches the providers that fetch it, and a text file all as text', () => {
+    const shown = (url: string, mediaType: string) => takers(/^(?!.*not shown)/, ['user', { type: 'file', url, mediaType }]);
+    assert.deepEqual(shown('https://example.com/a', 'image/png'), FOUR);
+    assert.deepEqual(shown('https://example.com/a', 'application/pdf'), ['openai-responses', 'anthropic', 'ai-sdk']);
+    assert.deepEqual(shown('http://example.com/a', 'application/pdf'), ['openai-responses', 'ai-sdk']);
+    for (const mediaType of ['text/csv', 'application/json']) assert.deepEqual(takers(/\[a\]\\n17/, ['user', { type: 'file', data: btoa('17'), mediaType, filename: 'a' }]), FOUR);
+  });
+
+  it('names and ids are as long as each provider allows', () => {
+    const lengths = (provider: Provider) => sent(provider, asked, ['assistant', { ...toolCall('i'.repeat(64)), name: `.${'n'.repeat(300)}` }]).match(/_n{9,}|i{9,}\w*/g)?.slice(0, 2).map(({ length }) => length);
+    assert.deepEqual(FOUR.slice(0, 3).map(lengths), [[40, 64], [64, 128], [40, 200]]);
+  });
+
+  it('parts for the page and references to stored items reach nobody', () => {
+    for (const type of ['step-start', 'source-url', 'source-document', 'data-x', 'item_reference']) assert.deepEqual(takers(/hidden/, asked, ['assistant', said('so'), { type, id: 'hidden' }]), [], type);
+  });
+
+  it('fields that SDKs add reach nobody', () => {
+    const hidden = (names: string) => Object.fromEntries(names.split(' ').map((name) => [name, 'hidden']));
+    const thought = { type: 'thinking', thinking: 'hm', signature: 's', ...hidden('cache_control parsed_output index partial_json extras annotations state providerOptions providerMetadata') };
+    const call = { type: 'function_call', call_id: 'a', name: 'f', arguments: '{}', ...hidden('created_by parsed parsed_arguments async_ providerData provider_data') };
+    assert.deepEqual(takers(/hidden/, asked, ['assistant', thought, said('so'), call]), []);
+  });
+
+  it('a computer, shell or patch call without its result becomes an ordinary call', () => {
+    for (const name of ['computer', 'shell', 'apply_patch']) {
+      assert.match(sent('openai-responses', asked, ['assistant', { type: `${name}_call`, id: 'cu_1', call_id: 'a', action: {} }]), RegExp(`"function_call","call_id":"a","name":"${name}".*No result`));
+    }
+  });
+
+  it("Claude's answer keeps its trailing space, except as a prefill", () => {
+    const answer: Stored = ['assistant', { type: 'thinking', thinking: 'hm', signature: 's' }, said('so ')];
+    assert.deepEqual([[asked], []].map((next) => sent('anthropic', asked, answer, ...next).includes('"so "')), [true, false]);
   });
 });

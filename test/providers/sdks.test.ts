@@ -71,7 +71,8 @@ const SDKS: Readonly<Record<string, readonly Pair[]>> = {
     [{ type: 'functionCall', functionCall: { id: 'a', name: 'f', args: {} } }, { type: 'functionResponse', functionResponse: { id: 'a', name: 'f', response: { output: 'fine' } } }],
     [{ type: 'functionCall', functionCall: { name: 'f', args: {} } }, { type: 'functionResponse', functionResponse: { name: 'f', response: { output: 'fine' } } }],
     [{ type: 'function_call', id: 'a', name: 'f', arguments: {} }, { type: 'function_result', call_id: 'a', name: 'f', result: 'fine' }],
-    [{ type: 'google_search_call', id: 'a', arguments: { queries: ['x'] } }, { type: 'google_search_result', call_id: 'a', result: [{ title: 'fine' }] }],
+    ...['google_search', 'google_maps', 'url_context', 'code_execution', 'mcp_server_tool', 'processing', 'retrieval'].map((step): Pair =>
+      [{ type: `${step}_call`, id: 'a', arguments: { queries: ['x'] } }, { type: `${step}_result`, call_id: 'a', result: [{ title: 'fine' }] }]),
   ],
   'Amazon Bedrock Converse': [
     [{ type: 'toolUse', toolUse: { toolUseId: 'a', name: 'f', input: {} } }, { type: 'toolResult', toolResult: { toolUseId: 'a', content: [{ text: 'fine' }], status: 'success' } }],

@@ -147,6 +147,14 @@ describe('thinking', () => {
     assert.deepEqual(kept(talk(store, 5)), [5]);
   });
 
+  it('is valid under the budget that its message names', () => {
+    const store = chat();
+    store.append(user('Question 4'));
+    const named = { fastpaca_window: { version: store.version, budget_tokens: 65 } };
+    store.append({ ...answer(4), metadata: named });
+    assert.deepEqual([kept(store), kept(store, { budgetTokens: 85 })], [[1, 2, 3], [4]]);
+  });
+
   it('stays in an answer that names the window before the answer that it replaces', () => {
     const store = chat();
     store.run(

@@ -128,6 +128,14 @@ describe('useConversation', { concurrency: true }, () => {
     await until('the file', () => page.now().messages[3]?.parts[0]?.['url'] === file.url);
   });
 
+  test('begins with the newest 100 messages', async (t) => {
+    const texts = Array.from({ length: 101 }, (_, i) => `${i}`);
+    await client.context('hundred').append(texts.map(said));
+    const page = await watch(t, createLiveStore({ baseUrl: url, token }), 'hundred');
+    await page.shows('live', ...texts.slice(1));
+    assert.equal(page.now().hasOlder, true);
+  });
+
   test('shares a conversation among hooks, and never shows it under another id', async (t) => {
     for (const id of ['left', 'right']) await client.context(id).append(said(id));
     const asked: string[] = [];
@@ -245,18 +253,28 @@ describe('useStoredChat', () => {
       onRefused: ({ message }, question) =>
         refused.push(message, textsOf([question ?? assert.fail()])),
     });
-    const two = await openTab(t, 'tabs/1');
+    const onFinish = t.mock.fn();
+    const two = await openTab(t, 'tabs/1', { onFinish });
     await one.shows();
     await one.now().sendMessage({ text: 'first' });
     await Promise.all([one.shows('first', 'Hi'), two.shows('first', 'Hi')]);
     await two.now().sendMessage({ text: 'edited', messageId: two.now().messages[0]?.id ?? '' });
-    await one.shows('edited', 'Hi');
+    await Promise.all([
+      one.shows('edited', 'Hi'),
+      until('onFinish', () => onFinish.mock.callCount() > 0),
+    ]);
     failures.push(409);
     await one.now().sendMessage({ text: 'late' });
     await one.shows('edited', 'Hi');
     assert.deepEqual(refused, ['No.', ['late']]);
     one.open('tabs/2');
     await one.shows();
+  });
+
+  test('stops the answer at the routes of api', async (t) => {
+    const send = t.mock.fn<typeof fetch>(async () => new Response());
+    await (await openTab(t, 'a/b', { api: '/my', fetch: send })).now().stop();
+    assert.deepEqual(send.mock.calls[0]?.arguments, ['/my/a%2Fb/stop', { method: 'POST' }]);
   });
 
   test('keeps a tool result that it has not sent, and reads other layouts', async (t) => {

@@ -1,7 +1,7 @@
 /** Contexts in memory for the tests of src/contexts: every command goes through its bytes, as in the log. */
 import './seed.ts';
 import assert from 'node:assert/strict';
-import { COMMAND_FORMAT, RoleKind, apply, classifyPart, decodeCommand, decodeConfig, decodeHeader, encodeCommand, encodeHeader, partType, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type NewMessage, type Outcome, type Policy, type Projection, type Reply, type RowKey, type Rows, type Table } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, RoleKind, apply, classifyPart, decodeCommand, decodeConfig, decodeHeader, encodeCommand, encodeHeader, explain, partType, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type Explanation, type NewMessage, type Outcome, type Policy, type Projection, type Reply, type RowKey, type Rows, type Table } from '../../src/contexts/index.ts';
 import { withRules } from '../../src/contexts/records/context-record.ts';
 
 const encoder = new TextEncoder();
@@ -77,10 +77,23 @@ export class MemoryRows implements Rows {
   }
 }
 
+/** Context `c` with these settings, after one append for each list. */
+export function created(settings: Partial<ContextConfig> = {}, ...appends: (readonly NewMessage[])[]): MemoryRows {
+  const rows = new MemoryRows();
+  assert.deepEqual(rows.run(put(settings)).reply, { ok: true, type: 'put', created: true });
+  for (const messages of appends) assert.equal(codeOf(rows.run(append(messages)).reply), 'ok');
+  return rows;
+}
+
 /** Messages of a window: seqs, replacement messages as r0, r1 …; stripped ones with the kept part indices. */
 export function namesOf({ elements }: Projection): string {
   const name = (e: Projection['elements'][number]): string => (e.source === 'message' ? `${e.seq}` : `r${e.position}`);
   return elements.map((e) => (e.kept === null ? name(e) : `${name(e)}[${e.kept.join(' ')}]`)).join(',');
+}
+
+/** The explanation of the present window. */
+export function explained(rows: MemoryRows, budgetTokens: number | null = null, page: { fromSeq?: number; limit?: number } = {}): Explanation {
+  return explain(rows, 'c', windowNow(rows, 'c') ?? assert.fail(), { budgetTokens, full: false, fromSeq: 1, limit: 100, ...page });
 }
 
 export function put(settings: Partial<ContextConfig> = {}, rest: { ifConfigRevision?: number; mustExist?: boolean } = {}): Command {

@@ -56,6 +56,8 @@ class WindowTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(values(sent, "id")[-4:], ["rs_23", "fc_23weather", "rs_24", "msg_24"])
         self.assertLess(len(sent), 60)
         self.assertEqual(len(await self.session.get_items(100)), 76)
+        roles = values((await self.chat.window(for_="openai"))["messages"], "role")
+        self.assertEqual(roles[-6:-2], ["user", "assistant", "tool", "assistant"])
 
     async def test_only_the_model_gets_a_shortened_result(self) -> None:
         await self.chat.update(policy={"strategy": "last_n", "config": {"max_result_tokens": 200}})

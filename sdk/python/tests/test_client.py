@@ -138,20 +138,6 @@ class CallsTest(unittest.TestCase):
         self.assertEqual([text(m) for m in chat.messages()], ["1", "2"])
         self.assertGreater(proxy.losses, 5)
 
-    def test_threads_share_a_client(self) -> None:
-        def write(name: int) -> None:
-            for i in range(20):
-                self.chat.append({"role": "user", "content": f"{name} {i}"})
-
-        threads = [threading.Thread(target=write, args=(name,)) for name in range(8)]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
-        self.assertEqual(
-            {text(m) for m in self.chat.messages()}, {f"{name} {i}" for name in range(8) for i in range(20)}
-        )
-
     def test_drafts_are_written_and_followed(self) -> None:
         self.chat.append({"role": "user", "content": "hi"})
         with self.chat.draft() as draft:
@@ -258,8 +244,3 @@ class ConnectionsTest(unittest.TestCase):
                 self.assertIn("certificate", str(raised.exception))
             finally:
                 server.kill()
-
-    def test_a_client_outlives_an_event_loop(self) -> None:
-        client = AsyncClient()
-        for _ in range(3):
-            asyncio.run(client.context("loops").append({"role": "user", "content": "hi"}))

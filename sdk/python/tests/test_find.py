@@ -25,3 +25,8 @@ class FindTest(unittest.TestCase):
         self.assertIn("東京 1", asyncio.run(tool.arun({"q": "東京", "to_seq": 1})))
         for wrong in ("{", None, {"q": 1}, {"q": ""}, {"q": "a", "to_seq": -1}):
             self.assertIn("error", json.loads(tool.run(wrong)))
+
+    def test_the_tool_has_the_definition_of_each_provider(self) -> None:
+        tool = FindTool(self.chat, name="look")
+        self.assertEqual(tool.openai_responses, {"type": "function", **tool.openai["function"]})
+        self.assertEqual((tool.anthropic["name"], tool.anthropic["input_schema"]["type"]), ("look", "object"))

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import json
 import os
 import socket
 import threading
@@ -12,7 +13,7 @@ import httpx
 import respx
 
 import run
-from fastpaca import AsyncClient, Client, FastpacaError
+from fastpaca import AsyncClient, Client, FastpacaError, _keep_alive, _pools
 from fastpaca.langgraph import FastpacaSaver
 from fastpaca.openai_agents import FastpacaSession
 from proxy import Proxy
@@ -74,6 +75,29 @@ class HttpxTest(unittest.TestCase):
             threading.Timer(0.5, chat.append, [HI]).start()
             next(stream)
         self.assertEqual(len(answers), 1)
+
+    def test_each_node_of_the_environment_is_asked_again_20_times_for_30_seconds_each(self) -> None:
+        for status in (429, 503):
+            seen = mock.Mock(side_effect=lambda _, status=status: httpx.Response(status, json={"error": "busy"}))
+            urls = mock.patch.dict(os.environ, FASTPACA_URL=f"{run.server.url}/a,{run.server.url}/b")
+            with urls, mock.patch("time.sleep"), self.assertRaises(FastpacaError):
+                mocked(seen).access()
+            self.assertEqual((seen.call_count, seen.call_args[0][0].extensions["timeout"]["read"]), (42, 30))
+
+    def test_100_calls_run_at_once_and_a_silent_writer_has_15_minutes(self) -> None:
+        self.assertEqual((_pools.CALLS_MAX, _keep_alive.SILENCE_MAX), (100, 900))
+
+    def test_compact_with_costs_one_read_without_need_and_passes_its_options(self) -> None:
+        messages = [{"seq": i, "role": "user", "token_count": n} for i, n in enumerate((700, 1, 299, 1), 1)]
+        answer = {"needs_compaction": False, "token_budget": 1000, "messages": messages, "claim": "c"}
+        seen = mock.Mock(side_effect=lambda _: httpx.Response(200, json=answer))
+        chat = mocked(seen).context("c")
+        self.assertEqual((chat.compact_with(self.fail), seen.call_count), (False, 1))
+        answer["needs_compaction"] = True
+        for options, expected in (({}, (3, 120)), ({"keep_ratio": 0, "ttl_seconds": 8}, (4, 8))):
+            chat.compact_with(lambda _: "short", **options)
+            claim, compact = (json.loads(seen.call_args_list[i][0][0].content) for i in (-3, -1))
+            self.assertEqual((compact["keep_from_seq"], claim["ttl_seconds"]), expected)
 
     def test_wrong_options_are_refused(self) -> None:
         with self.assertRaisesRegex(TypeError, "httpx.AsyncClient"):

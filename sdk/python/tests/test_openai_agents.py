@@ -1,4 +1,4 @@
-"""The session of the OpenAI Agents SDK: its protocol, and a real run with a tool."""
+"""The session of the OpenAI Agents SDK: its protocol, and real runs."""
 
 import json
 import unittest
@@ -7,19 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import httpx
-from agents import (
-    Agent,
-    Model,
-    ModelResponse,
-    OpenAIChatCompletionsModel,
-    RunConfig,
-    Runner,
-    Usage,
-    function_tool,
-)
+from agents import Agent, OpenAIChatCompletionsModel, RunConfig, Runner
 from agents.memory import Session, SessionSettings
 from openai import AsyncOpenAI
-from openai.types.responses import ResponseFunctionToolCall, ResponseOutputMessage, ResponseOutputText
 
 from fastpaca import AsyncClient
 from fastpaca.openai_agents import FastpacaSession
@@ -60,35 +50,6 @@ def simplified(message: dict[str, Any]) -> dict[str, Any]:
         **({"id": message["tool_call_id"]} if "tool_call_id" in message else {}),
         **({"calls": calls} if calls else {}),
     }
-
-
-@function_tool
-def weather(city: str) -> str:
-    return f"21 degrees in {city}"
-
-
-class ToolModel(Model):
-    """Calls the tool for each question, and repeats its result."""
-
-    def __init__(self) -> None:
-        self.inputs = []
-
-    async def get_response(self, system_instructions, input, *_args, **_options) -> ModelResponse:
-        self.inputs.append([item.get("type", item.get("role")) for item in input])
-        last = input[-1]
-        if last.get("type") != "function_call_output":
-            output = ResponseFunctionToolCall(
-                type="function_call", call_id=f"call-{len(self.inputs)}", name="weather", arguments='{"city":"Rome"}'
-            )
-        else:
-            text = ResponseOutputText(type="output_text", text=last["output"], annotations=[])
-            output = ResponseOutputMessage(
-                id=f"m-{len(self.inputs)}", type="message", role="assistant", status="completed", content=[text]
-            )
-        return ModelResponse(output=[output], usage=Usage(), response_id=None)
-
-    def stream_response(self, *_args, **_options):
-        raise NotImplementedError("not used")
 
 
 class SessionTest(unittest.IsolatedAsyncioTestCase):
@@ -180,19 +141,3 @@ class SessionTest(unittest.IsolatedAsyncioTestCase):
                 self.assertEqual(sent, CONVERSATION["sent"])
                 self.assertEqual(len(await session.get_items(2)), 2)
                 self.assertEqual((await session.pop_item())["role"], "assistant")
-
-    async def test_an_agent_continues_its_conversation(self) -> None:
-        model = ToolModel()
-        agent = Agent(name="weather", model=model, tools=[weather])
-        for question in ("Weather in Rome?", "And tomorrow?"):
-            result = await Runner.run(
-                agent, question, session=self.session, run_config=RunConfig(tracing_disabled=True)
-            )
-            self.assertEqual(result.final_output, "21 degrees in Rome")
-        turn = ["user", "function_call", "function_call_output", "message"]
-        self.assertEqual(model.inputs[-1], [*turn, *turn[:3]])
-        # Other clients read the same conversation.
-        window = await self.client.context(self.session.session_id).window(for_="openai")
-        self.assertEqual(
-            [message["role"] for message in window["messages"]], ["user", "assistant", "tool", "assistant"] * 2
-        )

@@ -57,7 +57,10 @@ class SessionStoreTest(unittest.IsolatedAsyncioTestCase):
     async def test_it_passes_the_conformance_suite(self) -> None:
         await run_session_store_conformance(lambda: FastpacaSessionStore(self.client, prefix=f"{uuid.uuid4()}:"))
 
-    async def test_the_sdk_lists_sessions_with_their_first_question(self) -> None:
+    async def test_sessions_have_their_context_and_are_listed_with_their_first_question(self) -> None:
+        await FastpacaSessionStore(self.client).append(KEY, [said("a", "x " * 2**18), said("b", "x " * 2**17)])
+        stored = await self.client.context("claude:p:main:s").get_tail()
+        self.assertEqual(["gzip" in str(message["metadata"]) for message in stored], [True, False])
         key = {"project_key": project_key_for_directory("."), "session_id": str(uuid.uuid4())}
         await self.store.append(key, [said("a", "Hi")])
         self.assertEqual([info.summary for info in await list_sessions_from_store(self.store, ".")], ["Hi"])

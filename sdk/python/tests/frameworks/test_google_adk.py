@@ -186,6 +186,9 @@ class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(len((await self.service.create_session(**KEY)).state), 20)
 
     async def test_delete_erases_and_leaves_the_id_usable(self) -> None:
+        await FastpacaSessionService(self.client).create_session(**KEY, state={"user:a": 1, "app:a": 1})
+        owned = [info["id"] async for info in self.client.contexts(prefix="adk/shop", metadata={"user_id": "ada"})]
+        self.assertEqual(owned, ["adk/shop/ada", "adk/shop/ada/s"])
         old = await self.service.create_session(**KEY, state={"a": "secret"})
         await self.service.delete_session(**KEY)
         with self.assertRaises(SessionNotFoundError):

@@ -1,0 +1,175 @@
+/** Defaults and limits of the client and its adapters, against a scripted `fetch`. */
+import assert from 'node:assert/strict';
+import { test, type TestContext } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { ChatTab } from '../../sdk/src/adapters/ai-sdk/tab.ts';
+import { nameOf, upsert } from '../../sdk/src/adapters/contexts.ts';
+import { usesWindow } from '../../sdk/src/adapters/conversation.ts';
+import { fitsMessage } from '../../sdk/src/adapters/packing.ts';
+import { FastpacaSessionStore } from '../../sdk/src/claude-agent-sdk.ts';
+import { createClient } from '../../sdk/src/index.ts';
+import { all, user } from './cases.ts';
+
+const baseUrl = 'http://127.0.0.1';
+const lost = () => Promise.reject(new TypeError('fetch failed'));
+
+/** A client whose calls get `answer`, and are listed in `sent`. */
+function scripted(answer: (url: string) => unknown, options = {}) {
+  const sent: (RequestInit & { url: string; at: number })[] = [];
+  const send: typeof fetch = async (url, init) => {
+    sent.push({ ...init, url: String(url), at: Date.now() });
+    const body = await answer(String(url));
+    return body instanceof Response ? body : Response.json(body);
+  };
+  const client = createClient({ baseUrl, fetch: send, ...options });
+  return { client, chat: client.context('c'), sent };
+}
+
+/** Stops the clock. The result lets time pass. */
+function clockOf(t: TestContext) {
+  t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });
+  t.mock.method(performance, 'now', Date.now);
+  return async (ms: number, step = 1000) => {
+    for (let left = ms; left > 0; left -= step) t.mock.timers.tick(await setImmediate(step));
+  };
+}
+
+test('each node of FASTPACA_URL is asked again 20 times, in about 17 s', async (t) => {
+  const pass = clockOf(t);
+  t.mock.method(Math, 'random', () => 0.5);
+  t.mock.property(process, 'env', { FASTPACA_URL: `${baseUrl}/a,${baseUrl}/b` });
+  const { chat, sent } = scripted(lost, { baseUrl: undefined });
+  await Promise.all([assert.rejects(chat.info()), pass(20_000, 25)]);
+  const times = sent.filter(({ url }) => url.includes('/b/')).map(({ at }) => at);
+  assert.deepEqual([times.length, Math.round((times.at(-1) ?? 0) / 1000)], [21, 17]);
+});
+
+test('an attempt has 30 s, and forTenant keeps the chosen limits', async (t) => {
+  const pass = clockOf(t);
+  for (const timeoutMs of [undefined, 5000]) {
+    const { client, sent } = scripted(() => pass(30_000).then(lost), { timeoutMs, retries: 0 });
+    await assert.rejects(client.forTenant('a').access());
+    const waited = sent.map(({ signal }) => /\d+/.exec(signal?.reason.message)?.[0]);
+    assert.deepEqual(waited, [`${timeoutMs ?? 30_000}`]);
+  }
+});
+
+test('only a write that is safe to repeat is repeated after a lost answer', async () => {
+  const { client, chat, sent } = scripted(lost, { retries: 1 });
+  for (const [call, attempts] of [
+    [() => chat.compact([], { if_version: 1 }), 2],
+    [() => client.deleteContext('c', { purge: true }), 2],
+    [() => client.deleteContext('c', { purge: true, keep_id: true }), 1],
+  ] as const) {
+    await assert.rejects(call, { outcome: 'unknown' });
+    assert.equal(sent.splice(0).length, attempts, String(call));
+  }
+});
+
+test('every method takes a signal', async () => {
+  const { client, chat, sent } = scripted(() => ({}));
+  const stop = { signal: AbortSignal.abort() };
+  const calls = [
+    ...(['window', 'getTail', 'claim', 'costs', 'token', 'info'] as const).map((name) =>
+      chat[name](stop),
+    ),
+    ...(['find', 'get', 'remove', 'fork'] as const).map((name) => chat[name]('a', stop)),
+    ...(['append', 'compact'] as const).map((name) => chat[name]([], stop)),
+    ...(['deleteContext', 'eraseTenant'] as const).map((name) => client[name]('a', stop)),
+    ...[chat.messages(stop), client.contexts(stop), client.search('a', stop)].map(all<unknown>),
+    chat.replace(1, user('a'), stop),
+    chat.rewind(1, [], stop),
+    chat.usage({ version: 1, input_tokens: 1 }, stop),
+    chat.update({}, stop),
+    chat.draft('a').stop(stop),
+    chat.draft('a').delete(stop),
+    client.access(stop),
+    client.createToken({ contexts: [], ...stop }),
+    client.eraseContexts({ prefix: 'a', ...stop }),
+  ];
+  await Promise.allSettled(calls);
+  assert.deepEqual(sent, []);
+});
+
+test('compactWith costs one read without need, else keeps 0.3 and aborts after 90 s', async (t) => {
+  const { mock } = t.mock.method(AbortSignal, 'timeout');
+  const messages = [700, 1, 299, 1].map((token_count, i) => {
+    return { seq: i + 1, role: 'user', parts: [], token_count };
+  });
+  const answer = { needs_compaction: false, token_budget: 1000, messages };
+  const { chat, sent } = scripted(() => answer);
+  assert.deepEqual([await chat.compactWith(assert.fail as never), sent.length], [false, 1]);
+  answer.needs_compaction = true;
+  for (const [options, seq, seconds] of [
+    [{}, 3, 120],
+    [{ keep_ratio: 0, ttl_seconds: 8 }, 4, 8],
+  ] as const) {
+    await chat.compactWith(() => 'short', options);
+    const [claim, , compact] = sent.slice(-3).map(({ body }) => JSON.parse(String(body)));
+    const seen = [compact.keep_from_seq, claim.ttl_seconds, mock.calls.at(-1)?.arguments[0]];
+    assert.deepEqual(seen, [seq, seconds, seconds * 750]);
+  }
+});
+
+test('a silent writer keeps its draft alive for 15 minutes', async (t) => {
+  const pass = clockOf(t);
+  const { chat, sent } = scripted(() => ({ offset: 0, drafts: [{ draft: 'd' }] }));
+  await chat.draft('d').open();
+  await pass(16 * 60_000);
+  const renewedAt = sent.findLast(({ method }) => method === 'POST')?.at ?? 0;
+  assert.equal(Math.round(renewedAt / 30_000), 30);
+});
+
+test('a history is the window under any setting but the defaults', async () => {
+  const config = { limit: 400, target_ratio: 0.5, pin: true };
+  const policy = (change = {}, strategy = 'last_n') => ({
+    policy: { strategy, config: { ...config, ...change } },
+  });
+  const configs = [{ limit: 9 }, { target_ratio: 0.1 }, { pin: false }, { cache: 'openai' }];
+  const changes = [...configs, { max_result_tokens: 9 }].map((change) => policy(change));
+  const info = { token_budget: 8000, trigger_ratio: 0.7, message_count: 1, ...policy() };
+  const explained = { messages: [], arithmetic: { replacement: { messages: 0 } } };
+  for (const [i, change] of [
+    {},
+    { trigger_ratio: 1 },
+    policy({}, 'manual'),
+    ...changes,
+  ].entries()) {
+    const { chat } = scripted(() => ({ ...info, ...explained, ...change }));
+    assert.equal(await usesWindow(chat, undefined), i > 0, JSON.stringify(change));
+  }
+});
+
+test('stores write 500 messages or 8 MiB a call, pack above 512 KiB and hash odd ids', async () => {
+  const { client, chat, sent } = scripted(() => ({ messages: [], next_seq: null }));
+  await upsert(chat, Array(501).fill(user('a')));
+  await upsert(chat, Array(9).fill(user('a'.repeat(2 ** 20 - 28))));
+  const sizes = sent.splice(0).map(({ body }) => JSON.parse(String(body)).messages.length);
+  assert.deepEqual(sizes, [500, 1, 8, 1]);
+  assert.deepEqual(
+    [2, 1].map((less) => fitsMessage('a'.repeat(2 ** 19 - less))),
+    [true, false],
+  );
+  for (const id of ['a:b', 'a'.repeat(65)]) assert.match(await nameOf(id), /^~\w{32}$/);
+  await new FastpacaSessionStore({ client, prefix: 'my-' }).load({
+    projectKey: 'p',
+    sessionId: 's',
+  });
+  assert.match(decodeURIComponent(sent[0]?.url ?? ''), /\/my-p:main:s\//);
+});
+
+test('a tab sends a lost question again ten times, then hands it back', async (t) => {
+  const pass = clockOf(t);
+  const [sendMessage, onRefused] = [t.mock.fn(), t.mock.fn()];
+  const host = { chat: { sendMessage, setMessages() {} }, onRefused };
+  const conversation = { snapshot: { messages: [], drafts: [] }, catchUp() {} };
+  const tab = new ChatTab(
+    'key',
+    () => host as never,
+    () => undefined,
+  );
+  await tab.ask({ message: { id: 'q', role: 'user', parts: [] }, edited: undefined, body: {} });
+  for (let round = 0; round < 12; round++, await pass(3000)) tab.sync(conversation as never);
+  const returned = onRefused.mock.calls.map((call) => call.arguments[1].id);
+  assert.deepEqual([sendMessage.mock.callCount(), returned], [11, ['q']]);
+});
