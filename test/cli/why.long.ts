@@ -219,6 +219,18 @@ test('a fork is traced, and an empty conversation has nothing', async () => {
   assert.match((await cli('why', 'empty', 'B-204')).out, /^No message has this phrase\./);
 });
 
+test('edited texts are searched in the newest 2,000 messages', async () => {
+  const chat = client.context('far', {});
+  await chat.append([user('It is B-204.'), ANSWER]);
+  await chat.replace(1, user('Never mind.'));
+  const found = [];
+  for (const count of [999, 999, 1]) {
+    await chat.append(Array(count).fill(user('More')));
+    found.push((await verdicts('far')).length);
+  }
+  assert.deepEqual(found, [1, 1, 0]);
+});
+
 test('a window with an erased message is unknown, and later ones are traced', async () => {
   const chat = client.context('erased', {});
   await chat.append([user('It is B-204.'), user('My card is 4111.'), ANSWER]);

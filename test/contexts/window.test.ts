@@ -244,7 +244,7 @@ describe('shrunk results', () => {
   const shrunk = (rows: MemoryRows): number[] => rows.window().elements.flatMap((e) => (e.shrunk?.length ? e.seq : []));
 
   it('a mask keeps calls of every kind, and spares small results and those with a required structure', () => {
-    const custom = [assistant({ type: 'custom', id: 'b' }), message('tool', [{ ...text(), tool_call_id: 'b' }])];
+    const custom = [assistant({ type: 'custom_tool_call', call_id: 'b' }), message('tool', [{ type: 'custom_tool_call_output', call_id: 'b' }])];
     const old = [user(), ...step(600), ...step(16), ...step(40), ...step(40, 'computer_call_output'), ...custom];
     const rows = created({ tokenBudget: 1000, policy: saving({ mask: true }, ['tool', 'function', 'custom']) }, [...old, user()]);
     assert.deepEqual([rows.shown(), shrunk(rows)], ['1,2,3,4,5,6,7,8,9,10,11,12', [3, 7]]);

@@ -135,6 +135,11 @@ describe('thinking', () => {
     assert.deepEqual(kept(talk(store, 1, 2)), [1, 2]);
     assert.deepEqual(kept(store, { full: true }), []);
     assert.deepEqual(kept(store, { budgetTokens: 40 }), []);
+    const like = (n: number) => store.edit(2, { ...user('Question 1'), metadata: { n } });
+    while (store.version < 2 + 64) like(store.version);
+    assert.deepEqual(kept(store), [1, 2]);
+    like(0);
+    assert.ok(!kept(store).includes(1));
     assert.deepEqual(kept(talk(store, 3)), []);
   });
 
