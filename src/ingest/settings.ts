@@ -47,7 +47,7 @@ export const PUT_BODY = {
     trigger_ratio: { ...RATIO, description: `${DEFAULT_CONFIG.triggerRatio} for a new context, 1 if its policy has \`cache\`.` },
     policy: { type: 'object', examples: [{ strategy: 'last_n', config: { limit: DEFAULT_POLICY.limit, target_ratio: DEFAULT_POLICY.targetRatio, pin: true } }] },
     metadata: METADATA,
-    model: { type: 'string', maxLength: 128, pattern: MODEL_NAME.source, description: "Model whose tokenizer counts; absent: the server's default." },
+    model: { type: ['string', 'null'], maxLength: 128, pattern: MODEL_NAME.source, description: "Model whose tokenizer counts; null: the server's default." },
     ttl_seconds: { type: ['integer', 'null'], minimum: 1, maximum: TEN_YEARS_SECONDS, description: 'The context is erased this long after its last write; null: never.' },
   }, []),
   examples: [{ token_budget: 8000, metadata: { user: 'u-17' } }],
@@ -66,7 +66,7 @@ export function parsePut(body: Buffer, limits: { readonly depthMax: number }): P
   if (body.length === 0) return {};
   const { fields, texts } = parseFields(body, PUT_BODY, limits.depthMax);
   const { token_budget: tokenBudget, trigger_ratio: triggerRatio, model, ttl_seconds: ttl } = fields;
-  if (model !== undefined && !MODEL_NAME.test(model)) {
+  if (model != null && !MODEL_NAME.test(model)) {
     throw invalid('model', `model ${JSON.stringify(shorten(model))} is not a model name. Use visible ASCII characters without spaces, such as gpt-5.`);
   }
   return {
@@ -75,7 +75,7 @@ export function parsePut(body: Buffer, limits: { readonly depthMax: number }): P
     ...(fields.policy === undefined ? {} : parsePolicy(fields.policy, triggerRatio ?? 1)),
     // Copied: a view would keep the whole request body in memory with the context's cached settings.
     ...(fields.metadata === undefined ? {} : { metadataText: Uint8Array.from(checkMetadata(texts)) }),
-    ...(model === undefined ? {} : { model }),
+    ...(model === undefined ? {} : { model: model ?? '' }),
     ...(ttl === undefined ? {} : { ttlSeconds: ttl ?? 0 }),
   };
 }

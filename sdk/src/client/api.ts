@@ -139,8 +139,8 @@ export interface components {
             metadata?: {
                 [key: string]: unknown;
             };
-            /** Model whose tokenizer counts; absent: the server's default. */
-            model?: string;
+            /** Model whose tokenizer counts; null: the server's default. */
+            model?: string | null;
             /** The context is erased this long after its last write; null: never. */
             ttl_seconds?: number | null;
         };
