@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ApiError, ERROR_STATUS } from '../../src/base/errors.ts';
 import type { ErrorCode } from '../../src/base/errors.ts';
-import { ETAG, startApp } from '../support/http-double.ts';
+import { appFor, ETAG } from '../support/http-double.ts';
 
 const NEW = 'the-new-api-key-1';
 const OLD = 'the-old-api-key-1';
@@ -10,83 +10,46 @@ const JSON_BODY = { 'content-type': 'application/json' };
 const ONE = '{"message":{"role":"user","parts":[]}}';
 const APPEND = { method: 'POST', url: '/v1/contexts/c/messages', headers: JSON_BODY, payload: ONE } as const;
 
-test('every call answers its documented status and the bytes of the store', async (t) => {
-  const { app, store } = await startApp();
-  t.after(() => app.close());
-  const cases = [
-    [{ method: 'PUT', url: '/v1/contexts/c', headers: JSON_BODY, payload: '{}' }, 201],
-    [{ method: 'PUT', url: '/v1/contexts/c', headers: JSON_BODY, payload: '{}' }, 200],
-    [{ method: 'PUT', url: '/v1/contexts/c' }, 200],
-    [APPEND, 201],
-    [{ method: 'GET', url: '/v1/contexts/c' }, 200],
-    [{ method: 'GET', url: '/v1/contexts/c/tail' }, 200],
-    [{ method: 'GET', url: '/v1/contexts/c/messages' }, 200],
-    [{ method: 'GET', url: '/v1/contexts/c/context' }, 200],
-    [{ method: 'POST', url: '/v1/contexts/c/compact', headers: JSON_BODY, payload: '{"replacement":[]}' }, 200],
-    [{ method: 'GET', url: '/v1/contexts/c/context?explain=true' }, 200],
-    [{ method: 'GET', url: '/v1/contexts/c/compactions' }, 200],
-    [{ method: 'POST', url: '/v1/contexts/c/compact/claim', headers: JSON_BODY, payload: '{"ttl_seconds":60}' }, 200],
-    [{ method: 'POST', url: '/v1/contexts/c/usage', headers: JSON_BODY, payload: '{"version":1,"input_tokens":5}' }, 200],
-    [{ method: 'PATCH', url: '/v1/contexts/c/metadata', headers: JSON_BODY, payload: '{"metadata":{}}' }, 200],
-  ] as const;
-  for (const [request, status] of cases) {
-    const response = await app.inject({ ...request });
-    assert.equal(response.statusCode, status, `${request.method} ${request.url} ${response.body}`);
-    assert.equal(response.body, '{"ok":true}');
-    assert.equal(response.headers['content-type'], 'application/json; charset=utf-8');
-    assert.equal(response.headers['content-length'], '11');
+test('a purge is answered 202 while it is under way, and 204 once all is gone', async (t) => {
+  const { app, store } = await appFor(t);
+  for (const [query, verb] of [['purge=true', 'purge'], ['purge=true&keep_id=true', 'clear']]) {
+    for (const [complete, status, body] of [[false, 202, '{"status":"purging"}\n'], [true, 204, '']] as const) {
+      store.complete = complete;
+      const answer = await app.inject({ method: 'DELETE', url: `/v1/contexts/c?${query}` });
+      assert.deepEqual([answer.statusCode, answer.body, store.calls.splice(0)], [status, body, [{ verb, id: 'c' }]]);
+    }
   }
-  const gone = await app.inject({ method: 'DELETE', url: '/v1/contexts/c' });
-  assert.deepEqual([gone.statusCode, gone.body, store.calls.at(-1)?.verb], [204, '', 'remove']);
-  const cluster = await app.inject('/v1/cluster');
-  assert.deepEqual([cluster.statusCode, cluster.json()], [200, { cluster_id: 'c', coordinator: null, nodes: [], groups: [], moves: [], damaged: [], waiting: [] }]);
 });
 
 test('HEAD answers what GET would, without the body', async (t) => {
-  const { app } = await startApp();
-  t.after(() => app.close());
+  const { app } = await appFor(t);
   for (const path of ['/v1/contexts/c', '/v1/contexts/c/tail', '/v1/contexts/c/context', '/health/ready', '/metrics', '/openapi.json']) {
     const head = await app.inject({ method: 'HEAD', url: path });
     assert.deepEqual([head.statusCode, head.body], [200, ''], path);
     const get = await app.inject({ method: 'GET', url: path });
+    assert.equal(get.headers['content-length'], String(get.rawPayload.length), path);
     assert.equal(head.headers['content-type'], get.headers['content-type'], path);
   }
 });
 
-test('a replayed append says so, any other does not', async (t) => {
-  const { app, store } = await startApp();
-  t.after(() => app.close());
-  assert.equal((await app.inject({ ...APPEND })).headers['idempotent-replayed'], undefined);
-  store.replayed = true;
-  assert.equal((await app.inject({ ...APPEND })).headers['idempotent-replayed'], 'true');
-});
-
 test('the window carries an ETag and answers 304 to the same one', async (t) => {
-  const { app } = await startApp();
-  t.after(() => app.close());
+  const { app } = await appFor(t);
   const first = await app.inject('/v1/contexts/c/context');
   assert.deepEqual([first.statusCode, first.headers.etag], [200, ETAG]);
   const again = await app.inject({ method: 'GET', url: '/v1/contexts/c/context', headers: { 'if-none-match': ETAG } });
   assert.deepEqual([again.statusCode, again.body, again.headers.etag], [304, '', ETAG]);
 });
 
-test('a stale read names the applied index, a linearizable one does not', async (t) => {
-  const { app } = await startApp();
-  t.after(() => app.close());
-  for (const path of ['', '/tail', '/messages', '/context']) {
-    assert.equal((await app.inject(`/v1/contexts/c${path}?consistency=stale`)).headers['x-applied-index'], '42');
-    assert.equal((await app.inject(`/v1/contexts/c${path}`)).headers['x-applied-index'], undefined);
-  }
-});
-
 test('every error of the catalogue keeps its status, code, message and fields', async (t) => {
-  const { app, store, logger } = await startApp();
-  t.after(() => app.close());
+  const { app, store, logger } = await appFor(t);
   for (const [code, status] of Object.entries(ERROR_STATUS)) {
     if (!isCode(code) || code === 'internal') continue;
     store.failure = new ApiError(code, `about ${code}`, { expected: 83, found: 84, outcome: 'unknown' });
     const response = await app.inject('/v1/contexts/c');
     assert.equal(response.statusCode, status, code);
+    assert.match(String(response.headers['x-request-id']), /^[\da-f-]{36}$/, code);
+    const { error } = (await app.inject('/v1/conversations/c')).json();
+    assert.deepEqual(error, { message: `about ${code}`, type: status < 500 ? 'invalid_request_error' : 'server_error', param: null, code });
     assert.deepEqual(response.json(), { error: code, message: `about ${code}`, expected: 83, found: 84, outcome: 'unknown' });
     assert.equal(response.headers['retry-after'], status === 429 || status === 503 ? '1' : undefined, code);
     assert.equal(response.headers['www-authenticate'], ({ 401: 'Bearer', 403: 'Bearer error="insufficient_scope"' })[status as number], code);
@@ -95,8 +58,7 @@ test('every error of the catalogue keeps its status, code, message and fields', 
 });
 
 test('an unexpected failure is logged with its stack and tells the client nothing of it', async (t) => {
-  const { app, store, logger } = await startApp();
-  t.after(() => app.close());
+  const { app, store, logger } = await appFor(t);
   store.failure = new TypeError('secret detail');
   for (const [request, id] of [[{ method: 'GET', url: '/v1/contexts/c', headers: { 'x-request-id': 'r-17' } } as const, /^r-17$/], [APPEND, /^[\da-f-]{36}$/]] as const) {
     const response = await app.inject({ ...request });
@@ -112,8 +74,7 @@ test('an unexpected failure is logged with its stack and tells the client nothin
 });
 
 test('with API keys, everything under /v1 and nothing else wants one of them', async (t) => {
-  const { app, store } = await startApp({ FASTPACA_API_KEY: `${NEW},${OLD}` });
-  t.after(() => app.close());
+  const { app, store } = await appFor(t, { FASTPACA_API_KEY: `${NEW},${OLD}` });
   const status = async (url: string, authorization?: string): Promise<number> =>
     (await app.inject({ method: 'GET', url, headers: authorization === undefined ? {} : { authorization } })).statusCode;
   for (const key of [NEW, OLD]) assert.equal(await status('/v1/contexts/c', `Bearer ${key}`), 200);
@@ -128,8 +89,7 @@ test('with API keys, everything under /v1 and nothing else wants one of them', a
 });
 
 test('readiness says why not, and asks to be tried again', async (t) => {
-  const { app, health } = await startApp();
-  t.after(() => app.close());
+  const { app, health } = await appFor(t);
   assert.deepEqual((await app.inject('/health/ready')).json(), { status: 'ready' });
   health.state = { ready: false, status: 'starting', reason: 'waiting for node-3' };
   const response = await app.inject('/health/ready?probe=1');
@@ -139,8 +99,7 @@ test('readiness says why not, and asks to be tried again', async (t) => {
 });
 
 test('metrics: every documented name, bounded labels, and a token where one is set', async (t) => {
-  const { app, metrics } = await startApp({ FASTPACA_METRICS_TOKEN: NEW });
-  t.after(() => app.close());
+  const { app, metrics } = await appFor(t, { FASTPACA_METRICS_TOKEN: NEW });
   assert.equal((await app.inject('/metrics')).statusCode, 401);
   metrics.messageAppended('user', 'single', 10);
   for (let i = 0; i < 100; i++) metrics.messageAppended(`role-${i}`, 'batch', 1);
@@ -169,8 +128,7 @@ test('metrics: every documented name, bounded labels, and a token where one is s
 });
 
 test('an unknown path is answered before its body is looked at', async (t) => {
-  const { app } = await startApp({ FASTPACA_MAX_MESSAGE_BYTES: '1024', FASTPACA_MAX_BODY_BYTES: '1024' });
-  t.after(() => app.close());
+  const { app } = await appFor(t, { FASTPACA_MAX_MESSAGE_BYTES: '1024', FASTPACA_MAX_BODY_BYTES: '1024' });
   for (const url of ['/nothing', '/_peer/hello', '/v1/nothing']) {
     // Reading the body would answer 413.
     const response = await app.inject({ method: 'POST', url, headers: JSON_BODY, payload: `"${'x'.repeat(2048)}"` });

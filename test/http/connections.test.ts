@@ -15,9 +15,10 @@ import { listen } from '../../src/http/listen.ts';
 import { Authority } from '../support/certificates.ts';
 import { LogDouble } from '../support/http-double.ts';
 import type { StoreDouble } from '../support/http-double.ts';
-import { get, listening, Wire } from '../support/http-wire.ts';
+import { get, largeTails, listening, Wire } from '../support/http-wire.ts';
 import { until } from '../support/mesh.ts';
 
+const LARGE = 30 * 1024 * 1024;
 /** Makes reads of contexts wait until `open` is called, and counts those that do. */
 function gate(store: StoreDouble) {
   const { promise, resolve } = Promise.withResolvers<void>();
@@ -152,21 +153,16 @@ test('with all places busy, clients are refused, and nodes and probes get in', a
 
 test('clients that send their request slowly, or do not take their answer, give way', async (t) => {
   const { open, store } = await listening(t, {}, { connections: new Connections({ placesMax: 2 }) });
-  const large = Buffer.alloc(30 * 1024 * 1024, 0x20);
-  let made = 0;
-  store.tail = async () => {
-    made++;
-    return { body: large, appliedIndex: null };
-  };
+  const made = largeTails(store, LARGE);
   const slow = (await open()).send('POST /v1/contexts/c/messages HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\r\n{');
   const reader = await open();
   reader.socket.pause();
   reader.send(get('/v1/contexts/c/tail'));
-  await until('its answer to be made', () => made === 1);
+  await until('its answer to be made', () => made.length === 1);
   for (let i = 0; i < 2; i++) assert.deepEqual(await (await open()).send(get('/v1/contexts/c')).answers(1), [200]);
   reader.socket.resume();
   await Promise.all([slow.closed(), reader.closed()]);
-  assert.ok(reader.text.length < large.length);
+  assert.ok(reader.text.length < LARGE);
 });
 
 test('over TLS the same holds, and a connection counts before its handshake', async (t) => {
@@ -218,21 +214,16 @@ test('over TLS, a client that connects again from its port is known, although it
 test('closing idle connections lets a client take its large answer to the end', async (t) => {
   const connections = new Connections();
   const { open, store } = await listening(t, {}, { connections });
-  const large = Buffer.alloc(30 * 1024 * 1024, 0x20);
-  let made = 0;
-  store.tail = async () => {
-    made++;
-    return { body: large, appliedIndex: null };
-  };
+  const made = largeTails(store, LARGE);
   const reader = await open();
   reader.socket.pause();
   reader.send(get('/v1/contexts/c/tail'));
-  await until('its answer to be made', () => made === 1);
+  await until('its answer to be made', () => made.length === 1);
   await new Promise((resolve) => setImmediate(resolve));
   connections.closeIdle();
   reader.socket.resume();
-  await until('all of it or the end', () => reader.text.length > large.length || reader.isClosed);
-  assert.ok(reader.text.length > large.length, `${reader.text.length} bytes came`);
+  await until('all of it or the end', () => reader.text.length > LARGE || reader.isClosed);
+  assert.ok(reader.text.length > LARGE, `${reader.text.length} bytes came`);
   connections.closeIdle();
   await reader.closed();
 });

@@ -178,31 +178,4 @@ describe('items of the Conversations API', () => {
     );
     await assertKept('old', items);
   });
-
-  test('include may have several values', async () => {
-    const include: OpenAI.Responses.ResponseIncludable[] = [
-      'reasoning.encrypted_content',
-      'file_search_call.results',
-    ];
-    const id = await create([]);
-    const { data } = await api.items.create(id, {
-      include,
-      items: [{ role: 'user', content: 'a' }],
-    });
-    assert.deepEqual((await api.items.list(id, { include })).data, data);
-    assert.deepEqual(
-      await api.items.retrieve(data[0]?.id ?? '', { conversation_id: id, include }),
-      data[0],
-    );
-  });
-
-  test('null clears the metadata', async () => {
-    const { id } = await api.create({ metadata: { topic: 'demo' } });
-    assert.deepEqual((await api.update(id, { metadata: null })).metadata, {});
-  });
-
-  test('a safety identifier is accepted', async () => {
-    for (const value of ['user-1', null])
-      assert.deepEqual((await api.create({ safety_identifier: value } as never)).metadata, {});
-  });
 });

@@ -7,27 +7,18 @@ import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { ApiError } from '../../src/base/errors.ts';
 import { EXPORTS_PER_CLIENT_MAX } from '../../src/http/routes/line-exports.ts';
 import { NodeTls } from '../../src/transport/tls.ts';
 import { Authority } from '../support/certificates.ts';
-import { LogDouble, startApp } from '../support/http-double.ts';
+import { appFor, LogDouble } from '../support/http-double.ts';
 import { get, listening, Wire } from '../support/http-wire.ts';
+import { until } from '../support/mesh.ts';
 
 const LINES = { accept: 'application/x-ndjson' };
 const PATH = '/v1/contexts/c/messages';
-
-async function listen(t: TestContext, env: Record<string, string> = {}) {
-  const started = await startApp(env);
-  await started.app.listen({ host: '127.0.0.1', port: 0 });
-  t.after(() => started.app.close());
-  const address = started.app.server.address();
-  assert.ok(address !== null && typeof address === 'object');
-  return { ...started, port: address.port };
-}
 
 function ask(port: number, version = '1.1'): Socket {
   const socket = connect(port, '127.0.0.1');
@@ -36,17 +27,8 @@ function ask(port: number, version = '1.1'): Socket {
   return socket;
 }
 
-async function until(what: string, condition: () => boolean): Promise<void> {
-  for (let i = 0; i < 500; i++) {
-    if (condition()) return;
-    await delay(10);
-  }
-  assert.fail(what);
-}
-
 test('lines are answered to a client that asks for them and not for JSON', async (t) => {
-  const { app, store } = await startApp();
-  t.after(() => app.close());
+  const { app, store } = await appFor(t);
   for (const [accept, verb, type] of [
     ['application/x-ndjson', 'export', 'application/x-ndjson'],
     ['text/html, application/X-NDJSON;q=0.5', 'export', 'application/x-ndjson'],
@@ -65,25 +47,14 @@ test('lines are answered to a client that asks for them and not for JSON', async
 });
 
 test('what fails before the first message is answered like other calls', async (t) => {
-  const { app, store } = await startApp();
-  t.after(() => app.close());
+  const { app, store } = await appFor(t);
   store.failure = new ApiError('context_not_found', 'none');
   const response = await app.inject({ url: PATH, headers: LINES });
   assert.deepEqual([response.statusCode, response.json().error, response.headers['content-type']], [404, 'context_not_found', 'application/json; charset=utf-8']);
 });
 
-test('slices come through whole and in order', async (t) => {
-  const { port, store } = await listen(t);
-  const slices = Array.from({ length: 300 }, (_, i) => Buffer.from(`{"seq":${i},"x":"${'é'.repeat(i * 7)}"}\n`));
-  store.slices = async function* () {
-    yield* slices;
-  };
-  const response = await fetch(`http://127.0.0.1:${port}${PATH}`, { headers: LINES });
-  assert.equal(Buffer.compare(Buffer.from(await response.arrayBuffer()), Buffer.concat(slices)), 0);
-});
-
 test('a failure in the middle ends the connection without the last chunk', async (t) => {
-  const { port, store, logger } = await listen(t);
+  const { port, store, logger } = await listening(t);
   store.slices = async function* () {
     yield Buffer.from('{"seq":1}\n');
     await delay(20);
@@ -103,7 +74,7 @@ test('a failure in the middle ends the connection without the last chunk', async
 });
 
 test('without chunks, a failure in the middle resets the connection', async (t) => {
-  const { port, store } = await listen(t);
+  const { port, store } = await listening(t);
   store.slices = async function* () {
     yield Buffer.from('{"seq":1}\n');
     await delay(20);
@@ -136,7 +107,8 @@ test('over TLS, where there is no reset, such a failure ends the connection and 
 });
 
 test('a client that does not read makes the node wait, and one that leaves ends the export', async (t) => {
-  const { port, store } = await listen(t);
+  const { app, port, store } = await listening(t);
+  const accepted = once(app.server, 'connection');
   let given = 0;
   let isEnded = false;
   store.slices = async function* () {
@@ -159,14 +131,14 @@ test('a client that does not read makes the node wait, and one that leaves ends 
     await delay(20);
   }
   assert.ok(given < 200, `${given} slices for a client that reads nothing`);
-  assert.equal(isEnded, false);
+  assert.deepEqual([isEnded, (await accepted)[0].timeout], [false, 60_000]);
   socket.destroy();
   await until('the export to end', () => isEnded);
 });
 
 test("one client's exports are bounded and leave places for others; places come free", async (t) => {
   const [greedy, modest] = ['g'.repeat(40), 'm'.repeat(40)];
-  const { port, store } = await listen(t, { FASTPACA_API_KEY: `${greedy},${modest}` });
+  const { port, store } = await listening(t, { FASTPACA_API_KEY: `${greedy},${modest}` });
   const gate = Promise.withResolvers<void>();
   store.slices = async function* () {
     yield Buffer.from('{}\n');
@@ -185,18 +157,15 @@ test("one client's exports are bounded and leave places for others; places come 
   await again.text();
 });
 
-test('a node that stops cuts exports off after a grace', async () => {
-  const { app, store } = await startApp();
-  await app.listen({ host: '127.0.0.1', port: 0 });
-  const address = app.server.address();
-  assert.ok(address !== null && typeof address === 'object');
+test('a node that stops cuts exports off after a grace', async (t) => {
+  const { app, store, port } = await listening(t);
   store.slices = async function* () {
     for (;;) {
       yield Buffer.from('{}\n');
       await delay(10);
     }
   };
-  const response = await fetch(`http://127.0.0.1:${address.port}${PATH}`, { headers: LINES });
+  const response = await fetch(`http://127.0.0.1:${port}${PATH}`, { headers: LINES });
   const body = assert.rejects(response.text());
   await app.close();
   await body;

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import '../support/seed.ts';
 import { ERROR_STATUS } from '../../src/base/errors.ts';
-import { operationsOf, startApp } from '../support/http-double.ts';
+import { appFor, operationsOf, startApp } from '../support/http-double.ts';
 
 const RUNS = Number(process.env['FUZZ_RUNS'] ?? 250);
 
@@ -70,14 +70,13 @@ function flip(bytes: Buffer, at: number, byte: number): Buffer {
 }
 
 test('no request, however odd, is answered outside the contract', async (t) => {
-  const { app, logger } = await startApp();
-  t.after(() => app.close());
+  const { app, logger } = await appFor(t);
   const statuses = new Map<number, number>();
   await fc.assert(
     fc.asyncProperty(target, query, headers, fc.option(body), async ({ method, path }, parameters, given, payload) => {
       const url = `${path}${parameters.length === 0 ? '' : '?'}${parameters.map(([name, value]) => `${name}=${value}`).join('&')}`;
       const likely = payload !== null && given['content-type'] === undefined ? { 'content-type': 'application/json' } : {};
-      const response = await app.inject({ method: httpMethod(method), url, headers: { ...likely, ...given }, ...(payload === null ? {} : { payload }) });
+      const response = await app.inject({ method: method as 'GET', url, headers: { ...likely, ...given }, ...(payload === null ? {} : { payload }) });
       statuses.set(response.statusCode, (statuses.get(response.statusCode) ?? 0) + 1);
       assert.ok(response.statusCode < 500, `${method} ${url} ${response.body}`);
       if (response.statusCode < 400 || method === 'HEAD') return;
@@ -91,20 +90,6 @@ test('no request, however odd, is answered outside the contract', async (t) => {
   assert.deepEqual(logger.lines, []);
   for (const status of [200, 400, 404, 415]) assert.ok((statuses.get(status) ?? 0) > 0, `the fuzz never met ${status}: ${JSON.stringify([...statuses])}`);
 });
-
-function httpMethod(method: string): 'GET' | 'PUT' | 'POST' | 'PATCH' | 'DELETE' | 'HEAD' | 'OPTIONS' {
-  switch (method) {
-    case 'PUT':
-    case 'POST':
-    case 'PATCH':
-    case 'DELETE':
-    case 'HEAD':
-    case 'OPTIONS':
-      return method;
-    default:
-      return 'GET';
-  }
-}
 
 async function queryParameters(): Promise<string[]> {
   const { app } = await startApp();

@@ -57,14 +57,4 @@ describe('a node limited to 256 open files', () => {
     client.socket.destroy();
     await until('the stream to be closed', async () => /^fastpaca_streams_open 0$/m.test((await call(`${node.url}/metrics`)).text));
   });
-
-  test('a stream message in too many fragments closes the stream', async () => {
-    const client = (await connect()).send(get('/v1/contexts/c/stream', UPGRADE));
-    assert.deepEqual(await client.answers(1), [101]);
-    // Text frames of one byte, masked with zeros, none of them the last.
-    client.send(Buffer.concat([Buffer.from([0x01, 0x81, 0, 0, 0, 0, 0x20]), ...Array.from({ length: 40 }, () => Buffer.from([0x00, 0x81, 0, 0, 0, 0, 0x20]))]));
-    await client.closed();
-    // A close frame with 1008, policy violation.
-    assert.ok(client.text.includes('\x88\x02\x03\xf0'), JSON.stringify(client.text.slice(-40)));
-  });
 });

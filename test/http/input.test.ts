@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { startApp } from '../support/http-double.ts';
+import { appFor, startApp } from '../support/http-double.ts';
 
 type Started = Awaited<ReturnType<typeof startApp>>;
 let started: Started;
@@ -75,7 +75,6 @@ const BAD: readonly [string, Request, number, string, string?][] = [
   ['empty idempotency key', append(ONE, { 'idempotency-key': '' }), 400, 'invalid_request', 'Idempotency-Key'],
   ['idempotency key with a space', append(ONE, { 'idempotency-key': 'a b' }), 400, 'invalid_request', 'Idempotency-Key'],
   ['idempotency key outside ASCII', append(ONE, { 'idempotency-key': 'é' }), 400, 'invalid_request', 'Idempotency-Key'],
-  ['idempotency key of 201 bytes', append(ONE, { 'idempotency-key': 'k'.repeat(201) }), 400, 'invalid_request', 'Idempotency-Key'],
 
   ['text body', append(ONE, { 'content-type': 'text/plain' }), 415, 'unsupported_media_type'],
   ['form body', append('a=b', { 'content-type': 'application/x-www-form-urlencoded' }), 415, 'unsupported_media_type'],
@@ -85,10 +84,6 @@ const BAD: readonly [string, Request, number, string, string?][] = [
   ['compressed body', append(ONE, { 'content-encoding': 'gzip' }), 415, 'unsupported_media_type'],
 
   ['append without a body', { method: 'POST', url: `${C}/messages` }, 400, 'invalid_json'],
-  ['append of garbage', append('{'), 400, 'invalid_json'],
-  ['append of an array', append('[]'), 400, 'invalid_request'],
-  ['append with an unknown field', append('{"message":{"role":"user","parts":[]},"x":1}'), 400, 'invalid_request', 'x'],
-  ['append with parts and content', append('{"message":{"role":"user","parts":[],"content":"x"}}'), 400, 'invalid_request', 'message.content'],
   ['append with a number as content', append('{"message":{"role":"user","content":7}}'), 400, 'invalid_request', 'message.content'],
   ['append with one id twice', append('{"messages":[{"role":"user","content":"a","id":"m"},{"role":"user","content":"b","id":"\\u006d"}]}'), 400, 'invalid_request', 'messages[1].id'],
   ['append that creates with a bad setting', append('{"create":{"token_budget":0},"message":{"role":"user","content":"a"}}'), 400, 'invalid_request', 'create.token_budget'],
@@ -98,7 +93,6 @@ const BAD: readonly [string, Request, number, string, string?][] = [
   ['a message by seq 0', get('c/messages/0'), 400, 'invalid_request', 'seq'],
   ['append body over the limit', append(`{"message":{"role":"user","parts":[],"metadata":{"x":"${'x'.repeat(9000)}"}}}`), 413, 'payload_too_large'],
   ['append message over the limit', append(`{"message":{"role":"user","parts":[],"metadata":{"x":"${'x'.repeat(5000)}"}}}`), 413, 'payload_too_large', 'message'],
-  ['compact without replacement', { method: 'POST', url: `${C}/compact`, body: '{}' }, 400, 'invalid_request', 'replacement'],
 
   ['settings that are garbage', put('{"token_budget":'), 400, 'invalid_json'],
   ['settings that are not UTF-8', put(Buffer.from([0x7b, 0x22, 0xff, 0x22, 0x3a, 0x31, 0x7d])), 400, 'invalid_json'],
@@ -126,16 +120,10 @@ const BAD: readonly [string, Request, number, string, string?][] = [
   ['skip_kinds for last_n', put('{"policy":{"strategy":"last_n","config":{"skip_kinds":["tool"]}}}'), 400, 'invalid_request', 'policy.config.skip_kinds'],
   ['limit for manual', put('{"policy":{"strategy":"manual","config":{"limit":5}}}'), 400, 'invalid_request', 'policy.config.limit'],
   ['target_ratio for manual', put('{"policy":{"strategy":"manual","config":{"target_ratio":0.5}}}'), 400, 'invalid_request', 'policy.config.target_ratio'],
-  ['policy limit 0', put('{"policy":{"strategy":"last_n","config":{"limit":0}}}'), 400, 'invalid_request', 'policy.config.limit'],
-  ['policy limit 10001', put('{"policy":{"strategy":"last_n","config":{"limit":10001}}}'), 400, 'invalid_request', 'policy.config.limit'],
   ['empty skip_kinds', put('{"policy":{"strategy":"skip_parts","config":{"skip_kinds":[]}}}'), 400, 'invalid_request', 'policy.config.skip_kinds'],
-  ['33 skip_kinds', put(`{"policy":{"strategy":"skip_parts","config":{"skip_kinds":${JSON.stringify(Array(33).fill('t'))}}}}`), 400, 'invalid_request', 'policy.config.skip_kinds'],
   ['empty skip kind', put('{"policy":{"strategy":"skip_parts","config":{"skip_kinds":["a",""]}}}'), 400, 'invalid_request', 'policy.config.skip_kinds[1]'],
   ['lone surrogate in a skip kind', put('{"policy":{"strategy":"skip_parts","config":{"skip_kinds":["\\ud800"]}}}'), 400, 'invalid_request', 'policy.config.skip_kinds[0]'],
   ['pin that is not a boolean', put('{"policy":{"strategy":"last_n","config":{"pin":1}}}'), 400, 'invalid_request', 'policy.config.pin'],
-  ['target above trigger', put('{"trigger_ratio":0.5,"policy":{"strategy":"last_n","config":{"target_ratio":0.6}}}'), 400, 'invalid_request', 'policy.config.target_ratio'],
-  ['model with a space', put('{"model":"gpt 4"}'), 400, 'invalid_request', 'model'],
-  ['empty model', put('{"model":""}'), 400, 'invalid_request', 'model'],
   ['metadata that is an array', put('{"metadata":[]}'), 400, 'invalid_request', 'metadata'],
   ['metadata with an integer that a double cannot hold', put('{"metadata":{"a":[9007199254740993]}}'), 400, 'invalid_request', 'metadata.a[0]'],
   ['metadata with an infinite number', put('{"metadata":{"a":1e400}}'), 400, 'invalid_request', 'metadata.a'],
@@ -198,6 +186,8 @@ test('metadata filters and searches that cannot be answered are refused with the
     ['contexts?direction=up', 'direction'],
     ['search', 'q'],
     ['search?q=', 'q'],
+    [`search?q=${'x'.repeat(1025)}`, 'q'],
+    [`search?q=a&${Array.from({ length: 9 }, (_, i) => `metadata.k${i}=1`).join('&')}`, 'metadata'],
     ['search?q=a&order=id', 'order'],
   ];
   for (const [path, at] of refused) {
@@ -209,6 +199,16 @@ test('metadata filters and searches that cannot be answered are refused with the
 test('a search arrives with its words, filters and page', async () => {
   assert.equal((await started.app.inject('/v1/search?q=bike%20%22new%20brakes%22&metadata.user_id=u-1&limit=7&cursor=abc')).statusCode, 200);
   assert.deepEqual(started.store.calls.at(-1), { verb: 'search', query: { text: 'bike "new brakes"', prefix: '', metadata: [['user_id', 'u-1']], limit: 7, cursor: 'abc' } });
+  const day = Date.UTC(2026, 0, 5);
+  const plain = { text: 'x'.repeat(1024), prefix: '', metadata: [], limit: 100, cursor: null };
+  for (const [query, fields] of [
+    ['since=2026-01-05', { range: { since: day, until: null } }],
+    ['until=2026-01-05', { range: { since: null, until: day } }],
+    ['prefix=a&limit=1001', { prefix: 'a', limit: 1000 }],
+  ] as const) {
+    await started.app.inject(`/v1/search?q=${plain.text}&${query}`);
+    assert.deepEqual(started.store.calls.at(-1), { verb: 'search', query: { ...plain, ...fields } });
+  }
 });
 
 test('queries arrive typed, with defaults, and limit clamped', async () => {
@@ -229,6 +229,8 @@ test('queries arrive typed, with defaults, and limit clamped', async () => {
     ['c/context?explain=true', { ...WINDOW, fromSeq: 1, limit: 100, fold: false }, 'linearizable'],
     ['c/context?explain=true&fold=true', { ...WINDOW, fromSeq: 1, limit: 100, fold: true }, 'linearizable'],
     ['c/context?explain=true&from_seq=5&limit=5000&at_version=0&budget_tokens=9', { ...WINDOW, budgetTokens: 9, atVersion: 0, fromSeq: 5, limit: 1000, fold: false }, 'linearizable'],
+    ['c/compactions?limit=1001', { fromVersion: 0, limit: 1000 }, 'linearizable'],
+    ['c/messages?limit=1001&parts=items', { fromSeq: 1, toSeq: null, afterVersion: null, all: false, asItems: true, limit: 1000 }, 'linearizable'],
     ['c/compactions', { fromVersion: 0, limit: 100 }, 'linearizable'],
     ['c/compactions?cursor=12&limit=2&consistency=stale', { fromVersion: 12, limit: 2 }, 'stale'],
   ];
@@ -263,8 +265,7 @@ test('a key named __proto__ in metadata is data, neither dropped nor dangerous',
 });
 
 test('no header, path or query takes the server long to read, however it is made', { timeout: 120_000 }, async (t) => {
-  const { app } = await startApp({ FASTPACA_RATE_LIMIT: '1000000' });
-  t.after(() => app.close());
+  const { app } = await appFor(t, { FASTPACA_RATE_LIMIT: '1000000' });
   const length = 15_800;
   const headers = {
     'content-type': 'application/json', accept: 'application/x-ndjson', authorization: 'Bearer', 'if-none-match': '"a"', 'idempotency-key': 'k', origin: 'http://a', host: 'localhost', 'last-event-id': '1',

@@ -3,18 +3,24 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { test } from 'node:test';
-import { startApp } from '../support/http-double.ts';
+import { KEPT_MAX } from '../../src/contexts/commands/compact.ts';
+import { ANSWER_BYTES_MAX } from '../../src/contexts/index.ts';
+import { KEYED_MAX } from '../../src/contexts/records/idempotency.ts';
+import { LATER_CALLS_MAX } from '../../src/contexts/window/costs.ts';
+import { SORTED_MAX } from '../../src/service/context-scan.ts';
+import { appFor } from '../support/http-double.ts';
+import { listening } from '../support/http-wire.ts';
 
 const ONE = 'the-first-api-key';
 const TWO = 'the-second-api-key';
 const bearer = (key: string): Record<string, string> => ({ authorization: `Bearer ${key}` });
 
 test('a client past its limit gets 429 rate_limited with Retry-After, and nothing of it reaches the store', async (t) => {
-  const { app, store } = await startApp({ FASTPACA_RATE_LIMIT: '2' });
-  t.after(() => app.close());
-  const statuses = [];
-  for (let i = 0; i < 3; i++) statuses.push((await app.inject('/v1/contexts/c')).statusCode);
-  assert.deepEqual(statuses, [200, 200, 429]);
+  const { app, store } = await appFor(t, { FASTPACA_RATE_LIMIT: '2' });
+  const answers = [];
+  for (let i = 0; i < 3; i++) answers.push(await app.inject('/v1/contexts/c'));
+  const seen = answers.map(({ statusCode, headers }) => `${statusCode} ${headers['x-ratelimit-limit']} ${headers['x-ratelimit-remaining']}`);
+  assert.deepEqual([...seen, Number(answers[0]?.headers['x-ratelimit-reset'])], ['200 2 1', '200 2 0', '429 2 0', 60]);
   const refused = await app.inject({ method: 'POST', url: '/v1/contexts/c/messages', headers: { 'content-type': 'application/json' }, payload: '{' });
   assert.deepEqual([refused.statusCode, refused.json().error], [429, 'rate_limited']);
   const wait = Number(refused.headers['retry-after']);
@@ -23,9 +29,12 @@ test('a client past its limit gets 429 rate_limited with Retry-After, and nothin
   assert.equal(store.calls.length, 2);
 });
 
+test('the limits that other tests read from the source are those of docs/api.md', () => {
+  assert.deepEqual([KEPT_MAX, KEYED_MAX, LATER_CALLS_MAX, SORTED_MAX, ANSWER_BYTES_MAX], [4096, 10_000, 256, 20_000, 64 * 2 ** 20]);
+});
+
 test('a clock that jumps back refuses nobody for longer', async (t) => {
-  const { app } = await startApp({ FASTPACA_RATE_LIMIT: '1' });
-  t.after(() => app.close());
+  const { app } = await appFor(t, { FASTPACA_RATE_LIMIT: '1' });
   assert.equal((await app.inject('/v1/contexts/c')).statusCode, 200);
   const hourAgo = Date.now() - 3_600_000;
   const clock = t.mock.method(Date, 'now', () => hourAgo);
@@ -36,8 +45,7 @@ test('a clock that jumps back refuses nobody for longer', async (t) => {
 });
 
 test('clients are told apart by key, else by address; guesses at keys count for the address', async (t) => {
-  const { app } = await startApp({ FASTPACA_RATE_LIMIT: '2', FASTPACA_API_KEY: `${ONE},${TWO}` });
-  t.after(() => app.close());
+  const { app } = await appFor(t, { FASTPACA_RATE_LIMIT: '2', FASTPACA_API_KEY: `${ONE},${TWO}` });
   const status = async (headers: Record<string, string>, remoteAddress = '192.0.2.1'): Promise<number> =>
     (await app.inject({ url: '/v1/contexts/c', headers, remoteAddress })).statusCode;
   assert.deepEqual([await status(bearer(ONE)), await status(bearer(ONE)), await status(bearer(ONE))], [200, 200, 429]);
@@ -49,8 +57,7 @@ test('clients are told apart by key, else by address; guesses at keys count for 
 });
 
 test('health checks and metrics are not limited', async (t) => {
-  const { app } = await startApp({ FASTPACA_RATE_LIMIT: '1' });
-  t.after(() => app.close());
+  const { app } = await appFor(t, { FASTPACA_RATE_LIMIT: '1' });
   assert.deepEqual([(await app.inject('/v1/cluster')).statusCode, (await app.inject('/v1/cluster')).statusCode], [200, 429]);
   for (let i = 0; i < 3; i++) {
     for (const url of ['/health/live', '/health/ready', '/health/ping', '/metrics', '/openapi.json']) assert.equal((await app.inject(url)).statusCode, 200, url);
@@ -58,8 +65,7 @@ test('health checks and metrics are not limited', async (t) => {
 });
 
 test('without configured origins no answer carries a CORS header', async (t) => {
-  const { app } = await startApp();
-  t.after(() => app.close());
+  const { app } = await appFor(t);
   const get = await app.inject({ url: '/v1/contexts/c', headers: { origin: 'https://a.example' } });
   assert.deepEqual(Object.keys(get.headers).filter((name) => name.startsWith('access-control')), []);
   const preflight = await app.inject({ method: 'OPTIONS', url: '/v1/contexts/c', headers: { origin: 'https://a.example', 'access-control-request-method': 'GET' } });
@@ -67,8 +73,7 @@ test('without configured origins no answer carries a CORS header', async (t) => 
 });
 
 test('pages of a configured origin may read; preflights need no key', async (t) => {
-  const { app, store } = await startApp({ FASTPACA_CORS_ORIGINS: 'https://a.example,https://b.example', FASTPACA_API_KEY: ONE });
-  t.after(() => app.close());
+  const { app, store } = await appFor(t, { FASTPACA_CORS_ORIGINS: 'https://a.example,https://b.example', FASTPACA_API_KEY: ONE });
   const preflight = async (origin: string, method: string) =>
     app.inject({ method: 'OPTIONS', url: '/v1/contexts/c/messages', headers: { origin, 'access-control-request-method': method, 'access-control-request-headers': 'authorization' } });
   for (const method of ['GET', 'POST']) {
@@ -95,20 +100,15 @@ test('pages of a configured origin may read; preflights need no key', async (t) 
 });
 
 test('any origin can be allowed', async (t) => {
-  const { app } = await startApp({ FASTPACA_CORS_ORIGINS: '*' });
-  t.after(() => app.close());
+  const { app } = await appFor(t, { FASTPACA_CORS_ORIGINS: '*' });
   assert.equal((await app.inject({ url: '/v1/contexts/c', headers: { origin: 'https://x.example' } })).headers['access-control-allow-origin'], '*');
 });
 
 test('a client that dribbles its headers or its body is answered 408 and cut, while others are served', async (t) => {
-  const { app, store } = await startApp({}, { timeouts: { headersMs: 300, requestMs: 600, checkMs: 50 } });
-  await app.listen({ host: '127.0.0.1', port: 0 });
-  t.after(() => app.close());
-  const address = app.server.address();
-  assert.ok(address !== null && typeof address === 'object');
+  const { store, port } = await listening(t, {}, { timeouts: { headersMs: 300, requestMs: 600, checkMs: 50 } });
   const head = 'POST /v1/contexts/c/messages HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length: 1000\r\n';
   const dribble = async (start: string, drop: string): Promise<string> => {
-    const socket = connect(address.port, '127.0.0.1');
+    const socket = connect(port, '127.0.0.1');
     socket.on('error', () => {});
     let answer = '';
     socket.setEncoding('latin1').on('data', (chunk: string) => { answer += chunk; });
@@ -122,7 +122,7 @@ test('a client that dribbles its headers or its body is answered 408 and cut, wh
     return answer;
   };
   const slow = [dribble(head, 'X: y\r\n'), dribble(`${head}\r\n`, ' ')];
-  for (let i = 0; i < 5; i++) assert.equal((await fetch(`http://127.0.0.1:${address.port}/v1/contexts/c`)).status, 200);
+  for (let i = 0; i < 5; i++) assert.equal((await fetch(`http://127.0.0.1:${port}/v1/contexts/c`)).status, 200);
   for (const answer of await Promise.all(slow)) {
     assert.match(answer, /^HTTP\/1\.1 408 /);
     assert.match(answer, /"error":"invalid_request"/);

@@ -3,9 +3,10 @@ import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { Connections } from '../../src/http/connections.ts';
-import { get, listening } from '../support/http-wire.ts';
+import { get, largeTails, listening } from '../support/http-wire.ts';
 import { until } from '../support/mesh.ts';
 
+const LARGE = 40 * 1024 * 1024;
 /** Half a budget of bodies of 128 KiB is four of them. */
 const BODIES = { FASTPACA_MAX_BODY_BYTES: '131072', FASTPACA_MAX_MESSAGE_BYTES: '1024', FASTPACA_REQUEST_TIMEOUT_MS: '200' };
 const upload = (length: string): string => `POST /v1/contexts/c/messages HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n${length}\r\n\r\n`;
@@ -43,16 +44,11 @@ test('the rest of a refused body is left unread, and its client still gets the a
 
 test('large answers that one client does not take are held once, and do not keep out the others', async (t) => {
   const { open, store } = await listening(t, { FASTPACA_REQUEST_TIMEOUT_MS: '200' });
-  const large = Buffer.alloc(40 * 1024 * 1024, 0x20);
-  let made = 0;
-  store.tail = async () => {
-    made++;
-    return { body: large, appliedIndex: null };
-  };
+  const made = largeTails(store, LARGE);
   const idle = await open();
   idle.socket.pause();
   idle.send(get('/v1/contexts/c/tail'));
-  await until('its answer to be made', () => made === 1);
+  await until('its answer to be made', () => made.length === 1);
   assert.deepEqual(await (await open()).send(get('/v1/contexts/c/tail')).answers(1), [429]);
   assert.deepEqual(await (await open()).send(get('/v1/contexts/c')).answers(1), [200], 'small answers are not counted');
   assert.deepEqual(await (await open('127.0.0.2')).send(get('/v1/contexts/c/tail')).answers(1), [200]);
@@ -77,12 +73,7 @@ test('a client that stops reading files is disconnected after a minute', async (
 test('a large answer is not made again for a client that hung up while it waited for room', async (t) => {
   const connections = new Connections();
   const { open, store } = await listening(t, {}, { connections });
-  const large = Buffer.alloc(40 * 1024 * 1024, 0x20);
-  const made: string[] = [];
-  store.tail = async (id) => {
-    made.push(id);
-    return { body: large, appliedIndex: null };
-  };
+  const made = largeTails(store, LARGE);
   const idle = await open();
   idle.socket.pause();
   idle.send(get('/v1/contexts/first/tail'));

@@ -1,14 +1,13 @@
 /** Web pages that come through somebody's browser: where no key is asked for, Host and Origin tell whose they are. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import type { InjectOptions } from 'fastify';
-import { startApp } from '../support/http-double.ts';
+import { appFor } from '../support/http-double.ts';
 
 type Ask = (host: string, options?: InjectOptions) => Promise<readonly [status: number, path: string | undefined]>;
 
-async function asking(t: { after(fn: () => unknown): void }, env: Record<string, string> = {}): Promise<Ask> {
-  const { app } = await startApp(env);
-  t.after(() => app.close());
+async function asking(t: TestContext, env: Record<string, string> = {}): Promise<Ask> {
+  const { app } = await appFor(t, env);
   return async (host, options = {}) => {
     const answer = await app.inject({ url: '/v1/contexts/c', ...options, headers: { host, ...options.headers } });
     return [answer.statusCode, answer.statusCode === 400 ? answer.json<{ path?: string }>().path : undefined];
@@ -31,8 +30,7 @@ test('a node without a key is served under addresses and names that nobody can r
 });
 
 test('the refusal names the settings that change it', async (t) => {
-  const { app } = await startApp();
-  t.after(() => app.close());
+  const { app } = await appFor(t);
   const host = await app.inject({ url: '/v1/contexts/c', headers: { host: 'evil.example' } });
   assert.match(host.json<{ message: string }>().message, /"evil\.example".*FASTPACA_ALLOWED_HOSTS/);
   const origin = await app.inject({ method: 'DELETE', url: '/v1/contexts/c', headers: { host: 'localhost', origin: 'https://evil.example' } });

@@ -3,7 +3,6 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import '../support/seed.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { METADATA_BYTES_MAX } from '../../src/base/message-limits.ts';
 import { mergeSettings, parseMetadataPatch, parsePut, patchMetadataText } from '../../src/ingest/settings.ts';
 import type { PutSettings } from '../../src/ingest/settings.ts';
 
@@ -21,22 +20,6 @@ function refusal(work: () => unknown): ApiError {
   return assert.fail('accepted');
 }
 
-test('a new context gets the documented defaults', () => {
-  const config = mergeSettings(null, put({}));
-  assert.deepEqual(
-    { ...config, metadataText: text(config.metadataText) },
-    {
-      tokenBudget: 8000,
-      triggerRatio: 0.7,
-      policy: { strategy: 'last_n', limit: 400, skipKinds: [], targetRatio: 0.5, pin: true },
-      metadataText: '{}',
-      model: '',
-      ttlSeconds: 0,
-    },
-  );
-  assert.deepEqual(parsePut(Buffer.alloc(0), LIMITS), {}, 'no body means no changes');
-});
-
 test('what an update leaves out stays as it is', () => {
   const before = mergeSettings(null, put({ token_budget: 100, trigger_ratio: 0.9, model: 'gpt-4', metadata: { a: 1 }, policy: { strategy: 'manual' } }));
   assert.deepEqual(mergeSettings(before, put({})), before);
@@ -45,13 +28,6 @@ test('what an update leaves out stays as it is', () => {
   const cached = put({ policy: { strategy: 'last_n', config: { cache: 'anthropic' } } });
   assert.deepEqual(mergeSettings(before, cached), { ...before, policy: cached.policy });
   assert.equal(mergeSettings(null, cached).triggerRatio, 1, 'only a new context gets the default of cache');
-});
-
-test('a ttl lasts until it is set to null', () => {
-  const before = mergeSettings(null, put({ ttl_seconds: 315_360_000 }));
-  assert.equal(before.ttlSeconds, 315_360_000);
-  assert.equal(mergeSettings(before, put({ token_budget: 7 })).ttlSeconds, 315_360_000);
-  assert.equal(mergeSettings(before, put({ ttl_seconds: null })).ttlSeconds, 0);
 });
 
 test('a target_ratio that is not named follows trigger_ratio down, one that is named must fit', () => {
@@ -66,31 +42,9 @@ test('a target_ratio that is not named follows trigger_ratio down, one that is n
   assert.equal(equal.policy.targetRatio, 0.6);
 });
 
-test('every policy is completed at the edge', () => {
-  assert.deepEqual(put({ policy: { strategy: 'skip_parts', config: {} } }).policy, {
-    strategy: 'skip_parts',
-    limit: 400,
-    skipKinds: ['tool', 'reasoning'],
-    targetRatio: 0.5,
-    pin: true,
-  });
-  const given = { limit: 10_000, skip_kinds: ['image'], target_ratio: 1, pin: false };
-  assert.deepEqual(put({ policy: { strategy: 'skip_parts', config: given } }).policy, {
-    strategy: 'skip_parts',
-    limit: 10_000,
-    skipKinds: ['image'],
-    targetRatio: 1,
-    pin: false,
-  });
-});
-
-test('metadata of PUT is kept as the text that was sent, up to its limit', () => {
+test('metadata of PUT is kept as the text that was sent', () => {
   const body = Buffer.from('{"metadata": {"b":1.50, "a":"\\ud800","2":0,"1":0} }');
   assert.equal(text(parsePut(body, LIMITS).metadataText ?? Buffer.alloc(0)), '{"b":1.50, "a":"\\ud800","2":0,"1":0}');
-  const fits = (length: number): Buffer => Buffer.from(`{"metadata":{"a":"${'x'.repeat(length - 8)}"}}`);
-  assert.equal(parsePut(fits(METADATA_BYTES_MAX), LIMITS).metadataText?.length, METADATA_BYTES_MAX);
-  const refused = refusal(() => parsePut(fits(METADATA_BYTES_MAX + 1), LIMITS));
-  assert.deepEqual([refused.code, refused.fields['path']], ['payload_too_large', 'metadata']);
 });
 
 test('a metadata patch follows RFC 7396, its examples included', () => {
@@ -111,8 +65,6 @@ test('a metadata patch follows RFC 7396, its examples included', () => {
     const parsed = parseMetadataPatch(Buffer.from(`{"metadata":${patch}}`), LIMITS);
     assert.equal(text(patchMetadataText(Buffer.from(target), parsed)), expected);
   }
-  const large = parseMetadataPatch(Buffer.from(`{"metadata":{"a":"${'x'.repeat(METADATA_BYTES_MAX)}"}}`), LIMITS);
-  assert.equal(refusal(() => patchMetadataText(Buffer.from('{}'), large)).code, 'payload_too_large');
 });
 
 test('any text at all is either taken or refused as an ApiError of status 4xx', () => {

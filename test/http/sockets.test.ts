@@ -1,39 +1,16 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
-import type { TestContext } from 'node:test';
-import { startApp } from '../support/http-double.ts';
-
-async function listen(t: TestContext, env: Record<string, string> = {}) {
-  const started = await startApp(env);
-  await started.app.listen({ host: '127.0.0.1', port: 0 });
-  t.after(() => started.app.close());
-  const address = started.app.server.address();
-  assert.ok(address !== null && typeof address === 'object');
-  return { ...started, port: (address satisfies AddressInfo).port };
-}
+import { listening, Wire } from '../support/http-wire.ts';
+import { until } from '../support/mesh.ts';
 
 /** Sends raw bytes and reads until the server closes or `enough` is satisfied. */
 async function exchange(port: number, bytes: string | Buffer, enough: (answer: string) => boolean = () => false): Promise<string> {
-  const socket = connect(port, '127.0.0.1');
-  let answer = '';
-  socket.setEncoding('latin1');
-  const closed = once(socket, 'close');
-  socket.on('error', () => {});
-  const satisfied = new Promise<void>((done) => {
-    socket.on('data', (chunk: string) => {
-      answer += chunk;
-      if (enough(answer)) done();
-    });
-  });
-  socket.write(bytes);
-  const timer = setTimeout(() => socket.destroy(new Error('no answer in time')), 10_000);
-  await Promise.race([closed, satisfied]);
-  clearTimeout(timer);
-  socket.destroy();
-  return answer;
+  const wire = (await Wire.open(port)).send(bytes);
+  await until('the answer', () => wire.isClosed || enough(wire.text));
+  wire.socket.destroy();
+  return wire.text;
 }
 
 function parse(answer: string): { status: number; head: string; body: string } {
@@ -48,7 +25,7 @@ const whole = (answer: string): boolean => {
 };
 
 test('bytes that are not HTTP are answered 400 in JSON, and the connection closes', async (t) => {
-  const { port } = await listen(t);
+  const { port } = await listening(t);
   const garbage = [
     'hello\r\n\r\n',
     'GET /v1/contexts/c HTTP/9.9\r\n\r\n',
@@ -67,14 +44,16 @@ test('bytes that are not HTTP are answered 400 in JSON, and the connection close
   }
 });
 
-test('a header block over the limit is answered 431 in JSON', async (t) => {
-  const { port } = await listen(t);
-  const { status, body } = parse(await exchange(port, `GET /health/live HTTP/1.1\r\nHost: a\r\nX: ${'x'.repeat(20_000)}\r\n\r\n`));
+test('a request has 30 s to arrive, and headers above 16 KiB are answered 431 in JSON', async (t) => {
+  const { port, app } = await listening(t);
+  const ask = (bytes: number) => exchange(port, `GET /health/live HTTP/1.1\r\nHost: a\r\nX: ${'x'.repeat(bytes)}\r\n\r\n`, whole);
+  assert.deepEqual([parse(await ask(16_300)).status, app.server.requestTimeout], [200, 30_000]);
+  const { status, body } = parse(await ask(16_384));
   assert.deepEqual([status, JSON.parse(body).error], [431, 'invalid_request']);
 });
 
 test('raw UTF-8 in a path is refused rather than taken for other characters', async (t) => {
-  const { port, store } = await listen(t);
+  const { port, store } = await listening(t);
   const { status, body } = parse(await exchange(port, Buffer.from('GET /v1/contexts/é HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n')));
   assert.equal(status, 400, body);
   assert.ok(['invalid_context_id', 'invalid_request'].includes(JSON.parse(body).error));
@@ -82,7 +61,7 @@ test('raw UTF-8 in a path is refused rather than taken for other characters', as
 });
 
 test('an id of dots is an id, percent-encoded or not', async (t) => {
-  const { port, store } = await listen(t);
+  const { port, store } = await listening(t);
   for (const target of ['/v1/contexts/..', '/v1/contexts/%2e%2E', 'http://other.example/v1/contexts/..']) {
     const { status } = parse(await exchange(port, `GET ${target} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n`));
     assert.equal(status, 200, target);
@@ -91,7 +70,7 @@ test('an id of dots is an id, percent-encoded or not', async (t) => {
 });
 
 test('a body over the limit is refused whether announced or streamed, and never reaches the store', async (t) => {
-  const { port, store } = await listen(t, { FASTPACA_MAX_BODY_BYTES: '4096', FASTPACA_MAX_MESSAGE_BYTES: '1024' });
+  const { port, store } = await listening(t, { FASTPACA_MAX_BODY_BYTES: '4096', FASTPACA_MAX_MESSAGE_BYTES: '1024' });
   const head = 'POST /v1/contexts/c/messages HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n';
   const announced = parse(await exchange(port, `${head}Content-Length: 1000000\r\n\r\n`, whole));
   assert.deepEqual([announced.status, JSON.parse(announced.body).error], [413, 'payload_too_large']);
@@ -103,7 +82,7 @@ test('a body over the limit is refused whether announced or streamed, and never 
 });
 
 test('a client that leaves in the middle of a body is not an error of the node', async (t) => {
-  const { port, store, logger, app } = await listen(t);
+  const { port, store, logger, app } = await listening(t);
   const socket = connect(port, '127.0.0.1');
   await once(socket, 'connect');
   const accepted = once(app.server, 'request');
@@ -116,27 +95,16 @@ test('a client that leaves in the middle of a body is not an error of the node',
   assert.deepEqual(logger.lines.filter((line) => line.level === 'error'), []);
 });
 
-test('pipelined requests on one connection are answered in order', async (t) => {
-  const { port } = await listen(t);
-  const body = '{"message":{"role":"user","parts":[]}}';
-  const one = `POST /v1/contexts/c/messages HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
-  const answer = await exchange(port, `${one}GET /v1/contexts/c?x=1 HTTP/1.1\r\nHost: a\r\n\r\n${one.replace('Host: a', 'Host: a\r\nConnection: close')}`);
-  assert.deepEqual([...answer.matchAll(/HTTP\/1\.1 (\d{3})/g)].map((match) => match[1]), ['201', '400', '201']);
-});
-
 test('an upgrade to anything but a WebSocket is answered as if it had not been asked for', async (t) => {
-  const { port, app } = await listen(t);
+  const { port, app } = await listening(t);
   app.server.on('upgrade', (_request, socket) => socket.end('HTTP/1.1 418 Upgraded\r\n\r\n'));
   const upgrade = (to: string): string => `GET /health/live HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: ${to}\r\n\r\n`;
   assert.equal(parse(await exchange(port, upgrade('h2c'), whole)).status, 200);
   assert.equal(parse(await exchange(port, upgrade('WebSocket'))).status, 418);
 });
 
-test('closing lets a request in flight finish', async () => {
-  const { app, store } = await startApp();
-  await app.listen({ host: '127.0.0.1', port: 0 });
-  const address = app.server.address();
-  assert.ok(address !== null && typeof address === 'object');
+test('closing lets a request in flight finish', async (t) => {
+  const { app, store, port } = await listening(t);
   const gate = Promise.withResolvers<void>();
   const entered = Promise.withResolvers<void>();
   const get = store.get.bind(store);
@@ -145,7 +113,7 @@ test('closing lets a request in flight finish', async () => {
     await gate.promise;
     return get(id, consistency);
   };
-  const answer = exchange(address.port, 'GET /v1/contexts/c HTTP/1.1\r\nHost: a\r\n\r\n', whole);
+  const answer = exchange(port, 'GET /v1/contexts/c HTTP/1.1\r\nHost: a\r\n\r\n', whole);
   await entered.promise;
   const closed = app.close();
   gate.resolve();

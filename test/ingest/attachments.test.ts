@@ -43,6 +43,14 @@ describe('files in request bodies', () => {
     }
   });
 
+  it('are stored apart above 48 KiB, as texts above 512 KiB, and only in standard base64', () => {
+    const base64 = (bytes: number, fill = 0): string => Buffer.alloc(bytes, fill).toString('base64');
+    const stored = [base64(48 * 1024 + 1), base64(512 * 1024 + 1, 65)];
+    const kept = [base64(48 * 1024 - 3), base64(512 * 1024, 65), base64(60_001).replaceAll('=', ''), `-${BASE64.slice(1)}`, BASE64.replace(/.{76}/g, '$&\n')];
+    const counts = [...stored, ...kept].map((data) => make({ message: { role: 'user', parts: [{ type: 'file', data }] } }).attachments.length);
+    assert.deepEqual(counts, [1, 1, 0, 0, 0, 0, 0]);
+  });
+
   it('are never referred to by the text of a client', () => {
     for (const text of [`\u0001${SHA}`, `\u0001${SHA} and more`, `${'long '.repeat(20_000)}\u0001${'a'.repeat(64)}`]) {
       const { messages } = appended(make({ message: say(text) }));

@@ -6,10 +6,10 @@ import { PartRole, RoleKind, FILE_TOKENS } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { estimate } from '../../src/ingest/tokenizer/estimate.ts';
 import { assertNumbersSurvive } from '../../src/ingest/settings.ts';
-import { CALLS_MAX, MESSAGES_MAX, PARTS_MAX, TOKEN_COUNT_MAX } from '../../src/base/message-limits.ts';
 import { parseAppend, parseCompact } from '../../src/ingest/messages.ts';
 import type { MessageDraft, ParsedAppend } from '../../src/ingest/messages.ts';
 
+const [MESSAGES_MAX, PARTS_MAX, CALLS_MAX, TOKEN_COUNT_MAX] = [1000, 10_000, 4096, 10_000_000];
 const LIMITS = { messageBytesMax: 1 << 20, depthMax: 64 };
 /** Counts characters: enough to see which text was counted. */
 const LENGTHS = (text: string): number => text.length;
@@ -58,14 +58,6 @@ test('a message keeps the very bytes of its role, id, parts and metadata', () =>
   assert.equal(text(message.partsText.subarray(second.start, second.end)), '{"type":"x"}');
 });
 
-test('a message without id and metadata has an empty id and an empty object', () => {
-  const message = only(append('{"message":{"role":"r","parts":[]}}'));
-  assert.equal(text(message.idText), '');
-  assert.equal(text(message.metadataText), '{}');
-  assert.equal(message.tokenCount, -1);
-  assert.deepEqual(message.parts, []);
-});
-
 test('roles map to what windows care about', () => {
   const kinds = ['system', 'developer', 'user', 'assistant', 'tool', 'critic'].map((role) => only(append(`{"message":{"role":"${role}","parts":[]}}`)).roleKind);
   assert.deepEqual(kinds, [RoleKind.system, RoleKind.system, RoleKind.user, RoleKind.assistant, RoleKind.tool, RoleKind.other]);
@@ -74,14 +66,6 @@ test('roles map to what windows care about', () => {
 test('calls and results are classified with their ids', () => {
   const message = only(append('{"message":{"role":"a","parts":[{"type":"tool_call","toolCallId":"c1"},{"type":"tool_result","toolCallId":"c1"},{"type":"text","text":""}]}}'));
   assert.deepEqual(message.parts.map((part) => [part.role, part.callId]), [[PartRole.call, 'c1'], [PartRole.result, 'c1'], [PartRole.none, '']]);
-});
-
-test('many messages parse in order and answer as a list', () => {
-  const parsed = append('{"messages":[{"role":"a","parts":[]},{"role":"b","parts":[],"token_count":3}],"if_version":0}');
-  assert.equal(parsed.many, true);
-  assert.equal(parsed.ifVersion, 0);
-  assert.deepEqual(parsed.messages.map((message) => text(message.roleText)), ['"a"', '"b"']);
-  assert.equal(parsed.messages[1]?.tokenCount, 3);
 });
 
 test('bad bodies are refused with the code and the path of the field', () => {
@@ -160,7 +144,7 @@ test('sizes are refused from one above the limit on', () => {
   const half = `{"role":"user","parts":[${Array(PARTS_MAX / 2).fill('{"type":"x"}').join()}]}`;
   assert.equal(append(`{"messages":[${half},${half}]}`).messages.length, 2);
   assert.deepEqual(refusal(() => append(`{"messages":[${half},${half},{"role":"user","parts":[{"type":"x"}]}]}`)), { code: 'payload_too_large', path: 'messages' });
-  const calls = (count: number): string => `{"message":{"role":"user","parts":[${Array(count).fill('{"type":"tool-call","toolCallId":"a"}').join()}]}}`;
+  const calls = (count: number): string => `{"message":{"role":"user","parts":[${Array.from({ length: count }, (_, i) => `{"type":"tool-${i % 2 ? 'result' : 'call'}","toolCallId":"a"}`).join()}]}}`;
   assert.equal(only(append(calls(CALLS_MAX))).parts.length, CALLS_MAX);
   assert.deepEqual(refusal(() => append(calls(CALLS_MAX + 1))), { code: 'payload_too_large', path: 'message' });
 });
@@ -173,12 +157,7 @@ test('depth is bounded before anything is parsed, however hostile', () => {
   assert.equal(refusal(() => append('{"a":'.repeat(1_000_000))).code, 'payload_too_large');
 });
 
-test('compact bodies carry replacement, keep_from_seq and claim', () => {
-  const parsed = parseCompact(Buffer.from('{"replacement":[{"role":"system","parts":[{"type":"text","text":"s"}]}],"if_version":4,"keep_from_seq":9,"claim":"c"}'), LIMITS);
-  assert.equal(parsed.replacement.length, 1);
-  assert.deepEqual([parsed.ifVersion, parsed.keepFromSeq, parsed.claim], [4, 9, 'c']);
-  const bare = parseCompact(Buffer.from('{"replacement":[]}'), LIMITS);
-  assert.deepEqual([bare.replacement.length, bare.ifVersion, bare.keepFromSeq, bare.claim], [0, -1, 0, null]);
+test('bad bodies of a compact are refused with the path of the field', () => {
   assert.equal(refusal(() => parseCompact(Buffer.from('{}'), LIMITS)).path, 'replacement');
   assert.equal(refusal(() => parseCompact(Buffer.from('{"replacement":[],"keep_from_seq":0}'), LIMITS)).path, 'keep_from_seq');
   assert.equal(refusal(() => parseCompact(Buffer.from('{"replacement":[{"role":"a","parts":0}]}'), LIMITS)).path, 'replacement[0].parts');

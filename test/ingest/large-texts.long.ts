@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { after, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { PROVIDERS } from '../../src/providers/index.ts';
 import { RESULT_LAYOUTS, toolStep } from '../providers/result-layouts.ts';
 import { RULES } from '../providers/rules/index.ts';
-import { call, ClusterProcesses } from '../support/processes.ts';
+import { Wire } from '../support/http-wire.ts';
+import { call, ClusterProcesses, until } from '../support/processes.ts';
 
 const MiB = 1024 * 1024;
 const cluster = await ClusterProcesses.start(1);
@@ -68,6 +68,22 @@ async function streamed(path: string, end: string, opened = async () => {}): Pro
   }
   return assert.fail(`the stream ended with ${text.slice(-300)}`);
 }
+
+test('a new node stores given times at once, has the default limits and no archive', async () => {
+  const time = '1969-07-20T20:17:40.123Z';
+  await send('dated/messages', { create: true, message: { ...user('Hi'), inserted_at: time } });
+  assert.ok((await read('dated/tail')).includes(time));
+  const nested = `{"message":{"role":"a","content":"","metadata":{"a":${'['.repeat(62)}${']'.repeat(62)}}}}`;
+  assert.equal((await call(urlOf('dated/messages'), 'POST', nested)).status, 413);
+  await send('dated/messages', nested.replace('[]', '0'));
+  const { url, port } = cluster.node(0);
+  assert.equal((await call(`${url}/v1/search?q=hi`)).json['error'], 'archive_off');
+  assert.match((await call(`${url}/v1/search/recent?q=hi`)).text, /"context":"dated"/);
+  const head = 'POST /v1/contexts/c/messages HTTP/1.1\r\nHost: x\r\nContent-Type: application/json';
+  const wire = (await Wire.open(port)).send(`${head}\r\nContent-Length: ${48 * MiB + 1}\r\n\r\n`);
+  assert.deepEqual(await wire.answers(1), [413]);
+  wire.socket.destroy();
+});
 
 const rows = Array.from({ length: 40_000 }, (_, i) => `{"n": ${i}.0, "name":"caf\\u00e9"}`);
 const result = (id: string, output: string): string =>
@@ -188,10 +204,7 @@ test('a photo in a large result stays a file, and both are erased with their mes
       files.map(() => 200),
     );
     await call(urlOf(`${id}/messages/1?erase=true`), 'DELETE');
-    for (let tries = 0; (await statuses()).some((status) => status !== 404); tries++) {
-      assert.ok(tries < 300, 'the content is not erased');
-      await sleep(100);
-    }
+    await until('the erasure', async () => (await statuses()).every((status) => status === 404));
   }
 });
 

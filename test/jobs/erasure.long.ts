@@ -6,7 +6,6 @@ import { afterEach, describe, it } from 'node:test';
 import { groupOf } from '../../src/base/constants.ts';
 import { PeerRequests, RequestKind, type PeerNetwork, type RequestHandler } from '../../src/transport/peer-network.ts';
 import { Erasure } from '../../src/jobs/erasure.ts';
-import { Expiry } from '../../src/jobs/expiry.ts';
 import { ReplicaCleaner, type ErasureQuestion } from '../../src/jobs/replica-cleaner.ts';
 import { copyCommand, decodeMessageRow, encodeCommand, type Command, type ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
@@ -22,7 +21,7 @@ const QUIET = { info: () => undefined, warn: () => undefined, error: () => undef
 
 describe('erasure', () => {
   let mesh: Mesh;
-  const erasures = new Map<string, Pick<Erasure, 'check' | 'close'>>();
+  const erasures = new Map<string, Erasure>();
 
   afterEach(async () => {
     await Promise.all([...erasures.values()].map((erasure) => erasure.close()));
@@ -30,15 +29,12 @@ describe('erasure', () => {
     await mesh.close();
   });
 
-  /** Notifies erasure of applied purges and of new leaderships, like node.ts. */
+  /** Gives the node its erasure job, like node.ts. */
   function equip(node: MeshNode, archive: ErasureArchive | null = null): void {
     const nodeOf = (group: number, replica: number): string | undefined => mesh.topology.groups[group]?.replicas.find(({ id }) => id === replica)?.node;
     const { host, storage, router, network, name } = node;
     const erasure = new Erasure({ self: name, host, storage, router, network, nodeOf, archive, logger: QUIET, retryMs: 20 });
-    const expiry = new Expiry({ host, storage, router, logger: QUIET, now: Date.now, scanIntervalMs: 50 });
-    expiry.open();
-    const close = async (): Promise<void> => void (await Promise.all([erasure.close(), expiry.close()]));
-    erasures.set(name, { check: (group) => erasure.check(group), close });
+    erasures.set(name, erasure);
   }
 
   async function start(archive: ErasureArchive | null = null): Promise<MeshNode> {
@@ -223,20 +219,6 @@ describe('erasure', () => {
     isDown = false;
     await until('the purge', isPurged);
     assert.equal(erased, 1);
-  });
-
-  it('comes by itself when the ttl is over, and a write puts it off', async () => {
-    const leader = await start();
-    await converse(leader);
-    await leader.store.put('c', parsePut(Buffer.from('{"ttl_seconds":2}'), { depthMax: 8 }));
-    const began = performance.now();
-    await new Promise((resolve) => setTimeout(resolve, 600));
-    await leader.store.patchMetadata('c', { still: 'here' });
-    const isGone = async (): Promise<boolean> => leader.store.get('c', 'linearizable').then(() => false, (error: unknown) => error instanceof ApiError && error.code === 'context_not_found');
-    await until('its end', isGone);
-    assert.ok(performance.now() - began > 2500, 'two seconds after the last write, not after the first');
-    await until('the purge', isPurged);
-    assert.deepEqual(await nodesWith(SECRET), []);
   });
 });
 

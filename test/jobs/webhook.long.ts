@@ -9,11 +9,14 @@ const CONTEXTS = 40;
 
 test('every context that needs compaction is reported although a node is killed', async (t) => {
   const told = new Set<string>();
+  const figures = new Set<string>();
   let isTaking = false;
   const server = createServer(async (request, response) => {
     let body = '';
     for await (const chunk of request) body += String(chunk);
-    if (isTaking) told.add(String(JSON.parse(body).context_id));
+    const { context_id: id, version, used_tokens: used, token_budget: budget } = JSON.parse(body);
+    figures.add(`${version} ${used} ${budget}`);
+    if (isTaking) told.add(id);
     response.writeHead(isTaking ? 204 : 503).end();
   }).listen(0, '127.0.0.1');
   t.after(() => {
@@ -36,4 +39,5 @@ test('every context that needs compaction is reported although a node is killed'
   await cluster.node(0).kill('SIGKILL');
   isTaking = true;
   await until(`all to be told of, not ${told.size}`, () => told.size === CONTEXTS, 60_000);
+  assert.deepEqual([...figures], ['1 90 100']);
 });

@@ -4,7 +4,9 @@ import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { test, type TestContext } from 'node:test';
-import { CompactionWebhook, SIGNATURE_HEADER, type WebhookOptions } from '../../src/jobs/webhook.ts';
+import { storedId } from '../../src/contexts/index.ts';
+import { CompactionWebhook, type WebhookOptions } from '../../src/jobs/webhook.ts';
+import { until } from '../support/mesh.ts';
 
 const QUIET = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined };
 
@@ -14,14 +16,16 @@ interface Told {
   readonly context: string;
 }
 
-/** A sink that answers with what `status` says, and a webhook that tells it. */
+/** A sink that answers with what `status` says (0: it hangs up), and a webhook that tells it. */
 async function sink(t: TestContext, status: (told: Told, nth: number) => number | Promise<number>, options: Partial<WebhookOptions> = {}) {
   const told: Told[] = [];
   const server = createServer(async (request, response) => {
     let body = '';
     for await (const chunk of request) body += String(chunk);
-    const one = { body, signature: String(request.headers[SIGNATURE_HEADER]), context: String(JSON.parse(body).context_id) };
-    response.writeHead(await status(one, told.push(one))).end();
+    const one = { body, signature: String(request.headers['x-fastpaca-signature']), context: String(JSON.parse(body).context_id) };
+    const answer = request.method === 'POST' ? await status(one, told.push(one)) : 405;
+    if (answer === 0) response.destroy();
+    else response.writeHead(answer).end();
   }).listen(0, '127.0.0.1');
   await once(server, 'listening');
   const address = server.address();
@@ -38,20 +42,14 @@ async function sink(t: TestContext, status: (told: Told, nth: number) => number 
     now: Date.now,
     random: () => 0.5,
     ...options,
-    bounds: { backoffMs: 5, ...options.bounds },
+    bounds: { backoffMs: 1, ...options.bounds },
   });
   t.after(async () => {
     await webhook.close();
     server.closeAllConnections();
     server.close();
   });
-  const settled = async (): Promise<void> => {
-    const deadline = Date.now() + 30_000;
-    while (webhook.waiting > 0) {
-      assert.ok(Date.now() < deadline, `${webhook.waiting} notices still wait`);
-      await new Promise((resolve) => setTimeout(resolve, 5));
-    }
-  };
+  const settled = () => until('all notices to be settled', () => webhook.waiting === 0);
   return { webhook, told, counts, settled };
 }
 
@@ -67,19 +65,23 @@ test('a notice says which context, and is signed over time and body', async (t) 
   const seconds = Number(/^t=(\d+),v1=[0-9a-f]{64}$/.exec(one.signature)?.[1]);
   assert.ok(Math.abs(seconds - Date.now() / 1000) < 10);
   assert.equal(one.signature, `t=${seconds},v1=${createHmac('sha256', 'key').update(`${seconds}.${one.body}`).digest('hex')}`);
-  assert.deepEqual(counts, { sent: 1, failed: 0, dropped: 0 });
+  webhook.notify(3, due(storedId('acme', 'c')));
+  await settled();
+  assert.deepEqual(JSON.parse(told[1]?.body ?? ''), { ...JSON.parse(one.body), tenant: 'acme' });
+  assert.deepEqual(counts, { sent: 2, failed: 0, dropped: 0 });
 });
 
 test('what may pass is tried again, what will not is given up', async (t) => {
-  const answers = [500, 429, 408, 200];
-  const { webhook, told, counts, settled } = await sink(t, ({ context }, nth) => (context === 'bad' ? 400 : (answers[nth - 1] ?? 200)));
-  webhook.notify(1, due('c'));
-  await settled();
-  assert.equal(told.length, 4);
-  webhook.notify(1, due('bad'));
-  await settled();
-  assert.equal(told.length, 5);
-  assert.deepEqual(counts, { sent: 1, failed: 1, dropped: 0 });
+  const answers = [500, 503, 599, 429, 408, 0, 299, 300, 400, 404, 499];
+  const timeouts = t.mock.method(AbortSignal, 'timeout');
+  const { webhook, told, counts, settled } = await sink(t, (_, nth) => answers[nth - 1] ?? 200);
+  for (const context of 'abcde') {
+    webhook.notify(1, due(context));
+    await settled();
+  }
+  assert.equal(told.map(({ context }) => context).join(''), 'aaaaaaabcde');
+  assert.deepEqual(counts, { sent: 1, failed: 4, dropped: 0 });
+  assert.deepEqual(timeouts.mock.calls[0]?.arguments, [10_000]);
 });
 
 test('a notice without an answer is sent again', async (t) => {
@@ -89,9 +91,9 @@ test('a notice without an answer is sent again', async (t) => {
   assert.deepEqual(counts, { sent: 1, failed: 0, dropped: 0 });
 });
 
-test('trying ends after its time', async (t) => {
+test('trying ends after an hour', async (t) => {
   let now = 0;
-  const { webhook, told, counts, settled } = await sink(t, () => ((now += 30), 500), { now: () => now, bounds: { ageMs: 60 } });
+  const { webhook, told, counts, settled } = await sink(t, () => ((now = now === 0 ? 3_599_990 : 3_600_000), 500), { now: () => now });
   webhook.notify(1, due('c'));
   await settled();
   assert.equal(told.length, 2);
@@ -107,6 +109,12 @@ test('a notice that arises while the one before is in flight is sent too, whatev
   }
 });
 
+test('10,000 notices wait', async (t) => {
+  const { webhook, counts } = await sink(t, () => 200, { leads: () => false });
+  for (let i = 0; i <= 10_000; i++) webhook.notify(1, due(`c${i}`));
+  assert.deepEqual([webhook.waiting, counts.dropped], [10_000, 1]);
+});
+
 test('one notice a context waits, the newest; beyond the bound the oldest goes', async (t) => {
   const gate = Promise.withResolvers<number>();
   const { webhook, told, counts, settled } = await sink(t, () => gate.promise, { bounds: { notices: 3 } });
@@ -118,16 +126,4 @@ test('one notice a context waits, the newest; beyond the bound the oldest goes',
   await settled();
   assert.deepEqual(told.map(({ body }) => [JSON.parse(body).context_id, JSON.parse(body).version]).sort(), [['b', 9], ['c', 7], ['d', 7]]);
   assert.deepEqual(counts, { sent: 3, failed: 0, dropped: 1 });
-});
-
-test('by default a node queues 10,000 notices, waits 10 s for an answer, and tries for an hour', async (t) => {
-  const { mock } = t.mock.method(AbortSignal, 'timeout');
-  const times = [3_590_000, 3_600_000];
-  let now = 0;
-  const { webhook, told, settled } = await sink(t, () => ((now = times.shift() ?? now), 599), { now: () => now });
-  webhook.notify(1, due('c'));
-  await settled();
-  assert.deepEqual([told.length, mock.calls[0]?.arguments], [2, [10_000]]);
-  for (let i = 0; i <= 10_000; i++) webhook.notify(1, due(`c${i}`));
-  assert.equal(webhook.waiting, 10_000);
 });

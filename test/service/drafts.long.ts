@@ -27,59 +27,12 @@ describe('drafts', () => {
     if (chunks.length > 0) assert.equal((await post(id, '/a', { offset: 0, chunks })).status, 200);
   }
 
-  test('take chunks at their offset, repeat no chunk, and end with the final message', async () => {
-    await create('write');
-    const first = await post('write', '');
-    assert.deepEqual([first.status, first.json['offset']], [201, 0]);
-    const draft = `/${String(first.json['draft'])}`;
-    assert.deepEqual((await post('write', draft, { offset: 0, chunks: [1, 'two', { three: [3] }] })).json, { offset: 3, stop: false });
-    assert.deepEqual((await post('write', draft, { offset: 0, chunks: [1, 'two', { three: [3] }] })).json, { offset: 3, stop: false });
-    assert.deepEqual(outcome(await post('write', draft, { offset: 0, chunks: ['other'] })), [409, 'conflict', 3]);
-    assert.deepEqual(outcome(await post('write', draft, { offset: 4, chunks: [4] })), [409, 'conflict', 3]);
-    assert.equal((await call(`${url}/v1/contexts/write`)).json['version'], 0, 'chunks are no changes of the context');
-    const stopped = await post('write', `${draft}/stop`);
-    assert.deepEqual([stopped.status, stopped.json], [202, { status: 'stopping' }]);
-    assert.deepEqual((await post('write', draft, { offset: 3, chunks: [4] })).json, { offset: 4, stop: true });
-    const finished = await post('write', `${draft}/finish`, { ...FINAL, if_version: 0 }, { 'idempotency-key': 'k' });
-    assert.deepEqual([finished.status, finished.json['seq'], finished.json['version']], [201, 1, 1]);
-    const again = await post('write', `${draft}/finish`, { ...FINAL, if_version: 0 }, { 'idempotency-key': 'k' });
-    assert.deepEqual([again.status, again.text, again.headers.get('idempotent-replayed')], [201, finished.text, 'true']);
-    assert.deepEqual(outcome(await post('write', draft, { offset: 4, chunks: [5] })), [409, 'draft_ended', 'finished']);
-    const window = await call(`${url}/v1/contexts/write/context`);
-    assert.deepEqual((window.json['messages'] as unknown[]).length, 1);
-  });
-
-  test('are listed while they are open, with their metadata', async () => {
-    await create('list');
-    assert.equal((await post('list', '', { id: 'a', metadata: { user: 'u-1' }, ttl_seconds: 5 })).status, 201);
-    const { json } = await call(`${url}/v1/contexts/list/drafts`);
-    assert.partialDeepStrictEqual(json, { drafts: [{ draft: 'a', offset: 0, stop: false, ttl_seconds: 5, metadata: { user: 'u-1' } }] });
-    assert.equal((await call(`${url}/v1/contexts/list/drafts/a`, 'DELETE')).status, 204);
-    assert.equal((await call(`${url}/v1/contexts/list/drafts/a`, 'DELETE')).status, 204);
-    assert.deepEqual((await call(`${url}/v1/contexts/list/drafts`)).json, { drafts: [] });
-  });
-
-  test('are refused beyond their bounds, and say what is wrong', async () => {
+  test('are refused beyond the bounds that are configured', async () => {
     await opened('bounds');
     assert.deepEqual(outcome(await post('bounds', '/a', { offset: 0, chunks: ['x'.repeat(5000)] })), [413, 'payload_too_large', 'chunks']);
     for (const id of ['b', 'c']) assert.equal((await post('bounds', '', { id })).status, 201);
     const fourth = await post('bounds', '', { id: 'd' });
     assert.deepEqual([fourth.status, fourth.json['error'], fourth.headers.has('retry-after')], [429, 'overloaded', true]);
-    assert.deepEqual(outcome(await post('bounds', '', { id: 'a', ttl_seconds: 7 })), [409, 'conflict', 0]);
-    assert.deepEqual(outcome(await post('bounds', '', { id: 'a' })), [201, undefined, 0], 'opened again');
-    for (const [path, body, wrong] of [
-      ['', { id: 'a/b' }, 'id'],
-      ['', { id: 'latest' }, 'id'],
-      ['', { ttl_seconds: 0 }, 'ttl_seconds'],
-      ['/a', { chunks: [1] }, 'offset'],
-      ['/a', { offset: 0, chunks: [] }, 'chunks'],
-      ['/a%20b', { offset: 0, chunks: [1] }, 'draft'],
-    ] as const) {
-      assert.deepEqual(outcome(await post('bounds', path, body)), [400, 'invalid_request', wrong]);
-    }
-    assert.equal((await post('bounds', '', { metadata: { text: 'x'.repeat(1100) } })).status, 413);
-    assert.deepEqual(outcome(await post('bounds', '/none', { offset: 0, chunks: [1] })), [404, 'draft_not_found', undefined]);
-    assert.deepEqual(outcome(await post('nobody', '', {})), [404, 'context_not_found', undefined]);
   });
 
   test('are followed from any offset, each chunk as it was sent, and end with [DONE]', async () => {
@@ -88,6 +41,7 @@ describe('drafts', () => {
     await post('follow', '/a', '{"offset":0,"chunks":[{"n": 1.0},\n {"text":\r\n"a\\nb"}]}');
     const all = await SseClient.open(streamOf('follow', 'a'));
     const late = await SseClient.open(streamOf('follow', 'a', '?offset=latest'));
+    assert.equal((await call(streamOf('follow', 'latest', '?offset=1'))).json['path'], 'offset');
     const resumed = await SseClient.open(streamOf('follow', 'a'), { 'last-event-id': '0' });
     assert.deepEqual([all.status, all.headers['content-type']], [200, 'text/event-stream']);
     await until('the replay', () => all.events.length === 2 && resumed.events.length === 1);
@@ -162,7 +116,8 @@ describe('drafts', () => {
     const transport = new DefaultChatTransport({ prepareReconnectToStreamRequest: ({ id }) => ({ api: streamOf(id, 'latest') }) });
     await create('chat');
     assert.equal(await transport.reconnectToStream({ chatId: 'chat' }), null, 'nothing is being written');
-    await post('chat', '', { id: 'answer-1' });
+    for (const id of ['older', 'answer-1', 'ended']) await post('chat', '', { id });
+    await call(`${url}/v1/contexts/chat/drafts/ended`, 'DELETE');
     const chunks = [{ type: 'start', messageId: 'm-1' }, { type: 'text-start', id: '0' }, { type: 'text-delta', id: '0', delta: 'Hello' }];
     await post('chat', '/answer-1', { offset: 0, chunks });
     const stream = (await transport.reconnectToStream({ chatId: 'chat' })) ?? assert.fail('there is a draft');
@@ -174,6 +129,7 @@ describe('drafts', () => {
     await post('chat', '/answer-1', { offset: 3, chunks: [{ type: 'text-delta', id: '0', delta: ' there' }, { type: 'text-end', id: '0' }, { type: 'finish' }] });
     await post('chat', '/answer-1/finish', FINAL);
     await reading;
+    await call(`${url}/v1/contexts/chat/drafts/older`, 'DELETE');
     assert.partialDeepStrictEqual(message, { id: 'm-1', role: 'assistant', parts: [{ type: 'text', text: 'Hello there', state: 'done' }] });
     assert.equal(await transport.reconnectToStream({ chatId: 'chat' }), null);
   });

@@ -8,7 +8,7 @@ import { MessageExporter } from '../../src/service/export.ts';
 import { RenderCache } from '../../src/service/render-cache.ts';
 import { decodeSlice, read } from '../../src/service/replica-reads.ts';
 import type { SliceQuery } from '../../src/service/queries.ts';
-import { MemoryRows } from '../support/contexts-fixture.ts';
+import { append as appending, MemoryRows, put } from '../support/contexts-fixture.ts';
 import type { Consistency } from '../../src/service/queries.ts';
 
 const WHOLE = { fromSeq: 1, toSeq: null, afterVersion: null };
@@ -19,13 +19,13 @@ function message(parts: string, metadata = '{}'): NewMessage {
 
 function contextOf(count: number, parts = '[]'): MemoryRows {
   const rows = new MemoryRows();
-  rows.run({ type: 'put', context: 'c', settings: {}, ifConfigRevision: -1, mustExist: false });
+  rows.run(put());
   append(rows, count, parts);
   return rows;
 }
 
 function append(rows: MemoryRows, count: number, parts = '[]'): void {
-  for (let i = 0; i < count; i++) rows.run({ type: 'append', context: 'c', messages: [message(parts)], ifVersion: -1, idempotency: null, model: '', rewindTo: -1, erase: false, upsert: false, create: null });
+  for (let i = 0; i < count; i++) rows.run(appending([message(parts)]));
 }
 
 /** An exporter over `rows`, which remembers how each slice was asked for. */
@@ -99,8 +99,8 @@ test('a replica that is behind refuses to go on, instead of ending early', async
 
 test('line breaks between tokens become spaces; those inside strings are escapes already', () => {
   const rows = new MemoryRows();
-  rows.run({ type: 'put', context: 'c', settings: {}, ifConfigRevision: -1, mustExist: false });
-  rows.run({ type: 'append', context: 'c', messages: [message('[\r\n {"type":"text",\n"text":"a\\nb"}\n]', '{\n"k" : 1.50}')], ifVersion: -1, idempotency: null, model: '', rewindTo: -1, erase: false, upsert: false, create: null });
+  rows.run(put());
+  rows.run(appending([message('[\r\n {"type":"text",\n"text":"a\\nb"}\n]', '{\n"k" : 1.50}')]));
   const { lines } = decodeSlice(read(rows, 'c', { verb: 'slice', query: { ...WHOLE, lastSeq: null } }, { fetched: new ColdPages(), cache: new RenderCache() }).body);
   const text = lines.toString();
   assert.equal(text.indexOf('\n'), text.length - 1);

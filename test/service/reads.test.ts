@@ -1,4 +1,4 @@
-/** The read verbs through the store: pages, versions, tags, windows, byte for byte what was sent; and the write verbs' answers. */
+/** The read verbs through the store: tags, models, other nodes, byte for byte what was sent. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { after, before, beforeEach, describe, it } from 'node:test';
@@ -6,23 +6,10 @@ import { ApiError } from '../../src/base/errors.ts';
 import { parsePut } from '../../src/ingest/index.ts';
 import type { ContextService } from '../../src/service/contexts.ts';
 import { GROUP, Mesh } from '../support/mesh.ts';
-import type { MessagesQuery, WindowQuery } from '../../src/service/queries.ts';
-
-interface Message {
-  readonly seq: number;
-  readonly version: number;
-  readonly token_count: number;
-}
+import type { WindowQuery } from '../../src/service/queries.ts';
 
 interface Window {
-  readonly version: number;
-  readonly messages: Message[];
   readonly used_tokens: number;
-  readonly token_budget: number;
-  readonly needs_compaction: boolean;
-  readonly truncated: boolean;
-  readonly over_budget: boolean;
-  readonly segments: unknown[];
   readonly prefix_hash: string;
 }
 
@@ -50,80 +37,12 @@ describe('reads', () => {
     await store.put(id, { tokenBudget: 1000 });
   });
 
-  const append = async (count: number, tokens = 1): Promise<void> => {
-    const messages = Array.from({ length: count }, () => ({ role: 'user', parts: [], token_count: tokens }));
+  const append = async (count: number): Promise<void> => {
+    const messages = Array.from({ length: count }, () => ({ role: 'user', parts: [], token_count: 1 }));
     await store.append(id, Buffer.from(JSON.stringify({ messages })), null);
-  };
-  const page = async (query: Partial<MessagesQuery>): Promise<{ seqs: number[]; next: number | null; version: number }> => {
-    const { body } = await store.messages(id, { fromSeq: 1, toSeq: null, afterVersion: null, limit: 100, ...query }, 'linearizable');
-    const { messages, next_seq, version } = JSON.parse(body.toString()) as { messages: Message[]; next_seq: number | null; version: number };
-    return { seqs: messages.map(({ seq }) => seq), next: next_seq, version };
-  };
-  const tail = async (offset: number, limit: number): Promise<number[]> => {
-    const { messages } = JSON.parse((await store.tail(id, { offset, limit }, 'linearizable')).body.toString()) as { messages: Message[] };
-    return messages.map(({ seq }) => seq);
   };
   const windowQuery = (query: Partial<WindowQuery>): WindowQuery => ({ ...WINDOW, ...query });
   const window = async (query: Partial<WindowQuery> = {}): Promise<Window> => JSON.parse((await store.window(id, windowQuery(query), 'linearizable')).body.toString()) as Window;
-
-  it('find gives every match once to a caller that follows next_to_seq', async () => {
-    const messages = Array.from({ length: 150 }, (_, i) => ({ role: 'user', content: i % 30 === 0 ? 'needle' : 'straw' }));
-    await store.append(id, Buffer.from(JSON.stringify({ messages })), null);
-    for (const limit of [1, 2, 5]) {
-      const seqs: number[] = [];
-      for (let toSeq: number | null = 150; toSeq !== null; ) {
-        const { body } = await store.find(id, { text: 'needle', limit, toSeq }, 'linearizable');
-        const found = JSON.parse(body.toString()) as { messages: Message[]; next_to_seq: number | null };
-        seqs.push(...found.messages.map(({ seq }) => seq));
-        toSeq = found.next_to_seq;
-      }
-      assert.deepEqual(seqs, [121, 91, 61, 31, 1], `limit ${limit}`);
-    }
-  });
-
-  it('the tail counts from the newest, oldest first, and is empty past the beginning', async () => {
-    assert.deepEqual(await tail(0, 10), []);
-    await append(10);
-    assert.deepEqual(await tail(0, 3), [8, 9, 10]);
-    assert.deepEqual(await tail(3, 3), [5, 6, 7]);
-    assert.deepEqual(await tail(9, 3), [1]);
-    assert.deepEqual(await tail(10, 3), []);
-    assert.deepEqual(await tail(Number.MAX_SAFE_INTEGER, 1000), []);
-    assert.deepEqual(await tail(0, 1000), [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
-  });
-
-  it('pages of messages meet without hole or repeat, and the last says so', async () => {
-    assert.deepEqual(await page({}), { seqs: [], next: null, version: 0 });
-    await append(10);
-    assert.deepEqual(await page({ limit: 4 }), { seqs: [1, 2, 3, 4], next: 5, version: 10 });
-    assert.deepEqual(await page({ fromSeq: 5, limit: 4 }), { seqs: [5, 6, 7, 8], next: 9, version: 10 });
-    assert.deepEqual(await page({ fromSeq: 9, limit: 4 }), { seqs: [9, 10], next: null, version: 10 });
-    // A page that ends at the end has no next one.
-    assert.deepEqual(await page({ fromSeq: 7, limit: 4 }), { seqs: [7, 8, 9, 10], next: null, version: 10 });
-    assert.deepEqual(await page({ fromSeq: 11 }), { seqs: [], next: null, version: 10 });
-    assert.deepEqual(await page({ fromSeq: Number.MAX_SAFE_INTEGER, limit: 1000 }), { seqs: [], next: null, version: 10 });
-  });
-
-  it('to_seq ends the range and its pages', async () => {
-    await append(10);
-    assert.deepEqual(await page({ toSeq: 5, limit: 3 }), { seqs: [1, 2, 3], next: 4, version: 10 });
-    assert.deepEqual(await page({ fromSeq: 4, toSeq: 5, limit: 3 }), { seqs: [4, 5], next: null, version: 10 });
-    assert.deepEqual((await page({ toSeq: 0 })).seqs, []);
-    assert.deepEqual((await page({ fromSeq: 6, toSeq: 5 })).seqs, []);
-    assert.deepEqual((await page({ fromSeq: 9, toSeq: 99 })).seqs, [9, 10]);
-  });
-
-  it('after_version finds exactly what came later, over compactions that took versions of their own', async () => {
-    await append(3);
-    await store.compact(id, Buffer.from('{"replacement":[],"keep_from_seq":3}'));
-    await append(2);
-    // Versions: messages 1, 2, 3; compaction 4; messages 5, 6.
-    const found: number[][] = [];
-    for (let version = 0; version <= 7; version++) found.push((await page({ afterVersion: version })).seqs);
-    assert.deepEqual(found, [[1, 2, 3, 4, 5], [2, 3, 4, 5], [3, 4, 5], [4, 5], [4, 5], [5], [], []]);
-    assert.deepEqual(await page({ afterVersion: 1, limit: 2 }), { seqs: [2, 3], next: 4, version: 6 });
-    assert.deepEqual((await page({ afterVersion: 1, fromSeq: 4 })).seqs, [4, 5]);
-  });
 
   it('parts, metadata and id come back as the bytes that were sent', async () => {
     const parts = '[{"type":"text","text":"\\u00e9\\ud83d\\ude00","n":1.50e+3,"deep":{"b":1,"a":[ ]}} , {"type":"x"}]';
@@ -138,23 +57,8 @@ describe('reads', () => {
     assert.ok(shown.includes(`"parts":${parts},`) && shown.includes(`"metadata":${metadata},`));
   });
 
-  it('a window says what it holds and what of it was left out', async () => {
-    const empty = await window();
-    assert.deepEqual([empty.version, empty.messages, empty.used_tokens, empty.segments, empty.prefix_hash], [0, [], 0, [], EMPTY_HASH]);
-    await append(6, 100);
-    const whole = await window();
-    assert.equal(whole.used_tokens, 600);
-    assert.deepEqual(whole.segments, [{ type: 'live', from_seq: 1, to_seq: 6 }]);
-    assert.deepEqual([whole.truncated, whole.over_budget], [false, false]);
-    const part = await window({ budgetTokens: 250 });
-    assert.deepEqual([part.messages.map(({ seq }) => seq), part.used_tokens, part.truncated, part.over_budget], [[5, 6], 200, true, false]);
-    assert.equal(part.token_budget, 250);
-    const newest = await window({ budgetTokens: 50 });
-    assert.deepEqual([newest.messages.map(({ seq }) => seq), newest.used_tokens, newest.truncated, newest.over_budget], [[6], 100, true, true]);
-    assert.equal((await window({ budgetTokens: 50, full: true })).messages.length, 6);
-  });
-
   it('prefix_hash covers all messages but the newest, as they are shown', async () => {
+    assert.equal((await window()).prefix_hash, EMPTY_HASH);
     await append(1);
     assert.equal((await window()).prefix_hash, EMPTY_HASH);
     await append(2);
@@ -188,37 +92,12 @@ describe('reads', () => {
     assert.equal(await ask(second.etag), false, 'a new version');
   });
 
-  it('a context that is not there is 404 in every verb', async () => {
-    const missing = 'not there';
-    const notFound = refusal('context_not_found');
-    await assert.rejects(store.get(missing, 'linearizable'), notFound);
-    await assert.rejects(store.get(missing, 'stale'), notFound);
-    await assert.rejects(store.tail(missing, { offset: 0, limit: 1 }, 'linearizable'), notFound);
-    await assert.rejects(store.window(missing, windowQuery({ ifNoneMatch: '*' }), 'linearizable'), notFound);
-    await assert.rejects(store.append(missing, Buffer.from('{"message":{"role":"user","parts":[]}}'), null), notFound);
-    await assert.rejects(store.compact(missing, Buffer.from('{"replacement":[]}')), notFound);
-    await assert.rejects(store.patchMetadata(missing, {}), notFound);
-    await assert.rejects(store.remove(missing), notFound);
-  });
-
   it('a stale read says how far the replica is, a linearizable one need not', async () => {
     const { appliedIndex } = await store.get(id, 'stale');
     assert.ok(appliedIndex !== null && appliedIndex > 1);
     assert.equal((await store.get(id, 'linearizable')).appliedIndex, null);
     await append(1);
     assert.ok(((await store.get(id, 'stale')).appliedIndex ?? 0) > appliedIndex);
-  });
-
-  it('a replayed append gives the first answer, another body under its key is refused', async () => {
-    const body = Buffer.from('{"messages":[{"role":"user","parts":[],"token_count":3},{"role":"user","parts":[],"token_count":4}]}');
-    const first = await store.append(id, body, 'key');
-    await append(1);
-    const again = await store.append(id, body, 'key');
-    assert.deepEqual([first.replayed, again.replayed], [false, true]);
-    assert.equal(again.body, '{"messages":[{"seq":1,"version":1,"token_estimate":3},{"seq":2,"version":2,"token_estimate":4}],"version":2}\n');
-    assert.equal(again.body, first.body);
-    await assert.rejects(store.append(id, Buffer.from(`${body} `), 'key'), refusal('idempotency_conflict'));
-    assert.deepEqual((await page({})).seqs, [1, 2, 3]);
   });
 
   it('a message is counted for the model of its context, whatever this node believed', async () => {
@@ -256,19 +135,6 @@ describe('reads', () => {
     for (const model of ['', 'a b', 'gpt-4\n', 'é', 'x'.repeat(129)]) await assert.rejects(use(model), refusal('invalid_request', { path: 'model' }));
   });
 
-  it('versions in the answer of an upsert never fall, in any order of new, changed and unchanged messages', async () => {
-    const upsert = async (key: string, contents: Record<string, string>): Promise<number[]> => {
-      const messages = Object.entries(contents).map(([name, content]) => ({ id: name, role: 'user', content }));
-      const { body } = await store.append(id, Buffer.from(JSON.stringify({ messages, upsert: true })), key);
-      const answer = JSON.parse(body) as { messages: Message[]; version: number };
-      return [...answer.messages, answer].map(({ version }) => version);
-    };
-    assert.deepEqual(await upsert('1', { a: 'x', b: 'x' }), [1, 2, 2]);
-    assert.deepEqual(await upsert('2', { a: 'y', b: 'x', c: 'x' }), [3, 3, 4, 4]);
-    assert.deepEqual(await upsert('3', { d: 'x', a: 'z', e: 'x', b: 'x' }), [6, 6, 7, 7, 7]);
-    assert.deepEqual(await upsert('2', { a: 'y', b: 'x', c: 'x' }), [3, 3, 4, 4], 'replayed');
-  });
-
   it('concurrent writers of settings undo nothing of each other', async () => {
     await Promise.all(Array.from({ length: 8 }, (_, i) => store.patchMetadata(id, { [`k${i}`]: i })));
     const { metadata, config_revision } = JSON.parse((await store.get(id, 'linearizable')).body.toString()) as { metadata: Record<string, number>; config_revision: number };
@@ -297,18 +163,6 @@ describe('reads', () => {
       compactions: await store.compactions(id, { fromVersion: 0, limit: 5 }, 'linearizable'),
     };
     for (const [name, { body }] of Object.entries(answers)) assert.match(body.toString(), /^\{[^\n]*\}\n$/, name);
-  });
-
-  it('a tombstone ends writes, not reads', async () => {
-    await append(2);
-    await store.remove(id);
-    await store.remove(id);
-    const { status, version } = JSON.parse((await store.get(id, 'linearizable')).body.toString()) as { status: string; version: number };
-    assert.deepEqual([status, version], ['tombstoned', 3]);
-    assert.deepEqual(await tail(0, 5), [1, 2]);
-    await assert.rejects(append(1), refusal('context_tombstoned'));
-    await assert.rejects(store.put(id, { tokenBudget: 5 }), refusal('context_tombstoned'));
-    await assert.rejects(store.patchMetadata(id, { a: 1 }), refusal('context_tombstoned'));
   });
 });
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer, get } from 'node:http';
-import type { IncomingMessage, Server } from 'node:http';
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { test } from 'node:test';
@@ -81,10 +81,12 @@ test('another node is pinged by the protocol, sooner, and closed sooner', async 
 
 test('a reader of events gets comments, and is cut off once it takes nothing for 90 s', async (t) => {
   const made: SseSink[] = [];
+  const responses: ServerResponse[] = [];
   const server = createServer((_request, response) => {
     const sink = new SseSink(response);
     sink.attach({ drained: () => undefined, closed: () => undefined });
     made.push(sink);
+    responses.push(response);
   });
   const port = await listen(t, server);
   const [response] = (await once(get({ port, host: '127.0.0.1', agent: false }), 'response')) as [IncomingMessage];
@@ -106,6 +108,8 @@ test('a reader of events gets comments, and is cut off once it takes nothing for
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
   sink.tick(later(0));
+  sink.tick(later(CLIENT_HEARTBEAT.silenceMs - 5000));
+  assert.equal(responses[0]?.destroyed, false);
   sink.tick(later(CLIENT_HEARTBEAT.silenceMs + 1));
   response.resume();
   await closed;

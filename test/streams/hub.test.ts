@@ -7,6 +7,8 @@ import type { Command, ContextEvent, Rows } from '../../src/contexts/index.ts';
 import { decodePeerFrame } from '../../src/streams/frames.ts';
 import { StreamHub } from '../../src/streams/hub.ts';
 import { BUFFERED_BYTES_MAX, type Sink, type SinkOwner } from '../../src/streams/sinks.ts';
+import { edit, rewind } from '../contexts/models/edits.ts';
+import { seededRandom } from '../raft/sim/clock.ts';
 import { append, compact, finishDraft, MemoryRows, message, put, text, TOMBSTONE } from '../support/contexts-fixture.ts';
 
 interface Frame {
@@ -81,11 +83,12 @@ class World {
   readonly hub: StreamHub;
   readonly failures: unknown[] = [];
   isAccepting = false;
+  isLed = true;
   /** In place of `rows` for the hub. */
   seen: Rows = this.rows;
 
-  constructor(t: TestContext) {
-    this.hub = new StreamHub({ rows: () => this.seen, isLed: () => true, takeAccepted: () => this.isAccepting, archive: new ColdReads(null), readFailed: (_context, error) => this.failures.push(error) });
+  constructor(t: TestContext, archive = new ColdReads(null)) {
+    this.hub = new StreamHub({ rows: () => this.seen, isLed: () => this.isLed, takeAccepted: () => this.isAccepting, archive, readFailed: (_context, error) => this.failures.push(error) });
     t.after(() => this.hub.close());
     this.run(put({ tokenBudget: 1_000_000 }));
   }
@@ -122,21 +125,10 @@ async function settled(world: World, sinks: readonly RecordingSink[]): Promise<v
 
 const upTo = (from: number, to: number): number[] => Array.from({ length: to - from + 1 }, (_, i) => from + i);
 
-/** mulberry32: seeded, so that a failing run can be repeated. */
-function random(seed: number): () => number {
-  let state = seed;
-  return () => {
-    state = (state + 0x6d2b79f5) | 0;
-    let t = Math.imul(state ^ (state >>> 15), 1 | state);
-    t = (t + Math.imul(t ^ (t >>> 7), 61 | t)) ^ t;
-    return ((t ^ (t >>> 14)) >>> 0) / 2 ** 32;
-  };
-}
-
 describe('one sequence without a hole or a repetition', () => {
   for (let seed = 1; seed <= 12; seed++) {
     test(`seed ${seed}: streams open, stall, drain and jump at any moment between changes`, async (t) => {
-      const next = random(seed);
+      const next = seededRandom(seed);
       const world = new World(t);
       const streams: { sink: RecordingSink; from: number }[] = [];
       const one = <T>(list: readonly T[]): T | undefined => list[Math.floor(next() * list.length)];
@@ -341,6 +333,75 @@ describe('holes and ends', () => {
     await turn();
     assert.equal(world.rows.reads.get('message') ?? 0, readByApply);
   });
+});
+
+test('edits are the same frames live and in a replay, and links stand for files', async (t) => {
+  const world = new World(t);
+  const live = world.open(null);
+  const sha = 'a'.repeat(64);
+  world.run({ type: 'attach', context: 'c', sha, bytes: 1, piece: 0, content: Uint8Array.of(1) });
+  world.run(append([user('a'), user('b'), user('c')]));
+  for (const command of [edit(1, message('user', [{ type: 'image', image: `AQEB\u0001${sha}` }])), edit(2, null), rewind(1)]) world.run(command);
+  const [replayed, bare] = [world.open(0), world.open(0, false)];
+  await settled(world, [live, replayed, bare]);
+  const changes = ({ frames }: RecordingSink): Frame[] => frames.filter(({ type }) => type !== 'context');
+  const rest = [{ type: 'message_removed', version: 5, seq: 2 }, { type: 'rewound', version: 6, to_seq: 1 }];
+  const parts = [{ type: 'image', image: `/v1/contexts/c/attachments/${sha}?base64` }];
+  assert.partialDeepStrictEqual(changes(live).slice(3), [{ type: 'message_replaced', version: 4, seq: 1, message: { parts } }, ...rest]);
+  assert.deepEqual([changes(replayed), changes(bare)], [changes(live), rest]);
+});
+
+describe('closes by the clock', () => {
+  /** Sets the hub's clock to so many milliseconds after the start, and lets it look. */
+  function clockOf(t: TestContext): (ms: number) => Promise<void> {
+    let now = 0;
+    t.mock.timers.enable({ apis: ['setInterval'] });
+    t.mock.method(performance, 'now', () => now);
+    return (ms) => {
+      now = ms;
+      t.mock.timers.tick(1000);
+      return turn();
+    };
+  }
+
+  test('1012 after 10 s in a row without a leader', async (t) => {
+    const passTo = clockOf(t);
+    const world = new World(t);
+    const sink = world.open(null);
+    for (const [ms, isLed, closed] of [[0, false, null], [1, true, null], [5000, false, null], [15_000, false, null], [15_001, false, 1012]] as const) {
+      world.isLed = isLed;
+      await passTo(ms);
+      assert.equal(sink.closed, closed, `at ${ms} ms`);
+    }
+  });
+
+  test('1013 if over 1 MiB waited for more than 2 s, and never in a replay', async (t) => {
+    const passTo = clockOf(t);
+    const world = new World(t);
+    const stalled = (cursor: number | null): RecordingSink => Object.assign(world.open(cursor), { bufferedBytes: BUFFERED_BYTES_MAX + 1 });
+    const write = async (bytes: number): Promise<void> => (world.run(say('x'.repeat(bytes))), turn());
+    await passTo(5000);
+    const [replay, slow] = [new RecordingSink(), stalled(null)];
+    world.hub.open({ context: 'c', group: 1, cursor: 0, withMessages: true, withDrafts: false, sink: Object.assign(replay, { bufferedBytes: BUFFERED_BYTES_MAX + 1 }) });
+    await write(10_000);
+    const less = stalled(null);
+    await write(1024 * 1024 - 5000);
+    await passTo(7000);
+    assert.equal(slow.closed, null);
+    await passTo(7001);
+    assert.deepEqual([slow.closed, less.closed, replay.closed], [1013, null, null]);
+  });
+});
+
+test('a replay that needs an archive that is down closes with 1013', async (t) => {
+  const down = async () => ({ ok: false, code: 'archive_unavailable', message: 'down', retryAfterSeconds: 1 }) as const;
+  const world = new World(t, new ColdReads({ readRange: down, firstSeqAfter: down }));
+  world.run(append([user('a'), user('b')]));
+  world.run(compact([]));
+  world.rows.run({ type: 'ack_archived', context: 'c', acks: [{ context: 'c', upto: 2, version: 3, configRevision: 0 }], tailKeep: 0 }, 1_800_000_000_000);
+  const sink = world.open(0);
+  await settled(world, [sink]);
+  assert.deepEqual([sink.closed, sink.frames], [1013, []]);
 });
 
 describe('drafts', () => {

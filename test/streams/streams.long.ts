@@ -28,13 +28,13 @@ describe('one node', () => {
   });
   after(() => cluster.stop());
 
-  test('an append sends a message frame, then a context frame', async () => {
+  test('an append sends a frame for each message, then one context frame', async () => {
     await create(url, 'live');
     await append(url, 'live', 'before');
     const client = await StreamClient.open(streamUrl(url, 'live'));
-    await append(url, 'live', 'after');
-    await client.count(2);
-    assert.deepEqual(client.frames.map(({ type, version }) => `${type} ${version}`), ['message 2', 'context 2']);
+    await call(`${url}/v1/contexts/live/messages`, 'POST', { messages: ['a', 'b'].map(message) });
+    await client.count(3);
+    assert.deepEqual(client.frames.map(({ type, version }) => `${type} ${version}`), ['message 2', 'message 3', 'context 3']);
     const stored = await call(`${url}/v1/contexts/live/messages?from_seq=2`);
     assert.ok(stored.text.includes(client.texts[0]?.replace('{"type":"message","version":2,"seq":2,"message":', '').slice(0, -1) ?? '?'), 'the message is what a read answers');
     client.close();
@@ -66,29 +66,6 @@ describe('one node', () => {
     await client.count(2);
     assert.deepEqual(client.frames.map(({ type, version, needs_compaction }) => `${type} ${version} ${needs_compaction}`), ['context 0 false', 'context 1 true']);
     client.close();
-  });
-
-  test('an append of several messages sends each message and one context frame', async () => {
-    await create(url, 'list');
-    const client = await StreamClient.open(streamUrl(url, 'list', '?cursor=0'));
-    await client.count(1);
-    const answer = await call(`${url}/v1/contexts/list/messages`, 'POST', { messages: ['a', 'b', 'c'].map(message) });
-    assert.equal(answer.status, 201);
-    await client.count(5);
-    assert.deepEqual(client.frames.map(({ type, version }) => `${type} ${version}`), ['context 0', 'message 1', 'message 2', 'message 3', 'context 3']);
-    client.close();
-  });
-
-  test('deletion sends tombstoned and closes with 1000, also for later streams', async () => {
-    await create(url, 'end');
-    await append(url, 'end', 'only');
-    const client = await StreamClient.open(streamUrl(url, 'end'));
-    assert.equal((await call(`${url}/v1/contexts/end`, 'DELETE')).status, 204);
-    assert.equal((await client.end()).code, 1000);
-    assert.deepEqual(client.texts, ['{"type":"tombstoned","version":2}']);
-    const late = await StreamClient.open(streamUrl(url, 'end', '?cursor=0'));
-    assert.equal((await late.end()).code, 1000);
-    assert.deepEqual(late.frames.map(({ type }) => type), ['message', 'tombstoned']);
   });
 
   test('a cursor beyond the log is reset', async () => {
@@ -142,15 +119,22 @@ describe('one node', () => {
     assert.equal(again.events.at(-1)?.id, '3');
     const over = await call(`${url}/v1/contexts/sse/stream`, 'GET', undefined, { accept: 'text/event-stream', 'last-event-id': '3' });
     assert.equal(over.status, 204, 'an EventSource must not come back for ever');
+    const late = await StreamClient.open(streamUrl(url, 'sse', '?cursor=1'));
+    assert.deepEqual([(await late.end()).code, late.frames.map(({ type }) => type)], [1000, ['message', 'tombstoned']]);
   });
 
-  test('a client message that is too large closes with 1009, a ping is answered, others are ignored', async () => {
+  test('a client message above 4 KiB closes with 1009, above 32 fragments with 1008, a ping is answered, others are ignored', async () => {
     await create(url, 'talk');
     const loud = await StreamClient.open(streamUrl(url, 'talk'));
-    loud.ws.send('x'.repeat(5000));
+    loud.ws.send('x'.repeat(4097));
     assert.equal((await loud.end()).code, 1009);
     const client = await StreamClient.open(streamUrl(url, 'talk'));
-    client.ws.send('nonsense');
+    client.ws.send('x'.repeat(4096));
+    const split = await StreamClient.open(streamUrl(url, 'talk'));
+    for (const [{ ws }, fragments] of [[client, 32], [split, 33]] as const) {
+      for (let i = 1; i <= fragments; i++) ws.send('x', { fin: i === fragments });
+    }
+    assert.equal((await split.end()).code, 1008);
     client.ws.send('{"type":"ping"}');
     await client.count(1);
     assert.equal(client.texts[0], '{"type":"pong"}');

@@ -3,6 +3,7 @@
  * the store, and what its answers and errors become. Appends and compacts run the real ingest, as the real store does.
  */
 import { Readable } from 'node:stream';
+import type { TestContext } from 'node:test';
 import type { FastifyInstance } from 'fastify';
 import { Authenticator, Shares } from '../../src/access/index.ts';
 import type { Usage } from '../../src/contexts/index.ts';
@@ -286,6 +287,13 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
   const app = await buildApp({ authenticator, tenants, shares: new Shares(config.tenantLimits), config, store, listing: store, search: { page: (query) => store.search(query) }, exports: store, logger, metrics, health, cluster, backups: { open: async () => Readable.from([]) }, ...extra });
   app.server.once('close', () => authenticator.close());
   return { app, store, logger, metrics, health, config };
+}
+
+/** The same, until the test has ended. */
+export async function appFor(t: TestContext, ...options: Parameters<typeof startApp>) {
+  const started = await startApp(...options);
+  t.after(() => started.app.close());
+  return started;
 }
 
 interface DocumentedOperation {

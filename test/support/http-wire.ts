@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import type { AppDeps } from '../../src/http/app.ts';
-import { startApp } from './http-double.ts';
+import { startApp, type StoreDouble } from './http-double.ts';
 import { until } from './mesh.ts';
 
 export class Wire {
@@ -54,6 +54,14 @@ export class Wire {
 
 export function get(path: string, headers = ''): string {
   return `GET ${path} HTTP/1.1\r\nHost: localhost\r\n${headers}\r\n`;
+}
+
+/** Makes every tail `bytes` long. Returns the ids of those that were made. */
+export function largeTails(store: StoreDouble, bytes: number): string[] {
+  const body = Buffer.alloc(bytes, 0x20);
+  const made: string[] = [];
+  store.tail = async (id) => (made.push(id), { body, appliedIndex: null });
+  return made;
 }
 
 /** The application over the double, listening. */
