@@ -54,7 +54,6 @@ interface TlsHooks {
   readonly logger: Logger;
   /** host:port at which other nodes reach this one; null if there are none. */
   readonly reachedAt: string | null;
-  readonly watchMs?: number;
 }
 
 export class NodeTls {
@@ -77,7 +76,7 @@ export class NodeTls {
     this.hooks = hooks;
     this.loaded = loaded;
     this.logCertificate(loaded, 'tls');
-    this.timer = setInterval(() => void this.reload(), hooks.watchMs ?? WATCH_MS);
+    this.timer = setInterval(() => void this.reload(), WATCH_MS);
     this.timer.unref();
   }
 

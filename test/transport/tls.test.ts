@@ -11,12 +11,12 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { TLSSocket } from 'node:tls';
 import type { TlsConfig } from '../../src/config/config.ts';
-import type { Logger } from '../../src/telemetry/log.ts';
 import { NodeTls, nameProblem, TlsError } from '../../src/transport/tls.ts';
 import { Authority, replace } from '../support/certificates.ts';
 import type { Pair } from '../support/certificates.ts';
 import { until } from '../support/mesh.ts';
 import type { Audience } from '../../src/transport/tls.ts';
+import { LogDouble } from '../support/http-double.ts';
 
 let directory = '';
 let authority: Authority;
@@ -34,19 +34,10 @@ function configOf(pair: Pair, changes: Partial<TlsConfig> = {}): TlsConfig {
   return { cert: pair.cert, key: pair.key, ca: authority.cert, clientAuth: 'none', ...changes };
 }
 
-class Lines implements Logger {
-  readonly lines: string[] = [];
-  debug = (): void => undefined;
-  info = (fields: { type: string }): void => void this.lines.push(fields.type);
-  warn = this.info;
-  error = this.info;
-  count(type: string): number {
-    return this.lines.filter((line) => line === type).length;
-  }
-}
+const count = ({ lines }: LogDouble, type: string): number => lines.filter(({ fields }) => fields.type === type).length;
 
-function open(config: TlsConfig, logger: Logger = new Lines(), watchMs = 3_600_000): Promise<NodeTls> {
-  return NodeTls.open(config, { logger, reachedAt: null, watchMs });
+function open(config: TlsConfig, logger = new LogDouble()): Promise<NodeTls> {
+  return NodeTls.open(config, { logger, reachedAt: null });
 }
 
 test('files that cannot be used are refused in one line that names the variable and the file', async () => {
@@ -103,6 +94,18 @@ test('a certificate speaks for the names and addresses in it, and for no other',
   assert.equal(nameProblem(tls.certificate, '127.0.0.1:4000'), null);
   assert.match(nameProblem(tls.certificate, 'other.example:4000') ?? '', /not for 'other\.example'.*DNS:node\.example/);
   assert.match(nameProblem(tls.certificate, '[::1]:4000') ?? '', /not for '::1'/);
+  assert.match(nameProblem(tls.certificate, 'node:4000') ?? '', /not for 'node'/, 'its common name');
+  const unnamed = await open(configOf(await authority.issue('unnamed')));
+  unnamed.close();
+  assert.equal(nameProblem(unnamed.certificate, 'unnamed:4000'), null, 'without DNS names');
+});
+
+test('a warning comes 14 days before the certificate expires', async () => {
+  for (const [days, warnings] of [[14, 1], [15, 0]] as const) {
+    const logger = new LogDouble();
+    (await open(configOf(await authority.issue('ending', { days })), logger)).close();
+    assert.equal(count(logger, 'tls_expires'), warnings);
+  }
 });
 
 /** A server that answers with what `refusal` says to its caller of that kind. */
@@ -158,13 +161,14 @@ test('nodes show a certificate of the authority, clients where they must, probes
   }
 });
 
-test('bytes that are not TLS end the connection and harm nobody', async (t) => {
+test('TLS 1.2 and 1.3 are served; other bytes end the connection and harm nobody', async (t) => {
   const { port } = await serve(t, await open(configOf(node)));
   const socket = connect(port, '127.0.0.1');
   socket.on('error', () => undefined);
   socket.write('GET / HTTP/1.1\r\nHost: x\r\n\r\n');
   await once(socket, 'close');
-  assert.equal((await ask(port, 'peer', { ca: await readFile(authority.cert), cert: await readFile(node.cert), key: await readFile(node.key) })).text, 'welcome');
+  const own = { ca: await readFile(authority.cert), cert: await readFile(node.cert), key: await readFile(node.key) };
+  for (const version of ['TLSv1.2', 'TLSv1.3'] as const) assert.equal((await ask(port, 'peer', { ...own, minVersion: version, maxVersion: version })).text, 'welcome');
 });
 
 test('a renewed pair is taken by itself; one that cannot be used never is, and is told once', async (t) => {
@@ -172,8 +176,9 @@ test('a renewed pair is taken by itself; one that cannot be used never is, and i
   const live = { cert: join(directory, 'live.pem'), key: join(directory, 'live.key') };
   await copyFile(node.cert, live.cert);
   await copyFile(node.key, live.key);
-  const logger = new Lines();
-  const tls = await open(configOf(live), logger, 20);
+  const logger = new LogDouble();
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const tls = await open(configOf(live), logger);
   const { port } = await serve(t, tls);
   const first = await ask(port, 'client', { ca });
   const contextBefore = tls.peer().secureContext;
@@ -181,20 +186,23 @@ test('a renewed pair is taken by itself; one that cannot be used never is, and i
   const fresh = await authority.issue('fresh');
   // As a renewal does that is caught half way: the key is new already, the certificate is not.
   await copyFile(fresh.key, live.key);
-  await until('the half pair is refused', () => logger.count('tls_refused') > 0);
+  t.mock.timers.tick(10_000);
+  await until('the half pair is refused', () => count(logger, 'tls_refused') > 0);
   assert.equal((await ask(port, 'client', { ca })).serial, first.serial);
   assert.equal(tls.peer().secureContext, contextBefore);
   for (let look = 0; look < 3; look++) await tls.reload();
-  assert.equal(logger.count('tls_refused'), 1, 'several looks, one line');
+  assert.equal(count(logger, 'tls_refused'), 1, 'several looks, one line');
 
   await copyFile(fresh.cert, live.cert);
-  await until('the whole pair is taken', () => logger.count('tls_renewed') > 0);
+  t.mock.timers.tick(10_000);
+  await until('the whole pair is taken', () => count(logger, 'tls_renewed') > 0);
   assert.notEqual((await ask(port, 'client', { ca })).serial, first.serial);
   assert.notEqual(tls.peer().secureContext, contextBefore);
   assert.equal(tls.certificate.serialNumber, (await ask(port, 'client', { ca })).serial);
 
   await rm(live.cert);
-  await until('the missing file is told', () => logger.count('tls_refused') > 1);
+  t.mock.timers.tick(10_000);
+  await until('the missing file is told', () => count(logger, 'tls_refused') > 1);
   assert.equal((await ask(port, 'client', { ca })).text, 'welcome');
 });
 
