@@ -4,11 +4,14 @@ import { hash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { TrailFile } from '../../src/access/audit-file.ts';
 import { AuditQuota } from '../../src/access/audit-quota.ts';
+import { apiKey } from '../../src/access/keys.ts';
 import { until } from '../support/processes.ts';
 import { folderFor, LINE, Trail } from './audit-trail.ts';
 
 const REFUSAL = { ...LINE, outcome: 'refused', status: 401 } as const;
+const ANONYMOUS = { kind: 'anonymous', name: 'a' } as const;
 
 type Interruption = (trail: Trail, headAfterTwo: Buffer) => void;
 const cut = ({ path }: Trail, bytes: number) =>
@@ -45,7 +48,7 @@ for (const [name, [interrupt, n, lost]] of Object.entries(INTERRUPTIONS)) {
     interrupt(trail, head);
     trail.run(0);
     trail.run(1);
-    const line = trail.last();
+    const line = JSON.parse(trail.texts().at(-1) ?? '');
     assert.deepEqual([line.n, line.prev, line.lost], [n, hash('sha256', before), lost]);
   });
 }
@@ -62,10 +65,8 @@ test('the next line counts those that were lost, also after a restart', async (t
   log.close();
   fs.rmdirSync(trail.path);
   trail.run(2);
-  assert.deepEqual(
-    trail.texts().map((text) => JSON.parse(text).lost),
-    [2, undefined],
-  );
+  const [first, second] = trail.take();
+  assert.deepEqual([first.lost, second.lost], [2, undefined]);
 });
 
 test('many addresses share one quota, which leaves that of known callers, and renews', () => {
@@ -73,27 +74,44 @@ test('many addresses share one quota, which leaves that of known callers, and re
   const admits = (i: number, nowMs: number) =>
     quota.admits(REFUSAL, { kind: 'anonymous', name: String(i) }, nowMs);
   assert.equal(Array.from({ length: 5000 }, (_, i) => admits(i, 0)).filter(Boolean).length, 120);
-  assert.ok(quota.admits(REFUSAL, { kind: 'known', name: 'ada' }, 0));
   const omitted = quota.takeOmitted();
   assert.deepEqual([omitted?.count, omitted?.callers.size], [4880, 10]);
+  const known = (_: unknown, i: number) =>
+    quota.admits(REFUSAL, { kind: 'known', name: `${i}` }, 0);
+  assert.equal(Array.from({ length: 601 }, known).indexOf(false), 600);
   assert.deepEqual([admits(0, 59_999), admits(0, 60_000)], [false, true]);
 });
 
-test('on a disk that is nearly full, refusals are only counted, once an hour', (t) => {
-  t.mock.timers.enable({ apis: ['setTimeout'] });
+for (const spareMiB of [256, 255]) {
+  const count = spareMiB < 256 ? 3 : 0;
+  test(`with ${spareMiB} MiB above the soft mark, ${count} of 4 lines are only counted`, (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout'] });
+    t.mock.method(TrailFile.prototype, 'freeBytes', () => 1000 + spareMiB * 2 ** 20);
+    const trail = new Trail(folderFor(t));
+    const log = trail.open(1000);
+    t.after(() => log.close());
+    for (const line of [LINE, LINE, REFUSAL, REFUSAL]) log.write(line, ANONYMOUS);
+    t.mock.timers.tick(3_599_999);
+    log.write(LINE);
+    assert.equal(trail.take().length, 5 - count);
+    t.mock.timers.tick(1);
+    assert.equal(trail.take()[0]?.details.count ?? 0, count);
+  });
+}
+
+test('a stop writes the count of omitted lines, with their callers and without an outcome', (t) => {
   const trail = new Trail(folderFor(t));
-  const log = trail.open(2 ** 60);
-  for (let i = 0; i < 3; i++) log.write(REFUSAL, { kind: 'anonymous', name: 'a' });
-  t.mock.timers.tick(3_599_999);
-  log.write(LINE);
-  t.mock.timers.tick(1);
-  const lines = trail.texts().map((text) => JSON.parse(text));
+  const log = trail.open();
+  for (let i = 0; i < 62; i++) log.write(REFUSAL, ANONYMOUS);
   log.close();
-  assert.deepEqual(
-    lines.map(({ what, details }) => [what, details?.count]),
-    [
-      ['putContext', undefined],
-      ['omitted', 3],
-    ],
-  );
+  const { what, details, outcome, status, address } = trail.take()[60];
+  assert.deepEqual([what, outcome ?? status ?? address], ['omitted', undefined]);
+  assert.partialDeepStrictEqual(details, { count: 2, callers: [{ who: 'zoë', count: 2 }] });
+});
+
+test('the id of a key changes with the cluster secret', (t) => {
+  const logs = ['old', 'old', 'new'].map((secret) => new Trail(folderFor(t)).open(0, secret));
+  const [first, same, other] = logs.map((log) => log.keyIdOf(apiKey('key')));
+  for (const log of logs) log.close();
+  assert.deepEqual([first === same, first === other], [true, false]);
 });

@@ -27,6 +27,7 @@ export class Trail {
   readonly path: string;
   readonly dataDir: string;
   readonly #node: string;
+  #taken = 0;
   lost = 0;
 
   constructor(folder: string, node = 'node-1') {
@@ -35,13 +36,13 @@ export class Trail {
     this.#node = node;
   }
 
-  open(diskSoftFreeBytes = 0): AuditLog {
+  open(diskSoftFreeBytes = 0, secret = 'secret'): AuditLog {
     fs.mkdirSync(this.dataDir, { recursive: true });
     const log = AuditLog.open({
       config: { audit: { path: this.path }, dataDir: this.dataDir, diskSoftFreeBytes },
       node: this.#node,
       logger: { error: () => undefined },
-      clusterKeys: () => [],
+      clusterKeys: () => [Buffer.from(secret)],
       onLost: () => this.lost++,
     });
     assert.ok(log !== null);
@@ -59,7 +60,10 @@ export class Trail {
     return fs.readFileSync(this.path, 'utf8').trimEnd().split('\n');
   }
 
-  last() {
-    return JSON.parse(this.texts().at(-1) ?? '');
+  /** The lines since the last call. */
+  take() {
+    const texts = this.texts().filter(Boolean).slice(this.#taken);
+    this.#taken += texts.length;
+    return texts.map((text) => JSON.parse(text));
   }
 }

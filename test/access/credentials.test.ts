@@ -2,39 +2,19 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, test, type TestContext } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { exportJWK, generateKeyPair } from 'jose';
-import type { AuditLine } from '../../src/access/index.ts';
-import { ApiError } from '../../src/base/errors.ts';
+import { Authenticator } from '../../src/access/index.ts';
 import { loadConfig } from '../../src/config/config.ts';
 import { loggedUrl } from '../../src/telemetry/log.ts';
 import { until } from '../support/processes.ts';
-import { startApp } from '../support/http-double.ts';
-import { bearer, jwt, keyOf, keysJson, OPERATOR, SECRET } from './setup.ts';
-
-const folder = mkdtempSync(join(tmpdir(), 'fastpaca-credentials-'));
-after(() => rmSync(folder, { recursive: true }));
-let files = 0;
-
-function saved(content: string | Uint8Array): string {
-  const path = join(folder, `${++files}.json`);
-  writeFileSync(path, content);
-  return path;
-}
-
-async function open(t: TestContext, env: Record<string, string>) {
-  const started = await startApp(env);
-  t.after(() => started.app.close());
-  const access = (credential: string) =>
-    started.app.inject({ url: '/v1/access', headers: bearer(credential) });
-  const status = async (credential: string) => (await access(credential)).statusCode;
-  return { ...started, access, status };
-}
+import { LogDouble, startApp } from '../support/http-double.ts';
+import { folder, openApp, saved } from './app.ts';
+import { bearer, jwt, keyOf, OPERATOR, SECRET } from './setup.ts';
 
 async function signer(alg: string, kid?: string) {
   const { publicKey, privateKey } = await generateKeyPair(alg);
@@ -43,15 +23,29 @@ async function signer(alg: string, kid?: string) {
   return { jwk, token: await jwt({ scope: 'read' }, { alg, ...named }, privateKey) };
 }
 
+/** Its regular check runs at once, if it was due within two seconds. */
+async function openKeys(t: TestContext, env: Record<string, string>, secrets: string[] = []) {
+  const [logger, start] = [new LogDouble(), setTimeout];
+  const hurried = (work: () => void, ms: number) => start(work, ms < 2000 ? 5 : 3_600_000);
+  const timers = t.mock.method(globalThis, 'setTimeout', hurried);
+  const clusterKeys = () => secrets.map((secret) => Buffer.from(secret));
+  const keys = await Authenticator.open({ config: loadConfig(env), logger, clusterKeys });
+  timers.mock.restore();
+  t.after(() => keys.close());
+  const identify = async (credential: string) => keys.identify(credential, () => '');
+  return { keys, logger, identify };
+}
+
 const entry = { name: 'a', key_sha256: hash('sha256', keyOf('a')), rights: ['read'] };
+const successor = { ...entry, key_sha256: hash('sha256', keyOf('new')) };
 
 test('a keys file is read as editors and shells save it', async (t) => {
   const text = JSON.stringify([entry], null, 2).replaceAll('\n', '\r\n');
   const typed = { ...entry, key_sha256: `${entry.key_sha256.toUpperCase()}  -`, rights: 'read' };
   const utf16 = Buffer.from(`\ufeff${text}`, 'utf16le');
   for (const content of [`\ufeff${text}`, utf16, JSON.stringify([typed])]) {
-    const { access } = await open(t, { FASTPACA_KEYS_FILE: saved(content) });
-    assert.deepEqual((await access(keyOf('a'))).json().rights, ['read']);
+    const { access } = await openApp(t, { FASTPACA_KEYS_FILE: saved(content) });
+    assert.deepEqual((await access(keyOf('a'))).rights, ['read']);
   }
 });
 
@@ -86,38 +80,106 @@ test('an invalid keys file stops the start, names the cause and quotes no secret
   await assert.rejects(startApp({ FASTPACA_KEYS_FILE: join(folder, 'none') }), /no such file/);
 });
 
-test('a keys file that breaks leaves its keys in force, and an empty list revokes all', async (t) => {
-  const path = saved(keysJson({ a: { rights: ['read'] } }));
-  const { status, logger } = await open(t, { FASTPACA_KEYS_FILE: path });
+test('changes of the keys file apply within two seconds, and a broken one changes nothing', async (t) => {
+  const path = saved('[]');
+  const { keys, logger, identify } = await openKeys(t, { FASTPACA_KEYS_FILE: path });
+  const logged = (text: RegExp) =>
+    until(text.source, () => text.test(JSON.stringify(logger.lines)));
+  renameSync(saved(JSON.stringify([entry, successor])), path);
+  await logged(/keys_loaded/);
   writeFileSync(path, '[{');
-  await until('the error', () => JSON.stringify(logger.lines).includes('keys_refused'));
-  assert.equal(await status(keyOf('a')), 200);
+  await logged(/keys_refused.*not JSON/);
+  rmSync(path);
+  await logged(/keys_refused.*no such file/);
+  let ended = 0;
+  for (const key of [keyOf('a'), keyOf('new')]) keys.watch(key, await identify(key), () => ended++);
   writeFileSync(path, '[]');
-  await until('the revocation', async () => (await status(keyOf('a'))) === 401);
-  assert.equal(await status('anything'), 401);
+  await until('the end of both streams', () => ended === 2);
+  for (const key of [keyOf('a'), 'anything']) await assert.rejects(identify(key), { status: 401 });
+});
+
+test('a key that leaves a key set ends within a minute at a URL, and at once in a file', async (t) => {
+  const [path, { jwk, token }] = [saved(''), await signer('ES256')];
+  t.mock.method(globalThis, 'fetch', async () => new Response(readFileSync(path)));
+  const clock = t.mock.method(performance, 'now', () => 0);
+  for (const place of [path, 'https://id.example/keys']) {
+    writeFileSync(path, JSON.stringify({ keys: [jwk] }));
+    const { keys, identify } = await openKeys(t, { FASTPACA_JWT_JWKS: place });
+    let isEnded = false;
+    keys.watch(token, await identify(token), () => (isEnded = true));
+    writeFileSync(path, '{"keys":[]}');
+    if (place !== path) clock.mock.mockImplementation(() => 60_000);
+    await until('the end of the stream', () => isEnded);
+  }
+});
+
+test('a token outlives a rotation of its key and of the cluster secret, and not their end', async (t) => {
+  const open = (entries: object[], secrets: string[]) =>
+    openKeys(t, { FASTPACA_KEYS_FILE: saved(JSON.stringify(entries)) }, secrets);
+  const { keys, identify } = await open([entry], ['old', 'older']);
+  const { token } = await keys.issue(await identify(keyOf('a')), { contexts: ['c'] });
+  assert.equal(
+    (await (await open([successor, entry], ['new', 'old'])).identify(token)).via,
+    'token',
+  );
+  await assert.rejects((await open([successor], ['old'])).identify(token), { status: 401 });
+  await assert.rejects((await open([entry], ['new'])).identify(token), { status: 401 });
+});
+
+test('the contexts of a caller bound each kind of call', async (t) => {
+  const { status, ask, store } = await openApp(t, { FASTPACA_JWT_SECRET: SECRET });
+  const holding = (...contexts: string[]) => jwt({ contexts, scope: 'read write admin' });
+  for (const [contexts, line, expected] of [
+    [['u-1'], 'GET /contexts/u-1', 200],
+    [['u-1'], 'GET /contexts/u-17', 403],
+    [['u-1'], 'GET /search?q=a', 403],
+    [['u/*'], 'GET /contexts/bu%2F1', 403],
+    [['u/*'], 'GET /search?q=a&prefix=v', 403],
+    [['u/*'], 'GET /search/recent?q=a&prefix=v', 403],
+    [['u/*', 'v/*'], 'GET /search?q=a', 403],
+    [['u/*', 'v/*'], 'DELETE /contexts?purge=true&metadata.a=1', 403],
+    [['u/*'], 'GET /cluster', 403],
+    [['u/*'], 'DELETE /tenants/acme', 403],
+    [['*'], 'GET /cluster', 200],
+    [['u/*'], 'GET /search?q=a', 200],
+  ] as const) {
+    assert.equal(await status(await holding(...contexts), line), expected, `${contexts} ${line}`);
+  }
+  assert.partialDeepStrictEqual(store.calls.at(-1), { query: { prefix: 'u/' } });
+  await ask(await holding('u/*', 'conv_*'), 'POST /conversations', {}, {});
+  assert.match([...store.ids, ...store.calls.map(({ id }) => id)].join(), /(^|,)conv_/);
+  const file = `GET /contexts/c/attachments/${'a'.repeat(64)}?access_token=${await holding('c')}`;
+  assert.equal(await status(null, file), 404);
+});
+
+test('a tenant has 1 to 64 letters, digits and some signs', async (t) => {
+  const { status } = await openApp(t, {});
+  const named = (name: string) => status(null, 'GET /access', { 'fastpaca-tenant': name });
+  for (const name of ['7', 'Aa._:@|-', 'a'.repeat(64)]) assert.equal(await named(name), 200, name);
+  for (const name of ['-a', 'a/b', 'a'.repeat(65)]) assert.equal(await named(name), 400, name);
 });
 
 test('JWTs of every algorithm are verified, also by keys without a kid', async (t) => {
-  const algorithms = ['RS256', 'PS384', 'ES256', 'ES256', 'ES512', 'EdDSA', 'Ed25519'];
+  const algorithms = ['RS256', 'PS384', 'ES256', 'ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519'];
   const signers = await Promise.all(algorithms.map((alg) => signer(alg)));
-  const { status } = await open(t, {
+  const { status } = await openApp(t, {
     FASTPACA_JWT_JWKS: saved(JSON.stringify({ keys: signers.map(({ jwk }) => jwk) })),
     FASTPACA_JWT_SECRET: `another-secret-of-16,${SECRET}`,
   });
   for (const { token } of signers) assert.equal(await status(token), 200);
-  assert.equal(await status(await jwt({}, { alg: 'HS512' })), 200);
+  for (const alg of ['HS384', 'HS512']) assert.equal(await status(await jwt({}, { alg })), 200);
   assert.equal(await status((await signer('ES256')).token), 401);
 });
 
 test('claims become the grant, and unusable ones are refused', async (t) => {
-  const { access, status } = await open(t, {
+  const { access, status } = await openApp(t, {
     FASTPACA_JWT_SECRET: SECRET,
     FASTPACA_JWT_ISSUER: 'https://id.example',
     FASTPACA_JWT_AUDIENCE: 'store',
   });
   const base = { iss: 'https://id.example', aud: ['web', 'store'], exp: 4e9 };
   const given = { ...base, sub: 'ada', tenant: 17, contexts: 'a*', scope: 'openid read rewrite' };
-  assert.deepEqual((await access(await jwt(given))).json(), {
+  assert.deepEqual(await access(await jwt(given)), {
     via: 'jwt',
     name: 'ada',
     tenant: '17',
@@ -150,7 +212,7 @@ test('a key set at a URL is fetched for a new key, and survives its server', asy
   await once(issuer.listen(0, '127.0.0.1'), 'listening');
   t.after(() => issuer.close().closeAllConnections());
   const url = `http://127.0.0.1:${(issuer.address() as AddressInfo).port}/jwks`;
-  const { status } = await open(t, { FASTPACA_JWT_JWKS: url });
+  const { status } = await openApp(t, { FASTPACA_JWT_JWKS: url });
   assert.equal(await status(first.token), 503);
   keys = [first.jwk];
   assert.equal(await status(first.token), 200);
@@ -165,17 +227,15 @@ test('a key set at a URL is fetched for a new key, and survives its server', asy
 test('a new key in a file is accepted at once, also without a kid', async (t) => {
   const [first, second] = [await signer('ES256'), await signer('ES256')];
   const path = saved(JSON.stringify({ keys: [first.jwk] }));
-  const { status } = await open(t, { FASTPACA_JWT_JWKS: path });
+  const { status } = await openApp(t, { FASTPACA_JWT_JWKS: path });
   writeFileSync(path, JSON.stringify({ keys: [second.jwk] }, null, 1));
   assert.equal(await status(second.token), 200);
 });
 
 test('a refusal says whether the token is invalid, or lacks a right', async (t) => {
-  const { app } = await open(t, { FASTPACA_JWT_SECRET: SECRET });
+  const { ask } = await openApp(t, { FASTPACA_JWT_SECRET: SECRET });
   const challenge = async (credential: string | null) =>
-    (await app.inject({ url: '/v1/contexts/c', headers: bearer(credential) })).headers[
-      'www-authenticate'
-    ];
+    (await ask(credential, 'GET /contexts/c')).headers['www-authenticate'];
   assert.equal(await challenge(null), 'Bearer');
   assert.equal(await challenge(await jwt({ exp: 1 })), 'Bearer error="invalid_token"');
   assert.equal(await challenge(await jwt({})), 'Bearer error="insufficient_scope"');
@@ -183,7 +243,7 @@ test('a refusal says whether the token is invalid, or lacks a right', async (t) 
 
 test('CORS follows the token, and a forged one opens nothing', async (t) => {
   for (const env of [{ FASTPACA_API_KEY: OPERATOR }, {}]) {
-    const { app } = await open(t, env);
+    const { app } = await openApp(t, env);
     const asked = { method: 'POST', url: '/v1/tokens', payload: { contexts: ['c'] } } as const;
     const { token } = (await app.inject({ ...asked, headers: bearer(OPERATOR) })).json();
     const origin = 'https://app.example';
@@ -204,18 +264,25 @@ test('CORS follows the token, and a forged one opens nothing', async (t) => {
   }
 });
 
-test('a refused client certificate is answered 401, with a line in the audit trail', async (t) => {
-  const lines: object[] = [];
-  const tls = { refusal: () => 'No certificate.', createServer };
-  const write = ({ what, status, reason }: AuditLine) => lines.push({ what, status, reason });
-  const audit = { write, keyIdOf: () => undefined };
-  const { app } = await startApp({}, { tls, audit } as never);
-  t.after(() => app.close());
-  assert.equal((await app.inject('/v1/contexts/c')).json().message, 'No certificate.');
-  assert.deepEqual(lines, [{ what: 'getContext', status: 401, reason: 'No certificate.' }]);
+test('listed origins hold for tokens too', async (t) => {
+  const { ask, token } = await openApp(t, { FASTPACA_CORS_ORIGINS: 'https://a.example' });
+  const page = await token('', { contexts: ['c'] });
+  for (const allowed of ['https://a.example', undefined]) {
+    const { headers } = await ask(page, 'GET /access', { origin: allowed ?? 'https://b.example' });
+    assert.equal(headers['access-control-allow-origin'], allowed);
+  }
 });
 
-test('limits and the audit trail are set as people write them, or refused', () => {
+test('without keys, a page opens streams only if its origin is listed, or all are', async (t) => {
+  const expected = { 'https://a.example': 200, 'https://b.example': 400, '*': 200, '': 400 };
+  for (const [origins, wanted] of Object.entries(expected)) {
+    const { status } = await openApp(t, { FASTPACA_CORS_ORIGINS: origins });
+    const headers = { origin: 'https://a.example' };
+    assert.equal(await status(null, 'GET /contexts/c/stream', headers), wanted, origins);
+  }
+});
+
+test('limits are set as people write them, or refused', () => {
   const limits = (text: string) => loadConfig({ FASTPACA_TENANT_LIMITS: text }).tenantLimits;
   const wanted = new Map(
     Object.entries({ '*': { requests: 60 }, 'a.eu': { requests: 60, streams: 5 } }),
@@ -234,9 +301,6 @@ test('limits and the audit trail are set as people write them, or refused', () =
   ]) {
     assert.throws(() => limits(text), /FASTPACA_TENANT_LIMITS is .*allowed: a list/, text);
   }
-  assert.deepEqual(loadConfig({ FASTPACA_AUDIT: 'File' }).audit, { path: 'data/audit.jsonl' });
-  assert.throws(() => loadConfig({ FASTPACA_AUDIT: 'true' }), /off, stdout, file/);
-  assert.throws(() => loadConfig({ FASTPACA_KEYS_FILE: ' ' }), /set but empty/);
   assert.throws(() => loadConfig({ FASTPACA_JWT_AUDIENCE: 'a' }), /FASTPACA_JWT_JWKS must be set/);
 });
 
@@ -257,20 +321,4 @@ test('a key set with a private or a shared key stops the start', async () => {
     };
     await assert.rejects(startApp(env), /public keys only/);
   }
-});
-
-test('the audit trail tells a write that failed from one that may have been applied', async (t) => {
-  const outcomes: string[] = [];
-  const write = ({ outcome }: AuditLine) => outcomes.push(outcome);
-  const { app, store } = await startApp({}, { audit: { write, keyIdOf() {} } } as never);
-  t.after(() => app.close());
-  for (const failure of [
-    new ApiError('raft_unavailable', 'No leader.', { outcome: 'not_applied' }),
-    new ApiError('raft_unavailable', 'No answer.', { outcome: 'unknown' }),
-    new Error('a defect'),
-  ]) {
-    store.failure = failure;
-    await app.inject({ method: 'DELETE', url: '/v1/contexts/c' });
-  }
-  assert.deepEqual(outcomes, ['failed', 'unknown', 'unknown']);
 });

@@ -2,18 +2,19 @@
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { test, type TestContext } from 'node:test';
+import type { Lane } from '../../src/access/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { get, listening } from '../support/http-wire.ts';
+import { get } from '../support/http-wire.ts';
 import { until } from '../support/mesh.ts';
-import { jwt, OPERATOR, SECRET } from './setup.ts';
+import { endless, GUARDED, openApp, times } from './app.ts';
+import { bearer, jwt, keyOf, OPERATOR } from './setup.ts';
 
 const PATH = '/v1/contexts/c/messages';
 const MESSAGE = '{"message":{"role":"user","content":"a"}}';
+const accept = 'application/x-ndjson';
+
 type Headers = Record<string, string>;
-const backend = (tenant: string): Headers => ({
-  authorization: `Bearer ${OPERATOR}`,
-  'fastpaca-tenant': tenant,
-});
+const backend = (tenant: string): Headers => ({ ...bearer(OPERATOR), 'fastpaca-tenant': tenant });
 const ACME = backend('acme');
 const lines = (headers: Headers): string =>
   Object.entries(headers).reduce((text, [name, value]) => `${text}${name}: ${value}\r\n`, '');
@@ -22,13 +23,8 @@ const announce = (headers: Headers, bytes: number): string =>
   `Content-Length: ${bytes}\r\n${lines(headers)}\r\n`;
 
 /** The clock stands still unless the test moves it, so no debt is repaid and no minute ends. */
-async function start(t: TestContext, env: Record<string, string> = {}) {
-  const node = await listening(t, {
-    FASTPACA_API_KEY: OPERATOR,
-    FASTPACA_JWT_SECRET: SECRET,
-    FASTPACA_REQUEST_TIMEOUT_MS: '100',
-    ...env,
-  });
+async function start(t: TestContext, env: Record<string, string> = {}, extra = {}) {
+  const node = await openApp(t, { ...GUARDED, FASTPACA_REQUEST_TIMEOUT_MS: '100', ...env }, extra);
   const clock = { now: Math.ceil(performance.now()) };
   t.mock.method(performance, 'now', () => clock.now);
   t.mock.method(performance, 'eventLoopUtilization', () => ({ idle: 0 }));
@@ -41,10 +37,8 @@ async function start(t: TestContext, env: Record<string, string> = {}) {
     return node.app.inject({ method: 'POST', url, headers: all, payload });
   };
   const append = (headers: Headers, bytes = 0) => post(headers, PATH, MESSAGE.padEnd(bytes));
-  const tokenOf = async (subject: string): Promise<Headers> => {
-    const body = JSON.stringify({ contexts: ['c'], rights: ['read', 'write'], subject });
-    return { authorization: `Bearer ${(await post(ACME, '/v1/tokens', body)).json().token}` };
-  };
+  const tokenOf = async (subject: string) =>
+    bearer(await node.token(keyOf('app'), { contexts: ['c'], rights: ['read', 'write'], subject }));
   /** Another tenant is active from now on. */
   const contend = async (): Promise<void> => {
     for (let i = 0; i < 8; i++) await read(backend('other'));
@@ -52,27 +46,47 @@ async function start(t: TestContext, env: Record<string, string> = {}) {
   return { ...node, clock, read, post, append, tokenOf, contend };
 }
 
-async function personOf(sub: string): Promise<Headers> {
-  const claims = { sub, tenant: 'acme', contexts: ['c'], scope: 'read write' };
-  return { authorization: `Bearer ${await jwt(claims)}` };
+async function personOf(sub: string, contexts = ['c']): Promise<Headers> {
+  return bearer(await jwt({ sub, tenant: 'acme', contexts, scope: 'read write' }));
 }
 
-async function statuses(count: number, call: () => Promise<{ statusCode: number }>) {
-  const all: number[] = [];
-  while (all.length < count) all.push((await call()).statusCode);
-  return all;
+function statuses(count: number, call: () => Promise<{ statusCode: number }>) {
+  return times(count, async () => (await call()).statusCode);
 }
 
 for (const env of [{ FASTPACA_TENANT_LIMITS: 'requests=4' }, { FASTPACA_RATE_LIMIT: '4' }]) {
   test(`with ${Object.keys(env)}, a user uses up only its own requests`, async (t) => {
-    const { read, tokenOf } = await start(t, env);
+    const { read, tokenOf, clock } = await start(t, env);
     const tokens = [await tokenOf('u-1'), await tokenOf('u-2')];
     for (const user of [...tokens, await personOf('u-3'), await personOf('u-4')]) {
       assert.deepEqual(await statuses(5, () => read(user)), [200, 200, 200, 200, 429]);
     }
     assert.deepEqual(await statuses(3, () => read(ACME)), [200, 200, 429]);
+    const another = () => read(bearer(keyOf('reader')));
+    assert.equal((await another()).headers['retry-after'], '60');
+    clock.now += 59_999;
+    assert.equal((await another()).headers['retry-after'], '1');
+    clock.now += 1;
+    assert.equal((await another()).statusCode, 200);
   });
 }
+
+test("a tenant's own limit replaces that of all tenants, and FASTPACA_RATE_LIMIT", async (t) => {
+  const limits = 'acme.requests=3,requests=2';
+  const { read } = await start(t, { FASTPACA_TENANT_LIMITS: limits, FASTPACA_RATE_LIMIT: '1' });
+  assert.deepEqual(await statuses(4, () => read(ACME)), [200, 200, 200, 429]);
+  assert.deepEqual(await statuses(3, () => read(backend('other'))), [200, 200, 429]);
+  assert.deepEqual(await statuses(2, () => read(bearer(OPERATOR))), [200, 429]);
+});
+
+test("a tenant gets half of the node's streams, and a user with some contexts half of those", async (t) => {
+  const { status } = await start(t, { FASTPACA_TENANT_LIMITS: 'other.streams=1' });
+  const opened = async (headers: Headers) =>
+    (await times(5, () => status(null, 'GET /contexts/c/stream', headers))).indexOf(429);
+  assert.deepEqual([await opened(await personOf('u-1')), await opened(ACME)], [2, 2]);
+  assert.equal(await opened(bearer(await jwt({ tenant: 'whole', scope: 'read' }))), 4);
+  assert.equal(await opened(backend('other')), 1);
+});
 
 test('a user uses up only its own bytes', async (t) => {
   const { append } = await start(t, { FASTPACA_TENANT_LIMITS: 'bytes=200' });
@@ -152,8 +166,8 @@ test('a body that is too large, and a Content-Length on a GET, cost nothing', as
 
 test('a GET with a Content-Length takes no room from uploads', async (t) => {
   const { append, open, store } = await start(t);
-  store.slices = () => new Readable({ read() {} });
-  const headers = { ...ACME, accept: 'application/x-ndjson', 'content-length': '40000000' };
+  store.slices = endless;
+  const headers = { ...ACME, accept, 'content-length': '40000000' };
   (await open()).send(get(PATH, lines(headers)));
   await until('the export', () => store.calls.length === 1);
   assert.equal((await append(ACME, 100_000)).statusCode, 201);
@@ -163,8 +177,7 @@ test('ten users each send a photo and list their chats at once, beside another t
   const { append, read, contend } = await start(t, { FASTPACA_REQUEST_TIMEOUT_MS: '60000' });
   await contend();
   const calls = Array.from({ length: 10 }, async (_, i) => {
-    const claims = { sub: `u-${i}`, tenant: 'acme', contexts: ['c*'], scope: 'read write' };
-    const user = { authorization: `Bearer ${await jwt(claims)}` };
+    const user = await personOf(`u-${i}`, ['c*']);
     return [(await append(user, 4e6)).statusCode, (await read(user, '/v1/contexts')).statusCode];
   });
   assert.deepEqual(
@@ -173,17 +186,54 @@ test('ten users each send a photo and list their chats at once, beside another t
   );
 });
 
-test("one user's exports leave room for those of its tenant's backend", async (t) => {
-  const { read, open, store } = await start(t);
-  const accept = 'application/x-ndjson';
-  const user = { ...(await personOf('u-1')), accept };
-  const { slices } = store;
-  store.slices = () => new Readable({ read() {} });
-  for (let i = 0; i < 4; i++) (await open()).send(get(PATH, lines(user)));
-  await until('the exports', () => store.calls.length === 4);
-  store.slices = slices;
-  assert.equal((await read(user)).statusCode, 429);
-  assert.equal((await read({ ...ACME, accept })).statusCode, 200);
+test('of 64 exports a client gets 4, and the clients of a tenant three quarters', async (t) => {
+  const { status, store } = await start(t);
+  store.slices = endless;
+  const begun = async (headers: Headers) => {
+    const all = await times(5, () =>
+      status(null, 'GET /contexts/c/messages', { ...headers, accept }),
+    );
+    return all.indexOf(429);
+  };
+  assert.equal(await begun(ACME), 4);
+  const users = await times(12, async (i) => begun(await personOf(`u-${i}`)));
+  assert.deepEqual(users, [...Array(11).fill(4), 0]);
+  assert.deepEqual(await times(5, (i) => begun(backend(`other-${i}`))), [4, 4, 4, 4, 0]);
+});
+
+test('each kind of call pays its price in its lane', async (t) => {
+  const paid = { short: 0, long: 0 };
+  const pay = (_: string, lane: Lane, ms: number, since = Infinity) => {
+    paid[lane] += ms + (since === Infinity ? 0 : 1000);
+  };
+  const enter = t.mock.fn((name: string, lane: Lane, work: { costMs: number; waitMs: number }) => {
+    pay(name, lane, work.costMs);
+    return null;
+  });
+  const shares = { touch: t.mock.fn((_: string) => {}), pay, enter };
+  const { append, read, post, store } = await start(t, {}, { shares });
+  store.slices = () => Readable.from([Buffer.alloc(1e6, '\n')]);
+  // A duration counts 1000 here.
+  const cases: [call: () => Promise<unknown>, short: number, long: number][] = [
+    [() => read(bearer(OPERATOR)), 0, 0],
+    [() => read(ACME), 0.3, 0],
+    [() => append(ACME, 65_536), 6.85, 0],
+    [() => append(ACME, 65_537), 0, 1000],
+    [() => read(ACME, '/v1/contexts'), 0, 1000],
+    [() => read(ACME, '/v1/search?q=a'), 0, 1000],
+    [() => read(ACME, '/v1/contexts/c/find?q=a'), 0, 1000],
+    [() => post(ACME, '/v1/contexts/c/fork', '{"id":"d"}'), 0, 1000],
+    [() => read({ ...ACME, accept }), 0, 1020],
+    [() => read(bearer(OPERATOR)), 0, 0],
+  ];
+  for (const [call, ...wanted] of cases) {
+    Object.assign(paid, { short: 0, long: 0 });
+    await call().then(() => new Promise(setImmediate));
+    const found = Object.values(paid).map((ms) => Math.round(ms * 100) / 100);
+    assert.deepEqual(found, wanted, String(call));
+  }
+  assert.equal(enter.mock.calls[0]?.arguments[2].waitMs, 100);
+  assert.deepEqual(shares.touch.mock.calls.at(-1)?.arguments, [''], 'they count as others');
 });
 
 test('long work beyond the share gets 429, reaches no store, and delays no short call', async (t) => {
@@ -191,7 +241,7 @@ test('long work beyond the share gets 429, reaches no store, and delays no short
   await contend();
   const exported = Buffer.alloc(60_000_000, '\n');
   store.slices = () => Readable.from([exported]);
-  const { rawPayload } = await read({ ...ACME, accept: 'application/x-ndjson' });
+  const { rawPayload } = await read({ ...ACME, accept });
   assert.ok(rawPayload.equals(exported));
   const calls = store.calls.length;
   const { statusCode, headers, json } = await append(ACME, 100_000);
@@ -219,17 +269,4 @@ test('a read is long work once its context has given a large answer', async (t) 
   assert.deepEqual([answers[0], answers[1], answers[5]], [200, 200, 429]);
   await contend();
   assert.equal((await read(ACME, '/v1/contexts/another/messages')).statusCode, 200);
-});
-
-test('a search pays for its duration, though its answer is short', async (t) => {
-  const { read, store, clock } = await start(t);
-  t.mock.method(store, 'search', async () => {
-    clock.now += 400;
-    return Buffer.from('{}');
-  });
-  const answers = await statuses(6, async () => {
-    for (let i = 0; i < 8; i++) await read(backend('other'), '/v1/contexts/c');
-    return read(ACME, '/v1/search?q=a');
-  });
-  assert.deepEqual([answers[0], answers[5]], [200, 429]);
 });

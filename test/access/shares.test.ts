@@ -72,7 +72,7 @@ function assertWithin(value: number, least: number, most: number): void {
   assert.ok(value >= least && value <= most, `${value} is not within ${least} and ${most}`);
 }
 
-for (const pauseMs of [5000, 200]) {
+for (const pauseMs of [5000, 143]) {
   test(`beside a tenant with one call in ${pauseMs} ms, another has the whole node`, async (t) => {
     const { seen, every, flood, pass } = simulate(t);
     every(pauseMs, QUIET);
@@ -86,9 +86,12 @@ for (const pauseMs of [5000, 200]) {
 test('nobody waits on a node with time to spare, also beyond the share', async (t) => {
   const { seen, every, pass } = simulate(t, { share: 5 });
   every(5, QUIET);
+  const stop = every(250, LONG);
   every(5, SHORT);
-  every(250, LONG);
-  assertWithin((await pass(20_000))('a'), 39, 40);
+  assertWithin((await pass(10_000))('a'), 39, 40);
+  stop();
+  every(8, SHORT);
+  assertWithin((await pass(20_000))('a'), 32, 34);
   assert.equal(seen.waits, 0);
 });
 
@@ -118,7 +121,7 @@ test('beside a quiet tenant, short calls at full throttle get half the share', a
   every(5, QUIET);
   flood(64, SHORT);
   await pass(2000);
-  assertWithin((await pass(5000))('a'), 4.5, 6);
+  assertWithin((await pass(5000))('a'), 4.7, 5.3);
 });
 
 test('beside a quiet tenant, long work gets a sixth of the share, until that one leaves', async (t) => {
@@ -126,7 +129,7 @@ test('beside a quiet tenant, long work gets a sixth of the share, until that one
   const leave = every(50, QUIET);
   flood(2, LONG);
   await pass(2000);
-  assertWithin((await pass(20_000))('a'), 1.4, 2);
+  assertWithin((await pass(20_000))('a'), 1.5, 1.8);
   leave();
   await pass(1100);
   assertWithin((await pass(1000))('a'), 95, 100);
@@ -167,13 +170,15 @@ test('no debt lasts more than 4 s, and a refused call adds none', async (t) => {
   assert.equal(shares.enter('a', 'long', { costMs: 1 }), null);
 });
 
-test('calls that overlap pay for their time once', async (t) => {
+test('beside eight calls a second, the reserves are 500 ms and 1 s; overlapping calls pay once', async (t) => {
   const { shares, every, pass } = simulate(t);
-  every(5, QUIET);
+  every(125, QUIET);
   await pass(900);
   for (let i = 0; i < 10; i++) shares.pay('a', 'long', 0, 0);
-  assert.equal(shares.enter('a', 'long', { costMs: 101 }), null);
-  assert.notEqual(shares.enter('a', 'long', { costMs: 1 }), null);
+  for (const [lane, leftMs] of Object.entries({ short: 500, long: 100 }) as [Lane, number][]) {
+    const waits = [leftMs, 1, 1].map((costMs) => shares.enter('a', lane, { costMs }) !== null);
+    assert.deepEqual(waits, [false, false, true], lane);
+  }
 });
 
 test('a steady load that fell into debt is free again within three minutes', async (t) => {

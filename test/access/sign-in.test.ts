@@ -5,7 +5,8 @@ import { test, type TestContext } from 'node:test';
 import { jwtWarnings } from '../../src/access/index.ts';
 import { loadConfig } from '../../src/config/config.ts';
 import { startApp } from '../support/http-double.ts';
-import { bearer, jwt, SECRET } from './setup.ts';
+import { openApp } from './app.ts';
+import { jwt, SECRET } from './setup.ts';
 import { STOCK } from './stock-tokens.ts';
 
 /** Settings without their prefix FASTPACA_JWT_. */
@@ -18,12 +19,8 @@ const envOf = (settings: Settings) =>
 
 /** Resolves to a function that gives the answer of GET /v1/access for claims. */
 async function open(t: TestContext, settings: Settings) {
-  const { app } = await startApp(envOf(settings));
-  t.after(() => app.close());
-  return async (claims: object, typ = 'JWT') => {
-    const headers = bearer(await jwt(claims, { alg: 'HS256', typ }));
-    return (await app.inject({ url: '/v1/access', headers })).json();
-  };
+  const { access } = await openApp(t, envOf(settings));
+  return async (claims: object, typ = 'JWT') => access(await jwt(claims, { alg: 'HS256', typ }));
 }
 
 const page = readFileSync(new URL('../../docs/sign-in.md', import.meta.url), 'utf8');
@@ -85,6 +82,8 @@ test('a person shows without the scope openid too', async (t) => {
     [{ sub: 'ada', scp: ['offline_access'] }, 'JWT', undefined],
     [{ sub: 'ada', oid: 'o', tid: 't', scp: 'access_as_user' }, 'JWT', undefined],
     [{ sub: 'ada', uid: 'u', cid: 'web', scp: ['chat'] }, 'JWT', undefined],
+    [{ sub: 'ada', email: 'ada@a.example' }, 'JWT', undefined],
+    [{ sub: 'ada', sid: 's' }, 'JWT', undefined],
     [identity, 'JWT', undefined],
     [{ ...identity, roles: ['read'] }, 'JWT', 'jwt'],
     [named, 'JWT', 'jwt'],
@@ -105,6 +104,8 @@ test('no value of a claim reaches into the contexts of another', async (t) => {
   }
   const narrowed = await access({ sub: 'a', contexts: ['u.a--1', 'u.b--*', 'hand*'] });
   assert.deepEqual(narrowed.contexts, ['u.a--1', 'handbook']);
+  const nested = await open(t, { CONTEXTS: '{org_id}/{sub}/*' });
+  assert.deepEqual((await nested({ org_id: 'o', sub: 'a' })).contexts, ['o/a/*']);
 });
 
 test('tenant and rights come from claims of any name', async (t) => {
@@ -175,7 +176,8 @@ test('doubtful settings get a warning', () => {
   assert.equal(warnings({ AUDIENCE: 'a, b', CONTEXTS: '*' }), '');
   assert.match(warnings({}), /AUDIENCE is not set/);
   assert.match(warnings({ AUDIENCE: 'a b' }), /"a b": a list needs commas/);
-  assert.match(warnings({ SECRET: 'sixteen-letters!' }), /shorter than 32/);
+  assert.match(warnings({ SECRET: 's'.repeat(31) }), /shorter than 32/);
+  assert.doesNotMatch(warnings({ SECRET: 's'.repeat(32) }), /shorter/);
   assert.match(warnings({ CONTEXTS: '{sub}/*' }), /RIGHTS is not set/);
   for (const shared of [{}, { TENANT: 'org_id' }, { CONTEXTS: 'sub/*' }]) {
     assert.match(warnings({ RIGHTS: 'read', ...shared }), /share their contexts/);

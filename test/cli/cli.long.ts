@@ -2,26 +2,19 @@
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { appendFileSync, existsSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { ClusterProcesses, until } from '../support/processes.ts';
-import { execute, ROOT, type Ended } from '../support/programs.ts';
+import { until } from '../support/processes.ts';
+import { ROOT } from '../support/programs.ts';
 import { SHAPES } from './shapes.ts';
+import { directory, save as saveFile } from './files-fixtures.ts';
+import { fileText } from './import-samples.ts';
+import { outputOf, run, startNode } from './setup.ts';
 
 const KEY = 'the-key-of-clients';
-const directory = mkdtempSync(join(tmpdir(), 'fastpaca-cli-'));
-const cluster = await ClusterProcesses.start(1, { FASTPACA_API_KEY: KEY });
-const env = { FASTPACA_URL: cluster.node(0).url, FASTPACA_API_KEY: KEY };
-
-after(async () => {
-  await cluster.stop();
-  rmSync(directory, { recursive: true });
-});
-
-const cli = (...args: string[]): Promise<Ended> => execute('cli/fastpaca.js', args, { cwd: directory, env });
+const { env, cli } = await startNode(KEY);
 
 /** Standard output of a command that succeeds. */
 async function output(...args: string[]): Promise<string> {
@@ -30,11 +23,7 @@ async function output(...args: string[]): Promise<string> {
   return out;
 }
 
-function save(name: string, ...values: readonly unknown[]): string {
-  const path = join(directory, name);
-  writeFileSync(path, values.map((value) => `${JSON.stringify(value)}\n`).join(''));
-  return path;
-}
+const save = (name: string, ...values: readonly unknown[]): string => saveFile(fileText(values), name);
 
 const api = (path: string, body?: object): Promise<Response> =>
   fetch(`${env.FASTPACA_URL}/v1/contexts/${path}`, { method: body === undefined ? 'GET' : 'POST', headers: { authorization: `Bearer ${KEY}`, 'content-type': 'application/json' }, body: body === undefined ? null : JSON.stringify(body) });
@@ -53,6 +42,18 @@ test('a conversation is begun, listed, read, compacted and deleted', async () =>
   assert.deepEqual(JSON.parse(await output('window', 'chat', '--for', 'openai', '--at-version', '2')).messages[1], { role: 'assistant', content: 'On its way.' });
   assert.equal(await output('ls', '--prefix', 'chat', '--deleted'), 'No conversation matches.\n');
   assert.deepEqual([(await cli('rm', 'chat')).code, (await cli('rm', 'chat', '--yes')).code, (await cli('append', 'chat', 'x')).code], [2, 0, 1]);
+});
+
+test('append and compact read standard input, and rm --purge erases', async () => {
+  const piped = async (input: string, ...args: string[]): Promise<string> => outputOf(await run(args, env, input));
+  await piped('Hello\n', 'append', 'piped', '--create');
+  await piped(fileText(texts('a', 'b', 'c', 'd')), 'append', 'piped');
+  assert.match(await output('show', 'piped', '--json'), /"text":"Hello"/);
+  await piped('They met.', 'compact', 'piped');
+  const { messages } = JSON.parse(await output('window', 'piped', '--for', 'openai'));
+  assert.match(messages.map(({ content }: { content: unknown }) => JSON.stringify(content)).join(), /They met\..*a.*"b","c","d"$/);
+  await output('rm', 'piped', '--purge', '--yes');
+  assert.equal((await api('piped')).status, 404);
 });
 
 test('messages of other tools are recognised, and exported as they came', async () => {
@@ -93,8 +94,8 @@ test('an import that was killed continues without repeats', async () => {
     const exported: { messages: { parts: { text: string }[] }[] } = JSON.parse(await output('export', id));
     assert.deepEqual(exported.messages.map(({ parts }) => parts[0]?.text), messages.map((_, i) => `message ${i}`));
   }
-  const other = await cli('import', save('other.json', { id: 'long-1', messages: texts('Hello') }));
-  assert.equal(other.code, 1);
+  const other = await cli('import', save('other.json', ...['long-1', ...'abcdefghi'].map((id) => ({ id, messages: texts('Hello') }))));
+  assert.deepEqual([other.code, other.out], [1, 'Imported 9 conversations: 9 messages added.\n']);
   assert.match(other.err, /other\.json, line 1: the conversation long-1 has other messages already\. .*--id/);
 });
 
@@ -138,7 +139,7 @@ test('doctor finds what is broken, and mends it', async () => {
 test('doctor takes a repetition for a retry only within a minute', async () => {
   const messages = ['00:00', '01:01', '02:01'].map((time) => ({ role: 'user', content: 'Yes', inserted_at: `2026-01-05T09:${time}Z` }));
   await api('repeated/messages', { create: true, messages });
-  assert.equal((await cli('doctor', 'repeated', '--json')).out, '{"id":"repeated","seq":3,"problem":"duplicate"}\n');
+  assert.deepEqual((await cli('doctor', '--all', '--json')).out.match(/.*"repeated".*/g), ['{"id":"repeated","seq":3,"problem":"duplicate"}']);
 });
 
 test('tail follows a conversation, and shows an answer while it is written', async (t) => {
@@ -156,6 +157,7 @@ test('tail follows a conversation, and shows an answer while it is written', asy
   await api('live/drafts/d/finish', { message: { role: 'assistant', content: 'Good morning' } });
   await until('its message', () => shown.includes('#2'));
   assert.match(shown, /is writing\n {2}Good morning\n {2}#2\n$/, 'the text is there once');
+  assert.doesNotMatch(shown, /\x1b\[\d+m/, 'NO_COLOR');
 });
 
 test('bash completes commands, options and ids', async () => {
@@ -168,6 +170,7 @@ test('bash completes commands, options and ids', async () => {
     done`;
   const { stdout } = await promisify(execFile)('bash', ['--norc', '-c', script], { env: { ...env, PATH: `${directory}${delimiter}${process.env['PATH']}` } });
   assert.deepEqual(stdout.trim().split('\n'), ['show', 'blue', 'openai anthropic ai-sdk openai-responses', '--all']);
+  assert.match(await output('completion', 'zsh'), /^#compdef fastpaca/);
 });
 
 test('window prints a request of the Responses API, and explains what a format leaves out', async () => {

@@ -1,9 +1,6 @@
 /** The reading half of `fastpaca import`, which needs no node: order, ids, times and refusals. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import fc from 'fast-check';
 import { Refusal } from '../../cli/src/formats/index.ts';
 import { readTime } from '../../cli/src/formats/times.ts';
@@ -13,9 +10,7 @@ import { readFile } from '../../cli/src/import/read-files.ts';
 import { Spool } from '../../cli/src/import/spool.ts';
 import '../support/seed.ts';
 import { fileText, SAMPLES, TIME, type Sample } from './import-samples.ts';
-
-const directory = mkdtempSync(join(tmpdir(), 'fastpaca-plan-'));
-after(() => rmSync(directory, { recursive: true }));
+import { save } from './files-fixtures.ts';
 
 const user = (content: string, more = {}): object => ({ role: 'user', content, ...more });
 
@@ -26,8 +21,7 @@ async function planned(
 ): Promise<Record<string, PlannedMessage[]>> {
   const plan = new Plan(options, new Spool(512));
   try {
-    writeFileSync(join(directory, 'file'), fileText(records));
-    await readFile(join(directory, 'file'), plan, options);
+    await readFile(save(fileText(records), 'file'), plan, options);
     return Object.fromEntries(
       [...plan.conversations()].map((each) => [each.id, [...plan.messages(each)]]),
     );
@@ -62,26 +56,64 @@ test('rows in any order are grouped and sorted', async () => {
   );
 });
 
-test('a list stays one conversation if only some of its messages name it', async () => {
-  const messages = [user('a'), user('b', { session_id: 's' }), user('c')];
-  for (const records of [messages, [{ messages }]]) {
-    assert.deepEqual(await texts(records), { file: 'a b c' });
+const [a, b, c] = [user('a'), user('b'), user('c')];
+const NAMED = [a, user('b', { session_id: 's' }), c];
+const CLAUDE = { parentUuid: null, sessionId: 's', type: 'user', message: a };
+const CSV = 'ticket,role,content,date\n1,agent,a,01/02/2025\n1,user,b,02/01/2025\n2,user,c,\n';
+const TICKETS = { groupBy: 'Ticket', role: new Map([['agent', 'assistant']]) };
+const dated = (day: number) => user(String(day), { created_at: `2025-03-0${day}` });
+const inChat = (text: string, more: object) => user(text, { chatId: 1, ...more });
+
+test('records give their conversations, under their names and in their order', async () => {
+  const cases: [Sample['records'], Record<string, string>, ImportOptions?][] = [
+    [NAMED, { file: 'a b c' }],
+    [[{ messages: NAMED }], { file: 'a b c' }],
+    [[{ messages: [a] }, { messages: [b] }], { file: 'a', 'file-2': 'b' }],
+    [[[a], [a, b]].map((messages) => ({ id: 'c', messages })), { c: 'a b' }],
+    [['user', 'assistant', 'user'].map((type) => ({ ...CLAUDE, type })), { s: 'a a a' }],
+    [[{ ...CLAUDE, isSidechain: true, agentId: 'x' }], { 's~agent-x': 'a' }],
+    [[user('a', { conversation_id: 1 }), user('b', { thread_id: 2 })], { 1: 'a', 2: 'b' }],
+    [[2, 1, 3].map((seq) => inChat(String(seq), { seq })), { 1: '1 2 3' }],
+    [[{ messages: [2, 1, 3].map(dated) }], { file: '2 1 3' }],
+    [[{ messages: [3, 2, 1].map(dated) }], { file: '1 2 3' }],
+    [[{ messages: [3, 2, 1].map(dated) }], { file: '3 2 1' }, { order: 'oldest-first' }],
+    ['id,chat_id,role,content\n10.0,7.0,user,2.0\n9.0,7,user,1.0\n', { 7: '1.0 2.0' }],
+    [CSV, { 1: 'b a', 2: 'c' }, { ...TICKETS, dates: 'day-first' }],
+    [CSV, { 1: 'a b', 2: 'c' }, { ...TICKETS, dates: 'month-first' }],
+    [CSV, { 1: 'b a', 2: 'c' }, { ...TICKETS, dates: 'ignore', order: 'newest-first' }],
+    ['id,role,content\n1,user,yes\n1,user,yes\n', { 1: 'yes yes' }, { groupBy: 'id' }],
+    [[{ prompt: 'q', chosen: 'a', rejected: 'b' }], { file: 'q a' }, { branches: false }],
+    [[{ custom_id: 'anthropic', params: { messages: [a] } }], { anthropic: 'a' }],
+    [[{ key: 'gemini', request: { contents: [{ parts: [{ text: 'a' }] }] } }], { gemini: 'a' }],
+    [[{ recordId: 'bedrock', modelInput: { messages: [a] } }], { bedrock: 'a' }],
+  ];
+  for (const [records, expected, options] of cases) {
+    assert.deepEqual(await texts(records, options), expected, JSON.stringify(records));
   }
 });
 
-test('a session of Claude Code without parents has no branches', async () => {
-  const entry = { parentUuid: null, sessionId: 's' };
-  const records = ['user', 'assistant', 'user'].map((type) => ({
-    ...entry,
-    type,
-    message: user(type),
-  }));
-  assert.deepEqual(await texts(records), { s: 'user assistant user' });
+test('other fields become metadata, and files outside the JSON their names', async () => {
+  assert.deepEqual((await planned([user('a', { mood: 7 })]))['file']?.[0]?.metadata, { mood: 7 });
+  const said = { text: 'a', content: 'a', files: [{ file_name: 'x.pdf', filename: 'x.pdf' }] };
+  const message = { author: { role: 'user' }, content: { asset_pointer: 'x.pdf' } };
+  for (const record of [
+    { uuid: 'c', chat_messages: [{ ...said, sender: 'human' }] },
+    { conversationId: 'c', messages: [{ ...said, messageId: 'm', isCreatedByUser: true }] },
+    { current_node: 'm', mapping: { m: { parent: null, message } } },
+  ]) {
+    const [[first] = []] = Object.values(await planned([record]));
+    assert.match(JSON.stringify(first?.parts), /x\.pdf/);
+  }
 });
 
-test('ids that pandas wrote as fractions are whole numbers', async () => {
-  const csv = 'id,chat_id,role,content\n10.0,7.0,user,2.0\n9.0,7,user,1.0\n';
-  assert.deepEqual(await texts(csv), { 7: '1.0 2.0' });
+test('a conversation may have 1,000 other branches', async () => {
+  const answer = (id: number) => ({ id, parent_id: 'q', role: 'assistant', content: 'a' });
+  const tree = (length: number) => {
+    const answers = Array.from({ length }, (_, id) => answer(id));
+    return planned([{ messages: [user('q', { id: 'q', parent_id: null }), ...answers] }]);
+  };
+  assert.equal(Object.keys(await tree(1001)).length, 1001);
+  await assert.rejects(tree(1002), /1001 branches; the limit is 1000/);
 });
 
 test('numbers keep their digits, as ids and in parts', async () => {
@@ -91,14 +123,7 @@ test('numbers keep their digits, as ids and in parts', async () => {
   assert.match(JSON.stringify(all), /^{"9007199254740993":\[{"id":"0",.*"n":9007199254740995/);
 });
 
-test('a repeated conversation or row counts once, and a repeated id loses no message', async () => {
-  assert.deepEqual(
-    await texts([
-      { id: 'c', messages: [user('a')] },
-      { id: 'c', messages: [user('a'), user('b')] },
-    ]),
-    { c: 'a b' },
-  );
+test('a repeated row counts once, and a repeated id loses no message', async () => {
   const { c = [] } = await planned(
     ['a', 'a', 'b'].map((text) => user(text, { id: 'm', chatId: 'c' })),
   );
@@ -108,26 +133,6 @@ test('a repeated conversation or row counts once, and a repeated id loses no mes
       ['m', undefined],
       [undefined, 'm'],
     ],
-  );
-});
-
-test('options settle what a file leaves open', async () => {
-  const csv = 'ticket,role,content,date\n1,agent,a,01/02/2025\n1,user,b,02/01/2025\n2,user,c,\n';
-  const options = { groupBy: 'Ticket', role: new Map([['agent', 'assistant']]) };
-  assert.deepEqual(await texts(csv, { ...options, dates: 'day-first' }), { 1: 'b a', 2: 'c' });
-  assert.deepEqual(await texts(csv, { ...options, dates: 'month-first' }), { 1: 'a b', 2: 'c' });
-  assert.deepEqual(await texts(csv, { ...options, dates: 'ignore', order: 'newest-first' }), {
-    1: 'b a',
-    2: 'c',
-  });
-  assert.deepEqual(await texts('id,role,content\n1,user,yes\n1,user,yes\n', { groupBy: 'id' }), {
-    1: 'yes yes',
-  });
-  assert.deepEqual(
-    await texts([{ prompt: 'q', chosen: 'a', rejected: 'b' }], { branches: false }),
-    {
-      file: 'q a',
-    },
   );
 });
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { ConfigError, loadConfig, VARIABLES } from '../../src/config/config.ts';
-import type { Variable } from '../../src/config/config.ts';
+import type { Config, Variable } from '../../src/config/config.ts';
 
 const SECRET = 'sixteen-or-more-characters';
 const EXAMPLE = new URL('../../fastpaca.example.env', import.meta.url);
@@ -18,23 +18,43 @@ function refused(env: Record<string, string>): ConfigError {
   return assert.fail(`accepted ${JSON.stringify(env)}`);
 }
 
-test('an empty environment gives the documented defaults, frozen', () => {
+test('each variable sets its own field, and has the documented default if it is empty', () => {
+  const MiB = 1024 * 1024;
+  const rows: [variable: string, field: keyof Config, unset: unknown, text: string, set?: unknown][] = [
+    ['PORT', 'port', 4000, '1'],
+    ['FASTPACA_HOST', 'host', '0.0.0.0', '::1', '::1'],
+    ['FASTPACA_NODE_NAME', 'nodeName', null, 'a', 'a'],
+    ['FASTPACA_ZONE', 'zone', null, 'eu:1', 'eu:1'],
+    ['FASTPACA_RAFT_DATA_DIR', 'dataDir', 'data', '/d', '/d'],
+    ['FASTPACA_CLUSTER_SIZE', 'clusterSize', 1, '1'],
+    ['FASTPACA_NODE_DEAD_AFTER_MS', 'nodeDeadAfterMs', 600_000, '1000'],
+    ['FASTPACA_LOG_KEEP_BYTES', 'logKeepBytes', 4 * MiB, '65536'],
+    ['FASTPACA_TOKEN_ESTIMATOR', 'tokenModel', 'gpt-4o', 'tiktoken:gpt-5.2', 'gpt-5.2'],
+    ['FASTPACA_MAX_MESSAGE_BYTES', 'messageBytesMax', MiB, '1024'],
+    ['FASTPACA_MAX_BODY_BYTES', 'bodyBytesMax', 48 * MiB, '1048576'],
+    ['FASTPACA_MAX_DRAFT_BYTES', 'draftBytesMax', 4 * MiB, '1024'],
+    ['FASTPACA_MAX_DRAFTS', 'draftsMax', 16, '1'],
+    ['FASTPACA_MAX_DEPTH', 'depthMax', 64, '8'],
+    ['FASTPACA_REQUEST_TIMEOUT_MS', 'requestTimeoutMs', 5000, '100'],
+    ['FASTPACA_STREAM_MAX_CONNECTIONS', 'streamConnectionsMax', 512, '0'],
+    ['FASTPACA_DISK_SOFT_FREE_BYTES', 'diskSoftFreeBytes', 512 * MiB, '134217728'],
+    ['FASTPACA_DISK_HARD_FREE_BYTES', 'diskHardFreeBytes', 128 * MiB, '0'],
+    ['FASTPACA_BALLAST_BYTES', 'ballastBytes', 64 * MiB, '0'],
+    ['FASTPACA_TAIL_KEEP', 'tailKeep', 1000, '1'],
+    ['FASTPACA_RATE_LIMIT', 'rateLimit', null, '600'],
+    ['FASTPACA_CORS_ORIGINS', 'corsOrigins', [], 'https://a.example, http://localhost:3000', ['https://a.example', 'http://localhost:3000']],
+    ['FASTPACA_CORS_ORIGINS', 'corsOrigins', [], '*', ['*']],
+    ['FASTPACA_AUDIT', 'audit', 'off', 'File', { path: 'data/audit.jsonl' }],
+    ['FASTPACA_JWT_ISSUER', 'jwt', null, ' ', null],
+  ];
+  for (const [variable, field, unset, text, set = Number(text)] of rows) {
+    assert.deepEqual(['', text].map((value) => loadConfig({ [variable]: value })[field]), [unset, set], variable);
+  }
+  for (const level of ['trace', 'debug', 'info', 'warn', 'error', 'silent']) assert.equal(loadConfig({ FASTPACA_LOG_LEVEL: level }).logLevel, level);
   const config = loadConfig({});
-  assert.equal(config.port, 4000);
-  assert.equal(config.clusterSize, 1);
-  assert.equal(config.dataDir, 'data');
-  assert.equal(loadConfig({ FASTPACA_TOKEN_ESTIMATOR: 'tiktoken:gpt-5.2' }).tokenModel, 'gpt-5.2');
-  assert.equal(config.tokenModel, 'gpt-4o');
-  assert.equal(config.messageBytesMax, 1024 * 1024);
-  assert.equal(config.bodyBytesMax, 48 * 1024 * 1024);
-  assert.equal(config.depthMax, 64);
-  assert.equal(config.logKeepBytes, 4 * 1024 * 1024);
-  assert.equal(config.diskSoftFreeBytes, 512 * 1024 * 1024);
-  assert.equal(config.diskHardFreeBytes, 128 * 1024 * 1024);
-  assert.equal(config.ballastBytes, 64 * 1024 * 1024);
-  assert.deepEqual(config.apiKeys, []);
+  assert.deepEqual([config.apiKeys, config.archiver, config.traces.settings], [[], null, null]);
   assert.ok(Object.isFrozen(config) && Object.isFrozen(config.apiKeys) && Object.isFrozen(config.clusterSeeds));
-  assert.equal(config.archiver, null);
+  assert.equal(loadConfig({ OTEL_EXPORTER_OTLP_ENDPOINT: 'http://collector:4318' }).traces.settings?.url, 'http://collector:4318/v1/traces');
 });
 
 test('the founding size is 1 alone, else the larger of 3 and the seeds listed, unless given', () => {
@@ -45,39 +65,41 @@ test('the founding size is 1 alone, else the larger of 3 and the seeds listed, u
 });
 
 test('a bad value is refused by name, with what was given and what is allowed', () => {
-  const cases: [Record<string, string>, string, RegExp][] = [
-    [{ PORT: 'http' }, 'PORT', /"http".*integer from 1 to 65535/],
-    [{ PORT: '0' }, 'PORT', /integer from 1/],
-    [{ PORT: '4e3' }, 'PORT', /integer/],
-    [{ FASTPACA_NODE_NAME: 'a b' }, 'FASTPACA_NODE_NAME', /letters/],
-    [{ FASTPACA_NODE_NAME: 'x'.repeat(65) }, 'FASTPACA_NODE_NAME', /64/],
-    [{ FASTPACA_CLUSTER_SEED: 'a:1,b' }, 'FASTPACA_CLUSTER_SEED', /host:port/],
-    [{ FASTPACA_CLUSTER_SEED: 'a:1,,b:2' }, 'FASTPACA_CLUSTER_SEED', /host:port/],
-    [{ FASTPACA_CLUSTER_SEED: 'a:65536' }, 'FASTPACA_CLUSTER_SEED', /host:port/],
-    [{ FASTPACA_ADVERTISE: 'http://a:1' }, 'FASTPACA_ADVERTISE', /host:port/],
-    [{ FASTPACA_ADVERTISE: 'a:99999' }, 'FASTPACA_ADVERTISE', /host:port/],
-    [{ FASTPACA_CLUSTER_SIZE: '3' }, 'FASTPACA_CLUSTER_SIZE', /seeds/],
-    [{ FASTPACA_CLUSTER_SIZE: '1', FASTPACA_CLUSTER_SEED: 'a:1,b:1' }, 'FASTPACA_CLUSTER_SIZE', /cluster of its own/],
-    [{ FASTPACA_ALLOWED_HOSTS: 'store.example:4000' }, 'FASTPACA_ALLOWED_HOSTS', /without scheme and port/],
-    [{ FASTPACA_ALLOWED_HOSTS: 'store.example,*' }, 'FASTPACA_ALLOWED_HOSTS', /host names/],
-    [{ FASTPACA_LOG_LEVEL: 'loud' }, 'FASTPACA_LOG_LEVEL', /trace/],
-    [{ FASTPACA_TOKEN_ESTIMATOR: 'gpt-4o' }, 'FASTPACA_TOKEN_ESTIMATOR', /tiktoken:MODEL/],
-    [{ FASTPACA_TOKEN_ESTIMATOR: 'tiktoken:gtp-4o' }, 'FASTPACA_TOKEN_ESTIMATOR', /gpt-4o-….*o200k_base/],
-    [{ MIGRATE_ON_BOOT: 'maybe' }, 'MIGRATE_ON_BOOT', /true or false/],
-    [{ FASTPACA_ARCHIVER_ENABLED: 'maybe' }, 'FASTPACA_ARCHIVER_ENABLED', /true or false/],
-    [{ FASTPACA_MAX_BODY_BYTES: '4096' }, 'FASTPACA_MAX_BODY_BYTES', /FASTPACA_MAX_MESSAGE_BYTES/],
-    [{ FASTPACA_DISK_HARD_FREE_BYTES: '999999999999' }, 'FASTPACA_DISK_HARD_FREE_BYTES', /SOFT/],
-    [{ FASTPACA_REQUEST_TIMEOUT_MS: '-1' }, 'FASTPACA_REQUEST_TIMEOUT_MS', /integer from 100/],
-    [{ FASTPACA_RATE_LIMIT: 'many' }, 'FASTPACA_RATE_LIMIT', /integer from 0/],
-    [{ FASTPACA_CORS_ORIGINS: 'https://a.example/' }, 'FASTPACA_CORS_ORIGINS', /without a path/],
-    [{ FASTPACA_CORS_ORIGINS: 'https://A.example' }, 'FASTPACA_CORS_ORIGINS', /lower case/],
-    [{ FASTPACA_CORS_ORIGINS: 'app.example.com' }, 'FASTPACA_CORS_ORIGINS', /origins/],
-    [{ FASTPACA_CORS_ORIGINS: '*,https://a.example' }, 'FASTPACA_CORS_ORIGINS', /\* alone/],
-    [{ FASTPACA_CORS_ORIGINS: 'null' }, 'FASTPACA_CORS_ORIGINS', /origins/],
-    [{ OTEL_EXPORTER_OTLP_ENDPOINT: 'collector:4318' }, 'OTEL_EXPORTER_OTLP_ENDPOINT', /http:/],
-    [{ FASTPACA_POSTGRES_URL: 'mysql://x' }, 'FASTPACA_POSTGRES_URL', /postgres/],
+  const cases: [Record<string, string>, RegExp][] = [
+    [{ PORT: 'http' }, /"http".*integer from 1 to 65535/],
+    [{ PORT: '0' }, /integer from 1/],
+    [{ PORT: '4e3' }, /integer/],
+    [{ FASTPACA_NODE_NAME: 'a b' }, /letters/],
+    [{ FASTPACA_NODE_NAME: 'x'.repeat(65) }, /64/],
+    [{ FASTPACA_CLUSTER_SEED: 'a:1,b' }, /host:port/],
+    [{ FASTPACA_CLUSTER_SEED: 'a:1,,b:2' }, /host:port/],
+    [{ FASTPACA_CLUSTER_SEED: 'a:65536' }, /host:port/],
+    [{ FASTPACA_ADVERTISE: 'http://a:1' }, /host:port/],
+    [{ FASTPACA_ADVERTISE: 'a:99999' }, /host:port/],
+    [{ FASTPACA_CLUSTER_SIZE: '3' }, /seeds/],
+    [{ FASTPACA_CLUSTER_SIZE: '1', FASTPACA_CLUSTER_SEED: 'a:1,b:1' }, /cluster of its own/],
+    [{ FASTPACA_ALLOWED_HOSTS: 'store.example:4000' }, /without scheme and port/],
+    [{ FASTPACA_ALLOWED_HOSTS: 'store.example,*' }, /host names/],
+    [{ FASTPACA_AUDIT: 'true' }, /off, stdout, file/],
+    [{ FASTPACA_LOG_LEVEL: 'loud' }, /trace/],
+    [{ FASTPACA_TOKEN_ESTIMATOR: 'gpt-4o' }, /tiktoken:MODEL/],
+    [{ FASTPACA_TOKEN_ESTIMATOR: 'tiktoken:gtp-4o' }, /gpt-4o-….*o200k_base/],
+    [{ MIGRATE_ON_BOOT: 'maybe' }, /true or false/],
+    [{ FASTPACA_ARCHIVER_ENABLED: 'maybe' }, /true or false/],
+    [{ FASTPACA_MAX_BODY_BYTES: '1048575' }, /FASTPACA_MAX_MESSAGE_BYTES/],
+    [{ FASTPACA_DISK_HARD_FREE_BYTES: '999999999999' }, /SOFT/],
+    [{ FASTPACA_REQUEST_TIMEOUT_MS: '-1' }, /integer from 100/],
+    [{ FASTPACA_RATE_LIMIT: 'many' }, /integer from 0/],
+    [{ FASTPACA_CORS_ORIGINS: 'https://a.example/' }, /without a path/],
+    [{ FASTPACA_CORS_ORIGINS: 'https://A.example' }, /lower case/],
+    [{ FASTPACA_CORS_ORIGINS: 'app.example.com' }, /origins/],
+    [{ FASTPACA_CORS_ORIGINS: '*,https://a.example' }, /\* alone/],
+    [{ FASTPACA_CORS_ORIGINS: 'null' }, /origins/],
+    [{ OTEL_EXPORTER_OTLP_ENDPOINT: 'collector:4318' }, /http:/],
+    [{ FASTPACA_POSTGRES_URL: 'mysql://x' }, /postgres/],
   ];
-  for (const [env, variable, message] of cases) {
+  for (const [env, message] of cases) {
+    const [variable = ''] = Object.keys(env);
     const error = refused(env);
     assert.equal(error.variable, variable);
     assert.match(error.message, message);
@@ -85,18 +107,12 @@ test('a bad value is refused by name, with what was given and what is allowed', 
   }
 });
 
-test('limits and origins are off unless given', () => {
-  const off = loadConfig({ FASTPACA_RATE_LIMIT: '0', FASTPACA_CORS_ORIGINS: '' });
-  assert.deepEqual([off.rateLimit, off.corsOrigins, off.traces.settings], [null, [], null]);
-  const on = loadConfig({ FASTPACA_RATE_LIMIT: '600', FASTPACA_CORS_ORIGINS: 'https://a.example, http://localhost:3000', OTEL_EXPORTER_OTLP_ENDPOINT: 'http://collector:4318' });
-  assert.deepEqual([on.rateLimit, on.corsOrigins, on.traces.settings?.url], [600, ['https://a.example', 'http://localhost:3000'], 'http://collector:4318/v1/traces']);
-  assert.deepEqual(loadConfig({ FASTPACA_CORS_ORIGINS: '*' }).corsOrigins, ['*']);
-});
-
 test('a secret that is set but empty is refused, and a bad one is not repeated in the message', () => {
-  for (const variable of ['FASTPACA_API_KEY', 'FASTPACA_CLUSTER_SECRET', 'FASTPACA_METRICS_TOKEN']) {
+  for (const name of ['KEYS_FILE', 'JWT_JWKS', 'JWT_CONTEXTS', 'JWT_TENANT', 'JWT_RIGHTS']) assert.match(refused({ [`FASTPACA_${name}`]: ' ' }).message, /set but empty/);
+  for (const variable of ['FASTPACA_API_KEY', 'FASTPACA_CLUSTER_SECRET', 'FASTPACA_METRICS_TOKEN', 'FASTPACA_JWT_SECRET', 'FASTPACA_COMPACTION_WEBHOOK_SECRET']) {
+    assert.doesNotThrow(() => loadConfig({ [variable]: 's'.repeat(16) }));
     assert.match(refused({ [variable]: '' }).message, /empty/);
-    for (const bad of ['hunter2 hunter2 hunter2', 'hunter2', `${SECRET},hunter2`]) {
+    for (const bad of ['hunter2 hunter2 hunter2', 'hunter2'.padEnd(15, '!'), `${SECRET},hunter2`]) {
       const { message } = refused({ [variable]: bad });
       assert.match(message, /16 to 512 visible ASCII characters/);
       assert.ok(!message.includes('hunter2'));
@@ -113,6 +129,8 @@ test('the archive needs a database and two connections, and only then are its sh
   const archiver = loadConfig({ ...on, DATABASE_URL: url }).archiver;
   assert.deepEqual(archiver, { postgresUrl: url, postgresEnv: {}, poolSize: 10, flushIntervalMs: 5000, batchSize: 5000, migrateOnBoot: true });
   assert.ok(Object.isFrozen(archiver));
+  const tuned = { DB_POOL_SIZE: '2', FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '30', FASTPACA_ARCHIVER_BATCH_SIZE: '4', MIGRATE_ON_BOOT: 'false' };
+  assert.deepEqual(loadConfig({ ...on, DATABASE_URL: url, ...tuned }).archiver, { ...archiver, poolSize: 2, flushIntervalMs: 30, batchSize: 4, migrateOnBoot: false });
   const socket = { ...on, DATABASE_URL: 'postgres://user:hunter2@/fastpaca?host=/cloudsql/a:b:c', PGSSLROOTCERT: '/ca.crt' };
   assert.deepEqual(loadConfig(socket).archiver?.postgresEnv, { PGSSLROOTCERT: '/ca.crt' });
   assert.match(refused({ ...socket, PGSSLMODE: 'on' }).message, /PGSSLMODE is "on"; allowed: disable, /);

@@ -67,6 +67,13 @@ test('a line that is not understood fails the check by its number, without its s
   assert.match(load('#'.repeat(2 ** 20 + 1)).problems.join(), /may have 1048576/);
 });
 
+test('of the variables of an application, a node takes those of its libraries', () => {
+  const lines = 'NODE_ENV=a\nOTEL_SERVICE_NAME=a\nPGSSLMODE=a\nDATABASE_URL=a\nHOST=a\n';
+  const taken = (more: string) => Object.keys(load(`${lines}${more}`).variables).slice(0, 4);
+  assert.deepEqual(taken(''), ['NODE_ENV', 'OTEL_SERVICE_NAME', 'PGSSLMODE']);
+  assert.deepEqual(taken('FASTPACA_ARCHIVER_ENABLED=true'), [...taken(''), 'DATABASE_URL']);
+});
+
 test('single quotes keep # and $', () => {
   assert.equal(load(`${NAME}='\${A}#b'`).variables[NAME], '${A}#b');
 });

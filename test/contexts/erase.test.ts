@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { projectView, windowAt, type Command, type NewMessage } from '../../src/contexts/index.ts';
+import { replyError } from '../../src/service/reply-errors.ts';
 import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, result, system, text, textOf, tool, user, type Part } from '../support/contexts-fixture.ts';
 import { checkSums, erase, fork } from './models/edits.ts';
 
@@ -153,6 +154,15 @@ describe('erased messages', () => {
     await erase(rows);
     assert.deepEqual(rowsWith(rows, 'falcon'), []);
     assert.equal(codeOf(rows.run(add('b', 0)).reply), 'ok');
+  });
+
+  it('are refused with 429 beyond 1000 pending erasures', () => {
+    const rows = created();
+    rows.run(append(Array.from({ length: 1000 }, () => user())));
+    rows.run(append([user()]));
+    for (let seq = 1; seq <= 1000; seq++) assert.equal(codeOf(rows.run(edit(seq, null, true)).reply), 'ok');
+    for (const command of [edit(1001, null, true), append([], { rewindTo: 1000, erase: true })]) assert.equal(codeOf(rows.run(command).reply), 'erasures_pending');
+    assert.equal(replyError('c', { ok: false, code: 'erasures_pending' }).status, 429);
   });
 
   it('can have been removed before, or be only in the archive', async () => {

@@ -29,12 +29,12 @@ function tokensOf({ command }: MadeCommand): number[] {
 
 test('small bodies become commands at once, others on a thread, with the same result', async (t) => {
   const ingest = await started(t);
-  const small = body('Hello, world!');
+  const small = body('Hello, world!', ' '.repeat(10 * 1024 - body('Hello, world!').length));
   const here = ingest.command(small, REQUEST, () => 'a');
   assert.ok(!(here instanceof Promise));
   assert.deepEqual(tokensOf(here), [4]);
   assert.deepEqual(here.roles, ['user']);
-  for (const length of [SYNC_BYTES_MAX, 100 * 1024]) {
+  for (const length of [10 * 1024 + 1 - body('Hello, world!').length, 100 * 1024]) {
     const there = ingest.command(body('Hello, world!', ' '.repeat(length)), { ...REQUEST, idempotencyKey: 'k' }, () => 'a');
     assert.ok(there instanceof Promise);
     assert.deepEqual(tokensOf(await there), [4]);

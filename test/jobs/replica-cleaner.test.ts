@@ -61,3 +61,15 @@ test('a wait for the log earns no rest', async (t) => {
 test('a pause of the process earns less than a second, however long it was', async (t) => {
   assert.equal(await restAfter(t, { pausedMs: 8000, workMs: 10 }), 800);
 });
+
+test('a replica that cannot clean its disk logs erasure_failed, and is not clean', async () => {
+  const { promise: logged, resolve: warn } = Promise.withResolvers<{ type: string }>();
+  const cleaner = new ReplicaCleaner({
+    host: { trimLog: () => undefined, status: () => ({ firstIndex: 2, fetchingSnapshot: false }) },
+    storage: { durableApplied: () => 1, purgeDeleted: () => Promise.reject(new Error('EIO')) },
+    logger: { warn },
+  });
+  const isClean = () => cleaner.answer({ ask: 'clean', group: 1, upTo: 1, contexts: ['c'] });
+  assert.deepEqual([isClean(), (await logged).type, isClean()], [false, 'erasure_failed', false]);
+  await cleaner.close();
+});

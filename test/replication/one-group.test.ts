@@ -27,7 +27,10 @@ test("a flood of one client's writes to a group is bounded, and another client's
   const before = done.indexOf('modest');
   await Promise.all(flood);
   assert.ok(before >= 0 && before < 1600, `${before} of ${done.length} writes came before it`);
-  assert.ok(refused.length > 0, 'more waits than a client may have');
+  assert.equal(refused.length, 4000 - 768 - 2048, 'one client has 32 MiB waiting, and a write counts 16 KiB');
+  const failing = t.mock.method(mesh.node('node-1').router, 'propose', async () => Promise.reject(new Error('proposed')));
+  await Promise.allSettled(Array.from({ length: 9000 }, (_, i) => store.append(ids[0] ?? '', MESSAGE, null, () => `client-${i % 9}`)));
+  assert.equal(failing.mock.callCount(), 768 + 8192, 'all clients have 128 MiB');
   for (const error of refused) assert.ok(error instanceof ApiError && error.code === 'overloaded' && error.fields['outcome'] === 'not_applied');
 });
 

@@ -24,13 +24,15 @@ export interface Ended {
 }
 
 /** `file` from the root of the repository; of this process' environment it gets PATH alone. */
-export async function execute(file: string, args: readonly string[], { cwd, env }: { cwd: string; env: Record<string, string> }): Promise<Ended> {
+export async function execute(file: string, args: readonly string[], { cwd, env, input }: { cwd: string; env: Record<string, string>; input?: string | undefined }): Promise<Ended> {
   const [command, ...first] = commandOf(file);
-  const child = spawn(command, [...first, ...args], { cwd, env: { PATH: process.env['PATH'] ?? '', NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] ?? '', ...env }, stdio: ['ignore', 'pipe', 'pipe'] });
+  const child = spawn(command, [...first, ...args], { cwd, env: { PATH: process.env['PATH'] ?? '', NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] ?? '', ...env }, stdio: [input === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe'] });
+  // A command may end without reading its input.
+  child.stdin?.on('error', () => undefined).end(input);
   let out = '';
   let err = '';
-  child.stdout.on('data', (chunk) => (out += String(chunk)));
-  child.stderr.on('data', (chunk) => (err += String(chunk)));
+  child.stdout?.on('data', (chunk) => (out += String(chunk)));
+  child.stderr?.on('data', (chunk) => (err += String(chunk)));
   const [code]: unknown[] = await once(child, 'close');
   return { code: Number(code), out, err };
 }

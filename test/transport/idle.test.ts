@@ -1,5 +1,7 @@
 /** An idle node coalesces its timers, loads no unused modules and reads no unchanged files. */
 import assert from 'node:assert/strict';
+import { syncBuiltinESMExports } from 'node:module';
+import timers from 'node:timers/promises';
 import { describe, it, type TestContext } from 'node:test';
 import { IDLE_TICKS, Ticker } from '../../src/transport/timers.ts';
 import { Expiry } from '../../src/jobs/expiry.ts';
@@ -107,10 +109,12 @@ it('a group in which nothing was applied is searched for expired contexts and dr
     router: { hasFormat: () => false, propose: async () => undefined },
     logger: { warn: () => undefined },
     now: () => 0,
-    scanIntervalMs: 1,
   });
+  const sleep = t.mock.method(timers, 'setTimeout', () => timers.setImmediate(true));
+  syncBuiltinESMExports();
   expiry.open();
   t.after(() => expiry.close());
   await enough;
+  assert.equal(sleep.mock.calls[0]?.arguments[0], 5000, 'a context ends a few seconds after its ttl');
   assert.deepEqual(searched, ['7 expiring', '7 draft', '7 expiring', '7 draft'], 'in the first lap, and in the one after something was applied');
 });

@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { Server } from 'node:http';
 import { connect, createServer as createTcpServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, afterEach, before, test } from 'node:test';
+import { after, afterEach, test } from 'node:test';
+import { WebSocket } from 'ws';
 import type { PeerRefusal } from '../../src/telemetry/metrics.ts';
 import { PeerDialer, PeerDoor, PeerKeys } from '../../src/transport/channel.ts';
 import type { ClockReading } from '../../src/transport/clock.ts';
@@ -20,14 +21,12 @@ import { type RequestFailure, RequestKind } from '../../src/transport/peer-netwo
 import { PeerRegistry } from '../../src/transport/peer-registry.ts';
 import { Turn } from '../../src/transport/timers.ts';
 import { FileFacts } from '../support/cluster-facts.ts';
+import { until } from '../support/processes.ts';
 
 const CLUSTER = 'c0ffee';
-let directory = '';
+const directory = mkdtempSync(join(tmpdir(), 'fastpaca-links-'));
 const running: TestNode[] = [];
 
-before(() => {
-  directory = mkdtempSync(join(tmpdir(), 'fastpaca-links-'));
-});
 after(() => rmSync(directory, { recursive: true, force: true }));
 afterEach(async () => {
   await Promise.all(running.splice(0).map((node) => node.stop()));
@@ -121,8 +120,7 @@ class TestNode {
   }
 
   get port(): number {
-    const address = this.server.address();
-    return typeof address === 'object' && address !== null ? address.port : 0;
+    return (this.server.address() as AddressInfo | null)?.port ?? 0;
   }
 
   get address(): string {
@@ -143,20 +141,27 @@ function peerMap(...nodes: TestNode[]): Map<string, string> {
   return new Map(nodes.map((node) => [node.identity.name, node.address]));
 }
 
-async function until(condition: () => boolean, what: string, boundMs = 30_000): Promise<void> {
-  const deadline = performance.now() + boundMs;
-  while (!condition()) {
-    if (performance.now() > deadline) assert.fail(`not within ${boundMs} ms: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 5));
-  }
+function introduce(...nodes: TestNode[]): void {
+  for (const node of nodes) node.links.setPeers(peerMap(...nodes));
 }
 
-async function linked(...names: string[]): Promise<TestNode[]> {
+async function linked<const Names extends string[]>(...names: Names): Promise<{ [I in keyof Names]: TestNode }> {
   const nodes: TestNode[] = [];
   for (const name of names) nodes.push(await TestNode.start({ name }));
-  for (const node of nodes) node.links.setPeers(peerMap(...nodes));
-  await until(() => nodes.every((node) => node.links.up().length === nodes.length - 1), 'all links up');
-  return nodes;
+  introduce(...nodes);
+  await until('all links up', () => nodes.every((node) => node.links.up().length === nodes.length - 1));
+  return nodes as { [I in keyof Names]: TestNode };
+}
+
+/** Links `name` with `witness`, copies its disk to `DISK-copy`, and stops it after a further promise. */
+async function outgrowCopy(witness: TestNode, name: string, disk: string): Promise<void> {
+  const node = await TestNode.start({ name, disk });
+  introduce(witness, node);
+  await until('first checkpoint', () => node.fence.checkpoint === 1);
+  copyFileSync(join(directory, disk), join(directory, `${disk}-copy`));
+  node.promises += 1;
+  // Nothing else happens: the checkpoint at the end is the one that proves it.
+  await node.stop();
 }
 
 interface Outcome {
@@ -175,13 +180,12 @@ function ask(node: TestNode, to: string, body: string, timeoutMs = 5000): Outcom
 
 test('three nodes link pairwise and carry frames both ways in order', async () => {
   const [a, b, c] = await linked('a', 'b', 'c');
-  assert.ok(a && b && c);
   for (let i = 0; i < 500; i++) {
     assert.ok(a.links.send('b', Buffer.from(`a${i}`)));
     assert.ok(b.links.send('a', Buffer.from(`b${i}`)));
     assert.ok(c.links.send('a', Buffer.from(`c${i}`)));
   }
-  await until(() => a.frames.length === 1000 && b.frames.length === 500, 'frames arrive');
+  await until('frames arrive', () => a.frames.length === 1000 && b.frames.length === 500);
   const texts = (node: TestNode, from: string): string[] => node.frames.filter((f) => f.from === from).map((f) => f.frame.toString());
   assert.deepEqual(texts(b, 'a'), Array.from({ length: 500 }, (_, i) => `a${i}`));
   assert.deepEqual(texts(a, 'b'), Array.from({ length: 500 }, (_, i) => `b${i}`));
@@ -193,107 +197,99 @@ test('a peer sends its clocks before any other frame', async () => {
   const a = await TestNode.start({ name: 'a' });
   const b = await TestNode.start({ name: 'b' });
   for (const node of [a, b]) node.greet = (peer) => node.links.send(peer, Buffer.from('at once'));
-  for (const node of [a, b]) node.links.setPeers(peerMap(a, b));
-  await until(() => a.frames.length === 1 && b.frames.length === 1, 'frames arrive');
+  introduce(a, b);
+  await until('frames arrive', () => a.frames.length === 1 && b.frames.length === 1);
   for (const [node, peer] of [[a, 'b'], [b, 'a']] as const) assert.deepEqual(node.readings[0], { from: peer, reading: { clockMs: 7, agreedMs: 5 }, frames: 0 });
 });
 
 test('a frame may be reused by its sender at once', async () => {
   const [a, b] = await linked('a', 'b');
-  assert.ok(a && b);
   const frame = Buffer.from('first');
   a.links.send('b', frame);
   frame.write('xxxxx');
-  await until(() => b.frames.length === 1, 'frame arrives');
+  await until('frame arrives', () => b.frames.length === 1);
   assert.equal(b.frames[0]?.frame.toString(), 'first');
 });
 
 test('requests are answered by id, in whatever order the answers come', async () => {
   const [a, b] = await linked('a', 'b');
-  assert.ok(a && b);
   const held: (() => void)[] = [];
   b.serve = (body, reply) => held.push(() => reply(Buffer.from(`answer to ${Buffer.from(body)}`)));
   const outcomes = Array.from({ length: 50 }, (_, i) => ask(a, 'b', `q${i}`));
-  await until(() => held.length === 50, 'requests arrive');
+  await until('requests arrive', () => held.length === 50);
   for (const answer of held.reverse()) answer();
-  await until(() => outcomes.every((o) => o.length === 1), 'answers arrive');
+  await until('answers arrive', () => outcomes.every((o) => o.length === 1));
   outcomes.forEach((o, i) => assert.deepEqual(o, [{ failure: null, answer: `answer to q${i}` }]));
 });
 
 test('both directions ask at once, and a second reply changes nothing', async () => {
   const [a, b] = await linked('a', 'b');
-  assert.ok(a && b);
   b.serve = (body, reply) => {
     reply(body);
     reply(Buffer.from('again'));
   };
   const there = ask(a, 'b', 'x');
   const back = ask(b, 'a', 'y');
-  await until(() => there.length + back.length === 2, 'answers arrive');
+  await until('answers arrive', () => there.length + back.length === 2);
   assert.deepEqual([...there, ...back], [{ failure: null, answer: 'x' }, { failure: null, answer: 'y' }]);
 });
 
 test('a handler that throws is remote_error, and the link stays', async () => {
   const [a, b] = await linked('a', 'b');
-  assert.ok(a && b);
   b.serve = () => {
     throw new Error('broken');
   };
   const failed = ask(a, 'b', 'x');
-  await until(() => failed.length === 1, 'failure arrives');
+  await until('failure arrives', () => failed.length === 1);
   assert.deepEqual(failed, [{ failure: 'remote_error', answer: null }]);
   assert.ok(a.links.isUp('b'));
 });
 
 test('a request of a kind that only a later version knows is remote_error', async () => {
   const [a, b] = await linked('a', 'b');
-  assert.ok(a && b);
   const failure = await new Promise((resolve) => a.links.request('b', 250 as never, Buffer.alloc(0), 5000, resolve));
   assert.deepEqual([failure, b.warnings], ['remote_error', []]);
 });
 
 test('a request without an answer is lost after its time, and a late answer is ignored', async () => {
   const [a, b] = await linked('a', 'b');
-  assert.ok(a && b);
   let late = (): void => {};
   b.serve = (body, reply) => {
     late = () => reply(body);
   };
   const outcome = ask(a, 'b', 'x', 200);
-  await until(() => outcome.length === 1, 'time runs out');
+  await until('time runs out', () => outcome.length === 1);
   assert.deepEqual(outcome, [{ failure: 'lost', answer: null }]);
   late();
   b.serve = (body, reply) => reply(body);
   const next = ask(a, 'b', 'y');
-  await until(() => next.length === 1, 'next answer');
+  await until('next answer', () => next.length === 1);
   assert.deepEqual([outcome.length, next], [1, [{ failure: null, answer: 'y' }]]);
 });
 
 test('a request to a node without a link is link_down, and not before request returned', async () => {
   const [a] = await linked('a', 'b');
-  assert.ok(a);
   const outcome = ask(a, 'nobody', 'x');
   assert.equal(outcome.length, 0);
-  await until(() => outcome.length === 1, 'failure');
+  await until('failure', () => outcome.length === 1);
   assert.deepEqual(outcome, [{ failure: 'link_down', answer: null }]);
   assert.equal(a.links.send('nobody', Buffer.from('x')), false);
 });
 
 test('when a link breaks, sent requests are lost, unsent ones link_down, each told once; then it comes back', async () => {
   const [a, b] = await linked('a', 'b');
-  assert.ok(a && b);
   b.serve = () => {};
   const sent = Array.from({ length: 20 }, (_, i) => ask(a, 'b', `sent${i}`));
-  await until(() => b.asked.length === 20, 'requests arrive');
+  await until('requests arrive', () => b.asked.length === 20);
   const unsent = ask(a, 'b', 'unsent');
   // Ends the link before the turn's batch is flushed.
   a.links.setPeers(new Map());
   assert.deepEqual(a.downs, ['b']);
   assert.deepEqual(unsent, [{ failure: 'link_down', answer: null }]);
   for (const outcome of sent) assert.deepEqual(outcome, [{ failure: 'lost', answer: null }]);
-  await until(() => b.downs.length === 1, 'the other side notices');
+  await until('the other side notices', () => b.downs.length === 1);
   a.links.setPeers(peerMap(b));
-  await until(() => a.links.isUp('b') && b.links.isUp('a'), 'link comes back');
+  await until('link comes back', () => a.links.isUp('b') && b.links.isUp('a'));
   assert.equal(b.asked.some((request) => request.body === 'unsent'), false);
   assert.ok(sent.every((outcome) => outcome.length === 1) && unsent.length === 1);
 });
@@ -301,28 +297,28 @@ test('when a link breaks, sent requests are lost, unsent ones link_down, each to
 test('a stopped node is noticed at once and relinked when it returns on the same disk', async () => {
   const a = await TestNode.start({ name: 'a', disk: 'relink-a' });
   const b = await TestNode.start({ name: 'b', disk: 'relink-b' });
-  for (const node of [a, b]) node.links.setPeers(peerMap(a, b));
-  await until(() => a.links.isUp('b'), 'up');
+  introduce(a, b);
+  await until('up', () => a.links.isUp('b'));
   const outcome: Outcome[][] = [];
   b.serve = () => {};
   outcome.push(ask(a, 'b', 'x'));
-  await until(() => b.asked.length === 1, 'request arrives');
+  await until('request arrives', () => b.asked.length === 1);
   const port = b.port;
   const stopping = b.stop();
-  await until(() => a.downs.length === 1, 'noticed', 500);
+  await until('noticed', () => a.downs.length === 1, 500);
   await stopping;
   assert.deepEqual(outcome, [[{ failure: 'lost', answer: null }]]);
   const again = await TestNode.start({ name: 'b', disk: 'relink-b', port });
   again.links.setPeers(peerMap(a));
-  await until(() => a.links.isUp('b') && again.links.isUp('a'), 'up again');
+  await until('up again', () => a.links.isUp('b') && again.links.isUp('a'));
   assert.equal(a.ups.at(-1)?.generation, 2);
 });
 
 test('a peer without the key gets no link; it says why once, and the other side counts', async () => {
   const a = await TestNode.start({ name: 'a', secret: 'wrong' });
   const b = await TestNode.start({ name: 'b', secret: 'right' });
-  for (const node of [a, b]) node.links.setPeers(peerMap(a, b));
-  await until(() => b.refused.length >= 4, 'some tries');
+  introduce(a, b);
+  await until('some tries', () => b.refused.length >= 4);
   assert.match(a.links.refusals()[0]?.reason ?? '', /no key in common/);
   assert.deepEqual([a.warnings.length, b.warnings.length, b.links.refusals().length], [1, 0, 0]);
   assert.deepEqual([a.ups, b.ups], [[], []]);
@@ -331,44 +327,54 @@ test('a peer without the key gets no link; it says why once, and the other side 
 test('a member with a new disk waits for a peer that has not heard of it yet', async () => {
   const stores = new Map([['b', 'the-former-store']]);
   const [a, b] = [await TestNode.start({ name: 'a', stores }), await TestNode.start({ name: 'b' })];
-  for (const node of [a, b]) node.links.setPeers(peerMap(a, b));
-  await until(() => b.links.refusals().length === 1, 'refused');
-  assert.deepEqual([b.fenced, a.links.up()], [[], []]);
+  introduce(a, b);
+  await until('refused', () => b.links.refusals().length === 1);
+  assert.deepEqual([b.fenced, a.links.up(), a.refused[0]], [[], [], 'stale']);
   stores.set('b', b.identity.storeId);
-  await until(() => b.links.isUp('a'), 'up');
+  await until('up', () => b.links.isUp('a'));
 });
 
 test('a second node with the name of a member but another disk is refused with the reason', async () => {
   const b = await TestNode.start({ name: 'b' });
   const a = await TestNode.start({ name: 'a', stores: new Map([['b', 'the-real-store']]), retired: b.identity.storeId });
-  for (const node of [a, b]) node.links.setPeers(peerMap(a, b));
-  await until(() => a.links.refusals().length === 1 && b.links.refusals().length === 1, 'refused');
+  introduce(a, b);
+  await until('refused', () => a.links.refusals().length === 1 && b.links.refusals().length === 1);
   assert.match(a.links.refusals()[0]?.reason ?? '', /member with data directory the-real-store/);
   assert.match(b.links.refusals()[0]?.reason ?? '', /this node is fenced: .*node 'a' says: .*the-real-store/);
+  assert.partialDeepStrictEqual([a.refused, b.warnings], [['store_changed'], [{ type: 'peer' }]]);
   assert.equal(b.warnings.length, 1);
   assert.deepEqual([a.links.up(), b.links.up()], [[], []]);
 });
 
+test('a removed disk is refused, and so is a peer whose admission cannot be stored', async (t) => {
+  const a = await TestNode.start({ name: 'a' });
+  const [b, c] = [await TestNode.start({ name: 'b' }), await TestNode.start({ name: 'c', retired: a.identity.storeId })];
+  t.mock.method(b.facts, 'put', async () => assert.fail('the disk is full'));
+  for (const [node, reason] of [[b, 'failed'], [c, 'removed']] as const) {
+    introduce(a, node);
+    await until(reason, () => node.refused.length > 0);
+    assert.deepEqual([node.refused[0], node.ups], [reason, []]);
+  }
+});
+
 test('a copy of a disk opened at the same generation is refused while the first one lives', async () => {
-  const { copyFileSync } = await import('node:fs');
   const b = await TestNode.start({ name: 'b', disk: 'copy-b' });
   const a = await TestNode.start({ name: 'a', disk: 'copy-a' });
   copyFileSync(join(directory, 'copy-a'), join(directory, 'copy-a2'));
   // Both take generation 2 from the same past.
   await a.stop();
   const first = await TestNode.start({ name: 'a', disk: 'copy-a' });
-  for (const node of [first, b]) node.links.setPeers(peerMap(first, b));
-  await until(() => b.links.isUp('a'), 'first is up');
+  introduce(first, b);
+  await until('first is up', () => b.links.isUp('a'));
   const second = await TestNode.start({ name: 'a', disk: 'copy-a2' });
   second.links.setPeers(peerMap(b));
-  await until(() => second.links.refusals().length === 1, 'second is refused');
+  await until('second is refused', () => second.links.refusals().length === 1);
   assert.match(second.links.refusals()[0]?.reason ?? '', /opened twice/);
   assert.ok(first.links.isUp('b') && b.links.isUp('a'));
   assert.deepEqual(b.downs, []);
 });
 
 test('a rolled back disk is refused, even once restarts have carried its generation past', async () => {
-  const { copyFileSync } = await import('node:fs');
   const b = await TestNode.start({ name: 'b' });
   let a = await TestNode.start({ name: 'a', disk: 'rolled' });
   copyFileSync(join(directory, 'rolled'), join(directory, 'rolled-back'));
@@ -376,15 +382,15 @@ test('a rolled back disk is refused, even once restarts have carried its generat
   a = await TestNode.start({ name: 'a', disk: 'rolled' });
   await a.stop();
   a = await TestNode.start({ name: 'a', disk: 'rolled' });
-  for (const node of [a, b]) node.links.setPeers(peerMap(a, b));
-  await until(() => b.links.isUp('a'), 'generation 3 is up');
+  introduce(a, b);
+  await until('generation 3 is up', () => b.links.isUp('a'));
   await a.stop();
-  await until(() => b.downs.length === 1, 'down');
+  await until('down', () => b.downs.length === 1);
   for (const expected of [2, 3, 4, 5]) {
     const back = await TestNode.start({ name: 'a', disk: 'rolled-back' });
     assert.equal(back.identity.generation, expected);
     back.links.setPeers(peerMap(b));
-    await until(() => back.links.refusals().length === 1, `generation ${expected} is refused`);
+    await until(`generation ${expected} is refused`, () => back.links.refusals().length === 1);
     assert.match(back.links.refusals()[0]?.reason ?? '', /rolled back/);
     await back.stop();
   }
@@ -393,57 +399,43 @@ test('a rolled back disk is refused, even once restarts have carried its generat
 
 test('checkpoints are written while something is promised, announced once durable, and stored by peers; an idle node writes none', async () => {
   const [a, b] = await linked('a', 'b');
-  assert.ok(a && b);
   const remembered = (): number => b.registry.stores().find(({ storeId }) => storeId === a.identity.storeId)?.checkpoint ?? -1;
-  await until(() => remembered() === 1, 'the first checkpoint follows the link', 500);
+  await until('the first checkpoint follows the link', () => remembered() === 1, 500);
   a.promises += 1;
-  await until(() => remembered() === 2, 'the second follows a promise');
+  await until('the second follows a promise', () => remembered() === 2);
   const puts = (): number => a.facts.puts + b.facts.puts;
   let [last, since] = [-1, 0];
-  await until(() => {
+  await until('nobody writes for a while', () => {
     if (puts() !== last) [last, since] = [puts(), performance.now()];
     return performance.now() - since > 2500;
-  }, 'nobody writes for a while');
+  });
   assert.equal(a.fence.checkpoint, 2);
 });
 
 test('a disk rolled back within one generation is refused, and fences itself', async () => {
-  const { copyFileSync } = await import('node:fs');
   const b = await TestNode.start({ name: 'b' });
-  const a = await TestNode.start({ name: 'a', disk: 'within' });
-  for (const node of [a, b]) node.links.setPeers(peerMap(a, b));
-  await until(() => a.fence.checkpoint === 1, 'first checkpoint');
-  copyFileSync(join(directory, 'within'), join(directory, 'within-copy'));
-  a.promises += 1;
-  // Nothing else happens: the checkpoint at the end is the one that proves it.
-  await a.stop();
+  await outgrowCopy(b, 'a', 'within');
   const back = await TestNode.start({ name: 'a', disk: 'within-copy' });
   back.links.setPeers(peerMap(b));
-  await until(() => back.links.refusals().length === 1, 'refused');
+  await until('refused', () => back.links.refusals().length === 1);
   assert.match(back.links.refusals()[0]?.reason ?? '', /is fenced: .*generation 1 .*checkpoint 2, but .* only 1/);
-  await until(() => b.links.refusals().length === 1, 'refused on both sides');
+  await until('refused on both sides', () => b.links.refusals().length === 1);
   const sound = await TestNode.start({ name: 'a', disk: 'within' });
   sound.links.setPeers(peerMap(b));
-  await until(() => sound.links.isUp('b'), 'the disk that remembers is admitted');
+  await until('the disk that remembers is admitted', () => sound.links.isUp('b'));
 });
 
 test('a member that knows better ends the rolled-back one for a member that does not', async () => {
-  const { copyFileSync } = await import('node:fs');
-  const [a, x] = [await TestNode.start({ name: 'a' }), await TestNode.start({ name: 'x', disk: 'between' })];
-  const b = await TestNode.start({ name: 'b' });
-  for (const node of [a, x]) node.links.setPeers(peerMap(a, x));
-  await until(() => x.fence.checkpoint === 1, 'first checkpoint');
-  copyFileSync(join(directory, 'between'), join(directory, 'between-copy'));
-  x.promises += 1;
-  await x.stop();
+  const [a, b] = [await TestNode.start({ name: 'a' }), await TestNode.start({ name: 'b' })];
+  await outgrowCopy(a, 'x', 'between');
   // b never met x, and a is cut off from the one that comes back: b admits it, having nothing to hold against it.
   const back = await TestNode.start({ name: 'x', disk: 'between-copy' });
   back.links.setPeers(peerMap(b));
   b.links.setPeers(peerMap(back));
-  await until(() => b.links.isUp('x') && back.links.isUp('b'), 'admitted by b');
+  await until('admitted by b', () => b.links.isUp('x') && back.links.isUp('b'));
   a.links.setPeers(peerMap(b));
   b.links.setPeers(peerMap(back, a));
-  await until(() => b.downs.includes('x') && back.fence.fenced !== null, 'a tells b, b ends it');
+  await until('a tells b, b ends it', () => b.downs.includes('x') && back.fence.fenced !== null);
   assert.match(b.links.refusals()[0]?.reason ?? '', /refused here: .*seen by node 'a' at checkpoint 2/);
   assert.equal(back.fence.fenced?.by, 'b');
   assert.match(back.fenced.join('\n'), /^this node is fenced: .*node 'b' says: .*rolled back/);
@@ -453,86 +445,74 @@ test('a member that knows better ends the rolled-back one for a member that does
   again.links.setPeers(peerMap(a, b));
   b.links.setPeers(peerMap(a, again));
   assert.equal(again.links.refusals().length, 1);
-  await until(() => b.links.refusals().some(({ reason }) => /is fenced by node/.test(reason)), 'nodes that dial it learn why');
-  assert.deepEqual([again.ups, again.fenced.length], [[], 1]);
+  await until('nodes that dial it learn why', () => b.links.refusals().some(({ reason }) => /is fenced by node/.test(reason)));
+  assert.deepEqual([again.ups, again.fenced.length, again.refused[0]], [[], 1, 'stepped_back']);
 });
 
 test('what a peer announces ends a link too: of two that run from one disk, only the later open stays', async () => {
-  const { copyFileSync } = await import('node:fs');
   const [a, b] = await linked('a', 'b');
-  assert.ok(a && b);
   const x = await TestNode.start({ name: 'x', disk: 'live' });
   x.links.setPeers(peerMap(a));
   a.links.setPeers(peerMap(b, x));
-  await until(() => x.fence.checkpoint === 1, 'first checkpoint');
+  await until('first checkpoint', () => x.fence.checkpoint === 1);
   copyFileSync(join(directory, 'live'), join(directory, 'live-copy'));
   // Opened while the original runs; a, which would know, is not asked.
   const copy = await TestNode.start({ name: 'x', disk: 'live-copy' });
   copy.links.setPeers(peerMap(b));
   b.links.setPeers(peerMap(a, copy));
-  await until(() => b.links.isUp('x') && copy.links.isUp('b'), 'admitted by b');
-  await until(() => x.fence.fenced !== null, 'b tells a, a ends the original');
+  await until('admitted by b', () => b.links.isUp('x') && copy.links.isUp('b'));
+  await until('b tells a, a ends the original', () => x.fence.fenced !== null);
   assert.match(x.fence.fenced?.reason ?? '', /seen by node 'b' at generation 2/);
   assert.deepEqual([copy.fence.fenced, b.links.isUp('x'), a.links.isUp('x')], [null, true, false]);
 });
 
 test('one member that remembers is enough: the rolled-back node leaves those that admitted it by itself', async () => {
-  const { copyFileSync } = await import('node:fs');
-  const [a, x] = [await TestNode.start({ name: 'a' }), await TestNode.start({ name: 'x', disk: 'one' })];
-  const b = await TestNode.start({ name: 'b' });
-  for (const node of [a, x]) node.links.setPeers(peerMap(a, x));
-  await until(() => x.fence.checkpoint === 1, 'first checkpoint');
-  copyFileSync(join(directory, 'one'), join(directory, 'one-copy'));
-  x.promises += 1;
-  await x.stop();
+  const [a, b] = [await TestNode.start({ name: 'a' }), await TestNode.start({ name: 'b' })];
+  await outgrowCopy(a, 'x', 'one');
   // a and b never talk to each other.
   const back = await TestNode.start({ name: 'x', disk: 'one-copy' });
-  for (const node of [back, b]) node.links.setPeers(peerMap(back, b));
-  await until(() => back.links.isUp('b'), 'admitted by b');
+  introduce(back, b);
+  await until('admitted by b', () => back.links.isUp('b'));
   back.links.setPeers(peerMap(a, b));
   a.links.setPeers(peerMap(back));
-  await until(() => back.fence.fenced !== null && b.downs.includes('x'), 'it leaves b on what a says');
+  await until('it leaves b on what a says', () => back.fence.fenced !== null && b.downs.includes('x'));
   assert.equal(back.fence.fenced?.by, 'a');
 });
 
 test('a newer open of the same disk takes the place of an older link', async () => {
   const b = await TestNode.start({ name: 'b' });
   const old = await TestNode.start({ name: 'a', disk: 'newer' });
-  for (const node of [old, b]) node.links.setPeers(peerMap(old, b));
-  await until(() => b.links.isUp('a'), 'old is up');
+  introduce(old, b);
+  await until('old is up', () => b.links.isUp('a'));
   // The next open must read the checkpoint that was written when the link came up.
-  await until(() => old.fence.checkpoint === 1 && !old.fence.isDue, 'old has announced its checkpoint');
+  await until('old has announced its checkpoint', () => old.fence.checkpoint === 1 && !old.fence.isDue);
   const young = await TestNode.start({ name: 'a', disk: 'newer' });
   young.links.setPeers(peerMap(b));
-  await until(() => young.links.isUp('b'), 'young is up');
-  await until(() => old.links.refusals().length === 1, 'old is refused when it dials again');
+  await until('young is up', () => young.links.isUp('b'));
+  await until('old is refused when it dials again', () => old.links.refusals().length === 1);
   assert.deepEqual(b.ups.map((peer) => peer.generation), [1, 2]);
   assert.deepEqual(b.downs, ['a']);
   young.links.send('b', Buffer.from('young'));
-  await until(() => b.frames.length === 1, 'frame');
+  await until('frame', () => b.frames.length === 1);
   assert.equal(b.frames[0]?.frame.toString(), 'young');
 });
 
-test('a peer that falls silent without closing is given up', async () => {
+test('a peer that falls silent without closing is given up', async (t) => {
   const b = await TestNode.start({ name: 'b' });
   const a = await TestNode.start({ name: 'a' });
   const proxy = await FreezableProxy.start(b.port);
-  try {
-    a.links.setPeers(new Map([['b', `127.0.0.1:${proxy.port}`]]));
-    b.links.setPeers(peerMap(a));
-    await until(() => a.links.isUp('b') && b.links.isUp('a'), 'up');
-    proxy.freeze();
-    await until(() => a.downs.length === 1 && b.downs.length === 1, 'both give up');
-    proxy.thaw();
-    await until(() => a.links.isUp('b') && b.links.isUp('a'), 'up again');
-  } finally {
-    proxy.stop();
-  }
+  t.after(() => proxy.stop());
+  a.links.setPeers(new Map([['b', `127.0.0.1:${proxy.port}`]]));
+  b.links.setPeers(peerMap(a));
+  await until('up', () => a.links.isUp('b') && b.links.isUp('a'));
+  proxy.freeze();
+  await until('both give up', () => a.downs.length === 1 && b.downs.length === 1);
+  proxy.thaw();
+  await until('up again', () => a.links.isUp('b') && b.links.isUp('a'));
 });
 
 test('a stall of the own event loop is not held against the peer', async () => {
   const [a, b] = await linked('a', 'b');
-  assert.ok(a && b);
   for (let i = 0; i < 3; i++) {
     const end = performance.now() + 1200;
     while (performance.now() < end);
@@ -541,39 +521,34 @@ test('a stall of the own event loop is not held against the peer', async () => {
   assert.deepEqual([a.downs, b.downs], [[], []]);
 });
 
-test('a peer that does not read cannot make the sender hold more than the bound', async () => {
+test('a peer that does not read cannot make the sender hold more than the bound', async (t) => {
   const b = await TestNode.start({ name: 'b' });
   const a = await TestNode.start({ name: 'a' });
   const proxy = await FreezableProxy.start(b.port);
-  try {
-    a.links.setPeers(new Map([['b', `127.0.0.1:${proxy.port}`]]));
-    await until(() => a.links.isUp('b'), 'up');
-    proxy.freeze();
-    const frame = Buffer.alloc(1024 * 1024);
-    let sent = 0;
-    while (a.links.send('b', frame) && sent < 100) sent += 1;
-    assert.ok(sent >= 30 && sent < 100, `${sent} MiB accepted`);
-    assert.ok(a.links.bufferedBytes('b') <= 33 * 1024 * 1024);
-    const refused = ask(a, 'b', 'x'.repeat(2 * 1024 * 1024));
-    await until(() => refused.length === 1, 'request is refused');
-    assert.deepEqual(refused, [{ failure: 'link_down', answer: null }]);
-    assert.equal(a.links.send('b', Buffer.alloc(FRAME_BYTES_MAX)), false);
-  } finally {
-    proxy.stop();
-  }
+  t.after(() => proxy.stop());
+  a.links.setPeers(new Map([['b', `127.0.0.1:${proxy.port}`]]));
+  await until('up', () => a.links.isUp('b'));
+  proxy.freeze();
+  const frame = Buffer.alloc(1024 * 1024);
+  let sent = 0;
+  while (a.links.send('b', frame) && sent < 100) sent += 1;
+  assert.ok(sent >= 30 && sent < 100, `${sent} MiB accepted`);
+  assert.ok(a.links.bufferedBytes('b') <= 33 * 1024 * 1024);
+  const refused = ask(a, 'b', 'x'.repeat(2 * 1024 * 1024));
+  await until('request is refused', () => refused.length === 1);
+  assert.deepEqual(refused, [{ failure: 'link_down', answer: null }]);
+  assert.equal(a.links.send('b', Buffer.alloc(FRAME_BYTES_MAX)), false);
 });
 
 test('a large frame arrives whole', async () => {
   const [a, b] = await linked('a', 'b');
-  assert.ok(a && b);
   const frame = Buffer.alloc(24 * 1024 * 1024, 7);
   assert.ok(a.links.send('b', frame));
-  await until(() => b.frames.length === 1, 'frame');
+  await until('frame', () => b.frames.length === 1);
   assert.ok(b.frames[0]?.frame.equals(frame));
 });
 
 test('bytes that are not a frame end the link, and a frame before the handshake never reaches the node', async () => {
-  const { WebSocket } = await import('ws');
   const b = await TestNode.start({ name: 'b' });
   const ws = new WebSocket(`ws://${b.address}${LINK_PATH}`, { createConnection: new PeerDialer(new PeerKeys(['secret']), null).createConnection(1000) });
   const closed = new Promise<void>((resolve) => ws.on('close', () => resolve()));
@@ -595,8 +570,8 @@ test('an upgrade cut short harms nobody', async () => {
     await gone;
   }
   const a = await TestNode.start({ name: 'a' });
-  for (const node of [a, b]) node.links.setPeers(peerMap(a, b));
-  await until(() => b.links.isUp('a'), 'up');
+  introduce(a, b);
+  await until('up', () => b.links.isUp('a'));
 });
 
 /** Forwards TCP until frozen: then it reads nothing more and closes nothing. */
@@ -625,8 +600,7 @@ class FreezableProxy {
   }
 
   get port(): number {
-    const address: AddressInfo | string | null = this.#server.address();
-    return typeof address === 'object' && address !== null ? address.port : 0;
+    return (this.#server.address() as AddressInfo).port;
   }
 
   freeze(): void {
