@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Literal, NotRequired, TypedDict
+from typing import Any, Literal, TypedDict
 
 NewMessage = Mapping[str, Any]
 """``{"role": …, "content": …}``, or ``parts`` instead of ``content``; also ``id``, ``metadata`` and ``token_count``."""
@@ -37,17 +37,19 @@ class FoundMessage(TypedDict):
     inserted_at: str
 
 
-class Appended(TypedDict):
+class _WithWindow(TypedDict, total=False):
+    window: Window
+
+
+class Appended(_WithWindow):
     seq: int
     version: int
     token_estimate: int
-    window: NotRequired[Window]
 
 
-class AppendedList(TypedDict):
+class AppendedList(_WithWindow):
     messages: list[Appended]
     version: int
-    window: NotRequired[Window]
 
 
 class Version(TypedDict):
@@ -157,13 +159,16 @@ class _CostTokens(TypedDict):
     output_tokens: int
 
 
-class CallCost(_CostTokens):
+class _CallCost(_CostTokens):
     version: int
     at: str
     cause: Literal["first", "expired", "compact", "cut", "edit"] | None
-    step: NotRequired[int]
-    model: NotRequired[str]
-    cache_write_tokens: NotRequired[int]
+
+
+class CallCost(_CallCost, total=False):
+    step: int
+    model: str
+    cache_write_tokens: int
 
 
 class CostSum(_CostTokens):
