@@ -4,10 +4,9 @@
  */
 import { createClient, type Client } from './client/client.ts';
 import type { Context } from './client/context.ts';
-import { ifExists, LAYOUT, layoutOf } from './adapters/history.ts';
+import { collect, ifExists, LAYOUT, layoutOf } from './adapters/history.ts';
 import { splitEntry, type EntryLayout } from './adapters/claude-agent-sdk/claude-entries.ts';
 import {
-  collect,
   erase,
   gather,
   KeyedQueue,

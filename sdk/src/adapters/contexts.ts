@@ -93,12 +93,6 @@ export async function gather<T, R>(
   return results.filter((result) => result !== null);
 }
 
-export async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
-  const all: T[] = [];
-  for await (const item of items) all.push(item);
-  return all;
-}
-
 /** Runs the tasks of each key in the order of the calls. */
 export class KeyedQueue {
   readonly #last = new Map<string, Promise<unknown>>();

@@ -23,8 +23,7 @@ export type HistoryMessage = Message & { readonly items?: readonly Item[] };
 /** All messages, or the newest `limit`; none if the conversation does not exist yet. */
 export async function readHistory(context: Context, isOwn: (message: Message) => boolean, limit?: number): Promise<readonly HistoryMessage[]> {
   return ifExists(async () => {
-    const messages = limit === undefined ? [] : [...(await context.getTail({ limit }))];
-    if (limit === undefined) for await (const message of context.messages()) messages.push(message);
+    const messages = await (limit === undefined ? collect(context.messages()) : context.getTail({ limit }));
     return withItems(context, messages, isOwn);
   }, []);
 }
@@ -57,4 +56,11 @@ export async function ifExists<T>(call: () => Promise<T>, otherwise: T): Promise
     if (error instanceof FastpacaError && ['context_not_found', 'message_not_found'].includes(error.code)) return otherwise;
     throw error;
   }
+}
+
+/** Node.js 20 has no Array.fromAsync. */
+export async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const all: T[] = [];
+  for await (const item of items) all.push(item);
+  return all;
 }

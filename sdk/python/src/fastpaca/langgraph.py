@@ -38,6 +38,7 @@ from ._blocking import Client, client_over
 from ._client import AsyncClient
 from ._context import AsyncContext
 from ._errors import FastpacaError
+from ._frameworks import ignore_missing
 from ._net import AsyncioNet, BlockingNet, iterate, run
 from ._pruning import Entry, ThreadIndex
 from ._types import Message
@@ -314,11 +315,8 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
 
     async def _delete(self, client: AsyncClient, thread_id: str) -> None:
         self._regions.clear()
-        try:
+        with ignore_missing():
             await client.delete_context(self._prefix + thread_id, purge=True, keep_id=True)
-        except FastpacaError as error:
-            if error.code != "context_not_found":
-                raise
 
     async def _get(self, client: AsyncClient, config: RunnableConfig) -> CheckpointTuple | None:
         place = config["configurable"]
@@ -447,12 +445,9 @@ class _Log:
         return [message async for message in self._context.messages(from_seq=first, to_seq=last, attachments="links")]
 
     async def backwards(self) -> AsyncIterator[Message]:
-        try:
+        last = 0
+        with ignore_missing():
             last = self._end = (await self._context.info())["last_seq"]
-        except FastpacaError as error:
-            if error.code != "context_not_found":
-                raise
-            return
         while last > 0:
             page = await self.span(max(1, last - PAGE + 1), last)
             for message in reversed(page):

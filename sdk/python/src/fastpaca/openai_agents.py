@@ -12,6 +12,7 @@ from ._blocking import Client, Context
 from ._client import AsyncClient
 from ._context import AsyncContext
 from ._errors import FastpacaError
+from ._frameworks import LAYOUT, ignore_missing
 from ._oversize import save_rest
 from ._types import Message, NewMessage
 
@@ -19,8 +20,6 @@ if TYPE_CHECKING:
     from agents import TResponseInputItem
     from agents.memory import SessionSettings
 
-LAYOUT = "fastpaca"
-"""Metadata field of a message in the layout of a framework: by the layout's name, what it has beside role and parts."""
 TAIL_MAX = 1000
 UNANSWERED = "No result was recorded for this call."
 """Output that the window gives a call without a result."""
@@ -69,15 +68,12 @@ class FastpacaSession:
 
     async def get_items(self, limit: int | None = None) -> list[TResponseInputItem]:
         limit = self._limit(limit)
-        try:
+        with ignore_missing():
             # The runner checks its own writes with a limit, and must then get the log.
             if limit is None and await self._uses_window():
                 return await self._window()
             return (await self._items_of(await self._newest(limit)))[-(limit or 0) :]
-        except FastpacaError as error:
-            if error.code != "context_not_found":
-                raise
-            return []
+        return []
 
     async def add_items(self, items: list[TResponseInputItem]) -> None:
         if items:
@@ -174,14 +170,11 @@ class FastpacaSession:
     async def _newest(self, limit: int | None = 1) -> list[Message]:
         if limit is not None and limit <= 0:
             return []
-        try:
+        with ignore_missing():
             if limit is not None and limit <= TAIL_MAX:
                 return await self._context.get_tail(limit=limit)
             return [message async for message in self._context.messages()][-(limit or 0) :]
-        except FastpacaError as error:
-            if error.code != "context_not_found":
-                raise
-            return []
+        return []
 
 
 def _session_settings(fields: Mapping[str, Any]) -> SessionSettings:

@@ -132,19 +132,8 @@ class Chat {
 
 function toPart(part: ItemPart): UIMessage['parts'][number] {
   if ('text' in part) return { type: 'text', text: part.text };
-  const {
-    image_url,
-    file_data,
-    file_url,
-    filename,
-    file_id,
-  }: {
-    image_url?: string;
-    file_data?: string;
-    file_url?: string;
-    filename?: string;
-    file_id?: string;
-  } = part;
+  const fields: Readonly<Record<string, string | undefined>> = part;
+  const { image_url, file_data, file_url, filename, file_id } = fields;
   const url = image_url ?? file_data ?? file_url ?? '';
   const mediaType =
     /^data:([^;,]+)/.exec(url)?.[1] ??

@@ -4,7 +4,7 @@
  */
 import type { Client } from '../../client/client.ts';
 import { contextPath } from '../../client/context.ts';
-import { ifExists } from '../history.ts';
+import { collect, ifExists } from '../history.ts';
 import { saveRest } from '../oversize.ts';
 import type { Message, MessageInput, Part } from '../../client/types.ts';
 
@@ -81,11 +81,7 @@ export class ThreadLog {
   }
 
   #messages(): Promise<Message[]> {
-    return ifExists(async () => {
-      const messages: Message[] = [];
-      for await (const message of this.#client.context(this.#id).messages()) messages.push(message);
-      return messages;
-    }, []);
+    return ifExists(() => collect(this.#client.context(this.#id).messages()), []);
   }
 }
 

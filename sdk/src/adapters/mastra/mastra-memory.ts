@@ -10,10 +10,9 @@ import {
 } from '@mastra/core/storage';
 import type { Client } from '../../client/client.ts';
 import type { Context } from '../../client/context.ts';
-import { ifExists } from '../history.ts';
+import { collect, ifExists } from '../history.ts';
 import type { ContextEntry, NewMessage, Settings } from '../../client/types.ts';
 import {
-  collect,
   erase,
   gather,
   KeyedQueue,

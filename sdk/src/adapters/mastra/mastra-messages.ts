@@ -4,10 +4,10 @@
  */
 import type { MastraDBMessage } from '@mastra/core/memory';
 import type { Context } from '../../client/context.ts';
-import { ifExists, LAYOUT, layoutOf } from '../history.ts';
+import { collect, ifExists, LAYOUT, layoutOf } from '../history.ts';
 import type { Message, NewMessage, NewPart } from '../../client/types.ts';
 import { fromVersion4 } from './ai-sdk-4.ts';
-import { collect, messageIdOf } from '../contexts.ts';
+import { messageIdOf } from '../contexts.ts';
 import { fitsMessage, packRest, PARTS_MAX, preview, unpack } from '../packing.ts';
 
 type Content = MastraDBMessage['content'];
