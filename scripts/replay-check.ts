@@ -1,5 +1,4 @@
 /** Reads a replayed conversation back and counts lost, changed and repeated messages. */
-import { isObject } from '../src/base/json.ts';
 import type { ReplayClient } from './replay-client.ts';
 import { membersIn, messagesIn } from './replay-file.ts';
 import type { Members, ReplayMessage } from './replay-file.ts';
@@ -28,18 +27,12 @@ export async function readBack(client: ReplayClient, path: string, node: number)
   while (from !== null) {
     const answer = await client.call({ method: 'GET', path: `${path}/messages?from_seq=${from}&limit=${PAGE}`, body: null, idempotencyKey: null }, node);
     if (answer.status !== 200) throw new Error(`reading back answered ${answer.status} ${answer.body.toString('utf8').slice(0, 200)}`);
-    const page = scanPage(answer.body);
-    messages.push(...page.messages);
-    if (page.nextSeq !== null && page.nextSeq <= from) throw new Error(`next_seq ${page.nextSeq} does not go on from ${from}`);
-    from = page.nextSeq;
+    const { next_seq: next = null } = JSON.parse(answer.body.toString('utf8')) as { next_seq?: number | null };
+    messages.push(...messagesIn(membersIn(answer.body)).map(readMessage));
+    if (next !== null && next <= from) throw new Error(`next_seq ${next} does not go on from ${from}`);
+    from = next;
   }
   return messages;
-}
-
-function scanPage(body: Buffer): { messages: ReadMessage[]; nextSeq: number | null } {
-  const page: unknown = JSON.parse(body.toString('utf8'));
-  if (!isObject(page)) throw new Error('a page must be an object');
-  return { messages: messagesIn(membersIn(body)).map(readMessage), nextSeq: page['next_seq'] == null ? null : Number(page['next_seq']) };
 }
 
 function readMessage(members: Members): ReadMessage {

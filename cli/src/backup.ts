@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { createReadStream, createWriteStream } from 'node:fs';
-import { mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Readable, Transform } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
@@ -65,7 +65,7 @@ export async function backup({ folder, onCopied, ...connection }: BackupOptions)
   const groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
   const copyNext = async (): Promise<void> => {
     for (let group = groups.shift(); group !== undefined; group = groups.shift()) {
-      const name = fileOf(group);
+      const name = `group-${String(group).padStart(3, '0')}.gz`;
       const path = join(folder, name);
       files.push({ name, ...(present.has(name) ? await summed(path) : await copyGroup(connection, group, path)) });
       onCopied?.();
@@ -84,10 +84,6 @@ export async function backup({ folder, onCopied, ...connection }: BackupOptions)
   await writeDurably(join(folder, MANIFEST), manifest);
   await rm(join(folder, UNFINISHED));
   return manifest;
-}
-
-function fileOf(group: number): string {
-  return `group-${String(group).padStart(3, '0')}.gz`;
 }
 
 /** Returns how the unfinished backup in the folder began, or begins one with `fresh`. */
@@ -170,12 +166,6 @@ function reasonOf(error: unknown): string {
 }
 
 async function writeDurably(path: string, value: object): Promise<void> {
-  const file = await open(`${path}.part`, 'w', 0o600);
-  try {
-    await file.writeFile(`${JSON.stringify(value, null, 1)}\n`);
-    await file.sync();
-  } finally {
-    await file.close();
-  }
+  await writeFile(`${path}.part`, `${JSON.stringify(value, null, 1)}\n`, { mode: 0o600, flush: true });
   await rename(`${path}.part`, path);
 }

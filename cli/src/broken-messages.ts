@@ -1,6 +1,6 @@
 /** Finds messages that providers refuse or models misread, and mends them through the edits of the API. */
 import { classifyPart, PartRole, partType } from '../../src/contexts/index.ts';
-import { LAYOUT, layoutOf } from '../../sdk/src/adapters/history.ts';
+import { collect, LAYOUT, layoutOf } from '../../sdk/src/adapters/history.ts';
 import type { Context, Message, NewPart } from '../../sdk/src/index.ts';
 
 /** A repetition after a longer time is meant. */
@@ -24,18 +24,12 @@ export async function examine(context: Context, fix: boolean): Promise<readonly 
   const found: Found[] = [];
   for (;;) {
     const { version } = await context.info();
-    const problems = findProblems(await read(context));
+    const problems = findProblems(await collect(context.messages({ attachments: 'links' })));
     found.push(...problems.map(({ message, kind }) => ({ id: context.id, seq: message.seq, problem: kind })));
     if (!fix || problems.length === 0) return found;
     // Messages that become neighbours may repeat each other.
     await mend(context, problems, version);
   }
-}
-
-async function read(context: Context): Promise<readonly Message[]> {
-  const messages: Message[] = [];
-  for await (const message of context.messages({ attachments: 'links' })) messages.push(message);
-  return messages;
 }
 
 function findProblems(messages: readonly Message[]): readonly Problem[] {

@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs';
 import { open, readFile, realpath, rename, rm, stat, type FileHandle } from 'node:fs/promises';
 import { CliError, ExitCode } from './errors.ts';
+import { isObject, parseOr } from '../../src/base/json.ts';
 
 const OWNER_ONLY = 0o600;
 
@@ -47,11 +48,8 @@ async function takeOver(path: string, file: FileHandle): Promise<readonly unknow
 }
 
 function entriesOf(text: string): readonly unknown[] {
-  try {
-    const json: unknown = JSON.parse(text);
-    if (Array.isArray(json) && json.every((entry) => 'key_sha256' in entry)) return json;
-  } catch {
-    // The message of JSON.parse would quote the file, which may be another one with secrets.
-  }
+  // The message of JSON.parse would quote the file, which may be another one with secrets.
+  const json = parseOr(text, null);
+  if (Array.isArray(json) && json.every((one) => isObject(one) && 'key_sha256' in one)) return json;
   throw new Error('it is not a JSON list of keys; docs/security.md shows one');
 }

@@ -1,5 +1,6 @@
 /** Changes of a conversation on the terminal, as they come. */
 import type { Frame } from '../../sdk/src/index.ts';
+import { isObject } from '../../src/base/json.ts';
 import { plain, print, style } from './terminal.ts';
 import { renderTurns, styledRole, type Transcript } from './transcript.ts';
 
@@ -67,19 +68,13 @@ export class LiveView {
   }
 }
 
-type Fields = Readonly<Record<string, unknown>>;
-
 /** Text of a chunk of a draft: plain, or as the AI SDK, OpenAI and Anthropic stream it. */
 function textOfChunk(chunk: unknown): string {
   if (typeof chunk === 'string') return chunk;
-  if (!isFields(chunk)) return '';
+  if (!isObject(chunk)) return '';
   const { type = '', choices, delta, text } = chunk;
   if (Array.isArray(choices)) return textOfChunk({ delta: (choices[0] as { readonly delta?: { readonly content?: unknown } } | undefined)?.delta?.content });
   if (!/^$|^text|output_text\.delta$|^content_block_delta$/.test(String(type))) return '';
-  const added = isFields(delta) ? delta['text'] : (delta ?? text);
+  const added = isObject(delta) ? delta['text'] : (delta ?? text);
   return typeof added === 'string' ? added : '';
-}
-
-function isFields(value: unknown): value is Fields {
-  return typeof value === 'object' && value !== null;
 }

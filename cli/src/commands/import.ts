@@ -8,6 +8,7 @@ import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import type { ImportOptions } from '../import/index.ts';
 import { wholeNumber } from './ls.ts';
+import { isObject, parseOr } from '../../../src/base/json.ts';
 
 const STRATEGIES = ['last_n', 'skip_parts', 'manual'];
 
@@ -68,11 +69,8 @@ function addRole(text: string, roles: ImportOptions['role']): ImportOptions['rol
 /** The nodes check the fields. */
 function policyOf(text: string): unknown {
   if (STRATEGIES.includes(text)) return { strategy: text };
-  try {
-    if (text.trimStart().startsWith('{')) return JSON.parse(text);
-  } catch {
-    // The message below shows valid JSON.
-  }
+  const policy = parseOr(text, null);
+  if (isObject(policy)) return policy;
   throw new InvalidArgumentError(`Pass ${STRATEGIES.join(', ')}, or JSON such as {"strategy":"last_n","config":{"limit":2000}}.`);
 }
 
