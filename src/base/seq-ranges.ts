@@ -2,19 +2,13 @@
  * Sets of seqs as ranges: ascending bounds, of which every other one begins a range and the next one is the first seq after it.
  * [3, 5, 9, 10] holds 3, 4 and 9.
  */
+import { firstWhere } from './binary-search.ts';
 
 export type SeqRanges = readonly number[];
 
 /** Number of bounds up to `seq`; odd within a range. */
 function boundsUpTo(ranges: SeqRanges, seq: number): number {
-  let low = 0;
-  let high = ranges.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((ranges[middle] ?? 0) <= seq) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return firstWhere(0, ranges.length, (i) => (ranges[i] ?? 0) > seq);
 }
 
 export function holds(ranges: SeqRanges, seq: number): boolean {

@@ -33,11 +33,6 @@ export interface TlsConfig {
   readonly clientAuth: 'none' | 'require';
 }
 
-interface WebhookConfig {
-  readonly url: string;
-  readonly secret: string;
-}
-
 type ArchiverConfig = ArchiveOptions['config'];
 
 const MiB = 1024 * 1024;
@@ -249,7 +244,7 @@ function otlpEndpoint(from: Reader): string | null {
   return url;
 }
 
-function webhookConfig(from: Reader): WebhookConfig | null {
+function webhookConfig(from: Reader): { readonly url: string; readonly secret: string } | null {
   const allowed = 'a URL that starts with http:// or https://, without a user name';
   const url = from.optional('FASTPACA_COMPACTION_WEBHOOK', /^https?:\/\/[^\s#]+$/, allowed);
   const [secret] = from.secrets('FASTPACA_COMPACTION_WEBHOOK_SECRET', 1);

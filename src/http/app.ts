@@ -117,7 +117,7 @@ async function mountApi(api: FastifyInstance, deps: AppDeps): Promise<void> {
   identifyCallers(api, callers);
   // Before refusals, so that guesses count. A tenant's own limit replaces this one.
   const isExempt = ({ grant: { tenant }, failure }: FastifyRequest): boolean => tenant !== '' && failure === null && limitsOf(config.tenantLimits, tenant).requests !== undefined;
-  if (config.rateLimit !== null) await limitRate(api, config.rateLimit, { clientOf, isExempt });
+  if (config.rateLimit !== null) await limitRate(api, config.rateLimit, isExempt);
   authorizeCallers(api, callers);
   // No tenant can take all streams.
   limitTenants(api, { ...deps, streamsMax: Math.ceil((streams?.max ?? 0) / 2) });

@@ -335,11 +335,7 @@ export function divideOpenFiles(limit: number, { streamsMax, others }: { streams
 
 /** Infinity if there is no limit, or it is unknown. */
 function openFilesLimit(): number {
-  const report: unknown = process.report.getReport();
-  const soft = fieldOf(fieldOf(fieldOf(report, 'userLimits'), 'open_files'), 'soft');
+  const report: { userLimits?: { open_files?: { soft?: unknown } } } = process.report.getReport();
+  const soft = report.userLimits?.open_files?.soft;
   return typeof soft === 'number' ? soft : Number.POSITIVE_INFINITY;
-}
-
-function fieldOf(value: unknown, name: string): unknown {
-  return typeof value === 'object' && value !== null ? Reflect.get(value, name) : undefined;
 }

@@ -2,9 +2,10 @@
  * Listens on several sockets that share one port. Node.js accepts one connection per socket and turn of the event loop, so
  * with a single socket a burst of connections would delay others.
  */
+import { once } from 'node:events';
 import type { Server as HttpServer } from 'node:http';
 import { createServer } from 'node:net';
-import type { ListenOptions, Server } from 'node:net';
+import type { Server } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 
 const SOCKETS = 16;
@@ -15,25 +16,15 @@ export async function listen(app: FastifyInstance, address: { readonly host: str
   if (process.platform !== 'linux') return void (await app.listen(address));
   // With reusePort, a second process on the same port would start without an error and take half of the connections.
   const probe = createServer();
-  await listening(probe, address);
+  await once(probe.listen(address), 'listening');
   const { port } = probe.address() as { port: number };
   await new Promise((resolve) => probe.close(resolve));
   const shared = { host: address.host, port, reusePort: true };
   await app.listen(shared);
   const { server } = app;
   const others = Array.from({ length: SOCKETS - 1 }, () => createServer({ allowHalfOpen: true, noDelay: true }, (socket) => server.emit('connection', socket)));
-  await Promise.all(others.map((other) => listening(other, shared)));
+  await Promise.all(others.map((other) => once(other.listen(shared), 'listening')));
   closeWith(server, others);
-}
-
-function listening(server: Server, options: ListenOptions): Promise<void> {
-  return new Promise((resolve, reject) => {
-    server.once('error', reject);
-    server.listen(options, () => {
-      server.off('error', reject);
-      resolve();
-    });
-  });
 }
 
 /** Closes `others` together with `server`. */

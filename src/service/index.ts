@@ -27,7 +27,7 @@ export { RecentSearch } from './search/recent-search.ts';
 export { Search } from './search/search.ts';
 export { Tenants } from './tenants.ts';
 export type { Consistency, Freshness, MessageExport, ReadAnswer, TimeRange } from './queries.ts';
-export { policyText, renderMessage } from './render.ts';
+export { messageRow, policyText, renderMessage } from './render.ts';
 export { contextNotFound } from './reply-errors.ts';
 export { cacheTtlOf, WINDOW_OPTIONS, WINDOW_REQUEST } from './write-window.ts';
 export type { Written } from './write-window.ts';

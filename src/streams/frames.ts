@@ -2,8 +2,8 @@
  * Wire format of streams. Frames are grouped into batches, and a batch is encoded once per transport and shared by all
  * subscribers.
  */
-import type { MessageRow, Rows } from '../contexts/index.ts';
-import { renderMessage, withTextsAndLinks } from '../service/index.ts';
+import type { Rows } from '../contexts/index.ts';
+import { withTextsAndLinks } from '../service/index.ts';
 
 export type FrameKind = 'message' | 'message_replaced' | 'message_removed' | 'rewound' | 'compaction' | 'context' | 'tombstoned' | 'purged' | 'reset' | 'gap';
 
@@ -31,15 +31,6 @@ interface MessageVersion {
   readonly version: number;
 }
 
-export function messageFrame(at: MessageVersion, row: MessageRow): Frame {
-  return wrapMessage('message', at, renderMessage(at.seq, row));
-}
-
-/** The edit that made `version` gave the message this content. */
-export function replacedFrame(at: MessageVersion, row: MessageRow): Frame {
-  return wrapMessage('message_replaced', at, renderMessage(at.seq, row));
-}
-
 export function removedFrame(seq: number, version: number): Frame {
   return jsonFrame('message_removed', version, { version, seq });
 }
@@ -48,13 +39,8 @@ export function rewoundFrame(toSeq: number, version: number): Frame {
   return jsonFrame('rewound', version, { version, to_seq: toSeq });
 }
 
-/** A message from the archive, which stores its JSON. */
-export function archivedFrame(at: MessageVersion, body: Uint8Array): Frame {
-  return wrapMessage('message', at, body);
-}
-
-/** Files are shown as links, so that frames stay small. */
-function wrapMessage(kind: 'message' | 'message_replaced', { rows, context, seq, version }: MessageVersion, message: Uint8Array): Frame {
+/** `message` is its JSON. Files are shown as links, so that frames stay small. */
+export function messageFrame(kind: 'message' | 'message_replaced', { rows, context, seq, version }: MessageVersion, message: Uint8Array): Frame {
   return { kind, version, json: Buffer.concat([Buffer.from(`{"type":"${kind}","version":${version},"seq":${seq},"message":`), withTextsAndLinks(rows, context, message), CLOSE_BRACE]) };
 }
 
@@ -66,17 +52,9 @@ export function contextFrame(version: number, needsCompaction: boolean, usedToke
   return jsonFrame('context', version, { version, needs_compaction: needsCompaction, used_tokens: usedTokens });
 }
 
-export function tombstonedFrame(version: number): Frame {
-  return jsonFrame('tombstoned', version, { version });
-}
-
-export function purgedFrame(version: number): Frame {
-  return jsonFrame('purged', version, { version });
-}
-
-/** The reader's cursor is not in this log; the stream continues from `version`. */
-export function resetFrame(version: number): Frame {
-  return jsonFrame('reset', version, { version });
+/** `reset`: the reader's cursor is not in this log; the stream continues from `version`. */
+export function versionFrame(kind: 'tombstoned' | 'purged' | 'reset', version: number): Frame {
+  return jsonFrame(kind, version, { version });
 }
 
 /** Versions from `expected` up to, but not including, `actual` no longer exist. */

@@ -10,7 +10,8 @@ import type { Shares } from '../access/index.ts';
 import { listDrafts, messageAt, tenantOf, type ContextEvent, type Rows } from '../contexts/index.ts';
 import type { ColdReads } from '../../archiver/index.ts';
 import { DraftFeed } from './draft-feed.ts';
-import { Batch, compactionFrame, contextFrame, messageFrame, purgedFrame, removedFrame, replacedFrame, resetFrame, rewoundFrame, tombstonedFrame, type Frame } from './frames.ts';
+import { renderMessage } from '../service/index.ts';
+import { Batch, compactionFrame, contextFrame, messageFrame, removedFrame, rewoundFrame, versionFrame, type Frame } from './frames.ts';
 import { LogReplay, type Chunk } from './replay.ts';
 import { BUFFERED_BYTES_MAX, CloseCode, type Sink } from './sinks.ts';
 
@@ -176,7 +177,7 @@ export class StreamHub {
     const feeds = new Map(ended.map((id) => [id, new DraftFeed(id, { offset: Infinity, isOwnStream: false })]));
     const stream = this.add({ context, group, sink }, { withMessages, cursor: Math.min(cursor ?? version, version), state: 'filling', feeds: withDrafts ? feeds : null });
     this.readDrafts(stream);
-    if (cursor !== null && cursor > version) this.send(stream, new Batch([resetFrame(version)]));
+    if (cursor !== null && cursor > version) this.send(stream, new Batch([versionFrame('reset', version)]));
     if (cursor === null && header?.status === 'active') this.follow(stream);
     else this.fill(stream);
   }
@@ -277,7 +278,7 @@ export class StreamHub {
         const { type, context, seq, version } = event;
         const frame = this.attempt(context, (rows) => {
           const message = messageAt(rows, context, seq, version);
-          return message === null ? null : (type === 'message' ? messageFrame : replacedFrame)({ rows, context, seq, version }, message);
+          return message === null ? null : messageFrame(type, { rows, context, seq, version }, renderMessage(seq, message));
         });
         return frame ?? null;
       }
@@ -290,9 +291,8 @@ export class StreamHub {
       case 'context':
         return contextFrame(event.version, event.needsCompaction, event.usedTokens);
       case 'tombstoned':
-        return tombstonedFrame(event.version);
       case 'purged':
-        return purgedFrame(event.version);
+        return versionFrame(event.type, event.version);
       case 'erasing':
         return null;
     }

@@ -3,10 +3,11 @@
  * compaction or the tombstone, so a missing version is noticed. Synchronous, so a chunk matches the header it was read with. For messages
  * that only the archive has, it returns the state `cold`, and continues once they are fetched.
  */
-import { decodeCompaction, decodeMessageRow, editAt, isTrimmed, messageAt, needsCompaction, usedTokens, type ContextHeader, type MessageRow, type Rows } from '../contexts/index.ts';
+import { decodeCompaction, editAt, isTrimmed, messageAt, needsCompaction, usedTokens, type ContextHeader, type MessageRow, type Rows } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { ColdMiss, ColdPages, joinRow, TieredRows, type ArchivedMessage, type ColdNeed } from '../../archiver/index.ts';
-import { archivedFrame, compactionFrame, contextFrame, gapFrame, messageFrame, purgedFrame, removedFrame, replacedFrame, rewoundFrame, tombstonedFrame } from './frames.ts';
+import { messageRow, renderMessage } from '../service/index.ts';
+import { compactionFrame, contextFrame, gapFrame, messageFrame, removedFrame, rewoundFrame, versionFrame } from './frames.ts';
 import type { Frame } from './frames.ts';
 
 /** Fetches for one version, after which the stream takes what the archive has. */
@@ -72,7 +73,7 @@ export class LogReplay {
     const header = this.rows.header(this.context);
     const config = this.rows.config(this.context);
     if (header?.status === 'purged') {
-      frames.push(purgedFrame(header.version));
+      frames.push(versionFrame('purged', header.version));
       return 'ended';
     }
     if (header === undefined || config === undefined) return 'gone';
@@ -89,7 +90,7 @@ export class LogReplay {
       }
     }
     if (tombstone > 0) {
-      frames.push(tombstonedFrame(tombstone));
+      frames.push(versionFrame('tombstoned', tombstone));
       return 'ended';
     }
     const { window } = header;
@@ -109,7 +110,7 @@ export class LogReplay {
       if (!this.withMessages) return null;
       const then = cold !== null && header.editedVersion > version ? this.archivedAt(cold, version) : message;
       const at = { rows: this.rows, context: this.context, seq, version };
-      return then === null && cold !== null ? archivedFrame(at, cold.body) : messageFrame(at, then as MessageRow);
+      return messageFrame('message', at, then === null && cold !== null ? cold.body : renderMessage(seq, then as MessageRow));
     }
     const row = this.rows.get('compaction', this.context, version);
     const record = row === undefined ? null : decodeCompaction(row);
@@ -135,7 +136,7 @@ export class LogReplay {
         if (!this.withMessages) return null;
         if (isTrimmed(header, seq) && !this.hasArchive) return gapFrame(version, version + 1);
         const message = isTrimmed(header, seq) ? this.archivedAt(this.cold(seq, seq, bytes), version) : messageAt(rows, context, seq, version);
-        return message === null ? null : replacedFrame({ rows, context, seq, version }, message);
+        return message === null ? null : messageFrame('message_replaced', { rows, context, seq, version }, renderMessage(seq, message));
       }
     }
   }
@@ -167,11 +168,7 @@ export class LogReplay {
 
   private message(seq: number): MessageRow | null {
     const row = this.rows.get('message', this.context, seq);
-    if (row === undefined) return null;
-    const message = decodeMessageRow(row);
-    // The row passed its checksum, so this is a bug.
-    if (message === null) throw new Error('a message row does not decode');
-    return message;
+    return row === undefined ? null : messageRow(row);
   }
 
   /** Throws ColdMiss. */

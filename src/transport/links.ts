@@ -167,6 +167,7 @@ export class PeerLinks implements PeerNetwork {
     this.#server.handleUpgrade(request, socket, head, (ws) => this.#addLink(ws, socket, null));
   }
 
+  /** Best effort; false if there is no link or its buffer is full. */
   send(node: string, frame: Uint8Array): boolean {
     return !this.#closed && (this.#up.get(node)?.sendFrame(frame) ?? false);
   }

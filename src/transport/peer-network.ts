@@ -31,9 +31,6 @@ export type RequestDone = (failure: RequestFailure | null, answer: Uint8Array | 
 export type RequestHandler = (body: Uint8Array, reply: (answer: Uint8Array) => void) => void | Promise<Uint8Array>;
 
 export interface PeerNetwork {
-  /** Best effort; false if there is no link or its buffer is full. */
-  send(node: string, frame: Uint8Array): boolean;
-  bufferedBytes(node: string): number;
   /** `done` is called exactly once. Requests made in one turn of the event loop share a frame. */
   request(node: string, kind: RequestKind, body: Uint8Array, timeoutMs: number, done: RequestDone): void;
   /** Each kind has one handler. */

@@ -11,8 +11,6 @@ test('of a node whose link was down, the last status says nothing about others u
   let answer: RequestHandler | null = null;
   const statuses = new PeerStatuses(
     {
-      send: () => false,
-      bufferedBytes: () => 0,
       handle: (_kind, handler) => void (answer = handler),
       request: (_node, _kind, body, _timeoutMs, done) => void answer?.(body, (bytes) => done(null, bytes))?.then((bytes) => done(null, bytes), () => done('lost', null)),
       isUp: () => true,

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { ApiError } from '../../src/base/errors.ts';
-import { Batch, compactionFrame, contextFrame, decodePeerFrame, encodeFrame, gapFrame, removedFrame, resetFrame, rewoundFrame, textFrame, tombstonedFrame } from '../../src/streams/frames.ts';
+import { Batch, compactionFrame, contextFrame, decodePeerFrame, encodeFrame, gapFrame, removedFrame, rewoundFrame, textFrame, versionFrame } from '../../src/streams/frames.ts';
 import { BEHIND_BYTES_MAX, BEHIND_MS_MAX } from '../../src/streams/hub.ts';
 import { parsePeerStreamTarget, parseStreamRequest, peerStreamTarget, streamTarget } from '../../src/streams/request.ts';
 import { CLIENT_HEARTBEAT, CloseCode } from '../../src/streams/sinks.ts';
@@ -24,7 +24,7 @@ function readEvent(text: string): { id: string | null; data: string } | null {
 
 describe('frames', () => {
   test('have the documented shapes', () => {
-    const frames = [compactionFrame(4, 1, 3), contextFrame(4, true, 12), tombstonedFrame(5), resetFrame(6), gapFrame(2, 9), removedFrame(3, 7), rewoundFrame(2, 8)];
+    const frames = [compactionFrame(4, 1, 3), contextFrame(4, true, 12), versionFrame('tombstoned', 5), versionFrame('reset', 6), gapFrame(2, 9), removedFrame(3, 7), rewoundFrame(2, 8)];
     assert.deepEqual(frames.map(({ json }) => JSON.parse(json.toString()) as unknown), [
       { type: 'compaction', version: 4, range: { from_seq: 1, to_seq: 3 } },
       { type: 'context', version: 4, needs_compaction: true, used_tokens: 12 },

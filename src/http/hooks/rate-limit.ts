@@ -3,6 +3,7 @@ import rateLimit, { type FastifyRateLimitStore } from '@fastify/rate-limit';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { ApiError } from '../../base/errors.ts';
 import { LruCache } from '../../base/lru-cache.ts';
+import { clientOf } from './callers.ts';
 
 const RATE_WINDOW_MS = 60_000;
 /** Beyond it, the rate limit forgets the client that has been silent for longest. */
@@ -12,13 +13,7 @@ const CLIENTS_MAX = 10_000;
 export async function limitRate(
   api: FastifyInstance,
   max: number,
-  {
-    clientOf,
-    isExempt,
-  }: {
-    clientOf: (request: FastifyRequest) => string;
-    isExempt: (request: FastifyRequest) => boolean;
-  },
+  isExempt: (request: FastifyRequest) => boolean,
 ): Promise<void> {
   // Not `global`: that would count after the hooks of `api`, so refused keys would not count.
   await api.register(rateLimit, {
