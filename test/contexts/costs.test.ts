@@ -61,6 +61,7 @@ const MISSES = [
   ['a cut', CUT, 0, 'cut', 1000],
   ['a window over its budget', [MANUAL, ASK], 0, 'cut', 3000],
   ['a summary', [ASK, compact([user(300)]), ASK], 0, 'compact', 300],
+  ['a cut and a summary', [...CUT, compact([user(300)]), ASK], 0, 'compact', 300],
   ['an edit', [edit(2, SHORTER), ASK], 1000, 'edit', 2900],
   ['an edit of an unsent message', [ASK, edit(5, SHORTER)], 0, 'expired', 4000],
   ['an edit and a cut', [edit(2, SHORTER), ...CUT], 0, 'cut', 1000],

@@ -243,6 +243,7 @@ test('what the runtime would refuse by itself is answered in the form of the API
     assert.ok(typeof body === 'object' && body !== null && 'error' in body && 'path' in body);
     assert.deepEqual([body.error, body.path], ['invalid_request', path]);
   }
+  assert.deepEqual(await (await open()).send(get('/v1/contexts/c', 'Expect: 100-continue\r\n')).answers(2), [100, 200]);
   assert.deepEqual(await (await open()).send('GET /v1/contexts/c HTTP/1.0\r\n\r\n').answers(1), [200], 'HTTP/1.0 has no Host');
 });
 

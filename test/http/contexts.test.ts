@@ -151,6 +151,7 @@ table(
   GET ~ => 404 error: context_not_found
   PUT ~ => 409 error: context_purged
   PATCH ~/metadata {metadata: {}} => 409 error: context_purged
+  POST ~/compact {replacement: []} => 409 error: context_purged
   PUT ~-a {metadata: {user: gone}} => 201
   PUT ~-b {metadata: {user: gone}} => 201
   DELETE /contexts?prefix=purged- => 400 path: purge
@@ -342,12 +343,14 @@ table(
   PUT ~-a {metadata: {deep: {}, ${list(65, (n) => `k${n}: 1`)}}} => 201
   wait 1
   POST ~-b/messages {${talk(2)}} => 201
-  ${LIST} => 200 contexts.id: [list-a, list-b, list-c], next_cursor: null
+  ${LIST} => 200 contexts.id: [list-a, list-b, list-c], contexts.1.last_message: absent, next_cursor: null
   ${LIST}&order=created_at => 200 contexts.id: [list-a, list-c, list-b]
   ${LIST}&order=updated_at&limit=2&include=last_message => 200 contexts.last_message.seq: [2, absent]
   ${LIST}&order=updated_at&cursor=$next_cursor => 200 contexts.id: [list-c]
   ${LIST}&metadata.vip=true&order=created_at&limit=1 => 200 contexts.id: [list-c]
   ${LIST}&metadata.vip=true&order=updated_at&cursor=$next_cursor => 400 path: cursor
+  POST ~-b/rewind {to_seq: 1} => 200
+  ${LIST}&include=last_message => 200 contexts.0.last_message: null, contexts.1.last_message.seq: 1
   ${LIST}&metadata.n=1.5 => 200 contexts.id: [list-b]
   ${LIST}&metadata.n=1.50 => 200 contexts: []
   ${LIST}&metadata.a=1 => 200 contexts: []

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import OpenAI, { NotFoundError } from 'openai';
-import { call, ClusterProcesses } from '../support/processes.ts';
+import { ClusterProcesses } from '../support/processes.ts';
 
 const CALLS = [
   'function',
@@ -52,7 +52,6 @@ describe('items of the Conversations API', () => {
   });
   after(() => cluster.stop());
 
-  const messagesUrl = (id: string): string => `${cluster.node(0).url}/v1/contexts/${id}/messages`;
   const create = async (items: readonly object[]): Promise<string> =>
     (await api.create({ items: items as never })).id;
 
@@ -117,65 +116,5 @@ describe('items of the Conversations API', () => {
       },
     ];
     await assertKept(await create(items), items);
-  });
-
-  test('a reference needs no type', async () => {
-    const id = await create([{ id: 'rs_1' }, { id: 'rs_2', type: null }]);
-    assert.deepEqual(
-      await list(id),
-      ['rs_1', 'rs_2'].map((each) => ({ id: each, type: 'item_reference' })),
-    );
-  });
-
-  test('parts and metadata hold given ids, and no generated ones', async () => {
-    const request = { type: 'mcp_approval_request', id: 'mcpr_1' };
-    const response = {
-      type: 'mcp_approval_response',
-      approval_request_id: 'mcpr_1',
-      approve: true,
-    };
-    const id = await create([
-      request,
-      response,
-      { id: 'msg_1', role: 'user', content: 'a' },
-      { role: 'user', content: 'b' },
-    ]);
-    const stored = (await call(messagesUrl(id))).json['messages'] as {
-      parts: object[];
-      metadata: object;
-    }[];
-    assert.deepEqual(
-      stored.slice(0, 2).map(({ parts }) => parts),
-      [[request], [response]],
-    );
-    const openai = { type: 'message', status: 'completed', id: 'msg_1' };
-    assert.deepEqual(
-      stored.slice(2).map(({ metadata }) => metadata),
-      [{ fastpaca: { openai } }, {}],
-    );
-  });
-
-  test('a copied item does not name a position of this conversation', async () => {
-    const id = await create([
-      { role: 'user', content: 'first' },
-      { id: 'msg_seq1', role: 'user', content: 'copy' },
-    ]);
-    await assertKept(id, await list(id));
-  });
-
-  test('items with the id beside the part answer to it and to their position', async () => {
-    const items = [
-      { type: 'mcp_approval_request', id: 'mcpr_1', server_label: 's', name: 'n', arguments: '{}' },
-      { type: 'local_shell_call_output', id: 'call_9', output: 'x' },
-      { type: 'additional_tools', id: 'at_1', role: 'developer', tools: [] },
-    ];
-    const messages = items.map(({ id, ...part }) => ({ id, role: 'assistant', parts: [part] }));
-    await call(messagesUrl('old'), 'POST', { create: true, messages });
-    assert.deepEqual(await api.items.retrieve('item_seq1', { conversation_id: 'old' }), items[0]);
-    assert.deepEqual(
-      (await api.items.list('old', { order: 'asc', after: 'item_seq1' })).data,
-      items.slice(1),
-    );
-    await assertKept('old', items);
   });
 });

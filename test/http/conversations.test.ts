@@ -33,6 +33,30 @@ table('talk', 'a context answers as a conversation of OpenAI')(`
   GET ${ITEMS} => 404 error.code: context_not_found
 `);
 
+const REQUEST = '{type: mcp_approval_request, id: mcpr_1}';
+const RESPONSE = '{type: mcp_approval_response, approval_request_id: mcpr_1, approve: true}';
+const OF_IDS = '/conversations/ids/items';
+table('ids', 'messages hold the given ids of items, and no generated ones or positions')(`
+  PUT ~ => 201
+  POST ${OF_IDS} {items: [${REQUEST}, ${RESPONSE}, {id: msg_1, role: user, content: a}, ${HI}]} => 200
+  GET ~/messages?limit=2 => 200 messages.parts: [[${REQUEST}], [${RESPONSE}]]
+  GET ~/messages?from_seq=3 => 200 messages.metadata: [{fastpaca: {openai: {type: message, status: completed, id: msg_1}}}, {}]
+  POST ${OF_IDS} {items: [{id: rs_1}, {id: rs_2, type: null}]} => 200
+  GET ${OF_IDS}?limit=2 => 200 data: [{id: rs_2, type: item_reference}, {id: rs_1, type: item_reference}]
+  POST ${OF_IDS} {items: [{id: msg_seq1, role: user, content: copy}]} => 200 last_id.length: 36
+  GET ${OF_IDS}/$last_id => 200 content.text: [copy]
+`);
+
+const OLDER = ['mcp_approval_request', 'local_shell_call_output', 'additional_tools'];
+const OF_OLD = '/conversations/old/items';
+table('old', 'items with the id beside the part answer to it and to their position')(`
+  POST ~/messages {create: true, messages: [${OLDER.map((type, i) => `{id: i_${i}, role: assistant, parts: [{type: ${type}}]}`)}]} => 201
+  GET ${OF_OLD}/item_seq1 => 200 id: i_0, type: mcp_approval_request
+  GET ${OF_OLD}?order=asc&after=item_seq1 => 200 data: [{id: i_1, type: ${OLDER[1]}}, {id: i_2, type: ${OLDER[2]}}]
+  ${OLDER.map((type, i) => `GET ${OF_OLD}/i_${i} => 200 type: ${type}\nDELETE ${OF_OLD}/i_${i} => 200`).join('\n')}
+  GET ${OF_OLD} => 200 data: []
+`);
+
 test('pages skip removed messages, however many', async (t) => {
   const [tail, messages] = [t.mock.method(node.store, 'tail'), t.mock.method(node.store, 'messages')];
   const page = 'GET /conversations/c/items?limit=';

@@ -141,6 +141,17 @@ const BAD: readonly [string, Request, number, string, string?][] = [
   ['a listing by a prefix longer than any id', list(`?prefix=${'%C3%A9'.repeat(129)}`), 400, 'invalid_request', 'prefix'],
   ['a listing with limit 0', list('?limit=0'), 400, 'invalid_request', 'limit'],
   ['a listing by offset', list('?offset=5'), 400, 'invalid_request', 'offset'],
+  ['an unknown order', { method: 'GET', url: '/v1/contexts?order=size' }, 400, 'invalid_request', 'order'],
+  ['metadata without a key', { method: 'GET', url: '/v1/contexts?metadata=a' }, 400, 'invalid_request', 'metadata'],
+  ['a filter given twice', { method: 'GET', url: '/v1/contexts?metadata.a=1&metadata.a=2' }, 400, 'invalid_request', 'metadata.a'],
+  ['a filter of 257 characters', { method: 'GET', url: `/v1/contexts?metadata.a=${'x'.repeat(256)}` }, 400, 'invalid_request', 'metadata.a'],
+  ['9 filters', { method: 'GET', url: `/v1/contexts?${Array.from({ length: 9 }, (_, i) => `metadata.k${i}=1`).join('&')}` }, 400, 'invalid_request', 'metadata'],
+  ['an unknown direction', { method: 'GET', url: '/v1/contexts?direction=up' }, 400, 'invalid_request', 'direction'],
+  ['a search without q', { method: 'GET', url: '/v1/search' }, 400, 'invalid_request', 'q'],
+  ['a search with an empty q', { method: 'GET', url: '/v1/search?q=' }, 400, 'invalid_request', 'q'],
+  ['a q of 1025 bytes', { method: 'GET', url: `/v1/search?q=${'x'.repeat(1025)}` }, 400, 'invalid_request', 'q'],
+  ['a search with 9 filters', { method: 'GET', url: `/v1/search?q=a&${Array.from({ length: 9 }, (_, i) => `metadata.k${i}=1`).join('&')}` }, 400, 'invalid_request', 'metadata'],
+  ['a search with an order', { method: 'GET', url: '/v1/search?q=a&order=id' }, 400, 'invalid_request', 'order'],
   ['creating in the list', { method: 'POST', url: '/v1/contexts', body: '{}' }, 404, 'not_found'],
   ['lines with a limit', { method: 'GET', url: `${C}/messages?limit=5`, headers: { accept: 'application/x-ndjson' } }, 400, 'invalid_request', 'limit'],
   ['lines from seq 0', { method: 'GET', url: `${C}/messages?from_seq=0`, headers: { accept: 'application/x-ndjson' } }, 400, 'invalid_request', 'from_seq'],
@@ -175,26 +186,6 @@ test('ids arrive as they were meant, whatever characters they hold', async () =>
 const WINDOW = { budgetTokens: null, full: false, ifVersion: null, atVersion: null };
 
 const LISTING = { limit: 100, cursor: null, prefix: '', status: null, terms: [], order: 'id', descending: false, lastMessage: false };
-
-test('metadata filters and searches that cannot be answered are refused with the parameter at fault', async () => {
-  const refused: [string, string][] = [
-    ['contexts?order=size', 'order'],
-    ['contexts?metadata=a', 'metadata'],
-    ['contexts?metadata.a=1&metadata.a=2', 'metadata.a'],
-    [`contexts?metadata.a=${'x'.repeat(256)}`, 'metadata.a'],
-    [`contexts?${Array.from({ length: 9 }, (_, i) => `metadata.k${i}=1`).join('&')}`, 'metadata'],
-    ['contexts?direction=up', 'direction'],
-    ['search', 'q'],
-    ['search?q=', 'q'],
-    [`search?q=${'x'.repeat(1025)}`, 'q'],
-    [`search?q=a&${Array.from({ length: 9 }, (_, i) => `metadata.k${i}=1`).join('&')}`, 'metadata'],
-    ['search?q=a&order=id', 'order'],
-  ];
-  for (const [path, at] of refused) {
-    const answer = await started.app.inject(`/v1/${path}`);
-    assert.deepEqual([answer.statusCode, answer.json<{ path: string }>().path], [400, at], path);
-  }
-});
 
 test('a search arrives with its words, filters and page', async () => {
   assert.equal((await started.app.inject('/v1/search?q=bike%20%22new%20brakes%22&metadata.user_id=u-1&limit=7&cursor=abc')).statusCode, 200);

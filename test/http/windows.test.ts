@@ -93,7 +93,7 @@ table('options', 'a window takes its options in a read and in a write')(`
   GET ~/context?explain=true&fold=true&from_seq=5 => 400 path: fold
   POST ~/messages {message: ${HI}, window: {budget_tokens: 50}} => 201 window.messages.seq: [8], window.needs_compaction: true
   POST ~/messages {message: ${HI}, window: {budget_tokens: 50, full: true}} => 201 window.messages.length: 9
-  POST ~/messages {message: ${HI}, window: {for: anthropic, cache: "1h"}} => 201 window.version: 10
+  POST ~/messages {message: ${HI}, window: {for: openai, cache: "5m"}} => 201 window.prompt_cache_key.length: 32
 `);
 
 test('no two forms of a window share an ETag', async () => {
@@ -116,6 +116,20 @@ table('compacted', 'a compaction is listed and explained, and its replacement ha
   POST ~/compact {replacement: []} => 200 version: 6
   GET ~/compactions?limit=1 => 200 compactions.version: [5]
   GET ~/compactions?cursor=$next_cursor => 200 compactions.version: [6], next_cursor: null
+`);
+
+const step = (id: string): string =>
+  `{role: assistant, parts: [{type: text, text: a}, {type: tool_call, toolCallId: ${id}, name: f, input: {}}]},
+  {role: tool, parts: [{type: tool_result, toolCallId: ${id}, output: "${'word '.repeat(300)}"}]}`.replace('\n', '');
+table('explained', 'an explanation names what was cut, taken, shortened and omitted')(`
+  PUT ~ {policy: {strategy: last_n, config: {max_result_tokens: 100}}} => 201
+  POST ~/messages {messages: [${HI}, ${step('a')}, {role: assistant, parts: [{type: reasoning, text: hm}]}]} => 201
+  GET ~/context?explain=true&for=openai => 200 omitted: [{seq: 4, index: 0, type: reasoning, reason: not_accepted}]
+  GET ~/context?explain=true => 200 omitted: absent, messages.2.parts_shrunk: [{index: 0, rule: max_result_tokens, tokens: 297, tokens_shown: 100}]
+  PUT ~ {token_budget: 400, policy: {strategy: skip_parts}} => 200
+  POST ~/messages {messages: [${HI}, ${HI}]} => 201
+  GET ~/context?explain=true => 200 messages.1: {seq: 2, version: 2, state: stripped, rule: skip_parts, at_version: 6, token_count: 21, tokens_shown: 1, parts_taken: [{index: 1, type: tool_call, tokens: 20}]}
+  GET ~/compactions => 200 compactions.rule: [skip_parts], compactions.config_revision: [1]
 `);
 
 table('claimed', 'a claim keeps other workers out until it is used, returned or over')(`
@@ -252,13 +266,17 @@ test('drafts and contexts expire after their last write, and an ended draft is k
     wait 1
     until POST ~/drafts {id: a, ttl_seconds: 1} => 201 offset: 0
     PUT ~-ttl {ttl_seconds: 2} => 201
+    PUT ~-busy {ttl_seconds: 2} => 201
+    POST ~-busy/drafts {id: a, ttl_seconds: 2} => 201
     wait 1000
+    POST ~-busy/drafts {id: a, ttl_seconds: 2} => 201
     PATCH ~-ttl/metadata {metadata: {a: 1}} => 200
     until GET ~/drafts => 200 drafts: []
     POST ~/drafts {id: b, ttl_seconds: 1} => 201
     wait 1999
     until GET ~/drafts => 200 drafts: []
     GET ~-ttl => 200
+    GET ~-busy => 200
     wait 1
     until GET ~-ttl => 404`,
   );

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import '../support/seed.ts';
-import { PartRole, RoleKind, FILE_TOKENS } from '../../src/contexts/index.ts';
+import { RoleKind, FILE_TOKENS } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { estimate } from '../../src/ingest/tokenizer/estimate.ts';
 import { assertNumbersSurvive } from '../../src/ingest/settings.ts';
@@ -61,11 +61,6 @@ test('a message keeps the very bytes of its role, id, parts and metadata', () =>
 test('roles map to what windows care about', () => {
   const kinds = ['system', 'developer', 'user', 'assistant', 'tool', 'critic'].map((role) => only(append(`{"message":{"role":"${role}","parts":[]}}`)).roleKind);
   assert.deepEqual(kinds, [RoleKind.system, RoleKind.system, RoleKind.user, RoleKind.assistant, RoleKind.tool, RoleKind.other]);
-});
-
-test('calls and results are classified with their ids', () => {
-  const message = only(append('{"message":{"role":"a","parts":[{"type":"tool_call","toolCallId":"c1"},{"type":"tool_result","toolCallId":"c1"},{"type":"text","text":""}]}}'));
-  assert.deepEqual(message.parts.map((part) => [part.role, part.callId]), [[PartRole.call, 'c1'], [PartRole.result, 'c1'], [PartRole.none, '']]);
 });
 
 test('bad bodies are refused with the code and the path of the field', () => {

@@ -84,25 +84,6 @@ describe('erasure', () => {
     return complete;
   }
 
-  it('takes every trace from every replica’s disk, and goes on serving all else', async () => {
-    const leader = await start();
-    const neighbour = Array.from({ length: 5000 }, (_, i) => `n-${i}`).find((id) => groupOf(id) === GROUP) ?? assert.fail();
-    await leader.store.put(neighbour, {});
-    await converse(leader);
-    await leader.store.append(neighbour, Buffer.from('{"message":{"role":"user","parts":[{"type":"text","text":"still here"}]}}'), null);
-    assert.equal((await nodesWith(SECRET)).length >= 3, true);
-    assert.equal(await isPurged(), false, 'accepted, and only begun');
-    await assert.rejects(leader.store.get('c', 'linearizable'), (error) => error instanceof ApiError && error.code === 'context_not_found');
-    await until('the purge', isPurged);
-    assert.deepEqual(await nodesWith(SECRET), []);
-    for (const refused of [leader.store.put('c', {}), leader.store.patchMetadata('c', {}), leader.store.compact('c', Buffer.from('{"replacement":[]}'))]) {
-      await assert.rejects(refused, (error) => error instanceof ApiError && error.code === 'context_purged');
-    }
-    const { body } = await leader.store.tail(neighbour, { offset: 0, limit: 10 }, 'linearizable');
-    assert.ok(body.includes('still here'));
-    for (const node of mesh.nodes.values()) assert.deepEqual([node.fatals, node.damage], [[], []]);
-  });
-
   it('takes single messages and their summaries from every disk, and all else stays', async () => {
     const ranges: unknown[] = [];
     const archive = { cleanIndex: async () => undefined, erase: async () => assert.fail('the context goes on'), eraseMessages: async (...[context, range]: [string, object, unknown]) => ({ ok: ranges.push([context, range]) > 0 }) };

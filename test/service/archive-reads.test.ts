@@ -243,6 +243,9 @@ describe('former contents', () => {
     const older = pageOf(pair, { fromSeq: 2, toSeq: 2, replacedBefore: newer.next_replaced_before ?? assert.fail() });
     assert.deepEqual([...replacedAt(older), ...replacedAt(newer)], editVersions(40));
     assert.equal(older.next_replaced_before, undefined);
+    talk(pair, 32, 'x'.repeat(1024 * 1024));
+    const tail = (limit: number) => read(pair.whole, 'c', { verb: 'tail', offset: 0, limit }, { fetched: new ColdPages(), cache: pair.wholeCache });
+    assert.throws(() => tail(32), { code: 'payload_too_large' }, 'a tail has no pages');
   });
 });
 

@@ -45,8 +45,6 @@ describe('files in messages', () => {
       assert.ok(bytes.equals(photo));
     }
     assert.equal((await content(path.replace(sha, hash('sha256', sha)))).response.status, 404);
-    const lines = await call(url('photos', '/messages'), 'GET', undefined, { accept: 'application/x-ndjson' });
-    assert.ok(lines.text.includes(dataUrl(photo)));
     const listed = await call(`${cluster.node(0).url}/v1/contexts?prefix=photos&include=last_message`);
     assert.ok(listed.text.includes(path) && listed.text.length < 2000);
   });
@@ -79,8 +77,6 @@ describe('files in messages', () => {
     await append('video', { ...message, id: 'm2' });
     const { bytes } = await content(`/v1/contexts/video/attachments/${hash('sha256', video)}`, 1);
     assert.ok(bytes.equals(video));
-    const larger = await call(url('video', '/messages'), 'POST', { message: { role: 'user', parts: [{ type: 'text', text: 'x'.repeat(33 * MiB) }] } });
-    assert.deepEqual([larger.status, larger.json['error']], [413, 'payload_too_large']);
   });
 
   test('stay text where a model reads them as text, and count as such', async () => {

@@ -42,7 +42,7 @@ describe('drafts', () => {
     const all = await SseClient.open(streamOf('follow', 'a'));
     const late = await SseClient.open(streamOf('follow', 'a', '?offset=latest'));
     assert.equal((await call(streamOf('follow', 'latest', '?offset=1'))).json['path'], 'offset');
-    const resumed = await SseClient.open(streamOf('follow', 'a'), { 'last-event-id': '0' });
+    const resumed = await SseClient.open(streamOf('follow', 'a', '?offset=0'), { 'last-event-id': '0' });
     assert.deepEqual([all.status, all.headers['content-type']], [200, 'text/event-stream']);
     await until('the replay', () => all.events.length === 2 && resumed.events.length === 1);
     await post('follow', '/a', { offset: 2, chunks: ['third', 4] });

@@ -25,7 +25,7 @@ const ALL: ListQuery = { limit: 100, cursor: null, prefix: '', status: null, ter
 const START = 1_700_000_000_000;
 
 interface Page {
-  contexts: { id: string; status: string; metadata: unknown; updated_at: string; last_message?: { seq: number } | null }[];
+  contexts: { id: string; status: string; metadata: unknown; updated_at: string }[];
   next_cursor: string | null;
 }
 
@@ -429,22 +429,14 @@ describe('listing', () => {
 
     test('more contexts than can be sorted are refused, also where no single node has them all', async () => {
       const refused = (error: unknown): boolean => error instanceof ApiError && error.code === 'invalid_request' && error.fields['path'] === 'order';
-      for (let i = 0; i < SORTED_MAX - 14_000 + 1; i++) create(`more-${i}`, '{"vip":true}');
+      for (let i = 0; i < SORTED_MAX - 14_000; i++) create(`more-${i}`, '{"vip":true}');
       await flush();
       const query = { terms: [term('vip', 'true')], order: 'updated_at' } as const;
+      assert.equal((await page(node(), query)).contexts.length, 100);
+      create('one-more', '{"vip":true}');
       await assert.rejects(page(node(), query), refused);
       await assert.rejects(page(node((group) => group < 128, { b: node() }), query), refused);
       assert.equal((await page(node(), { ...query, terms: [...query.terms, term('user', '0')] })).contexts.length, 50);
-    });
-
-    test('the newest message is shown where it is asked for', async () => {
-      run({ ...put({ metadataText: Buffer.from('{"user":"last"}') }), context: 'with' });
-      run({ ...append([user(), user()]), context: 'with' });
-      run({ ...append([], { rewindTo: 1 }), context: 'with' });
-      create('without', '{"user":"last"}');
-      const { contexts } = await page(node(), { terms: [term('user', 'last')], lastMessage: true });
-      assert.deepEqual(contexts.map(({ id, last_message: message }) => [id, message?.seq ?? null]), [['with', 1], ['without', null]]);
-      assert.equal('last_message' in ((await page(node(), { terms: [term('user', 'last')] })).contexts[0] ?? {}), false);
     });
   });
 

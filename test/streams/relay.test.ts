@@ -1,11 +1,11 @@
-/** The dial of a relayed stream, when the other node refuses it. */
+/** A relayed stream, when the other node refuses or closes it. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { createServer } from 'node:http';
 import { createConnection, type AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { ApiError } from '../../src/base/errors.ts';
-import { dialPeer } from '../../src/streams/relay.ts';
+import { dialPeer, Relay } from '../../src/streams/relay.ts';
 
 test('a refusal of any size ends the dial', { timeout: 20_000 }, async (t) => {
   const server = createServer(({ url }, response) => {
@@ -21,4 +21,15 @@ test('a refusal of any size ends the dial', { timeout: 20_000 }, async (t) => {
     const outcome = await dial(`/${bytes}`);
     assert.equal('refused' in outcome && outcome.refused.code, code);
   }
+});
+
+test('a relay passes on the close codes 1000 and 1013, and makes 1012 of the others', () => {
+  const closed: number[] = [];
+  for (const code of [1000, 1013, 1001, 1006]) {
+    const ws = Object.assign(new EventEmitter(), { CLOSED: 3, resume() {}, terminate() {} });
+    const sink = { attach() {}, close: (given: number) => closed.push(given) };
+    new Relay(ws as never, sink as never, assert.fail);
+    ws.emit('close', code, '');
+  }
+  assert.deepEqual(closed, [1000, 1013, 1012, 1012]);
 });

@@ -93,10 +93,6 @@ describe('one node', () => {
     assert.deepEqual([version.status, version.json['error']], [400, 'invalid_request']);
     const plain = await call(`${url}/v1/contexts/refused/stream`);
     assert.deepEqual([plain.status, plain.json['error']], [400, 'invalid_request']);
-    for (const [query, headers] of [['?cursor=x', {}], ['', { 'last-event-id': 'x' }]] as const) {
-      assert.equal((await call(`${url}/v1/contexts/refused/stream${query}`, 'GET', undefined, { accept: 'text/event-stream', ...headers })).status, 400);
-    }
-    assert.equal((await call(`${url}/v1/contexts/nobody/stream`, 'GET', undefined, { accept: 'text/event-stream' })).status, 404);
   });
 
   test('server-sent events have an id per version, resume by Last-Event-ID and keep white space', async () => {
