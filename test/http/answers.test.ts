@@ -43,8 +43,8 @@ test('the window carries an ETag and answers 304 to the same one', async (t) => 
 test('every error of the catalogue keeps its status, code, message and fields', async (t) => {
   const { app, store, logger } = await appFor(t);
   for (const [code, status] of Object.entries(ERROR_STATUS)) {
-    if (!isCode(code) || code === 'internal') continue;
-    store.failure = new ApiError(code, `about ${code}`, { expected: 83, found: 84, outcome: 'unknown' });
+    if (code === 'internal') continue;
+    store.failure = new ApiError(code as ErrorCode, `about ${code}`, { expected: 83, found: 84, outcome: 'unknown' });
     const response = await app.inject('/v1/contexts/c');
     assert.equal(response.statusCode, status, code);
     assert.match(String(response.headers['x-request-id']), /^[\da-f-]{36}$/, code);
@@ -129,7 +129,3 @@ test('an unknown path is answered before its body is looked at', async (t) => {
     assert.deepEqual([response.statusCode, response.json().error], [404, 'not_found'], url);
   }
 });
-
-function isCode(code: string): code is ErrorCode {
-  return code in ERROR_STATUS;
-}

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { before, test } from 'node:test';
 import fastify from 'fastify';
-import type { FastifyInstance } from 'fastify';
 import fc from 'fast-check';
 import '../support/seed.ts';
 import { ApiError, ERROR_STATUS } from '../../src/base/errors.ts';
@@ -89,18 +88,13 @@ test('every reference in the document resolves', () => {
 });
 
 /** Compiles a schema of the document's components with fastify's own validator, without coercion. */
-async function validatorOf(schema: Record<string, unknown>): Promise<{ accepts: (value: unknown) => boolean; app: FastifyInstance }> {
+async function validatorOf(schema: Record<string, unknown>): Promise<(value: unknown) => boolean> {
   const app = fastify({ ajv: { customOptions: { coerceTypes: false, removeAdditional: false, useDefaults: false } } });
   for (const component of COMPONENTS) app.addSchema(component);
-  let accepts: ((value: unknown) => boolean) | undefined;
-  app.get('/', async (request) => {
-    const compiled = request.compileValidationSchema(schema);
-    accepts = (value) => compiled(value);
-    return 'ok';
-  });
+  const { promise, resolve } = Promise.withResolvers<(value: unknown) => boolean>();
+  app.get('/', async (request) => resolve(request.compileValidationSchema(schema)));
   await app.inject('/');
-  assert.ok(accepts !== undefined);
-  return { accepts, app };
+  return promise;
 }
 
 /** Mostly a good value, so that one bad one decides. */
@@ -124,9 +118,8 @@ function taken(work: () => unknown): boolean {
   }
 }
 
-test('the schema of settings and the code that reads them accept the same bodies', async (t) => {
-  const { accepts, app } = await validatorOf({ $ref: 'Settings#' });
-  t.after(() => app.close());
+test('the schema of settings and the code that reads them accept the same bodies', async () => {
+  const accepts = await validatorOf({ $ref: 'Settings#' });
   const config = sparse(
     { limit: mostly([1, 400, 10_000], [0, 10_001, 1.5, '5', null]), pin: mostly([true, false], [1, null]), target_ratio: mostly([0.2, 0.3], [0, 2, 'x', null]) },
     { skip_kinds: mostly([['tool'], ['a', 'b']], [[], [''], [5], 'tool', Array(33).fill('t')]), x: fc.constant(1) },
@@ -156,9 +149,8 @@ test('the schema of settings and the code that reads them accept the same bodies
   assert.ok(agreed > 200, `only ${agreed} bodies were acceptable at all`);
 });
 
-test('the schema of a message and the code that reads it accept the same bodies', async (t) => {
-  const { accepts, app } = await validatorOf({ $ref: 'NewMessage#' });
-  t.after(() => app.close());
+test('the schema of a message and the code that reads it accept the same bodies', async () => {
+  const accepts = await validatorOf({ $ref: 'NewMessage#' });
   const part = mostly([{ type: 'text', text: 'x' }, { type: 'x', a: { b: [1] } }], [{}, { type: '' }, { type: 5 }, 5, null]);
   const message = sparse(
     {

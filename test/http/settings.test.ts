@@ -10,16 +10,6 @@ const LIMITS = { depthMax: 64 };
 const put = (value: unknown): PutSettings => parsePut(Buffer.from(JSON.stringify(value)), LIMITS);
 const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString('utf8');
 
-function refusal(work: () => unknown): ApiError {
-  try {
-    work();
-  } catch (error) {
-    assert.ok(error instanceof ApiError, String(error));
-    return error;
-  }
-  return assert.fail('accepted');
-}
-
 test('what an update leaves out stays as it is', () => {
   const before = mergeSettings(null, put({ token_budget: 100, trigger_ratio: 0.9, model: 'gpt-4', metadata: { a: 1 }, policy: { strategy: 'manual' } }));
   assert.deepEqual(mergeSettings(before, put({})), before);
@@ -36,8 +26,8 @@ test('a target_ratio that is not named follows trigger_ratio down, one that is n
   assert.equal(mergeSettings(null, put({ trigger_ratio: 0.2 })).policy.targetRatio, 0.2);
   const low = mergeSettings(null, put({ trigger_ratio: 0.4 }));
   assert.equal(mergeSettings(low, put({ policy: { strategy: 'manual' } })).policy.targetRatio, 0.4);
-  const refused = refusal(() => mergeSettings(low, put({ policy: { strategy: 'last_n', config: { target_ratio: 0.5 } } })));
-  assert.deepEqual([refused.code, refused.fields['path']], ['invalid_request', 'policy.config.target_ratio']);
+  const above = put({ policy: { strategy: 'last_n', config: { target_ratio: 0.5 } } });
+  assert.throws(() => mergeSettings(low, above), { code: 'invalid_request', fields: { path: 'policy.config.target_ratio' } });
   const equal = mergeSettings(null, put({ trigger_ratio: 0.6, policy: { strategy: 'last_n', config: { target_ratio: 0.6 } } }));
   assert.equal(equal.policy.targetRatio, 0.6);
 });

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
 import { decodeCommand, findReferences, type CommandOf } from '../../src/contexts/index.ts';
-import { ApiError } from '../../src/base/errors.ts';
 import { linksIn } from '../../src/ingest/attachments.ts';
 import { withLinks } from '../../src/service/attachments.ts';
 import { makeCommand, unpackCommand, type CommandRequest, type MadeCommand } from '../../src/ingest/ingest.ts';
@@ -21,19 +20,11 @@ function appended({ command }: MadeCommand): CommandOf<'append'> {
   const decoded = decodeCommand(unpackCommand(command) ?? assert.fail());
   return decoded?.type === 'append' ? decoded : assert.fail();
 }
-const refusalOf = (body: object): unknown => {
-  try {
-    make(body);
-  } catch (error) {
-    return error instanceof ApiError ? [error.code, error.fields['path']] : error;
-  }
-  return null;
-};
 
 describe('files in request bodies', () => {
   it('leave ids and settings alone', () => {
-    assert.deepEqual(refusalOf({ message: { ...say('Hi'), id: BASE64 } }), ['invalid_request', 'message.id']);
-    assert.deepEqual(refusalOf({ message: say('Hi'), create: { metadata: { photo: BASE64 } } }), ['payload_too_large', 'create.metadata']);
+    assert.throws(() => make({ message: { ...say('Hi'), id: BASE64 } }), { code: 'invalid_request', fields: { path: 'message.id' } });
+    assert.throws(() => make({ message: say('Hi'), create: { metadata: { photo: BASE64 } } }), { code: 'payload_too_large', fields: { path: 'create.metadata' } });
   });
 
   it('stay in the message if they are texts, in UTF-8 or not', () => {
