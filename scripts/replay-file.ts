@@ -23,19 +23,16 @@ export interface Conversation {
   readonly messages: readonly ReplayMessage[];
 }
 
-/** A problem with the file that its reader can fix; the message says where. */
-export class ReplayFileError extends Error {}
-
 /** Members of a message that the API takes; others in the file are left out. */
 const SENT = ['role', 'parts', 'metadata', 'token_count', 'id'];
 
-/** Reads and checks the whole file. Throws ReplayFileError naming the file, and the line where one is bad. */
+/** Reads and checks the whole file. Throws an error that names the file, and the line where one is bad. */
 export async function readConversations(file: string): Promise<Conversation[]> {
   let bytes: Buffer;
   try {
     bytes = await readFile(file);
   } catch (error) {
-    throw new ReplayFileError(`Cannot read ${file}: ${messageOf(error)}`);
+    throw new Error(`Cannot read ${file}: ${messageOf(error)}`);
   }
   const conversations: Conversation[] = [];
   const ids = new Map<string, number>();
@@ -52,10 +49,10 @@ export async function readConversations(file: string): Promise<Conversation[]> {
       ids.set(conversation.id, uses);
       conversations.push(uses === 1 ? conversation : { ...conversation, id: `${conversation.id}#${uses}` });
     } catch (error) {
-      throw new ReplayFileError(`${file}, line ${line}: ${messageOf(error)}`);
+      throw new Error(`${file}, line ${line}: ${messageOf(error)}`);
     }
   }
-  if (conversations.length === 0) throw new ReplayFileError(`${file} holds no conversation. Expected one JSON object a line.`);
+  if (conversations.length === 0) throw new Error(`${file} holds no conversation. Expected one JSON object a line.`);
   return conversations;
 }
 

@@ -12,7 +12,7 @@ import { parseArgs } from 'node:util';
 import { Progress } from './replay-progress.ts';
 import { compare, readBack } from './replay-check.ts';
 import { ReplayClient } from './replay-client.ts';
-import { ReplayFileError, readConversations } from './replay-file.ts';
+import {  readConversations } from './replay-file.ts';
 import type { Conversation } from './replay-file.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../src/base/constants.ts';
 import { messageOf } from '../src/base/errors.ts';
@@ -53,8 +53,7 @@ async function main(): Promise<number> {
   try {
     conversations = await readConversations(options.file);
   } catch (error) {
-    if (error instanceof ReplayFileError) return complain(error.message);
-    throw error;
+    return complain(messageOf(error));
   }
   const client = new ReplayClient(options.urls, { connections: options.inFlight, deadlineMs: options.deadlineMs, apiKey: options.apiKey });
   try {

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { InvalidArgumentError, Option, type Command } from 'commander';
 import { messageOf } from '../../src/base/errors.ts';
-import { createClient, FastpacaError, type Client } from '../../sdk/src/index.ts';
+import { createClient, type Client } from '../../sdk/src/index.ts';
 import { isTenantName, TENANT_NAMES } from '../../src/base/tenant-names.ts';
 import { accessOf, assertCovers, assertRights, type Access, type Right } from './access.ts';
 import { CliError, ExitCode } from './errors.ts';
@@ -122,14 +122,4 @@ async function fetchWith(files: Readonly<Record<'ca' | 'cert' | 'key', string | 
   const dispatcher = new Agent({ connect });
   const send = (url: string, init: object): Promise<unknown> => fetch(url, { ...init, dispatcher });
   return send as unknown as typeof globalThis.fetch;
-}
-
-/** Result of `call`; null if the conversation does not exist. */
-export async function ifFound<T>(call: Promise<T>): Promise<T | null> {
-  try {
-    return await call;
-  } catch (error) {
-    if (error instanceof FastpacaError && error.code === 'context_not_found') return null;
-    throw error;
-  }
 }

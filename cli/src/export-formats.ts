@@ -34,12 +34,8 @@ function turnsOf(messages: readonly Message[]): readonly Turn[] {
   return turns.map((turn) => ({ ...turn, calls: turn.calls.map(named) }));
 }
 
-function isAssistant({ message: { role }, calls }: Turn): boolean {
-  return calls.length > 0 || speakerNamed(role) === 'assistant';
-}
-
 function roleOf(turn: Turn): 'system' | 'user' | 'assistant' {
-  if (isAssistant(turn)) return 'assistant';
+  if (turn.calls.length > 0 || speakerNamed(turn.message.role) === 'assistant') return 'assistant';
   return speakerNamed(turn.message.role) === 'system' ? 'system' : 'user';
 }
 

@@ -8,8 +8,9 @@ import type {
 } from '../../sdk/src/index.ts';
 import { scopeWithin } from '../../src/base/rights.ts';
 import { forbidden, type Access } from './access.ts';
-import { ifFound, type Session } from './connection.ts';
+import type { Session } from './connection.ts';
 import { counted, note } from './terminal.ts';
+import { collect, ifExists } from '../../sdk/src/adapters/history.ts';
 
 /** Throws CliError if the key has no context that begins with `asked`. */
 export function scopeOf(access: Access, asked = ''): ReturnType<typeof scopeWithin> {
@@ -36,8 +37,7 @@ export async function firstContexts(
   session: Session,
   query: ContextsQuery & { readonly limit: number },
 ): Promise<ContextEntry[]> {
-  const found: ContextEntry[] = [];
-  for await (const entry of eachContext(session, query)) found.push(entry);
+  const found = await collect(eachContext(session, query));
   const { order = 'id', direction, limit } = query;
   const sign = direction === 'desc' ? -1 : 1;
   return found
@@ -51,7 +51,7 @@ async function entryOf(
   id: string,
   { status, metadata = {}, include, signal }: ContextsQuery,
 ): Promise<ContextEntry | null> {
-  const info = await ifFound(client.context(id).info({ signal }));
+  const info = await ifExists(() => client.context(id).info({ signal }), null);
   if (info === null || (status !== undefined && info.status !== status)) return null;
   for (const [key, wanted] of Object.entries(metadata)) {
     const value = info.metadata[key];

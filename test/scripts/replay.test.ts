@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { compare } from '../../scripts/replay-check.ts';
 import type { ReadMessage } from '../../scripts/replay-check.ts';
-import { ReplayFileError, readConversations } from '../../scripts/replay-file.ts';
+import { readConversations } from '../../scripts/replay-file.ts';
 import type { ReplayMessage } from '../../scripts/replay-file.ts';
 
 const ROLE = Buffer.from('"user"');
@@ -65,9 +65,9 @@ test('a file keeps the bytes of its messages, repeated ids apart, and names the 
   assert.equal(second?.metadata.toString(), '{ "k":1e2}');
   for (const [text, wanted] of [['{"id":"a","messages":[]}\n{', /line 2/], ['{"messages":[{"role":"a"}]}', /line 1: messages\[0\]\.parts/], ['\n', /no conversation/]] as const) {
     await writeFile(file, text);
-    await assert.rejects(readConversations(file), (error) => error instanceof ReplayFileError && wanted.test(error.message));
+    await assert.rejects(readConversations(file), { message: wanted });
   }
-  await assert.rejects(readConversations(join(dir, 'none')), ReplayFileError);
+  await assert.rejects(readConversations(join(dir, 'none')), /Cannot read/);
 });
 
 test('the sample that ships reads as conversations', async () => {

@@ -6,7 +6,7 @@ import { Option, type Command } from 'commander';
 import { messageOf } from '../../../src/base/errors.ts';
 import type { Client, ContextInfo, Message } from '../../../sdk/src/index.ts';
 import { coversAll } from '../access.ts';
-import { authorize, ifFound, isJson, type Session } from '../connection.ts';
+import { authorize, isJson, type Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import type { Format } from '../export-formats.ts';
 import { keepDigits as reviver } from '../files/exact-number.ts';
@@ -15,6 +15,7 @@ import { eachContext } from '../listing.ts';
 import { Progress } from '../progress.ts';
 import { counted, note, print, printJson } from '../terminal.ts';
 import { addMetadataOption } from './ls.ts';
+import { ifExists } from '../../../sdk/src/adapters/history.ts';
 
 /** Conversations are private. */
 const OWNER_ONLY = 0o600;
@@ -97,7 +98,7 @@ interface Exported {
 /** null if it was erased meanwhile. */
 async function read(client: Client, id: string): Promise<Exported | null> {
   const path = `/contexts/${encodeURIComponent(id)}`;
-  const info = await ifFound(client.request<ContextInfo>({ path, reviver }));
+  const info = await ifExists(() => client.request<ContextInfo>({ path, reviver }), null);
   if (info === null) return null;
   const messages: Message[] = [];
   for (let next: number | null = 1; next !== null; ) {

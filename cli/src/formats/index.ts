@@ -11,16 +11,7 @@ import { claudeCode, codex } from './sessions.ts';
 
 export { knownRole } from './chat-messages.ts';
 export { isStreamable } from './conversations.ts';
-export {
-  idOf,
-  isFilled,
-  isJson,
-  objectIn,
-  parseExactly,
-  quoted,
-  unpacked,
-  type Json,
-} from './fields.ts';
+export * from './fields.ts';
 export { at, Refusal } from './format.ts';
 export type { Arrangement, Entry, ForeignMessage, Piece, Position, ReadOptions } from './format.ts';
 export { isMessage, readMessages } from './messages.ts';

@@ -7,12 +7,13 @@ import {
 import { FastpacaError, type Client, type Context, type Settings } from '../../../sdk/src/index.ts';
 import { coversContext } from '../../../src/base/rights.ts';
 import type { Access } from '../access.ts';
-import { ifFound, type Session } from '../connection.ts';
+import type { Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { knownRole, readParts, Refusal, type ForeignMessage } from '../formats/index.ts';
 import { CALLS_MAX } from '../../../src/base/message-limits.ts';
 import { isContextId } from './limits.ts';
 import type { Conversation, Plan, PlannedMessage } from './plan.ts';
+import { ifExists } from '../../../sdk/src/adapters/history.ts';
 
 /** Of a conversation that somebody else changes. */
 const ATTEMPTS = 5;
@@ -81,7 +82,7 @@ export class Store {
     const context = this.#client.context(await this.#idOf(conversation), settings);
     let added = 0;
     for (let attempt = 1; ; attempt++) {
-      const info = await ifFound(context.info());
+      const info = await ifExists(() => context.info(), null);
       if (info === null && slots.length === 0) await context.update(settings);
       let version = info?.version ?? 0;
       const missing = await this.#missing(context, conversation, info?.message_count ?? 0);
@@ -149,7 +150,7 @@ export class Store {
     if (formerId === id || !isContextId(formerId) || !coversContext(this.#access, formerId))
       return id;
     const former = this.#client.context(formerId);
-    const info = await ifFound(former.info());
+    const info = await ifExists(() => former.info(), null);
     if (
       info?.status !== 'active' ||
       info.message_count === 0 ||
@@ -157,7 +158,7 @@ export class Store {
     ) {
       return id;
     }
-    if ((await ifFound(this.#client.context(id).info())) !== null) return id;
+    if ((await ifExists(() => this.#client.context(id).info(), null)) !== null) return id;
     // Another file may have had the same name, so all messages must agree.
     const listed = this.#plan.messages({
       ...conversation,

@@ -7,7 +7,7 @@
  *   So only names that the operator controls are served.
  * - A page of another origin cannot read answers, but it can send requests. It may neither change data nor open streams.
  */
-import { createHash, timingSafeEqual } from 'node:crypto';
+import { hash, timingSafeEqual } from 'node:crypto';
 import { isIP } from 'node:net';
 import type { FastifyInstance, FastifyReply, FastifyRequest, onRequestHookHandler } from 'fastify';
 import type { NodeTls } from '../../transport/index.ts';
@@ -32,7 +32,7 @@ export class Access {
   private acceptedHost = '';
 
   constructor(tokens: readonly string[], { allowedHosts, corsOrigins, advertise, clusterSeeds, tls }: AccessConfig) {
-    this.digests = tokens.map(digest);
+    this.digests = tokens.map((token) => hash('sha256', token, 'buffer'));
     this.origins = corsOrigins;
     const own = [...clusterSeeds, ...(advertise === null ? [] : [advertise])].map(nameIn);
     // With TLS, browsers refuse a name that is not in the certificate.
@@ -44,7 +44,7 @@ export class Access {
   check(request: FastifyRequest): void {
     if (this.digests.length === 0) return this.checkPage(request);
     // Digests have one length, so the time does not reveal that of the token.
-    const given = digest(bearerOf(request));
+    const given = hash('sha256', bearerOf(request), 'buffer');
     if (!this.digests.some((candidate) => timingSafeEqual(given, candidate))) throw new ApiError('unauthorized', 'Send one of the configured keys as Authorization: Bearer KEY.');
   }
 
@@ -98,10 +98,6 @@ export function requireCertificates(app: FastifyInstance, tls: NodeTls): void {
     const refusal = tls.refusal(request.raw.socket, audience);
     if (refusal !== null) throw new ApiError('unauthorized', refusal);
   }));
-}
-
-function digest(token: string): Buffer {
-  return createHash('sha256').update(token).digest();
 }
 
 /** The name or address in host:port, in lower case, without the brackets of IPv6 and a final dot. */

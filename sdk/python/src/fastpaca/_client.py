@@ -9,6 +9,7 @@ from typing import Any, Literal
 
 import httpx
 
+from ._append import given
 from ._context import AsyncContext, context_path
 from ._net import AsyncioNet, Net
 from ._pools import Pools
@@ -162,13 +163,8 @@ class AsyncClient:
     ) -> Token:
         """Signs a token for a browser, by default to read for 15 minutes. ``contexts`` are ids, or prefixes that end
         in ``*``. ``subject`` names the user in the audit trail."""
-        fields = {
-            "contexts": [contexts] if isinstance(contexts, str) else list(contexts),
-            "rights": rights,
-            "ttl_seconds": ttl_seconds,
-            "subject": subject,
-        }
-        body = {name: value for name, value in fields.items() if value is not None}
+        patterns = [contexts] if isinstance(contexts, str) else list(contexts)
+        body = given(contexts=patterns, rights=rights, ttl_seconds=ttl_seconds, subject=subject)
         token: Token = await self._transport.send("POST", "/tokens", body=body)
         return token
 
