@@ -129,7 +129,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} keeps starting elections"
+          summary: "{{ $labels.instance }} keeps winning elections"
           description: Links between nodes are unstable, or the event loop or disk of a leader stalls for over half a second.
       - alert: FastpacaBusy
         expr: nodejs_eventloop_lag_p99_seconds{job="fastpaca"} > 0.2

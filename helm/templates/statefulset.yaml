@@ -154,7 +154,7 @@ spec:
             - secretRef: {name: {{ . }}}
             {{- end }}
           {{- end }}
-          # After a failed write, a member verifies all its data before it listens.
+          # A member verifies its logs before it listens.
           startupProbe:
             httpGet: {path: /health/live, port: http, scheme: {{ include "fastpaca.scheme" . }}}
             periodSeconds: 2

@@ -21,7 +21,7 @@ export type PeerRefusal = (typeof PEER_REFUSALS)[number];
 /** Other roles count as `other`. */
 const ROLES: ReadonlySet<string> = new Set(['system', 'developer', 'user', 'assistant', 'tool']);
 /** `compact`: in the replacement of a compaction. */
-type MessageSource = 'single' | 'batch' | 'compact';
+type MessageSource = 'single' | 'batch';
 
 export type Metrics = ReturnType<typeof createMetrics>;
 
@@ -155,7 +155,7 @@ const SAMPLED = {
   raftLeaders: { name: 'fastpaca_raft_leaders', help: 'Groups led by this node.', type: 'gauge' },
   raftApplyLagEntries: { name: 'fastpaca_raft_apply_lag_entries', help: 'Committed entries that are not applied yet, over all groups.', type: 'gauge' },
   raftTermChangesTotal: { name: 'fastpaca_raft_term_changes_total', help: 'Term changes on this node.', type: 'total' },
-  raftElectionsTotal: { name: 'fastpaca_raft_elections_total', help: 'Elections started by this node.', type: 'total' },
+  raftElectionsTotal: { name: 'fastpaca_raft_elections_total', help: 'Elections won by this node.', type: 'total' },
   raftProposalsTotal: { name: 'fastpaca_raft_proposals_total', help: 'Proposals accepted by leaders on this node.', type: 'total' },
   raftSnapshotsSentTotal: { name: 'fastpaca_raft_snapshots_sent_total', help: 'Snapshots of groups sent to other nodes and to backups.', type: 'total' },
   raftSnapshotsInstalledTotal: { name: 'fastpaca_raft_snapshots_installed_total', help: 'Snapshots installed on this node.', type: 'total' },
@@ -163,8 +163,8 @@ const SAMPLED = {
   stateMismatchesTotal: { name: 'fastpaca_state_mismatches_total', help: 'Comparisons that found different states. Alert on any.', type: 'total' },
   clusterMembers: { name: 'fastpaca_cluster_members', help: 'Members of the cluster, up or not. Before this node has joined: the founding members.', type: 'gauge' },
   peersUp: { name: 'fastpaca_peers_up', help: 'Peers with a live link.', type: 'gauge' },
-  peerBytesSentTotal: { name: 'fastpaca_peer_bytes_sent_total', help: 'Bytes sent over peer links.', type: 'total' },
-  peerBytesReceivedTotal: { name: 'fastpaca_peer_bytes_received_total', help: 'Bytes received over peer links.', type: 'total' },
+  peerBytesSentTotal: { name: 'fastpaca_peer_bytes_sent_total', help: 'Bytes of Raft frames sent to peers.', type: 'total' },
+  peerBytesReceivedTotal: { name: 'fastpaca_peer_bytes_received_total', help: 'Bytes of Raft frames received from peers.', type: 'total' },
   certificateExpiresAt: { name: 'fastpaca_tls_certificate_expires_seconds', help: 'Expiry of the certificate of FASTPACA_TLS_CERT, in seconds since 1970; 0 without TLS.', type: 'gauge' },
   keysStale: { name: 'fastpaca_keys_stale', help: '1 while the keys file or the key set cannot be read, and the former keys stay in force.', type: 'gauge' },
   streamsOpen: { name: 'fastpaca_streams_open', help: 'Open streams.', type: 'gauge' },
@@ -213,8 +213,8 @@ function createArchiveMetrics(registry: Registry) {
     trimmed: counter('fastpaca_archive_trimmed_total', 'Archived messages removed from hot storage.'),
     /** The archive resets these three and bounds the number of contexts. */
     lag: byContext('fastpaca_archive_lag', 'Messages that are not archived yet, for the contexts with most.'),
-    tailSize: byContext('fastpaca_archive_tail_size', 'Messages in hot storage, for the contexts with most.'),
-    llmTokenCount: byContext('fastpaca_archive_llm_token_count', 'Tokens in the LLM window, for the contexts with most.'),
+    tailSize: byContext('fastpaca_archive_tail_size', 'Messages in hot storage, for the contexts with most lag.'),
+    llmTokenCount: byContext('fastpaca_archive_llm_token_count', 'Tokens in the LLM window, for the contexts with most lag.'),
   };
 }
 
