@@ -16,6 +16,8 @@ import { createContexts, textsOf, Writers } from '../support/retrying.ts';
 let cluster: ClusterProcesses;
 let restored: NodeProcess;
 let folder = '';
+let startedAt = '';
+let loadedAt = '';
 /** Texts of the contexts under load, as acknowledged before the backup began. */
 let acknowledged = new Map<string, string[]>();
 let ids: readonly string[] = [];
@@ -48,6 +50,7 @@ test('the copy of a group has the messages that were acknowledged right before',
 
 test('a killed backup is incomplete, and goes on when it runs again', async (t) => {
   const { url } = cluster.node(1);
+  loadedAt = new Date().toISOString();
   const writers = new Writers(cluster.nodes.map((node) => node.url), await createContexts(url, 'busy', 16));
   t.after(() => writers.stop());
   await until('appends to flow', () => writers.count > 100);
@@ -60,11 +63,28 @@ test('a killed backup is incomplete, and goes on when it runs again', async (t) 
   const [first = ''] = await copied();
   const { mtimeMs } = await stat(join(folder, first));
   await assertRefused(folder, /is incomplete: run it again/);
+  const begun = JSON.parse(await readFile(join(folder, 'unfinished.json'), 'utf8'));
+  startedAt = begun.started_at;
   const { code, out, err } = await execute('cli/fastpaca.js', ['backup', folder, '--url', url], { cwd: cluster.dir, env: {} });
   assert.deepEqual([code, err], [0, '']);
   assert.match(out, /^Saved the cluster to .* with every message acknowledged before /);
   assert.equal((await stat(join(folder, first))).mtimeMs, mtimeMs, 'a complete group was copied again');
   await assert.rejects(backup({ urls: [url], apiKey: '', folder }), /holds a complete backup: choose another folder/);
+  assert.ok(out.includes(startedAt), 'the first groups are as old as the first run');
+  assert.deepEqual([(await stat(folder)).mode & 0o777, (await stat(join(folder, first))).mode & 0o777], [0o700, 0o600]);
+});
+
+test('an answer that is cut off is asked for again, and a folder of other files is refused', async () => {
+  const options = { urls: [cluster.node(0).url], apiKey: '', folder: join(cluster.dir, 'other') };
+  await assert.rejects(backup({ ...options, folder: cluster.dir }), /is not empty and holds no backup/);
+  await cp(folder, options.folder, { recursive: true, filter: (path) => !/manifest|group-007/.test(path) });
+  const begin = (cluster_id: unknown) => writeFile(join(options.folder, 'unfinished.json'), JSON.stringify({ cluster_id }));
+  await begin('another');
+  await assert.rejects(backup(options), /unfinished backup of cluster another/);
+  await begin((await call(`${cluster.node(0).url}/v1/cluster`)).json['cluster_id']);
+  let asked = 0;
+  await backup({ ...options, fetch: async (url, init) => (String(url).endsWith('/7/backup') && ++asked === 1 ? new Response('cut off') : fetch(url, init)) });
+  assert.equal(asked, 2);
 });
 
 test('a damaged backup, or a data directory in use, is refused before anything is written', async () => {
@@ -75,6 +95,16 @@ test('a damaged backup, or a data directory in use, is refused before anything i
   bytes[20] = (bytes[20] ?? 0) ^ 1;
   await writeFile(path, bytes);
   await assertRefused(damaged, /group-100\.gz is damaged, and nothing was restored/);
+  const manifest = JSON.parse(await readFile(join(folder, 'manifest.json'), 'utf8'));
+  for (const [change, reason] of [
+    [{ format: 2 }, /has backup format 2/],
+    [{ formats: { ...manifest.formats, command: 99 } }, /uses command format 99/],
+    [{ files: manifest.files.slice(1) }, /lists 255 files/],
+    [{ files: manifest.files.with(100, manifest.files[0]) }, /stays empty/],
+  ] as const) {
+    await writeFile(join(damaged, 'manifest.json'), JSON.stringify({ ...manifest, ...change }));
+    await assertRefused(damaged, reason);
+  }
   await mkdir(join(restored.dir, 'db'), { recursive: true });
   await assertRefused(folder, /restored is not empty: it holds db\. Set FASTPACA_RAFT_DATA_DIR to an empty one/);
   await rm(join(restored.dir, 'db'), { recursive: true });
@@ -83,9 +113,12 @@ test('a damaged backup, or a data directory in use, is refused before anything i
 
 test('the backup becomes a new cluster with equal answers', async () => {
   await Promise.all(cluster.nodes.map((node) => node.kill('SIGKILL')));
+  await mkdir(join(restored.dir, 'lost+found'));
   const { code, out, err } = await execute('cli/fastpaca.js', ['restore', folder], { cwd: cluster.dir, env: restored.env });
   assert.deepEqual([code, err], [0, '']);
   assert.match(out, /node 'restored' is the only member of the new cluster .*\n.* has every message that was acknowledged before .*\n\ngroups +256 restored, 0 begun empty\ncontexts +25, /);
+  assert.ok((/^newest +(.+)/m.exec(out)?.[1] ?? '') > loadedAt && out.includes(startedAt), out);
+  assert.match(out, /UPDATE fastpaca_archive SET/);
   restored.start();
   await restored.ready();
   assert.deepEqual(await answersAbout(restored.url, ids), answers);

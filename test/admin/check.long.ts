@@ -1,23 +1,18 @@
 /** Command line of the server: `--check`, `--help`, `--version` and refusals. */
 import assert from 'node:assert/strict';
-import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, before, describe, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { Authority } from '../support/certificates.ts';
 import { ClusterProcesses } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
 import type { Ended } from '../support/programs.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const server = (args: readonly string[], env: Record<string, string> = {}): Promise<Ended> => execute('src/main.ts', args, { cwd: directory, env });
 
 const isProgram = Boolean(process.env['TEST_PROGRAM']);
-let directory = '';
-
-before(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'fastpaca-check-'));
-});
-after(() => rm(directory, { recursive: true, force: true }));
+const directory = newDirectory();
 
 describe('the server\'s command line', () => {
   test('--help and --version answer; unknown arguments are refused', async () => {
@@ -64,6 +59,11 @@ describe('the server\'s command line', () => {
     const cluster = await ClusterProcesses.start(1, env);
     t.after(() => cluster.stop());
     assert.match(await cluster.node(0).log(), /FASTPACA_JWT_AUDIENCE is not set/);
+  });
+
+  test('--check names an unsupported trace setting, and refuses missing TLS files of the archive', async () => {
+    const { code, out, err } = await server(['--check'], { OTEL_SDK_DISABLED: 'yes', FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL: `postgres://127.0.0.1/db?sslrootcert=${directory}/none` });
+    assert.deepEqual([code, /OTEL_SDK_DISABLED is ignored/.test(out), /sslrootcert cannot be read/.test(err)], [1, true, true]);
   });
 
   test('--check inspects the data directory without harm', async (t) => {

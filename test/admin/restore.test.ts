@@ -1,10 +1,8 @@
 /** `--restore` of a data directory: kept, blanked and empty groups, and atomicity across crashes. */
 import assert from 'node:assert/strict';
-import { cp, mkdtemp, readdir, readFile, rm, stat, truncate } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { cp, readdir, readFile, rm, stat, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
-import { Level } from 'level';
+import { before, describe, it } from 'node:test';
 import { encodeConfChange } from '../../raft/confchange.ts';
 import { ConfChangeType, EntryType, type Entry, type GroupId } from '../../raft/types.ts';
 import { openIdentity, storedIdentity, writeFounded } from '../../src/transport/identity.ts';
@@ -17,28 +15,14 @@ import { report } from '../../src/admin/report.ts';
 import { restoreDirectory, type Restored } from '../../src/admin/restore.ts';
 import { logKey, slotKey, Space } from '../../src/storage/disk-format.ts';
 import { Storage } from '../../src/storage/storage.ts';
+import { flipRowBit, newDirectory, writeGroups } from '../storage/stores.ts';
 
 const COMMAND = Buffer.from([COMMAND_FORMAT, 9, 9]);
 const LEAVE = encodeConfChange({ changes: [{ type: ConfChangeType.remove, replica: 1 }], joint: false, autoLeave: false, context: new Uint8Array(0) });
 
 const entry = (index: number, data: Uint8Array, type: EntryType = EntryType.normal): Entry => ({ index, term: 2, type, data });
 
-function write(storage: Storage, group: GroupId, entries: readonly Entry[]): Promise<void> {
-  return new Promise((resolve, reject) =>
-    storage.write([{ group, hardState: { term: 2, vote: 1, commit: 2 }, entries, snapshot: null, compactTo: 0 }], (error) => (error === null ? resolve() : reject(error))),
-  );
-}
-
-/** Changes one byte of a stored row. */
-async function rot(directory: string, key: Uint8Array): Promise<void> {
-  const db = new Level<Uint8Array, Uint8Array>(join(directory, 'db'), { keyEncoding: 'view', valueEncoding: 'view' });
-  await db.open();
-  const value = (await db.get(key))?.slice();
-  assert.ok(value !== undefined);
-  value[0] = (value[0] ?? 0) ^ 1;
-  await db.put(key, value, { sync: true });
-  await db.close();
-}
+const write = (storage: Storage, group: GroupId, entries: readonly Entry[]): Promise<void> => writeGroups(storage, { group, hardState: { term: 2, vote: 1, commit: 2 }, entries });
 
 /** Directory of founding member 'a' of three, with groups in all conditions. */
 async function make(directory: string): Promise<void> {
@@ -60,19 +44,18 @@ async function make(directory: string): Promise<void> {
   await write(storage, TOPOLOGY_GROUP, [entry(2, encodeDocument({ type: 'drain', name: 'a', drain: true }))]);
   await storage.markDamaged(1, 'found rotten');
   await storage.close();
-  await rot(directory, logKey(3, 1, 3));
-  await rot(directory, Buffer.concat([slotKey(Space.state, 4, 1), Buffer.from([3]), Buffer.from('c\0'), Buffer.from([0, 0, 0, 0, 0, 0, 0, 1])]));
+  await flipRowBit(directory, logKey(3, 1, 3), 0);
+  await flipRowBit(directory, Buffer.concat([slotKey(Space.state, 4, 1), Buffer.from([3]), Buffer.from('c\0'), Buffer.from([0, 0, 0, 0, 0, 0, 0, 1])]), 0);
 }
 
 describe('restoring a directory', () => {
   let root = '';
   let made = '';
   before(async () => {
-    root = await mkdtemp(join(tmpdir(), 'restore-'));
+    root = newDirectory();
     made = join(root, 'made');
     await make(made);
   });
-  after(() => rm(root, { recursive: true }));
 
   async function copy(name: string): Promise<string> {
     const directory = join(root, name);
@@ -80,52 +63,46 @@ describe('restoring a directory', () => {
     return directory;
   }
 
-  it('keeps sound state and what was not applied yet, and blanks what speaks of the former members', async () => {
+  it('keeps sound state and what was not applied yet, and blanks what speaks of the former members', async (t) => {
     const directory = await copy('kept');
     await restoreDirectory(directory);
     const storage = await Storage.open(directory);
-    try {
-      const log = storage.log(0);
-      assert.deepEqual([log.firstIndex(), log.lastIndex(), log.appliedIndex], [2, 4, 1]);
-      assert.deepEqual(log.entries(2, 5, 1000).map(({ type, data }) => [type, Buffer.from(data)]), [[EntryType.normal, COMMAND], [EntryType.normal, Buffer.alloc(0)], [EntryType.normal, COMMAND]]);
-      assert.deepEqual(storage.log(TOPOLOGY_GROUP).entries(2, 3, 1000).map(({ data }) => data.length), [0]);
-      assert.deepEqual(storage.log(6).entries(2, 4, 1000).map(({ data }) => Buffer.from(data)), [COMMAND, COMMAND]);
-      assert.equal(Buffer.from(storage.get(5, 'message', 'c', 1) ?? []).toString(), 'row of 5');
-      assert.equal(storage.groups().length, GROUP_COUNT + 1);
-      for (const { group, replica, damaged } of storage.groups()) {
-        assert.equal(damaged, null);
-        const { voters, learners, votersOutgoing } = storage.log(group).conf;
-        assert.deepEqual([voters, learners, votersOutgoing], [[replica], [], []], `group ${group}`);
-      }
-    } finally {
-      await storage.close();
+    t.after(() => storage.close());
+    const log = storage.log(0);
+    assert.deepEqual([log.firstIndex(), log.lastIndex(), log.appliedIndex], [2, 4, 1]);
+    assert.deepEqual(log.entries(2, 5, 1000).map(({ type, data }) => [type, Buffer.from(data)]), [[EntryType.normal, COMMAND], [EntryType.normal, Buffer.alloc(0)], [EntryType.normal, COMMAND]]);
+    assert.deepEqual(storage.log(TOPOLOGY_GROUP).entries(2, 3, 1000).map(({ data }) => data.length), [0]);
+    assert.deepEqual(storage.log(6).entries(2, 4, 1000).map(({ data }) => Buffer.from(data)), [COMMAND, COMMAND]);
+    assert.equal(Buffer.from(storage.get(5, 'message', 'c', 1) ?? []).toString(), 'row of 5');
+    assert.equal(storage.groups().length, GROUP_COUNT + 1);
+    for (const { group, replica, damaged } of storage.groups()) {
+      assert.equal(damaged, null);
+      const { voters, learners, votersOutgoing } = storage.log(group).conf;
+      assert.deepEqual([voters, learners, votersOutgoing], [[replica], [], []], `group ${group}`);
     }
   });
 
-  it('is another store of another cluster, with a later table that has this node alone', async () => {
+  it('is another store of another cluster, with a later table that has this node alone', async (t) => {
     const directory = await copy('identity');
     const restored = await restoreDirectory(directory);
     const storage = await Storage.open(directory);
-    try {
-      const identity = await openIdentity(storage.facts, null);
-      assert.deepEqual([identity.name, identity.storeId, identity.generation, identity.lineage.length], ['a', restored.storeId, 1, 1]);
-      assert.equal(identity.clusterId, restored.clusterId);
-      const table = decodeTopology(storage.get(TOPOLOGY_GROUP, 'config', 'topology', '') ?? new Uint8Array());
-      assert.deepEqual(readTableCopy(storage.facts), table);
-      assert.deepEqual(table.nodes.map(({ name, storeId, state }) => [name, storeId, state]), [['a', restored.storeId, 'active']]);
-      assert.deepEqual([...table.retired].sort(), [restored.former.storeId, 'store-b', 'store-c'].sort());
-      assert.deepEqual([table.epoch, table.revision, table.clusterId, table.coordinator], [2, 2, restored.clusterId, 'a']);
-      for (const { group, replica } of storage.groups()) {
-        const placement = table.groups[group];
-        assert.deepEqual(placement?.replicas, [{ id: replica, node: 'a', voter: true, phase: 'settled' }]);
-        assert.ok((placement?.nextReplica ?? 0) > replica);
-      }
-    } finally {
-      await storage.close();
+    t.after(() => storage.close());
+    const identity = await openIdentity(storage.facts, null);
+    assert.deepEqual([identity.name, identity.storeId, identity.generation, identity.lineage.length], ['a', restored.storeId, 1, 1]);
+    assert.equal(identity.clusterId, restored.clusterId);
+    const table = decodeTopology(storage.get(TOPOLOGY_GROUP, 'config', 'topology', '') ?? new Uint8Array());
+    assert.deepEqual(readTableCopy(storage.facts), table);
+    assert.deepEqual(table.nodes.map(({ name, storeId, state }) => [name, storeId, state]), [['a', restored.storeId, 'active']]);
+    assert.deepEqual([...table.retired].sort(), [restored.former.storeId, 'store-b', 'store-c'].sort());
+    assert.deepEqual([table.epoch, table.revision, table.clusterId, table.coordinator], [2, 2, restored.clusterId, 'a']);
+    for (const { group, replica } of storage.groups()) {
+      const placement = table.groups[group];
+      assert.deepEqual(placement?.replicas, [{ id: replica, node: 'a', voter: true, phase: 'settled' }]);
+      assert.ok((placement?.nextReplica ?? 0) > replica);
     }
   });
 
-  it('begins what is missing or damaged empty, under numbers that were never issued, and says so', async () => {
+  it('begins what is missing or damaged empty, under numbers that were never issued, and says so', async (t) => {
     const directory = await copy('damage');
     const restored = await restoreDirectory(directory);
     const lost = restored.groups.flatMap((group) => (group.kept === null ? [[group.group, group.reason] as const] : []));
@@ -138,15 +115,12 @@ describe('restoring a directory', () => {
     assert.match(text, /groups +253 restored, 3 begun empty/);
     assert.match(text, new RegExp(`SET cluster_id = '${restored.clusterId}' WHERE cluster_id = 'former'`));
     const storage = await Storage.open(directory);
-    try {
-      for (const group of [1, 2, 4]) {
-        assert.deepEqual([storage.groups().find((info) => info.group === group)?.replica, storage.log(group).lastIndex()], [4, 1]);
-        assert.equal(storage.get(group, 'message', 'c', 1), undefined);
-      }
-      assert.equal(storage.log(3).lastIndex(), 2);
-    } finally {
-      await storage.close();
+    t.after(() => storage.close());
+    for (const group of [1, 2, 4]) {
+      assert.deepEqual([storage.groups().find((info) => info.group === group)?.replica, storage.log(group).lastIndex()], [4, 1]);
+      assert.equal(storage.get(group, 'message', 'c', 1), undefined);
     }
+    assert.equal(storage.log(3).lastIndex(), 2);
   });
 
   it('a crash at any byte of the write leaves the directory as it was, or restored', async () => {
@@ -188,12 +162,10 @@ describe('restoring a directory', () => {
     await write(storage, 7, [entry(2, Buffer.from([COMMAND_FORMAT + 1, 0]))]);
     await storage.close();
     await assert.rejects(restoreDirectory(directory), new RegExp(`holds commands in format ${COMMAND_FORMAT + 1}`));
-    const table = await withFacts(directory, async (facts) => {
-      const kept = readTableCopy(facts) ?? foundingTopology({ clusterId: 'former', members: [{ name: 'a', storeId: 's', address: 'a:1' }], mintedKey: 'k' });
-      await writeTableCopy(facts, { ...kept, revision: 9, formats: { disk: 1, wire: 99, command: 1 } });
-      return kept;
-    });
-    assert.equal(table.clusterId, 'former');
+    const reopened = await Storage.open(directory);
+    const kept = foundingTopology({ clusterId: 'former', members: [{ name: 'a', storeId: 's', address: 'a:1' }], mintedKey: 'k' });
+    await writeTableCopy(reopened.facts, { ...kept, revision: 9, formats: { disk: 1, wire: 99, command: 1 } });
+    await reopened.close();
     await assert.rejects(restoreDirectory(directory), /the cluster uses wire format 99/);
     const files = await readdir(directory);
     assert.ok(files.includes('db') && (await readFile(join(directory, 'db', 'CURRENT'), 'utf8')).startsWith('MANIFEST'));
@@ -203,13 +175,4 @@ describe('restoring a directory', () => {
     await unfounded.close();
     await assert.rejects(restoreDirectory(empty), /belongs to no cluster yet/);
   });
-
-  async function withFacts<T>(directory: string, work: (facts: Storage['facts']) => Promise<T>): Promise<T> {
-    const storage = await Storage.open(directory);
-    try {
-      return await work(storage.facts);
-    } finally {
-      await storage.close();
-    }
-  }
 });

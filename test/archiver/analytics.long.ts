@@ -5,17 +5,16 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, describe, test } from 'node:test';
-import pg from 'pg';
-import { prepareArchive } from '../../archiver/migrations.ts';
+import { before, describe, test } from 'node:test';
 import { ArchiveSearch } from '../../archiver/search.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { PartRole, classifyPart, type PartInfo } from '../../src/contexts/index.ts';
 import { CallTracker } from '../../src/contexts/records/tool-calls.ts';
 import { until } from '../support/processes.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
-import { openDatabase, type TestDatabase } from '../support/postgres.ts';
 import PYDANTIC from '../ingest/pydantic-parts.json' with { type: 'json' };
+import { openTables, sliceOf } from './tables.ts';
+import { seededRandom } from '../raft/sim/clock.ts';
 
 const root = join(import.meta.dirname, '../..');
 const samples = [join(root, 'samples/conversations.jsonl'), process.env['FASTPACA_CONVERSATIONS'] ?? ''].filter((path) => path !== '');
@@ -27,16 +26,12 @@ interface Said {
   readonly metadata?: unknown;
 }
 
-let database: TestDatabase;
-let client: pg.Client;
+const { database, client } = await openTables();
+const STARTED = Date.now() - 3_600_000;
 const source = new MemoryBacklog();
 const said = new Map<string, readonly Said[]>();
 
 before(async () => {
-  database = await openDatabase();
-  client = new pg.Client({ connectionString: database.url });
-  await client.connect();
-  await prepareArchive(client, { migrate: true, clusterId: 'c' });
   for (const path of samples) {
     for (const line of readFileSync(path, 'utf8').split('\n')) {
       if (line.trim() === '') continue;
@@ -52,22 +47,17 @@ before(async () => {
   await search.close();
 });
 
-after(async () => {
-  await client?.end();
-  await database?.close();
-});
-
 /** A second passes between the messages of a conversation. */
 function add(id: string, messages: readonly Said[], metadata: unknown = {}): void {
   source.create(id, { metadataText: Buffer.from(JSON.stringify(metadata)) });
   said.set(id, messages);
   for (const [i, message] of messages.entries()) {
-    source.append(id, { role: message.role, partsText: JSON.stringify(message.parts), metadataText: JSON.stringify(message.metadata ?? {}), tokens: 10 + i, stampMs: Date.now() - 3_600_000 + i * 1000 });
+    source.append(id, { role: message.role, partsText: JSON.stringify(message.parts), metadataText: JSON.stringify(message.metadata ?? {}), tokens: 10 + i, stampMs: STARTED + i * 1000 });
   }
 }
 
 async function archive(): Promise<void> {
-  const entries = [...source.contexts].map(([context, { state, messages, compactions }]) => ({ context, state, messages, removed: [], compactions, next: null }));
+  const entries = [...source.contexts.keys()].map((context) => sliceOf(source, context));
   const result = await writeBatch(client, entries);
   assert.equal(result.rejected.size, 0);
 }
@@ -127,6 +117,12 @@ describe('sums', () => {
     assert.deepEqual(new Map(rows.map(({ role, messages, tokens }) => [role, { messages, tokens }])), expected);
   });
 
+  test('days are those of UTC in every time zone', async (t) => {
+    t.after(() => client.query('ROLLBACK'));
+    await client.query(`BEGIN; SET LOCAL TIME ZONE 'Asia/Tokyo'; UPDATE messages SET inserted_at = '2026-01-05T23:59:59Z'`);
+    assert.deepEqual((await client.query('SELECT DISTINCT day::text FROM usage_daily')).rows, [{ day: '2026-01-05' }]);
+  });
+
   test('no view shows removed messages', async (t) => {
     t.after(() => client.query('ROLLBACK'));
     await client.query('BEGIN; UPDATE messages SET replaced_at_version = version + 1');
@@ -136,8 +132,8 @@ describe('sums', () => {
   });
 
   test('conversations hold totals, times and metadata', async () => {
-    const [row] = await database.query(`SELECT messages::int, tokens::int, user_messages::int, extract(epoch FROM duration)::int AS seconds, metadata->>'channel' AS channel FROM conversations WHERE id = 'bike-shop-1'`);
-    assert.deepEqual(row, { messages: 9, tokens: 126, user_messages: 2, seconds: 8, channel: 'web' });
+    const [row] = await database.query(`SELECT messages::int, tokens::int, user_messages::int, extract(epoch FROM duration)::int AS seconds, last_message_at - first_message_at = duration AS spans, metadata->>'channel' AS channel FROM conversations WHERE id = 'bike-shop-1'`);
+    assert.deepEqual(row, { messages: 9, tokens: 126, user_messages: 2, seconds: 8, spans: true, channel: 'web' });
   });
 });
 
@@ -161,10 +157,11 @@ describe('tools', () => {
       { role: 'assistant', parts: [{ type: 'tool_call', toolCallId: 'x3', name: 'slow' }] },
     ]);
     await archive();
-    const rows = await database.query(`SELECT calls::int, answered::int, errors::int, error_rate::float8, extract(epoch FROM latency_p50)::int AS p50 FROM tool_call_stats WHERE name = 'slow'`);
-    assert.deepEqual(rows, [{ calls: 3, answered: 2, errors: 1, error_rate: 0.5, p50: 2 }]);
+    const rows = await database.query(`SELECT calls::int, answered::int, errors::int, error_rate::float8, extract(epoch FROM latency_p50)::int AS p50, extract(epoch FROM latency_p95)::float8 AS p95 FROM tool_call_stats WHERE name = 'slow'`);
+    assert.deepEqual(rows, [{ calls: 3, answered: 2, errors: 1, error_rate: 0.5, p50: 2, p95: 2.9 }]);
   });
 
+  const FIND = { type: 'tool_call', id: '1', name: 'find' };
   /** Every layout: the call, the result, whether that is an error, and the tool's name. */
   const layouts: readonly (readonly [string, Part, Part | null, boolean])[] = [
     ['get', { type: 'function', id: '1', function: { name: 'get', arguments: '{}' } }, { type: 'text', text: 'fine', tool_call_id: '1' }, false],
@@ -195,6 +192,12 @@ describe('tools', () => {
     ['weather', PYDANTIC.call, PYDANTIC.result, false],
     ['weather', PYDANTIC.call, PYDANTIC.failed, true],
     ['weather', PYDANTIC.call, PYDANTIC.retry, true],
+    ...[
+      { isError: true }, { state: 'output-error' }, { state: 'output-denied' }, { errorText: '' }, { status: 'error' }, { error: 'gone' }, { content: ' ERROR 5' },
+      { output: { type: 'error-json' } }, { output: { type: 'execution-denied' } }, { output: { isError: true } },
+    ].map((mark) => ['find', FIND, { type: 'tool_result', id: '1', ...mark }, true] as const),
+    ...[{ error: false }, { error: '' }, { output: 'no error' }].map((mark) => ['find', FIND, { type: 'tool_result', id: '1', ...mark }, false] as const),
+    ['find', { type: 'tool-call', toolCallId: '1', toolName: 'find' }, { type: 'tool-error', toolCallId: '1' }, true],
     ['find', { type: 'toolUse', toolUse: { toolUseId: '1', name: 'find' } }, { type: 'toolResult', toolResult: { toolUseId: '1', content: [] } }, false],
     ['find', { type: 'function_call', callId: '1', name: 'find' }, { type: 'function_call_result', callId: '1', output: { type: 'text', text: 'x' } }, false],
     ['find', { type: 'tool_call', name: 'find', toolCallId: '', id: '1' }, { type: 'tool_result', toolCallId: 7, id: '1', output: '' }, false],
@@ -205,8 +208,8 @@ describe('tools', () => {
     }
     await archive();
     for (const [i, [name, call, result, isError]] of layouts.entries()) {
-      const rows = await database.query('SELECT name, result_seq::int AS result, is_error FROM tool_calls WHERE context_id = $1', [`layout-${i}`]);
-      assert.deepEqual(rows, [{ name, result: result === null ? 1 : 2, is_error: isError }], JSON.stringify(call));
+      const rows = await database.query('SELECT name, result_seq::int AS result, is_error, extract(epoch FROM latency)::int AS latency FROM tool_calls WHERE context_id = $1', [`layout-${i}`]);
+      assert.deepEqual(rows, [{ name, result: result === null ? 1 : 2, is_error: isError, latency: result === null ? null : 1 }], JSON.stringify(call));
     }
   });
 
@@ -227,14 +230,8 @@ describe('tools', () => {
   });
 
   test('ids that are reused, nested, answered twice or never called pair as in windows', async () => {
-    // xorshift32, so that a failure repeats; its high bits, as the low ones are poor.
-    let state = 7;
-    const next = (below: number): number => {
-      state ^= state << 13;
-      state ^= state >>> 17;
-      state ^= state << 5;
-      return Math.floor(((state >>> 0) / 2 ** 32) * below);
-    };
+    const random = seededRandom(7);
+    const next = (below: number): number => Math.floor(random() * below);
     const expected = new Map<string, unknown>();
     for (let c = 0; c < 60; c++) {
       const messages = Array.from({ length: 25 }, () => ({

@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Backlog, TRIM_ROWS_AT_ONCE, type ContextSlice, type PendingContext } from '../../archiver/backlog.ts';
+import { ColdReads } from '../../archiver/index.ts';
+import { proposeRestoring } from '../../src/service/restored-messages.ts';
 import { groupOf } from '../../src/base/constants.ts';
-import type { ArchiveAck } from '../../src/contexts/index.ts';
+import type { ArchiveAck, Reply } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { policyText } from '../../src/service/render.ts';
 import { Mesh, type MeshNode } from '../support/mesh.ts';
@@ -188,6 +190,7 @@ describe('a slice', () => {
     await append(id, 60, 'x'.repeat(1000));
     const lines = JSON.parse((await node.store.tail(id, { offset: 0, limit: 100 }, 'stale')).body.toString()) as { messages: { seq: number }[] };
     const whole = await slice(id);
+    assert.deepEqual(whole.compactions, [], 'cuts of the policy are no compactions');
     assert.deepEqual(whole.messages.map(({ body }) => JSON.parse(Buffer.from(body).toString()) as unknown), lines.messages);
     const seqs = async (options: Partial<typeof ALL>): Promise<number[]> => (await slice(id, options)).messages.map(({ seq }) => seq);
     assert.deepEqual(await seqs({ fromSeq: 50 }), Array.from({ length: 11 }, (_, i) => 50 + i));
@@ -275,6 +278,13 @@ describe('a slice', () => {
     // Nothing stays that would need an archived message.
     await node.store.rewind(id, Buffer.from('{"to_seq":0}'), { idempotencyKey: null, erase: false });
     assert.equal(node.machine.rowsOf(id).header(id)?.removedCount, 30);
+  });
+
+  it('is restored for a change that needs at most 32,768 trimmed messages', async () => {
+    for (const [count, code] of [[32_768, 'archive_unavailable'], [32_769, 'payload_too_large']] as const) {
+      const propose = async (): Promise<Reply> => ({ ok: false, code: 'rows_needed', ranges: [1, 1 + count], erasedVersion: 0 });
+      await assert.rejects(proposeRestoring('c', propose, { cold: new ColdReads(null), deadline: Infinity, restore: () => assert.fail() }), { code });
+    }
   });
 
   it('is none of a context that was purged, and such a one is not pending', async () => {

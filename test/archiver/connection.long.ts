@@ -5,6 +5,8 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { Connector } from '../../archiver/connection.ts';
 import { connectionWarnings, parseDatabase } from '../../archiver/index.ts';
+import { PostgresTls } from '../../archiver/tls.ts';
+import { loadConfig } from '../../src/config/config.ts';
 import {
   PASSWORD,
   startTlsPostgres,
@@ -40,6 +42,10 @@ test('sslmode decides on TLS and on what is verified', async () => {
     [url('sslmode=verify-ca'), /set sslrootcert/],
     [url('ssl=true'), /set sslrootcert/],
     [
+      url('sslmode=require&ssl_min_protocol_version=TLSv1.3&ssl_max_protocol_version=TLSv1.2'),
+      /^refused/,
+    ],
+    [
       url(`sslcert=${client.cert}&sslkey=${lockedKey}&sslpassword=${PASSWORD}`, 'by_certificate'),
       /^tls$/,
     ],
@@ -62,6 +68,23 @@ test('variables count where the URL is silent', async () => {
     await transportOf(url(''), { PGSSLROOTCERT: other.cert, PGSSLMODE: 'require' }),
     /set sslrootcert/,
   );
+});
+
+test('each parameter has its variable, and the defaults differ from psql as documented', () => {
+  const settingsOf = (query: string, env = {}) => {
+    const DATABASE_URL = `postgres://host/db?${query}`;
+    const { archiver } = loadConfig({ FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL, ...env });
+    return parseDatabase(archiver ?? assert.fail());
+  };
+  const direct = settingsOf('', { PGSSLNEGOTIATION: 'direct', PGSSLCRL: 'list' });
+  assert.deepEqual([direct.sslMode, direct.files.sslcrl?.value], ['verify-full', 'list']);
+  const versions = { PGSSLMINPROTOCOLVERSION: 'TLSv1.1', PGSSLMAXPROTOCOLVERSION: 'TLSv1.2' };
+  const { minVersion, maxVersion, home } = settingsOf('', { ...versions, HOME: '/home' });
+  assert.deepEqual([minVersion, maxVersion, home], ['TLSv1.1', 'TLSv1.2', '/home']);
+  assert.equal(settingsOf('ssl=true').sslMode, 'verify-full');
+  assert.deepEqual(Object.keys(new PostgresTls(settingsOf('sslmode=verify-ca')).options()), [
+    'secureContext',
+  ]);
 });
 
 test('a wrong setting is refused by name and without secrets, never with a weaker connection', async () => {
@@ -117,7 +140,8 @@ test('settings that ask for TLS without verifying the server give a warning', ()
     'ssl=true',
   ])
     assert.equal(types(query), '', query);
-  assert.equal(types('schema=archive'), 'archive_setting_ignored');
+  for (const name of ['schema', 'require_auth', 'connect_timeout'])
+    assert.equal(types(`${name}=1`), 'archive_setting_ignored');
 });
 
 test('a pool reads a renewed CA file, also one saved on Windows, and keeps its connection', async (t) => {

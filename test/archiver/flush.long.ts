@@ -5,8 +5,11 @@ import pg from 'pg';
 import { openArchive, type Archive } from '../../archiver/index.ts';
 import type { ArchiveOptions } from '../../archiver/options.ts';
 import { Breaker } from '../../archiver/postgres.ts';
+import { storedId } from '../../src/contexts/index.ts';
+import { createMetrics } from '../../src/telemetry/metrics.ts';
 import { CountingMetrics, KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
 import { PostgresServer } from '../support/postgres.ts';
+import { until as untilOrLog } from '../support/processes.ts';
 
 let server: PostgresServer;
 let source: MemoryBacklog;
@@ -30,7 +33,7 @@ afterEach(async () => {
   await server.query(`DO $$ BEGIN IF to_regclass('messages') IS NOT NULL THEN TRUNCATE messages, contexts, compactions, fastpaca_unindexed CASCADE; END IF; END $$`);
 });
 
-function open(over: Partial<ArchiveOptions['config']> = {}, counted = metrics, needsStatistics = () => false): Promise<Archive> {
+function open(over: Partial<ArchiveOptions['config']> = {}, counted: ArchiveOptions['metrics'] = metrics, needsStatistics = () => false): Promise<Archive> {
   const config = { postgresUrl: server.url, poolSize: 3, flushIntervalMs: 50, batchSize: 200, migrateOnBoot: true, ...over };
   return openArchive({ config, backlog: source, metrics: counted, log, needsStatistics, random: Math.random });
 }
@@ -41,13 +44,7 @@ async function start(over: Partial<ArchiveOptions['config']> = {}, clusterId = '
   return archive;
 }
 
-async function until(what: string, condition: () => boolean | Promise<boolean>, ms = 30_000): Promise<void> {
-  const deadline = Date.now() + ms;
-  while (!(await condition())) {
-    if (Date.now() > deadline) throw new Error(`timed out waiting for: ${what}; ${JSON.stringify(log.lines.slice(-3))}`);
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-}
+const until = (what: string, condition: () => boolean | Promise<boolean>): Promise<void> => untilOrLog(what, condition, 30_000, async () => JSON.stringify(log.lines.slice(-3)));
 
 function fill(contexts: number, messages: number, prefix = 'c'): void {
   for (let c = 0; c < contexts; c++) {
@@ -105,6 +102,42 @@ describe('flushing', () => {
     await until('tombstone confirmed', () => source.done);
     const [row] = await server.query(`SELECT status, metadata->>'plan' AS plan, tombstoned_at IS NOT NULL AS dated, (SELECT count(*)::int FROM compactions) AS compactions FROM contexts`);
     assert.deepEqual(row, { status: 'tombstoned', plan: 'pro', dated: true, compactions: 1 });
+  });
+
+  test('a flush has 30 s, a read and a search 4 s, and indexing 60 s', async (t) => {
+    const { mock } = t.mock.method(pg.Client.prototype, 'connect');
+    fill(1, 1);
+    const { reader, search } = await start({ postgresUrl: `${server.url}?sslmode=disable` });
+    await until('the index', () => source.done && mock.callCount() === 2);
+    await reader.readRange('c-0', { from: 1, to: 1, bytesMax: 1e6 });
+    await search.find({ phrases: ['a'], prefix: '', metadata: [], after: null, limit: 1 });
+    const limits = mock.calls.map((call) => Number(Object(call.this).connectionParameters.statement_timeout));
+    assert.deepEqual(limits, [30_000, 60_000, 4000, 4000]);
+  });
+
+  test('the metrics of contexts name the 20 that lag most, with their tenant', async () => {
+    for (let count = 1; count <= 20; count++) fill(1, count, `n${count}`);
+    const id = storedId('acme', 'most');
+    source.create(id);
+    for (let i = 0; i < 22; i++) source.append(id, { partsText: i === 9 ? '["\\u0000"]' : '[]' });
+    source.stored(id).archivedSeq = 1;
+    const { archive: counted, registry } = createMetrics();
+    archive = await open({ flushIntervalMs: 3_600_000, batchSize: 1000 }, counted);
+    archive.flushes.start('c');
+    await until('confirmed', () => source.done);
+    const text = (await registry.metrics()).replaceAll('{tenant="acme",context_id="most"}', '');
+    for (const line of ['lag 21', 'tail_size 22', 'llm_token_count 154', 'json_refused_total 1', 'flush_duration_ms_count 1']) assert.match(text, new RegExp(`^fastpaca_archive_${line}$`, 'm'));
+    assert.deepEqual([text.includes('"n1-0"'), text.includes('"n2-0"')], [false, true]);
+  });
+
+  test('a database in another encoding, or without tables and MIGRATE_ON_BOOT, is unusable', async () => {
+    for (const [encoding, reason] of [['LATIN1', /encoding LATIN1/], ['UTF8', /MIGRATE_ON_BOOT=true/]] as const) {
+      await server.query(`CREATE DATABASE "${encoding}" ENCODING '${encoding}' TEMPLATE template0`);
+      await start({ postgresUrl: server.url.replace(/postgres$/, encoding), migrateOnBoot: false });
+      await until(encoding, () => log.lines.some((line) => line['type'] === 'archive_unusable' && reason.test(String(line['reason']))));
+      await archive?.close();
+    }
+    archive = null;
   });
 
   test('a full batch does not wait for the interval', async () => {
@@ -219,6 +252,7 @@ describe('flushing', () => {
       assert.equal(await search.find({ phrases: ['a'], prefix: '', metadata: [], after: null, limit: 1 }), 'unavailable');
     }
     assert.deepEqual(await server.query('SELECT status FROM contexts'), [{ status: 'active' }]);
+    assert.ok(log.has('archive_search_failed'));
   });
 });
 
@@ -246,6 +280,8 @@ describe('Postgres trouble', () => {
     await server.stop('fast');
     fill(25, 4);
     await start();
+    archive?.search.index();
+    await until('the index to fail', () => log.has('archive_index_failed'));
     await until('the backlog is known', () => metrics.of('pendingRows') === 100);
     assert.equal(metrics.of('pendingContexts'), 25);
     assert.equal(metrics.lags.size, 20, 'the worst contexts only');
@@ -277,7 +313,7 @@ describe('Postgres trouble', () => {
       fill(4, 400);
       // 1600 rows take over 3 s and 400 take about one.
       await start({ flushIntervalMs: 10, batchSize: 1600, postgresUrl: `${server.url}?statement_timeout=1200` });
-      await until('confirmed', () => source.done, 30_000);
+      await until('confirmed', () => source.done);
       await assertArchived();
       assert.ok(log.lines.some(({ reason }) => String(reason).includes('57014')));
     } finally {
@@ -344,4 +380,14 @@ test('statistics of words stay on until all nodes can search without them', asyn
   assert.equal(await isOff(), false);
   isMixed = false;
   await until('the statistics to be off', isOff);
+});
+
+test('fsync=off and full_page_writes=off are logged', async () => {
+  for (const setting of ['fsync', 'full_page_writes']) await server.query(`ALTER SYSTEM SET ${setting} = off`);
+  await server.stop('fast');
+  await server.run();
+  fill(1, 1);
+  await start();
+  await until('the flush', () => source.done);
+  assert.deepEqual(log.lines.filter(({ type }) => type === 'archive_not_durable').map(({ setting }) => setting), ['fsync', 'full_page_writes']);
 });

@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import pg from 'pg';
 import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
 import { ArchiveSearch } from '../../archiver/search.ts';
 import { until } from '../support/processes.ts';
 import { checkOutRelease } from '../support/released.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
-import { openDatabase, type TestDatabase } from '../support/postgres.ts';
+import { type TestDatabase } from '../support/postgres.ts';
+import { openTables, sliceOf } from './tables.ts';
 
 type Archiver = typeof import('../../archiver/migrations.ts') &
   typeof import('../../archiver/search.ts') &
@@ -41,14 +41,7 @@ function sampleBatch(prefix: string): Parameters<Archiver['writeBatch']>[1] {
       source.append(prefix + id, { role, partsText: JSON.stringify(parts) });
     }
   }
-  return [...source.contexts].map(([context, { state, messages, compactions }]) => ({
-    context,
-    state,
-    messages,
-    compactions,
-    removed: [],
-    next: null,
-  }));
+  return [...source.contexts.keys()].map((context) => sliceOf(source, context));
 }
 
 /** All rows of the tables and views, and the answer of a search. */
@@ -73,19 +66,15 @@ async function resultsOf(database: TestDatabase, Search: typeof ArchiveSearch) {
   }
 }
 
-test('an archive of schema 1 is migrated with the same results', async (t) => {
+test('an archive of schema 1 is migrated with the same results', async () => {
   const dir = checkOutRelease(['archiver', 'src', 'raft']);
   const modules = ['migrations', 'search', 'writer'].map(
     (name) => import(`${dir}/archiver/${name}.ts`),
   );
   const released: Archiver = Object.assign({}, ...(await Promise.all(modules)));
-  const database = await openDatabase();
-  const client = new pg.Client({ connectionString: database.url });
-  t.after(() => client.end().then(() => database.close()));
-  await client.connect();
+  const { database, client } = await openTables('c', released.prepareArchive);
   const schema = () => database.query('SELECT max(version) FROM fastpaca_migrations');
 
-  await released.prepareArchive(client, OPTIONS);
   await released.writeBatch(client, sampleBatch(''));
   const before = await resultsOf(database, released.ArchiveSearch);
   assert.deepEqual(await schema(), [{ max: 1 }]);

@@ -1,8 +1,6 @@
 /** Searches over a real Postgres: what is found, in which order, and what a purge leaves. */
 import assert from 'node:assert/strict';
-import { after, before, describe, test } from 'node:test';
-import pg from 'pg';
-import { prepareArchive } from '../../archiver/migrations.ts';
+import { after, describe, test } from 'node:test';
 import { ArchiveReader } from '../../archiver/reader.ts';
 import { ArchiveSearch, type SearchHit, type SearchQuery } from '../../archiver/search.ts';
 import { writeBatch } from '../../archiver/writer.ts';
@@ -10,13 +8,13 @@ import { ApiError } from '../../src/base/errors.ts';
 import { Search } from '../../src/service/search/search.ts';
 import { until } from '../support/processes.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
-import { openDatabase, type TestDatabase } from '../support/postgres.ts';
 import PYDANTIC from '../ingest/pydantic-parts.json' with { type: 'json' };
+import { openTables, sliceOf } from './tables.ts';
 
 const log = new KeptLog();
-let database: TestDatabase;
-let client: pg.Client;
-let search: ArchiveSearch;
+const { database, client } = await openTables();
+const search = new ArchiveSearch({ config: { postgresUrl: database.url }, log, random: () => 0.5 });
+after(() => search.close());
 
 const part = (text: string): object => ({ type: 'text', text });
 
@@ -25,8 +23,7 @@ async function archive(context: string, messages: readonly (readonly object[])[]
   const source = new MemoryBacklog();
   source.create(context, { metadataText: Buffer.from(metadata) });
   for (const parts of messages) source.append(context, { partsText: JSON.stringify(parts) });
-  const { state, messages: stored, compactions } = source.stored(context);
-  await writeBatch(client, [{ context, state, messages: stored, compactions, removed: [], next: null }]);
+  await writeBatch(client, [sliceOf(source, context)]);
   search.index();
   await until('messages to be indexed', async () => (await database.query('SELECT FROM fastpaca_unindexed')).length === 0);
 }
@@ -39,20 +36,6 @@ async function find(query: Partial<SearchQuery> & Pick<SearchQuery, 'phrases'>):
 
 const refusal = (code: string, path?: string) => (error: unknown): boolean => error instanceof ApiError && error.code === code && error.fields['path'] === path;
 const placesOf = (hits: readonly SearchHit[]): string[] => hits.map(({ context, seq }) => `${context} ${seq}`).sort();
-
-before(async () => {
-  database = await openDatabase();
-  client = new pg.Client({ connectionString: database.url });
-  await client.connect();
-  await prepareArchive(client, { migrate: true, clusterId: 'c' });
-  search = new ArchiveSearch({ config: { postgresUrl: database.url }, log, random: () => 0.5 });
-});
-
-after(async () => {
-  await search?.close();
-  await client?.end();
-  await database?.close();
-});
 
 describe('a search', () => {
   test('keeps to a time range, which has its start and not its end', async () => {
@@ -74,6 +57,25 @@ describe('a search', () => {
     assert.deepEqual(await find({ phrases: ['b3NwcmV5'] }), []);
     const [hit] = await find({ phrases: ['SQUEAL'] });
     assert.deepEqual([hit?.context, hit?.seq, hit?.snippet, hit?.insertedAt], ['parts', 1, 'The brakes squeal after rain', 1_770_000_000_001]);
+  });
+
+  test('finds text, reasoning and tool output under each of their names', async () => {
+    const names = ['text', 'content', 'output', 'thinking', 'reasoning', 'summary', 'refusal', 'transcript', 'id', 'name', 'arguments', 'url'];
+    await archive('names', names.map((name) => [{ [name]: 'dunlin' }]));
+    assert.deepEqual((await find({ phrases: ['dunlin'] })).map(({ seq }) => seq).sort(), [1, 2, 3, 4, 5, 6, 7, 8]);
+  });
+
+  test('covers exactly 20,000 characters', async () => {
+    await archive('edge', ['a', 'ä'].map((first) => [part(`${first.padEnd(19_995)}snipes`)]));
+    assert.deepEqual([(await find({ phrases: ['snipe'] })).length, await find({ phrases: ['snipes'] })], [2, []]);
+  });
+
+  test('that takes too long gets 503', async (t) => {
+    const config = { postgresUrl: `${database.url}${database.url.includes('?') ? '&' : '?'}statement_timeout=50` };
+    const impatient = new ArchiveSearch({ config, log, random: () => 0.5 });
+    t.after(() => client.query('ROLLBACK').then(() => impatient.close()));
+    await client.query('BEGIN; LOCK TABLE message_words');
+    await assert.rejects(new Search(impatient).page({ text: 'a', prefix: '', metadata: [], limit: 1, cursor: null }), { status: 503, message: /word/ });
   });
 
   test('finds the texts of Pydantic AI, also in lists', async () => {

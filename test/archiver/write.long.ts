@@ -11,14 +11,15 @@ import { writeBatch } from '../../archiver/writer.ts';
 import { decodeMessageRow, erasedRow } from '../../src/contexts/index.ts';
 import { KeptLog, MemoryBacklog, type NewArchiveMessage } from '../support/memory-archive.ts';
 import { append, MemoryRows, put, user } from '../support/contexts-fixture.ts';
-import { openDatabase, type TestDatabase } from '../support/postgres.ts';
+import { openDatabase } from '../support/postgres.ts';
 import { renderMessage } from '../../src/service/index.ts';
+import { openTables, sliceOf } from './tables.ts';
 
 const CLUSTER = 'cluster-1';
-let database: TestDatabase;
-let client: pg.Client;
-let reader: ArchiveReader;
+const { database, client } = await openTables(CLUSTER);
 const log = new KeptLog();
+const reader = new ArchiveReader({ config: { postgresUrl: database.url, poolSize: 3 }, log, random: () => 0.5 });
+after(() => reader.close());
 
 async function connect(url = database.url): Promise<pg.Client> {
   const opened = new pg.Client({ connectionString: url });
@@ -26,57 +27,30 @@ async function connect(url = database.url): Promise<pg.Client> {
   return opened;
 }
 
-/** Everything of one context, as a batch of its own would hold it. */
-function entryOf(source: MemoryBacklog, context: string): ContextSlice {
-  const { state, messages, compactions } = source.stored(context);
-  return { context, state, messages, removed: [], compactions, next: null };
-}
-
 function conversation(context: string, messages: readonly NewArchiveMessage[]): { source: MemoryBacklog; entry: ContextSlice } {
   const source = new MemoryBacklog();
   source.create(context);
   for (const message of messages) source.append(context, message);
-  return { source, entry: entryOf(source, context) };
+  return { source, entry: sliceOf(source, context) };
 }
 
-before(async () => {
-  database = await openDatabase();
-  client = await connect();
-  await prepareArchive(client, { migrate: true, clusterId: CLUSTER });
-  reader = new ArchiveReader({ config: { postgresUrl: database.url, poolSize: 3 }, log, random: () => 0.5 });
-});
-
-after(async () => {
-  await reader?.close();
-  await client?.end();
-  await database?.close();
-});
-
 describe('migrations', () => {
-  test('three nodes that start at once make one schema, and each ends with success', async () => {
+  test('three nodes that start at once make one schema, and each ends with success', async (t) => {
     const fresh = await openDatabase();
     const clients = await Promise.all([1, 2, 3].map(() => connect(fresh.url)));
-    try {
-      await Promise.all(clients.map((each) => prepareArchive(each, { migrate: true, clusterId: CLUSTER })));
-      const versions = await fresh.query<{ version: number }>('SELECT version FROM fastpaca_migrations ORDER BY version');
-      assert.deepEqual(versions.map(({ version }) => version), Array.from({ length: SCHEMA_VERSION }, (_, i) => i + 1));
-    } finally {
-      await Promise.all(clients.map((each) => each.end()));
-      await fresh.close();
-    }
+    t.after(() => Promise.all(clients.map((each) => each.end())).then(() => fresh.close()));
+    await Promise.all(clients.map((each) => prepareArchive(each, { migrate: true, clusterId: CLUSTER })));
+    const versions = await fresh.query<{ version: number }>('SELECT version FROM fastpaca_migrations ORDER BY version');
+    assert.deepEqual(versions.map(({ version }) => version), Array.from({ length: SCHEMA_VERSION }, (_, i) => i + 1));
   });
 
-  test('without MIGRATE_ON_BOOT an empty database is refused with what to do', async () => {
+  test('without MIGRATE_ON_BOOT an empty database is refused with what to do', async (t) => {
     const fresh = await openDatabase();
     const other = await connect(fresh.url);
-    try {
-      await assert.rejects(prepareArchive(other, { migrate: false, clusterId: CLUSTER }), (error) => error instanceof ArchiveSetupError && /MIGRATE_ON_BOOT=true/.test(error.message));
-      await prepareArchive(other, { migrate: true, clusterId: CLUSTER });
-      await prepareArchive(other, { migrate: false, clusterId: CLUSTER });
-    } finally {
-      await other.end();
-      await fresh.close();
-    }
+    t.after(() => other.end().then(() => fresh.close()));
+    await assert.rejects(prepareArchive(other, { migrate: false, clusterId: CLUSTER }), (error) => error instanceof ArchiveSetupError && /MIGRATE_ON_BOOT=true/.test(error.message));
+    await prepareArchive(other, { migrate: true, clusterId: CLUSTER });
+    await prepareArchive(other, { migrate: false, clusterId: CLUSTER });
   });
 
   test('an archive that belongs to another cluster is refused', async () => {
@@ -89,15 +63,15 @@ describe('a batch', () => {
     const source = new MemoryBacklog();
     source.create('columns', { model: 'gpt-4o', metadataText: Buffer.from('{"plan":"pro"}'), configRevision: 3 });
     const first = source.append('columns', { role: 'system', idText: '"m-\\u00e4"', metadataText: '{"lat":34.6900}', partsText: '[{"type":"text","text":"日本 \\ud83d\\ude0a \\\\u0000"}]', tokens: 12, stampMs: 1_770_000_000_123 });
-    source.compact('columns', { stampMs: 1_770_000_001_000, fromSeq: 1, toSeq: 1, replacementCount: 2, countBefore: 1, countAfter: 2, tokensBefore: 12, tokensAfter: 5 });
-    const result = await writeBatch(client, [entryOf(source, 'columns')]);
+    source.compact('columns', { stampMs: 1_770_000_001_000, fromSeq: 1, toSeq: 3, replacementCount: 4, countBefore: 7, countAfter: 6, tokensBefore: 12, tokensAfter: 5 });
+    const result = await writeBatch(client, [sliceOf(source, 'columns')]);
     assert.deepEqual({ ...result, rejected: [...result.rejected] }, { rowsInserted: 1, bytesInserted: first.body.length, jsonRefused: 0, rejected: [] });
     const [row] = await database.query(`SELECT seq, version, inserted_at, token_count, role, id, parts->0->>'text' AS text, metadata::text AS metadata, body FROM messages WHERE context_id = 'columns'`);
     assert.deepEqual(row, { seq: '1', version: '1', inserted_at: new Date(1_770_000_000_123), token_count: '12', role: 'system', id: 'm-ä', text: '日本 😊 \\u0000', metadata: '{"lat": 34.6900}', body: Buffer.from(first.body) });
-    const [context] = await database.query(`SELECT status, version, config_revision, last_seq, token_budget, model, metadata, tombstoned_at FROM contexts WHERE id = 'columns'`);
-    assert.deepEqual(context, { status: 'active', version: '2', config_revision: '3', last_seq: '1', token_budget: '8000', model: 'gpt-4o', metadata: { plan: 'pro' }, tombstoned_at: null });
-    const [compaction] = await database.query(`SELECT version, compacted_at, tokens_before, tokens_after FROM compactions WHERE context_id = 'columns'`);
-    assert.deepEqual(compaction, { version: '2', compacted_at: new Date(1_770_000_001_000), tokens_before: '12', tokens_after: '5' });
+    const [context] = await database.query(`SELECT status, version, config_revision, last_seq, token_budget, trigger_ratio, policy, window_tokens, created_at, updated_at, model, metadata, tombstoned_at FROM contexts WHERE id = 'columns'`);
+    assert.deepEqual(context, { status: 'active', version: '2', config_revision: '3', last_seq: '1', token_budget: '8000', trigger_ratio: 0.7, policy: { strategy: 'last_n', config: { limit: 400 } }, window_tokens: '12', created_at: new Date(1_770_000_000_000), updated_at: new Date(1_770_000_000_123), model: 'gpt-4o', metadata: { plan: 'pro' }, tombstoned_at: null });
+    const [compaction] = await database.query(`SELECT * FROM compactions WHERE context_id = 'columns'`);
+    assert.deepEqual(compaction, { context_id: 'columns', version: '2', compacted_at: new Date(1_770_000_001_000), from_seq: '1', to_seq: '3', replacement_count: '4', messages_before: '7', messages_after: '6', tokens_before: '12', tokens_after: '5' });
   });
 
   test('sent again changes nothing and is not rejected', async () => {
@@ -113,7 +87,7 @@ describe('a batch', () => {
   test('a stale writer does not take the context row back, and a tombstone keeps its time', async () => {
     const { source, entry: stale } = conversation('stale', [{}]);
     source.change('stale', { status: 'tombstoned', version: 2, updatedAt: 1_770_000_005_000 });
-    await writeBatch(client, [entryOf(source, 'stale')]);
+    await writeBatch(client, [sliceOf(source, 'stale')]);
     await writeBatch(client, [stale]);
     const [row] = await database.query(`SELECT status, version, tombstoned_at FROM contexts WHERE id = 'stale'`);
     assert.deepEqual(row, { status: 'tombstoned', version: '2', tombstoned_at: new Date(1_770_000_005_000) });
@@ -130,34 +104,28 @@ describe('a batch', () => {
     assert.equal(result.rowsInserted, 1);
   });
 
-  test('is durable although the role defaults to synchronous_commit=off', async () => {
+  test('is durable although the role defaults to synchronous_commit=off', async (t) => {
     const asked: string[] = [];
     const lazy = await connect();
-    try {
-      await lazy.query('SET synchronous_commit = off');
-      const query = lazy.query.bind(lazy);
-      await writeBatch(lazy, [conversation('durable', [{}]).entry]);
-      const { rows } = await query(`SELECT current_setting('synchronous_commit') AS value`);
-      asked.push(rows[0]?.value);
-      await lazy.query('BEGIN');
-      await writeBatch(lazy, [conversation('durable-2', [{}]).entry]);
-      // Inside the transaction that commits the rows the setting is on; outside it is the role's again.
-      asked.push((await query(`SELECT current_setting('synchronous_commit') AS value`)).rows[0]?.value);
-      await lazy.query('COMMIT');
-    } finally {
-      await lazy.end();
-    }
+    t.after(() => lazy.end());
+    await lazy.query('SET synchronous_commit = off');
+    const query = lazy.query.bind(lazy);
+    await writeBatch(lazy, [conversation('durable', [{}]).entry]);
+    const { rows } = await query(`SELECT current_setting('synchronous_commit') AS value`);
+    asked.push(rows[0]?.value);
+    await lazy.query('BEGIN');
+    await writeBatch(lazy, [conversation('durable-2', [{}]).entry]);
+    // Inside the transaction that commits the rows the setting is on; outside it is the role's again.
+    asked.push((await query(`SELECT current_setting('synchronous_commit') AS value`)).rows[0]?.value);
+    await lazy.query('COMMIT');
     assert.deepEqual(asked, ['off', 'on']);
   });
 
-  test('two writers with the same contexts in opposite orders neither deadlock nor repeat', async () => {
+  test('two writers with the same contexts in opposite orders neither deadlock nor repeat', async (t) => {
     const entries = Array.from({ length: 40 }, (_, i) => conversation(`both-${i}`, [{}, {}]).entry);
     const other = await connect();
-    try {
-      for (let round = 0; round < 10; round++) await Promise.all([writeBatch(client, entries), writeBatch(other, [...entries].reverse())]);
-    } finally {
-      await other.end();
-    }
+    t.after(() => other.end());
+    for (let round = 0; round < 10; round++) await Promise.all([writeBatch(client, entries), writeBatch(other, [...entries].reverse())]);
     const [row] = await database.query<{ n: number }>(`SELECT count(*)::int AS n FROM messages WHERE context_id LIKE 'both-%'`);
     assert.equal(row?.n, 80);
   });
@@ -239,7 +207,7 @@ describe('what Postgres refuses', () => {
     const source = new MemoryBacklog();
     source.create('odd metadata', { metadataText: Buffer.from('{"n":1e200000}') });
     for (let i = 0; i < 3; i++) source.append('odd metadata');
-    assert.equal((await writeBatch(client, [entryOf(source, 'odd metadata')])).rowsInserted, 3);
+    assert.equal((await writeBatch(client, [sliceOf(source, 'odd metadata')])).rowsInserted, 3);
     const [row] = await database.query(`SELECT count(parts)::int AS parts, (SELECT metadata FROM contexts WHERE id = 'odd metadata') AS metadata FROM messages WHERE context_id = 'odd metadata'`);
     assert.deepEqual(row, { parts: 3, metadata: null });
   });
@@ -252,7 +220,7 @@ describe('reads', () => {
     ({ source } = conversation('long', Array.from({ length: COUNT }, (_, i) => ({ tokens: i }))));
     source.compact('long', { stampMs: 1, fromSeq: 1, toSeq: 1, replacementCount: 0, countBefore: 1, countAfter: 1, tokensBefore: 1, tokensAfter: 1 });
     source.append('long');
-    await writeBatch(client, [entryOf(source, 'long')]);
+    await writeBatch(client, [sliceOf(source, 'long')]);
   });
 
   test('a page is the stored bytes in order, within its bounds', async () => {
@@ -301,6 +269,7 @@ describe('reads', () => {
     const answer = await nowhere.readRange('long', { from: 1, to: 2, bytesMax: 1e6 });
     assert.ok(!answer.ok && answer.code === 'archive_unavailable' && answer.retryAfterSeconds >= 1);
     const tried = log.lines.length;
+    assert.equal(log.lines.at(-1)?.['type'], 'archive_read_failed');
     assert.equal((await nowhere.readRange('long', { from: 1, to: 2, bytesMax: 1e6 })).ok, false);
     assert.equal(log.lines.length, tried, 'the second read did not try');
     await nowhere.close();
@@ -314,7 +283,7 @@ describe('erasure', () => {
     await writeBatch(client, [entry]);
     const erased = await reader.erase('erased');
     assert.equal(erased.ok && erased.value, 12);
-    const late = await writeBatch(client, [entryOf(source, 'erased'), conversation('erased-not', [{}]).entry]);
+    const late = await writeBatch(client, [sliceOf(source, 'erased'), conversation('erased-not', [{}]).entry]);
     assert.deepEqual([...late.rejected], [['erased', 'the context is purged in the archive']]);
     assert.equal(late.rowsInserted, 1);
     const [row] = await database.query(`SELECT status, metadata, policy, (SELECT count(*)::int FROM messages WHERE context_id = 'erased') AS messages, (SELECT count(*)::int FROM compactions WHERE context_id = 'erased') AS compactions FROM contexts WHERE id = 'erased'`);
@@ -352,17 +321,14 @@ describe('erasure', () => {
     assert.equal((await writeBatch(client, [{ ...entry, messages }])).rejected.size, 0);
   });
 
-  test('waits for a flush under way and takes its rows too', async () => {
+  test('waits for a flush under way and takes its rows too', async (t) => {
     const other = await connect();
-    try {
-      await other.query('BEGIN');
-      await writeBatch(other, [conversation('race', [{}, {}]).entry]);
-      const erasing = reader.erase('race');
-      await other.query('COMMIT');
-      assert.equal((await erasing).ok, true);
-    } finally {
-      await other.end();
-    }
+    t.after(() => other.end());
+    await other.query('BEGIN');
+    await writeBatch(other, [conversation('race', [{}, {}]).entry]);
+    const erasing = reader.erase('race');
+    await other.query('COMMIT');
+    assert.equal((await erasing).ok, true);
     assert.deepEqual(await database.query(`SELECT seq FROM messages WHERE context_id = 'race'`), []);
   });
 });

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { copyFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, afterEach, before, test } from 'node:test';
+import { json } from 'node:stream/consumers';
+import { afterEach, test } from 'node:test';
 import { PeerKeys, PeerDialer, PeerDoor } from '../../src/transport/channel.ts';
 import { Founding, type PeerRoute } from '../../src/cluster/founding.ts';
 import { encodeDocument } from '../../src/transport/documents.ts';
@@ -15,15 +15,11 @@ import { foundingTopology } from '../../src/cluster/topology.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { Crash, FileFacts } from '../support/cluster-facts.ts';
 import type { CrashPoint } from '../support/cluster-facts.ts';
+import { newDirectory } from '../storage/stores.ts';
+import { until as untilOrTell } from '../support/processes.ts';
 
-let directory = '';
-let disks = 0;
 const members: Member[] = [];
 
-before(() => {
-  directory = mkdtempSync(join(tmpdir(), 'fastpaca-founding-'));
-});
-after(() => rmSync(directory, { recursive: true, force: true }));
 afterEach(async () => {
   await Promise.all(members.splice(0).map((member) => member.retire()));
 });
@@ -37,7 +33,7 @@ class Member {
   seeds: readonly string[] = [];
   /** Told to others instead of its address. */
   advertised: string | null = null;
-  disk = join(directory, `disk-${disks++}`);
+  disk = join(newDirectory(), 'disk');
   facts = new FileFacts(this.disk);
   founding: Founding | null = null;
   /** Askers whose hello is not answered, by name. */
@@ -134,9 +130,7 @@ class Member {
 
   async #handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
     this.asked += 1;
-    const chunks: Buffer[] = [];
-    for await (const chunk of request) chunks.push(Buffer.from(chunk));
-    const body: unknown = JSON.parse(Buffer.concat(chunks).toString());
+    const body = await json(request);
     const route = this.#routes.find((candidate) => candidate.path === request.url);
     const asker = typeof body === 'object' && body !== null && 'name' in body ? String(body.name) : '';
     if (route === undefined || this.deafTo.has(asker)) return void request.socket.destroy();
@@ -156,19 +150,14 @@ interface GroupOptions {
   readonly secrets?: readonly string[];
 }
 
-async function group(names: readonly string[], options: GroupOptions = {}): Promise<Member[]> {
+async function group<const Names extends readonly string[]>(names: Names, options: GroupOptions = {}) {
   const made = await Promise.all(names.map((name) => new Member(name, options.size ?? names.length, options.secrets ?? ['s']).listen()));
   for (const member of made) member.seeds = made.map((other) => other.address);
-  return made;
+  return made as { [At in keyof Names]: Member };
 }
 
-async function until(condition: () => boolean, what: string, boundMs = 30_000): Promise<void> {
-  const deadline = performance.now() + boundMs;
-  while (!condition()) {
-    if (performance.now() > deadline) assert.fail(`not within ${boundMs} ms: ${what}\n${members.map((m) => `${m.name}: ${m.founding?.state} ${m.missing}`).join('\n')}`);
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-}
+const states = async (): Promise<string> => members.map((m) => `${m.name}: ${m.founding?.state} ${m.missing}`).join('\n');
+const until = (condition: () => boolean, what: string, boundMs = 30_000): Promise<void> => untilOrTell(what, condition, boundMs, states);
 
 const allFounded = (group: readonly Member[]): boolean => group.every((member) => member.founding?.state === 'founded');
 
@@ -186,6 +175,13 @@ function assertOneCluster(group: readonly Member[]): void {
   }
 }
 
+async function untilOneCluster(nodes: readonly Member[]): Promise<void> {
+  await until(() => allFounded(nodes), 'founded');
+  assertOneCluster(nodes);
+}
+
+const found = (nodes: readonly Member[]): Promise<void> => Promise.all(nodes.map((node) => node.start())).then(() => untilOneCluster(nodes));
+
 /** Lets every member look around a few more times, so that what must not happen had its chance. */
 async function letThemLook(group: readonly Member[]): Promise<void> {
   const asked = (): number => group.reduce((sum, member) => sum + member.asked, 0);
@@ -195,9 +191,7 @@ async function letThemLook(group: readonly Member[]): Promise<void> {
 
 test('three nodes found one cluster of themselves, each told once', async () => {
   const nodes = await group(['c', 'a', 'b']);
-  await Promise.all(nodes.map((node) => node.start()));
-  await until(() => allFounded(nodes), 'founded');
-  assertOneCluster(nodes);
+  await found(nodes);
   assert.deepEqual(nodes[0]?.founded?.members.map((member) => member.name), ['a', 'b', 'c']);
   for (const node of nodes) {
     assert.equal(node.records.length, 1);
@@ -208,14 +202,11 @@ test('three nodes found one cluster of themselves, each told once', async () => 
 test('a seed is enough: the others are learned from it', async () => {
   const nodes = await group(['a', 'b', 'c']);
   for (const node of nodes) node.seeds = [nodes[1]?.address ?? ''];
-  await Promise.all(nodes.map((node) => node.start()));
-  await until(() => allFounded(nodes), 'founded');
-  assertOneCluster(nodes);
+  await found(nodes);
 });
 
 test('a node alone founds at once, without seeds, and is the same cluster after a restart', async () => {
   const [node] = await group(['solo']);
-  assert.ok(node);
   node.seeds = [];
   await node.start();
   assert.equal(node.founding?.state, 'founded');
@@ -229,15 +220,13 @@ test('a node alone founds at once, without seeds, and is the same cluster after 
 test('two of three wait, name who is missing, and found when the third comes', async () => {
   const nodes = await group(['a', 'b', 'c']);
   const [a, b, c] = nodes;
-  assert.ok(a && b && c);
   await Promise.all([a.start(), b.start()]);
   await until(() => /seen a, b; 1 more needed/.test(a.missing), 'the reason');
   await letThemLook([a, b]);
   assert.match(a.missing, new RegExp(`no answer from ${c.address}`));
   assert.equal(a.founded, null);
   await c.start();
-  await until(() => allFounded(nodes), 'founded');
-  assertOneCluster(nodes);
+  await untilOneCluster(nodes);
 });
 
 for (const victim of ['a', 'b', 'c']) {
@@ -250,8 +239,7 @@ for (const victim of ['a', 'b', 'c']) {
         await Promise.all(nodes.map((node) => node.start(node === crashing ? { put, when } : null)));
         await until(() => crashing.fatals === 1 && crashing.founding === null, 'the crash');
         await crashing.start();
-        await until(() => allFounded(nodes), 'founded');
-        assertOneCluster(nodes);
+        await untilOneCluster(nodes);
         for (const node of nodes) assert.equal(new Set(node.records.map(recordDigest)).size, 1);
       });
     }
@@ -271,14 +259,12 @@ test('all three crash again and again at every step and still end in one cluster
     }
   };
   await Promise.all(nodes.map(life));
-  await until(() => allFounded(nodes), 'founded');
-  assertOneCluster(nodes);
+  await untilOneCluster(nodes);
 });
 
 test('islands never found, and become one cluster when they meet', async () => {
   const nodes = await group(['a', 'b', 'c']);
   const [a, b, c] = nodes;
-  assert.ok(a && b && c);
   for (const node of [a, b]) node.deafTo.add('c');
   c.deafTo.add('a').add('b');
   await Promise.all(nodes.map((node) => node.start()));
@@ -286,15 +272,13 @@ test('islands never found, and become one cluster when they meet', async () => {
   await letThemLook(nodes);
   assert.ok(nodes.every((node) => node.founded === null && node.founding?.state === 'founding'));
   for (const node of nodes) node.deafTo.clear();
-  await until(() => allFounded(nodes), 'founded');
-  assertOneCluster(nodes);
+  await untilOneCluster(nodes);
 });
 
 test('proposers with different views never share a member', async () => {
   // a sees b and c; b sees c and d: both views are complete for a cluster of three, and both contain b and c.
   const nodes = await group(['a', 'b', 'c', 'd'], { size: 3 });
   const [a, b, c, d] = nodes;
-  assert.ok(a && b && c && d);
   d.deafTo.add('a');
   a.deafTo.add('b').add('c').add('d');
   await Promise.all(nodes.map((node) => node.start()));
@@ -318,15 +302,13 @@ test('a node that comes after the founding is a joiner and says so', async () =>
   await until(() => /node '[abd]' does not admit this node: not today/.test(c?.missing ?? ''), 'the reason');
   assertOneCluster(nodes);
   for (const node of nodes) node.admits = true;
-  await until(() => allFounded(nodes), 'c is admitted');
-  assertOneCluster(nodes);
+  await untilOneCluster(nodes);
   assert.ok(c && readTableCopy(c.facts) !== null, 'with the table, for its members are not what the record says');
 });
 
 for (const secrets of [[], ['s']]) {
   test(`a store that took the place of another founds nothing; without seeds it joins the cluster of the old one (${secrets.length} secrets)`, async () => {
     const [lone, a, c] = await group(['lone', 'a', 'c'], { size: 1, secrets });
-    assert.ok(lone && a && c);
     a.seeds = [];
     a.admits = true;
     await a.start();
@@ -349,7 +331,6 @@ for (const secrets of [[], ['s']]) {
 
 test('a store that took the place of another does not join a cluster that it is no heir of', async () => {
   const [b, c] = await group(['b', 'c'], { size: 1 });
-  assert.ok(b && c);
   Object.assign(b, { seeds: [], admits: true });
   await b.start();
   await new FileFacts(c.disk).put('rejoin', encodeDocument({ clusterId: 'lost', mintedKey: '', addresses: [], reason: 'it forgot' }));
@@ -361,8 +342,7 @@ test('a store that took the place of another does not join a cluster that it is 
 
 test('more nodes than the cluster has members: the lowest names them all and proposes nothing', async () => {
   const nodes = await group(['a', 'b', 'c', 'd'], { size: 3 });
-  const [a, ...others] = nodes;
-  assert.ok(a);
+  const others = nodes.slice(1);
   // a, which alone may propose, sees nobody until the others are there.
   for (const node of others) node.deafTo.add('a');
   await Promise.all(nodes.map((node) => node.start()));
@@ -383,7 +363,6 @@ test('two nodes with one name are reported and do not found', async () => {
 
 test('an address that leads to another node brings no promise: nobody promises for somebody else', async () => {
   const [a, b] = await group(['a', 'b']);
-  assert.ok(a && b);
   b.advertised = a.address;
   await Promise.all([a.start(), b.start()]);
   await until(() => /'b' has not promised .*: another node answers at/.test(a.missing), 'the reason');
@@ -391,10 +370,8 @@ test('an address that leads to another node brings no promise: nobody promises f
 });
 
 test('nodes that disagree on the size do not found', async () => {
-  const two = await group(['a', 'b'], { size: 2 });
+  const [a] = await group(['a', 'b'], { size: 2 });
   const [other] = await group(['b2'], { size: 3 });
-  const [a, b] = two;
-  assert.ok(a && b && other);
   a.seeds = [other.address];
   other.seeds = [a.address];
   await Promise.all([a.start(), other.start()]);
@@ -406,10 +383,8 @@ test('nodes that disagree on the size do not found', async () => {
 for (const secrets of [['s'], []]) {
   test(`a member whose disk was emptied is told why it is not let in, and founds nothing (${secrets.length === 0 ? 'open founding' : 'secret'})`, async () => {
     const nodes = await group(['a', 'b', 'c'], { secrets });
-    await Promise.all(nodes.map((node) => node.start()));
-    await until(() => allFounded(nodes), 'founded');
+    await found(nodes);
     const c = nodes[2];
-    assert.ok(c);
     const old = c.founded;
     await c.stop();
     c.disk += '-new';
@@ -428,10 +403,8 @@ for (const secrets of [['s'], []]) {
 
 test('a wiped node that met the founded cluster does not found with other empty nodes', async () => {
   const nodes = await group(['a', 'b', 'c']);
-  await Promise.all(nodes.map((node) => node.start()));
-  await until(() => allFounded(nodes), 'founded');
+  await found(nodes);
   const [a, b, c] = nodes;
-  assert.ok(a && b && c);
   await c.stop();
   c.disk += '-new';
   await c.start();
@@ -451,12 +424,10 @@ test('a wiped node that met the founded cluster does not found with other empty 
 test('a disk rolled back to before its promise is refused, not taken for a member', async () => {
   const nodes = await group(['a', 'b', 'c']);
   const [, , c] = nodes;
-  assert.ok(c);
-  const { copyFileSync } = await import('node:fs');
   await c.start();
   copyFileSync(c.disk, `${c.disk}-early`);
   await Promise.all(nodes.slice(0, 2).map((node) => node.start()));
-  await until(() => allFounded(nodes), 'founded');
+  await untilOneCluster(nodes);
   await c.stop();
   c.disk += '-early';
   await c.start();
@@ -466,7 +437,6 @@ test('a disk rolled back to before its promise is refused, not taken for a membe
 
 test('a member promises one record for ever and names both when asked for another', async () => {
   const [node] = await group(['b'], { size: 2 });
-  assert.ok(node);
   node.seeds = [];
   await node.start();
   const storeId = node.founding?.hello().storeId ?? '';
@@ -497,7 +467,6 @@ test('a member promises one record for ever and names both when asked for anothe
 test('without the key nobody takes part', async () => {
   const [a] = await group(['a'], { size: 2, secrets: ['right'] });
   const [b] = await group(['b'], { size: 2, secrets: ['wrong'] });
-  assert.ok(a && b);
   a.seeds = [b.address];
   b.seeds = [a.address];
   await Promise.all([a.start(), b.start()]);
@@ -507,10 +476,8 @@ test('without the key nobody takes part', async () => {
 
 test('nodes without any key found openly and demand the minted key afterwards', async () => {
   const nodes = await group(['a', 'b', 'c'], { secrets: [] });
-  await Promise.all(nodes.map((node) => node.start()));
-  await until(() => allFounded(nodes), 'founded');
+  await found(nodes);
   const [late] = await group(['d'], { size: 3, secrets: [] });
-  assert.ok(late);
   late.seeds = nodes.map(({ address }) => address);
   await late.start();
   await until(() => /no key in common/.test(late.missing), 'a fourth is turned away');

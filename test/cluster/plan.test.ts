@@ -7,15 +7,15 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import '../support/seed.ts';
 import { changedConf, LEAVE_JOINT } from '../../raft/confchange.ts';
-import type { ConfState, GroupId, NodeId, RaftStatus, ReplicaId } from '../../raft/types.ts';
-
+import { ConfChangeType, type ConfState, type GroupId, type NodeId, type RaftStatus, type ReplicaId } from '../../raft/types.ts';
 import { ClusterApi } from '../../src/cluster/cluster-api.ts';
 import { balancedLeaders, Rendezvous, topologyVoterCount, zoneOf } from '../../src/cluster/placement.ts';
-import { MOVES_MAX, MOVES_PER_NODE, planReplicas, type DamagedReplica } from '../../src/cluster/replica-planner.ts';
-import { nextStep } from '../../src/cluster/replica-mover.ts';
+import { planReplicas, ReplicaPlanner, type DamagedReplica } from '../../src/cluster/replica-planner.ts';
+import { nextStep, type Step } from '../../src/cluster/replica-mover.ts';
 import { applyTopology, foundingConf, foundingTopology, type Placement, type SettledGroup, type Topology, type TopologyCommand, type TopologyReply } from '../../src/cluster/topology.ts';
 import { TopologyView } from '../../src/cluster/topology-view.ts';
 import { TOPOLOGY_GROUP } from '../../src/base/constants.ts';
+import { SILENT } from '../storage/stores.ts';
 
 const NAMES = ['a', 'b', 'c', 'd', 'e', 'f', 'g'];
 /** Shared: weights only depend on names, and they are what a plan costs. */
@@ -211,12 +211,35 @@ describe('plan', () => {
     const model = new Model(3);
     assert.ok(model.join('d').ok);
     const first = model.plan().command ?? assert.fail();
-    assert.equal(first.moves.length, MOVES_PER_NODE);
+    assert.equal(first.moves.length, 8);
     model.settle();
     model.assertSound();
     const hosted = model.topology.groups.slice(0, TOPOLOGY_GROUP).filter(({ replicas }) => replicas.some(({ node }) => node === 'd')).length;
     assert.ok(hosted > 160 && hosted < 225, `${hosted} of 256, for three in four were to move`);
     assert.equal(model.moves, hosted, 'nothing else moved');
+  });
+
+  it('at most 16 groups move at a time', () => {
+    const model = new Model(3);
+    for (const name of 'def') model.join(name);
+    assert.equal(model.plan().command?.moves.length, 16);
+  });
+
+  it('a node is dead when no node has heard it for the configured time', () => {
+    const { topology } = new Model(3);
+    let now = 0;
+    const elsewhere = new Set(['c']);
+    const planner = new ReplicaPlanner({ self: 'a', deadAfterMs: 100, up: () => ['b'], upElsewhere: () => elsewhere, damaged: () => [], propose: () => assert.fail(), logger: SILENT, now: () => now });
+    const isDeadAt = (ms: number): boolean => ((now = ms), planner.waiting(topology).length > 0);
+    assert.deepEqual([0, 1000].map(isDeadAt), [false, false]);
+    elsewhere.clear();
+    assert.deepEqual([1099, 1100].map(isDeadAt), [false, true]);
+  });
+
+  it('a drain needs three other active nodes, and can be cancelled', () => {
+    const model = new Model(4);
+    const steps = [['a', true], ['b', true], ['a', false], ['b', true]] as const;
+    assert.deepEqual(steps.map(([name, drain]) => model.apply({ type: 'drain', name, drain }).ok), [true, false, true, true]);
   });
 
   it('grows from one node to three at once, so that no group ever stands on two', () => {
@@ -333,7 +356,7 @@ describe('plan', () => {
           apply(model, kind, node, group);
           for (let round = 0; round < rounds; round++) model.round(seed + round);
           const changing = model.topology.groups.slice(0, TOPOLOGY_GROUP).filter(({ replicas }) => replicas.some(({ phase }) => phase === 'changing')).length;
-          assert.ok(changing <= MOVES_MAX, `${changing} groups on the move`);
+          assert.ok(changing <= 16, `${changing} groups on the move`);
         }
       }),
       { numRuns: Number(process.env["RUNS"] ?? 8) },
@@ -404,6 +427,18 @@ describe('the leader of a group on the move', () => {
   it('reports a replica as gone, which deletes it, only when a majority can do without it', () => {
     assert.deepEqual(nextStep(status(2, false), placement), { type: 'none' });
     assert.deepEqual(nextStep(status(2, true), placement), { type: 'settled', report: { members: [], gone: [1] } });
+  });
+
+  it('lets a voter leave only if three remain, caught up and most of them answering', () => {
+    const stepOf = (changed: Record<ReplicaId, object>, { replicas } = placement): Step => {
+      const progress = [1, 3, 4].map((replica) => ({ replica, match: 1000, next: 1001, state: 'replicate' as const, active: true, learner: replica === 4, ...changed[replica] }));
+      return nextStep({ ...status(2, true), commit: 1000, conf: { ...conf, voters: [1, 2, 3], learners: replicas.length === 4 ? [4] : [] }, progress }, { ...placement, replicas });
+    };
+    assert.deepEqual(stepOf({}), { type: 'change', change: { changes: [{ type: ConfChangeType.addVoter, replica: 4 }, { type: ConfChangeType.remove, replica: 1 }], joint: true, autoLeave: true, context: new Uint8Array() } });
+    for (const behind of [{ match: 1 }, { active: false }, { state: 'snapshot' }]) assert.deepEqual(stepOf({ 4: behind }), { type: 'wait', reason: 'replica 4 is catching up' });
+    assert.deepEqual(stepOf({}, { ...placement, replicas: placement.replicas.slice(0, 3) }), { type: 'wait', reason: 'only 2 voters would stay' });
+    const silent = { ...status(2, true), conf: { ...conf, voters: [1, 2, 3, 4] }, progress: [] };
+    assert.deepEqual(nextStep(silent, placement), { type: 'wait', reason: 'only 1 of the next 3 voters answer' });
   });
 
   it('reports and changes nothing once it was removed itself', () => {

@@ -1,22 +1,16 @@
 /** The replicas of a node follow the table, over a real store and a real host. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, before, test } from 'node:test';
+import { test } from 'node:test';
 import { HOST_DEFAULTS, RaftHost } from '../../raft/host.ts';
 import { Replicas } from '../../src/cluster/replicas.ts';
 import { foundingTopology, type Topology } from '../../src/cluster/topology.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
 import { Machine } from '../../src/replication/machine.ts';
 import { Storage } from '../../src/storage/storage.ts';
+import { newDirectory } from '../storage/stores.ts';
 
-let directory = '';
-before(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'fastpaca-replicas-'));
-});
-after(() => rm(directory, { recursive: true, force: true }));
-
+const directory = newDirectory();
 const MEMBERS = ['a', 'b', 'c'].map((name) => ({ name, storeId: `store-${name}`, address: `${name}:1` }));
 const TABLE = foundingTopology({ clusterId: 'c0ffee', members: MEMBERS, mintedKey: 'beef' });
 

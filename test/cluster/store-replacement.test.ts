@@ -1,27 +1,21 @@
 /** A store that was fenced for good is set aside, and an empty one takes its place, through a crash at any step. */
 import assert from 'node:assert/strict';
-import { access, mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { access, mkdir, rename } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, before, beforeEach, test } from 'node:test';
+import { beforeEach, test } from 'node:test';
 import { encodeDocument } from '../../src/transport/documents.ts';
 import { openIdentity, storedIdentity, writeFounded, type NodeIdentity } from '../../src/transport/identity.ts';
 import { type RefusalCode, StoreFence } from '../../src/transport/fencing.ts';
 import { openStore, readRejoin } from '../../src/cluster/store-replacement.ts';
 import { Storage } from '../../src/storage/storage.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const MEMBERS = ['a', 'b', 'c'].map((name, i) => ({ name, storeId: `store-${name}`, address: `127.0.0.1:${7001 + i}` }));
-let base = '';
 let directory = '';
-let runs = 0;
 const setAside: { path: string; reason: string }[] = [];
 
-before(async () => {
-  base = await mkdtemp(join(tmpdir(), 'fastpaca-replacement-'));
-});
-after(() => rm(base, { recursive: true, force: true }));
 beforeEach(() => {
-  directory = join(base, String(runs++));
+  directory = newDirectory();
   setAside.length = 0;
 });
 

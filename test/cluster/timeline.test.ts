@@ -1,7 +1,6 @@
 /** The timeline of a cluster, its file, and the advice on restarts and disks. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import {
@@ -12,7 +11,8 @@ import {
 } from '../../src/cluster/advice.ts';
 import { loadTimeline, saveTimeline } from '../../src/cluster/timeline-file.ts';
 import { eventsOf, withPeers } from '../../src/cluster/timeline-text.ts';
-import { ENTRIES_MAX, Timeline, type Entry } from '../../src/cluster/timeline.ts';
+import { Timeline, type Entry } from '../../src/cluster/timeline.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const NODES = ['a', 'b', 'c'];
 
@@ -55,13 +55,20 @@ test('an outage has its start and duration, and elections are folded into their 
   ]);
 });
 
+test('a replica on another node is a move', () => {
+  const timeline = new Timeline();
+  for (const replicas of [['a'], ['a', 'b']])
+    timeline.observe({ nodes: [], groups: [{ id: 0, leader: 'a', replicas }] }, 0);
+  assert.deepEqual(timeline.entries, [{ ...entry('move', 'b', [0, 0]), groups: 1 }]);
+});
+
 test('elections do not push an outage out of the bounded timeline', () => {
   const elections = Array.from(
-    { length: 2 * ENTRIES_MAX },
+    { length: 1000 },
     (_, i) => [100 * (i + 1), i % 2 === 0 ? 'a' : 'b', '111'] as const,
   );
   const { entries } = timelineOf([0, '-', '111'], [1, '-', '111'], ...elections);
-  assert.equal(entries.length, ENTRIES_MAX);
+  assert.equal(entries.length, 500);
   assert.equal(entries[0]?.kind, 'outage');
 });
 
@@ -89,9 +96,8 @@ test('the time in which all nodes were stopped is an outage', () => {
   );
 });
 
-test('a damaged file, entry or foreign cluster is ignored', async (t) => {
-  const directory = await mkdtemp(join(tmpdir(), 'fastpaca-timeline-'));
-  t.after(() => rm(directory, { recursive: true }));
+test('a damaged file, entry or foreign cluster is ignored', async () => {
+  const directory = newDirectory();
   assert.equal(await loadTimeline(directory, 'one'), null);
   const sound = entry('outage', '', [1, 2]);
   const saved = { clusterId: 'one', savedAt: 5, isFinal: true, entries: [sound], disk: [] };
@@ -144,6 +150,7 @@ test('a restart is safe only if all other nodes prove it', () => {
     [advice({ ...sound, report: { ...report, isReady: false } }), /c is not ready/],
     [advice({ ...sound, report: { ...report, needs: ['b'] } }), /no majority/],
     [advice({ ...sound, space: 'soft' }), /disk of c/],
+    [advice({ ...sound, slow: true }), /disk of c is slow/],
     [advice({ ...sound, up: ['b'] }), /c has no link to a/],
     [advice({ ...sound, leads: [] }), /no leader/],
     [advice({ ...sound, damaged: [{ group: 0, replica: 1, reason: '' }] }), /damaged/],
@@ -160,6 +167,7 @@ test('the forecast of a disk follows steady growth, not one import', () => {
   const steady = hours(48, (hour) => 9000 - 10 * hour);
   const imported = hours(48, (hour) => (hour < 20 ? 9000 : 3000));
   assert.equal(daysUntilFull(steady, 3000), 12);
-  assert.equal(daysUntilFull(steady.slice(0, 3), 3000), null);
+  assert.equal(daysUntilFull(steady.slice(0, 5), 3000), null);
+  assert.equal(daysUntilFull(steady.slice(0, 6), 3000), 12, 'after five hours');
   assert.equal(daysUntilFull(imported, 3000), null);
 });

@@ -27,23 +27,10 @@ tests:
       - {series: 'fastpaca_archive_pending_rows{job="fastpaca",instance="a:4000"}', values: '300x120'}
       - {series: 'fastpaca_archive_attempted_total{job="fastpaca",instance="a:4000"}', values: '0+3000x120'}
       - {series: 'fastpaca_state_mismatches_total{job="fastpaca",instance="a:4000"}', values: '0x120'}
-    alert_rule_test:
-      - {eval_time: 60m, alertname: FastpacaGroupsWithoutLeader}
-      - {eval_time: 21m, alertname: FastpacaGroupsWithoutLeader}
-      - {eval_time: 21m, alertname: FastpacaNodeDown}
-      - {eval_time: 21m, alertname: FastpacaPeersMissing}
-      - {eval_time: 60m, alertname: FastpacaReplicasMissing}
-      - {eval_time: 40m, alertname: FastpacaUnrest}
-      - {eval_time: 60m, alertname: FastpacaReadOnly}
-      - {eval_time: 60m, alertname: FastpacaDiskFillsUp}
-      - {eval_time: 60m, alertname: FastpacaRefusals}
-      - {eval_time: 60m, alertname: FastpacaInternalErrors}
-      - {eval_time: 60m, alertname: FastpacaStatesDiffer}
-      - {eval_time: 60m, alertname: FastpacaSlowAppends}
-      - {eval_time: 60m, alertname: FastpacaArchiveStuck}
-      - {eval_time: 60m, alertname: FastpacaArchiveBehind}
-      - {eval_time: 60m, alertname: FastpacaWebhookFailing}
-      - {eval_time: 60m, alertname: FastpacaRestarts}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 21m, exp_samples: []}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 40m, exp_samples: []}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 60m, exp_samples: []}
 
   - name: one node of three stays away
     interval: 30s

@@ -1,8 +1,7 @@
 /** The Helm chart: rendered by Helm 3 and 4, validated against the Kubernetes models, and started as real servers. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
@@ -15,6 +14,7 @@ import { CHART, HELM, holdToKubernetes, OLD_HELM, podEnv, podSpec, render, start
 import type { Manifest, PodSpec } from './chart.ts';
 import { parseDockerfile } from './dockerfile.ts';
 import { Hosts } from './hosts.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const run = promisify(execFile);
 const VALUES = readdirSync(join(CHART, 'ci')).map((name) => join(CHART, 'ci', name));
@@ -59,6 +59,16 @@ test('misspelt, missing and contradictory values are refused', async () => {
     ['podAntiAffinity=no', /podAntiAffinity/],
     ['metrics.serviceMonitor.clientSecret=scraper', /needs tls\.existingSecret/],
     ['storage.size=20', /storage/],
+    ['auth.jwt.jwksUrl=/keys.json', /jwksUrl/],
+    ['auth.jwt.jwksUrl=https://login.example.com,auth.jwt.jwksSecret=issuer', /not both/],
+    ['auth.jwt.audience=fastpaca', /audience need/],
+    ['tenantLimits.request=5', /tenantLimits/],
+    ['tenantLimits.acme.streams=0', /streams/],
+    ['corsOrigins={chat.example.com}', /corsOrigins/],
+    ['audit.enabled=true,config.FASTPACA_AUDIT=file', /remove config\.FASTPACA_AUDIT/],
+    [`auth.apiKey=${'k'.repeat(15)}`, /apiKey/],
+    [`auth.clusterSecret=${'k'.repeat(15)}`, /clusterSecret/],
+    [`auth.existingSecret=mine,auth.apiKey=${'k'.repeat(16)}`, /holds both keys/],
   ];
   await Promise.all(refused.flatMap(([set, words]) => [OLD_HELM, HELM].map((helm) => assert.rejects(render({ helm, set: [set] }), words, set))));
 });
@@ -76,6 +86,7 @@ test('keys are generated once: existing ones are kept, and given values take pre
   t.after(() => server.close());
   assert.deepEqual(await keys({ flags }), { 'api-key': 'the-kept-api-key', 'cluster-secret': 'kept-secret' });
   assert.deepEqual(await keys({ flags, set: ['auth.apiKey=the-given-api-key\\,the-kept-api-key'] }), { 'api-key': 'the-given-api-key,the-kept-api-key', 'cluster-secret': 'kept-secret' });
+  assert.equal((await keys({ flags, set: ['auth.clusterSecret=sixteen-letters!'] }))['cluster-secret'], 'sixteen-letters!');
 });
 
 test('members find each other before they are ready, keep name and disk, and are disrupted one at a time', async () => {
@@ -92,6 +103,28 @@ test('members find each other before they are ready, keep name and disk, and are
   assert.ok(!manifests.some(({ kind }) => kind === 'HorizontalPodAutoscaler'), 'a member is a place where data lives, not capacity');
   assert.ok('requiredDuringSchedulingIgnoredDuringExecution' in (podSpec(manifests).affinity?.podAntiAffinity ?? {}));
   assert.equal(podSpec(manifests).topologySpreadConstraints[0]?.topologyKey, 'topology.kubernetes.io/zone');
+});
+
+test('each documented value and default reaches its object', async () => {
+  const expected: Record<string, readonly string[]> = {
+    'replicas=3': [
+      '"storage":"20Gi"', '"updateStrategy":{"type":"RollingUpdate"}', '"from":[{"podSelector":{}}]', '"policyTypes":["Ingress"]', 'Execution":[{"topologyKey":"kubernetes.io/hostname"',
+      `"FASTPACA_ZONE","valueFrom":{"fieldRef":{"fieldPath":"metadata.labels['topology.kubernetes.io/zone']"`, '"requests":{"cpu":"1","memory":"2Gi"}',
+      '!storageClassName', '!ServiceMonitor', '!PrometheusRule', '!ConfigMap', '!FASTPACA_AUDIT', '!FASTPACA_ARCHIVER', '!FASTPACA_CORS', '!FASTPACA_TENANT',
+    ],
+    'replicas=5,podAntiAffinity=soft,image.repository=mine,image.tag=v2': ['"replicas":5', '"FASTPACA_CLUSTER_SIZE","value":"3"', 'preferredDuring', '!requiredDuring', '"image":"mine:v2"'],
+    'podAntiAffinity=off,auth.existingSecret=mine': ['!podAntiAffinity', '!"kind":"Secret"', '{"name":"mine","key":"api-key"}', '{"name":"mine","key":"cluster-secret"}'],
+    'archiver.enabled=true,archiver.existingSecret=db,tls.existingSecret=tls': ['{"name":"db","key":"DATABASE_URL"}', '"FASTPACA_TLS_CA","value":"/tls/ca.crt"', '!"scheme":"HTTP"'],
+    'networkPolicy.from[0].ipBlock.cidr=192.0.2.0/24,metrics.dashboard.enabled=true': ['"from":[{"podSelector":{}},{"ipBlock"', '"grafana_dashboard":"1"', '"fastpaca.json":"{'],
+    'metrics.token=scrape-me-with-this,metrics.serviceMonitor.enabled=true': ['FASTPACA_METRICS_TOKEN', '"credentials":{"name":"demo-fastpaca-metrics","key":"metrics-token"}'],
+  };
+  for (const [set, parts] of Object.entries(expected)) {
+    const text = JSON.stringify(await render({ set: [set] }));
+    // A part that begins with ! must be absent.
+    assert.deepEqual(parts.filter((part) => text.includes(part.replace('!', '')) === part.startsWith('!')), [], set);
+  }
+  await render({ flags: ['--kube-version', '1.27.0'] });
+  await assert.rejects(render({ flags: ['--kube-version', '1.26.9'] }), /kubeVersion/);
 });
 
 test('references between objects resolve: labels, ports, volumes, Secrets', async () => {
@@ -138,11 +171,10 @@ test('PGSSLROOTCERT names the mounted ca.crt of archiver.caSecret', async () => 
   assert.equal(podEnv(manifests, 0)['PGSSLROOTCERT'], `${mount?.mountPath}/ca.crt`);
 });
 
-test('the alerts of a release cover all its replicas, and no other release', async (t) => {
+test('the alerts of a release cover all its replicas, and no other release', async () => {
   const rules = async (...set: string[]) => the(await render({ set: ['metrics.prometheusRule.enabled=true', ...set] }), 'PrometheusRule').spec;
   assert.deepEqual(await rules(), parse(readFileSync(join(CHART, 'files/alerts.yml'), 'utf8')), 'other scrapes may lack the labels of a release');
-  const dir = mkdtempSync(join(tmpdir(), 'fastpaca-rules-'));
-  t.after(() => rmSync(dir, { recursive: true }));
+  const dir = newDirectory();
   writeFileSync(join(dir, 'rules.json'), JSON.stringify(await rules('metrics.serviceMonitor.enabled=true')));
   cpSync(join(import.meta.dirname, 'release.promtool.yml'), join(dir, 'tests.yml'));
   await run(tool('promtool'), ['test', 'rules', join(dir, 'tests.yml')]);

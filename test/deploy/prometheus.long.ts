@@ -7,7 +7,7 @@ import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, test } from 'node:test';
+import { after, test } from 'node:test';
 import { promisify } from 'node:util';
 import { parse } from 'yaml';
 import { freePort } from '../support/ports.ts';
@@ -28,10 +28,7 @@ function rules(): Rule[] {
   return file.groups.flatMap((group) => group.rules);
 }
 
-let cluster: ClusterProcesses;
-before(async () => {
-  cluster = await ClusterProcesses.start(1);
-});
+const cluster = await ClusterProcesses.start(1);
 after(() => cluster.stop());
 
 const SCRAPES = ['prometheus.yml', 'compose.yml', 'local.yml'];
@@ -46,7 +43,8 @@ test('every scrape configuration has the job that the alerts select, all nodes, 
     const file: { rule_files: string[]; scrape_configs: { job_name: string; static_configs: { targets: string[] }[] }[] } = parse(readFileSync(join(ROOT, 'deploy/prometheus', name), 'utf8'));
     assert.deepEqual(file.rule_files, ['alerts.yml'], name);
     assert.deepEqual(file.scrape_configs.map((job) => job.job_name), ['fastpaca'], name);
-    assert.equal(file.scrape_configs[0]?.static_configs[0]?.targets.length, 3, name);
+    const ports = file.scrape_configs[0]?.static_configs[0]?.targets.map((target) => target.slice(-4));
+    assert.deepEqual(ports, name === 'local.yml' ? ['4000', '4001', '4002'] : ['4000', '4000', '4000'], name);
   }
   for (const { alert, expr } of rules()) for (const [selector] of expr.matchAll(/\{[^}]*\}/g)) assert.match(selector, /job="fastpaca"/, alert);
 });

@@ -87,6 +87,10 @@ test('tenants with equal ids in one archive', async (t) => {
       });
       await assertReadable(tenant);
     }
+    assert.match(
+      (await call(`${cluster.node(0).url}/metrics`)).text,
+      /^fastpaca_archive_trimmed_total [1-9]/m,
+    );
     await until('words and compactions to be archived', async () => {
       const sql = `SELECT count(DISTINCT context_id)::int
         FROM message_words JOIN compactions USING (context_id)`;

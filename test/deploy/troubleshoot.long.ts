@@ -7,13 +7,13 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { Level } from 'level';
 import { READINESS_LEVELS } from '../../src/cluster/health.ts';
 import { DISK_FORMAT } from '../../src/base/constants.ts';
 import { addChecksum, NODE_KEY, writeU32 } from '../../src/storage/disk-format.ts';
 import { freePort } from '../support/ports.ts';
 import { until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
+import { withRows } from '../storage/stores.ts';
 
 const MAIN = join(ROOT, 'src/main.ts');
 const page = readFileSync(join(ROOT, 'docs/troubleshoot.md'), 'utf8');
@@ -78,17 +78,10 @@ test('the messages of refused starts are listed', async (t) => {
   }
   const laterFormat = new Uint8Array(4);
   writeU32(laterFormat, 0, DISK_FORMAT + 1);
-  await writeFormat(env.FASTPACA_RAFT_DATA_DIR, addChecksum(NODE_KEY, laterFormat));
+  await withRows(env.FASTPACA_RAFT_DATA_DIR, (db) => db.put(NODE_KEY, addChecksum(NODE_KEY, laterFormat)));
   refuse('is in disk format', env);
-  await writeFormat(env.FASTPACA_RAFT_DATA_DIR, laterFormat);
+  await withRows(env.FASTPACA_RAFT_DATA_DIR, (db) => db.put(NODE_KEY, laterFormat));
   refuse('is damaged', env);
   if (process.getuid?.() !== 0) seen.push('permission denied');
   assert.deepEqual(told.map((phrase) => phrase.trim()).sort(), seen.sort(), 'the page tells of refusals that nobody has seen');
 });
-
-/** Replaces the record of the disk format in a closed data directory. */
-async function writeFormat(directory: string, record: Uint8Array): Promise<void> {
-  const db = new Level<Uint8Array, Uint8Array>(join(directory, 'db'), { keyEncoding: 'view', valueEncoding: 'view' });
-  await db.put(NODE_KEY, record);
-  await db.close();
-}

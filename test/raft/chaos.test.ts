@@ -10,6 +10,7 @@ import { ConfChangeType, EntryType } from '../../raft/types.ts';
 import type { ConfState, Entry, Message, Random, Ready, ReplicaId } from '../../raft/types.ts';
 import { Disk } from './golden/disk.ts';
 import type { State, Write } from './golden/disk.ts';
+import { seededRandom } from './sim/clock.ts';
 
 const SEEDS = 150;
 const STEPS = 4000;
@@ -35,18 +36,6 @@ interface Node {
   pendingReads: Map<number, number>;
 }
 
-/** xorshift32, so that a seed repeats its run. */
-function randomFrom(seed: number): Random {
-  let x = (seed * 2654435761) >>> 0 || 1;
-  return () => {
-    x ^= x << 13;
-    x ^= x >>> 17;
-    x ^= x << 5;
-    x >>>= 0;
-    return x / 0x1_0000_0000;
-  };
-}
-
 class Chaos {
   readonly #random: Random;
   readonly #nodes = new Map<ReplicaId, Node>();
@@ -59,7 +48,7 @@ class Chaos {
   readsServed = 0;
 
   constructor(seed: number) {
-    this.#random = randomFrom(seed);
+    this.#random = seededRandom(seed);
     for (const id of FOUNDERS) this.#add(id, founding);
   }
 

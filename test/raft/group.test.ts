@@ -56,6 +56,13 @@ function elect(raft: Raft, disk: Disk): void {
   assert.ok(raft.isLeader);
 }
 
+function leader(): Raft {
+  const disk = new Disk(conf);
+  const raft = open(disk);
+  elect(raft, disk);
+  return raft;
+}
+
 test('a completed write of an earlier term confirms no entries, even with equal index and term', () => {
   // Entry 1/1 is handed to the writer, replaced by 2/1, and that by 1/1 of a leader that has it from the first.
   const log = new RaftLog(new Disk(conf));
@@ -198,9 +205,7 @@ test('a candidate learns from any vote response that a membership change is comm
 });
 
 test('a transfer back to the leader itself cancels the pending one', () => {
-  const disk = new Disk(conf);
-  const raft = open(disk);
-  elect(raft, disk);
+  const raft = leader();
   assert.equal(raft.transferLeadership(2), true);
   assert.deepEqual(raft.propose([new Uint8Array(3)]), { ok: false, reason: 'transferring' });
   raft.transferLeadership(1);
@@ -208,9 +213,7 @@ test('a transfer back to the leader itself cancels the pending one', () => {
 });
 
 test('a leader without a quorum steps down, also during transfers', () => {
-  const disk = new Disk(conf);
-  const raft = open(disk);
-  elect(raft, disk);
+  const raft = leader();
   for (let tick = 0; tick < 20; tick++) {
     raft.transferLeadership(2 + (tick % 2));
     raft.tick();
@@ -219,9 +222,7 @@ test('a leader without a quorum steps down, also during transfers', () => {
 });
 
 test('transfers to alternating targets block proposals for one election timeout in total', () => {
-  const disk = new Disk(conf);
-  const raft = open(disk);
-  elect(raft, disk);
+  const raft = leader();
   for (let tick = 0; tick < 10; tick++) {
     raft.transferLeadership(2 + (tick % 2));
     assert.equal(raft.propose([new Uint8Array(3)]).ok, false);
@@ -246,9 +247,7 @@ test('invalid options are refused by name', () => {
 });
 
 test('a Ready contains nothing twice', () => {
-  const disk = new Disk(conf);
-  const raft = open(disk);
-  elect(raft, disk);
+  const raft = leader();
   raft.propose([new Uint8Array(3)]);
   assert.equal(raft.ready().entries.length, 2);
   assert.equal(raft.hasReady(), false);
@@ -274,9 +273,7 @@ const broken: readonly (readonly [string, string, () => void])[] = [
     new RaftLog(diskWith(1, [entry(1, 1)], 1)).merge(0, 0, [entry(2, 1)]);
   }],
   ['an acknowledgement beyond the leader\'s log', 'I4', () => {
-    const disk = new Disk(conf);
-    const raft = open(disk);
-    elect(raft, disk);
+    const raft = leader();
     raft.step(message(MessageType.appendResponse, 3, 1, { index: 9 }));
   }],
   ['applying what was not handed out', 'I9', () => open(diskWith(1, [entry(1, 1)], 1)).appliedTo(1)],

@@ -30,6 +30,7 @@ class Bench {
   readonly fatals: Error[] = [];
   readonly sent: { to: NodeId; message: Message }[] = [];
   frames = 0;
+  bytes = 0;
   linkUp = true;
   buffered = 0;
   /** Throws in apply when set. */
@@ -48,6 +49,7 @@ class Bench {
       transport: {
         send: (to, frame) => {
           this.frames += 1;
+          this.bytes += frame.length;
           const decoded = decodeFrame(frame);
           assert.ok(typeof decoded !== 'string', String(decoded));
           if (this.linkUp) for (const { message } of decoded.messages) this.sent.push({ to, message });
@@ -108,6 +110,20 @@ class Bench {
     while (this.#writes.length > 0) this.sync();
   }
 
+  /** Ticks, each followed by all the work that it causes. */
+  tick(count = 1): void {
+    for (let i = 0; i < count; i++) {
+      this.host.tick();
+      this.settle();
+    }
+  }
+
+  /** Receives a message, and settles. */
+  deliver(...received: Parameters<Bench['receive']>): void {
+    this.receive(...received);
+    this.settle();
+  }
+
   /** Takes what was sent since the last call. */
   take(type?: MessageType): Message[] {
     return this.sent.splice(0).map(({ message }) => message).filter((message) => type === undefined || message.type === type);
@@ -160,11 +176,24 @@ function entry(index: number, term: number, data = `e${index}`): Entry {
 
 const THREE = votersOnly(1, 2, 3);
 
+/** The leader of a group of one. */
+function alone(options: Partial<HostOptions> = {}, disk?: Disk<null>): Bench {
+  const bench = new Bench(votersOnly(1), options, disk);
+  bench.host.campaign(GROUP);
+  bench.settle();
+  return bench;
+}
+
+/** The leader of a group of three. */
+function leading(options: Partial<HostOptions> = {}): Bench {
+  const bench = new Bench(THREE, options);
+  bench.lead();
+  return bench;
+}
+
 describe('host: persist, send, apply', () => {
   it('a single node leads, and applies a proposal only once it is durable', () => {
-    const bench = new Bench(votersOnly(1));
-    bench.host.campaign(GROUP);
-    bench.settle();
+    const bench = alone();
     assert.equal(bench.host.isLeader(GROUP), true);
     const outcomes = bench.propose('x');
     bench.turn();
@@ -182,8 +211,7 @@ describe('host: persist, send, apply', () => {
     follower.sync();
     assert.deepEqual(follower.take(MessageType.appendResponse).map(({ index, reject }) => [index, reject]), [[2, false]]);
 
-    const leader = new Bench(THREE);
-    leader.lead();
+    const leader = leading();
     leader.acknowledge(3);
     leader.take();
     leader.propose('x');
@@ -215,9 +243,7 @@ describe('host: persist, send, apply', () => {
   });
 
   it('one write at a time: later input joins the next one', () => {
-    const bench = new Bench(votersOnly(1));
-    bench.host.campaign(GROUP);
-    bench.settle();
+    const bench = alone();
     const writes = bench.host.stats.writes;
     const outcomes = [bench.propose('a')];
     bench.turn();
@@ -235,8 +261,7 @@ describe('host: persist, send, apply', () => {
   });
 
   it('a write is encoded after its entries were sent to the followers', () => {
-    const bench = new Bench(THREE);
-    bench.lead();
+    const bench = leading();
     bench.settle();
     const behind: (() => void)[] = (bench.behindSends = []);
     const appended = (): string[][] => bench.take(MessageType.append).map(({ entries }) => entries.map(({ data }) => text(data)));
@@ -295,8 +320,7 @@ describe('host: persist, send, apply', () => {
   it('entries before a snapshot are not applied after it', () => {
     const bench = new Bench(THREE, { applyEntriesMax: 1 });
     const entries = Array.from({ length: 5 }, (_, i) => entry(i + 2, 2));
-    bench.receive(2, { term: 2, index: 1, logTerm: 1, entries });
-    bench.settle();
+    bench.deliver(2, { term: 2, index: 1, logTerm: 1, entries });
     bench.receive(2, { type: MessageType.heartbeat, term: 2, commit: 6 });
     bench.step();
     assert.equal(bench.status().backlog, 4);
@@ -311,18 +335,15 @@ describe('host: persist, send, apply', () => {
 
   it('a commit index alone starts no write and joins the next one', () => {
     const bench = new Bench(THREE);
-    bench.receive(2, { term: 2, index: 1, logTerm: 1, entries: [entry(2, 2)] });
-    bench.settle();
+    bench.deliver(2, { term: 2, index: 1, logTerm: 1, entries: [entry(2, 2)] });
     bench.receive(2, { type: MessageType.heartbeat, term: 2, commit: 2 });
     bench.turn();
     assert.deepEqual(bench.applied, ['e2']);
     assert.equal(bench.writesInFlight, 0);
-    bench.host.tick();
-    bench.settle();
+    bench.tick();
     assert.equal(bench.storage.durableApplied(GROUP), 2);
     assert.equal(bench.disk.groups.get(GROUP)?.hardState.commit, 1);
-    bench.receive(2, { term: 2, index: 2, logTerm: 2, entries: [entry(3, 2)], commit: 2 });
-    bench.settle();
+    bench.deliver(2, { term: 2, index: 2, logTerm: 2, entries: [entry(3, 2)], commit: 2 });
     assert.equal(bench.disk.groups.get(GROUP)?.hardState.commit, 2);
   });
 
@@ -355,15 +376,10 @@ describe('host: persist, send, apply', () => {
 describe('host: idle', () => {
   const follow = (): Bench => {
     const bench = new Bench(THREE);
-    bench.receive(2, { type: MessageType.heartbeat, term: 2 });
-    bench.settle();
-    bench.host.tick();
-    bench.settle();
+    bench.deliver(2, { type: MessageType.heartbeat, term: 2 });
+    bench.tick();
     // The lazily gathered commit is written, the answer to the first heartbeat gone.
-    for (let i = 0; i < 3; i++) {
-      bench.host.tick();
-      bench.settle();
-    }
+    bench.tick(3);
     bench.frames = 0;
     return bench;
   };
@@ -373,22 +389,18 @@ describe('host: idle', () => {
     for (let i = 0; i < 3; i++) bench.receive(2, { type: MessageType.heartbeat, term: 2 });
     bench.settle();
     assert.equal(bench.frames, 0);
-    bench.host.tick();
-    bench.settle();
+    bench.tick();
     assert.equal(bench.frames, 0, 'an odd tick is no beat');
-    bench.host.tick();
-    bench.settle();
+    bench.tick();
     assert.equal(bench.frames, 1);
   });
 
   it('heartbeat responses share any frame; those that confirm a read are sent at once', () => {
     const bench = follow();
     bench.receive(2, { type: MessageType.heartbeat, term: 2 });
-    bench.receive(2, { term: 2, index: 1, logTerm: 1, entries: [entry(2, 2)] });
-    bench.settle();
+    bench.deliver(2, { term: 2, index: 1, logTerm: 1, entries: [entry(2, 2)] });
     assert.equal(bench.frames, 1);
-    bench.receive(2, { type: MessageType.heartbeat, term: 2, context: 7 });
-    bench.settle();
+    bench.deliver(2, { type: MessageType.heartbeat, term: 2, context: 7 });
     assert.equal(bench.frames, 2);
   });
 
@@ -399,23 +411,16 @@ describe('host: idle', () => {
       bench.host.tick();
       bench.host.campaign(group);
       bench.settle();
-      bench.receive(2, { type: MessageType.preVoteResponse, term: 2 }, group);
-      bench.settle();
-      bench.receive(2, { type: MessageType.voteResponse, term: 2 }, group);
-      bench.settle();
-      bench.receive(2, { type: MessageType.appendResponse, term: 2, index: 2 }, group);
-      bench.settle();
+      bench.deliver(2, { type: MessageType.preVoteResponse, term: 2 }, group);
+      bench.deliver(2, { type: MessageType.voteResponse, term: 2 }, group);
+      bench.deliver(2, { type: MessageType.appendResponse, term: 2, index: 2 }, group);
       assert.ok(bench.host.isLeader(group));
     }
     // Commits are written, and told of.
-    for (let i = 0; i < 3; i++) {
-      bench.host.tick();
-      bench.settle();
-    }
+    bench.tick(3);
     const frames = Array.from({ length: 8 }, () => {
       bench.frames = 0;
-      bench.host.tick();
-      bench.settle();
+      bench.tick();
       return bench.frames;
     });
     assert.deepEqual(frames, [0, 1, 0, 1, 0, 1, 0, 1]);
@@ -423,21 +428,16 @@ describe('host: idle', () => {
 
   it('is idle while leaders are heard and nothing waits, not without one', () => {
     const bench = follow();
-    bench.receive(2, { type: MessageType.heartbeat, term: 2 });
-    bench.settle();
-    bench.host.tick();
-    bench.settle();
+    bench.deliver(2, { type: MessageType.heartbeat, term: 2 });
+    bench.tick();
     assert.equal(bench.host.isIdle, true);
     bench.host.readIndex(GROUP, () => undefined);
     assert.equal(bench.host.isIdle, false, 'a read waits');
-    bench.receive(2, { type: MessageType.heartbeat, term: 2 });
-    bench.settle();
+    bench.deliver(2, { type: MessageType.heartbeat, term: 2 });
     const silent = follow();
-    silent.receive(2, { type: MessageType.heartbeat, term: 2 });
-    silent.settle();
+    silent.deliver(2, { type: MessageType.heartbeat, term: 2 });
     const rests = Array.from({ length: 6 }, () => {
-      silent.host.tick();
-      silent.settle();
+      silent.tick();
       return silent.host.isIdle;
     });
     assert.deepEqual(rests, [true, true, true, true, false, false]);
@@ -446,52 +446,43 @@ describe('host: idle', () => {
 
 describe('host: answers', () => {
   it('distinguishes an overwritten proposal from an applied one', () => {
-    const bench = new Bench(THREE);
-    bench.lead();
+    const bench = leading();
     const { term, lastIndex } = bench.status();
     const lost = bench.propose('lost');
     bench.settle();
     assert.deepEqual(lost, []);
-    bench.receive(2, { term: term + 1, index: lastIndex, logTerm: term, entries: [entry(lastIndex + 1, term + 1, 'won')], commit: lastIndex + 1 });
-    bench.settle();
+    bench.deliver(2, { term: term + 1, index: lastIndex, logTerm: term, entries: [entry(lastIndex + 1, term + 1, 'won')], commit: lastIndex + 1 });
     assert.deepEqual(lost.map(({ status }) => status), ['not_applied']);
     assert.deepEqual(bench.applied, ['won']);
   });
 
   it('answers proposals that an entry of a later term rules out, before the log reaches their index', () => {
-    const bench = new Bench(THREE);
-    bench.lead();
+    const bench = leading();
     const { term, lastIndex } = bench.status();
     const lost: ProposeOutcome[][] = ['a', 'b', 'c'].map((data) => bench.propose(data));
     bench.settle();
-    bench.receive(2, { term: term + 1, index: lastIndex, logTerm: term, entries: [entry(lastIndex + 1, term + 1)], commit: lastIndex });
-    bench.settle();
+    bench.deliver(2, { term: term + 1, index: lastIndex, logTerm: term, entries: [entry(lastIndex + 1, term + 1)], commit: lastIndex });
     assert.equal(lost.flat().length, 0, 'not committed: they may still win');
-    bench.receive(2, { type: MessageType.heartbeat, term: term + 1, commit: lastIndex + 1 });
-    bench.settle();
+    bench.deliver(2, { type: MessageType.heartbeat, term: term + 1, commit: lastIndex + 1 });
     assert.deepEqual(lost.map(([outcome]) => outcome?.status === 'not_applied' && outcome.reason), ['superseded', 'superseded', 'superseded']);
     assert.equal(bench.status().proposalsWaiting, 0);
   });
 
   it('answers a proposal that outlives its leadership', () => {
-    const bench = new Bench(THREE);
-    bench.lead();
+    const bench = leading();
     const { term, lastIndex } = bench.status();
     const kept = bench.propose('kept');
     bench.settle();
-    bench.receive(2, { term: term + 1, index: lastIndex + 1, logTerm: term, entries: [entry(lastIndex + 2, term + 1)], commit: lastIndex + 1 });
-    bench.settle();
+    bench.deliver(2, { term: term + 1, index: lastIndex + 1, logTerm: term, entries: [entry(lastIndex + 2, term + 1)], commit: lastIndex + 1 });
     assert.deepEqual(kept, [{ status: 'applied', index: lastIndex + 1, term, reply: 'did kept' }]);
   });
 
   it('a proposal that a snapshot skips ends as unknown', () => {
-    const bench = new Bench(THREE);
-    bench.lead();
+    const bench = leading();
     const { term } = bench.status();
     const outcomes = bench.propose('x');
     bench.settle();
-    bench.receive(2, { type: MessageType.snapshot, term: term + 1, index: 50, logTerm: 2, commit: 50 });
-    bench.settle();
+    bench.deliver(2, { type: MessageType.snapshot, term: term + 1, index: 50, logTerm: 2, commit: 50 });
     assert.deepEqual(outcomes, [{ status: 'unknown', reason: 'snapshot' }]);
     assert.deepEqual(bench.applied, ['snapshot 50']);
     assert.equal(bench.status().applied, 50);
@@ -500,8 +491,7 @@ describe('host: answers', () => {
 
   it('refuses with the reason, and names the leader', () => {
     const bench = new Bench(THREE);
-    bench.receive(2, { type: MessageType.heartbeat, term: 2 });
-    bench.settle();
+    bench.deliver(2, { type: MessageType.heartbeat, term: 2 });
     const refused = bench.propose('x');
     bench.settle();
     assert.deepEqual(refused, [{ status: 'not_applied', reason: 'not_leader', leader: 2 }]);
@@ -512,8 +502,7 @@ describe('host: answers', () => {
   });
 
   it('refuses proposals above the uncommitted limit', () => {
-    const bench = new Bench(THREE, { uncommittedBytesMax: 300 });
-    bench.lead();
+    const bench = leading({ uncommittedBytesMax: 300 });
     const all = Array.from({ length: 10 }, (_, i) => bench.propose(`${i}`.repeat(60)));
     bench.settle();
     const refused = all.filter(([outcome]) => outcome?.status === 'not_applied' && outcome.reason === 'overloaded').length;
@@ -523,9 +512,7 @@ describe('host: answers', () => {
   });
 
   it('replies to a membership change with the membership', () => {
-    const bench = new Bench(votersOnly(1));
-    bench.host.campaign(GROUP);
-    bench.settle();
+    const bench = alone();
     const outcomes: ProposeOutcome[] = [];
     const change = { changes: [{ type: ConfChangeType.addLearner, replica: 9 }], joint: false, autoLeave: false, context: Uint8Array.of(5) };
     bench.host.proposeConfChange(GROUP, change, (outcome) => outcomes.push(outcome));
@@ -533,14 +520,12 @@ describe('host: answers', () => {
     const expected = { ...votersOnly(1), learners: [9] };
     assert.deepEqual(bench.confs, [expected]);
     assert.deepEqual(outcomes.map((outcome) => (outcome.status === 'applied' ? outcome.reply : outcome)), [expected]);
-    bench.host.tick();
-    bench.settle();
+    bench.tick();
     assert.deepEqual(bench.storage.log(GROUP).conf, expected);
   });
 
   it('serves a linearizable read after a round that started after its arrival', () => {
-    const bench = new Bench(THREE);
-    bench.lead();
+    const bench = leading();
     const reads: number[] = [];
     bench.host.readIndex(GROUP, (index) => reads.push(index));
     bench.settle();
@@ -549,13 +534,11 @@ describe('host: answers', () => {
     // Arrives while that round is under way: it must not be served by it.
     bench.host.readIndex(GROUP, (index) => reads.push(index));
     bench.turn();
-    bench.receive(2, { type: MessageType.heartbeatResponse, term: first.term, context: first.context });
-    bench.settle();
+    bench.deliver(2, { type: MessageType.heartbeatResponse, term: first.term, context: first.context });
     assert.equal(reads.length, 1);
     const second = bench.take(MessageType.heartbeat).find(({ context }) => context > first.context);
     assert.ok(second !== undefined);
-    bench.receive(3, { type: MessageType.heartbeatResponse, term: second.term, context: second.context });
-    bench.settle();
+    bench.deliver(3, { type: MessageType.heartbeatResponse, term: second.term, context: second.context });
     assert.equal(reads.length, 2);
     assert.equal(bench.host.stats.readRounds, 2);
   });
@@ -566,31 +549,24 @@ describe('host: answers', () => {
     bench.host.readIndex(GROUP, (index) => reads.push(index));
     bench.settle();
     assert.deepEqual(reads, [-1]);
-    bench.receive(2, { type: MessageType.heartbeat, term: 2 });
-    bench.settle();
+    bench.deliver(2, { type: MessageType.heartbeat, term: 2 });
     bench.take();
     bench.host.readIndex(GROUP, (index) => reads.push(index));
     bench.settle();
     const [asked] = bench.take(MessageType.readIndex);
     assert.ok(asked !== undefined);
-    for (let i = 0; i < 5; i++) {
-      bench.host.tick();
-      bench.settle();
-    }
+    bench.tick(5);
     const [again] = bench.take(MessageType.readIndex);
     assert.ok(again !== undefined && again.context !== asked.context);
     // An answer to the round that was given up counts for nothing.
-    bench.receive(2, { type: MessageType.readIndexResponse, term: 2, index: 1, context: asked.context });
-    bench.settle();
+    bench.deliver(2, { type: MessageType.readIndexResponse, term: 2, index: 1, context: asked.context });
     assert.deepEqual(reads, [-1]);
-    bench.receive(2, { type: MessageType.readIndexResponse, term: 2, index: 1, context: again.context });
-    bench.settle();
+    bench.deliver(2, { type: MessageType.readIndexResponse, term: 2, index: 1, context: again.context });
     assert.deepEqual(reads, [-1, 1]);
   });
 
   it('answers all waiting callers when a group is removed or the host stops', () => {
-    const bench = new Bench(THREE);
-    bench.lead();
+    const bench = leading();
     const removed = bench.propose('x');
     const reads: number[] = [];
     bench.settle();
@@ -623,9 +599,7 @@ describe('host: failures', () => {
   });
 
   it('stops after a failed write and acknowledges nothing more', () => {
-    const bench = new Bench(votersOnly(1));
-    bench.host.campaign(GROUP);
-    bench.settle();
+    const bench = alone();
     const outcomes = bench.propose('x');
     bench.storage.write = (_groups, done) => done(new Error('disk full'));
     bench.turn();
@@ -638,9 +612,7 @@ describe('host: failures', () => {
   });
 
   it('stops when apply throws, unless the replica was removed in it', () => {
-    const broken = new Bench(votersOnly(1));
-    broken.host.campaign(GROUP);
-    broken.settle();
+    const broken = alone();
     broken.poison = () => {
       throw new Error('poison');
     };
@@ -648,9 +620,7 @@ describe('host: failures', () => {
     broken.settle();
     assert.deepEqual(broken.fatals.map(({ message }) => message), ['poison']);
 
-    const damaged = new Bench(votersOnly(1));
-    damaged.host.campaign(GROUP);
-    damaged.settle();
+    const damaged = alone();
     damaged.poison = () => {
       damaged.host.removeGroup(GROUP);
       throw new Error('checksum mismatch');
@@ -661,9 +631,23 @@ describe('host: failures', () => {
     assert.deepEqual(outcomes, [{ status: 'unknown', reason: 'removed' }]);
   });
 
-  it('withholds appends from a node with too many bytes in flight, but not heartbeats', () => {
+  it('stops at a membership change that it cannot decode', () => {
     const bench = new Bench(THREE);
-    bench.lead();
+    bench.deliver(2, { term: 2, index: 1, logTerm: 1, entries: [{ ...entry(2, 2), type: EntryType.confChange }], commit: 2 });
+    assert.match(bench.fatals.join(), /entry 2 is a membership change of a newer version/);
+  });
+
+  it('counts terms, won elections and the bytes of frames', () => {
+    const bench = leading();
+    const { bytesIn } = bench.host.stats;
+    bench.deliver(2, { type: MessageType.heartbeat, term: 3 });
+    bench.host.receive('n2', new Uint8Array(1000));
+    const { termChanges, elections, bytesOut, bytesIn: received } = bench.host.stats;
+    assert.deepEqual([termChanges, elections, bytesOut, received > bytesIn + 1000], [2, 1, bench.bytes, true]);
+  });
+
+  it('withholds appends from a node with too many bytes in flight, but not heartbeats', () => {
+    const bench = leading();
     bench.acknowledge(3);
     bench.buffered = HOST_DEFAULTS.nodeInflightBytesMax + 1;
     bench.propose('x');
@@ -679,8 +663,7 @@ describe('host: failures', () => {
 
   it('campaigns soon when the link to the leader drops, and probes followers there', () => {
     const follower = new Bench(THREE);
-    follower.receive(2, { type: MessageType.heartbeat, term: 2 });
-    follower.settle();
+    follower.deliver(2, { type: MessageType.heartbeat, term: 2 });
     follower.take();
     follower.host.peerDown('n3');
     assert.equal(follower.host.leader(GROUP), 2);
@@ -690,8 +673,7 @@ describe('host: failures', () => {
     follower.settle();
     assert.ok(follower.take(MessageType.preVote).length > 0);
 
-    const leader = new Bench(THREE);
-    leader.lead();
+    const leader = leading();
     leader.acknowledge(3);
     leader.host.peerDown('n3');
     assert.equal(leader.status().progress.find(({ replica }) => replica === 3)?.state, 'probe');
@@ -699,8 +681,7 @@ describe('host: failures', () => {
   });
 
   it('hands over leadership when its disk hangs', () => {
-    const bench = new Bench(THREE);
-    bench.lead();
+    const bench = leading();
     bench.propose('x');
     bench.turn();
     assert.equal(bench.writesInFlight, 1);
@@ -713,41 +694,31 @@ describe('host: failures', () => {
   });
 
   it('compacts entries that every member has, up to the durable applied index', () => {
-    const bench = new Bench(votersOnly(1), { compactEntriesMin: 5, compactTicks: 1 });
-    bench.host.campaign(GROUP);
-    bench.settle();
+    const bench = alone({ compactEntriesMin: 5, compactTicks: 1 });
     for (let i = 0; i < 20; i++) bench.propose(`p${i}`);
     bench.settle();
     assert.equal(bench.storage.durableApplied(GROUP), 2, 'applied, but no write came since');
+    bench.tick();
     bench.host.tick();
-    bench.settle();
-    bench.host.tick();
-    bench.host.tick();
-    bench.settle();
+    bench.tick();
     const log = bench.storage.log(GROUP);
     assert.equal(log.firstIndex(), bench.storage.durableApplied(GROUP) + 1);
     assert.equal(bench.applied.length, 20);
   });
 
   it('trims its log on demand, except entries that a member may need', () => {
-    const bench = new Bench(THREE);
-    bench.lead();
+    const bench = leading();
     for (let i = 0; i < 5; i++) bench.propose(`p${i}`);
     bench.settle();
     const { lastIndex, term } = bench.status();
     const acknowledge = (from: number, index: number): void => {
-      bench.receive(from, { type: MessageType.appendResponse, term, index });
-      bench.settle();
+      bench.deliver(from, { type: MessageType.appendResponse, term, index });
       // Applied state becomes durable with the next write.
-      for (let i = 0; i < 2; i++) {
-        bench.host.tick();
-        bench.settle();
-      }
+      bench.tick(2);
     };
     const trimmed = (): number => {
       bench.host.trimLog(GROUP, lastIndex);
-      bench.host.tick();
-      bench.settle();
+      bench.tick();
       return bench.status().firstIndex - 1;
     };
     acknowledge(2, lastIndex - 1);
@@ -762,28 +733,21 @@ describe('host: failures', () => {
   });
 
   it('trims up to the durable applied index', () => {
-    const bench = new Bench(votersOnly(1));
-    bench.host.campaign(GROUP);
-    bench.settle();
+    const bench = alone();
     for (let i = 0; i < 5; i++) bench.propose(`p${i}`);
     bench.settle();
     const durable = bench.storage.durableApplied(GROUP);
     assert.ok(durable < bench.status().applied);
     bench.host.trimLog(GROUP, bench.status().applied);
-    bench.host.tick();
-    bench.settle();
+    bench.tick();
     assert.equal(bench.storage.log(GROUP).firstIndex(), durable + 1);
   });
 
   it('restarts from its disk', () => {
-    const first = new Bench(votersOnly(1));
-    first.host.campaign(GROUP);
-    first.settle();
+    const first = alone();
     first.propose('a');
     first.settle();
-    const second = new Bench(votersOnly(1), {}, first.disk);
-    second.host.campaign(GROUP);
-    second.settle();
+    const second = alone({}, first.disk);
     const outcomes = second.propose('b');
     second.settle();
     assert.deepEqual(second.applied, ['a', 'b'], 'the state of the first life was not durable yet');

@@ -1,18 +1,17 @@
 /** The example of raft/README.md runs as it is printed. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
+import { newDirectory } from '../storage/stores.ts';
 
 const raft = join(import.meta.dirname, '../../raft');
 
-test('the example of raft/README.md replicates an entry to three replicas', async (t) => {
-  const directory = await mkdtemp(join(tmpdir(), 'raft-example-'));
-  t.after(() => rm(directory, { recursive: true }));
+test('the example of raft/README.md replicates an entry to three replicas', async () => {
+  const directory = newDirectory();
   const [, example = ''] = /```js\n(.*?)```/s.exec(await readFile(join(raft, 'README.md'), 'utf8')) ?? [];
   await writeFile(join(directory, 'example.mjs'), example.replaceAll("from './", `from '${pathToFileURL(raft)}/`));
   const { stdout } = await promisify(execFile)(process.execPath, [join(directory, 'example.mjs')]);

@@ -6,8 +6,7 @@ import '../support/seed.ts';
 import { HeartbeatReceiver, HeartbeatSender, isPlain } from '../../raft/heartbeats.ts';
 import type { Entry, Message } from '../../raft/types.ts';
 import { EntryType, MessageType } from '../../raft/types.ts';
-import type { ListName } from '../../raft/wire.ts';
-import type { Frame } from '../../raft/wire.ts';
+import type { Frame, ListName } from '../../raft/wire.ts';
 import { decodeFrame, FRAME_VERSION, FrameWriter, LIST_SLOTS, ListStream } from '../../raft/wire.ts';
 
 const BASE: Message = {

@@ -1,8 +1,5 @@
 /** Whose state counts as the odd one out, and what the replicas of a group are told: never more than a majority proves. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { EntryType } from '../../raft/types.ts';
 import { foundingConf, foundingTopology } from '../../src/cluster/topology.ts';
@@ -10,6 +7,7 @@ import { compareMarks, StateComparison } from '../../src/replication/comparison.
 import type { Logger } from '../../src/telemetry/log.ts';
 import { Storage } from '../../src/storage/storage.ts';
 import type { RequestHandler } from '../../src/transport/peer-network.ts';
+import { newDirectory, SILENT, writeGroups } from '../storage/stores.ts';
 
 const GROUP = 7;
 const VOTERS = [1, 2, 3];
@@ -40,14 +38,12 @@ describe('judging the states of replicas', () => {
 });
 
 describe('comparing replicas', () => {
-  let root = '';
   /** Handlers of the nodes, in their order. */
   let answers: RequestHandler[] = [];
   let nodes: { storage: Storage; comparison: StateComparison; damaged: string[]; log: string[] }[] = [];
   let down = new Set<string>();
 
   beforeEach(async () => {
-    root = await mkdtemp(join(tmpdir(), 'comparison-'));
     down = new Set();
     const members = ['a', 'b', 'c'].map((name) => ({ name, storeId: `store-${name}`, address: `${name}:1` }));
     const placement = foundingTopology({ clusterId: 'x', members, mintedKey: 'k' }).groups[GROUP];
@@ -55,16 +51,16 @@ describe('comparing replicas', () => {
     const names = placement.replicas.map(({ node }) => node);
     nodes = [];
     answers = [];
-    for (const [i, name] of names.entries()) {
+    for (const i of names.keys()) {
       const damaged: string[] = [];
       const log: string[] = [];
-      const storage = await Storage.open(join(root, name), { onDamage: (group, reason) => damaged.push(`${group}: ${reason}`) });
+      const storage = await Storage.open(newDirectory(), { onDamage: (group, reason) => damaged.push(`${group}: ${reason}`) });
       await storage.createGroup(GROUP, { replica: i + 1, conf: foundingConf(placement), index: 1, term: 1 });
       // Applied entries are in the log.
       const entries = Array.from({ length: 199 }, (_, n) => ({ index: n + 2, term: 1, type: EntryType.normal, data: Buffer.from([1]) }));
-      await new Promise<void>((resolve, reject) => storage.write([{ group: GROUP, hardState: null, entries, snapshot: null, compactTo: 0 }], (error) => (error === null ? resolve() : reject(error))));
+      await writeGroups(storage, { group: GROUP, entries });
       const keep = (_fields: object, line: string): void => void log.push(line);
-      const logger: Logger = { debug: () => undefined, info: () => undefined, warn: keep, error: keep };
+      const logger: Logger = { ...SILENT, warn: keep, error: keep };
       const comparison = new StateComparison({
         host: {
           groups: () => [GROUP],
@@ -86,7 +82,6 @@ describe('comparing replicas', () => {
 
   afterEach(async () => {
     for (const { storage } of nodes) await storage.close();
-    await rm(root, { recursive: true });
   });
 
   const at = (i: number): (typeof nodes)[number] => {

@@ -1,8 +1,5 @@
 /** Streams of groups for backups, from a real store: complete, bounded, and behind erasures. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { afterEach, beforeEach, describe, it } from 'node:test';
@@ -10,18 +7,17 @@ import { buildConnector } from 'undici';
 import { GroupBackups, SnapshotSender } from '../../src/replication/index.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { until } from '../support/mesh.ts';
+import { confOf, newDirectory } from '../storage/stores.ts';
 
-const CONF = { voters: [1], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+const CONF = confOf([1]);
 
 describe('streams of groups for backups', () => {
-  let directory = '';
   let storage: Storage;
   let sender: SnapshotSender;
   let backups: GroupBackups;
   const router = { hosts: () => true, barrier: async () => true };
   beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'backups-'));
-    storage = await Storage.open(directory);
+    storage = await Storage.open(newDirectory());
     // 100 KB a row: a group takes several chunks.
     const rows = Array.from({ length: 30 }, (_, key) => ({ table: 'message' as const, context: 'c', key, value: Buffer.alloc(100_000, key) }));
     await storage.createGroups([0, 1, 2, 3, 4].map((group) => ({ group, replica: 1, conf: CONF, index: 1, term: 1, rows })));
@@ -32,7 +28,6 @@ describe('streams of groups for backups', () => {
     await backups.close();
     await sender.close();
     await storage.close();
-    await rm(directory, { recursive: true });
   });
   const open = (group: number): Promise<Readable> => backups.open(group, () => 'a client');
 

@@ -1,8 +1,6 @@
 /** The state machine over real storage: replicas agree, caches never outlive what they hold, damage takes a replica out and never answers. */
 import assert from 'node:assert/strict';
-import { join } from 'node:path';
 import { afterEach, describe, it } from 'node:test';
-import { Level } from 'level';
 import { EntryType } from '../../raft/types.ts';
 import { TOPOLOGY_ROW } from '../../src/cluster/topology-machine.ts';
 import { groupOf, TOPOLOGY_GROUP } from '../../src/base/constants.ts';
@@ -10,6 +8,7 @@ import { type Command, COMMAND_FORMAT, encodeCommand, encodeConfig, type Reply, 
 import { ApiError } from '../../src/base/errors.ts';
 import { DamageError, stateKey } from '../../src/storage/disk-format.ts';
 import { GROUP, Mesh, type MeshNode, until } from '../support/mesh.ts';
+import { flipRowBit } from '../storage/stores.ts';
 
 const message = (text: string): Buffer => Buffer.from(JSON.stringify({ message: { role: 'user', parts: [{ type: 'text', text }] } }));
 
@@ -23,6 +22,11 @@ describe('state machine', () => {
   let mesh: Mesh;
   afterEach(() => mesh.close());
 
+  const startOne = async (): Promise<MeshNode> => (mesh = await Mesh.start(1, { groups: [GROUP] })).node('node-1');
+  const startThree = async (): Promise<[MeshNode, MeshNode, MeshNode]> => {
+    mesh = await Mesh.start(3, { groups: [GROUP] });
+    return [mesh.node('node-1'), mesh.node('node-2'), mesh.node('node-3')];
+  };
   const fill = async (node: MeshNode, count = 5): Promise<void> => {
     await node.store.put('c', {});
     for (let i = 1; i <= count; i++) await node.store.append('c', message(`m${i}`), `k${i}`);
@@ -34,21 +38,11 @@ describe('state machine', () => {
   /** Flips a bit of a stored row while its node is down. */
   const flip = async (name: string, table: 'message' | 'header' | 'config', key: number | '', group = GROUP, context = 'c'): Promise<void> => {
     await mesh.stop(name);
-    const db = new Level<Uint8Array, Uint8Array>(join(mesh.directoryOf(name), 'db'), { keyEncoding: 'view', valueEncoding: 'view' });
-    await db.open();
-    const stored = stateKey(group, 1, { table, context, key });
-    const value = await db.get(stored);
-    assert.ok(value !== undefined);
-    const flipped = Uint8Array.from(value);
-    flipped[Math.floor(flipped.length / 2)] = (flipped[Math.floor(flipped.length / 2)] ?? 0) ^ 4;
-    await db.put(stored, flipped, { sync: true });
-    await db.close();
+    await flipRowBit(mesh.directoryOf(name), stateKey(group, 1, { table, context, key }));
   };
 
   it('replicas hold equal hashes and rows, also one that was restarted in between', async () => {
-    mesh = await Mesh.start(3, { groups: [GROUP] });
-    const [first, second, third] = [...mesh.nodes.values()];
-    assert.ok(first && second && third);
+    const [first, second, third] = await startThree();
     await fill(first);
     await mesh.stop(third.name);
     const back = await mesh.open(third.name);
@@ -89,8 +83,7 @@ describe('state machine', () => {
   });
 
   it('time never runs backwards in a context, whatever a leader’s clock says', async () => {
-    mesh = await Mesh.start(1, { groups: [GROUP] });
-    const { machine } = mesh.node('node-1');
+    const { machine } = await startOne();
     const run = (index: number, stampMs: number, command: Command): unknown => {
       const data = encodeCommand(command);
       setStamp(data, stampMs);
@@ -124,9 +117,7 @@ describe('state machine', () => {
   });
 
   it('a damaged row is answered from a sound replica, by the very read that finds it, and takes the replica out', async () => {
-    mesh = await Mesh.start(3, { groups: [GROUP] });
-    const [first, , third] = [...mesh.nodes.values()];
-    assert.ok(first && third);
+    const [first, , third] = await startThree();
     await fill(first);
     await caughtUp();
     await flip(third.name, 'message', 2);
@@ -144,9 +135,7 @@ describe('state machine', () => {
 
   for (const table of ['header', 'config'] as const) {
     it(`a damaged ${table} met by a write takes the replica out, and the write goes through`, async () => {
-      mesh = await Mesh.start(3, { groups: [GROUP] });
-      const [first, , third] = [...mesh.nodes.values()];
-      assert.ok(first && third);
+      const [first, , third] = await startThree();
       await fill(first, 2);
       await caughtUp();
       await flip(third.name, table, '');
@@ -160,9 +149,7 @@ describe('state machine', () => {
   }
 
   it('a missing row is damage too: neither a window nor a new context is made without it', async () => {
-    mesh = await Mesh.start(3, { groups: [GROUP] });
-    const [first, second, third] = [...mesh.nodes.values()];
-    assert.ok(first && second && third);
+    const [first, second, third] = await startThree();
     await fill(first);
     await caughtUp();
     // As if the disk had lost it: this replica only, behind the back of Raft.
@@ -182,8 +169,7 @@ describe('state machine', () => {
   });
 
   it('what was trimmed is missed by nobody, what the window holds and what comes behind is', async () => {
-    mesh = await Mesh.start(1, { groups: [GROUP] });
-    const node = mesh.node('node-1');
+    const node = await startOne();
     await node.store.put('c', { policy: { strategy: 'last_n', limit: 3, skipKinds: [], targetRatio: 0.5, pin: true } });
     await node.store.append('c', Buffer.from('{"message":{"role":"system","parts":[]}}'), null);
     for (let i = 2; i <= 12; i++) await node.store.append('c', message(`m${i}`), null);
@@ -200,8 +186,7 @@ describe('state machine', () => {
   });
 
   it('an archived message above the trimmed part that is gone is damage', async () => {
-    mesh = await Mesh.start(1, { groups: [GROUP] });
-    const node = mesh.node('node-1');
+    const node = await startOne();
     await fill(node);
     await node.router.propose(GROUP, encodeCommand({ type: 'ack_archived', context: 'c', acks: [{ context: 'c', upto: 5, version: 5, configRevision: 0 }], tailKeep: 100 }), 'essential');
     node.storage.put(GROUP, { table: 'message', context: 'c', key: 2, value: null });
@@ -209,8 +194,7 @@ describe('state machine', () => {
   });
 
   it('marks of a context of another group are refused, whatever is cached', async () => {
-    mesh = await Mesh.start(1, { groups: [GROUP] });
-    const node = mesh.node('node-1');
+    const node = await startOne();
     await fill(node, 1);
     const foreign = Array.from({ length: 50 }, (_, i) => `other-${i}`).find((id) => groupOf(id) !== GROUP) ?? assert.fail();
     const acks = ['c', foreign].map((context) => ({ context, upto: 1, version: 1, configRevision: 0 }));
@@ -220,8 +204,7 @@ describe('state machine', () => {
   });
 
   it('a purged context is forgotten by the caches, and its missing settings are no damage', async () => {
-    mesh = await Mesh.start(1, { groups: [GROUP] });
-    const node = mesh.node('node-1');
+    const node = await startOne();
     await fill(node);
     assert.ok(node.machine.rowsOf('c').config('c') !== undefined);
     assert.deepEqual(await node.store.purge('c'), { complete: false });
@@ -235,8 +218,7 @@ describe('state machine', () => {
   });
 
   it('a context of which only half is left is not created a second time', async () => {
-    mesh = await Mesh.start(1, { groups: [GROUP] });
-    const node = mesh.node('node-1');
+    const node = await startOne();
     await fill(node, 1);
     await mesh.stop(node.name);
     const back = await mesh.open(node.name);

@@ -4,22 +4,11 @@ import { afterEach, describe, it } from 'node:test';
 import { RequestKind } from '../../src/transport/peer-network.ts';
 import { encodeCommand } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
+import { append as appendOf, user } from '../support/contexts-fixture.ts';
 import { GROUP, Mesh, type MeshNode, until } from '../support/mesh.ts';
 
 const put = (context = 'c'): Uint8Array => encodeCommand({ type: 'put', context, settings: {}, ifConfigRevision: -1, mustExist: false });
-const append = (): Uint8Array =>
-  encodeCommand({
-    type: 'append',
-    context: 'c',
-    messages: [{ roleText: Buffer.from('"user"'), roleKind: 2, idText: new Uint8Array(), partsText: Buffer.from('[]'), metadataText: Buffer.from('{}'), parts: [], tokens: 1, tokensGiven: true }],
-    ifVersion: -1,
-    idempotency: null,
-    model: '',
-    rewindTo: -1,
-    erase: false,
-    upsert: false,
-    create: null,
-  });
+const append = (): Uint8Array => encodeCommand(appendOf([user()]));
 
 function refusal(code: string, outcome?: string): (error: unknown) => boolean {
   return (error) => error instanceof ApiError && error.code === code && error.fields['outcome'] === outcome;
@@ -31,6 +20,11 @@ describe('router', () => {
 
   const lastSeq = (node: MeshNode): number => node.machine.rowsOf('c').header('c')?.lastSeq ?? 0;
   const others = (node: MeshNode): MeshNode[] => [...mesh.nodes.values()].filter((other) => other !== node);
+  const startThree = async (options: { timeoutMs?: number } = {}): Promise<{ leader: MeshNode; follower: MeshNode }> => {
+    mesh = await Mesh.start(3, { groups: [GROUP], ...options });
+    const leader = await mesh.leader(GROUP);
+    return { leader, follower: others(leader)[0] ?? assert.fail() };
+  };
 
   it('takes a command on any node, with a replica of the group or without', async () => {
     mesh = await Mesh.start(5, { groups: [GROUP] });
@@ -65,10 +59,7 @@ describe('router', () => {
   });
 
   it('says unknown when the answer of the leader is lost, and does not try again by itself', async () => {
-    mesh = await Mesh.start(3, { groups: [GROUP], timeoutMs: 400 });
-    const leader = await mesh.leader(GROUP);
-    const [follower] = others(leader);
-    assert.ok(follower);
+    const { leader, follower } = await startThree({ timeoutMs: 400 });
     await leader.router.propose(GROUP, put(), 'normal');
     mesh.fate = (_from, _to, kind) => (kind === RequestKind.propose ? 'lose answer' : 'deliver');
     await assert.rejects(follower.router.propose(GROUP, append(), 'normal'), refusal('timeout', 'unknown'));
@@ -78,11 +69,8 @@ describe('router', () => {
   });
 
   it('says not applied where no leader can be reached, and nothing is applied later', async () => {
-    mesh = await Mesh.start(3, { groups: [GROUP], timeoutMs: 400 });
-    const leader = await mesh.leader(GROUP);
+    const { leader, follower } = await startThree({ timeoutMs: 400 });
     await leader.router.propose(GROUP, put(), 'normal');
-    const [follower] = others(leader);
-    assert.ok(follower);
     mesh.cut(follower.name);
     follower.host.peerDown(leader.name);
     await assert.rejects(follower.router.propose(GROUP, append(), 'normal'), refusal('raft_unavailable', 'not_applied'));
@@ -164,10 +152,7 @@ describe('router', () => {
   });
 
   it('tells a reader at once that the replica it waits on was taken out', async () => {
-    mesh = await Mesh.start(3, { groups: [GROUP], timeoutMs: 20_000 });
-    const leader = await mesh.leader(GROUP);
-    const [follower] = others(leader);
-    assert.ok(follower);
+    const { follower } = await startThree({ timeoutMs: 20_000 });
     mesh.cut(follower.name);
     const waiting = follower.router.barrier(GROUP);
     setImmediate(() => follower.host.removeGroup(GROUP));
@@ -208,10 +193,7 @@ describe('router', () => {
   });
 
   it('an answer that is no answer leaves the outcome unknown', async () => {
-    mesh = await Mesh.start(3, { groups: [GROUP] });
-    const leader = await mesh.leader(GROUP);
-    const [follower] = others(leader);
-    assert.ok(follower);
+    const { leader, follower } = await startThree();
     for (const text of ['', '{', '7', '{"status":"perhaps"}']) {
       leader.answering = (_kind, _body, reply) => reply(Buffer.from(text));
       await assert.rejects(follower.router.propose(GROUP, put(), 'normal'), refusal('timeout', 'unknown'), text);
@@ -221,10 +203,7 @@ describe('router', () => {
   });
 
   it('answers pending calls when it closes', async () => {
-    mesh = await Mesh.start(3, { groups: [GROUP], timeoutMs: 60_000 });
-    const leader = await mesh.leader(GROUP);
-    const [follower] = others(leader);
-    assert.ok(follower);
+    const { leader, follower } = await startThree({ timeoutMs: 60_000 });
     mesh.cut(follower.name);
     follower.host.peerDown(leader.name);
     const calls = [follower.router.propose(GROUP, put(), 'normal'), follower.router.barrier(GROUP)];

@@ -4,26 +4,23 @@
  * and then the new one whole, that of one moment of the sender.
  */
 import assert from 'node:assert/strict';
-import { cp, mkdtemp, readdir, rm, stat, truncate } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { cp, readdir, stat, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { after, afterEach, before, describe, it } from 'node:test';
-import fastify, { type FastifyInstance } from 'fastify';
-import { Level } from 'level';
+import fastify from 'fastify';
 import { buildConnector } from 'undici';
 import type { GroupWrite } from '../../raft/ports.ts';
-import type { ConfState, SnapshotMeta } from '../../raft/types.ts';
+import type { SnapshotMeta } from '../../raft/types.ts';
 import type { Write } from '../../src/contexts/index.ts';
-import type { Logger } from '../../src/telemetry/log.ts';
 import { mountSnapshots, SnapshotReceiver, SnapshotSender } from '../../src/replication/snapshots.ts';
 import { groupKey, hasNumericKeys, readRecord, slotKey, Space, STATE_PREFIX_BYTES, stateKey, stripChecksum, TABLES } from '../../src/storage/disk-format.ts';
 import { Storage } from '../../src/storage/storage.ts';
 import { until } from '../support/mesh.ts';
+import { confOf, newDirectory, SILENT, withRows, writeGroups } from '../storage/stores.ts';
 
 const GROUP = 5;
-const CONF: ConfState = { voters: [1, 2, 3], votersOutgoing: [], learners: [4], learnersNext: [], autoLeave: false };
-const SILENT: Logger = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined };
+const CONF = confOf([1, 2, 3], [4]);
 /** Connections without keys, which are not the business of transfers. */
 const PLAIN = { connector: (timeout: number) => buildConnector({ timeout }) };
 const LARGE_ROWS = 13;
@@ -55,11 +52,7 @@ function rowsOf(version: number): Write[] {
 const FILLER = Buffer.alloc(LARGE_BYTES, 'filler ');
 const hashOf = (version: number): number => 4711 * version;
 
-function write(storage: Storage, part: Partial<GroupWrite> = {}): Promise<void> {
-  return new Promise((resolve, reject) => {
-    storage.write([{ group: GROUP, hardState: null, entries: [], snapshot: null, compactTo: 0, ...part }], (error) => (error === null ? resolve() : reject(error)));
-  });
-}
+const write = (storage: Storage, part: Partial<GroupWrite> = {}): Promise<void> => writeGroups(storage, { group: GROUP, ...part });
 
 /** Applies the entry that makes version `to` of the one before. */
 async function advance(storage: Storage, to: number): Promise<void> {
@@ -86,12 +79,11 @@ async function assertServes(storage: Storage, version: number): Promise<void> {
 
 /** The rows of the group's live state in a closed directory: key from its table on, in hex, and value. */
 async function storedRows(directory: string): Promise<Map<string, Buffer>> {
-  const db = new Level<Uint8Array, Uint8Array>(join(directory, 'db'), { keyEncoding: 'view', valueEncoding: 'view' });
-  await db.open();
-  const key = groupKey(Space.group, GROUP);
-  const { slot } = readRecord(GROUP, key, (await db.get(key)) ?? new Uint8Array());
-  const rows = await db.iterator({ gte: slotKey(Space.state, GROUP, slot), lt: slotKey(Space.state, GROUP, slot + 1) }).all();
-  await db.close();
+  const rows = await withRows(directory, async (db) => {
+    const key = groupKey(Space.group, GROUP);
+    const { slot } = readRecord(GROUP, key, await db.get(key));
+    return db.iterator({ gte: slotKey(Space.state, GROUP, slot), lt: slotKey(Space.state, GROUP, slot + 1) }).all();
+  });
   return new Map(rows.map(([key, value]) => [Buffer.from(key.subarray(STATE_PREFIX_BYTES)).toString('hex'), Buffer.from(stripChecksum(value))]));
 }
 
@@ -110,66 +102,43 @@ interface Way {
 }
 
 /** A node that sends: its store, its sessions, and a server on the same port whenever it runs. */
-class SendingNode {
-  readonly storage: Storage;
-  readonly sessions: SnapshotSender;
-  readonly directory: string;
-  readonly port: number;
-  private readonly app: FastifyInstance;
-  private readonly clock: { aheadMs: number };
-
-  private constructor(parts: { storage: Storage; sessions: SnapshotSender; directory: string; port: number; app: FastifyInstance; clock: { aheadMs: number } }) {
-    this.storage = parts.storage;
-    this.sessions = parts.sessions;
-    this.directory = parts.directory;
-    this.port = parts.port;
-    this.app = parts.app;
-    this.clock = parts.clock;
-  }
-
-  static async start(directory: string, { port, way }: { port: number; way: () => { plan: Way; count: number } }): Promise<SendingNode> {
-    const storage = await Storage.open(directory);
-    const clock = { aheadMs: 0 };
-    const sessions = new SnapshotSender(storage, () => performance.now() + clock.aheadMs);
-    const app = fastify({ forceCloseConnections: true });
-    app.addHook('onSend', async (request, reply, payload) => {
-      if (request.method !== 'GET' || reply.statusCode !== 200 || !(payload instanceof Uint8Array)) return payload;
-      const { plan, count } = way();
-      for (const [name, value] of Object.entries(plan.headers?.(textHeaders(reply.getHeaders()), count) ?? {})) reply.header(name, value);
-      const held = plan.half?.(count) ?? null;
-      const sent = plan.chunk?.(payload, count) ?? payload;
-      if (held === null) return sent;
-      reply.header('content-length', sent.length);
-      return Readable.from(
-        (async function* () {
-          yield sent.subarray(0, sent.length / 2);
-          await held;
-          throw new Error('the connection breaks');
-        })(),
-      );
-    });
-    mountSnapshots(app, sessions);
-    const url = await app.listen({ port, host: '127.0.0.1' });
-    return new SendingNode({ storage, sessions, directory, port: Number(new URL(url).port), app, clock });
-  }
-
+async function startSender(directory: string, { port, way }: { port: number; way: () => { plan: Way; count: number } }) {
+  const storage = await Storage.open(directory);
+  const clock = { aheadMs: 0 };
+  const sessions = new SnapshotSender(storage, () => performance.now() + clock.aheadMs);
+  const app = fastify({ forceCloseConnections: true });
+  app.addHook('onSend', async (request, reply, payload) => {
+    if (request.method !== 'GET' || reply.statusCode !== 200 || !(payload instanceof Uint8Array)) return payload;
+    const { plan, count } = way();
+    for (const [name, value] of Object.entries(plan.headers?.(textHeaders(reply.getHeaders()), count) ?? {})) reply.header(name, value);
+    const held = plan.half?.(count) ?? null;
+    const sent = plan.chunk?.(payload, count) ?? payload;
+    if (held === null) return sent;
+    reply.header('content-length', sent.length);
+    return Readable.from(
+      (async function* () {
+        yield sent.subarray(0, sent.length / 2);
+        await held;
+        throw new Error('the connection breaks');
+      })(),
+    );
+  });
+  mountSnapshots(app, sessions);
+  const url = await app.listen({ port, host: '127.0.0.1' });
+  const stop = async (): Promise<void> => {
+    await app.close();
+    await sessions.close();
+    await storage.close();
+  };
   /** Nobody asks for anything for a long time. */
-  idle(): void {
-    this.clock.aheadMs += IDLE_MS;
-  }
-
+  const idle = (): void => void (clock.aheadMs += IDLE_MS);
   /** Ends without a word to anybody. What its files are at that moment is what a killed process leaves: no write is in flight. */
-  async kill(copy: string): Promise<void> {
-    this.app.server.closeAllConnections();
-    await cp(this.directory, copy, { recursive: true });
-    await this.stop();
-  }
-
-  async stop(): Promise<void> {
-    await this.app.close();
-    await this.sessions.close();
-    await this.storage.close();
-  }
+  const kill = async (copy: string): Promise<void> => {
+    app.server.closeAllConnections();
+    await cp(directory, copy, { recursive: true });
+    await stop();
+  };
+  return { storage, sessions, port: Number(new URL(url).port), idle, kill, stop };
 }
 
 function textHeaders(headers: Record<string, unknown>): Record<string, string> {
@@ -190,7 +159,7 @@ function flipByte(bytes: Uint8Array, at: number, bits = 4): Uint8Array {
 
 describe('a snapshot transfer', () => {
   let root = '';
-  let sender: SendingNode;
+  let sender: Awaited<ReturnType<typeof startSender>>;
   let version = 1;
   let directories = 0;
   let plan: Way = {};
@@ -199,11 +168,11 @@ describe('a snapshot transfer', () => {
   const way = (): { plan: Way; count: number } => ({ plan, count: ++answers });
 
   before(async () => {
-    root = await mkdtemp(join(tmpdir(), 'killed-'));
+    root = newDirectory();
     const old = await Storage.open(join(root, 'old'));
     await old.createGroup(GROUP, { replica: 4, conf: CONF, index: 1, term: 1 }, rowsOf(0));
     await old.close();
-    sender = await SendingNode.start(join(root, 'sender'), { port: 0, way });
+    sender = await startSender(join(root, 'sender'), { port: 0, way });
     await sender.storage.createGroup(GROUP, { replica: 1, conf: CONF, index: 1, term: 1 });
     await advance(sender.storage, 1);
   });
@@ -214,10 +183,7 @@ describe('a snapshot transfer', () => {
     for (const node of open) await stop(node);
   });
 
-  after(async () => {
-    await sender.stop();
-    await rm(root, { recursive: true });
-  });
+  after(() => sender.stop());
 
   async function receive(from = 'old'): Promise<ReceivingNode> {
     const directory = join(root, `receiver ${directories++}`);
@@ -297,7 +263,7 @@ describe('a snapshot transfer', () => {
       const killed = sender.kill(directory);
       held.release();
       await killed;
-      sender = await SendingNode.start(directory, { port: sender.port, way });
+      sender = await startSender(directory, { port: sender.port, way });
       await broken;
       await assertServes(node.storage, 0);
       await advance(sender.storage, ++version);

@@ -1,31 +1,24 @@
 /** Snapshot transfers over real HTTP between real stores: complete, resumed, given up, and never a session or slot left behind. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { syncBuiltinESMExports } from 'node:module';
 import { afterEach, beforeEach, describe, it } from 'node:test';
+import timers from 'node:timers/promises';
 import fastify, { type FastifyInstance } from 'fastify';
 import { buildConnector } from 'undici';
-import type { ConfState, SnapshotMeta } from '../../raft/types.ts';
+import type { SnapshotMeta } from '../../raft/types.ts';
 import { FETCHES_MAX, mountSnapshots, SESSIONS_MAX, SnapshotReceiver, SnapshotSender } from '../../src/replication/snapshots.ts';
-import type { Logger } from '../../src/telemetry/log.ts';
 import { Storage } from '../../src/storage/storage.ts';
 import { until } from '../support/mesh.ts';
+import { confOf, newDirectory, SILENT, writeGroups } from '../storage/stores.ts';
 
-const CONF: ConfState = { voters: [1, 2, 3], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+const CONF = confOf([1, 2, 3]);
 const GROUPS = 20;
 const ROWS = 30;
 const INDEX = 7;
-const SILENT: Logger = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined };
 /** Connections without keys, which are not the business of transfers. */
 const PLAIN = { connector: (timeout: number) => buildConnector({ timeout }) };
 
-function write(storage: Storage): Promise<void> {
-  return new Promise((resolve, reject) => storage.write([], (error) => (error === null ? resolve() : reject(error))));
-}
-
 describe('snapshot transfer', () => {
-  let root = '';
   let source: Storage;
   let target: Storage;
   let sender: SnapshotSender;
@@ -38,9 +31,8 @@ describe('snapshot transfer', () => {
   let instead: (group: number, count: number) => number | null = () => null;
 
   beforeEach(async () => {
-    root = await mkdtemp(join(tmpdir(), 'transfer-'));
-    source = await Storage.open(join(root, 'source'));
-    target = await Storage.open(join(root, 'target'));
+    source = await Storage.open(newDirectory());
+    target = await Storage.open(newDirectory());
     const groups = Array.from({ length: GROUPS }, (_, group) => group);
     // 100 KB a row: a snapshot takes several chunks.
     const rows = Array.from({ length: ROWS }, (_, key) => ({ table: 'message' as const, context: 'c', key, value: Buffer.alloc(100_000, key) }));
@@ -69,16 +61,12 @@ describe('snapshot transfer', () => {
     await sender.close();
     await source.close();
     await target.close();
-    await rm(root, { recursive: true });
   });
 
   const fetch = (group: number, index = 1): Promise<SnapshotMeta> =>
     new Promise((resolve, reject) => receiver.fetch(group, 'source', index, (error, meta) => (meta === null ? reject(error ?? new Error('neither')) : resolve(meta))));
 
-  const install = (group: number, meta: SnapshotMeta): Promise<void> =>
-    new Promise((resolve, reject) =>
-      target.write([{ group, hardState: { term: 2, vote: 0, commit: meta.index }, entries: [], snapshot: meta, compactTo: 0 }], (error) => (error === null ? resolve() : reject(error))),
-    );
+  const install = (group: number, meta: SnapshotMeta): Promise<void> => writeGroups(target, { group, hardState: { term: 2, vote: 0, commit: meta.index }, snapshot: meta });
 
   it('moves all rows in several chunks, and the session ends with it', async () => {
     const meta = await fetch(0);
@@ -88,6 +76,15 @@ describe('snapshot transfer', () => {
     for (let key = 0; key < ROWS; key++) assert.deepEqual(target.get(0, 'message', 'c', key)?.[50_000], key);
     await until('the session to end', () => sender.open === 0);
     assert.equal(sender.sent, 1);
+  });
+
+  it('all sessions together get 64 MiB a second', async (t) => {
+    const { mock } = t.mock.method(timers, 'setTimeout', async () => undefined);
+    syncBuiltinESMExports();
+    t.after(() => (mock.restore(), syncBuiltinESMExports()));
+    const { body } = await sender.answer(0, '', '');
+    await sender.answer(1, '', '');
+    assert.deepEqual(mock.calls.map((call) => Math.round(((call.arguments[0] ?? 0) / 1000) * 64 * 2 ** 20)), [body.length]);
   });
 
   it('more groups than slots and sessions all arrive, without a leader telling anyone twice', async () => {
@@ -181,6 +178,6 @@ describe('snapshot transfer', () => {
     await install(2, meta);
     assert.equal(target.get(2, 'message', 'c', 99), undefined);
     assert.equal(meta.index, INDEX);
-    await write(source);
+    await writeGroups(source);
   });
 });

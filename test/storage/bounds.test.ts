@@ -1,21 +1,21 @@
 /** Writes that only append, and applied state that waits to share a write: after crashes, and within their limits. */
 import assert from 'node:assert/strict';
-import { cp, mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { cp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { GroupWrite } from '../../raft/ports.ts';
-import type { ConfState, Entry } from '../../raft/types.ts';
+import type { Entry } from '../../raft/types.ts';
 import { ConfChangeType, EntryType } from '../../raft/types.ts';
 import { encodeConfChange } from '../../raft/confchange.ts';
 import { PENDING_BYTES_MAX, STATE_BYTES_MAX } from '../../src/storage/group-store.ts';
 import { DELETIONS_PER_WRITE_MIN, Storage } from '../../src/storage/storage.ts';
 import { STEP_ROWS } from '../../src/storage/garbage-collector.ts';
+import { confOf, newDirectory, writeGroups } from './stores.ts';
 
 const GROUP = 7;
 const OTHER = 8;
-const CONF: ConfState = { voters: [1, 2, 3], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+const CONF = confOf([1, 2, 3]);
 const FOREVER_MS = 3_600_000;
 
 function entries(from: number, to: number, term = 1): Entry[] {
@@ -27,27 +27,21 @@ describe('applied state waits to share a write', () => {
   let storage: Storage;
 
   beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'bounds-'));
+    directory = newDirectory();
     storage = await Storage.open(join(directory, 'live'), { stateFlushMs: FOREVER_MS });
     await storage.createGroups([GROUP, OTHER].map((group) => ({ group, replica: 2, conf: CONF, index: 0, term: 1 })));
   });
 
-  afterEach(async () => {
-    await storage.close();
-    await rm(directory, { recursive: true });
-  });
+  afterEach(() => storage.close());
 
-  const write = (...groups: Partial<GroupWrite>[]): Promise<void> => {
-    const whole = groups.map((given) => ({ group: GROUP, hardState: null, entries: [], snapshot: null, compactTo: 0, ...given }));
-    return new Promise((resolve, reject) => storage.write(whole, (error) => (error === null ? resolve() : reject(error))));
-  };
+  const write = (...groups: Partial<GroupWrite>[]): Promise<void> => writeGroups(storage, ...groups.map((given) => ({ group: GROUP, ...given })));
   const apply = (index: number, group = GROUP): void => {
     storage.put(group, { table: 'message', context: 'c', key: index, value: Buffer.from(`message ${index}`) });
     storage.setApplied(group, { index, term: 1, conf: null });
   };
   /** The disk as a crash at this moment leaves it, opened; every write so far was synced. */
   async function crashed<T>(look: (storage: Storage) => T): Promise<T> {
-    const copy = await mkdtemp(join(directory, 'crashed-'));
+    const copy = newDirectory();
     await cp(join(directory, 'live'), copy, { recursive: true });
     await rm(join(copy, 'db', 'LOCK'), { force: true });
     const opened = await Storage.open(copy);

@@ -2,12 +2,11 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { describe, it } from 'node:test';
 import { Storage } from '../../src/storage/storage.ts';
+import { newDirectory } from './stores.ts';
 
 const GROUP = 3;
 const CHILD = join(import.meta.dirname, 'child.ts');
@@ -64,16 +63,15 @@ async function check(directory: string, acked: number): Promise<number> {
 describe('storage across crashes', () => {
   it('keeps every acknowledged write when the process is killed at any moment', async () => {
     for (let kill = 1; kill <= KILLS; kill++) {
-      const directory = await mkdtemp(join(tmpdir(), 'storage-kill-'));
+      const directory = newDirectory();
       const { acked } = await run([], directory, kill * 260);
       assert.ok(acked >= kill * 260);
       await check(directory, acked);
-      await rm(directory, { recursive: true });
     }
   });
 
   it('acknowledges nothing after a failed write, and keeps every acknowledged write', async () => {
-    const directory = await mkdtemp(join(tmpdir(), 'storage-full-'));
+    const directory = newDirectory();
     const { acked, refused, failed } = await run(['prlimit', '--fsize=3000000', '--'], directory, Number.MAX_SAFE_INTEGER);
     assert.ok(acked > 0);
     assert.equal(failed.length, 1, 'the failure is reported once');
@@ -81,6 +79,5 @@ describe('storage across crashes', () => {
     assert.equal(refused.length, 4);
     assert.deepEqual(new Set(refused), new Set(failed), 'all later writes fail with the same error');
     await check(directory, acked);
-    await rm(directory, { recursive: true });
   });
 });

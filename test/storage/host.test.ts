@@ -1,10 +1,8 @@
 /** LevelDB passes the conformance suite of HostStorage. */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { Storage } from '../../src/storage/storage.ts';
 import type { StorageUnderTest } from '../raft/host-storage.ts';
 import { hostStorageConformance } from '../raft/host-storage.ts';
+import { newDirectory } from './stores.ts';
 
 async function under(directory: string): Promise<StorageUnderTest> {
   const storage = await Storage.open(directory);
@@ -13,7 +11,7 @@ async function under(directory: string): Promise<StorageUnderTest> {
     createGroup: (group, founding) => storage.createGroup(group, founding),
     stage: async (group, meta) => {
       // A snapshot comes from another store: one whose group was founded at that position.
-      const elsewhere = await mkdtemp(join(tmpdir(), 'storage-sender-'));
+      const elsewhere = newDirectory();
       const sender = await Storage.open(elsewhere);
       await sender.createGroup(group, { replica: 9, ...meta });
       const snapshot = sender.openSnapshot(group);
@@ -22,17 +20,13 @@ async function under(directory: string): Promise<StorageUnderTest> {
       await staged.finish(meta);
       await snapshot.close();
       await sender.close();
-      await rm(elsewhere, { recursive: true });
     },
     reopen: async () => {
       await storage.close();
       return under(directory);
     },
-    close: async () => {
-      await storage.close();
-      await rm(directory, { recursive: true });
-    },
+    close: () => storage.close(),
   };
 }
 
-hostStorageConformance('LevelDB', async () => under(await mkdtemp(join(tmpdir(), 'storage-'))));
+hostStorageConformance('LevelDB', async () => under(newDirectory()));

@@ -1,17 +1,16 @@
 /** Deleted rows are removed from the files: the tests search the raw bytes of the data directory. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import type { GroupWrite } from '../../raft/ports.ts';
-import type { ConfState } from '../../raft/types.ts';
 import { Storage } from '../../src/storage/storage.ts';
 import { until } from '../support/mesh.ts';
+import { confOf, newDirectory, writeGroups } from './stores.ts';
 
 const GROUP = 7;
-const CONF: ConfState = { voters: [1], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+const CONF = confOf([1]);
 const SECRET = 'kestrel-under-the-bridge';
 
 describe('purging deleted rows from the files', () => {
@@ -20,21 +19,15 @@ describe('purging deleted rows from the files', () => {
   let index = 0;
 
   beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'purge-'));
+    directory = newDirectory();
     storage = await Storage.open(directory, { scrubRowsPerSecond: 0 });
     index = 0;
     for (const group of [GROUP, GROUP + 1]) await storage.createGroup(group, { replica: 1, conf: CONF, index: 0, term: 0 });
   });
 
-  afterEach(async () => {
-    await storage.close();
-    await rm(directory, { recursive: true });
-  });
+  afterEach(() => storage.close());
 
-  function write(change: Partial<GroupWrite>): Promise<void> {
-    const write = { group: GROUP, hardState: { term: 1, vote: 0, commit: 0 }, entries: [], snapshot: null, compactTo: 0, ...change };
-    return new Promise((resolve, reject) => storage.write([write], (error) => (error === null ? resolve() : reject(error))));
-  }
+  const write = (change: Partial<GroupWrite>): Promise<void> => writeGroups(storage, { group: GROUP, hardState: { term: 1, vote: 0, commit: 0 }, ...change });
 
   /** A message as a log entry and as a row, in two synced writes. */
   async function say(context: string, key: number, text: string): Promise<void> {

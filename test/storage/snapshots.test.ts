@@ -1,26 +1,23 @@
 /** Snapshots between two LevelDB stores: complete, consistent, resumable, and without effect until installed. */
 import assert from 'node:assert/strict';
-import { cp, mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import type { GroupWrite } from '../../raft/ports.ts';
-import type { ConfState, SnapshotMeta } from '../../raft/types.ts';
+import type { SnapshotMeta } from '../../raft/types.ts';
 import type { StateSnapshot } from '../../src/storage/snapshot-chunks.ts';
 import { SnapshotError } from '../../src/storage/snapshot-chunks.ts';
 import { Storage } from '../../src/storage/storage.ts';
+import { until } from '../support/processes.ts';
+import { confOf, newDirectory, writeGroups } from './stores.ts';
 
 const GROUP = 5;
-const CONF: ConfState = { voters: [1, 2, 3], votersOutgoing: [], learners: [4], learnersNext: [], autoLeave: false };
+const CONF = confOf([1, 2, 3], [4]);
 const HARD_STATE = { term: 2, vote: 0, commit: 3 };
 const ROWS = 200;
 const CHUNK_BYTES = 4096;
 
-function write(storage: Storage, part: Partial<GroupWrite> = {}): Promise<void> {
-  return new Promise((resolve, reject) => {
-    storage.write([{ group: GROUP, hardState: null, entries: [], snapshot: null, compactTo: 0, ...part }], (error) => (error === null ? resolve() : reject(error)));
-  });
-}
+const write = (storage: Storage, part: Partial<GroupWrite> = {}): Promise<void> => writeGroups(storage, { group: GROUP, ...part });
 
 async function chunksOf(snapshot: StateSnapshot): Promise<Uint8Array[]> {
   const chunks: Uint8Array[] = [];
@@ -44,7 +41,7 @@ describe('storage snapshots', () => {
   let meta: SnapshotMeta;
 
   beforeEach(async () => {
-    root = await mkdtemp(join(tmpdir(), 'storage-snapshot-'));
+    root = newDirectory();
     sender = await Storage.open(join(root, 'sender'));
     receiver = await Storage.open(join(root, 'receiver'));
     await sender.createGroup(GROUP, { replica: 1, conf: CONF, index: 0, term: 0 });
@@ -66,8 +63,13 @@ describe('storage snapshots', () => {
     await snapshot.close();
     await sender.close();
     await receiver.close();
-    await rm(root, { recursive: true });
   });
+
+  async function transfer(to: Storage): Promise<void> {
+    const staged = to.stage(GROUP);
+    for (const chunk of await chunksOf(snapshot)) await staged.write(chunk);
+    await staged.finish(meta);
+  }
 
   function assertOld(storage: Storage): void {
     assert.equal(storage.durableApplied(GROUP), 0);
@@ -86,11 +88,8 @@ describe('storage snapshots', () => {
   }
 
   it('replaces state and membership atomically', async () => {
-    const chunks = await chunksOf(snapshot);
-    assert.ok(chunks.length > 5);
-    const staged = receiver.stage(GROUP);
-    for (const chunk of chunks) await staged.write(chunk);
-    await staged.finish(meta);
+    assert.ok((await chunksOf(snapshot)).length > 5);
+    await transfer(receiver);
     assertOld(receiver);
     const done = write(receiver, { snapshot: meta, hardState: HARD_STATE });
     assertOld(receiver);
@@ -107,9 +106,7 @@ describe('storage snapshots', () => {
     sender.put(GROUP, { table: 'message', context: 'context 9', key: 9, value: value('later', 9) });
     await write(sender, { entries: [{ term: 2, index: 4, type: 0, data: Buffer.from('e') }] });
     assert.equal(snapshot.meta.index, 3);
-    const staged = receiver.stage(GROUP);
-    for (const chunk of await chunksOf(snapshot)) await staged.write(chunk);
-    await staged.finish(meta);
+    await transfer(receiver);
     await write(receiver, { snapshot: meta, hardState: HARD_STATE });
     assertNew(receiver);
     assert.equal(receiver.get(GROUP, 'message', 'context 9', 9), undefined);
@@ -146,9 +143,7 @@ describe('storage snapshots', () => {
       const storage = await Storage.open(copy);
       assertOld(storage);
       // A new transfer after the crash meets none of the rows of the broken one.
-      const again = storage.stage(GROUP);
-      for (const chunk of await chunksOf(snapshot)) await again.write(chunk);
-      await again.finish(meta);
+      await transfer(storage);
       await write(storage, { snapshot: meta, hardState: HARD_STATE });
       assertNew(storage);
       await storage.close();
@@ -159,20 +154,14 @@ describe('storage snapshots', () => {
   });
 
   it('a new transfer keeps the snapshot that is being installed', async () => {
-    const staged = receiver.stage(GROUP);
-    for (const chunk of await chunksOf(snapshot)) await staged.write(chunk);
-    await staged.finish(meta);
+    await transfer(receiver);
     const done = write(receiver, { snapshot: meta, hardState: HARD_STATE });
     const next = receiver.stage(GROUP);
     await done;
     await next.abort();
     const before = receiver.stats().rows;
     // The rows of the old state and its log go; each step of the garbage collector is a write.
-    const deadline = Date.now() + 30_000;
-    while (receiver.stats().rows < before + 2) {
-      assert.ok(Date.now() < deadline, 'the old state was not swept in time');
-      await new Promise((resolve) => setTimeout(resolve, 20));
-    }
+    await until('the old state to be swept', () => receiver.stats().rows >= before + 2);
     assertNew(receiver);
     await receiver.close();
     receiver = await Storage.open(join(root, 'receiver'));

@@ -1,21 +1,20 @@
 /** Reads before, during and after writes; groups, facts, damage and disk space. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm, stat } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { Level } from 'level';
 import type { GroupWrite } from '../../raft/ports.ts';
-import type { ConfState, Entry } from '../../raft/types.ts';
+import type { Entry } from '../../raft/types.ts';
 import { DISK_FORMAT } from '../../src/base/constants.ts';
 import type { Table } from '../../src/contexts/index.ts';
 import { addChecksum, DamageError, groupKey, logKey, NODE_KEY, Space, stateKey, writeU32 } from '../../src/storage/disk-format.ts';
 import { Storage } from '../../src/storage/storage.ts';
 import type { StorageOptions } from '../../src/storage/storage.ts';
+import { confOf, flipRowBit, newDirectory, withRows, writeGroups as write, type Rows } from './stores.ts';
 
 const GROUP = 7;
-const CONF: ConfState = { voters: [1, 2, 3], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+const CONF = confOf([1, 2, 3]);
 
 function entries(from: number, to: number, term = 1): Entry[] {
   return Array.from({ length: to - from + 1 }, (_, i) => ({ term, index: from + i, type: 0 as const, data: Buffer.from(`entry ${from + i}`) }));
@@ -23,10 +22,6 @@ function entries(from: number, to: number, term = 1): Entry[] {
 
 function part(given: Partial<GroupWrite>): GroupWrite {
   return { group: GROUP, hardState: { term: 2, vote: 0, commit: 0 }, entries: [], snapshot: null, compactTo: 0, ...given };
-}
-
-function write(storage: Storage, ...groups: GroupWrite[]): Promise<void> {
-  return new Promise((resolve, reject) => storage.write(groups, (error) => (error === null ? resolve() : reject(error))));
 }
 
 function text(row: Uint8Array | undefined): string | undefined {
@@ -41,18 +36,16 @@ describe('storage', () => {
   const open = async (options: Partial<StorageOptions> = {}): Promise<void> => {
     storage = await Storage.open(directory, { onDamage: (group, reason) => damage.push([group, reason]), ...options });
   };
+  const reopen = (options: Partial<StorageOptions> = {}): Promise<void> => storage.close().then(() => open(options));
 
   beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'storage-'));
+    directory = newDirectory();
     damage = [];
     await open();
     await storage.createGroup(GROUP, { replica: 2, conf: CONF, index: 0, term: 0 });
   });
 
-  afterEach(async () => {
-    await storage.close();
-    await rm(directory, { recursive: true });
-  });
+  afterEach(() => storage.close());
 
   it('creates directories that only their owner can read', async () => {
     const made = join(directory, 'made');
@@ -66,23 +59,8 @@ describe('storage', () => {
   const get = (key: number, context = 'c'): string | undefined => text(storage.get(GROUP, 'message', context, key));
 
   /** Works on the rows as they lie on disk, while the store is closed. */
-  async function tamper(work: (db: Level<Uint8Array, Uint8Array>) => Promise<void>): Promise<void> {
-    await storage.close();
-    const db = new Level<Uint8Array, Uint8Array>(join(directory, 'db'), { keyEncoding: 'view', valueEncoding: 'view', compression: false });
-    await db.open();
-    await work(db);
-    await db.close();
-  }
-
-  async function flipBit(key: Uint8Array, at: number): Promise<void> {
-    await tamper(async (db) => {
-      const value = (await db.get(key))?.slice();
-      assert.ok(value !== undefined);
-      const position = at < 0 ? value.length + at : at;
-      value[position] = (value[position] ?? 0) ^ 1;
-      await db.put(key, value);
-    });
-  }
+  const tamper = <T>(work: (db: Rows) => Promise<T>): Promise<T> => storage.close().then(() => withRows(directory, work));
+  const flipBit = (key: Uint8Array, at: number): Promise<void> => storage.close().then(() => flipRowBit(directory, key, at));
 
   it('pages of keys are complete, with unwritten rows too', async () => {
     const pages = async (limit: number): Promise<unknown[]> => {
@@ -135,8 +113,7 @@ describe('storage', () => {
     assert.ok(storage.hasPendingState(), 'rows put during a write belong to the next');
     await write(storage);
     assert.deepEqual([get(1), get(2), storage.hasPendingState()], ['uno', undefined, false]);
-    await storage.close();
-    await open();
+    await reopen();
     assert.deepEqual([get(1), get(2)], ['uno', undefined]);
   });
 
@@ -145,8 +122,7 @@ describe('storage', () => {
     put(1, 'one');
     storage.setStateHash(GROUP, 99);
     storage.setApplied(GROUP, { index: 3, term: 1, conf: null });
-    await storage.close();
-    await open();
+    await reopen();
     assert.deepEqual([get(1), storage.durableApplied(GROUP), storage.stateHash(GROUP)], ['one', 3, 99]);
   });
 
@@ -226,8 +202,7 @@ describe('storage', () => {
     assert.equal(text(storage.facts.get('identity')), 'first');
     await second;
     assert.equal(text(storage.facts.get('identity')), 'second');
-    await storage.close();
-    await open();
+    await reopen();
     assert.equal(text(storage.facts.get('identity')), 'second');
     assert.equal(storage.facts.get('none'), undefined);
   });
@@ -236,15 +211,12 @@ describe('storage', () => {
     await write(storage, part({ entries: entries(1, 5) }));
     const refused = (given: Partial<GroupWrite>): void => assert.throws(() => storage.write([part(given)], () => undefined), RangeError);
     refused({ entries: entries(7, 8) });
-    await storage.close();
-    await open();
+    await reopen();
     refused({ compactTo: 3 });
-    await storage.close();
-    await open();
+    await reopen();
     storage.setApplied(GROUP, { index: 6, term: 1, conf: null });
     refused({ entries: entries(6, 6) });
-    await storage.close();
-    await open();
+    await reopen();
     assert.equal(storage.log(GROUP).lastIndex(), 5);
   });
 
@@ -256,8 +228,7 @@ describe('storage', () => {
     await storage.createGroup(GROUP, { replica: 9, conf: CONF, index: 3, term: 2 });
     assert.equal(get(1), undefined);
     assert.equal(storage.log(GROUP).firstIndex(), 4);
-    await storage.close();
-    await open();
+    await reopen();
     assert.deepEqual(storage.groups(), [{ group: GROUP, replica: 9, damaged: null }]);
     assert.equal(get(1), undefined);
     // The rows of the old life go by and by, with or without a restart between.
@@ -278,10 +249,7 @@ describe('storage', () => {
     await write(storage, part({ compactTo: 1501 }));
     assert.equal(storage.log(GROUP).firstIndex(), 1501);
     await until(async () => {
-      let left = 0;
-      await tamper(async (db) => {
-        left = (await db.keys({ gte: logKey(GROUP, 1, 0), lt: logKey(GROUP, 1, Number.MAX_SAFE_INTEGER) }).all()).length;
-      });
+      const { length: left } = await tamper((db) => db.keys({ gte: logKey(GROUP, 1, 0), lt: logKey(GROUP, 1, Number.MAX_SAFE_INTEGER) }).all());
       await open();
       assert.equal(storage.log(GROUP).entries(1501, 2001, 1e9).length, 500);
       return left === 500;
@@ -309,7 +277,7 @@ describe('storage', () => {
   }
 
   it('finds a gap, a missing end and a moved row in a log at open', async () => {
-    const expected: [RegExp, (db: Level<Uint8Array, Uint8Array>) => Promise<void>][] = [
+    const expected: [RegExp, (db: Rows) => Promise<void>][] = [
       [/log entry 3 of group 7 is missing/, (db) => db.del(logKey(GROUP, 1, 3))],
       [/log of group 7 ends at 4 instead of 5/, (db) => db.del(logKey(GROUP, 1, 5))],
       [/log entry 2 of group 7 is damaged/, async (db) => db.put(logKey(GROUP, 1, 2), (await db.get(logKey(GROUP, 1, 4))) ?? new Uint8Array(0))],
@@ -320,9 +288,8 @@ describe('storage', () => {
       await open();
       assert.match(storage.groups()[0]?.damaged ?? '', reason);
       await storage.deleteGroup(GROUP);
-      await rm(directory, { recursive: true, force: true, maxRetries: 3 }).catch(() => undefined);
       await storage.close();
-      directory = await mkdtemp(join(tmpdir(), 'storage-'));
+      directory = newDirectory();
       await open();
       await storage.createGroup(GROUP, { replica: 2, conf: CONF, index: 0, term: 0 });
     }
@@ -350,8 +317,7 @@ describe('storage', () => {
     await assert.rejects(storage.rows(GROUP, 'message', 'c', { limit: 10 }), DamageError);
     assert.equal(damage.length, 1, 'told once');
     assert.equal(damage[0]?.[0], GROUP);
-    await storage.close();
-    await open();
+    await reopen();
     assert.match(storage.groups()[0]?.damaged ?? '', /damaged/);
   });
 
@@ -377,19 +343,16 @@ describe('storage', () => {
   });
 
   it('reports the state of free space and releases the ballast', async () => {
-    await storage.close();
-    await open({ ballastBytes: 3_000_000 });
+    await reopen({ ballastBytes: 3_000_000 });
     const file = await stat(join(directory, 'ballast'));
     assert.equal(file.size, 3_000_000);
     assert.ok(file.blocks * 512 >= 3_000_000, 'real bytes, not a sparse file');
     assert.equal(storage.spaceState, 'ok');
     await storage.releaseBallast();
     await assert.rejects(stat(join(directory, 'ballast')));
-    await storage.close();
-    await open({ freeSoftBytes: 2 ** 52, freeHardBytes: 1 });
+    await reopen({ freeSoftBytes: 2 ** 52, freeHardBytes: 1 });
     assert.equal(storage.spaceState, 'soft');
-    await storage.close();
-    await open({ freeSoftBytes: 2 ** 52, freeHardBytes: 2 ** 51 });
+    await reopen({ freeSoftBytes: 2 ** 52, freeHardBytes: 2 ** 51 });
     assert.equal(storage.spaceState, 'hard');
   });
 });

@@ -1,12 +1,12 @@
 /** The check of LevelDB's write-ahead logs finds damage that LevelDB skips, and accepts the torn end of a crash. */
 import assert from 'node:assert/strict';
-import { cp, mkdtemp, readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { cp, readdir, readFile, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { before, describe, it } from 'node:test';
 import { DamageError } from '../../src/storage/disk-format.ts';
 import { Storage } from '../../src/storage/storage.ts';
 import { crc32c, findDamage } from '../../src/storage/wal-check.ts';
+import { confOf, newDirectory, writeGroups } from './stores.ts';
 
 const GROUP = 1;
 const WRITES = 40;
@@ -19,15 +19,13 @@ describe('write-ahead log check', () => {
   const ends: number[] = [];
 
   before(async () => {
-    root = await mkdtemp(join(tmpdir(), 'storage-wal-'));
+    root = newDirectory();
     const storage = await Storage.open(join(root, 'live'));
-    await storage.createGroup(GROUP, { replica: 1, conf: { voters: [1], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false }, index: 0, term: 1 });
+    await storage.createGroup(GROUP, { replica: 1, conf: confOf([1]), index: 0, term: 1 });
     for (let index = 1; index <= WRITES; index++) {
       // Some records are far larger than a block.
       const data = Buffer.alloc(index % 10 === 0 ? 100_000 : 3000, index);
-      await new Promise<void>((resolve, reject) => {
-        storage.write([{ group: GROUP, hardState: null, entries: [{ term: 1, index, type: 0, data }], snapshot: null, compactTo: 0 }], (error) => (error === null ? resolve() : reject(error)));
-      });
+      await writeGroups(storage, { group: GROUP, entries: [{ term: 1, index, type: 0, data }] });
       if (index === 1) walName = (await readdir(join(root, 'live', 'db'))).find((name) => name.endsWith('.log')) ?? '';
       ends.push((await readFile(join(root, 'live', 'db', walName))).length);
     }
@@ -36,8 +34,6 @@ describe('write-ahead log check', () => {
     await storage.close();
     wal = await readFile(join(root, 'killed', 'db', walName));
   });
-
-  after(() => rm(root, { recursive: true }));
 
   async function copy(name: string, change: (path: string) => Promise<void>): Promise<string> {
     const directory = join(root, name);

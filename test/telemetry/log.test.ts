@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { createLogger } from '../../src/telemetry/log.ts';
 
-function captured(): { lines: () => Record<string, unknown>[]; write: (line: string) => void } {
+function captured(): { raw: string[]; lines: () => Record<string, unknown>[]; write: (line: string) => void } {
   const raw: string[] = [];
-  return { lines: () => raw.map((line) => JSON.parse(line) as Record<string, unknown>), write: (line) => void raw.push(line) };
+  return { raw, lines: () => raw.map((line) => JSON.parse(line) as Record<string, unknown>), write: (line) => void raw.push(line) };
 }
 
 describe('the log', () => {
@@ -13,9 +13,11 @@ describe('the log', () => {
     const sink = captured();
     const logger = createLogger({ level: 'info', node: 'n1' }, sink);
     logger.info({ type: 'first', only_here: 1 }, 'one');
+    logger.setNode('n1');
     logger.warn({ type: 'second' }, 'two');
     const [first, second] = sink.lines();
     assert.equal(first?.['only_here'], 1);
+    assert.equal(sink.raw[1]?.match(/"node":/g)?.length, 1);
     assert.deepEqual(Object.keys(second ?? {}).sort(), ['level', 'message', 'node', 'time', 'type']);
     assert.deepEqual([second?.['level'], second?.['node'], second?.['type'], second?.['message']], ['warn', 'n1', 'second', 'two']);
   });
@@ -36,7 +38,9 @@ describe('the log', () => {
     const shown = (): unknown[] => sink.lines().map(({ context_id, repeated }) => [context_id, repeated]);
     for (let i = 1; i <= 1000; i++) logger.warn({ type: 'slow_append', context_id: i }, 'an append was slow');
     assert.deepEqual(shown(), [[1, undefined]]);
-    t.mock.timers.tick(10_000);
+    t.mock.timers.tick(9999);
+    assert.equal(shown().length, 1);
+    t.mock.timers.tick(1);
     assert.deepEqual(shown(), [[1, undefined], [1000, 999]]);
     t.mock.timers.tick(10_000);
     logger.warn({ type: 'slow_append', context_id: 'later' }, 'an append was slow');
@@ -54,5 +58,6 @@ describe('the log', () => {
     );
     for (const text of ['one', 'another']) logger.error({ type: 'request_failed', err: new Error(text) }, 'a request failed');
     assert.equal(sink.lines().length, 8);
+    assert.match(JSON.stringify(sink.lines()[7]?.['err']), /"stack":"Error: another/);
   });
 });

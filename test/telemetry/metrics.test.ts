@@ -1,8 +1,6 @@
-/** Metrics stay few and cheap whatever clients do, and log lines name their node once. */
+/** Metrics stay few and cheap whatever clients do. */
 import assert from 'node:assert/strict';
-import { Writable } from 'node:stream';
 import { test } from 'node:test';
-import { createLogger } from '../../src/telemetry/log.ts';
 import { createMetrics } from '../../src/telemetry/metrics.ts';
 
 test('no client can grow the number of series', async () => {
@@ -17,29 +15,32 @@ test('no client can grow the number of series', async () => {
   assert.ok(before < 500, `${before} lines`);
 });
 
-test('durations are observed in the histogram they belong to', async () => {
-  const metrics = createMetrics();
+test('each number is exported under its own name and labels', async () => {
+  const { registry, notices, spans, archive, ofTenant, ...metrics } = createMetrics();
+  const { pendingRows, pendingContexts, attempted, inserted, bytesAttempted, bytesInserted, jsonRefused, trimmed, lag, tailSize, llmTokenCount } = archive;
+  const counted = [
+    ['webhook_sent_total', notices.sent], ['webhook_failed_total', notices.failed], ['webhook_dropped_total', notices.dropped],
+    ['trace_spans_sent_total', spans.sent], ['trace_spans_dropped_total', spans.dropped], ['audit_lost_total', metrics.auditLost],
+    ['archive_pending_rows', pendingRows], ['archive_pending_contexts', pendingContexts], ['archive_attempted_total', attempted], ['archive_inserted_total', inserted],
+    ['archive_bytes_attempted_total', bytesAttempted], ['archive_bytes_inserted_total', bytesInserted], ['archive_json_refused_total', jsonRefused],
+    ['archive_trimmed_total', trimmed], ['archive_lag', lag], ['archive_tail_size', tailSize], ['archive_llm_token_count', llmTokenCount],
+  ] as const;
+  for (const [i, [, metric]] of counted.entries()) metric.inc(i + 1);
+  const roles = ['system', 'developer', 'user', 'assistant', 'tool'];
+  for (const role of roles) metrics.messageAppended(role, 'batch', 1);
   metrics.fsyncDuration.observe(3);
-  metrics.commitDuration.observe(7);
-  metrics.commitDuration.observe(9000);
-  const text = await metrics.registry.metrics();
-  assert.match(text, /^fastpaca_fsync_duration_ms_bucket\{le="3"\} 1$/m);
-  assert.match(text, /^fastpaca_commit_duration_ms_count 2$/m);
-  assert.match(text, /^fastpaca_commit_duration_ms_bucket\{le="5000"\} 1$/m);
-});
-
-test('a log line carries its node once, also when the name is learned late', () => {
-  const lines: string[] = [];
-  const sink = new Writable({ write: (chunk, _encoding, done) => (lines.push(String(chunk)), done()) });
-  const logger = createLogger({ level: 'info', node: null }, sink);
-  logger.info({ type: 'early' }, 'no name yet');
-  logger.setNode('node-1');
-  logger.warn({ type: 'late', group: 3 }, 'named');
-  logger.error({ type: 'failed', err: new Error('why') }, 'failed');
-  const named = createLogger({ level: 'info', node: 'node-2' }, sink);
-  named.setNode('node-2');
-  named.info({ type: 'listening' }, 'listening');
-  assert.deepEqual(lines.map((line) => line.match(/"node":/g)?.length ?? 0), [0, 1, 1, 1]);
-  assert.deepEqual(lines.map((line) => JSON.parse(line).node), [undefined, 'node-1', 'node-1', 'node-2']);
-  assert.match(String(JSON.parse(lines[2] ?? '').err.stack), /why/);
+  for (const ms of [7, 9000]) metrics.commitDuration.observe(ms);
+  for (let i = 1; i <= 1002; i++) ofTenant(`t${i}`).bytes += i;
+  ofTenant('t1').streams = 4;
+  const lines = (await registry.metrics()).split('\n');
+  const expected = [
+    ...counted.map(([name], i) => `${name} ${i + 1}`),
+    ...roles.map((role) => `messages_append_total{role="${role}",source="batch"} 1`),
+    'fsync_duration_ms_bucket{le="3"} 1', 'commit_duration_ms_count 2', 'commit_duration_ms_bucket{le="5000"} 1',
+    'tenant_body_bytes_total{tenant="t1000"} 1000', 'tenant_body_bytes_total{tenant="_other"} 2003', 'tenant_streams_open{tenant="t1"} 4',
+  ];
+  assert.deepEqual(expected.filter((line) => !lines.includes(`fastpaca_${line}`)), []);
+  for (const status of [200, 404, 429, 500, 503]) metrics.requestAnswered(status);
+  const { appended, answered, failed, archivePending } = await metrics.totals();
+  assert.deepEqual([appended, answered, failed, archivePending], [5, 5, 3, 7]);
 });

@@ -1,7 +1,7 @@
 /** The OTEL_* variables, from the environment to the request that a collector receives; and collectors that fail. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import { ClientRequest, createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { buffer } from 'node:stream/consumers';
 import { test, type TestContext } from 'node:test';
 import { gunzipSync } from 'node:zlib';
@@ -91,9 +91,14 @@ test('the endpoint for traces, headers, service name and attributes reach the co
   });
 });
 
-test('spans are sent as compressed protobuf on request', async (t) => {
+test('protocol, compression, delay and timeout apply to the export', async (t) => {
   const collector = await openCollector(t);
+  const timers = t.mock.method(globalThis, 'setTimeout').mock;
+  const timeouts = t.mock.method(ClientRequest.prototype, 'setTimeout').mock;
   await openTraces(t, `${collector.url}/otlp/`, {
+    OTEL_BSP_SCHEDULE_DELAY: '13',
+    OTEL_EXPORTER_OTLP_TIMEOUT: '1',
+    OTEL_EXPORTER_OTLP_TRACES_TIMEOUT: '54321',
     OTEL_EXPORTER_OTLP_PROTOCOL: 'grpc',
     OTEL_EXPORTER_OTLP_TRACES_PROTOCOL: 'HTTP/protobuf',
     OTEL_EXPORTER_OTLP_COMPRESSION: 'gzip',
@@ -104,6 +109,8 @@ test('spans are sent as compressed protobuf on request', async (t) => {
     ['/otlp/v1/traces', 'application/x-protobuf'],
   );
   assert.ok(gunzipSync(body).includes('\x2a\x07propose'), 'field 5 of a span is its name');
+  assert.ok(timers.calls.some((call) => call.arguments[1] === 13));
+  assert.equal(timeouts.calls[0]?.arguments[0], 54_321);
 });
 
 test("each sampler decides by the trace id, the caller's decision, or neither", async (t) => {
@@ -133,6 +140,25 @@ test("each sampler decides by the trace id, the caller's decision, or neither", 
     }
     assert.deepEqual(sampled, decisions, sampler);
   }
+});
+
+test('an endpoint alone gives the documented defaults', () => {
+  const settingsOf = (env: Env) => loadConfig({ ...ON, ...env }).traces.settings;
+  assert.deepEqual(settingsOf({ OTEL_TRACES_SAMPLER_ARG: '0.5' }), {
+    url: 'http://collector:4318/v1/traces',
+    protocol: 'http/json',
+    headers: {},
+    compression: 'none',
+    timeoutMs: 5000,
+    intervalMs: 1000,
+    queueSpansMax: 4096,
+    attributes: { 'service.name': 'fastpaca' },
+    sampleRatio: 1,
+    followsParent: true,
+  });
+  assert.equal(settingsOf({ OTEL_TRACES_SAMPLER: 'traceidratio' })?.sampleRatio, 1);
+  assert.equal(settingsOf({ OTEL_TRACES_SAMPLER: 'parentbased_always_off' })?.sampleRatio, 0);
+  assert.equal(settingsOf({ OTEL_EXPORTER_OTLP_TRACES_COMPRESSION: 'gzip' })?.compression, 'gzip');
 });
 
 test('either endpoint turns traces on, and either switch off', () => {

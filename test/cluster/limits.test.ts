@@ -1,0 +1,58 @@
+/** The times and limits that the manual names, on clocks that the tests move. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { canServe } from '../../cli/src/server-node.ts';
+import { HOST_DEFAULTS } from '../../raft/options.ts';
+import { stopServing } from '../../src/cluster/graceful-stop.ts';
+import { Health } from '../../src/cluster/health.ts';
+import { DISK_SAMPLE_MS } from '../../src/cluster/advice.ts';
+import { SYNC_BYTES_MAX } from '../../src/ingest/ingest.ts';
+import { STOP_MS } from '../../src/lifecycle.ts';
+
+test('failover, stop, disk samples and worker threads have their documented limits', () => {
+  const { linkDownSpreadTicks, electionTicks, writeStallTicks } = HOST_DEFAULTS;
+  assert.deepEqual([linkDownSpreadTicks, electionTicks, writeStallTicks], [6, 12, 20]);
+  assert.deepEqual([STOP_MS, DISK_SAMPLE_MS, SYNC_BYTES_MAX], [10_000, 3_600_000, 10_240]);
+});
+
+test('the server runs on Node 22.19, 24 or newer, and not on Bun', () => {
+  const serves = (node: string, more = {}) => canServe({ ...process.versions, node, ...more });
+  const all = ['20.19.0', '22.18.9', '22.19.0', '23.19.0', '24.0.0'].filter((node) => serves(node));
+  assert.deepEqual([all, serves('24.0.0', { bun: '1' })], [['22.19.0', '24.0.0'], false]);
+});
+
+test('a node is cut off after 5 s without a majority', (t) => {
+  let now = 0;
+  t.mock.method(performance, 'now', () => now);
+  const host = { groups: () => [] };
+  const parts = { host, router: { hosts: () => true }, hasSettledFormats: () => true };
+  const health = new Health(parts as unknown as ConstructorParameters<typeof Health>[0]);
+  health.open();
+  health.close();
+  now = 5000;
+  assert.equal(health.ready().status, 'ready');
+  now = 5001;
+  assert.equal(health.ready().status, 'cut_off');
+});
+
+test('a stop hands over, then finishes requests, and waits for neither beyond its time', async (t) => {
+  let now = 0;
+  t.mock.method(performance, 'now', () => now);
+  const stepsOf = async (ledUntil: number, busyUntil: number): Promise<number[]> => {
+    const steps: number[] = [];
+    const note = (): void => void steps.push(now);
+    now = 0;
+    await stopServing({
+      isAlone: false,
+      announce: note,
+      handOver: () => Number((now += 1000) < ledUntil),
+      closeListener: note,
+      closeIdle: () => (now += steps.length === 3 ? 1000 : 0),
+      isBusy: () => now < busyUntil,
+      answerWaiting: note,
+    });
+    return [...steps, now];
+  };
+  assert.deepEqual(await stepsOf(2000, 4000), [0, 2000, 4000, 5000]);
+  assert.deepEqual(await stepsOf(60_000, 60_000), [0, 3000, 6000, 7000]);
+});

@@ -1,0 +1,197 @@
+/** One whole node in this process: its settings, metrics and formats act where the manual says. */
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { TrailFile } from '../../src/access/audit-file.ts';
+import { loadConfig } from '../../src/config/config.ts';
+import { openNodeArchive } from '../../src/jobs/index.ts';
+import { Node } from '../../src/node.ts';
+import { createLogger } from '../../src/telemetry/log.ts';
+import { freePort } from '../support/ports.ts';
+import { call, until } from '../support/processes.ts';
+import { newDirectory } from '../storage/stores.ts';
+
+const KEY = 'the-key-of-the-operator';
+const TIME = '2020-02-03T04:05:06.000Z';
+const config = loadConfig({
+  FASTPACA_HOST: '127.0.0.1',
+  PORT: String(await freePort()),
+  FASTPACA_RAFT_DATA_DIR: newDirectory(),
+  FASTPACA_BALLAST_BYTES: '0',
+  FASTPACA_API_KEY: KEY,
+  FASTPACA_AUDIT: 'file',
+  FASTPACA_ZONE: 'north',
+  FASTPACA_MAX_MESSAGE_BYTES: '4096',
+});
+const log: string[] = [];
+const logger = createLogger({ level: 'debug', node: null }, { write: (line) => log.push(line) });
+const node = await Node.start(config, logger, { fatal: assert.ifError, restart: assert.fail });
+after(() => node.close());
+const [cluster, base, services] = [node['cluster'], node['base'], node['services']];
+
+/** `line`: the method and the path. */
+function send(line: string, body?: object, headers = {}) {
+  const [method, path] = line.split(' ');
+  const all = { authorization: `Bearer ${KEY}`, ...headers };
+  return call(`http://127.0.0.1:${config.port}${path}`, method, body, all);
+}
+const said = (content: string, more = {}) => ({
+  create: true,
+  message: { role: 'user', content, ...more },
+});
+async function scrape(...names: string[]): Promise<number[]> {
+  const { text } = await send('GET /metrics');
+  return names.map((name) => Number(new RegExp(`^fastpaca_${name} (.+)`, 'm').exec(text)?.[1]));
+}
+await until('readiness', async () => (await send('GET /health/ready')).status === 200);
+
+test('an append is counted once, and neither its text nor its key is logged', async () => {
+  const names = ['commit_duration_ms_count', 'raft_proposals_total', 'fsync_duration_ms_count'];
+  const before = await scrape(...names);
+  const body = said('a secret', { token_count: 70 });
+  for (let i = 0; i < 2; i++)
+    await send('POST /v1/contexts/c/messages', body, { 'idempotency-key': 'k' });
+  for (const [i, count] of (await scrape(...names)).entries())
+    assert.ok(count > (before[i] ?? NaN), `${names[i]}`);
+  assert.deepEqual(await scrape('messages_token_count_sum', 'append_duration_ms_count'), [70, 2]);
+  assert.doesNotMatch(log.join(), new RegExp(`a secret|${KEY}`));
+});
+
+test('each sampled metric has the number of its own source', async (t) => {
+  const groups = ['groups', 'leaders', 'elections_total', 'term_changes_total'];
+  assert.deepEqual(await scrape(...groups.map((name) => `raft_${name}`)), [257, 257, 257, 257]);
+  assert.deepEqual(await scrape('tls_certificate_expires_seconds', 'keys_stale'), [0, 0]);
+  const { host, sender, membership, links } = cluster;
+  const status = { ...host.status(0), role: 'follower', commit: 9, applied: 7, lastIndex: 20 };
+  t.mock.method(host, 'status', () => status);
+  t.mock.method(links, 'up', () => ['a', 'b']);
+  t.mock.method(base.storage, 'stats', () => ({ level0Files: 3, sizeBytes: 4, freeBytes: 5 }));
+  t.mock.getter(services.authenticator, 'isStale', () => true);
+  t.mock.getter(services.streams, 'evicted', () => 6);
+  Object.assign(host.stats, { elections: 7, snapshotsInstalled: 8, bytesIn: 9, bytesOut: 10 });
+  Object.assign(membership.comparison.stats, { comparisons: 11, mismatches: 12 });
+  sender.sent = 13;
+  t.mock.property(base, 'tls', { certificate: { validToDate: new Date(14_000) } } as never);
+  const expected = {
+    raft_groups: 257,
+    raft_leaders: 0,
+    raft_apply_lag_entries: 2 * 257,
+    raft_term_changes_total: 257,
+    cluster_members: 1,
+    keys_stale: 1,
+    peers_up: 2,
+    storage_level0_files: 3,
+    storage_bytes: 4,
+    disk_free_bytes: 5,
+    streams_evicted_total: 6,
+    raft_elections_total: 7,
+    raft_snapshots_installed_total: 8,
+    peer_bytes_received_total: 9,
+    peer_bytes_sent_total: 10,
+    state_comparisons_total: 11,
+    state_mismatches_total: 12,
+    raft_snapshots_sent_total: 13,
+    tls_certificate_expires_seconds: 14,
+  };
+  // Without a turn of the event loop, so that the node never acts on these numbers.
+  const text = await base.metrics.registry.metrics();
+  t.mock.restoreAll();
+  for (const [name, value] of Object.entries(expected))
+    assert.match(text, new RegExp(`^fastpaca_${name} ${value}$`, 'm'));
+});
+
+test('an audit line that cannot be written is counted', async (t) => {
+  t.mock.method(TrailFile.prototype, 'write', () => assert.fail('no space'), { times: 1 });
+  await send('DELETE /v1/contexts/c');
+  assert.deepEqual(await scrape('audit_lost_total'), [1]);
+});
+
+test('the cluster knows the zone and the formats of the node', async () => {
+  const { nodes, formats } = JSON.parse((await send('GET /v1/cluster')).text);
+  assert.deepEqual([nodes[0].zone, formats], ['north', { disk: 1, wire: 1, command: 5 }]);
+  assert.match((await send('GET /v1/cluster/events')).text, /"safe":false.*no other node serves/);
+});
+
+test('on a low disk, appends and settings are refused and deletes continue', async (t) => {
+  const context = '/v1/contexts/low';
+  await send(`POST ${context}/messages`, said('one'));
+  await send(`POST ${context}/drafts`, { id: 'd' });
+  t.mock.getter(base.storage, 'spaceState', () => 'soft');
+  for (const [line, status, body] of [
+    [`POST ${context}/messages`, 503, said('two')],
+    [`PUT ${context}`, 503, { token_budget: 5000 }],
+    [`PATCH ${context}/metadata`, 503, { metadata: { a: 1 } }],
+    [`DELETE ${context}/drafts/d`, 204],
+    [`DELETE ${context}/messages/1`, 200],
+    [`DELETE ${context}?purge=true&keep_id=true`, 202],
+    [`DELETE ${context}`, 204],
+    [`DELETE ${context}?purge=true`, 202],
+  ] as const) {
+    const { status: found, json } = await send(line, body);
+    assert.deepEqual([found, json['error']], [status, body && 'read_only'], line);
+  }
+});
+
+test('each feature waits for the command format that docs/upgrade.md names', async (t) => {
+  let format = 1;
+  t.mock.method(cluster.formats, 'commandFormat', () => format);
+  t.mock.method(cluster.router, 'hasFormat', (needed: number) => needed <= format);
+  const context = '/v1/contexts/mixed';
+  for (format of [1, 2]) await send(`POST ${context}/messages`, said('a', { inserted_at: TIME }));
+  const { messages } = JSON.parse((await send(`GET ${context}/messages`)).text);
+  assert.deepEqual([messages[0].inserted_at > TIME, messages[1].inserted_at], [true, TIME]);
+  const bill = { version: 1, input_tokens: 9 };
+  assert.equal((await send(`POST ${context}/usage`, bill)).status, 200);
+  format = 3;
+  assert.deepEqual((await send(`GET ${context}/costs`)).json['calls'], [], 'it only calibrated');
+  await send(`POST ${context}/usage`, bill);
+  assert.match((await send(`GET ${context}/costs`)).text, /"input_tokens":9/);
+
+  type Row = readonly [format: number, refusal: number, ...request: Parameters<typeof send>];
+  const savings = [{ cache: 'anthropic' }, { mask: true }, { max_result_tokens: 4000 }];
+  const policies = savings.map((each) => ({ policy: { strategy: 'skip_parts', config: each } }));
+  const details = [{ calibrate: false }, { step: 1 }, { model: 'm' }, { cache_write_tokens: 4 }];
+  const rows: Row[] = [
+    ...policies.map((body): Row => [3, 400, `PUT ${context}`, body]),
+    [3, 400, 'POST /v1/contexts/new/messages', { ...said('a'), create: policies[0] }],
+    [3, 400, `GET ${context}/costs`],
+    [4, 503, `PUT ${context}`, {}, { 'fastpaca-tenant': 'acme' }],
+    [5, 503, 'DELETE /v1/contexts?purge=true&prefix=none'],
+    [5, 503, 'DELETE /v1/contexts?purge=true&metadata.user=none'],
+    ...details.map((more): Row => [5, 400, `POST ${context}/usage`, { ...bill, ...more }]),
+    [5, 413, `POST ${context}/messages`, said('large '.repeat(1000))],
+  ];
+  for (const [needed, refusal, ...request] of rows) {
+    format = needed - 1;
+    assert.equal((await send(...request)).status, refusal, JSON.stringify(request));
+    format = needed;
+    const { status, text } = await send(...request);
+    assert.ok(status < 300, `${request[0]}: ${text}`);
+  }
+});
+
+test('a window with cache= gets 503 from a replica that ignores it', async (t) => {
+  t.mock.method(services.store['reads'], 'read', async () => ({ etag: '"1-0-default-anthropic"' }));
+  const { status, text } = await send('GET /v1/contexts/c/context?for=anthropic&cache=5m');
+  assert.deepEqual([status, text.includes('too old for cache=5m')], [503, true]);
+});
+
+test('Postgres keeps its statistics until format 5', async (t) => {
+  const env = { FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL: 'postgres://127.0.0.1/unused' };
+  const archive = await openNodeArchive({ ...base, config: loadConfig(env) }, cluster);
+  t.after(() => archive?.close());
+  for (const format of [4, 5]) {
+    const { mock } = t.mock.method(
+      cluster.router,
+      'hasFormat',
+      (needed: number) => needed <= format,
+    );
+    assert.equal(archive?.flushes['options'].needsStatistics?.(), format === 4);
+    mock.restore();
+  }
+});
+
+test('a stopping node is not ready, and hands over its leaderships', async (t) => {
+  const { mock } = t.mock.method(cluster.membership.transfers, 'handOver', () => 0);
+  await node.close();
+  assert.deepEqual([cluster.health.ready().status, mock.callCount() > 0], ['draining', true]);
+});
