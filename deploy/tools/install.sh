@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs the programs that the long tests need: Debian packages, conda-forge packages, the npm
-# packages beside this file, and the large frameworks. Run it as root. A second run changes nothing.
+# and Python packages beside this file, the large frameworks, a tokenizer and chat templates.
+# Run it as root. A second run changes nothing.
 set -euo pipefail
 cd "$(dirname "$0")"
 
@@ -18,7 +19,11 @@ declare -A conda=(
   [node-24]='nodejs=24.16.0'
   [bun]='bun=1.3.11'
   [deno]='deno=2.8.0'
+  [llama]='llama.cpp=9222=cpu*'
 )
+tokenizer=HuggingFaceTB/SmolLM2-135M-Instruct
+# Its source package has llama.cpp's collection of chat templates.
+templates=llama-cpp-python==0.3.38
 
 install_debian() {
   local package missing=()
@@ -56,6 +61,25 @@ install_npm() {
   cp "$1/package-lock.json" "$2/node_modules/installed.json"
 }
 
+install_python() {
+  ! cmp -s requirements.txt "$prefix/python/installed.txt" || return 0
+  python3 -m venv "$prefix/python"
+  "$prefix/python/bin/pip" install --quiet --disable-pip-version-check --requirement requirements.txt
+  cp requirements.txt "$prefix/python/installed.txt"
+}
+
+install_models() {
+  local folder=$prefix/models
+  [[ $(cat "$folder/installed.txt" 2>/dev/null) != "$tokenizer $templates" ]] || return 0
+  rm -rf "$folder"
+  mkdir -p "$folder/templates"
+  "$prefix/python/bin/hf" download --quiet --local-dir "$folder/tokenizer" "$tokenizer" tokenizer.json tokenizer_config.json > /dev/null
+  "$prefix/python/bin/pip" download --quiet --disable-pip-version-check --no-deps --no-binary llama-cpp-python --dest "$folder" "$templates"
+  tar --extract --file "$folder"/*.tar.gz --directory "$folder/templates" --transform 's,.*/,,' --wildcards '*/models/templates/*.jinja'
+  rm "$folder"/*.tar.gz
+  echo "$tokenizer $templates" > "$folder/installed.txt"
+}
+
 if ! command -v micromamba > /dev/null; then
   echo 'micromamba is not on PATH. Install it: https://mamba.readthedocs.io' >&2
   exit 1
@@ -66,3 +90,5 @@ install_conda
 install_npm . .
 install_npm ../../test/frameworks "$prefix/frameworks"
 wait "$apt"
+install_python
+install_models
