@@ -32,6 +32,7 @@ export const USAGE_BODY = {
     cache_write_tokens: { ...TOKENS, description: 'Tokens among input_tokens that were written to the prompt cache.' },
     model: { type: 'string', minLength: 1, maxLength: 256, description: 'Model of this call. Shown in costs.' },
     calibrate: { type: 'boolean', description: 'false: a bill only, which says nothing about the size of the window; absent: true.' },
+    refused: { type: 'boolean', description: 'true: the provider refused the window as too long, and input_tokens is the size that its error names. The next window fits. It is no bill.' },
     step: { type: 'integer', minimum: 0, maximum: 1_000_000, description: 'Number of a further call of the same answer, from 1. It is a bill only.' },
   }, ['version', 'input_tokens']),
   examples: [{ version: 83, input_tokens: 5120 }],
@@ -51,7 +52,7 @@ export function parseClaim(body: Buffer, limits: { readonly depthMax: number }):
 /** Validates the body of POST …/usage. Throws ApiError: invalid_json, invalid_request (with `path`). */
 export function parseUsage(body: Buffer, limits: { readonly depthMax: number }): Usage {
   const { version, input_tokens: inputTokens, output_tokens: outputTokens = 0, cached_tokens: cachedTokens = 0, tool_tokens: toolTokens = 0, ...rest } = parseFields(body, USAGE_BODY, limits.depthMax).fields;
-  const { calibrate = true, step = 0, model = '', cache_write_tokens: cacheWriteTokens = 0 } = rest;
+  const { calibrate = true, refused = false, step = 0, model = '', cache_write_tokens: cacheWriteTokens = 0 } = rest;
   if (cachedTokens > inputTokens) {
     throw invalid('cached_tokens', 'cached_tokens are part of input_tokens. If the provider reports them separately, as Anthropic does, send the sum as input_tokens.');
   }
@@ -59,9 +60,10 @@ export function parseUsage(body: Buffer, limits: { readonly depthMax: number }):
   if (cachedTokens + cacheWriteTokens > inputTokens) {
     throw invalid('cache_write_tokens', 'cache_write_tokens and cached_tokens are part of input_tokens. If the provider reports them separately, as Anthropic does, send the sum as input_tokens.');
   }
+  if (refused && (!calibrate || step > 0)) throw invalid('refused', 'refused reports the size of a window, while step and calibrate: false report a bill only. Send one or the other.');
   const usage = { version, inputTokens, outputTokens, cachedTokens, toolTokens };
-  const isPlain = calibrate && step === 0 && model === '' && cacheWriteTokens === 0;
-  return isPlain ? usage : { ...usage, details: { calibrate: calibrate && step === 0, step, model, cacheWriteTokens } };
+  const isPlain = calibrate && !refused && step === 0 && model === '' && cacheWriteTokens === 0;
+  return isPlain ? usage : { ...usage, details: { calibrate: calibrate && step === 0, step, model, cacheWriteTokens, refused } };
 }
 
 export function encodeClaimToken(token: Uint8Array): string {

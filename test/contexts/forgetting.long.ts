@@ -56,6 +56,16 @@ test('a report that would cut the window counts only if the next one agrees', as
   assert.equal((await send('/usage', { version: 3, input_tokens: 7040 })).fixed_tokens, 4000);
 });
 
+test('a refusal is no bill, and cannot be sent as one', async () => {
+  const { send, append } = await context('refused');
+  await append(say('user', 1500), say('assistant', 1500), say('user', 1500));
+  const refusal = { version: 3, input_tokens: 9000, refused: true };
+  assert.equal((await send('/usage', { ...refusal, step: 1 })).path, 'refused');
+  assert.equal((await send('/usage', refusal)).changed, true);
+  assert.ok(!seqsOf(await send('/context')).includes(1));
+  assert.deepEqual((await send('/costs')).calls, []);
+});
+
 test('a report that the next one contradicts is forgotten', async () => {
   const { send, append } = await context('contradicted');
   await append(say('user', 1000));

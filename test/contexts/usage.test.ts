@@ -148,6 +148,57 @@ describe('usage', () => {
   });
 });
 
+const REFUSAL = { calibrate: true, step: 0, model: '', cacheWriteTokens: 0, refused: true };
+
+function refuse(rows: MemoryRows, inputTokens: number): Outcome {
+  return rows.run({ type: 'model_call', context: 'c', version: rows.head.version, inputTokens, outputTokens: 0, cachedTokens: 0, toolTokens: 0, details: REFUSAL });
+}
+
+/** 100 turns. From turn 50 on, messages cost `factor` times their count. Returns how often the provider refused. */
+function changeLanguage(settings: { tokenBudget: number; triggerRatio: number }, { size, factor, tools }: { size: number; factor: number; tools: number }): number {
+  const rows = new MemoryRows();
+  rows.run(put(settings));
+  const real = (): number => rows.window().elements.reduce((sum, { seq, tokens }) => sum + 4 + tokens * (seq > 100 ? factor : 1), tools);
+  let refusals = 0;
+  for (let turn = 0; turn < 100; turn++) {
+    rows.run(append([user(size + (turn % 7))]));
+    if (real() > settings.tokenBudget) {
+      refusals += 1;
+      refuse(rows, real());
+      assert.ok(real() <= settings.tokenBudget, `turn ${turn}: ${real()} tokens after the refusal`);
+    }
+    rows.run(usage(rows.head.version, real()));
+    rows.run(append([message('assistant', [text()], { each: size })]));
+  }
+  return refusals;
+}
+
+describe('a refusal as too long', () => {
+  it('makes the next read fit, wherever the expensive messages are', () => {
+    let refusals = 0;
+    for (const triggerRatio of [0.7, 1]) {
+      for (const [size, factor, tools] of [[20, 5, 0], [20, 2, 400], [120, 6, 400]] as const) refusals += changeLanguage({ tokenBudget: 4000, triggerRatio }, { size, factor, tools });
+    }
+    assert.ok(refusals >= 4, `${refusals} refusals`);
+  });
+
+  it('is not needed when a chat of short messages turns to a language of five times the tokens', () => {
+    assert.equal(changeLanguage({ tokenBudget: 8000, triggerRatio: 0.7 }, { size: 30, factor: 5, tools: 0 }), 0);
+  });
+
+  it('counts at once and once, and is no bill', () => {
+    const rows = created();
+    assert.deepEqual(refuse(rows, 1050).reply, { ok: true, type: 'usage', calibration: 6827, fixedTokens: 0, changed: true });
+    assert.equal(rows.shown(1000), '2');
+    assert.equal(refuse(rows, 1050).header, null);
+    assert.equal(rows.head.costKeys, undefined);
+  });
+
+  it('changes nothing if the size is within the budget', () => {
+    assert.partialDeepStrictEqual(refuse(created(), 1000).reply, { changed: false });
+  });
+});
+
 const BUDGET = 1000;
 
 type Step = { readonly add: 'user' | 'assistant' | 'tools'; readonly tokens: number } | { readonly report: number; /** Share of the report. */ readonly tools: number; readonly back: number };
@@ -191,7 +242,7 @@ describe('no usage report, however odd,', () => {
     const sample = fc.record({ counted: fc.integer({ min: 1, max: 1_000_000 }), charged: fc.nat(1_000_000_000) });
     fc.assert(
       fc.property(fc.array(sample, { minLength: 1, maxLength: 5 }), (reports) => {
-        const { calibration, fixedTokens } = learnCost(reports, 1024, CALIBRATION_MAX);
+        const { calibration, fixedTokens } = learnCost(reports, 1024, { factorMax: CALIBRATION_MAX });
         assert.ok(calibration >= 512 && calibration <= CALIBRATION_MAX);
         assert.ok(Number.isSafeInteger(fixedTokens) && fixedTokens >= 0);
       }),

@@ -90,6 +90,12 @@ class CallsTest(unittest.TestCase):
         calls = [(c.get("step"), c["model"], c["cache_write_tokens"]) for c in self.chat.costs()["calls"]]
         self.assertEqual(calls, [(None, "gpt-5", 50), (1, "gpt-5", 50)])
 
+    def test_the_window_fits_after_a_refusal(self) -> None:
+        self.chat.update(budget=1000)
+        version = self.chat.append([{"role": "user", "content": "hi", "token_count": 200}] * 3)["version"]
+        self.assertTrue(self.chat.usage(version=version, input_tokens=1300, refused=True)["changed"])
+        self.assertEqual((len(self.chat.window()["messages"]), self.chat.costs()["calls"]), (1, []))
+
     def test_an_earlier_window_has_the_settings_of_a_revision(self) -> None:
         version = self.chat.append({"role": "user", "content": "hi"})["version"]
         revision = self.chat.update(budget=77)["config_revision"]

@@ -1139,6 +1139,8 @@ export interface operations {
                     model?: string;
                     /** false: a bill only, which says nothing about the size of the window; absent: true. */
                     calibrate?: boolean;
+                    /** true: the provider refused the window as too long, and input_tokens is the size that its error names. The next window fits. It is no bill. */
+                    refused?: boolean;
                     /** Number of a further call of the same answer, from 1. It is a bill only. */
                     step?: number;
                 };

@@ -163,7 +163,7 @@ export class Context {
     return this.#send({ method: 'POST', path: '/compact/claim', body: { ttl_seconds, claim }, signal });
   }
 
-  /** Reports the tokens that the provider counted for a window, so that budgets use its tokens. `calibrate: false` and `step` make it a bill only. */
+  /** Reports the tokens that the provider counted for a window, so that budgets use its tokens. `calibrate: false` and `step` make it a bill only. After "context too long", send the size that the error names with `refused: true`: the next window fits. */
   usage(usage: Usage, { signal }: CallOptions = {}): Promise<Calibration> {
     return this.#send({ method: 'POST', path: '/usage', body: usage, signal });
   }

@@ -1,5 +1,5 @@
 /** `usage`: learns from a provider's report what windows of this context cost (budget.ts). */
-import { CALIBRATION_MAX, CALIBRATION_ONE, CALIBRATION_UNPROVEN_MAX, countedBudget, learnCost, needsCompaction, sameUsage, usedTokens } from '../records/budget.ts';
+import { CALIBRATION_MAX, CALIBRATION_ONE, CALIBRATION_UNPROVEN_MAX, costAfterRefusal, countedBudget, learnCost, needsCompaction, sameUsage, usedTokens } from '../records/budget.ts';
 import type { Cost, Usage, UsageSample } from '../records/budget.ts';
 import type { CommandOf } from '../records/commands.ts';
 import type { ContextHeader } from '../records/context-record.ts';
@@ -30,10 +30,11 @@ export function reportUsage(target: Target, { type, version, inputTokens, output
   if ('code' in view) return answer({ ok: false, ...view });
   const usage: Usage = { version, inputTokens, outputTokens, cachedTokens, toolTokens, ...(details === undefined ? {} : { details }) };
   const outcome = calibrate(target, view, usage);
-  return type === 'model_call' ? withCall(outcome, target, { usage, view }) : outcome;
+  return type === 'model_call' && details?.refused !== true ? withCall(outcome, target, { usage, view }) : outcome;
 }
 
-function calibrate({ rows, context, header: before, config, stampMs }: Target, view: WindowView, lastUsage: Usage): Outcome {
+function calibrate(target: Target, view: WindowView, lastUsage: Usage): Outcome {
+  const { rows, context, header: before, config } = target;
   const { inputTokens, toolTokens } = lastUsage;
   const { window, settings } = view;
   // A window within its budget is answered whole, and its sum is known.
@@ -42,6 +43,12 @@ function calibrate({ rows, context, header: before, config, stampMs }: Target, v
   const report = { counted, charged: inputTokens - toolTokens };
   const isSame = before.lastUsage !== null && sameUsage(before.lastUsage, lastUsage);
   const header: ContextHeader = { ...before, lastUsage };
+  if (lastUsage.details?.refused === true) {
+    const cost = costAfterRefusal({ counted, charged: inputTokens }, config.tokenBudget, header);
+    // The reports before it are of text that was cheaper.
+    if (!(isSame && before.lastUsage?.details?.refused === true) && cost.calibration !== header.calibration) return withCost(target, { ...header, reports: [] }, cost);
+    return answerWith(header, false);
+  }
   const last = header.reports.at(-1);
   const isRepeated = last?.counted === counted && last.charged === report.charged;
   const isWary = before.rules !== undefined;
@@ -56,12 +63,19 @@ function calibrate({ rows, context, header: before, config, stampMs }: Target, v
   // One report alone does not cut the window: it waits for the next one.
   if (isAlarming(report) && !isAlarming(last) && !agrees) return { ...answerWith(header, false), header: { ...header, reports } };
   const isProven = isWary && (agrees || reports.length >= PROVING_REPORTS);
-  const learned = learnCost(reports, header.calibration, isProven ? CALIBRATION_MAX : Math.max(CALIBRATION_UNPROVEN_MAX, header.calibration));
+  const factorMax = isProven ? CALIBRATION_MAX : Math.max(CALIBRATION_UNPROVEN_MAX, header.calibration);
+  // Two misses in a row: the text has changed, as from English to Bengali. Windows of other sizes may come too late.
+  const isDrifting = isProven && reports.slice(-2).every((sample) => !isNear(sample.charged + toolTokens, usedTokens(sample.counted, header)));
+  const learned = learnCost(reports, header.calibration, { factorMax, isDrifting });
   const cost: Cost = { calibration: learned.calibration, fixedTokens: learned.fixedTokens + toolTokens };
   if (isNear(cost.calibration, header.calibration) && isNear(usedTokens(counted, cost), usedTokens(counted, header))) {
     return { ...answerWith(header, false), header: isRepeated && isSame ? null : { ...header, reports } };
   }
-  const next: ContextHeader = { ...header, ...cost, reports, configRevision: header.configRevision + 1, updatedAt: stampMs };
+  return withCost(target, { ...header, reports }, cost);
+}
+
+function withCost({ context, config, stampMs }: Target, header: ContextHeader, cost: Cost): Outcome {
+  const next: ContextHeader = { ...header, ...cost, configRevision: header.configRevision + 1, updatedAt: stampMs };
   const event = windowEvent(context, next, config, needsCompaction(config, header.window.tokens, header));
   return { ...answerWith(next, true), events: [event], writes: [revisionWrite(context, next, config)], header: next };
 }

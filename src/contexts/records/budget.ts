@@ -50,6 +50,8 @@ const CALL_DETAILS = record({
   /** '' where the client does not say. */
   model: STRING,
   cacheWriteTokens: UINT,
+  /** The provider refused the window as too long: a size only, no bill. */
+  refused: BOOL,
 });
 export const USAGE = withOptional(BASE_USAGE, 'details', CALL_DETAILS);
 export interface Usage extends ValueOf<typeof USAGE> {}
@@ -68,15 +70,15 @@ const SPREAD = 4;
 /**
  * The cost that explains `reports` best; `calibration` is the factor believed so far. The factor is the one under which
  * most reports agree on one fixed part. Until reports differ in size, all that is charged beyond our count is fixed part,
- * so that the cost of a growing conversation is not overestimated.
+ * so that the cost of a growing conversation is not overestimated. `isDrifting`: any difference in size is enough.
  */
-export function learnCost(reports: readonly UsageSample[], calibration: number, factorMax = CALIBRATION_UNPROVEN_MAX): Cost {
+export function learnCost(reports: readonly UsageSample[], calibration: number, { factorMax = CALIBRATION_UNPROVEN_MAX, isDrifting = false } = {}): Cost {
   const factorOf = (charged: number, counted: number): number => Math.min(factorMax, Math.max(CALIBRATION_MIN, Math.round((charged * CALIBRATION_ONE) / counted)));
   const factors: number[] = [];
   for (const [i, a] of reports.entries()) {
     for (const b of reports.slice(i + 1)) {
       const grown = b.counted - a.counted;
-      if (Math.abs(grown) * SPREAD >= Math.max(a.counted, b.counted)) factors.push(factorOf(b.charged - a.charged, grown));
+      if (isDrifting ? grown !== 0 : Math.abs(grown) * SPREAD >= Math.max(a.counted, b.counted)) factors.push(factorOf(b.charged - a.charged, grown));
     }
   }
   // Among equally good factors the one nearest to the present one wins.
@@ -87,6 +89,18 @@ export function learnCost(reports: readonly UsageSample[], calibration: number, 
   if (fixedTokens >= 0) return { calibration: factor, fixedTokens };
   // Less was charged than the factor alone explains: there is no fixed part, and the factor is lower.
   return { calibration: median(reports.map(({ counted, charged }) => factorOf(charged, counted))), fixedTokens: 0 };
+}
+
+/**
+ * A cost under which the window fits `budget` after the provider refused `sent`. The report does not say which messages are the
+ * expensive ones, so those that leave are taken to save no more than their count. The next report corrects the guess.
+ */
+export function costAfterRefusal(sent: UsageSample, budget: number, { calibration, fixedTokens }: Cost): Cost {
+  if (sent.charged <= budget) return { calibration, fixedTokens };
+  const leaving = ((sent.charged - budget) * CALIBRATION_ONE) / Math.min(calibration, CALIBRATION_ONE);
+  const room = countedBudget(budget, { calibration: CALIBRATION_ONE, fixedTokens });
+  const factor = Math.ceil((room * CALIBRATION_ONE) / Math.max(1, sent.counted - leaving));
+  return { calibration: Math.min(CALIBRATION_MAX, Math.max(calibration, factor)), fixedTokens };
 }
 
 /** The fixed part that each report implies. */

@@ -317,10 +317,12 @@ class AsyncContext:
         model: str | None = None,
         step: int | None = None,
         calibrate: bool | None = None,
+        refused: bool | None = None,
     ) -> Calibration:
         """Reports the tokens that the provider counted for a window, so that budgets use its tokens. Only a bill:
         ``calibrate=False``, for a call in which the provider ran tools, and ``step``, which numbers the further calls
-        of one answer from 1."""
+        of one answer from 1. After "context too long", send the size that the error names with ``refused=True``: the
+        next window fits."""
         body = given(
             version=version,
             input_tokens=input_tokens,
@@ -331,6 +333,7 @@ class AsyncContext:
             model=model,
             step=step,
             calibrate=calibrate,
+            refused=refused,
         )
         return await self._transport.send("POST", f"{self._path}/usage", body=body)
 
