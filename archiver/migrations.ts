@@ -6,7 +6,7 @@
 import type { Client } from 'pg';
 import { ArchiveSetupError } from './postgres.ts';
 import { LISTED_TEXTS, SEARCH_SCHEMA } from './search.ts';
-import { TYPELESS_VIEWS, VIEWS } from './views.ts';
+import { NESTED_ERRORS, TYPELESS_VIEWS, VIEWS } from './views.ts';
 
 /** Arbitrary number that no other program is likely to lock. */
 const LOCK_KEY = 7_310_579_205_118_464;
@@ -89,7 +89,7 @@ BEGIN
 END $$`;
 
 /** The index + 1 is the schema version. */
-const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, `${LISTED_TEXTS};${TYPELESS_VIEWS}`];
+const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, `${LISTED_TEXTS};${TYPELESS_VIEWS}`, NESTED_ERRORS];
 
 export const SCHEMA_VERSION = MIGRATIONS.length;
 

@@ -157,9 +157,14 @@ COMMENT ON VIEW tool_call_stats IS 'Calls, errors and latency by tool name';`;
 const IS_PYDANTIC = `(jsonb_typeof(part->'part_kind') = 'string' AND coalesce(part->'type', part->'part_kind') = part->'part_kind')`;
 const MEMBERS = ['functionCall', 'functionResponse', 'toolUse', 'toolResult'].map((name) => `WHEN jsonb_typeof(part->'${name}') = 'object' THEN '${name}'`);
 
-/** Adds the parts without a `type` (src/contexts/records/part-types.ts). */
-export const TYPELESS_VIEWS = `CREATE OR REPLACE VIEW tool_parts AS ${toolParts({
+const typelessParts = (isOtherError: string): string => `CREATE OR REPLACE VIEW tool_parts AS ${toolParts({
   type: `CASE WHEN part ? 'type' THEN ${TYPE} WHEN ${IS_PYDANTIC} THEN part->>'part_kind' ${MEMBERS.join(' ')} END`,
   filter: `CASE WHEN ${IS_PYDANTIC} THEN jsonb_typeof(part->'tool_name') = 'string' ELSE NOT part ? 'type' OR ${MAY_BE_TOOL} END`,
-  isError: `(${IS_ERROR} OR (${IS_PYDANTIC} AND (type = 'retry-prompt' OR part->>'outcome' <> 'success')) IS TRUE)`,
+  isError: `(${IS_ERROR} OR (${IS_PYDANTIC} AND (type = 'retry-prompt' OR part->>'outcome' <> 'success')) IS TRUE${isOtherError})`,
 })}`;
+
+/** Adds the parts without a `type` (src/contexts/records/part-types.ts). */
+export const TYPELESS_VIEWS = typelessParts('');
+
+/** Adds the failed results of Bedrock and Gemini. */
+export const NESTED_ERRORS = typelessParts(` OR (part#>>'{toolResult,status}' = 'error' OR part#>'{functionResponse,response,error}' NOT IN ('null', 'false', '""')) IS TRUE`);

@@ -1,4 +1,5 @@
 /** Messages as people read them: text, and tool calls beside their results, whatever format they are stored in. */
+import { asTyped } from '../../src/base/native-parts.ts';
 import { ROLES } from '../../src/base/roles.ts';
 import { itemsOfMessage } from '../../src/providers/index.ts';
 import type { Message, WindowMessage } from '../../sdk/src/index.ts';
@@ -60,7 +61,7 @@ export class Transcript {
       }
     }
     const text = texts.filter((each) => each.trim() !== '').join('\n');
-    const reasoning = message.parts.flatMap(reasoningOf).join('\n');
+    const reasoning = message.parts.flatMap((part) => reasoningOf(asTyped(part) ?? part)).join('\n');
     return { message, reasoning, text, files, calls, answers, orphans };
   }
 }

@@ -3,6 +3,7 @@
  * know is shown as JSON. src/providers/ reads the same layouts exactly, for models.
  */
 import { isObject, parseOr, type JsonObject as Fields } from '../../src/base/json.ts';
+import { asTyped } from '../../src/base/native-parts.ts';
 
 export interface FileBlock {
   readonly type: 'file';
@@ -47,7 +48,7 @@ const REASONING = /^(redacted[_-])?(reasoning|thinking)$/;
 const PYDANTIC_FILE = /^(binary|uploaded-file|(image|audio|video|document)-url)$/;
 
 export function blocksOf(parts: readonly object[]): readonly Block[] {
-  return parts.flatMap((part) => blocksOfPart(part as Fields));
+  return parts.flatMap((part) => blocksOfPart(asTyped(part as Fields) ?? (part as Fields)));
 }
 
 function blocksOfPart(part: Fields): readonly Block[] {
@@ -60,7 +61,7 @@ function blocksOfPart(part: Fields): readonly Block[] {
   if (RESULT.test(type) || (/text$/.test(type) && textIn(fields, 'tool_call_id', 'toolCallId') !== '')) return [resultOf(fields)];
   if (CALL.test(type) || (type.startsWith('tool-') && !type.startsWith('tool-approval'))) return [callOf(type, fields)];
   if (REASONING.test(type)) return [{ type: 'reasoning', text: textIn(fields, 'thinking') || text || textsOf(fields['summary']) || textsOf(fields['content']) || 'Not readable: only the provider can decrypt it.' }];
-  if (type === 'step-start') return [];
+  if (type === 'step-start' || type === 'data-cache-point') return [];
   if (typeof fields['text'] === 'string' && /text$/.test(type)) return text.trim() === '' ? [] : [{ type: 'text', text }];
   if (type === 'refusal') return [{ type: 'text', text: textIn(fields, 'refusal') }];
   if (type === 'message' || type === 'steering-message') return blocksOfValue(fields['content'] ?? fields['parts']);
@@ -104,7 +105,10 @@ function resultOf(fields: Fields): ResultBlock {
   // The AI SDK says what the value is.
   const typed = isObject(output) && typeof output['type'] === 'string' && 'value' in output ? output : null;
   const isError = fields['is_error'] === true || fields['isError'] === true || fields['status'] === 'error' || fields['type'] === 'tool-error' || /^error/.test(name ?? '') || /^(error|execution-denied)/.test(String(typed?.['type'] ?? ''));
-  return { type: 'result', id: idIn(fields), blocks: blocksOfValue(typed === null ? output : typed['value']), isError };
+  // Gemini has the files beside the response.
+  const files = 'functionResponse' in fields && Array.isArray(fields['parts']) ? blocksOf(fields['parts'].filter(isObject)) : [];
+  const blocks = 'toolResult' in fields && Array.isArray(output) && output.every(isObject) ? output.flatMap((one) => ('json' in one ? [{ type: 'json', value: one['json'] } as const] : blocksOf([one]))) : blocksOfValue(typed === null ? output : typed['value']);
+  return { type: 'result', id: idIn(fields), blocks: [...blocks, ...files], isError };
 }
 
 /** Gemini may name a call only by its function. */

@@ -1,11 +1,11 @@
 /** Calls of the window page: the window at a version, the window before, and the reasons. */
 import { FastpacaError } from 'client/errors.ts';
-import type { Message, Provider, ProviderWindow, ResponsesWindow, Window } from 'client/types.ts';
+import type { GeminiWindow, Message, Provider, ProviderWindow, ResponsesWindow, Window } from 'client/types.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
 import { call, client, contextPath } from '../api.ts';
 import { calibrated, type Explanation, type Range, type Unsent } from './rows.ts';
 
-export type Format = Provider | 'openai-responses';
+export type Format = Provider | 'openai-responses' | 'gemini';
 
 export interface View {
   readonly version: number;
@@ -40,9 +40,10 @@ export async function loadView(id: string, { version, provider, since: chosen }:
   return { version, window, sent: request ?? window, since, before, explanation };
 }
 
-/** Gives a request of the Responses API the member names of the other formats. */
-function withMessages(window: Window | ResponsesWindow): Window {
-  return 'messages' in window ? window : { ...window, system: window.instructions, messages: window.input };
+/** Gives a request of the Responses API or Gemini the member names of the other formats. */
+function withMessages(window: Window | ResponsesWindow | GeminiWindow): Window {
+  if ('messages' in window) return window;
+  return 'input' in window ? { ...window, system: window.instructions, messages: window.input } : { ...window, system: window.systemInstruction?.parts, messages: window.contents };
 }
 
 /** Versions beyond the newest, and those with erased messages, are not available. */

@@ -16,7 +16,7 @@ import { keyOf, WindowList } from './list.ts';
 import { OmittedParts } from './omitted.ts';
 import { requestRows, rowsOf, sameBeginning, type Fold, type Unsent } from './rows.ts';
 
-const FORMATS: readonly (readonly [Format | undefined, string])[] = [[undefined, 'As stored'], ['openai', 'OpenAI'], ['openai-responses', 'Responses API'], ['anthropic', 'Anthropic'], ['ai-sdk', 'AI SDK']];
+const FORMATS: readonly (readonly [Format | undefined, string])[] = [[undefined, 'As stored'], ['openai', 'OpenAI'], ['openai-responses', 'Responses API'], ['anthropic', 'Anthropic'], ['gemini', 'Gemini'], ['bedrock', 'Bedrock'], ['ai-sdk', 'AI SDK']];
 /** Messages of a fold that one click opens. */
 const OPENED = 100;
 const OPEN_MS = 30_000;

@@ -133,6 +133,8 @@ function sentPart(message: Partial<WindowMessage>): unknown {
 }
 
 const TEXT_MAX = 300;
+/** Members in which Gemini and Bedrock have their content. */
+const NESTED = ['parts', 'functionCall', 'functionResponse', 'response', 'toolUse', 'toolResult', 'reasoningContent', 'reasoningText'];
 
 /** The beginning of a message in one line, whatever its format. */
 export function textOf(value: unknown): string {
@@ -149,7 +151,7 @@ function plain(value: unknown): string {
   const name = part['name'] ?? part['toolName'] ?? part['tool_name'];
   const input = part['input'] ?? part['arguments'] ?? part['args'];
   if (typeof name === 'string' && input !== undefined) return `${name}(${typeof input === 'string' ? input : JSON.stringify(input)})`;
-  const inner = part['text'] ?? part['output'] ?? part['result'] ?? part['content'] ?? part['function'] ?? part['value'];
+  const inner = part['text'] ?? part['output'] ?? part['result'] ?? part['content'] ?? part['function'] ?? part['value'] ?? NESTED.map((member) => part[member]).find((one) => one !== undefined);
   const calls = part['tool_calls'];
   if (inner === undefined && calls === undefined) return JSON.stringify(value);
   return [inner, calls].map((one) => (one === undefined || one === null ? '' : typeof one === 'object' ? plain(one) : String(one))).join(' ');

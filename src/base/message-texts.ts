@@ -1,4 +1,5 @@
 /** Extracts the searchable texts from parts of any layout: prose, and the values of tool data. */
+import { asTyped } from './native-parts.ts';
 
 export interface Text {
   /** The field of a value in tool data, as `name: `. Snippets show it; it is not searched. */
@@ -66,7 +67,7 @@ export function textsOf(parts: readonly unknown[]): Text[] {
   for (let field = stack.pop(); field !== undefined; field = stack.pop()) {
     const { scope, name } = field;
     const value = scope === 'data' ? unpacked(field.value) : field.value;
-    if (value === null || value === '') continue;
+    if (value == null || value === '') continue;
     if (Array.isArray(value)) {
       for (const item of value.toReversed()) stack.push({ value: item, scope, name });
     } else if (typeof value === 'object') {
@@ -80,7 +81,8 @@ export function textsOf(parts: readonly unknown[]): Text[] {
   return texts;
 }
 
-function partFields(part: Record<string, unknown>): Field[] {
+function partFields(stored: Record<string, unknown>): Field[] {
+  const part = asTyped(stored) ?? stored;
   const kind = part['part_kind'];
   // Pydantic AI has prose in `content`, and Anthropic's text documents have it in `data`.
   const isProse = (name: string): boolean =>

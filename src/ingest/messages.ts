@@ -3,9 +3,11 @@
  * check, and the stored text is what the client sent. Replicas can apply everything that passes.
  */
 import { CALLS_MAX, exceeds, ID_BYTES_MAX, isMessageId, MESSAGES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../base/message-limits.ts';
+import { unknownMember } from '../base/native-parts.ts';
 import { STORED_ROLES } from '../base/roles.ts';
 import { PartRole, RoleKind, classifyPart, partType, type ContextConfig, type PartInfo } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
+import { inApiSpelling } from './gemini-spelling.ts';
 import { givenTime } from './given-time.ts';
 import { isObject, SIGNS, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
@@ -290,6 +292,12 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
   if (bytes > limits.messageBytesMax) {
     throw new ApiError('payload_too_large', `${path} has ${bytes} bytes of JSON without its files; the limit is ${limits.messageBytesMax}. Split it. Files are base64 with padding and without line breaks, each up to 32 MiB.`, { path });
   }
+  const respelled = inApiSpelling(value, () => body.toString('utf8', spans.start, spans.end));
+  if (respelled !== null) {
+    const text = Buffer.from(`{"message":${respelled}}`);
+    const { messages, fields } = parseBody(text, 'edit', limits);
+    return draft(text, messages[0], fields['message'], path, limits);
+  }
   const { role, id, metadata, parts, content } = value;
   if (typeof role !== 'string' || role === '' || exceeds(role, ROLE_BYTES_MAX)) throw invalid(`${path}.role`, `role must be a non-empty string of at most ${ROLE_BYTES_MAX} bytes.`);
   if (id !== undefined && !isMessageId(id)) throw invalid(`${path}.id`, `id must be a string of at most ${ID_BYTES_MAX} bytes in valid Unicode, and not "." or "..".`);
@@ -336,13 +344,20 @@ function partDrafts({ parts: bounds, fields }: MessageSpans, name: 'parts' | 'co
   return values.map((value: unknown, i) => {
     if (!isObject(value)) throw invalid(`${path}.${name}[${i}]`, 'A part must be an object with a string "type".');
     const kind = partType(value);
-    if (typeof kind !== 'string' || exceeds(kind, PART_TYPE_BYTES_MAX)) throw invalid(`${path}.${name}[${i}].type`, `A part's type must be a string of at most ${PART_TYPE_BYTES_MAX} bytes.`);
+    if (typeof kind !== 'string' || exceeds(kind, PART_TYPE_BYTES_MAX)) throw invalid(`${path}.${name}[${i}].type`, typeProblem(value));
     const start = bounds[2 * i];
     const end = bounds[2 * i + 1];
     if (start === undefined || end === undefined) throw new Error(`no span for ${path}.${name}[${i}]`);
     const { role, callId } = classifyPart(value);
     return { start: start - base, end: end - base, kind, role, callId, value };
   });
+}
+
+function typeProblem(part: JsonObject): string {
+  const rule = `A part's type must be a string of at most ${PART_TYPE_BYTES_MAX} bytes.`;
+  if ('type' in part || 'part_kind' in part) return rule;
+  const name = unknownMember(part);
+  return `${rule} Parts of Gemini and Bedrock need none, but ${name === undefined ? 'this is no complete one' : `they have no field ${shorten(JSON.stringify(name))}`}.`;
 }
 
 function integer(value: unknown, path: string, { min, max, absent }: { min: number; max: number; absent: number }): number {

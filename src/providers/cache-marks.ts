@@ -40,6 +40,8 @@ const SEARCHED_MAX = 256;
 const BREAKPOINT = '{"mode":"explicit"}';
 /** Types of Anthropic's blocks and the AI SDK's parts that take a mark. */
 const MARKABLE = /^"(text|image|file|document|search_result|container_upload|tool[_-]result)"$/;
+/** Bedrock refuses a cache point directly behind some documents. */
+const BEDROCK_MARKABLE = /^\{"(text|image|toolResult)":/;
 /** @ai-sdk/anthropic reads both. */
 const SDK_MARKS = ['cacheControl', 'cache_control'];
 
@@ -47,23 +49,33 @@ export function marksFor(window: UnmarkedWindow, { provider, ttl, model }: MarkR
   const control = ttl === '5m' ? '{"type":"ephemeral"}' : `{"type":"ephemeral","ttl":"${ttl}"}`;
   switch (provider) {
     case 'anthropic':
-      return anthropicMarks(window, control);
+      return blockMarks(window, (block) => withMember(block, ['cache_control'], control));
     case 'ai-sdk':
       return aiSdkMarks(window, control, model);
     case 'openai':
       return openaiMarks(window, 'text', model);
     case 'openai-responses':
       return openaiMarks(window, 'input_text', model);
+    case 'bedrock':
+      return bedrockMarks(window, ttl);
+    case 'gemini':
+      // Gemini caches without marks.
+      return { system: window.system, messages: new Map() };
   }
 }
 
 /** OpenAI's `prompt_cache_key`. A hash, since ids can be too long for it, and can name people. */
 export function promptCacheKey({ provider, context }: MarkRequest): string | null {
-  return provider === 'anthropic' ? null : hash('sha256', context).slice(0, 32);
+  const isTaken = provider === 'ai-sdk' || provider.startsWith('openai');
+  return isTaken ? hash('sha256', context).slice(0, 32) : null;
 }
 
-function anthropicMarks(window: UnmarkedWindow, control: string): Marks {
-  const mark = (block: string): string => withMember(block, ['cache_control'], control);
+function bedrockMarks(window: UnmarkedWindow, ttl: CacheTtl): Marks {
+  const point = `{"cachePoint":{"type":"default"${ttl === '5m' ? '' : `,"ttl":"${ttl}"`}}}`;
+  return blockMarks(window, (block) => `${block},${point}`);
+}
+
+function blockMarks(window: UnmarkedWindow, mark: (block: string) => string): Marks {
   return {
     system: window.system === null ? null : withMarkAt(elementTexts(window.system), -1, mark),
     messages: markRequestEnds(window, mark),
@@ -142,7 +154,9 @@ function markRequestEnds(
 
 function isMarkable(block: string, hiddenCalls: readonly string[]): boolean {
   const call = memberText(block, 'tool_use_id') ?? memberText(block, 'toolCallId') ?? '';
-  return MARKABLE.test(memberText(block, 'type') ?? '') && !hiddenCalls.includes(call);
+  const type = memberText(block, 'type');
+  if (type === null) return BEDROCK_MARKABLE.test(block);
+  return MARKABLE.test(type) && !hiddenCalls.includes(call);
 }
 
 /** Ids of the calls that Claude's code made. Their results are not in the prompt and take no mark. */

@@ -4,7 +4,7 @@
  */
 import { isReasoning, mediaTypeOf } from '../contexts/index.ts';
 import { isBlank } from './conversation.ts';
-import type { Content, MediaContent, ReasoningContent } from './conversation.ts';
+import type { Content, MediaContent, ProviderFormat, ReasoningContent } from './conversation.ts';
 import { isObject, memberText, objectOf, objectsOf, stringOf, withMembers } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 
@@ -12,7 +12,7 @@ export type Reading = readonly (Content | ReasoningContent)[];
 
 const NOTHING: Reading = [];
 
-/** Parts of the AI SDK and the Responses API that have no translation. */
+/** Parts of the AI SDK, the Responses API and Gemini that have no translation. */
 const SILENT: ReadonlySet<string> = new Set([
   'step-start',
   'reasoning-file',
@@ -22,6 +22,7 @@ const SILENT: ReadonlySet<string> = new Set([
   'mcp_approval_request',
   'mcp_approval_response',
   'mcp_list_tools',
+  'toolStep',
 ]);
 
 /** Parts that the AI SDK keeps for the page. They have no effect on any request. */
@@ -117,13 +118,26 @@ function optionsFor({ value }: StoredPart, provider: string): JsonObject {
   return objectOf(objectOf(value, 'providerOptions') ?? objectOf(value, 'providerMetadata') ?? {}, provider) ?? {};
 }
 
+/** The signature of reasoning that came through Bedrock, as @ai-sdk/amazon-bedrock keeps it; null for none. */
+export function bedrockSeal(part: StoredPart): Pick<ReasoningContent, 'signature' | 'redacted'> | null {
+  const options = { ...optionsFor(part, 'bedrock'), ...optionsFor(part, 'amazonBedrock') };
+  const seal = { signature: stringOf(options, 'signature'), redacted: stringOf(options, 'redactedContent') || stringOf(options, 'redactedData') };
+  return seal.signature === '' && seal.redacted === '' ? null : seal;
+}
+
 /** Anthropic refuses signatures of other providers. */
 function sealOf(part: StoredPart): Pick<ReasoningContent, 'signature' | 'redacted'> {
   const anthropic = optionsFor(part, 'anthropic');
-  return {
+  return bedrockSeal(part) ?? {
     signature: stringOf(part.kind === 'thinking' ? part.value : anthropic, 'signature'),
     redacted: part.kind.startsWith('redacted') ? stringOf(part.value, 'data') : stringOf(anthropic, 'redactedData'),
   };
+}
+
+/** The layout of the format whose request a thinking block was written under. */
+export function layoutOf(part: StoredPart): ProviderFormat['thinkingLayout'] {
+  if (part.native !== undefined) return 'converse';
+  return part.kind.endsWith('thinking') ? 'blocks' : 'parts';
 }
 
 /** The text that identifies a thinking block of Claude; '' for any other part. */

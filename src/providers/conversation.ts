@@ -194,6 +194,8 @@ export interface ProviderFormat {
   readonly render: (turns: readonly Turn[], sent: Sent) => Rendering;
   /** Stands between system texts: in the JSON string or list that holds them. */
   readonly systemSeparator: string;
+  /** Stand before and behind the system texts, if they are more than a quote or a bracket. */
+  readonly systemEnds?: readonly [start: string, end: string];
   /** Every model of the format accepts system messages in mid-conversation. Otherwise notes become text of the user. */
   readonly hasSystemMessages: boolean;
   /** Tokens that the format adds to those of the texts in so many messages; 0 where none are published. */
@@ -204,7 +206,7 @@ export interface ProviderFormat {
   readonly sendsFile: (media: MediaContent, place: { readonly isAnswer: boolean }) => boolean;
   readonly acceptsReasoning: (item: ReasoningContent) => boolean;
   /** Layout in which Claude's thinking is stored after a request of this format; absent if the format has none. */
-  readonly thinkingLayout?: 'blocks' | 'parts';
+  readonly thinkingLayout?: 'blocks' | 'parts' | 'converse';
   /** For a format with one item for each part of an answer: the parts of a message as such items. */
   readonly itemsOf?: (parts: readonly MessagePart[], row: MessageRow) => readonly MessagePart[];
   /** Whether a part of an answer, other than a call or a result, has no translation and returns as it is. */

@@ -3,13 +3,13 @@
  * in other layouts become messages, function calls and their outputs.
  */
 import { speakerNamed } from '../base/roles.ts';
-import { classifyPart, pairType, PartRole } from '../contexts/index.ts';
+import { classifyPart, PartRole } from '../contexts/index.ts';
 import { mediaNote } from './conversation.ts';
 import type { Content, Output } from './conversation.ts';
 import { readContent } from './content.ts';
 import { isObject, objectOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
-import { fromPydantic } from './pydantic.ts';
+import { readPart } from './stored-parts.ts';
 import { contentOf, readCall, readOutput } from './tools.ts';
 
 /** A message as appends take it. */
@@ -94,7 +94,7 @@ export function itemsOfMessage({ role: storedRole, parts, metadata = {} }: ItemM
     outputs = [];
   };
   for (const stored of parts) {
-    const part = fromPydantic({ kind: String(pairType(stored)), value: stored, text: JSON.stringify(stored) });
+    const part = readPart(stored, JSON.stringify(stored));
     const { kind, value } = part;
     const whole = !isPlain && isItem(value) ? [value] : innerItems(part, { isPlain });
     const tool = whole === null ? toolItems(part) : null;
@@ -127,7 +127,7 @@ export function isItem(value: JsonObject): boolean {
 export function isShownAsJson(stored: JsonObject): boolean {
   if (stored['type'] === 'text' && typeof stored['text'] === 'string') return false;
   if (isItem(stored) || classifyPart(stored).role !== PartRole.none) return false;
-  const part = fromPydantic({ kind: String(pairType(stored)), value: stored, text: JSON.stringify(stored) });
+  const part = readPart(stored, JSON.stringify(stored));
   if (innerItems(part, { isPlain: true }) !== null) return false;
   return readContent(part).some((each) => each.type === 'text' && each.text === part.text);
 }

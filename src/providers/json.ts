@@ -11,6 +11,8 @@ export interface StoredPart {
   readonly kind: string;
   readonly value: JsonObject;
   readonly text: string;
+  /** The stored part of Gemini or Bedrock that this one is translated from. */
+  readonly native?: StoredPart | undefined;
 }
 
 /** Default depth limit of stored messages. Deeper text stays a string. */

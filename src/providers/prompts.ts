@@ -182,7 +182,10 @@ function firstChangedPart(before: MessageRow, now: MessageRow): number {
   for (const [i, part] of present.entries()) {
     const other = former[i];
     if (other === undefined || (hasNewResult && part.kind === 'step-start')) return part.index;
-    if (other.text === part.text || readingOf(other, isVerbatim) === readingOf(part, isVerbatim))
+    if (
+      (other.native ?? other).text === (part.native ?? part).text ||
+      readingOf(other, isVerbatim) === readingOf(part, isVerbatim)
+    )
       continue;
     // The results in a UI message of the AI SDK are sent behind their step.
     if (
@@ -211,7 +214,7 @@ function sentParts(row: MessageRow): MessagePart[] {
 /** The part's fields in a fixed order, and the texts that are rendered from its JSON as it was written. */
 function readingOf(part: MessagePart, isVerbatim: boolean): string {
   // A result without its call is rendered as its JSON text.
-  if (part.role === PartRole.result) return part.text;
+  if (part.role === PartRole.result || part.native !== undefined) return (part.native ?? part).text;
   const read = part.role === PartRole.none ? readContent(part) : [readCall(part), readOutput(part)];
   const isPlainText = part.kind === 'text' && !isVerbatim && part.value['citations'] === undefined;
   const fields = isPlainText

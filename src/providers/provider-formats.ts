@@ -1,6 +1,8 @@
 /** Table of the provider formats, and the windows rendered with them. The rules are in docs/providers.md. */
 import { aiSdk } from './formats/ai-sdk.ts';
 import { anthropic } from './formats/anthropic.ts';
+import { bedrock } from './formats/bedrock.ts';
+import { gemini } from './formats/gemini.ts';
 import { TurnBuilder, type WindowElement } from './turns.ts';
 import { Sent } from './conversation.ts';
 import type { Origin, ProviderFormat, Rendering } from './conversation.ts';
@@ -10,7 +12,7 @@ import { openaiResponses } from './formats/openai-responses.ts';
 import { signaturesOf, type Prompts } from './prompts.ts';
 import { shownRow } from './result-notes.ts';
 
-const FORMATS = { openai, anthropic, 'ai-sdk': aiSdk, 'openai-responses': openaiResponses } satisfies Record<string, ProviderFormat>;
+const FORMATS = { openai, anthropic, 'ai-sdk': aiSdk, 'openai-responses': openaiResponses, gemini, bedrock } satisfies Record<string, ProviderFormat>;
 
 export type Provider = keyof typeof FORMATS;
 export const PROVIDERS = Object.keys(FORMATS) as Provider[];
@@ -91,7 +93,8 @@ export class ProviderWindow {
   }
 
   private joined(system: string | null, more: string | null): string | null {
-    return system === null || more === null ? (system ?? more) : system.slice(0, -1) + this.format.systemSeparator + more.slice(1);
+    const { systemSeparator, systemEnds: [start, end] = ['[', ']'] } = this.format;
+    return system === null || more === null ? (system ?? more) : system.slice(0, -end.length) + systemSeparator + more.slice(start.length);
   }
 
   /** Tokens that the format adds to those of the texts, as far as the provider publishes them. */

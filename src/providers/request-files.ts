@@ -55,9 +55,10 @@ export class RequestFiles {
     if (!this.#hasGrown) return NONE;
     this.#hasGrown = false;
     const before = [...this.#sent];
-    const { bytes, images, imageBytes, pixels } = this.#format.fileLimits;
+    const { bytes, images, imageBytes, documents, pixels } = this.#format.fileLimits;
     for (const file of before) {
-      const bytesMax = file.media.kind === 'image' ? imageBytes : bytes;
+      const otherBytes = isDocument(file) ? (documents?.bytes ?? bytes) : bytes;
+      const bytesMax = file.media.kind === 'image' ? imageBytes : otherBytes;
       if (file.bytes > bytesMax || file.pixels > (pixels?.max ?? 0)) this.#hide(file);
     }
     const imagesMax = (): number =>
@@ -65,6 +66,12 @@ export class RequestFiles {
         ? pixels.images
         : images;
     this.#limit(answers, ({ media }) => (media.kind === 'image' ? 1 : 0), imagesMax);
+    if (documents !== undefined)
+      this.#limit(
+        answers,
+        (file) => Number(isDocument(file)),
+        () => documents.count,
+      );
     this.#limit(
       answers,
       (file) => file.bytes,
@@ -94,6 +101,10 @@ export class RequestFiles {
 }
 
 const NONE: readonly Slot[] = [];
+
+function isDocument({ media }: SentFile): boolean {
+  return media.kind === 'file' && !media.mediaType.startsWith('video/');
+}
 
 /** Corrects the media types in an item. Returns whether one was wrong. */
 export function retype({ items, index }: Slot): boolean {

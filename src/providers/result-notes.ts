@@ -24,7 +24,9 @@ import {
   type ShrunkResult,
   type Splice,
 } from '../contexts/index.ts';
+import { membersOf } from '../base/json.ts';
 import { FILE_BLOCK } from '../base/message-texts.ts';
+import { asTyped } from '../base/native-parts.ts';
 import { readContent } from './content.ts';
 import type { ProviderFormat } from './conversation.ts';
 import { FILE, headAndTail, type Allowance } from './head-and-tail.ts';
@@ -63,11 +65,17 @@ function shrunkOutputs({ row, shrunk = [], texts, isLegacy }: ShownElement): Spl
   if (shrunk.length === 0) return [];
   const readable = texts?.inlineParts(row, ({ bytes }) => bytes <= READ_BYTES_MAX) ?? row;
   const results = new Map(shrunk.map((result) => [result.index, result]));
+  const stored = rowParts(row);
   return rowParts(readable).flatMap((info, index) => {
     const result = results.get(index);
     if (result === undefined) return [];
-    const part = partAt(readable, info, index);
-    if (result.rule === 'mask') return { ...result.output, json: textOutput(part, result, MASK) };
+    const part = partAt(readable, info, index, isLegacy);
+    const replaced = (output: Buffer): Splice[] =>
+      [
+        { ...result.output, json: output },
+        ...(isLegacy === true ? [] : withoutFiles(row, stored[index])),
+      ].sort((a, b) => a.start - b.start);
+    if (result.rule === 'mask') return replaced(textOutput(part, result, MASK));
     const json = bytesOf(readable, info);
     const sources = texts === undefined ? undefined : { texts, found: texts.find(json) };
     const shorten = (text: string, allowance: Allowance): string =>
@@ -82,8 +90,17 @@ function shrunkOutputs({ row, shrunk = [], texts, isLegacy }: ShownElement): Spl
     const { text, files } = list === null ? plain(part, allowance) : fitFiles(list, allowance);
     const short = shorten(text.whole, text.allowance);
     const output = list !== null && files.size > 0 ? listOutput(list, files, short) : null;
-    return { ...result.output, json: output ?? textOutput(part, result, short) };
+    return replaced(output ?? textOutput(part, result, short));
   });
+}
+
+/** Gemini has the files of a result beside its output. They leave when that shrinks. */
+function withoutFiles(row: MessageRow, info: PartInfo | undefined): Splice[] {
+  if (info === undefined || !info.kind.startsWith('functionResponse')) return [];
+  const parts = row.bytes.subarray(row.partsStart, row.partsEnd);
+  const result = membersOf(parts, info).get('functionResponse');
+  const files = result === undefined ? undefined : membersOf(parts, result).get('parts');
+  return files === undefined ? [] : [{ ...files, json: Buffer.from('[]') }];
 }
 
 function textOutput(part: MessagePart, { field }: ShrunkResult, shown: string): Buffer {
@@ -130,7 +147,8 @@ function listWithFiles(output: string | null): BlockList | null {
   const list = isWrapped ? (memberText(output, 'value') ?? '') : output;
   if (!list.startsWith('[')) return null;
   const blocks = elementTexts(list).map((json) => {
-    const value: unknown = JSON.parse(json);
+    const parsed: unknown = JSON.parse(json);
+    const value = (isObject(parsed) ? asTyped(parsed) : null) ?? parsed;
     const isBlock = isObject(value) && FILE_BLOCK.test(stringOf(value, 'type'));
     return { json, value, isFile: isBlock ? documentText(value) === null : isPydanticFile(value) };
   });

@@ -6,9 +6,10 @@
  * Each decision depends only on the messages so far. So a block whose messages are unchanged also follows the same blocks as when
  * it was written.
  */
+import { isBedrockBlock } from '../base/native-parts.ts';
 import type { Speaker } from '../base/roles.ts';
 import { PartRole, isReasoning } from '../contexts/index.ts';
-import { fileText, optionsOf, readContent } from './content.ts';
+import { fileText, layoutOf, optionsOf, readContent } from './content.ts';
 import { isBlank, isClientCall, isSigned } from './conversation.ts';
 import type {
   Answered,
@@ -94,7 +95,7 @@ export class SignedThinking {
     } else if (isSigned(item) && this.#layout !== undefined) {
       if (this.#unchecked.splice(0).some(([part, author]) => !this.#isSentAsStored(part, author)))
         this.alter();
-      const isOwn = item.part.kind.endsWith('thinking') === (this.#layout === 'blocks');
+      const isOwn = layoutOf(item.part) === this.#layout;
       if (isUnchanged && !this.#isAltered && (isOwn || this.#isPortable))
         this.#valid.push({ thought: item, turn: turn.number });
       else item.isOutdated = true;
@@ -152,7 +153,7 @@ export class SignedThinking {
       return (
         isOfClaude ||
         speaker !== 'assistant' ||
-        this.#layout === 'parts' ||
+        this.#layout !== 'blocks' ||
         !isBlank(text.slice(-1))
       );
     }
@@ -187,6 +188,12 @@ function isPortable(part: MessagePart): boolean {
     value['citations'] != null ||
     value['caller'] != null ||
     value['toolset_name'] != null
+  )
+    return false;
+  // @ai-sdk/amazon-bedrock sends neither Bedrock's other blocks nor the status of a result.
+  if (
+    part.native !== undefined &&
+    (isBedrockBlock(part.native.value) || objectOf(value, kind)?.['status'] === 'error')
   )
     return false;
   if (role === PartRole.none)

@@ -10,6 +10,7 @@ import {
 } from '../contexts/index.ts';
 import { isObject } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
+import { fromNative } from './native.ts';
 import { fromPydantic } from './pydantic.ts';
 
 export interface MessagePart extends StoredPart {
@@ -29,16 +30,18 @@ export function partAt(
   row: MessageRow,
   { start, end, role, callId }: PartInfo,
   index: number,
+  isLegacy = false,
 ): MessagePart {
   const stored = textOf(row.bytes, row.partsStart + start, row.partsStart + end);
   const parsed: unknown = JSON.parse(stored);
   if (!isObject(parsed)) throw new Error('a stored part is not an object');
-  const { kind, value, text } = fromPydantic({
-    kind: String(pairType(parsed)),
-    value: parsed,
-    text: stored,
-  });
-  return { kind, value, text, index, role, callId };
+  const { kind, value, text, native } = readPart(parsed, stored, isLegacy);
+  return { kind, value, text, native, index, role, callId };
+}
+
+/** A stored part in a layout that has a `type`. */
+export function readPart(value: JsonObject, text: string, isLegacy = false): StoredPart {
+  return fromNative(fromPydantic({ kind: String(pairType(value)), value, text }), isLegacy);
 }
 
 export function metadataOf(row: MessageRow): JsonObject {

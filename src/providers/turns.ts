@@ -85,7 +85,7 @@ export class TurnBuilder {
     const infos = rowParts(row);
     const shown = kept === null ? null : new Set(kept);
     const speaker = speakerOf(row);
-    const stored = infos.flatMap((info, index) => (shown?.has(index) === false && speaker !== 'assistant' ? [] : [partAt(row, info, index)]));
+    const stored = infos.flatMap((info, index) => (shown?.has(index) === false && speaker !== 'assistant' ? [] : [partAt(row, info, index, isLegacy)]));
     const parts = shown === null ? (this.format.itemsOf?.(stored, row) ?? stored) : stored;
     const message: Message = {
       place: source === 'message' ? seq : -replacementKey(row.version, position),
@@ -269,7 +269,7 @@ export class TurnBuilder {
   }
 
   private addResult(message: Message, part: MessagePart, origin: Origin): void {
-    const call = this.callOf(message, part);
+    const call = this.callOf(message, part) ?? this.callNamedBy(part);
     if (call === undefined) {
       this.isStale ||= this.firstUnsettled > 0;
       this.thinking.alter();
@@ -299,6 +299,13 @@ export class TurnBuilder {
     const call = ofId.find(({ results }) => results.length === 0) ?? (named?.storedId === callId ? named : ofId[0]);
     const takesMore = link !== undefined && call?.isServed === false;
     return takesMore || call?.results.length === 0 ? call : undefined;
+  }
+
+  /** Gemini takes a response without the id of its call, and its SDKs make such ones. */
+  private callNamedBy({ value }: StoredPart): Answered<Call> | undefined {
+    const { id, name } = objectOf(value, 'functionResponse') ?? {};
+    const last = name === undefined || id ? undefined : this.turns.at(-1);
+    return last?.role === 'assistant' ? last.items.filter(isClientCall).find((call) => call.name === name && call.results.length === 0) : undefined;
   }
 
   private addDecision({ value }: StoredPart, approvalId: string): void {

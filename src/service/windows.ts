@@ -93,7 +93,7 @@ function selected(rows: Rows, id: string, header: ContextHeader, query: WindowSe
 
 /** Whether a read marks the window for another lifetime than the policy counts on. */
 export function hasNewMarks({ rules, status }: ContextHeader, config: ContextConfig, { cacheTtl, provider, atVersion }: WindowQuery): boolean {
-  if (cacheTtl === undefined || atVersion !== null || (provider !== 'anthropic' && provider !== 'ai-sdk')) return false;
+  if (cacheTtl === undefined || atVersion !== null || (provider !== 'anthropic' && provider !== 'ai-sdk' && provider !== 'bedrock')) return false;
   return status === 'active' && rules?.hasHourMarks === (cacheTtl !== '1h') && followsHourMarks(config);
 }
 

@@ -11,7 +11,7 @@ import { PROVIDERS } from '../../src/providers/provider-formats.ts';
 import { seeded } from '../property/texts.ts';
 import { SEED } from '../support/seed.ts';
 import { PostgresServer } from '../support/postgres.ts';
-import { RULES, type Request } from '../providers/rules/index.ts';
+import { requestIn, RULES } from '../providers/rules/index.ts';
 import { type Answer, ClusterProcesses, until } from '../support/processes.ts';
 import { RetryingClient } from '../support/retrying.ts';
 import { StreamClient, streamUrl, type StreamFrame } from '../support/stream-client.ts';
@@ -166,7 +166,7 @@ class Editor {
     for (const provider of PROVIDERS) {
       const { json, text } = await this.client.send(this.path(`/context?for=${provider}&budget_tokens=150`));
       assert.ok(Number(json['used_tokens']) <= 150 || json['over_budget'] === true, text);
-      RULES[provider]({ system: json['system'] ?? json['instructions'], messages: json['messages'] ?? json['input'] } as Request);
+      RULES[provider](requestIn(json));
     }
     const archived = async (): Promise<string> => JSON.stringify((await postgres.query<{ body: Buffer }>('SELECT body FROM current_messages WHERE context_id = $1 ORDER BY seq', [id])).map(({ body }) => JSON.parse(body.toString()) as Message).map((message) => [message.seq, contentOf(message)]));
     await until(`Postgres to have ${id}`, async () => (await archived()) === JSON.stringify([...log]), SETTLE_MS, async () => `it has ${await archived()}\ninstead of ${JSON.stringify([...log])}`);

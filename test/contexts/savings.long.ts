@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { PROVIDERS } from '../../src/providers/index.ts';
 import { RESULT_LAYOUTS } from '../providers/result-layouts.ts';
-import { RULES } from '../providers/rules/index.ts';
+import { requestIn, RULES } from '../providers/rules/index.ts';
 import { call, ClusterProcesses } from '../support/processes.ts';
 
 const cluster = await ClusterProcesses.start(1);
@@ -29,8 +29,7 @@ async function windowsOf(id: string, query = ''): Promise<string[]> {
   const texts = [await read(`${id}/context?${query}`)];
   for (const provider of PROVIDERS) {
     const text = await read(`${id}/context?for=${provider}&${query}`);
-    const { system, instructions, messages, input } = JSON.parse(text);
-    RULES[provider]({ system: system ?? instructions, messages: messages ?? input });
+    RULES[provider](requestIn(JSON.parse(text)));
     texts.push(text);
   }
   return texts;

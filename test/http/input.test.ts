@@ -53,7 +53,7 @@ const BAD: readonly [string, Request, number, string, string?][] = [
   ['purge neither true nor false', { method: 'DELETE', url: `${C}?purge=yes` }, 400, 'invalid_request', 'purge'],
   ['a version that no context can have', { method: 'DELETE', url: `${C}/messages/1?if_version=${Number.MAX_SAFE_INTEGER}` }, 400, 'invalid_request', 'if_version'],
   ['purge of something else', get('c?purge=true'), 400, 'invalid_request', 'purge'],
-  ['an unknown provider', get('c/context?for=gemini'), 400, 'invalid_request', 'for'],
+  ['an unknown provider', get('c/context?for=cohere'), 400, 'invalid_request', 'for'],
   ['no provider', get('c/context?for='), 400, 'invalid_request', 'for'],
   ['explain neither true nor false', get('c/context?explain=yes'), 400, 'invalid_request', 'explain'],
   ['at_version with if_version', get('c/context?at_version=1&if_version=1'), 400, 'invalid_request', 'if_version'],

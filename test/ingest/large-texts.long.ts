@@ -4,9 +4,9 @@ import { hash } from 'node:crypto';
 import { after, test } from 'node:test';
 import { PROVIDERS } from '../../src/providers/index.ts';
 import { RESULT_LAYOUTS, toolStep } from '../providers/result-layouts.ts';
-import { RULES } from '../providers/rules/index.ts';
 import { Wire } from '../support/http-wire.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { requestIn, RULES } from '../providers/rules/index.ts';
 
 const MiB = 1024 * 1024;
 const cluster = await ClusterProcesses.start(1);
@@ -48,9 +48,8 @@ async function windowsOf(id: string): Promise<string[]> {
   const texts = [await read(`${id}/context`)];
   for (const provider of PROVIDERS) {
     const text = await read(`${id}/context?for=${provider}&attachments=links`);
-    const { system, instructions, messages, input } = JSON.parse(text);
     if (!text.includes('/attachments/')) {
-      RULES[provider]({ system: system ?? instructions, messages: messages ?? input });
+      RULES[provider](requestIn(JSON.parse(text)));
     }
     texts.push(text);
   }

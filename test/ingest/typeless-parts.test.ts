@@ -76,8 +76,85 @@ test('other parts still need a type', () => {
     { part_kind: 'x'.repeat(129) },
     { type: null, part_kind: 'text' },
     { toolUse: [] },
-    { text: 'a' },
+    { text: 7 },
+    { image: 'a' },
+    { text: 'a', image: { format: 'png', source: { bytes: 'AAAA' } } },
+    {},
   ]) {
     assert.throws(() => ingest(part), { code: 'invalid_request' });
   }
+});
+
+test("Gemini's answer without parts is an empty message", () => {
+  for (const message of [{ role: 'model' }, { parts: null, role: 'model' }]) {
+    const body = Buffer.from(JSON.stringify({ message }));
+    assert.deepEqual(
+      parseAppend(body, { messageBytesMax: 1024, depthMax: 64 }).messages[0]?.parts,
+      [],
+    );
+  }
+});
+
+test('a misspelt member of a part is refused by name', () => {
+  const parts = {
+    txt: { txt: 'a' },
+    typ: { typ: 'text', text: 'a' },
+    thougt: { text: 'a', thougt: true },
+  };
+  for (const [name, part] of Object.entries(parts))
+    assert.throws(() => ingest(part), {
+      code: 'invalid_request',
+      message: new RegExp(`"${name}"`),
+    });
+});
+
+test('other parts of Gemini and Bedrock are text, reasoning or files, and count as such', () => {
+  const image = { image: { format: 'png', source: { bytes: 'AAAA' } } };
+  const inline = { inlineData: { mimeType: 'image/png', data: 'AAAA' } };
+  const cases: readonly (readonly [part: object, kind: string, tokens: number])[] = [
+    [{ text: 'Hello', thoughtSignature: 'c2ln' }, 'text', 5],
+    [{ text: 'Hm', thought: true }, 'reasoning', 2],
+    [{ reasoningContent: { reasoningText: { text: 'Hm', signature: 's' } } }, 'reasoning', 2],
+    [inline, 'file', FILE_TOKENS],
+    [{ fileData: { fileUri: 'gs://a/b' } }, 'file', FILE_TOKENS],
+    [image, 'image', FILE_TOKENS],
+    [{ document: { name: 'a', source: { text: 'Hello' } } }, 'document', 5],
+    [{ functionCall: { name: 'f' }, thoughtSignature: 'c2ln' }, 'functionCall', 29],
+    [{ toolResult: { toolUseId: 'a', content: [image] } }, 'toolResult', FILE_TOKENS + 49],
+    [{ functionResponse: { name: 'f', parts: [inline] } }, 'functionResponse', FILE_TOKENS + 48],
+  ];
+  for (const [part, kind, tokens] of cases) {
+    const { parts, partsText } = ingest(part);
+    assert.deepEqual([parts[0]?.kind, parts[0]?.tokens], [kind, tokens]);
+    assert.equal(Buffer.from(partsText).toString(), JSON.stringify([part]));
+  }
+});
+
+test("a dump of Python's google-genai is stored as the API writes it", () => {
+  const { partsText, parts } = ingest(
+    { function_call: null, text: 'Größe', thought: null, thought_signature: null },
+    { function_call: { id: null, name: 'f', args: { user_id: null } }, thought_signature: 'c2ln' },
+    {
+      function_response: {
+        name: 'f',
+        response: { a_b: 1 },
+        parts: [{ inline_data: { mime_type: 'image/png', data: 'AAAA' } }],
+      },
+    },
+  );
+  assert.deepEqual(JSON.parse(Buffer.from(partsText).toString()), [
+    { text: 'Größe' },
+    { functionCall: { name: 'f', args: { user_id: null } }, thoughtSignature: 'c2ln' },
+    {
+      functionResponse: {
+        name: 'f',
+        response: { a_b: 1 },
+        parts: [{ inlineData: { mimeType: 'image/png', data: 'AAAA' } }],
+      },
+    },
+  ]);
+  assert.deepEqual(
+    parts.map(({ role }) => role),
+    [PartRole.none, PartRole.call, PartRole.result],
+  );
 });

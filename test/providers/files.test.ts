@@ -6,7 +6,7 @@ import { COMMAND_FORMAT, FLOOR_FORMAT, PIECE_BYTES } from '../../src/contexts/in
 import { PROVIDERS, type Provider } from '../../src/providers/index.ts';
 import { ANTHROPIC_FILES, OPENAI_FILES } from '../../src/providers/file-limits.ts';
 import { policy, put } from '../support/contexts-fixture.ts';
-import { RULES } from './rules/index.ts';
+import { requestIn, RULES } from './rules/index.ts';
 import type { Fields, Request } from './rules/json.ts';
 import { Claude } from './simulation/claude.ts';
 import { Dice } from './simulation/dice.ts';
@@ -56,10 +56,9 @@ class Chat extends Store {
   sent(provider: Provider): Request {
     const body = this.text({ provider });
     assert.equal(body, this.text({ provider, atVersion: this.version }));
-    const { system, messages, input } = JSON.parse(
-      body.replaceAll(/\\u0001(\w{64})/g, (_, sha) => this.#contents.get(sha) ?? ''),
+    return requestIn(
+      JSON.parse(body.replaceAll(/\\u0001(\w{64})/g, (_, sha) => this.#contents.get(sha) ?? '')),
     );
-    return { system, messages: messages ?? input };
   }
 
   /** Widths of the PNGs in a valid request. */
@@ -87,6 +86,20 @@ const STEPS: Record<string, (id: string, data: string, type: string) => Message[
     return [
       { role: 'assistant', parts: [{ type: 'tool-call', ...call, input: {} }] },
       { role: 'tool', parts: [{ type: 'tool-result', ...call, output }] },
+    ];
+  },
+  'a result of Gemini': (id, data, mimeType) => {
+    const parts = [{ inlineData: { mimeType, data } }];
+    return [
+      { role: 'model', parts: [{ functionCall: { id, name: 'look' } }] },
+      user({ functionResponse: { id, name: 'look', response: {}, parts } }),
+    ];
+  },
+  'a result of Bedrock': (toolUseId, bytes, type) => {
+    const format = type === 'image/png' ? 'png' : 'jpeg';
+    return [
+      { role: 'assistant', parts: [{ toolUse: { toolUseId, name: 'look', input: {} } }] },
+      user({ toolResult: { toolUseId, content: [{ image: { format, source: { bytes } } }] } }),
     ];
   },
   'a screenshot of OpenAI': (id, data, type) => {

@@ -7,11 +7,13 @@ import { append, compact, message, policy, put } from '../support/contexts-fixtu
 import type { Part } from '../support/contexts-fixture.ts';
 import type { Command, NewMessage } from '../../src/contexts/index.ts';
 
-export type Layout = 'plain' | 'chat' | 'responses' | 'anthropic' | 'model' | 'ui';
-export const LAYOUTS: readonly Layout[] = ['plain', 'chat', 'responses', 'anthropic', 'model', 'ui'];
+export type Layout = 'plain' | 'chat' | 'responses' | 'anthropic' | 'model' | 'ui' | 'gemini' | 'bedrock';
+export const LAYOUTS: readonly Layout[] = ['plain', 'chat', 'responses', 'anthropic', 'model', 'ui', 'gemini', 'bedrock'];
 
 const PNG = 'iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg==';
 const PDF = 'JVBERi0xLjQKJcfsj6IK';
+
+const untyped = (part: object): Part => part as Part;
 
 /** A call and its result in a layout; `mark` names the input, `outcome` what came of it. */
 export function pairOf(layout: Layout, id: string, mark: string, outcome: unknown): { call: Part; result: Part } {
@@ -31,6 +33,10 @@ export function pairOf(layout: Layout, id: string, mark: string, outcome: unknow
         call: { type: 'tool-call', toolCallId: id, toolName: 'look_up', input },
         result: { type: 'tool-result', toolCallId: id, toolName: 'look_up', output: typeof outcome === 'string' ? { type: 'text', value: outcome } : { type: 'json', value: outcome } },
       };
+    case 'gemini':
+      return { call: untyped({ functionCall: { id, name: 'look_up', args: input }, thoughtSignature: 'c2ln' }), result: untyped({ functionResponse: { id, name: 'look_up', response: { outcome } } }) };
+    case 'bedrock':
+      return { call: untyped({ toolUse: { toolUseId: id, name: 'look_up', input } }), result: untyped({ toolResult: { toolUseId: id, content: [typeof outcome === 'string' ? { text } : { json: outcome }] } }) };
     case 'ui':
       return {
         call: { type: 'tool-look_up', toolCallId: id, state: 'input-available', input },
@@ -48,7 +54,7 @@ export const CURIOSITIES: readonly Part[] = [
   { type: 'text', text: 'half \ud83d of a pair, and "quotes" \\ud800' },
   { type: 'text' },
   { type: 'text', text: 7 },
-  { type: 'text', text: 'with options', providerOptions: { google: { thoughtSignature: 'x' }, openai: { itemId: 'msg_1' } } },
+  { type: 'text', text: 'with options', providerOptions: { google: { thoughtSignature: 'c2ln' }, openai: { itemId: 'msg_1' } } },
   { type: 'text', text: 'with bad options', providerOptions: { google: 7 } },
   { type: 'input_text', text: 'input' },
   { type: 'output_text', text: 'output', annotations: [] },
@@ -104,6 +110,36 @@ export const CURIOSITIES: readonly Part[] = [
   { type: '' },
   { type: 'tool-', toolCallId: 'a' },
   { type: 'unheard_of', payload: { a: [1, 2, 3] } },
+  ...[
+    { text: 'plain ' },
+    { text: '' },
+    { text: '', thoughtSignature: 'c2ln' },
+    { thoughtSignature: 'c2ln' },
+    { text: 'thought', thought: true, inlineData: null },
+    { inlineData: { mimeType: 'image/png', data: PNG, displayName: null }, thoughtSignature: 'c2ln' },
+    { inlineData: { mimeType: 'text/plain', data: 'aGVsbG8=' } },
+    { inlineData: { mimeType: 'image/png', data: 'not base64!' } },
+    { fileData: { mimeType: 'application/pdf', fileUri: 'gs://bucket/a.pdf' } },
+    { fileData: { mimeType: 'image/png', fileUri: 'https://example.com/a.png' } },
+    { fileData: { fileUri: 'https://www.youtube.com/watch?v=a' }, videoMetadata: { fps: 1 } },
+    { executableCode: { language: 'PYTHON', code: 'print(1)' } },
+    { codeExecutionResult: { outcome: 'OUTCOME_OK', output: '1' } },
+    { toolCall: { id: 't', toolType: 'GOOGLE_SEARCH_WEB', args: {} }, thoughtSignature: 'c2ln' },
+    { image: { format: 'png', source: { bytes: PNG } } },
+    { image: { format: 'png', source: { s3Location: { uri: 's3://bucket/a.png' } } } },
+    { document: { format: 'pdf', name: 'Über  uns.pdf', source: { bytes: PDF }, citations: { enabled: true } } },
+    { document: { format: 'txt', name: 'notes', source: { bytes: 'aGVsbG8=' } } },
+    { document: { name: 'notes', source: { text: 'hello' } } },
+    { video: { format: 'mp4', source: { bytes: 'AAAA' } } },
+    { reasoningContent: { reasoningText: { text: 'hm', signature: 'sig' } } },
+    { reasoningContent: { reasoningText: { text: 'unsigned' } } },
+    { reasoningContent: { redactedContent: 'c2ln' } },
+    { citationsContent: { content: [{ text: 'cited' }], citations: [{ title: 'notes', location: { documentChar: { documentIndex: 0, start: 0, end: 1 } } }] } },
+    { guardContent: { text: { text: 'guarded' } } },
+    { searchResult: { source: 'https://example.com', title: 't', content: [{ text: 'found' }] } },
+    { cachePoint: { type: 'default' } },
+  ].map(untyped),
+  { type: 'reasoning', text: 'signed', providerOptions: { bedrock: { signature: 'sig' } } },
 ];
 
 /** Calls and results in shapes that are rare or wrong, by id. */
@@ -119,13 +155,15 @@ const ODD_CALLS: readonly ((id: string) => Part)[] = [
   (id) => ({ type: 'custom_tool_call', call_id: id, name: 'shell', input: '' }),
   (id) => ({ type: 'computer_call', call_id: id, action: { type: 'click', x: 1, y: 2 } }),
   (id) => ({ type: 'server_tool_use', id, name: 'web_search', input: { query: 'q\ud800' } }),
-  (id) => ({ type: 'tool-call', toolCallId: id, toolName: 'x', args: { old: true }, providerExecuted: true, providerOptions: { google: { thoughtSignature: 's' } } }),
+  (id) => ({ type: 'tool-call', toolCallId: id, toolName: 'x', args: { old: true }, providerExecuted: true, providerOptions: { google: { thoughtSignature: 'c2ln' } } }),
   (id) => ({ type: 'dynamic-tool', toolName: 'dyn', toolCallId: id, state: 'input-streaming', input: undefined }),
   (id) => ({ type: 'dynamic-tool', toolName: 'dyn', toolCallId: id, state: 'output-error', input: {}, errorText: 'boom' }),
   (id) => ({ type: 'tool-x', toolCallId: id, state: 'output-denied', input: {}, approval: { id: 'ap', approved: false } }),
   (id) => ({ type: 'tool-x', toolCallId: id, state: 'approval-responded', input: {}, approval: { id: 'ap', approved: true, signature: 's' } }),
   (id) => ({ type: 'tool-x', toolCallId: id, state: 'approval-responded', input: {}, approval: { id, approved: false, reason: 'no' } }),
   (id) => ({ type: 'tool-approval-request', approvalId: id, toolCallId: id }),
+  (name) => untyped({ functionCall: { name, id: null } }),
+  (toolUseId) => untyped({ toolUse: { toolUseId, name: '1.st', input: 'text' } }),
 ];
 const ODD_RESULTS: readonly ((id: string) => Part)[] = [
   (id) => ({ type: 'tool_result', toolCallId: id }),
@@ -147,6 +185,10 @@ const ODD_RESULTS: readonly ((id: string) => Part)[] = [
   (id) => ({ type: 'image_url', tool_call_id: id, image_url: { url: `data:image/png;base64,${PNG}` } }),
   (id) => ({ type: 'tool-approval-response', approvalId: id, approved: false, reason: 'too expensive' }),
   (id) => ({ type: 'tool-approval-response', approvalId: id, approved: true }),
+  (name) => untyped({ functionResponse: { name, response: 'no object' } }),
+  (id) => untyped({ functionResponse: { id, name: 'other', response: {}, parts: [{ inlineData: { mimeType: 'image/png', data: PNG }, fileData: null }] } }),
+  (toolUseId) => untyped({ toolResult: { toolUseId, status: 'error', content: [] } }),
+  (toolUseId) => untyped({ toolResult: { toolUseId, status: 'success', content: [{ json: { a: 1 } }, { image: { format: 'png', source: { bytes: PNG } } }, { document: { format: 'txt', name: 'notes', source: { bytes: 'aGVsbG8=' } } }] } }),
 ];
 
 const id = fc.constantFrom('a', 'b', 'call_Qx', 'a_2', 'id with spaces/é', 'x'.repeat(60), 'y'.repeat(300));

@@ -13,6 +13,7 @@ import fc from 'fast-check';
 import { MemoryRows, append, message, put } from '../support/contexts-fixture.ts';
 import { CURIOSITIES, LAYOUTS, anyHistory, pairOf } from './histories.ts';
 import { requestOf } from './rules/index.ts';
+import { randomWindows, validate } from './validators.ts';
 import { renderFor } from '../../src/providers/provider-formats.ts';
 import type { Provider } from '../../src/providers/provider-formats.ts';
 
@@ -117,6 +118,19 @@ describe('the AI SDK', () => {
     for (const { role, content } of await convertToModelMessages(ui)) store(role, typeof content === 'string' ? [{ type: 'text', text: content }] : content);
     assert.deepEqual(fromUi, render());
     assert.equal(fromUi.length, 5);
+  });
+});
+
+describe('the validators of google-genai and botocore', () => {
+  it('accept random windows, and refuse wrong ones', async () => {
+    const { refusals, count } = await validate([
+      ...randomWindows(500, 7),
+      ['gemini', null, [{ role: 'user', parts: [{ type: 'text', text: 'a' }] }]],
+      ['bedrock', null, [{ role: 'user', content: [{ type: 'text', text: 'a' }] }]],
+      ['bedrock', null, [{ role: 'model', content: [{ text: 'a' }] }]],
+    ]);
+    assert.equal(count, 1003);
+    assert.equal(refusals.length, 3, refusals.join('\n'));
   });
 });
 

@@ -155,17 +155,17 @@ describe('windows that grow', () => {
   });
 
   it('tell what the format adds where the provider publishes it', () => {
-    assert.deepEqual(PROVIDERS.map((provider) => new ProviderWindow(provider).overheadTokens(2)), [9, 0, 0, 0]);
+    assert.deepEqual(PROVIDERS.map((provider) => new ProviderWindow(provider).overheadTokens(2)), [9, 0, 0, 0, 0, 0]);
   });
 });
 
-/** The same bytes, but that Anthropic's last message may have grown at its end. */
+/** The same bytes, but that the last message of Anthropic or Bedrock may have grown at its end. */
 function assertKept(provider: Provider, before: Rendering, after: Rendering): void {
   assert.equal(after.system, before.system);
   const last = before.messages.length - 1;
   assert.deepEqual(after.messages.slice(0, last), before.messages.slice(0, last));
   const [was, is] = [before.messages[last] ?? '', after.messages[last] ?? ''];
-  if (provider === 'anthropic') assert.ok(is.startsWith(was.slice(0, -']}'.length)));
+  if (provider === 'anthropic' || provider === 'bedrock') assert.ok(is.startsWith(was.slice(0, -']}'.length)));
   else assert.equal(is, was);
 }
 

@@ -43,7 +43,8 @@ it('a file inside JSON that is sent as text is left out', () => {
 });
 
 describe('every layout', () => {
-  for (const layout of LAYOUTS) {
+  // A result of Gemini is never a bare text.
+  for (const layout of LAYOUTS.filter((each) => each !== 'gemini')) {
     const { call, result } = pairOf(layout, 'c1', 'here', 'fine');
     const stored: Stored[] = layout === 'ui' ? [asked, ['assistant', result]] : [asked, ['assistant', call], [layout === 'anthropic' ? 'user' : 'tool', result]];
     it(`${layout}: a call and its result reach every provider`, () => {

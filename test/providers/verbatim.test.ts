@@ -28,7 +28,7 @@ function sent(provider: Provider, store: Store): readonly Fields[] {
 }
 
 const contents = (provider: Provider, ...messages: Message[]): unknown[] =>
-  sent(provider, stored(...messages)).map(({ content }) => content);
+  sent(provider, stored(...messages)).map(({ content, parts }) => content ?? parts);
 
 it("an application's own part with the type name of a provider's is text", () => {
   const parts: Fields[] = [

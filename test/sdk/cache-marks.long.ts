@@ -101,3 +101,29 @@ test('answer() marks the end of the instructions and the question', async () => 
     }
   }
 });
+
+test("Bedrock's bytes return as bytes, and Gemini's contents as they came", async () => {
+  const bytes = Uint8Array.from(
+    Buffer.concat([Buffer.from('%PDF-\0'), Buffer.from(noise(100_000))]),
+  );
+  const call = { toolUse: { toolUseId: 'a', name: 'f', input: { bytes: 'text' } } };
+  const document = { document: { format: 'pdf', name: 'a', source: { bytes } } };
+  const messages = [
+    { role: 'user', content: [{ text: 'Hi' }] },
+    {
+      role: 'assistant',
+      content: [{ reasoningContent: { redactedContent: bytes.subarray(1, 9) } }, call],
+    },
+    { role: 'user', content: [{ toolResult: { toolUseId: 'a', content: [document] } }] },
+  ];
+  const chat = client.context('bedrock');
+  const { window } = await chat.append(messages, { window: { for: 'bedrock' } });
+  assert.deepEqual(window.messages, messages);
+  assert.deepEqual(await chat.window({ for: 'bedrock' }), window);
+  const content: { role?: string; parts?: { text?: string }[] } = {
+    role: 'model',
+    parts: [{ text: 'Yes' }],
+  };
+  const written = await chat.append(content, { window: { for: 'gemini' } });
+  assert.deepEqual(written.window.contents.at(-1), content);
+});

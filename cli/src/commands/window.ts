@@ -11,10 +11,11 @@ import { wholeNumber } from './ls.ts';
 type Explanation = components['schemas']['Explanation'];
 
 const EXPLAINED_MAX = 1000;
+const REQUEST_MEMBERS = ['system', 'instructions', 'systemInstruction', 'messages', 'input', 'contents'];
 
 interface Options {
   readonly explain?: true;
-  readonly for?: Provider | 'openai-responses';
+  readonly for?: Provider | 'openai-responses' | 'gemini';
   readonly atVersion?: number;
   readonly configRevision?: number;
   readonly budget?: number;
@@ -28,7 +29,7 @@ export function window(program: Command): void {
     .description('Show the window of a conversation: the messages that the model sees.')
     .argument('<id>', 'conversation')
     .option('--explain', 'for each message whether the model sees it, and why not')
-    .addOption(new Option('--for <provider>', 'print the JSON that this provider takes; with --explain, the parts that it leaves out').choices(['openai', 'anthropic', 'ai-sdk', 'openai-responses']))
+    .addOption(new Option('--for <provider>', 'print the JSON that this provider takes; with --explain, the parts that it leaves out').choices(['openai', 'anthropic', 'ai-sdk', 'openai-responses', 'gemini', 'bedrock']))
     .option('--at-version <version>', 'as it was at this version', wholeNumber)
     .option('--config-revision <revision>', 'with --at-version: with these later settings', wholeNumber)
     .option('--budget <tokens>', 'with another budget', wholeNumber)
@@ -38,15 +39,10 @@ export function window(program: Command): void {
       if (options.explain === true) return explain(client, id, options, isJson(command));
       const query = { at_version: options.atVersion, config_revision: options.configRevision, budget_tokens: options.budget };
       const context = client.context(id);
-      if (options.for === 'openai-responses') {
-        const answer = await context.window({ ...query, for: options.for });
-        const { instructions, input } = answer;
-        return isJson(command) ? printJson(answer) : print(JSON.stringify({ instructions, input }, null, 2));
-      }
       if (options.for !== undefined) {
-        const answer = await context.window({ ...query, for: options.for });
-        const { messages, system } = answer;
-        return isJson(command) ? printJson(answer) : print(JSON.stringify(system === undefined ? { messages } : { system, messages }, null, 2));
+        // As JSON: the client's window() would turn Bedrock's files into bytes.
+        const answer: Record<string, unknown> = await client.request({ path: `/contexts/${encodeURIComponent(id)}/context`, query: { ...query, for: options.for } });
+        return isJson(command) ? printJson(answer) : print(JSON.stringify(Object.fromEntries(REQUEST_MEMBERS.map((name) => [name, answer[name]])), null, 2));
       }
       const window = await context.window({ ...query, attachments: 'links' });
       if (isJson(command)) return printJson(window);

@@ -2,6 +2,7 @@
  * Content of foreign messages as parts. A layout that the server's renderer reads stays as it is;
  * only the others are translated.
  */
+import { asTyped, DOCUMENT_TYPES } from '../../../src/base/native-parts.ts';
 import { partType } from '../../../src/contexts/index.ts';
 import { fromVersion4, isOfVersion4 } from '../../../sdk/src/adapters/mastra/ai-sdk-4.ts';
 import {
@@ -16,14 +17,6 @@ import {
   type Json,
 } from './fields.ts';
 import { Refusal } from './format.ts';
-
-const DOCUMENT_TYPES = new Map<unknown, string>([
-  ['pdf', 'application/pdf'],
-  ['txt', 'text/plain'],
-  ['md', 'text/markdown'],
-  ['csv', 'text/csv'],
-  ['html', 'text/html'],
-]);
 
 export function textPart(text: unknown): Json {
   return { type: 'text', text };
@@ -117,7 +110,7 @@ function untypedPart(part: Json): Json | null {
     );
     return { toolResult: { ...result, content: readParts(blocks) } };
   }
-  if (typeof partType(part) === 'string') return part;
+  if (typeof partType(part) === 'string' && asTyped(part) === null) return part;
   const fields = new Fields(part);
   for (const name of ['functionCall', 'functionResponse']) {
     const value = fields.take(name.toLowerCase());

@@ -221,7 +221,7 @@ export interface components {
         NewMessage: {
             role: string;
             parts?: ({
-                /** Required, except in parts of Pydantic AI and in calls and results of Gemini and Bedrock. */
+                /** Required, except in parts of Pydantic AI, Gemini and Bedrock. */
                 type?: string;
             } & {
                 [key: string]: unknown;
@@ -268,7 +268,7 @@ export interface components {
             id?: string;
             role: string;
             parts: ({
-                /** Required, except in parts of Pydantic AI and in calls and results of Gemini and Bedrock. */
+                /** Required, except in parts of Pydantic AI, Gemini and Bedrock. */
                 type?: string;
             } & {
                 [key: string]: unknown;
@@ -362,6 +362,34 @@ export interface components {
             prefix_hash?: string;
             stable_since_version?: number;
             prompt_cache_key?: string;
+            overhead_tokens: number;
+        } & {
+            [key: string]: unknown;
+        };
+        /** Answer with for=gemini: as Window, with Gemini's contents. */
+        GeminiWindow: {
+            version: number;
+            config_revision?: number;
+            /** System prompt, as a Content. */
+            systemInstruction?: {
+                [key: string]: unknown;
+            };
+            contents: {
+                [key: string]: unknown;
+            }[];
+            used_tokens?: number;
+            needs_compaction?: boolean;
+            token_budget?: number;
+            segments?: {
+                /** @enum {string} */
+                type: "summary" | "live";
+                from_seq: number;
+                to_seq: number;
+            }[];
+            truncated?: boolean;
+            over_budget?: boolean;
+            prefix_hash?: string;
+            stable_since_version?: number;
             overhead_tokens: number;
         } & {
             [key: string]: unknown;
@@ -999,7 +1027,7 @@ export interface operations {
         parameters: {
             query?: {
                 /** Messages in this provider's request shape; absent: as stored. */
-                for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses";
+                for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses" | "gemini" | "bedrock";
                 /** With for: adds marks for the provider's prompt cache; absent: off. */
                 cache?: "5m" | "1h" | "off";
                 /** Replaces token_budget for this answer. */
@@ -1047,7 +1075,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["Window"] | components["schemas"]["ProviderWindow"] | components["schemas"]["ResponsesWindow"] | components["schemas"]["Explanation"];
+                    "application/json": components["schemas"]["Window"] | components["schemas"]["ProviderWindow"] | components["schemas"]["ResponsesWindow"] | components["schemas"]["GeminiWindow"] | components["schemas"]["Explanation"];
                 };
             };
         };

@@ -1,5 +1,6 @@
 /** One conversation: each method is one call of the API, with its names, see docs/api.md. */
 import type { components } from './api.ts';
+import { withBytes } from './blobs.ts';
 import { compactWith } from './compaction.ts';
 import { ContextFeed } from './context-feed.ts';
 import { Draft, type Append } from './draft.ts';
@@ -7,8 +8,8 @@ import { FastpacaError } from './errors.ts';
 import { Subscription } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
 import type {
-  Appended, AppendedList, AppendOptions, AskWindow, Calibration, CallOptions, CompactOptions, CompactWithOptions, ContextInfo, Costs, CostsOptions, DraftOptions, FindOptions, ForkOptions, FoundMessage, Frame, Message, MessagesOptions,
-  MessageInput, Provider, ProviderWindow, ResponsesWindow, RewindOptions, Settings, StreamOptions, Summarise, TailOptions, Token, TokenOptions, Usage, Window, WindowOptions, WindowRequest, WithWindow,
+  Appended, AppendedList, AppendOptions, AskWindow, Calibration, CallOptions, CompactOptions, CompactWithOptions, ContextInfo, Costs, CostsOptions, DraftOptions, FindOptions, ForkOptions, FoundMessage, Frame, GeminiWindow, Message, MessagesOptions,
+  MessageInput, Provider, ProviderWindow, ResponsesWindow, ReturnedMessage, RewindOptions, Settings, StreamOptions, Summarise, TailOptions, Token, TokenOptions, Usage, Window, WindowOptions, WindowRequest, WithWindow,
 } from './types.ts';
 import { write } from './write.ts';
 
@@ -43,27 +44,29 @@ export class Context {
   }
 
   /** Appends one message, or several at once. The first append creates the context, with the settings of this object. */
-  append<const W extends WindowRequest>(message: MessageInput, options: AppendOptions & AskWindow<W>): Promise<Appended & WithWindow<W>>;
-  append<const W extends WindowRequest>(messages: readonly MessageInput[], options: AppendOptions & AskWindow<W>): Promise<AppendedList & WithWindow<W>>;
-  append(message: MessageInput, options?: AppendOptions): Promise<Appended>;
-  append(messages: readonly MessageInput[], options?: AppendOptions): Promise<AppendedList>;
-  append(messages: MessageInput | readonly MessageInput[], options: AppendOptions = {}): Promise<Appended | AppendedList> {
+  append<const W extends WindowRequest>(message: MessageInput | ReturnedMessage, options: AppendOptions & AskWindow<W>): Promise<Appended & WithWindow<W>>;
+  append<const W extends WindowRequest>(messages: readonly (MessageInput | ReturnedMessage)[], options: AppendOptions & AskWindow<W>): Promise<AppendedList & WithWindow<W>>;
+  append(message: MessageInput | ReturnedMessage, options?: AppendOptions): Promise<Appended>;
+  append(messages: readonly (MessageInput | ReturnedMessage)[], options?: AppendOptions): Promise<AppendedList>;
+  append(messages: object, options: AppendOptions = {}): Promise<Appended | AppendedList> {
     return this.#append(`${this.#path}/messages`, messages, options, { create: this.#settings === null || settingsBody(this.#settings) });
   }
 
   /** The messages to send to the model, within the token budget. `for`: in the request format of a provider. */
   window(options: WindowOptions & { readonly for: Provider }): Promise<ProviderWindow>;
   window(options: WindowOptions & { readonly for: 'openai-responses' }): Promise<ResponsesWindow>;
+  window(options: WindowOptions & { readonly for: 'gemini' }): Promise<GeminiWindow>;
   window(options?: WindowOptions): Promise<Window>;
-  window({ signal, ...query }: WindowOptions & { readonly for?: Provider | 'openai-responses' } = {}): Promise<Window | ProviderWindow | ResponsesWindow> {
-    return this.#send({ path: '/context', query, signal });
+  async window({ signal, ...query }: WindowOptions & { readonly for?: Provider | 'openai-responses' | 'gemini' } = {}): Promise<Window | ProviderWindow | ResponsesWindow | GeminiWindow> {
+    return withBytes(await this.#send({ path: '/context', query, signal }), query);
   }
 
   /** The same as `window`. */
   context(options: WindowOptions & { readonly for: Provider }): Promise<ProviderWindow>;
   context(options: WindowOptions & { readonly for: 'openai-responses' }): Promise<ResponsesWindow>;
+  context(options: WindowOptions & { readonly for: 'gemini' }): Promise<GeminiWindow>;
   context(options?: WindowOptions): Promise<Window>;
-  context(options?: WindowOptions): Promise<Window | ProviderWindow | ResponsesWindow> {
+  context(options?: WindowOptions): Promise<Window | ProviderWindow | ResponsesWindow | GeminiWindow> {
     return this.window(options);
   }
 
@@ -115,7 +118,7 @@ export class Context {
   }
 
   /** Replaces one message at its place. */
-  replace(message: number | string, by: MessageInput, { signal, if_version }: CallOptions & { readonly if_version?: number | undefined } = {}): Promise<Appended> {
+  replace(message: number | string, by: MessageInput | ReturnedMessage, { signal, if_version }: CallOptions & { readonly if_version?: number | undefined } = {}): Promise<Appended> {
     const repeat = if_version === undefined ? 'always' : 'guarded';
     return this.#send({ method: 'PUT', path: messagePath(message), body: { message: by, if_version }, signal, repeat });
   }
@@ -132,9 +135,9 @@ export class Context {
   }
 
   /** Takes back all messages after `to_seq` and appends others, in one step. */
-  rewind<const W extends WindowRequest>(to_seq: number, messages: readonly MessageInput[], options: RewindOptions & AskWindow<W>): Promise<AppendedList & WithWindow<W>>;
-  rewind(to_seq: number, messages?: readonly MessageInput[], options?: RewindOptions): Promise<AppendedList>;
-  rewind(to_seq: number, messages: readonly MessageInput[] = [], { signal, idempotency_key, erase, if_version, window }: RewindOptions & Partial<AskWindow> = {}): Promise<AppendedList> {
+  rewind<const W extends WindowRequest>(to_seq: number, messages: readonly (MessageInput | ReturnedMessage)[], options: RewindOptions & AskWindow<W>): Promise<AppendedList & WithWindow<W>>;
+  rewind(to_seq: number, messages?: readonly (MessageInput | ReturnedMessage)[], options?: RewindOptions): Promise<AppendedList>;
+  rewind(to_seq: number, messages: readonly (MessageInput | ReturnedMessage)[] = [], { signal, idempotency_key, erase, if_version, window }: RewindOptions & Partial<AskWindow> = {}): Promise<AppendedList> {
     return write(this.#transport, this.#path, { method: 'POST', path: `${this.#path}/rewind`, query: { erase }, headers: keyed(idempotency_key), body: { to_seq, messages, if_version, window }, signal });
   }
 
@@ -205,7 +208,7 @@ export class Context {
   }
 
   readonly #append: Append = (path, messages, { signal, idempotency_key, ...options }, more = {}) => {
-    const body = { ...(isList(messages) ? { messages } : { message: messages }), ...options, ...more };
+    const body = { ...(Array.isArray(messages) ? { messages } : { message: messages }), ...options, ...more };
     return write(this.#transport, this.#path, { method: 'POST', path, headers: keyed(idempotency_key), body, signal });
   };
 }
@@ -232,8 +235,4 @@ function keyed(key: string = randomId()): Record<string, string> {
 /** 32 hexadecimal digits. Browsers have randomUUID only on secure pages. */
 export function randomId(): string {
   return crypto.randomUUID?.().replaceAll('-', '') ?? Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, '0')).join('');
-}
-
-function isList(messages: MessageInput | readonly MessageInput[]): messages is readonly MessageInput[] {
-  return Array.isArray(messages);
 }

@@ -2,7 +2,7 @@
 import { FastpacaError, hasCode } from './errors.ts';
 import { Subscription, type Feed, type ServerEvent } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
-import type { AppendOptions, AskWindow, Appended, AppendedList, CallOptions, DraftOptions, MessageInput, WindowRequest, WithWindow } from './types.ts';
+import type { AppendOptions, AskWindow, Appended, AppendedList, CallOptions, DraftOptions, MessageInput, ReturnedMessage, WindowRequest, WithWindow } from './types.ts';
 
 /** Chunks of one call. */
 const CHUNKS_MAX = 1000;
@@ -15,7 +15,7 @@ const SILENCE_MS_MAX = 15 * 60_000;
 const TTL_SECONDS_DEFAULT = 60;
 
 /** Appends messages at a path, as the context does. */
-export type Append = (path: string, messages: MessageInput | readonly MessageInput[], options: AppendOptions, more?: object) => Promise<Appended | AppendedList>;
+export type Append = (path: string, messages: object, options: AppendOptions, more?: object) => Promise<Appended | AppendedList>;
 
 /** An answer that is stored while it is written, from `context.draft()`. */
 export class Draft {
@@ -71,11 +71,11 @@ export class Draft {
   }
 
   /** Appends the final messages and ends the draft, both or neither. */
-  finish<const W extends WindowRequest>(message: MessageInput, options: Omit<AppendOptions, 'upsert'> & AskWindow<W>): Promise<Appended & WithWindow<W>>;
-  finish<const W extends WindowRequest>(messages: readonly MessageInput[], options: Omit<AppendOptions, 'upsert'> & AskWindow<W>): Promise<AppendedList & WithWindow<W>>;
-  finish(message: MessageInput, options?: Omit<AppendOptions, 'upsert'>): Promise<Appended>;
-  finish(messages: readonly MessageInput[], options?: Omit<AppendOptions, 'upsert'>): Promise<AppendedList>;
-  async finish(messages: MessageInput | readonly MessageInput[], options: AppendOptions = {}): Promise<Appended | AppendedList> {
+  finish<const W extends WindowRequest>(message: MessageInput | ReturnedMessage, options: Omit<AppendOptions, 'upsert'> & AskWindow<W>): Promise<Appended & WithWindow<W>>;
+  finish<const W extends WindowRequest>(messages: readonly (MessageInput | ReturnedMessage)[], options: Omit<AppendOptions, 'upsert'> & AskWindow<W>): Promise<AppendedList & WithWindow<W>>;
+  finish(message: MessageInput | ReturnedMessage, options?: Omit<AppendOptions, 'upsert'>): Promise<Appended>;
+  finish(messages: readonly (MessageInput | ReturnedMessage)[], options?: Omit<AppendOptions, 'upsert'>): Promise<AppendedList>;
+  async finish(messages: object, options: AppendOptions = {}): Promise<Appended | AppendedList> {
     await this.#flush().catch((error: unknown) => {
       // The final messages do not depend on the chunks.
       if (!hasCode(error, 'payload_too_large') || this.#offset === null) throw error;

@@ -1,4 +1,5 @@
 /** Sends requests to the nodes, and repeats those that may be repeated. The rest of the package knows calls, not attempts. */
+import { withBase64 } from './blobs.ts';
 import { dispatch, dispatcherOf, type Answer, type Request } from './direct.ts';
 import { FastpacaError, refusal } from './errors.ts';
 import { groupIn, Routes } from './routes.ts';
@@ -123,7 +124,7 @@ export class Transport {
     // fetch resolves such segments, so the call would reach another context.
     if (/\/\.\.?(\/|$)/.test(call.path)) throw new FastpacaError(`An id in ${call.path} is "." or "..", which a URL cannot hold. Use another id.`, { code: 'invalid_request', status: 400 });
     // The caller may change its objects meanwhile, and a repeated call must be the same.
-    const body = call.body === undefined ? null : JSON.stringify(call.body);
+    const body = call.body === undefined ? null : JSON.stringify(withBase64(call.body));
     /** When each node may be asked again. */
     const readyAt = new Map<string, number>();
     let isUnknown = false;

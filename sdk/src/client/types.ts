@@ -25,9 +25,16 @@ export interface NewMessage extends Optional<Pick<Schemas['NewMessage'], 'token_
   readonly metadata?: object | undefined;
 }
 
-/** A message to write. Parts of Pydantic AI, and tool parts of Gemini and Bedrock, need no `type`. */
+/** A message to write. Parts of Pydantic AI, Gemini and Bedrock need no `type`. */
 export interface MessageInput extends Omit<NewMessage, 'parts'> {
   readonly parts?: readonly (NewPart | { readonly [field: string]: unknown })[] | undefined;
+}
+
+/** A `Content` of @google/genai or a `Message` of the AWS SDK, whose types make every field optional. */
+export interface ReturnedMessage extends Omit<MessageInput, 'role' | 'parts' | 'content'> {
+  readonly role?: string | undefined;
+  readonly parts?: readonly object[] | undefined;
+  readonly content?: readonly object[] | undefined;
 }
 
 /** A part that was written without a `type` is also read without one. */
@@ -58,7 +65,7 @@ export interface WindowMessage extends Schema<'Message'> {
 export interface Window extends Schema<'Window'> {
   messages: WindowMessage[];
 }
-/** `messages` and `system` have the types of the provider's package. */
+/** `messages` and `system` have the types of the provider's package. For Bedrock, files are bytes. */
 export interface ProviderWindow extends Omit<Window, 'messages'> {
   readonly messages: any[];
   readonly system?: any;
@@ -74,6 +81,12 @@ export interface ResponsesWindow extends WindowFacts {
   readonly instructions?: string;
   /** With `cache`, for OpenAI's parameter of this name. */
   readonly prompt_cache_key?: string;
+  readonly overhead_tokens: number;
+}
+/** `contents` and `config.systemInstruction` are for `ai.models.generateContent()`. */
+export interface GeminiWindow extends WindowFacts {
+  readonly contents: any[];
+  readonly systemInstruction?: any;
   readonly overhead_tokens: number;
 }
 type Found = AnswerOf<'searchMessages', 200>['results'][number];
@@ -103,19 +116,19 @@ export interface RewindOptions extends Omit<AppendOptions, 'upsert'> {
   readonly erase?: boolean | undefined;
 }
 /** `true`, or options as those of `window()`. */
-export type WindowRequest = true | (Pick<WindowOptions, 'cache' | 'budget_tokens' | 'full' | 'attachments'> & { readonly for?: Provider | 'openai-responses' | undefined });
+export type WindowRequest = true | (Pick<WindowOptions, 'cache' | 'budget_tokens' | 'full' | 'attachments'> & { readonly for?: Provider | 'openai-responses' | 'gemini' | undefined });
 export interface AskWindow<W extends WindowRequest = WindowRequest> {
   /** Also returns the window as it is right after this write, in the same call. */
   readonly window: W;
 }
 export interface WithWindow<W extends WindowRequest> {
-  readonly window: W extends { readonly for: 'openai-responses' } ? ResponsesWindow : W extends { readonly for: string } ? ProviderWindow : Window;
+  readonly window: W extends { readonly for: 'openai-responses' } ? ResponsesWindow : W extends { readonly for: 'gemini' } ? GeminiWindow : W extends { readonly for: string } ? ProviderWindow : Window;
 }
 export interface MessagesOptions extends CallOptions, QueryOf<'getMessages'> {}
 export interface TailOptions extends CallOptions, QueryOf<'getTail'> {}
 export interface WindowOptions extends CallOptions, Omit<QueryOf<'getWindow'>, 'for' | 'explain' | 'from_seq' | 'fold' | 'limit'> {}
 /** @inline */
-export type Provider = Exclude<QueryOf<'getWindow'>['for'], 'openai-responses' | undefined>;
+export type Provider = Exclude<QueryOf<'getWindow'>['for'], 'openai-responses' | 'gemini' | undefined>;
 export interface CompactOptions extends CallOptions, Omit<Optional<BodyOf<'compact'>>, 'replacement'> {}
 /** Returns the summary of the messages, which begin with the last summary if there is one. It must stop on the signal. */
 export type Summarise = (messages: readonly WindowMessage[], signal: AbortSignal) => string | PromiseLike<string>;

@@ -1,4 +1,5 @@
 /** Sends a write, and makes sure that its answer has the window if it asks for one. */
+import { withBytes } from './blobs.ts';
 import { FastpacaError } from './errors.ts';
 import type { Call, Transport } from './transport.ts';
 
@@ -26,13 +27,17 @@ async function withWindow(transport: Transport, context: string, call: Write): P
     if (!isOlderNode || error.path !== 'window') throw error;
     return transport.send<Written>({ ...call, body: { ...call.body, window: undefined } });
   });
-  if (answer.window !== undefined) return answer;
+  const options = call.body['window'] as object;
+  if (answer.window !== undefined) return { ...answer, window: withBytes(answer.window, options) };
   const { window_error: _reason, ...written } = answer;
-  const query = { ...(call.body['window'] as object), at_version: written.version };
+  const query = { ...options, at_version: written.version };
   try {
     return {
       ...written,
-      window: await transport.send({ path: `${context}/context`, query, signal: call.signal }),
+      window: withBytes(
+        await transport.send({ path: `${context}/context`, query, signal: call.signal }),
+        options,
+      ),
     };
   } catch (error) {
     if (!(error instanceof FastpacaError)) throw error;

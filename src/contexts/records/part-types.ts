@@ -1,8 +1,9 @@
 /**
- * Recognises parts whose layout has no `type`: all of Pydantic AI, and calls and results of Gemini and Bedrock Converse. They are
+ * Recognises parts whose layout has no `type`: those of Pydantic AI, Gemini and Bedrock Converse. They are
  * stored unchanged, so that they can go back to where they came from.
  */
 import { isObject, type JsonObject } from '../../base/json.ts';
+import { asTyped } from '../../base/native-parts.ts';
 
 export const TOOL_MEMBERS: readonly string[] = [
   'functionCall',
@@ -30,7 +31,11 @@ const TEXT_KINDS: ReadonlySet<unknown> = new Set(['text-content', 'structured-co
 /** The `type` of a part, or its equivalent. Appends refuse a part for which it is no string. */
 export function partType(part: JsonObject): unknown {
   if (part['type'] !== undefined) return part['type'];
-  return part['part_kind'] ?? TOOL_MEMBERS.find((name) => isObject(part[name]));
+  return (
+    part['part_kind'] ??
+    TOOL_MEMBERS.find((name) => isObject(part[name])) ??
+    asTyped(part)?.['type']
+  );
 }
 
 /** Clients may have copied `part_kind` to `type`. */

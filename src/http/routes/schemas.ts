@@ -1,4 +1,5 @@
 /** Schemas that several calls share: parameters, pages, error lists, and the named schemas of the OpenAPI document. */
+import { CONTENT_MEMBERS } from '../../base/native-parts.ts';
 import { TOOL_MEMBERS } from '../../contexts/index.ts';
 import { ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../../base/message-limits.ts';
 import { closed, POLICIES, PUT_BODY } from '../../ingest/index.ts';
@@ -95,12 +96,13 @@ export const calibration = {
 
 const typeName = { type: 'string', maxLength: PART_TYPE_BYTES_MAX } as const;
 const withField = (name: string, schema: object): object => ({ properties: { [name]: schema }, required: [name] });
+const SNAKE_CASE_MEMBERS = ['function_call', 'function_response', 'inline_data', 'file_data', 'executable_code', 'code_execution_result', 'tool_call', 'tool_response', 'thought_signature'];
 const part = {
   type: 'object',
-  properties: { type: { ...typeName, description: 'Required, except in parts of Pydantic AI and in calls and results of Gemini and Bedrock.' } },
+  properties: { type: { ...typeName, description: 'Required, except in parts of Pydantic AI, Gemini and Bedrock.' } },
   additionalProperties: true,
   // A condition, since generators of client types would make a union of a plain anyOf.
-  if: { anyOf: [withField('part_kind', typeName), ...TOOL_MEMBERS.map((name) => withField(name, { type: 'object' }))] },
+  if: { anyOf: [withField('part_kind', typeName), ...TOOL_MEMBERS.map((name) => withField(name, { type: 'object' })), ...[...CONTENT_MEMBERS, ...SNAKE_CASE_MEMBERS].map((name) => withField(name, {}))] },
   else: { required: ['type'] },
 } as const;
 
@@ -239,6 +241,12 @@ export const COMPONENTS: readonly Component[] = [
     ...closed({ ...windowHead, instructions: { ...text, description: 'System text that opens the window.' }, input: listOf(anyObject), ...windowRest, prompt_cache_key: text, overhead_tokens: count }, ['version', 'input', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=openai-responses: as Window, with items of OpenAI's Responses API.",
+  },
+  {
+    $id: 'GeminiWindow',
+    ...closed({ ...windowHead, systemInstruction: { ...anyObject, description: 'System prompt, as a Content.' }, contents: listOf(anyObject), ...windowRest, overhead_tokens: count }, ['version', 'contents', 'overhead_tokens']),
+    additionalProperties: true,
+    description: "Answer with for=gemini: as Window, with Gemini's contents.",
   },
   {
     $id: 'Cluster',

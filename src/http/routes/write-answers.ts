@@ -15,7 +15,9 @@ export const WINDOW_FIELD = {
 } as const;
 
 export const WINDOW_ANSWER = {
-  window: { oneOf: [ref('Window'), ref('ProviderWindow'), ref('ResponsesWindow')] },
+  window: {
+    oneOf: [ref('Window'), ref('ProviderWindow'), ref('ResponsesWindow'), ref('GeminiWindow')],
+  },
   window_error: ref('Error'),
 } as const;
 

@@ -19,6 +19,7 @@ import { Encoding } from './tokens.ts';
 import { RankTable, buildRankTable } from './tokens-table.ts';
 import type { MessageDraft, PartDraft } from '../messages.ts';
 import type { EncodingName } from './models.ts';
+import { asTyped } from '../../base/native-parts.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
 
 export const NESTED_MEDIA_CHARS = 4000;
@@ -31,6 +32,7 @@ const REFERENCE_START = referenceText('');
 export const MEDIA_TYPES: ReadonlySet<unknown> = new Set(['image', 'image_url', 'input_image', 'file', 'input_file', 'document', 'audio', 'input_audio', 'video', 'input_video', 'media', 'image-data', 'file-data', 'computer_screenshot']);
 /** Types of items of the Responses API and the Agents SDKs. `tool_call` and its relatives are LangChain's. */
 const ITEM = /^(?:message|reasoning|compaction|program|(?:program|tool_search)_output|mcp_(?:list_tools|approval_\w+)|(?!(?:invalid_|server_)?tool_call$)\w+_call(?:_output|_result)?)$/;
+const NATIVE_RESULTS: ReadonlySet<string> = new Set(['functionResponse', 'toolResult']);
 const BOOKKEEPING: ReadonlySet<string> = new Set(['id', 'call_id', 'callId', 'status']);
 /** Cached pieces per generation and encoding: a few MB. */
 const CACHE_ENTRIES = 32_768;
@@ -40,13 +42,20 @@ export function estimate(drafts: readonly MessageDraft[], count: (text: string) 
   return drafts.map(({ roleText, roleKind, idText, partsText, metadataText, parts, tokenCount, givenMs }) => {
     let sum = 0;
     const counted = parts.map((part) => {
-      const tokens = partTokens(part, count, format < FLOOR_FORMAT);
+      const tokens = partTokens(asCounted(part), count, format < FLOOR_FORMAT);
       sum += tokens;
       return { start: part.start, end: part.end, kind: part.kind, role: part.role, callId: part.callId, tokens };
     });
     const isGiven = tokenCount !== -1;
     return { roleText, roleKind, idText, partsText, metadataText, parts: counted, tokens: isGiven ? tokenCount : sum, tokensGiven: isGiven, givenMs };
   });
+}
+
+/** A part of Gemini or Bedrock in a layout with a `type`, and without Gemini's signature. */
+function asCounted(part: PartDraft): PartDraft {
+  if (part.value['type'] !== undefined) return part;
+  const { thoughtSignature: _, ...unsigned } = part.value;
+  return { ...part, value: asTyped(part.value) ?? unsigned };
 }
 
 function partTokens(part: PartDraft, count: (text: string) => number, isLegacy: boolean): number {
@@ -63,7 +72,7 @@ function partTokens(part: PartDraft, count: (text: string) => number, isLegacy: 
     const readable = json.replace(ENCRYPTED, '');
     return count(readable) + Math.ceil((json.length - readable.length) / ENCRYPTED_CHARS_PER_TOKEN);
   }
-  let json = part.end - part.start <= NESTED_MEDIA_CHARS ? JSON.stringify(value) : null;
+  let json = part.end - part.start <= NESTED_MEDIA_CHARS && (isLegacy || !NATIVE_RESULTS.has(part.kind)) ? JSON.stringify(value) : null;
   const media = json === null || json.includes(REFERENCE_START) ? removeMedia(value, isLegacy) : 0;
   if (json === null || media > 0) json = JSON.stringify(value);
   const isText = isLegacy || part.role === PartRole.call || part.kind === 'message';
@@ -115,9 +124,11 @@ function removeMedia(part: object, isLegacy: boolean): number {
   const open = [part];
   const visit = (holder: object, key: string | number, value: unknown): void => {
     if (typeof value !== 'object' || value === null) return;
-    if (!('type' in value && MEDIA_TYPES.has(value.type))) {
+    const native = isLegacy || !isObject(value) || !Array.isArray(holder) ? null : asTyped(value);
+    const block: object = native ?? value;
+    if (!('type' in block && MEDIA_TYPES.has(block.type))) {
       open.push(value);
-    } else if ((isLegacy || documentText(value) === null) && isLong(JSON.stringify(value))) {
+    } else if ((isLegacy || documentText(block) === null) && (native !== null || isLong(JSON.stringify(value)))) {
       Reflect.set(holder, key, undefined);
       media += 1;
     }

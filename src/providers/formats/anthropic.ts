@@ -1,6 +1,6 @@
 /** Anthropic's Messages API: `system` and `messages`, whose roles alternate. Pages are at platform.claude.com, types in @anthropic-ai/sdk. */
 import { asStored, citationsOf, contentBlock, mediaBlock, noteSources, resultBlock } from './anthropic-blocks.ts';
-import { isOpaque } from '../content.ts';
+import { bedrockSeal, isOpaque } from '../content.ts';
 import { OPENING, isClientCall, isSigned, mediaNote, withoutTrailingSpace } from '../conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, Content, ProviderFormat, ReasoningContent, Rendering, Sent, Turn } from '../conversation.ts';
 import { ANTHROPIC_FILES } from '../file-limits.ts';
@@ -29,8 +29,8 @@ export const anthropic: ProviderFormat = {
   idUnitsMax: 40,
   fileLimits: ANTHROPIC_FILES,
   sendsFile: (media, { isAnswer }) => !isAnswer && mediaBlock(media) !== null,
-  // ThinkingBlockParam requires the signature.
-  acceptsReasoning: isSigned,
+  // ThinkingBlockParam requires the signature. One of Bedrock may be another model's.
+  acceptsReasoning: (item) => isSigned(item) && bedrockSeal(item.part) === null,
   thinkingLayout: 'blocks',
   // Members of BetaContentBlock that no other provider has.
   isVerbatim: (part) => (['fallback', 'mcp_tool_listing'].includes(part.kind) ? isOpaque(part) : part.kind === 'connector_text' || (part.kind === 'container_upload' && 'file_id' in part.value)),
@@ -136,7 +136,7 @@ class AnthropicWriter {
 }
 
 /** No text may stand between calls and their results. As in @ai-sdk/anthropic, calls move behind text but not behind thinking. */
-function textBeforeCalls(items: readonly AssistantItem[]): readonly AssistantItem[] {
+export function textBeforeCalls(items: readonly AssistantItem[]): readonly AssistantItem[] {
   const stretches: AssistantItem[][] = [[]];
   for (const item of items) {
     if (item.type === 'reasoning') stretches.push([]);

@@ -7,17 +7,29 @@
  */
 import { assertAiSdk } from './ai-sdk.ts';
 import { assertAnthropic } from './anthropic.ts';
+import { assertBedrock } from './bedrock.ts';
+import { assertGemini } from './gemini.ts';
 import { assertWellFormed, fields, type Json, type Request } from './json.ts';
 import { assertOpenAIResponses } from './openai-responses.ts';
 import { assertOpenAI } from './openai.ts';
 
-export { assertAiSdk, assertAnthropic, assertOpenAI, assertOpenAIResponses, type Request };
+export {
+  assertAiSdk,
+  assertAnthropic,
+  assertBedrock,
+  assertGemini,
+  assertOpenAI,
+  assertOpenAIResponses,
+  type Request,
+};
 
 export const RULES = {
   openai: assertOpenAI,
   'openai-responses': assertOpenAIResponses,
   anthropic: assertAnthropic,
   'ai-sdk': assertAiSdk,
+  gemini: assertGemini,
+  bedrock: assertBedrock,
 };
 
 /** A request as JSON texts. */
@@ -29,6 +41,15 @@ interface Rendering {
 /** A rendering as members of an answer's JSON object. */
 export function membersOf({ system, messages }: Rendering): string {
   return `${system === null ? '' : `"system":${system},`}"messages":[${messages.join(',')}]`;
+}
+
+/** The request in the parsed answer of a read, whatever the format calls its members. */
+export function requestIn(answer: Readonly<Record<string, unknown>>): Request {
+  const { system, instructions, systemInstruction, messages, input, contents } = answer;
+  return {
+    system: system ?? instructions ?? systemInstruction,
+    messages: messages ?? input ?? contents,
+  } as Request;
 }
 
 export function requestOf(rendering: Rendering): Request {

@@ -28,8 +28,11 @@ export class Claude {
   /** The block that each thinking block led to. */
   readonly #outputs = new Map<string, string>();
 
-  constructor(dice: Dice) {
+  readonly #hasServerTools: boolean;
+
+  constructor(dice: Dice, { hasServerTools = true } = {}) {
     this.#dice = dice;
+    this.#hasServerTools = hasServerTools;
   }
 
   /** Throws where the API answers 400. Returns the signatures in the request, and those that it would have accepted as well. */
@@ -108,7 +111,7 @@ export class Claude {
     think(0.85);
     // max_tokens
     if (content.length > 0 && dice.chance(0.02)) return content;
-    if (dice.chance(0.2)) {
+    if (this.#hasServerTools && dice.chance(0.2)) {
       const call = search();
       // pause_turn
       if (dice.chance(0.3)) return [...content, call];
@@ -126,7 +129,7 @@ export class Claude {
     const calls = dice.pick([0, 0, 1, 1, 2]);
     if (calls === 0 || dice.chance(0.4))
       content.push({ type: 'text', text: dice.name('Text') + dice.pick(['', '', '', '\n\n']) });
-    if (calls > 0 && dice.chance(0.05)) content.push(search());
+    if (calls > 0 && this.#hasServerTools && dice.chance(0.05)) content.push(search());
     for (let i = 0; i < calls; i++) {
       if (i > 0) think(0.5);
       content.push({
@@ -134,7 +137,7 @@ export class Claude {
         id: dice.name('toolu'),
         name: 'find',
         input: { n: i },
-        ...(dice.chance(0.3) ? { caller: { type: 'direct' } } : {}),
+        ...(this.#hasServerTools && dice.chance(0.3) ? { caller: { type: 'direct' } } : {}),
       });
     }
     return content;

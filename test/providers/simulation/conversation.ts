@@ -13,6 +13,7 @@ import type { Request } from '../rules/json.ts';
 import { Dice } from './dice.ts';
 import { assertFilled, assertFloor } from './floor.ts';
 import { assertOnlyMarksDiffer } from './marks.ts';
+import { toBedrock, toGemini } from './native.ts';
 import { routesOf, type Route, type Step, type Verdict } from './routes.ts';
 import { newMessage, Store, type Message } from './store.ts';
 
@@ -44,7 +45,7 @@ export async function simulate(
   trace?: (line: string) => void,
 ): Promise<void> {
   try {
-    await new Conversation(new Dice(seed), tally, trace).run();
+    await new Conversation(seed, tally, trace).run();
   } catch (error) {
     throw new Error(`seed ${seed}: ${error instanceof Error ? error.message : String(error)}`, {
       cause: error,
@@ -68,7 +69,8 @@ class Conversation {
   /** Contents before the edits so far. */
   #undo: (readonly [seq: number, Message])[] = [];
 
-  constructor(dice: Dice, tally: Tally, trace?: (line: string) => void) {
+  constructor(seed: number, tally: Tally, trace?: (line: string) => void) {
+    const dice = new Dice(seed);
     this.#dice = dice;
     this.#tally = tally;
     this.#trace = trace;
@@ -87,6 +89,14 @@ class Conversation {
       [ui],
       [...direct, sdkClaude, sdkGpt, ui],
     ]);
+    if (seed % 5 === 1) {
+      const [gemini, bedrock] = [toGemini(dice), toBedrock(dice)];
+      this.#routes = dice.pick([
+        [gemini],
+        [bedrock],
+        [gemini, bedrock, ...this.#routes.slice(0, 3)],
+      ]);
+    }
     this.#route = dice.pick(this.#routes);
   }
 
@@ -136,7 +146,7 @@ class Conversation {
       if (
         step.results.length > 0 &&
         step.sent.length > 0 &&
-        request.messages.at(-1)?.['role'] !== 'assistant' &&
+        !['assistant', 'model'].includes(String(request.messages.at(-1)?.['role'])) &&
         dice.chance(0.25)
       ) {
         written.push(...step.results);

@@ -77,7 +77,9 @@ export function assertFloor(store: Store, request: Request, budgetTokens: number
       row.roleKind === RoleKind.user && rowParts(row).every((p) => p.role !== PartRole.result),
   );
   assertShown('the question', question);
-  const answer = log.findLast(({ row }) => row.roleKind === RoleKind.assistant);
+  const answer = log.findLast(
+    ({ row }) => row.roleKind === RoleKind.assistant || row.roleKind === RoleKind.other,
+  );
   const step = unitsOf(log).find((unit) => answer !== undefined && unit.includes(answer)) ?? [];
   const room = countedBudget(budgetTokens ?? tokenBudget, rows.head);
   // skip_parts takes the tools of earlier turns on purpose.

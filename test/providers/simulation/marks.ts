@@ -13,6 +13,7 @@ export function unmarked(json: string): string {
     if (name === 'system' && isFields(value)) return value['content'];
     const isOptions = ['providerOptions', 'anthropic', 'openai'].includes(name);
     if (isOptions && JSON.stringify(value) === '{}') return undefined;
+    if (Array.isArray(value)) value = value.filter((block) => block?.cachePoint === undefined);
     const only = name === 'content' && Array.isArray(value) && value.length === 1 ? value[0] : {};
     return Object.keys(only).join() === 'type,text' ? only.text : value;
   };
@@ -29,7 +30,7 @@ export function assertOnlyMarksDiffer(store: Store, query: Partial<WindowQuery>)
     marked,
   );
   assert.equal(store.text({ ...query, cacheTtl: undefined }), plain);
-  const marks = marked.match(/"(ephemeral|prompt_cache_breakpoint)"/g)?.length ?? 0;
+  const marks = marked.match(/"(ephemeral|cachePoint|prompt_cache_breakpoint)"/g)?.length ?? 0;
   assert.ok(marks <= 3, 'one mark is left for the caller');
   return marks;
 }

@@ -12,6 +12,7 @@ import type { ReadVerb, WindowQuery } from '../../../src/service/queries.ts';
 import { RenderCache } from '../../../src/service/render-cache.ts';
 import { read } from '../../../src/service/replica-reads.ts';
 import { append, MemoryRows, message, type Part } from '../../support/contexts-fixture.ts';
+import { requestIn } from '../rules/index.ts';
 import type { Fields, Request } from '../rules/json.ts';
 
 export interface Message {
@@ -116,8 +117,7 @@ export class Store {
   }
 
   request(provider: Provider, query: Partial<WindowQuery> = {}): Request {
-    const { system, instructions, messages, input } = JSON.parse(this.text({ ...query, provider }));
-    return { system: system ?? instructions, messages: messages ?? input };
+    return requestIn(JSON.parse(this.text({ ...query, provider })));
   }
 
   window(query: Partial<WindowQuery> = {}): readonly StoredMessage[] {

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import base64
 import secrets
 from collections.abc import Mapping
 from typing import Any
 
 from ._errors import FastpacaError
 from ._transport import Transport
-from ._types import NewMessage, NewMessages
+from ._types import Dumpable, NewMessage, NewMessages
+
+HOLDERS = {"messages", "content", "image", "document", "video", "audio", "source"}
+HOLDERS |= {"guardContent", "reasoningContent", "toolResult"}
+"""Members on the way from a window of Bedrock to a binary value. Tool data is not among them."""
 
 
 async def append(
     transport: Transport, path: str, message: NewMessage | NewMessages, idempotency_key: str | None, **options: Any
 ) -> Any:
-    body = {"message": message} if isinstance(message, Mapping) else {"messages": list(message)}
+    body = {"message": message} if isinstance(message, Mapping | Dumpable) else {"messages": list(message)}
     return await write(transport, path, {**body, **given(**options)}, headers=keyed(idempotency_key))
 
 
@@ -33,11 +38,12 @@ async def write(transport: Transport, path: str, body: dict[str, Any], **call: A
             raise
         written = await transport.send("POST", path, body=body, **call)
     if "window" in written:
-        return written
+        return written | {"window": with_bytes(written["window"], query)}
     written.pop("window_error", None)
     query["at_version"] = written["version"]
     try:
-        return written | {"window": await transport.send("GET", f"/contexts/{path.split('/')[2]}/context", query=query)}
+        read = await transport.send("GET", f"/contexts/{path.split('/')[2]}/context", query=query)
+        return written | {"window": with_bytes(read, query)}
     except FastpacaError as error:
         raise FastpacaError(
             f"The write was applied, but its window could not be read: {error}",
@@ -47,6 +53,25 @@ async def write(transport: Transport, path: str, body: dict[str, Any], **call: A
             outcome="unknown",
             details={"written": written},
         ) from error
+
+
+def with_bytes(window: Any, query: Mapping[str, Any]) -> Any:
+    """A window as the provider's SDK takes it: boto3 would encode base64 once more."""
+    if query.get("for") == "bedrock" and query.get("attachments") != "links":
+        _decode(window)
+    return window
+
+
+def _decode(value: Any) -> None:
+    if isinstance(value, list):
+        for each in value:
+            _decode(each)
+    elif isinstance(value, dict):
+        for name, member in value.items():
+            if name in ("bytes", "redactedContent"):
+                value[name] = base64.urlsafe_b64decode(member + "==")
+            elif name in HOLDERS:
+                _decode(member)
 
 
 def keyed(key: str | None) -> dict[str, str]:

@@ -7,7 +7,7 @@ import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Literal, overload
 
-from ._append import append, given, keyed, write
+from ._append import append, given, keyed, with_bytes, write
 from ._compaction import Messages, compact_with
 from ._draft import AsyncDraft
 from ._errors import FastpacaError
@@ -103,7 +103,7 @@ class AsyncContext:
         consistency: str | None = None,
     ) -> Window:
         """The messages to send to the model, within the token budget. ``for_``: in the request format of a provider."""
-        return await self._get(
+        window = await self._get(
             "/context",
             {
                 "for": for_,
@@ -119,6 +119,7 @@ class AsyncContext:
                 "consistency": consistency,
             },
         )
+        return with_bytes(window, {"for": for_, "attachments": attachments})
 
     async def messages(
         self,

@@ -3,6 +3,7 @@ attempts."""
 
 from __future__ import annotations
 
+import base64
 import copy
 import itertools
 import json
@@ -253,12 +254,21 @@ def backoff(attempt: int) -> float:
     return random.random() * min(BACKOFF_MAX, BACKOFF * 2 ** min(attempt, 10))
 
 
+def _json_of(value: Any) -> Any:
+    """Values of the providers' SDKs that JSON lacks: bytes, and objects of Pydantic."""
+    if isinstance(value, bytes | bytearray | memoryview):
+        return base64.b64encode(value).decode()
+    if hasattr(value, "model_dump"):
+        return value.model_dump(by_alias=True, exclude_none=True)
+    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+
+
 def encode(body: Any) -> bytes:
     try:
-        return json.dumps(body, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+        return json.dumps(body, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_json_of).encode()
     except UnicodeEncodeError:
         # Half a surrogate pair, as models cut them off, has no UTF-8.
-        return json.dumps(body, allow_nan=False, separators=(",", ":")).encode()
+        return json.dumps(body, allow_nan=False, separators=(",", ":"), default=_json_of).encode()
 
 
 def _target(path: str, query: Mapping[str, Any] | None) -> str:

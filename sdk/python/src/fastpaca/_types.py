@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, Protocol, TypedDict, runtime_checkable
 
-NewMessage = Mapping[str, Any]
+
+@runtime_checkable
+class Dumpable(Protocol):
+    """An object of Pydantic, such as a ``Content`` of google-genai."""
+
+    def model_dump(self) -> dict[str, Any]: ...
+
+
+NewMessage = Mapping[str, Any] | Dumpable
 """``{"role": …, "content": …}``, or ``parts`` instead of ``content``; also ``id``, ``metadata`` and ``token_count``."""
 NewMessages = Sequence[NewMessage]
-Provider = Literal["openai", "anthropic", "ai-sdk", "openai-responses"]
+Provider = Literal["openai", "anthropic", "ai-sdk", "openai-responses", "gemini", "bedrock"]
 Attachments = Literal["links"]
 WindowRequest = bool | Mapping[str, Any]
 """``True``, or ``for``, ``cache``, ``budget_tokens``, ``full`` and ``attachments`` as for a window."""
@@ -72,7 +80,11 @@ class _Window(TypedDict):
 
 class Window(_Window, total=False):
     system: Any
-    """System text, with ``for_="anthropic"`` and ``for_="ai-sdk"``."""
+    """System text, with ``for_="anthropic"``, ``"bedrock"`` and ``"ai-sdk"``."""
+    contents: list[Any]
+    """Instead of ``messages``, with ``for_="gemini"``."""
+    systemInstruction: Any
+    """System text, with ``for_="gemini"``."""
     input: list[Any]
     """Instead of ``messages``, with ``for_="openai-responses"``."""
     instructions: str

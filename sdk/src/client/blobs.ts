@@ -1,0 +1,51 @@
+/** Binary values in blocks of Bedrock Converse: bytes in the AWS SDK, base64 in JSON. */
+
+/** Members on the way from a body or a window to a binary value. Tool data is not among them. */
+const HOLDERS =
+  /^(messages?|replacement|content|parts|image|document|video|audio|source|guardContent|reasoningContent|toolResult)$/;
+const BLOBS = /^(bytes|redactedContent)$/;
+/** Below the limit of a call's arguments. */
+const CHUNK_BYTES = 8192;
+
+/** A request body with base64 in place of bytes. */
+export function withBase64(body: unknown): unknown {
+  return mapBlobs(body, (blob) => {
+    if (!ArrayBuffer.isView(blob)) return blob;
+    const bytes = new Uint8Array(blob.buffer, blob.byteOffset, blob.byteLength);
+    let binary = '';
+    for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
+      binary += String.fromCharCode(...bytes.subarray(at, at + CHUNK_BYTES));
+    return btoa(binary);
+  });
+}
+
+/** A window as the provider's SDK takes it. `options` are those of the read. */
+export function withBytes<T>(
+  window: T,
+  options: { readonly for?: unknown; readonly attachments?: unknown },
+): T {
+  if (options.for !== 'bedrock' || options.attachments === 'links') return window;
+  return mapBlobs(window, (blob) => {
+    const binary = atob(String(blob).replaceAll('-', '+').replaceAll('_', '/'));
+    const bytes = new Uint8Array(binary.length);
+    for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at);
+    return bytes;
+  }) as T;
+}
+
+/** Copies only what changes. */
+function mapBlobs(value: unknown, change: (blob: unknown) => unknown): unknown {
+  if (Array.isArray(value)) return value.map((each) => mapBlobs(each, change));
+  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value) || 'toJSON' in value)
+    return value;
+  let result = value;
+  for (const [name, member] of Object.entries(value)) {
+    const next = BLOBS.test(name)
+      ? change(member)
+      : HOLDERS.test(name)
+        ? mapBlobs(member, change)
+        : member;
+    if (next !== member) result = { ...result, [name]: next };
+  }
+  return result;
+}

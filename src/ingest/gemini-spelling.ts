@@ -1,0 +1,68 @@
+/**
+ * Gemini's parts as Python's model_dump() writes them, with snake_case and nulls. They are stored
+ * as the API returns them, so that all readers know one spelling.
+ */
+import { elementsOf, forEachMember, isObject, type JsonObject } from '../base/json.ts';
+import { GEMINI_MEMBERS } from '../base/native-parts.ts';
+import { partType } from '../contexts/index.ts';
+
+/** Members whose keys are the application's. */
+const DATA: readonly string[] = ['args', 'response', 'partMetadata'];
+
+/** The JSON text of a message in the API's spelling; null if it has that already. */
+export function inApiSpelling(message: JsonObject, textOf: () => string): string | null {
+  const { role, parts } = message;
+  // An answer that was blocked or cut off may lack its parts.
+  if (
+    role === 'model' &&
+    parts == null &&
+    Object.keys(message).every((name) => /^(role|parts)$/.test(name))
+  )
+    return '{"role":"model","parts":[]}';
+  if (!Array.isArray(parts) || !parts.some(isSnakeCase)) return null;
+  return withMembers(textOf(), (key, value) => {
+    if (JSON.parse(key) !== 'parts') return `${key}:${value}`;
+    return `${key}:${withElements(value, (part, i) => (isSnakeCase(parts[i]) ? respelled(part) : part))}`;
+  });
+}
+
+function isSnakeCase(part: unknown): part is JsonObject {
+  if (!isObject(part) || 'type' in part || 'part_kind' in part) return false;
+  // Earlier releases stored these as they came.
+  if (String(partType(part)).startsWith('function')) return false;
+  const isGemini = (name: string): boolean => name.includes('_') && GEMINI_MEMBERS.has(camel(name));
+  const { inlineData, fileData } = part;
+  return (
+    Object.keys(part).some(isGemini) ||
+    'mime_type' in Object(inlineData) ||
+    'file_uri' in Object(fileData)
+  );
+}
+
+/** The scanner has bounded the depth. */
+function respelled(json: string): string {
+  if (json.startsWith('[')) return withElements(json, respelled);
+  if (!json.startsWith('{')) return json;
+  return withMembers(json, (key, value) => {
+    const name = camel(String(JSON.parse(key)));
+    if (value === 'null') return null;
+    return `${/^\w+$/.test(name) ? `"${name}"` : key}:${DATA.includes(name) ? value : respelled(value)}`;
+  });
+}
+
+/** `change` takes and returns JSON text; null leaves a member out. */
+function withMembers(json: string, change: (key: string, value: string) => string | null): string {
+  const members: (string | null)[] = [];
+  forEachMember(json, (keyStart, keyEnd, start, end) => {
+    members.push(change(json.slice(keyStart, keyEnd), json.slice(start, end)));
+  });
+  return `{${members.filter((member) => member !== null).join()}}`;
+}
+
+function withElements(json: string, change: (element: string, index: number) => string): string {
+  return `[${elementsOf(json).map(({ start, end }, i) => change(json.slice(start, end), i))}]`;
+}
+
+function camel(name: string): string {
+  return name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase());
+}

@@ -1,0 +1,252 @@
+/**
+ * Amazon Bedrock's Converse: `system` and `messages`, whose roles alternate. Files are base64, as
+ * in its JSON. Shapes are those of botocore; other rules are errors that users report.
+ */
+import { DOCUMENT_TYPES, isBedrockBlock, asTyped } from '../../base/native-parts.ts';
+import { IMAGES, fileText } from '../content.ts';
+import {
+  OPENING,
+  isBlank,
+  isClientCall,
+  mediaNote,
+  withoutTrailingSpace,
+} from '../conversation.ts';
+import type {
+  AssistantItem,
+  AssistantTurn,
+  Call,
+  Content,
+  MediaContent,
+  ProviderFormat,
+  ReasoningContent,
+  Rendering,
+  Sent,
+  Turn,
+} from '../conversation.ts';
+import { BEDROCK_FILES } from '../file-limits.ts';
+import { toolName } from '../ids.ts';
+import {
+  elementTexts,
+  isObject,
+  memberText,
+  objectOf,
+  objectsOf,
+  quote,
+  stringOf,
+  withMembers,
+} from '../json.ts';
+import type { JsonObject, StoredPart } from '../json.ts';
+import { nativeOf } from '../native.ts';
+import { sentItems } from '../omissions.ts';
+import { contentOf, outcomeOf } from '../tools.ts';
+import { textBeforeCalls } from './anthropic.ts';
+
+const NAME_UNITS_MAX = 64;
+/** Of 200; the rest is for the number of a repeated name. */
+const DOCUMENT_NAME_UNITS_MAX = 190;
+/** "A text block must be included when using documents". */
+const BESIDE_DOCUMENT = '[See the attached document.]';
+
+export const bedrock: ProviderFormat = {
+  members: { system: 'system', messages: 'messages' },
+  render: (turns, sent) => {
+    const writer = new BedrockWriter(sent);
+    for (const turn of turns) writer.add(turn);
+    return writer.done();
+  },
+  systemSeparator: ',',
+  hasSystemMessages: false,
+  overheadTokens: () => 0,
+  idUnitsMax: 64,
+  fileLimits: BEDROCK_FILES,
+  sendsFile: (media, { isAnswer }) =>
+    !isAnswer &&
+    ('isOfBedrock' in media.part.value || (ownBlock(media) ?? fileBlock(media)) !== null),
+  acceptsReasoning: (item) => ownBlock(item) !== null,
+  thinkingLayout: 'converse',
+  serves: ({ part }, result) =>
+    objectOf(part.value, 'toolUse')?.['type'] === 'server_tool_use' &&
+    (result === null || result.kind === 'toolResult'),
+};
+
+class BedrockWriter {
+  readonly #sent: Sent;
+  readonly #system: string[] = [];
+  readonly #messages: { readonly role: string; readonly blocks: string[] }[] = [];
+
+  constructor(sent: Sent) {
+    this.#sent = sent;
+  }
+
+  add(turn: Turn): void {
+    if (turn.role === 'assistant') return this.#assistant(turn);
+    if (turn.role === 'system') {
+      for (const text of turn.texts) this.#system.push(textBlock(text));
+      return;
+    }
+    const blocks = turn.content.map((item) => this.#content(item));
+    const has = (name: string): boolean => blocks.some((block) => block.startsWith(`{"${name}"`));
+    if (has('document') && !has('text')) blocks.push(textBlock(BESIDE_DOCUMENT));
+    for (const block of blocks) this.#push('user', block);
+  }
+
+  done(): Rendering {
+    return {
+      system: this.#system.length === 0 ? null : `[${this.#system.join()}]`,
+      messages: this.#messages.map(
+        ({ role, blocks }) => `{"role":"${role}","content":[${blocks.join()}]}`,
+      ),
+    };
+  }
+
+  #assistant(turn: AssistantTurn): void {
+    const items = textBeforeCalls(sentItems(turn, bedrock));
+    for (const item of items)
+      this.#push('assistant', this.#answer(item, item === items.at(-1) && turn.next !== 'user'));
+    for (const item of items) if (isClientCall(item)) this.#push('user', this.#result(item));
+  }
+
+  #answer(item: AssistantItem, isPrefill: boolean): string {
+    switch (item.type) {
+      case 'text':
+        // Text that the model is to continue must not end in white space.
+        return (
+          this.#cited(item.part) ??
+          textBlock(isPrefill ? withoutTrailingSpace(item.text) : item.text)
+        );
+      case 'media':
+        return textBlock(mediaNote(item));
+      case 'reasoning':
+        return blockOf(item.part.native ?? item.part);
+      case 'verbatim':
+        return blockOf(item.part.native ?? item.part, 'toolResult');
+      case 'call': {
+        const type = item.isServed ? ',"type":"server_tool_use"' : '';
+        return `{"toolUse":{"toolUseId":"${item.id}","name":"${toolName(item.name, NAME_UNITS_MAX)}","input":${item.input}${type}}}`;
+      }
+    }
+  }
+
+  /** Null unless the text has citations, and their sources are where they were. */
+  #cited(part: StoredPart | null): string | null {
+    const cited = objectOf(part?.native?.value ?? {}, 'citationsContent');
+    if (part?.native === undefined || cited === null) return null;
+    const isFound = objectsOf(cited, 'citations').every((citation) => {
+      const [place = {}] = Object.values(objectOf(citation, 'location') ?? {}).filter(isObject);
+      const kind = 'documentIndex' in place ? 'document' : 'searchResult';
+      const index = place[`${kind}Index`];
+      return index === undefined || this.#sent.get(`${kind} ${index}`) === citation['title'];
+    });
+    return isFound ? blockOf(part.native, 'citationsContent') : null;
+  }
+
+  #result(call: Call): string {
+    const outcome = outcomeOf(call);
+    const own = ownResult(call);
+    const blocks =
+      own?.blocks.map((block) => this.#source(block)) ??
+      contentOf(outcome).map((item) => this.#content(item));
+    // Only Nova and Claude take a status.
+    const failed = outcome.form === 'denied' || outcome.failed;
+    const status = failed ? ',"status":"error"' : own?.isSuccess ? ',"status":"success"' : '';
+    return `{"toolResult":{"toolUseId":"${call.id}","content":[${blocks.join()}]${status}}}`;
+  }
+
+  #content(item: Content): string {
+    const own = ownBlock(item);
+    if (own !== null && !own.startsWith('{"citationsContent"')) return this.#source(own);
+    if (item.type === 'text') return textBlock(item.text);
+    return this.#source(fileBlock(item) ?? textBlock(fileText(item) ?? mediaNote(item)));
+  }
+
+  /** Notes a block that citations may refer to, and gives a document a valid name of its own. */
+  #source(block: string): string {
+    const kind = /^\{"(document|searchResult)"/.exec(block)?.[1];
+    if (kind === undefined) return block;
+    const fields = memberText(block, kind) ?? '{}';
+    const isDocument = kind === 'document';
+    const given = String(JSON.parse(memberText(fields, isDocument ? 'name' : 'title') ?? '""'));
+    const name = isDocument ? this.#documentName(given) : given;
+    const index = Number(this.#sent.get(kind) ?? 0);
+    this.#sent.set(kind, String(index + 1));
+    this.#sent.set(`${kind} ${index}`, name);
+    if (name === given) return block;
+    const rest = withMembers(fields, (member, value) => (member === 'name' ? null : value));
+    return `{"document":{"name":"${name}",${rest.slice(1)}}`;
+  }
+
+  /** "Messages can't contain duplicate document names." */
+  #documentName(given: string): string {
+    const safe = given.replace(/[^a-zA-Z\d()[\]-]+/g, ' ').slice(0, DOCUMENT_NAME_UNITS_MAX);
+    const base = safe.trim() || 'document';
+    let name = base;
+    for (let n = 2; !this.#sent.set(`name ${name}`); n++) name = `${base} (${n})`;
+    return name;
+  }
+
+  #push(role: 'user' | 'assistant', block: string): void {
+    const last = this.#messages.at(-1);
+    if (last?.role === role) return void last.blocks.push(block);
+    if (this.#sent.set('message') && role === 'assistant') this.#push('user', textBlock(OPENING));
+    this.#messages.push({ role, blocks: [block] });
+  }
+}
+
+/** The block as it was stored, if it is Bedrock's and unchanged. */
+function ownBlock(item: Content | ReasoningContent): string | null {
+  const native = nativeOf(item);
+  return native !== null && isBedrockBlock(native.value) ? blockOf(native) : null;
+}
+
+/** A block is a union: it has one member. */
+function blockOf({ text }: Pick<StoredPart, 'text'>, name?: string): string {
+  return withMembers(text, (member, value) =>
+    value !== 'null' && member === (name ?? member) ? value : null,
+  );
+}
+
+/** The blocks of a result as they were stored; null if it must be translated. */
+function ownResult(call: Call): { readonly blocks: string[]; readonly isSuccess: boolean } | null {
+  const [result, other] = call.results;
+  if (result === undefined || other !== undefined) return null;
+  const { value, text } = result.native ?? result;
+  const { content, status } = objectOf(value, 'toolResult') ?? {};
+  if (!Array.isArray(content) || content.length === 0 || !content.every(isResultBlock)) return null;
+  if (contentOf(outcomeOf(call)).some(({ isChanged }) => isChanged)) return null;
+  const list = memberText(memberText(text, 'toolResult') ?? '{}', 'content') ?? '[]';
+  return {
+    blocks: elementTexts(list).map((block) => blockOf({ text: block })),
+    isSuccess: status === 'success',
+  };
+}
+
+/** Members of ToolResultContentBlock. "The format of the value at json is invalid. Provide a json object". */
+function isResultBlock(block: unknown): block is JsonObject {
+  if (!isObject(block) || Object.keys(block).length !== 1) return false;
+  if ('text' in block) return !isBlank(stringOf(block, 'text'));
+  const isFile = ['image', 'document', 'video', 'searchResult'].some((name) => name in block);
+  return isFile ? asTyped(block) !== null : isObject(block['json']);
+}
+
+/** The block for a medium; null where most models have none. Text files go as text: a request may have few documents. */
+function fileBlock(media: MediaContent): string | null {
+  const {
+    data,
+    mediaType,
+    name,
+    fileIds: { bedrock: uri },
+  } = media;
+  if ((data === '' && uri === undefined) || fileText(media) !== null) return null;
+  const source =
+    uri === undefined ? `{"bytes":${quote(data)}}` : `{"s3Location":{"uri":${quote(uri)}}}`;
+  if (IMAGES.has(mediaType))
+    return `{"image":{"format":"${mediaType.slice('image/'.length)}","source":${source}}}`;
+  const format = [...DOCUMENT_TYPES].find(([, type]) => type === mediaType)?.[0];
+  return format === undefined
+    ? null
+    : `{"document":{"format":"${format}","name":${quote(name)},"source":${source}}}`;
+}
+
+function textBlock(text: string): string {
+  return `{"text":${quote(text)}}`;
+}

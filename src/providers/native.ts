@@ -1,0 +1,86 @@
+/**
+ * Translates parts of Gemini and Bedrock Converse into layouts that the other readers know, and
+ * finds Gemini's thought signatures. A translated part keeps the stored one in `native`.
+ */
+import { asTyped } from '../base/native-parts.ts';
+import {
+  elementTexts,
+  isObject,
+  memberText,
+  objectOf,
+  objectsOf,
+  partOf,
+  stringOf,
+  withMembers,
+} from './json.ts';
+import type { JsonObject, StoredPart } from './json.ts';
+
+/** Gemini takes this for the signature of a call that it did not write ("Thought signatures"). */
+export const UNSIGNED = 'skip_thought_signature_validator';
+
+const OUTPUTS: readonly string[] = ['content', 'response', 'parts'];
+const FILES: readonly string[] = ['file', 'image', 'document'];
+
+/** Parts of other layouts return unchanged. `isLegacy`: a result stays the JSON that it was. */
+export function fromNative(part: StoredPart, isLegacy = false): StoredPart {
+  const typed = asTyped(part.value);
+  if (typed !== null) return { ...partOf(typed), native: part };
+  const { kind } = part;
+  const isResult = kind === 'toolResult' || kind === 'functionResponse';
+  const fields = isResult && !isLegacy ? objectOf(part.value, kind) : null;
+  if (fields === null) return part;
+  const stored = memberText(part.text, kind) ?? '{}';
+  const output =
+    kind === 'toolResult' ? bedrockOutput(fields, stored) : geminiOutput(fields, stored);
+  if (output === null) return part;
+  const rest = withMembers(stored, (name, value) => (OUTPUTS.includes(name) ? null : value));
+  const text = `{"${kind}":{"content":${output}${rest === '{}' ? '' : ','}${rest.slice(1)}}`;
+  return { kind, value: JSON.parse(text) as JsonObject, text, native: part };
+}
+
+/** The stored part of an item; null if it has another layout, was changed, or is a broken file. */
+export function nativeOf(item: {
+  readonly type: string;
+  readonly part: StoredPart | null;
+}): StoredPart | null {
+  const { type, part } = item;
+  if ('isChanged' in item || (type === 'text' && FILES.includes(part?.kind ?? ''))) return null;
+  return part?.native ?? null;
+}
+
+/** Works on JSON text, so that numbers keep their digits. */
+function bedrockOutput({ content }: JsonObject, stored: string): string | null {
+  if (!Array.isArray(content) || !content.every(isObject)) return null;
+  const texts = elementTexts(memberText(stored, 'content') ?? '[]');
+  const data = texts.map((text) => memberText(text, 'json'));
+  if (data.length <= 1 && data[0] !== null) return data[0] ?? '""';
+  const blocks = content.map((block, i) => {
+    const typed = block['type'] === undefined ? asTyped(block) : block;
+    if (typed === null) return { type: 'text', text: data[i] ?? texts[i] };
+    return typed !== block && FILES.includes(stringOf(typed, 'type'))
+      ? { ...typed, isOfBedrock: true }
+      : typed;
+  });
+  return JSON.stringify(blocks);
+}
+
+/** Null for a response without files. */
+function geminiOutput(fields: JsonObject, stored: string): string | null {
+  const files = objectsOf(fields, 'parts').flatMap((part) => asTyped(part) ?? []);
+  const text = memberText(stored, 'response') ?? '';
+  return files.length === 0 ? null : JSON.stringify([{ type: 'text', text }, ...files]);
+}
+
+/** Gemini's signature on a part of Gemini, of Chat Completions or of the AI SDK; '' for none. */
+export function thoughtSignatureOf(part: StoredPart | null): string {
+  if (part === null) return '';
+  const { value } = part.native ?? part;
+  const options =
+    objectOf(value, 'providerOptions') ??
+    objectOf(value, 'callProviderMetadata') ??
+    objectOf(value, 'providerMetadata') ??
+    objectOf(value, 'extra_content') ??
+    {};
+  const google = objectOf(options, 'google') ?? objectOf(options, 'vertex') ?? value;
+  return stringOf(google, 'thoughtSignature') || stringOf(google, 'thought_signature');
+}
