@@ -5,7 +5,7 @@ import { speakerNamed } from '../../src/base/roles.ts';
 import { call, client, contextPath } from '../api.ts';
 import { calibrated, type Explanation, type Range, type Unsent } from './rows.ts';
 
-export type Format = Provider | 'openai-responses' | 'gemini';
+export type Format = Provider | 'openai-responses' | 'gemini' | 'bedrock';
 
 export interface View {
   readonly version: number;

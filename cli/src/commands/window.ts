@@ -15,7 +15,7 @@ const REQUEST_MEMBERS = ['system', 'instructions', 'systemInstruction', 'message
 
 interface Options {
   readonly explain?: true;
-  readonly for?: Provider | 'openai-responses' | 'gemini';
+  readonly for?: Provider | 'openai-responses' | 'gemini' | 'bedrock';
   readonly atVersion?: number;
   readonly configRevision?: number;
   readonly budget?: number;

@@ -53,16 +53,16 @@ export class Context {
   }
 
   /** The messages to send to the model, within the token budget. `for`: in the request format of a provider. */
-  window(options: WindowOptions & { readonly for: Provider }): Promise<ProviderWindow>;
+  window(options: WindowOptions & { readonly for: Provider | 'bedrock' }): Promise<ProviderWindow>;
   window(options: WindowOptions & { readonly for: 'openai-responses' }): Promise<ResponsesWindow>;
   window(options: WindowOptions & { readonly for: 'gemini' }): Promise<GeminiWindow>;
   window(options?: WindowOptions): Promise<Window>;
-  async window({ signal, ...query }: WindowOptions & { readonly for?: Provider | 'openai-responses' | 'gemini' } = {}): Promise<Window | ProviderWindow | ResponsesWindow | GeminiWindow> {
+  async window({ signal, ...query }: WindowOptions & { readonly for?: Provider | 'openai-responses' | 'gemini' | 'bedrock' } = {}): Promise<Window | ProviderWindow | ResponsesWindow | GeminiWindow> {
     return withBytes(await this.#send({ path: '/context', query, signal }), query);
   }
 
   /** The same as `window`. */
-  context(options: WindowOptions & { readonly for: Provider }): Promise<ProviderWindow>;
+  context(options: WindowOptions & { readonly for: Provider | 'bedrock' }): Promise<ProviderWindow>;
   context(options: WindowOptions & { readonly for: 'openai-responses' }): Promise<ResponsesWindow>;
   context(options: WindowOptions & { readonly for: 'gemini' }): Promise<GeminiWindow>;
   context(options?: WindowOptions): Promise<Window>;

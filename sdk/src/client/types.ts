@@ -116,7 +116,7 @@ export interface RewindOptions extends Omit<AppendOptions, 'upsert'> {
   readonly erase?: boolean | undefined;
 }
 /** `true`, or options as those of `window()`. */
-export type WindowRequest = true | (Pick<WindowOptions, 'cache' | 'budget_tokens' | 'full' | 'attachments'> & { readonly for?: Provider | 'openai-responses' | 'gemini' | undefined });
+export type WindowRequest = true | (Pick<WindowOptions, 'cache' | 'budget_tokens' | 'full' | 'attachments'> & { readonly for?: Provider | 'openai-responses' | 'gemini' | 'bedrock' | undefined });
 export interface AskWindow<W extends WindowRequest = WindowRequest> {
   /** Also returns the window as it is right after this write, in the same call. */
   readonly window: W;
@@ -128,7 +128,7 @@ export interface MessagesOptions extends CallOptions, QueryOf<'getMessages'> {}
 export interface TailOptions extends CallOptions, QueryOf<'getTail'> {}
 export interface WindowOptions extends CallOptions, Omit<QueryOf<'getWindow'>, 'for' | 'explain' | 'from_seq' | 'fold' | 'limit'> {}
 /** @inline */
-export type Provider = Exclude<QueryOf<'getWindow'>['for'], 'openai-responses' | 'gemini' | undefined>;
+export type Provider = Exclude<QueryOf<'getWindow'>['for'], 'openai-responses' | 'gemini' | 'bedrock' | undefined>;
 export interface CompactOptions extends CallOptions, Omit<Optional<BodyOf<'compact'>>, 'replacement'> {}
 /** Returns the summary of the messages, which begin with the last summary if there is one. It must stop on the signal. */
 export type Summarise = (messages: readonly WindowMessage[], signal: AbortSignal) => string | PromiseLike<string>;
