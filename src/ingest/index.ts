@@ -4,6 +4,7 @@
  */
 export { linksIn } from './attachments.ts';
 export type { LinkedAttachments } from './attachments.ts';
+export { CHAT_MESSAGE_FIELDS } from './chat-messages.ts';
 export { CLAIM_BODY, CLAIM_PATTERN, encodeClaimToken, parseClaim, parseUsage, USAGE_BODY } from './claims-and-usage.ts';
 export type { ClaimRequest } from './claims-and-usage.ts';
 export { FORK_BODY, parseFork } from './fork.ts';
@@ -15,8 +16,8 @@ export type { ClientName } from './fair-queue.ts';
 export { commandBytes, idTextOf, Ingest, packCommand, unpackCommand } from './ingest.ts';
 export type { CommandRequest, MadeCommand, MessageName } from './ingest.ts';
 export { KNOWN_MODELS, tokenizerOf } from './tokenizer/models.ts';
-export { assertStorable, savingsJson } from './savings.ts';
-export { mergeSettings, parseMetadataPatch, parsePut, PATCH_BODY, patchMetadataText, POLICIES, PUT_BODY, SETTINGS_BODY_BYTES_MAX } from './settings.ts';
+export { savingsJson } from './savings.ts';
+export { assertStorable, mergeSettings, parseMetadataPatch, parsePut, PATCH_BODY, patchMetadataText, POLICIES, PUT_BODY, SETTINGS_BODY_BYTES_MAX } from './settings.ts';
 export type { PutSettings } from './settings.ts';
 export { serveRequests, ServiceThread } from './threads.ts';
 export { closed, expected, invalid, matches, parseFields, shorten, validate } from './validation.ts';

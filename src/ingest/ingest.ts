@@ -15,7 +15,7 @@ import { moveTexts, withStandIns } from './large-texts.ts';
 import { parseAppend, parseCompact, parseEdit, parseRewind, withoutTime, type IngestLimits, type MessageDraft } from './messages.ts';
 import { encodingOf, type EncodingName } from './tokenizer/models.ts';
 import { OUTLINE_SYNC_BYTES_MAX, outlineOf } from './outline.ts';
-import { assertStorable } from './savings.ts';
+import { assertStorable } from './settings.ts';
 import type { JsonObject } from '../base/json.ts';
 import { ServiceThread } from './threads.ts';
 
@@ -225,7 +225,7 @@ function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: C
     const { messages, ifVersion, many, upsert, create, rewindTo, window } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
     if (upsert && request.isAppendOnly === true) throw new ApiError('forbidden', 'upsert replaces messages, which needs the right "write".');
     if (keepPlain !== undefined) for (const text of [create?.metadataText ?? NO_TEXT, ...messages.map(({ idText }) => idText)]) keepPlain(text);
-    assertStorable(create?.policy, format);
+    assertStorable(create ?? {}, format);
     const storable = format < GIVEN_TIME_FORMAT ? messages.map(withoutTime) : messages;
     // The digest tells whether a repeated key comes with the same request.
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;

@@ -7,6 +7,7 @@ import { unknownMember } from '../base/native-parts.ts';
 import { STORED_ROLES } from '../base/roles.ts';
 import { PartRole, RoleKind, classifyPart, partType, type ContextConfig, type PartInfo } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
+import { CHAT_MESSAGE_FIELDS, chatParts } from './chat-messages.ts';
 import { inApiSpelling } from './gemini-spelling.ts';
 import { givenTime } from './given-time.ts';
 import { isObject, SIGNS, type JsonObject } from '../base/json.ts';
@@ -71,7 +72,8 @@ interface ParsedCompact {
 }
 
 const BODY_FIELDS = { append: ['message', 'messages', 'if_version', 'upsert', 'create', 'window'], rewind: ['to_seq', 'messages', 'if_version', 'window'], edit: ['message', 'if_version'], compact: ['replacement', 'if_version', 'keep_from_seq', 'claim'] } as const;
-const MESSAGE_FIELDS = ['role', 'parts', 'content', 'metadata', 'id', 'token_count', 'seq', 'version', 'inserted_at', 'edited_at', 'replaced_at_version'] as const;
+const MESSAGE_FIELDS = ['role', 'parts', 'content', 'metadata', 'id', 'token_count', 'seq', 'version', 'inserted_at', 'edited_at', 'replaced_at_version', ...CHAT_MESSAGE_FIELDS] as const;
+const FIRST_CHAT_FIELD = MESSAGE_FIELDS.length - CHAT_MESSAGE_FIELDS.length;
 const PARTS_FIELD = MESSAGE_FIELDS.indexOf('parts');
 const CONTENT_FIELD = MESSAGE_FIELDS.indexOf('content');
 /** Around the string of a `content`, to make one text part of it. */
@@ -160,12 +162,12 @@ function parseBody(body: Buffer, kind: keyof typeof BODY_FIELDS, limits: IngestL
 class MessageSpans {
   start = 0;
   end = 0;
-  /** Start and end of each field, in the order of MESSAGE_FIELDS; both 0 if it is absent. */
+  /** Start and end of each field, in the order of MESSAGE_FIELDS; both 0 if it is absent. Only fields of Chat Completions make it grow. */
   readonly fields: number[] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
   /** Start and end of each part. */
   readonly parts: number[] = [];
 
-  text(body: Buffer, field: 'role' | 'parts' | 'content' | 'metadata' | 'id'): Buffer {
+  text(body: Buffer, field: (typeof MESSAGE_FIELDS)[number]): Buffer {
     const at = 2 * MESSAGE_FIELDS.indexOf(field);
     return body.subarray(this.fields[at], this.fields[at + 1]);
   }
@@ -303,19 +305,20 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
   if (id !== undefined && !isMessageId(id)) throw invalid(`${path}.id`, `id must be a string of at most ${ID_BYTES_MAX} bytes in valid Unicode, and not "." or "..".`);
   if (metadata !== undefined && !isObject(metadata)) throw invalid(`${path}.metadata`, 'metadata must be a JSON object.');
   if (parts !== undefined && content !== undefined) throw invalid(`${path}.content`, 'Send either parts or content, not both.');
+  const chat = content === null || spans.fields.length > 2 * FIRST_CHAT_FIELD ? chatDraft(body, spans, value, path) : null;
   // The count of a large text that was read from here may be higher.
   const countMax = value['inserted_at'] === undefined ? TOKEN_COUNT_MAX : Number.MAX_SAFE_INTEGER;
   const tokenCount = integer(value['token_count'], `${path}.token_count`, { min: 0, max: countMax, absent: -1 });
   return {
     path,
-    partPath: (index) => (typeof content === 'string' ? `${path}.content` : `${path}.${content === undefined ? 'parts' : 'content'}[${index}]`),
+    partPath: (index) => chat?.paths[index] ?? (typeof content === 'string' ? `${path}.content` : `${path}.${content === undefined ? 'parts' : 'content'}[${index}]`),
     bytes,
     roleText: spans.text(body, 'role'),
     roleKind: RoleKind[STORED_ROLES.get(role) ?? 'other'],
     idText: id === undefined || id === '' ? EMPTY : idLiteral(id, spans.text(body, 'id')),
-    partsText: typeof content === 'string' ? Buffer.concat([TEXT_PART[0], spans.text(body, 'content'), TEXT_PART[1]]) : spans.text(body, content === undefined ? 'parts' : 'content'),
+    partsText: chat?.text ?? (typeof content === 'string' ? Buffer.concat([TEXT_PART[0], spans.text(body, 'content'), TEXT_PART[1]]) : spans.text(body, content === undefined ? 'parts' : 'content')),
     metadataText: metadata === undefined ? EMPTY_OBJECT : spans.text(body, 'metadata'),
-    parts: typeof content === 'string' ? [textDraft(content, spans.text(body, 'content').length)] : partDrafts(spans, content === undefined ? 'parts' : 'content', content ?? parts, path),
+    parts: chat?.parts ?? (typeof content === 'string' ? [textDraft(content, spans.text(body, 'content').length)] : partDrafts(spans, content === undefined ? 'parts' : 'content', content ?? parts, path)),
     // A message that was read from here has the count of the text that it had then.
     tokenCount: value['inserted_at'] === undefined ? tokenCount : -1,
     givenMs: givenTime(value),
@@ -342,15 +345,30 @@ function partDrafts({ parts: bounds, fields }: MessageSpans, name: 'parts' | 'co
   if (values.length > PARTS_MAX) throw invalid(`${path}.${name}`, `${name} may have at most ${PARTS_MAX} elements.`);
   const base = fields[2 * (name === 'parts' ? PARTS_FIELD : CONTENT_FIELD)] ?? 0;
   return values.map((value: unknown, i) => {
-    if (!isObject(value)) throw invalid(`${path}.${name}[${i}]`, 'A part must be an object with a string "type".');
-    const kind = partType(value);
-    if (typeof kind !== 'string' || exceeds(kind, PART_TYPE_BYTES_MAX)) throw invalid(`${path}.${name}[${i}].type`, typeProblem(value));
     const start = bounds[2 * i];
     const end = bounds[2 * i + 1];
     if (start === undefined || end === undefined) throw new Error(`no span for ${path}.${name}[${i}]`);
-    const { role, callId } = classifyPart(value);
-    return { start: start - base, end: end - base, kind, role, callId, value };
+    return partDraft(value, start - base, end - base, () => `${path}.${name}[${i}]`);
   });
+}
+
+function partDraft(value: unknown, start: number, end: number, path: () => string): PartDraft {
+  if (!isObject(value)) throw invalid(path(), 'A part must be an object with a string "type".');
+  const kind = partType(value);
+  if (typeof kind !== 'string' || exceeds(kind, PART_TYPE_BYTES_MAX)) throw invalid(`${path()}.type`, typeProblem(value));
+  const { role, callId } = classifyPart(value);
+  return { start, end, kind, role, callId, value };
+}
+
+/** The parts of a message of Chat Completions. */
+function chatDraft(body: Buffer, spans: MessageSpans, message: JsonObject, path: string): { text: Buffer; parts: PartDraft[]; paths: string[] } {
+  const field = CHAT_MESSAGE_FIELDS.find((name) => name in message);
+  if (message['parts'] !== undefined) throw invalid(`${path}.${field}`, `${field} belongs to a message of Chat Completions: send content instead of parts.`);
+  const made = chatParts(message, (name) => spans.text(body, name).toString(), path);
+  if (made.length > PARTS_MAX) throw invalid(path, `${path} may have at most ${PARTS_MAX} parts and calls.`);
+  let end = 0;
+  const parts = made.map(({ json, path: from }) => partDraft(JSON.parse(json), end + 1, (end += 1 + Buffer.byteLength(json)), () => from));
+  return { text: Buffer.from(`[${made.map(({ json }) => json).join(',')}]`), parts, paths: made.map((part) => part.path) };
 }
 
 function typeProblem(part: JsonObject): string {

@@ -1,7 +1,6 @@
 /** The settings of a policy that lower the model's bill: `cache`, `mask`, `max_result_tokens`. */
 import {
   KEEP_TOOLS_MAX,
-  SAVINGS_FORMAT,
   type CachePrices,
   type Policy,
   type Savings,
@@ -101,13 +100,4 @@ export function savingsJson({ cache, resultTokensMax, mask, keepTools }: Savings
 
 function pricesJson({ write, read, ttlSeconds, stepTokens }: CachePrices): object {
   return { write, read, ttl_seconds: ttlSeconds, step_tokens: stepTokens || undefined };
-}
-
-/** Throws ApiError invalid_request while a member of the cluster could not read the policy. */
-export function assertStorable(policy: Policy | undefined, format: number): void {
-  if (policy?.savings === undefined || format >= SAVINGS_FORMAT) return;
-  throw invalid(
-    'policy.config',
-    'cache, mask and max_result_tokens need a newer version on every node. Finish the upgrade first.',
-  );
 }

@@ -1,6 +1,7 @@
 /** Settings of a context: the bodies of PUT and PATCH metadata, and how a change merges with the settings in force. */
 import { METADATA_BYTES_MAX } from '../base/message-limits.ts';
-import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, POLICY_LIMIT_MAX, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
+import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, FLOOR_FORMAT, POLICY_LIMIT_MAX, SAVINGS_FORMAT, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
+import { DIALECTS } from '../base/dialects.ts';
 import { ApiError } from '../base/errors.ts';
 import { MASK_FIELDS, parseSavings, SAVINGS_FIELDS } from './savings.ts';
 import { isObject, type JsonObject } from '../base/json.ts';
@@ -17,6 +18,7 @@ export interface PutSettings {
   /** JSON object text whose numbers survive a double. */
   readonly metadataText?: Uint8Array;
   readonly model?: string;
+  readonly dialect?: string;
   readonly ttlSeconds?: number;
 }
 
@@ -47,7 +49,8 @@ export const PUT_BODY = {
     trigger_ratio: { ...RATIO, description: `${DEFAULT_CONFIG.triggerRatio} for a new context, 1 if its policy has \`cache\`.` },
     policy: { type: 'object', examples: [{ strategy: 'last_n', config: { limit: DEFAULT_POLICY.limit, target_ratio: DEFAULT_POLICY.targetRatio, pin: true } }] },
     metadata: METADATA,
-    model: { type: ['string', 'null'], maxLength: 128, pattern: MODEL_NAME.source, description: "Model whose tokenizer counts; null: the server's default." },
+    model: { type: ['string', 'null'], maxLength: 128, pattern: MODEL_NAME.source, description: "Selects the tokenizer and the dialect; null: the server's default." },
+    dialect: { type: ['string', 'null'], enum: [...DIALECTS, null], description: 'Family of models that provider formats are fitted to; null: that of model.' },
     ttl_seconds: { type: ['integer', 'null'], minimum: 1, maximum: TEN_YEARS_SECONDS, description: 'The context is erased this long after its last write; null: never.' },
   }, []),
   examples: [{ token_budget: 8000, metadata: { user: 'u-17' } }],
@@ -65,7 +68,7 @@ function policySchema<const C>(strategy: Strategy, config: C) {
 export function parsePut(body: Buffer, limits: { readonly depthMax: number }): PutSettings {
   if (body.length === 0) return {};
   const { fields, texts } = parseFields(body, PUT_BODY, limits.depthMax);
-  const { token_budget: tokenBudget, trigger_ratio: triggerRatio, model, ttl_seconds: ttl } = fields;
+  const { token_budget: tokenBudget, trigger_ratio: triggerRatio, model, dialect, ttl_seconds: ttl } = fields;
   if (model != null && !MODEL_NAME.test(model)) {
     throw invalid('model', `model ${JSON.stringify(shorten(model))} is not a model name. Use visible ASCII characters without spaces, such as gpt-5.`);
   }
@@ -76,6 +79,7 @@ export function parsePut(body: Buffer, limits: { readonly depthMax: number }): P
     // Copied: a view would keep the whole request body in memory with the context's cached settings.
     ...(fields.metadata === undefined ? {} : { metadataText: Uint8Array.from(checkMetadata(texts)) }),
     ...(model === undefined ? {} : { model: model ?? '' }),
+    ...(dialect === undefined ? {} : { dialect: dialect ?? '' }),
     ...(ttl === undefined ? {} : { ttlSeconds: ttl ?? 0 }),
   };
 }
@@ -99,7 +103,9 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
   // With `cache` the server chooses when to cut, anywhere within the budget.
   const isFree = current === null && settings.policy?.savings?.cache != null;
   const triggerRatio = settings.triggerRatio ?? (isFree ? 1 : before.triggerRatio);
+  const dialect = settings.dialect ?? before.dialect;
   return {
+    ...(dialect === undefined ? {} : { dialect }),
     tokenBudget: settings.tokenBudget ?? before.tokenBudget,
     triggerRatio,
     policy: fitTarget(settings.policy ?? before.policy, triggerRatio, settings.policy !== undefined && settings.targetRatioGiven === true),
@@ -107,6 +113,13 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
     model: settings.model ?? before.model,
     ttlSeconds: settings.ttlSeconds ?? before.ttlSeconds,
   };
+}
+
+/** Throws ApiError invalid_request while a member of the cluster could not read the settings. */
+export function assertStorable({ policy, dialect }: Pick<PutSettings, 'policy' | 'dialect'>, format: number): void {
+  const remedy = 'a newer version on every node. Finish the upgrade first.';
+  if (policy?.savings !== undefined && format < SAVINGS_FORMAT) throw invalid('policy.config', `cache, mask and max_result_tokens need ${remedy}`);
+  if (dialect !== undefined && format < FLOOR_FORMAT) throw invalid('dialect', `dialect needs ${remedy}`);
 }
 
 /** Applies a JSON merge patch (RFC 7396) to metadata text. Throws ApiError payload_too_large if the result is too large. */

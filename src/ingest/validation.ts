@@ -10,7 +10,7 @@ type Type = 'integer' | 'number' | 'string' | 'boolean' | 'array' | 'object';
 
 export interface Schema {
   readonly type?: Type | readonly [Type, 'null'];
-  readonly enum?: readonly string[];
+  readonly enum?: readonly (string | null)[];
   readonly minimum?: number;
   readonly exclusiveMinimum?: number;
   readonly maximum?: number;

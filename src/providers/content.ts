@@ -2,7 +2,8 @@
  * Reads text, media and reasoning from stored parts in the layouts of OpenAI, Anthropic, the AI SDK and others. Calls and
  * results are in tools.ts. A part of unknown type, or of unknown shape for its type, is shown as its JSON text.
  */
-import { isReasoning, mediaTypeOf } from '../contexts/index.ts';
+import { CHAT_FIELDS, isReasoning, mediaTypeOf } from '../contexts/index.ts';
+import { claudeSeal, detailsOf, hasChatFields } from './chat-fields.ts';
 import { isBlank } from './conversation.ts';
 import type { Content, MediaContent, ProviderFormat, ReasoningContent } from './conversation.ts';
 import { isObject, memberText, objectOf, objectsOf, stringOf, withMembers } from './json.ts';
@@ -129,13 +130,23 @@ export function bedrockSeal(part: StoredPart): Pick<ReasoningContent, 'signature
 function sealOf(part: StoredPart): Pick<ReasoningContent, 'signature' | 'redacted'> {
   const anthropic = optionsFor(part, 'anthropic');
   return bedrockSeal(part) ?? {
-    signature: stringOf(part.kind === 'thinking' ? part.value : anthropic, 'signature'),
+    signature: stringOf(part.kind === 'thinking' ? part.value : anthropic, 'signature') || gatewaySeal(part),
     redacted: part.kind.startsWith('redacted') ? stringOf(part.value, 'data') : stringOf(anthropic, 'redactedData'),
   };
 }
 
+function detailsIn(part: StoredPart): JsonObject[] {
+  return detailsOf(objectOf(part.value, CHAT_FIELDS) ?? optionsFor(part, 'openrouter'));
+}
+
+/** Claude's signature as OpenRouter or LiteLLM passed it on; '' for none. */
+export function gatewaySeal(part: StoredPart): string {
+  return claudeSeal(detailsIn(part));
+}
+
 /** The layout of the format whose request a thinking block was written under. */
 export function layoutOf(part: StoredPart): ProviderFormat['thinkingLayout'] {
+  if (hasChatFields(part)) return 'chat';
   if (part.native !== undefined) return 'converse';
   return part.kind.endsWith('thinking') ? 'blocks' : 'parts';
 }
@@ -155,24 +166,21 @@ export function encryptedOf(part: StoredPart): string {
 
 function readReasoning(part: StoredPart): Reading {
   const { value } = part;
-  const text = stringOf(value, 'thinking') || stringOf(value, 'text') || summaryOf(value);
+  const text = stringOf(value, 'thinking') || stringOf(value, 'text') || summaryOf(value) || textsOf(detailsIn(part), '');
   const { signature, redacted } = sealOf(part);
   const encrypted = encryptedOf(part);
   const options = optionsOf(part);
-  if (isBlank(text) && signature === '' && redacted === '' && encrypted === '' && options === '') return NOTHING;
+  if (isBlank(text) && signature === '' && redacted === '' && encrypted === '' && options === '' && !hasChatFields(part)) return NOTHING;
   return [{ type: 'reasoning', text, signature, redacted, encrypted, options, part, isOutdated: false }];
 }
 
-/** Reasoning items of the Responses API have a list of texts. */
+/** Lists of texts: of the Responses API, the Agents SDK for JavaScript, and Mistral. */
 function summaryOf(value: JsonObject): string {
-  const pieces: string[] = [];
-  for (const name of ['summary', 'content']) {
-    const list = value[name];
-    if (!Array.isArray(list)) continue;
-    for (const piece of list) if (isObject(piece) && stringOf(piece, 'text') !== '') pieces.push(stringOf(piece, 'text'));
-    if (pieces.length > 0) break;
-  }
-  return pieces.join('\n\n');
+  return ['summary', 'content', 'rawContent', 'thinking'].map((name) => textsOf(objectsOf(value, name), '\n\n')).find((text) => text !== '') ?? '';
+}
+
+function textsOf(pieces: readonly JsonObject[], separator: string): string {
+  return pieces.map((piece) => stringOf(piece, 'text') || stringOf(piece, 'summary') || stringOf(piece, 'thinking')).filter((text) => text !== '').join(separator);
 }
 
 type Medium = Omit<MediaContent, 'options' | 'part'>;

@@ -5,6 +5,7 @@
  */
 
 import type { MessageRow } from '../contexts/index.ts';
+import type { Dialect } from '../base/dialects.ts';
 import type { FileLimits } from './file-limits.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 import type { MessagePart } from './stored-parts.ts';
@@ -57,6 +58,8 @@ export interface ReasoningContent {
   readonly part: StoredPart;
   /** It is signed, and something before it has changed since. */
   isOutdated: boolean;
+  /** The decision of a dialect, in place of the format's. */
+  readonly isAccepted?: boolean;
 }
 
 /** A part that only its own provider understands. */
@@ -191,7 +194,7 @@ export interface ProviderFormat {
   /** Names of the system text and of the messages in a request. */
   readonly members: { readonly system: string; readonly messages: string };
   /** Renders turns. The result for two runs of turns in a row is the result for both, if TurnBuilder.settle parts them. */
-  readonly render: (turns: readonly Turn[], sent: Sent) => Rendering;
+  readonly render: (turns: readonly Turn[], sent: Sent, dialect: Dialect) => Rendering;
   /** Stands between system texts: in the JSON string or list that holds them. */
   readonly systemSeparator: string;
   /** Stand before and behind the system texts, if they are more than a quote or a bracket. */
@@ -205,8 +208,10 @@ export interface ProviderFormat {
   /** Whether a medium goes as a file, and not as text or a note. */
   readonly sendsFile: (media: MediaContent, place: { readonly isAnswer: boolean }) => boolean;
   readonly acceptsReasoning: (item: ReasoningContent) => boolean;
+  /** Whether reasoning goes to an open model as its text; absent if it never does. */
+  readonly acceptsPlain?: (item: ReasoningContent, dialect: Dialect) => boolean;
   /** Layout in which Claude's thinking is stored after a request of this format; absent if the format has none. */
-  readonly thinkingLayout?: 'blocks' | 'parts' | 'converse';
+  readonly thinkingLayout?: 'blocks' | 'parts' | 'chat' | 'converse';
   /** For a format with one item for each part of an answer: the parts of a message as such items. */
   readonly itemsOf?: (parts: readonly MessagePart[], row: MessageRow) => readonly MessagePart[];
   /** Whether a part of an answer, other than a call or a result, has no translation and returns as it is. */
@@ -245,6 +250,11 @@ export const OPENING = '[The conversation shown begins with the assistant.]';
 
 export function textContent(text: string): TextContent {
   return { type: 'text', text, options: '', part: null };
+}
+
+/** A system note as text of the user. */
+export function noteText(text: string): TextContent {
+  return textContent(`<system-reminder>\n${text}\n</system-reminder>`);
 }
 
 export function isSigned({ signature, redacted }: ReasoningContent): boolean {

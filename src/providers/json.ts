@@ -74,6 +74,13 @@ export function withMembers(text: string, change: (name: string, value: string) 
   return wellFormed(`{${members.join(',')}}`);
 }
 
+/** Names and JSON texts of the members of the JSON object `text`. */
+export function membersOf(text: string): [name: string, json: string][] {
+  const members: [string, string][] = [];
+  forEachMember(text, (keyStart, keyEnd, start, end) => void members.push([String(JSON.parse(text.slice(keyStart, keyEnd))), text.slice(start, end)]));
+  return members;
+}
+
 /** Texts of the elements of the JSON array `text`. */
 export function elementTexts(text: string): string[] {
   return elementsOf(text).map(({ start, end }) => text.slice(start, end));

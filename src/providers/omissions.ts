@@ -80,7 +80,8 @@ function omissionOf(
       ? 'reasoning_missing'
       : null;
   if (item.type !== 'reasoning') return null;
-  if (!format.acceptsReasoning(item)) return 'not_accepted';
+  if (!(item.isAccepted ?? format.acceptsReasoning(item))) return 'not_accepted';
+  if (item.isAccepted === true) return next === null ? 'unfinished' : null;
   // Text must not follow the last call, so the calls move behind this block.
   if (item.isOutdated || (isSigned(item) && isAfterCall && hasText && !hasCall))
     return 'prefix_changed';

@@ -5,7 +5,9 @@ import { bedrock } from './formats/bedrock.ts';
 import { gemini } from './formats/gemini.ts';
 import { TurnBuilder, type WindowElement } from './turns.ts';
 import { Sent } from './conversation.ts';
-import type { Origin, ProviderFormat, Rendering } from './conversation.ts';
+import type { Origin, ProviderFormat, Rendering, Turn } from './conversation.ts';
+import { inDialect } from './dialect-turns.ts';
+import { NO_DIALECT, type Dialect } from '../base/dialects.ts';
 import { omissionsOf, type Omission } from './omissions.ts';
 import { openai } from './formats/openai.ts';
 import { openaiResponses } from './formats/openai-responses.ts';
@@ -24,21 +26,26 @@ const APPENDED: History = { unchanged: (_, row) => new Set(signaturesOf(row).val
 const NONE: ReadonlySet<number> = new Set();
 
 /** Renders the elements of a projection for a provider. Deterministic, and total for every row that was stored. */
-export function renderFor(provider: Provider, elements: readonly WindowElement[], history = APPENDED): Rendering {
-  return FORMATS[provider].render(arranged(FORMATS[provider], elements, history).turns, new Sent());
+export function renderFor(provider: Provider, elements: readonly WindowElement[], history = APPENDED, dialect = NO_DIALECT): Rendering {
+  const builder = arranged(FORMATS[provider], dialect, elements, history);
+  return render(builder, builder.turns, new Sent());
 }
 
 /** The parts of the elements that a format leaves out, in their order. */
-export function omittedFor(provider: Provider, elements: readonly WindowElement[], history: History): (Origin & { readonly reason: Omission })[] {
+export function omittedFor(provider: Provider, elements: readonly WindowElement[], history: History, dialect = NO_DIALECT): (Origin & { readonly reason: Omission })[] {
   const format = FORMATS[provider];
-  const omissions = arranged(format, elements, history).turns.flatMap((turn) => (turn.role === 'assistant' ? [...omissionsOf(turn, format)].reverse() : []));
+  const omissions = arranged(format, dialect, elements, history).turns.flatMap((turn) => (turn.role === 'assistant' ? [...omissionsOf(turn, format)].reverse() : []));
   return omissions.map(([{ origin }, reason]) => ({ ...origin, reason }));
 }
 
-function arranged(format: ProviderFormat, elements: readonly WindowElement[], history: History): TurnBuilder {
-  const builder = new TurnBuilder(format);
-  for (const element of elements) addTo(builder, asShown(element, format), unchangedOf(element, format, history), history);
+function arranged(format: ProviderFormat, dialect: Dialect, elements: readonly WindowElement[], history: History): TurnBuilder {
+  const builder = new TurnBuilder(format, dialect);
+  for (const element of elements) addTo(builder, asShown(element, format), unchangedOf(element, builder, history), history);
   return builder;
+}
+
+function render(builder: TurnBuilder, turns: readonly Turn[], sent: Sent): Rendering {
+  return builder.format.render(inDialect(turns, builder, sent), sent, builder.dialect);
 }
 
 function asShown(element: WindowElement, format: ProviderFormat): WindowElement {
@@ -53,8 +60,8 @@ function addTo(builder: TurnBuilder, element: WindowElement, unchanged: Readonly
   builder.add(element, new Set([...unchanged].filter((index) => index < first.index)), read);
 }
 
-function unchangedOf({ seq, row }: WindowElement, format: ProviderFormat, history: History): ReadonlySet<number> {
-  return format.thinkingLayout === undefined ? NONE : history.unchanged(seq, row);
+function unchangedOf({ seq, row }: WindowElement, builder: TurnBuilder, history: History): ReadonlySet<number> {
+  return builder.thinkingLayout === undefined ? NONE : history.unchanged(seq, row);
 }
 
 /** A window in one provider's format. Elements are added as the log grows; messages that cannot change are rendered once. */
@@ -65,9 +72,9 @@ export class ProviderWindow {
   private system: string | null = null;
   private readonly sent = new Sent();
 
-  constructor(provider: Provider) {
+  constructor(provider: Provider, dialect = NO_DIALECT) {
     this.format = FORMATS[provider];
-    this.builder = new TurnBuilder(this.format);
+    this.builder = new TurnBuilder(this.format, dialect);
   }
 
   get members(): ProviderFormat['members'] {
@@ -76,7 +83,7 @@ export class ProviderWindow {
 
   /** Throws what reading rows throws, before anything is added. */
   add(element: WindowElement, history = APPENDED): void {
-    addTo(this.builder, asShown(element, this.format), unchangedOf(element, this.format, history), history);
+    addTo(this.builder, asShown(element, this.format), unchangedOf(element, this.builder, history), history);
   }
 
   /**
@@ -86,9 +93,9 @@ export class ProviderWindow {
   take(): { readonly system: string | null; readonly settled: readonly string[]; readonly open: readonly string[] } | null {
     const final = this.builder.settle();
     if (this.builder.isStale) return null;
-    const settled = this.format.render(final, this.sent);
+    const settled = render(this.builder, final, this.sent);
     this.system = this.joined(this.system, settled.system);
-    const open = this.format.render(this.builder.turns, new Sent(this.sent));
+    const open = render(this.builder, this.builder.turns, new Sent(this.sent));
     return { system: this.joined(this.system, open.system), settled: settled.messages, open: open.messages };
   }
 

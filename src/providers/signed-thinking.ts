@@ -9,7 +9,7 @@
 import { isBedrockBlock } from '../base/native-parts.ts';
 import type { Speaker } from '../base/roles.ts';
 import { PartRole, isReasoning } from '../contexts/index.ts';
-import { fileText, layoutOf, optionsOf, readContent } from './content.ts';
+import { fileText, gatewaySeal, layoutOf, optionsOf, readContent } from './content.ts';
 import { isBlank, isClientCall, isSigned } from './conversation.ts';
 import type {
   Answered,
@@ -39,13 +39,15 @@ export class SignedThinking {
   #firstChanged = Number.POSITIVE_INFINITY;
   #isAltered = false;
   /** So far, @ai-sdk/anthropic makes the request of `for=anthropic`, so thinking of either format is valid in the other. */
-  #isPortable = true;
+  #isPortable: boolean;
   #hasSystemText = false;
   /** Parts of this append since its last block. Most conversations have no blocks, and need not pay for checking them. */
   #unchecked: (readonly [MessagePart, Author])[] = [];
 
   constructor(layout: ProviderFormat['thinkingLayout']) {
     this.#layout = layout;
+    // A gateway rewrites the request in unknown ways.
+    this.#isPortable = layout !== 'chat';
   }
 
   /** A client has read the window before it makes an append. */
@@ -149,7 +151,7 @@ export class SignedThinking {
       const text = stringOf(part.value, 'text');
       if (optionsOf(part).includes('"citations"')) return false;
       // The AI SDK leaves out empty text too.
-      if (isBlank(text)) return text === '' && this.#layout === 'parts';
+      if (isBlank(text)) return text === '' && this.#layout !== 'blocks';
       return (
         isOfClaude ||
         speaker !== 'assistant' ||
@@ -177,7 +179,7 @@ export class SignedThinking {
 /** Plain text, calls, and results of one text. */
 function isPortable(part: MessagePart): boolean {
   const { kind, role, value } = part;
-  if (isReasoning(kind) || kind === 'step-start') return true;
+  if (isReasoning(kind) || kind === 'step-start') return gatewaySeal(part) === '';
   const options =
     objectOf(value, 'providerOptions') ??
     objectOf(value, 'providerMetadata') ??

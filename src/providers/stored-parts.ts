@@ -8,6 +8,7 @@ import {
   type PartInfo,
   type PartRole,
 } from '../contexts/index.ts';
+import { fromDetail } from './chat-fields.ts';
 import { isObject } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 import { fromNative } from './native.ts';
@@ -41,7 +42,7 @@ export function partAt(
 
 /** A stored part in a layout that has a `type`. */
 export function readPart(value: JsonObject, text: string, isLegacy = false): StoredPart {
-  return fromNative(fromPydantic({ kind: String(pairType(value)), value, text }), isLegacy);
+  return fromNative(fromDetail(fromPydantic({ kind: String(pairType(value)), value, text })), isLegacy);
 }
 
 export function metadataOf(row: MessageRow): JsonObject {

@@ -12,9 +12,10 @@
  */
 import { speakerNamed, type Speaker } from '../base/roles.ts';
 import { PartRole, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement, type WindowRead } from '../contexts/index.ts';
-import { isClientCall, isSigned, textContent } from './conversation.ts';
-import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, ProviderFormat, SystemTurn, Turn, UserTurn } from './conversation.ts';
+import { isBlank, isClientCall, isSigned, noteText, textContent } from './conversation.ts';
+import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, ProviderFormat, ReasoningContent, SystemTurn, Turn, UserTurn } from './conversation.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
+import type { Dialect } from '../base/dialects.ts';
 import { CallIds } from './ids.ts';
 import { isObject, objectOf, partOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
@@ -51,7 +52,10 @@ export class TurnBuilder {
   readonly turns: Turn[] = [];
   /** A message may have changed a settled turn: begin again with the window's first message. */
   isStale = false;
-  private readonly format: ProviderFormat;
+  readonly format: ProviderFormat;
+  readonly dialect: Dialect;
+  /** Absent where no thinking is bound to what precedes it. */
+  readonly thinkingLayout: ProviderFormat['thinkingLayout'];
   private readonly ids: CallIds;
   private readonly origins = new Origins();
   private readonly opening = new Opening();
@@ -72,10 +76,12 @@ export class TurnBuilder {
   /** Messages of one append have the same stamp. */
   private writtenMs = -1;
 
-  constructor(format: ProviderFormat) {
+  constructor(format: ProviderFormat, dialect: Dialect) {
     this.format = format;
+    this.dialect = dialect;
+    this.thinkingLayout = dialect.hasTemplate === true ? undefined : format.thinkingLayout;
     this.ids = new CallIds(format.idUnitsMax);
-    this.thinking = new SignedThinking(format.thinkingLayout);
+    this.thinking = new SignedThinking(this.thinkingLayout);
     this.files = new RequestFiles(format);
   }
 
@@ -143,7 +149,8 @@ export class TurnBuilder {
     if (last?.role !== 'assistant' || last.state !== 'open') return false;
     const end = last.items.at(-1);
     if (this.format.itemsOf !== undefined) return isSameAppend || end?.type !== 'call';
-    if (this.format.thinkingLayout === undefined) return false;
+    if (end?.type === 'reasoning' && end.isAccepted === true) return true;
+    if (this.thinkingLayout === undefined || this.thinkingLayout === 'chat') return false;
     if (isSameAppend && last.isOfClaude) return true;
     // Thinking that more thinking follows in another append is of an answer that broke off.
     return end?.type === 'reasoning' && (end.encrypted !== '' || (isSigned(end) && !parts.some(({ kind }) => isReasoning(kind))));
@@ -204,18 +211,27 @@ export class TurnBuilder {
   private addContent(message: Message, part: StoredPart, origin: Origin): void {
     const { speaker } = message;
     for (const item of readContent(part)) {
-      if (item.type === 'reasoning' || speaker === 'assistant') this.push(message, Object.assign(item, { origin }));
+      if (item.type === 'reasoning') this.push(message, Object.assign(item, { origin }, this.judged(item)));
+      else if (speaker === 'assistant') this.push(message, Object.assign(item, { origin }));
       else if (speaker === 'tool' && item.type === 'text') this.userTurn().content.push(textContent(`[tool message without its call] ${item.text}`));
       else if (speaker !== 'system' || item.type === 'media') this.addUserContent(message, item);
       else this.addSystemText(message, item.text);
     }
   }
 
+  /** An open model reads the text of any reasoning, and nothing of what is sealed for another. */
+  private judged(item: ReasoningContent): Pick<ReasoningContent, 'isAccepted'> {
+    const { format, dialect } = this;
+    if (dialect.hasTemplate !== true || format.acceptsPlain === undefined) return {};
+    if (!isBlank(item.text)) return { isAccepted: format.acceptsPlain(item, dialect) };
+    return isSigned(item) || item.encrypted !== '' ? { isAccepted: false } : {};
+  }
+
   private addSystemText(message: Message, text: string): void {
     const isNote = !message.isLegacy && this.opening.isNote;
     if (!isNote || this.format.hasSystemMessages) return void this.systemTurn(message, isNote).texts.push(text);
     this.thinking.rewrite();
-    this.userTurn().content.push(textContent(`<system-reminder>\n${text}\n</system-reminder>`));
+    this.userTurn().content.push(noteText(text));
   }
 
   private push(message: Message, item: AssistantItem, turn = this.assistantTurn()): void {

@@ -20,7 +20,7 @@ import { decodeSettings } from './replica-reads.ts';
 import type { CompactionsQuery, Consistency, ExplainQuery, Freshness, MessagesQuery, ReadAnswer, SliceQuery, TailQuery, WindowAnswer, WindowQuery } from './queries.ts';
 import { accepted, contextNotFound, notApplied, replyError } from './reply-errors.ts';
 import { proposeRestoring } from './restored-messages.ts';
-import { assertMarked } from './windows.ts';
+import { assertUnderstood } from './windows.ts';
 import { cacheTtlOf, windowRequest, type WindowRequest, type Written } from './write-window.ts';
 
 /** Attempts to write messages for the model and with the files that the context has when the command is applied. */
@@ -83,7 +83,7 @@ export class ContextService {
 
   /** Creates or updates a context. `body`: the context as `get` returns it. `isAppendOnly`: an update must change nothing. */
   async put(id: string, settings: PutSettings, isAppendOnly = false): Promise<{ created: boolean; body: Buffer }> {
-    assertStorable(settings.policy, await this.options.commandFormat(this.newDeadline()));
+    assertStorable(settings, await this.options.commandFormat(this.newDeadline()));
     return this.changeSettings(id, (current) => {
       const merged = mergeSettings(current, settings);
       if (isAppendOnly && current !== null && Buffer.compare(encodeConfig(current), encodeConfig(merged)) !== 0) {
@@ -207,7 +207,7 @@ export class ContextService {
 
   async window(id: string, query: WindowQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<WindowAnswer> {
     const answer = await this.reads.read(id, { verb: 'window', query }, consistency, client);
-    assertMarked(answer.etag, query.cacheTtl);
+    assertUnderstood(answer.etag, query);
     // The read does not wait for this: if it fails, the next read repeats it.
     if (answer.hasNewMarks === true) this.propose({ type: 'cache_marks', context: id, isHour: query.cacheTtl === '1h' }).catch(() => undefined);
     return answer;
@@ -215,7 +215,7 @@ export class ContextService {
 
   /** The window right after the write that made `version`. */
   async windowAfter(id: string, { request, version, isReplay }: NonNullable<Written['window']>, client: ClientName): Promise<WindowAnswer> {
-    const query = { provider: request.for ?? null, cacheTtl: cacheTtlOf(request), budgetTokens: request.budget_tokens ?? null, full: request.full ?? false, ifNoneMatch: null, ifVersion: version, atVersion: null };
+    const query = { provider: request.for ?? null, dialect: request.dialect, cacheTtl: cacheTtlOf(request), budgetTokens: request.budget_tokens ?? null, full: request.full ?? false, ifNoneMatch: null, ifVersion: version, atVersion: null };
     const asMade = (): Promise<WindowAnswer> => this.window(id, { ...query, ifVersion: null, atVersion: version }, { afterVersion: version }, client);
     // A usage report may have changed the present window since the first answer.
     if (isReplay) return asMade();
@@ -394,7 +394,7 @@ function runningMax(values: readonly number[]): number[] {
 /** The fields that the call names, so that concurrent changes of others remain. The ratios in the policy depend on triggerRatio. */
 function changedSettings(settings: PutSettings, merged: ContextConfig): Partial<ContextConfig> {
   const { policy, triggerRatio } = settings;
-  const names = ['tokenBudget', 'triggerRatio', 'metadataText', 'model', 'ttlSeconds'] as const;
+  const names = ['tokenBudget', 'triggerRatio', 'metadataText', 'model', 'dialect', 'ttlSeconds'] as const;
   const named = Object.fromEntries(names.filter((name) => settings[name] !== undefined).map((name) => [name, settings[name]]));
   return policy === undefined && triggerRatio === undefined ? named : { ...named, policy: merged.policy };
 }

@@ -21,6 +21,8 @@ export interface WindowSelection {
   readonly atVersion: number | null;
   /** With atVersion: a later revision of the settings; absent: the one under which the version was made. */
   readonly revision?: number;
+  /** Replaces the context's dialect. */
+  readonly dialect?: string | undefined;
 }
 
 export interface WindowQuery extends WindowSelection {

@@ -5,6 +5,7 @@
 import { createHash, type Hash } from 'node:crypto';
 import { ANSWER_BYTES_MAX, decodeCompaction, inWindow, replacementPlaces, sameSelection, wholeElement, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
+import { NO_DIALECT, type Dialect } from '../base/dialects.ts';
 import { ApiError } from '../base/errors.ts';
 import { marksFor, Prompts, ProviderWindow, shownRow, type MarkRequest, type Marks, type Provider, type UnmarkedWindow } from '../providers/index.ts';
 import { messageRow, renderMessage, storedRow } from './render.ts';
@@ -117,8 +118,8 @@ export class RenderedWindow {
   /** Bytes of rows that are added and not settled. */
   private openBytes = 0;
 
-  constructor(provider: Provider | null) {
-    this.format = provider === null ? new StoredWindow() : new ProviderWindow(provider);
+  constructor(provider: Provider | null, dialect: Dialect) {
+    this.format = provider === null ? new StoredWindow() : new ProviderWindow(provider, dialect);
   }
 
   get size(): number {
@@ -209,22 +210,24 @@ const CLOSE = Buffer.from(']');
 class WholeWindow extends RenderedWindow {
   readonly segments: { type: Segment['type']; fromSeq: number; toSeq: number }[] = [];
   private readonly window: WindowState;
+  private readonly dialect: Dialect;
   /** Replacement and pinned messages that are not added yet, then the seq that follows. */
   private readonly leading: number[];
   private next: number;
   /** Places of the messages, in their order. */
   private readonly added: number[] = [];
 
-  constructor(provider: Provider | null, window: WindowState) {
-    super(provider);
+  constructor(provider: Provider | null, window: WindowState, dialect: Dialect) {
+    super(provider, dialect);
+    this.dialect = dialect;
     this.window = window;
     this.leading = [...replacementPlaces(window), ...window.pinned];
     this.next = window.firstSeq;
   }
 
   /** Whether `window` is this one, or has only grown since. */
-  isBeginningOf(window: WindowState): boolean {
-    return this.window.replacementVersion === window.replacementVersion && sameSelection(this.window, window);
+  isBeginningOf(window: WindowState, { name, isTextOnly }: Dialect): boolean {
+    return this.dialect.name === name && this.dialect.isTextOnly === isTextOnly && this.window.replacementVersion === window.replacementVersion && sameSelection(this.window, window);
   }
 
   /**
@@ -324,12 +327,12 @@ export class RenderCache {
   }
 
   /** The window of `view`, which leaves nothing out; null if it is too large to cache. Throws what reading rows throws. */
-  window(rows: Rows, id: string, view: WindowView, provider: Provider | null, marks: MarkRequest | null = null): (WindowText & { readonly segments: readonly Segment[] }) | null {
+  window(rows: Rows, id: string, view: WindowView, provider: Provider | null, marks: MarkRequest | null = null, dialect = NO_DIALECT): (WindowText & { readonly segments: readonly Segment[] }) | null {
     const context = this.contextOf(id);
     try {
       for (;;) {
         const before = context.windows.get(provider);
-        const whole = before?.isBeginningOf(view.window) === true ? before : new WholeWindow(provider, view.window);
+        const whole = before?.isBeginningOf(view.window, dialect) === true ? before : new WholeWindow(provider, view.window, dialect);
         context.windows.set(provider, whole);
         const isSmall = whole.extend(rows, id, view, before);
         const text = isSmall ? whole.text(marks) : null;

@@ -92,7 +92,7 @@ export function renderContext(id: string, config: ContextConfig, header: Context
   return Buffer.concat([
     Buffer.from(
       `{"id":${quotedId(id)},"status":"${header.status}","token_budget":${config.tokenBudget},"trigger_ratio":${config.triggerRatio},` +
-        `"policy":${policyText(config.policy)},"model":${config.model === '' ? 'null' : text(config.model) + tokenizerField(config.model)},"metadata":`,
+        `"policy":${policyText(config.policy)},"model":${config.model === '' ? 'null' : text(config.model) + tokenizerField(config.model)}${config.dialect ? `,"dialect":${text(config.dialect)}` : ''},"metadata":`,
     ),
     config.metadataText,
     Buffer.from(

@@ -1,7 +1,8 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
 import { ANSWER_BYTES_MAX, explain, followsHourMarks, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextConfig, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
-import { omittedFor, promptCacheKey, Prompts, type CacheTtl } from '../providers/index.ts';
+import { dialectOf, NO_DIALECT, type Dialect } from '../base/dialects.ts';
+import { omittedFor, promptCacheKey, Prompts } from '../providers/index.ts';
 import { calibrationRatio, timestamp } from './render.ts';
 import { RenderedWindow, type RenderCache, type WindowText } from './render-cache.ts';
 import type { CompactionsQuery, ExplainQuery, ReadResult, WindowQuery, WindowSelection } from './queries.ts';
@@ -10,7 +11,8 @@ import { versionConflict } from './reply-errors.ts';
 /** The LLM window. Throws ApiError conflict, invalid_request (at_version), payload_too_large. */
 export function windowAnswer(rows: Rows, id: string, header: ContextHeader, query: WindowQuery, cache: RenderCache): ReadResult {
   const view = selected(rows, id, header, query);
-  const etag = etagOf(id, view, query);
+  const dialect = query.provider === null ? NO_DIALECT : dialectIn(view, query);
+  const etag = etagOf(id, view, query, dialect);
   if (query.ifNoneMatch !== null && matches(query.ifNoneMatch, etag)) return { body: Buffer.alloc(0), etag, notModified: true };
   // Windows of the past may need archived messages, and are read too seldom to be cached.
   const isPresent = query.atVersion === null;
@@ -21,23 +23,27 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const marks = provider === null || ttl === undefined ? null : { provider, ttl, context: id, model: view.settings.model };
   const cacheKey = marks === null ? null : promptCacheKey(marks);
   const isWhole = query.turns !== true && window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
-  const whole = isPresent && isWhole ? cache.window(rows, id, view, provider, marks) : null;
-  if (whole !== null) return { body: bodyOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, cacheKey }), etag, notModified: false };
+  const whole = isPresent && isWhole ? cache.window(rows, id, view, provider, marks, dialect) : null;
+  if (whole !== null) return { body: bodyOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, cacheKey, dialect }), etag, notModified: false };
   const projection = projectView(rows, id, view, query);
   if (projection.tooLarge) throw windowTooLarge();
   if (projection.missing > 0) throw notWhole(id, query, projection.missing);
-  const rendered = new RenderedWindow(query.provider);
+  const rendered = new RenderedWindow(query.provider, dialect);
   const prompts = new Prompts({ rows, context: id, view, query });
   for (const element of projection.elements) rendered.add(element, prompts);
   const text = rendered.text(marks);
   if (text === null) throw new Error('a window rendered in one go is stale');
   const turns = query.turns === true ? projection.elements.flatMap(({ seq, row }) => (seq > 0 && isQuestion(row) ? [seq] : [])) : undefined;
-  const body = bodyOf(view, query, { ...text, ...projection, cacheKey, turns });
+  const body = bodyOf(view, query, { ...text, ...projection, cacheKey, dialect, turns });
   if (isPresent) cache.keepAnswer(id, { etag, body });
   return { body, etag, notModified: false };
 }
 
-type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly cacheKey: string | null; readonly turns?: readonly number[] | undefined };
+function dialectIn({ settings }: WindowView, query: WindowSelection): Dialect {
+  return dialectOf(settings.model, query.dialect ?? settings.dialect);
+}
+
+type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly cacheKey: string | null; readonly dialect: Dialect; readonly turns?: readonly number[] | undefined };
 
 function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, shown: ShownWindow): Buffer {
   const used = usedTokens(shown.countedTokens, settings);
@@ -49,6 +55,7 @@ function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, s
     `"segments":${JSON.stringify(segments)},"truncated":${shown.truncated},"over_budget":${used > budget},` +
     `"prefix_hash":"${shown.prefixHash}","stable_since_version":${window.stableSinceVersion}` +
     (shown.turns === undefined ? '' : `,"turns":[${shown.turns.join()}]`) +
+    (shown.dialect.name === 'none' ? '' : `,"dialect":"${shown.dialect.name}"`) +
     (shown.cacheKey === null ? '' : `,"prompt_cache_key":"${shown.cacheKey}"`) +
     `${shown.overheadTokens === null ? '' : `,"overhead_tokens":${shown.overheadTokens}`}}\n`;
   return Buffer.concat([Buffer.from(head), ...shown.members, Buffer.from(rest)]);
@@ -60,7 +67,7 @@ export function explainAnswer(rows: Rows, id: string, header: ContextHeader, que
   const explanation = explain(rows, id, view, query);
   if (explanation.tooLarge) throw windowTooLarge();
   const { provider = null } = query;
-  const omissions = provider === null ? undefined : omittedFor(provider, projectView(rows, id, view, query).elements, new Prompts({ rows, context: id, view, query }));
+  const omissions = provider === null ? undefined : omittedFor(provider, projectView(rows, id, view, query).elements, new Prompts({ rows, context: id, view, query }), dialectIn(view, query));
   const omitted = omissions?.map(({ seq, index, kind, reason }) => ({ seq: seq === 0 ? null : seq, index, type: kind, reason }));
   return Buffer.from(`${JSON.stringify({ ...explanationJson(explanation), omitted })}\n`);
 }
@@ -98,18 +105,21 @@ export function hasNewMarks({ rules, status }: ContextHeader, config: ContextCon
 }
 
 /** Covers all that the answer depends on. A version read by at_version has the tag that it had when it was made. */
-function etagOf(id: string, view: WindowView, query: WindowQuery): string {
-  const shape = query.provider === null ? '' : `-${query.provider}`;
+function etagOf(id: string, view: WindowView, query: WindowQuery, dialect: Dialect): string {
+  const shape = query.provider === null ? '' : `-${query.provider}${dialect.name === 'none' ? '' : `~${dialect.name}`}`;
   const marks = query.cacheTtl === undefined ? '' : `-${query.cacheTtl}`;
   // Tenants share URLs, and a browser's cache may serve several of them.
   const tenant = tenantOf(id);
   return `"${tenant === '' ? '' : `${tenant}/`}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${query.turns === true ? '-turns' : ''}${shape}${marks}"`;
 }
 
-/** An older node ignores `cacheTtl` in a forwarded read, which its ETag shows. Throws ApiError raft_unavailable. */
-export function assertMarked(etag: string, ttl: CacheTtl | undefined): void {
-  if (ttl === undefined || etag.endsWith(`-${ttl}"`)) return;
-  throw new ApiError('raft_unavailable', `The node that has this context is too old for cache=${ttl}. Finish the upgrade, or leave out cache.`);
+/** An older node ignores `cacheTtl` and `dialect` in a forwarded read, which its ETag shows. Throws ApiError raft_unavailable. */
+export function assertUnderstood(etag: string, { cacheTtl, dialect = 'none' }: WindowQuery): void {
+  const refuse = (name: string, value: string): never => {
+    throw new ApiError('raft_unavailable', `The node that has this context is too old for ${name}=${value}. Finish the upgrade, or leave out ${name}.`);
+  };
+  if (cacheTtl !== undefined && !etag.endsWith(`-${cacheTtl}"`)) refuse('cache', cacheTtl);
+  if (dialect !== 'none' && !etag.includes(`~${dialect}`)) refuse('dialect', dialect);
 }
 
 /** RFC 9110 If-None-Match: `*` or a list; the comparison is weak. */

@@ -1,4 +1,5 @@
 /** The window that a write asks for with its answer, which saves the read after every question. */
+import { DIALECTS } from '../base/dialects.ts';
 import { closed, invalid, validate, type ValueOf } from '../ingest/index.ts';
 import { PROVIDERS, type CacheTtl } from '../providers/index.ts';
 
@@ -8,6 +9,11 @@ export const WINDOW_OPTIONS = {
     type: 'string',
     enum: PROVIDERS,
     description: "Messages in this provider's request shape; absent: as stored.",
+  },
+  dialect: {
+    type: 'string',
+    enum: DIALECTS,
+    description: "With for: replaces the context's dialect for this answer.",
   },
   cache: {
     type: 'string',
@@ -57,7 +63,17 @@ export function windowRequest(value: unknown): WindowRequest | null {
   }
   validate(WINDOW_REQUEST, value, 'window');
   cacheTtlOf(value as WindowRequest, 'window.cache');
+  assertDialect(value as WindowRequest, 'window.dialect');
   return value as WindowRequest;
+}
+
+/** Throws ApiError invalid_request. */
+export function assertDialect(
+  options: { readonly for?: string | null; readonly dialect?: string | null },
+  path = 'dialect',
+): void {
+  if (options.dialect == null || options.for != null) return;
+  throw invalid(path, `${path} requires for: pass one of ${PROVIDERS.join(', ')}.`);
 }
 
 interface CacheOptions {

@@ -4,7 +4,7 @@ import { it } from 'node:test';
 import { createAnthropic } from '@ai-sdk/anthropic';
 import { generateText } from 'ai';
 import type { Provider } from '../../src/providers/index.ts';
-import { assertMarked } from '../../src/service/windows.ts';
+import { assertUnderstood } from '../../src/service/windows.ts';
 import { put } from '../support/contexts-fixture.ts';
 import { RULES } from './rules/index.ts';
 import type { Fields } from './rules/json.ts';
@@ -126,7 +126,7 @@ it('all but Anthropic get a cache key, and only with marks', () => {
 });
 
 it('the answer of a node that ignored the parameter is not passed on', () => {
-  assert.throws(() => assertMarked('"1-0-default-anthropic"', '5m'), /cache=5m/);
+  assert.throws(() => assertUnderstood('"1-0-default-anthropic"', '5m'), /cache=5m/);
 });
 
 it('the rules refuse wrong marks', () => {

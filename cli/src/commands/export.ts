@@ -111,8 +111,8 @@ async function read(client: Client, id: string): Promise<Exported | null> {
 
 /** The id comes first: PartialFile looks for it there. */
 function lineOf({ info, messages }: Exported, format: Format, shape: (messages: readonly Message[]) => readonly object[]): string {
-  const { id, metadata, token_budget, trigger_ratio, policy, model, ttl_seconds } = info;
-  const settings = format === 'fastpaca' ? { token_budget, trigger_ratio, policy, model, ttl_seconds } : {};
+  const { id, metadata, token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } = info;
+  const settings = format === 'fastpaca' ? { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } : {};
   return JSON.stringify({ id, metadata, ...settings, messages: shape(messages) });
 }
 

@@ -286,9 +286,9 @@ function readSettings(fields: Fields, reading: Reading): Settings {
     unpacked(fields.take(fields.find(['metadata'], (value) => isJson(unpacked(value))))),
   );
   const rest = fields.rest();
-  const { token_budget, trigger_ratio, policy, model, ttl_seconds } = rest;
+  const { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } = rest;
   if (typeof token_budget === 'number') {
-    return { token_budget, trigger_ratio, policy, model, ttl_seconds, metadata } as Settings;
+    return { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds, metadata } as Settings;
   }
   noteOthers(rest, reading);
   return { metadata: { ...filtered(rest, isScalar), ...metadata } };

@@ -20,11 +20,12 @@ const FIELDS = {
   /** 0: never expires. */
   ttlSeconds: UINT,
 };
-export const CONFIG = record(FIELDS);
+/** `dialect`: of provider formats; absent or '': that of the model. From FLOOR_FORMAT on. */
+export const CONFIG = withOptional(record(FIELDS), 'dialect', STRING);
 export interface ContextConfig extends ValueOf<typeof CONFIG> {}
 export const { encode: encodeConfig, decode: decodeConfig } = row(CONFIG);
 /** The settings that a `put` names. */
-export const SETTINGS = partial(FIELDS);
+export const SETTINGS = partial({ ...FIELDS, dialect: STRING });
 
 export const DEFAULT_CONFIG: ContextConfig = {
   tokenBudget: 8000,

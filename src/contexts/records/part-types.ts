@@ -18,6 +18,8 @@ export const TOOL_MEMBERS: readonly string[] = [
 export const NESTING: ReadonlySet<string> = new Set(['function', 'custom', ...TOOL_MEMBERS]);
 /** Fields that name a tool. Apply reads these too. */
 export const NAME_FIELDS: readonly string[] = ['toolName', 'name', 'tool_name'];
+/** Member of a part with fields of its Chat Completions message, such as `name`. */
+export const CHAT_FIELDS = 'chat_fields';
 const FILE_KINDS: ReadonlySet<unknown> = new Set([
   'binary',
   'image-url',

@@ -5,7 +5,7 @@
  */
 import { firstWhere } from '../../base/binary-search.ts';
 import { POLICY } from './budget.ts';
-import { ASCENDING, DOUBLE, oneOf, record, row, STRING, UINT } from '../../base/codec.ts';
+import { ASCENDING, DOUBLE, oneOf, record, row, STRING, UINT, withOptional } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
 import { isVisible } from './context-record.ts';
 import type { ContextConfig, ContextHeader } from './context-record.ts';
@@ -15,7 +15,7 @@ import type { Rows, Write } from './tables.ts';
 import { WINDOW_STATE } from './window-state.ts';
 import type { WindowState } from './window-state.ts';
 
-const REVISION = record({
+const BASE_REVISION = record({
   revision: UINT,
   /** The context's version when it took effect; it shaped windows until the next revision's. */
   sinceVersion: UINT,
@@ -26,14 +26,16 @@ const REVISION = record({
   calibration: UINT,
   fixedTokens: UINT,
 });
+const REVISION = withOptional(BASE_REVISION, 'dialect', STRING);
 export interface Revision extends ValueOf<typeof REVISION> {}
 export const { encode: encodeRevision, decode: decodeRevision } = row(REVISION);
 
 /** The present revision. */
 function revisionOf(header: ContextHeader, config: ContextConfig): Revision {
   const { configRevision: revision, version: sinceVersion, calibration, fixedTokens } = header;
-  const { tokenBudget, triggerRatio, policy, model } = config;
-  return { revision, sinceVersion, tokenBudget, triggerRatio, policy, model, calibration, fixedTokens };
+  const { tokenBudget, triggerRatio, policy, model, dialect } = config;
+  const settings = { revision, sinceVersion, tokenBudget, triggerRatio, policy, model, calibration, fixedTokens };
+  return dialect === undefined ? settings : { ...settings, dialect };
 }
 
 export function revisionWrite(context: string, header: ContextHeader, config: ContextConfig): Write {

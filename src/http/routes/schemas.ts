@@ -2,7 +2,7 @@
 import { CONTENT_MEMBERS } from '../../base/native-parts.ts';
 import { TOOL_MEMBERS } from '../../contexts/index.ts';
 import { ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../../base/message-limits.ts';
-import { closed, POLICIES, PUT_BODY } from '../../ingest/index.ts';
+import { CHAT_MESSAGE_FIELDS, closed, POLICIES, PUT_BODY } from '../../ingest/index.ts';
 import type { Consistency, Freshness } from '../../service/index.ts';
 import { OMISSIONS } from '../../providers/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/constants.ts';
@@ -120,6 +120,7 @@ const windowRest = {
   prefix_hash: text,
   stable_since_version: count,
 } as const;
+const dialect = { ...text, description: 'The dialect that was applied; absent: none.' } as const;
 const sum = closed({ messages: count, tokens: count });
 const SHRUNK_BY = ['mask', 'max_result_tokens', 'budget'] as const;
 const LEFT_BY = ['compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'budget', 'cache_cost', 'cache_expired'] as const;
@@ -180,6 +181,7 @@ export const COMPONENTS: readonly Component[] = [
       created_at: instant,
       updated_at: instant,
     }, {
+      dialect: { ...text, description: 'Present if it was set.' },
       tokenizer: {
         ...closed({ encoding: text, source: { type: 'string', enum: ['family', 'default'] } }),
         description: 'Present if the server does not list the model: the encoding that counts for it, and why.',
@@ -196,6 +198,7 @@ export const COMPONENTS: readonly Component[] = [
         role: { type: 'string', minLength: 1, maxLength: ROLE_BYTES_MAX },
         parts: { type: 'array', maxItems: PARTS_MAX, items: part },
         content: { description: 'Instead of parts: a string, which becomes one text part, or a list of parts.' },
+        ...Object.fromEntries(CHAT_MESSAGE_FIELDS.map((name) => [name, { description: 'With content: as in Chat Completions.' }])),
         metadata: anyObject,
         token_count: { ...count, maximum: TOKEN_COUNT_MAX, description: 'Replaces the estimate.' },
         id: { type: 'string', maxLength: ID_BYTES_MAX, description: "The client's own id. It names at most one current message of a context." },
@@ -232,13 +235,13 @@ export const COMPONENTS: readonly Component[] = [
   { $id: 'Window', ...withOptional({ ...windowHead, messages: listOf(ref('Message')), ...windowRest }, { turns: { ...listOf(count), description: 'With turns=true: seqs of the questions, which begin turns.' } }), additionalProperties: true },
   {
     $id: 'ProviderWindow',
-    ...closed({ ...windowHead, system: { description: 'System prompt, for providers that take it separately.' }, messages: listOf(anyObject), ...windowRest, prompt_cache_key: text, overhead_tokens: count }, ['version', 'messages', 'overhead_tokens']),
+    ...closed({ ...windowHead, system: { description: 'System prompt, for providers that take it separately.' }, messages: listOf(anyObject), ...windowRest, dialect, prompt_cache_key: text, overhead_tokens: count }, ['version', 'messages', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=…: as Window, with messages in the provider's request shape.",
   },
   {
     $id: 'ResponsesWindow',
-    ...closed({ ...windowHead, instructions: { ...text, description: 'System text that opens the window.' }, input: listOf(anyObject), ...windowRest, prompt_cache_key: text, overhead_tokens: count }, ['version', 'input', 'overhead_tokens']),
+    ...closed({ ...windowHead, instructions: { ...text, description: 'System text that opens the window.' }, input: listOf(anyObject), ...windowRest, dialect, prompt_cache_key: text, overhead_tokens: count }, ['version', 'input', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=openai-responses: as Window, with items of OpenAI's Responses API.",
   },

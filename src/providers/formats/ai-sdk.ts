@@ -1,5 +1,5 @@
 /** The AI SDK's generateText and streamText: `system` and `messages` (modelMessageSchema in the package ai). */
-import { fileText, isOpaque, optionsOf } from '../content.ts';
+import { fileText, gatewaySeal, isOpaque, optionsOf } from '../content.ts';
 import { OPENING, mediaNote } from '../conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, Content, Decision, MediaContent, Output, ProviderFormat, ReasoningContent, Sent, Turn } from '../conversation.ts';
 import { ANTHROPIC_FILES } from '../file-limits.ts';
@@ -29,6 +29,7 @@ export const aiSdk: ProviderFormat = {
   sendsFile: (media) => fileText(media) === null,
   // The SDK's providers skip the reasoning of others.
   acceptsReasoning: () => true,
+  acceptsPlain: () => true,
   thinkingLayout: 'parts',
   isVerbatim: (part) => (part.kind === 'custom' && isOpaque(part)) || (part.kind === 'reasoning-file' && dataOf(part) !== '' && stringOf(part.value, 'mediaType') !== ''),
   // Only while Claude's turn is paused. @ai-sdk/openai would turn a result into a reference to an item that OpenAI does not have.
@@ -50,10 +51,13 @@ function assistantMessages(turn: AssistantTurn, sent: Sent): string[] {
   const parts: string[] = [];
   const results: string[] = [];
   const approvals = new Set<string>();
+  // OpenRouter's provider repeats the reasoning of an answer in its first call.
+  const isOutdated = turn.items.some((item) => item.type === 'reasoning' && item.isOutdated && gatewaySeal(item.part) !== '');
   for (const item of sentItems(turn, aiSdk)) {
     switch (item.type) {
       case 'text':
-        parts.push(textPart(item.text, withoutCitations(item.options)));
+        // Anthropic refuses citations of a search that has become an ordinary call.
+        parts.push(textPart(item.text, withoutOption(item.options, 'anthropic', 'citations')));
         break;
       case 'media':
         parts.push(filePart(item) ?? textPart(mediaNote(item)));
@@ -66,7 +70,7 @@ function assistantMessages(turn: AssistantTurn, sent: Sent): string[] {
         break;
       case 'call': {
         const name = quote(item.name);
-        parts.push(`{"type":"tool-call","toolCallId":"${item.id}","toolName":${name},"input":${item.input}${item.isServed ? ',"providerExecuted":true' : ''}${options(item.options)}}`);
+        parts.push(`{"type":"tool-call","toolCallId":"${item.id}","toolName":${name},"input":${item.input}${item.isServed ? ',"providerExecuted":true' : ''}${options(isOutdated ? withoutOption(item.options, 'openrouter', 'reasoning_details') : item.options)}}`);
         if (item.isServed) break;
         const decision = turn.next !== null || item.results.length > 0 || approvals.has(item.decision?.approvalId ?? '') ? null : item.decision;
         if (decision !== null) {
@@ -104,10 +108,9 @@ function textPart(text: string, providerOptions = ''): string {
   return `{"type":"text","text":${quote(text)}${options(providerOptions)}}`;
 }
 
-/** Anthropic refuses citations of a search that has become an ordinary call. */
-function withoutCitations(given: string): string {
-  if (!given.includes('"citations"')) return given;
-  return withMembers(given, (provider, fields) => (provider === 'anthropic' ? withMembers(fields, (name, value) => (name === 'citations' ? null : value)) : fields));
+function withoutOption(given: string, owner: string, option: string): string {
+  if (!given.includes(`"${option}"`)) return given;
+  return withMembers(given, (provider, fields) => (provider === owner ? withMembers(fields, (name, value) => (name === option ? null : value)) : fields));
 }
 
 function reasoningPart({ text, signature, redacted, encrypted, options: given }: ReasoningContent, sent: Sent): string {

@@ -1,4 +1,5 @@
 /** Anthropic's blocks for content and tool results, and the sources that citations refer to. Sources of the rules: as in anthropic.ts. */
+import { CHAT_FIELDS } from '../../contexts/index.ts';
 import { IMAGES, fileText } from '../content.ts';
 import { isBlank, mediaNote } from '../conversation.ts';
 import type { Call, Content, MediaContent, Sent } from '../conversation.ts';
@@ -28,6 +29,7 @@ const ADDED: ReadonlySet<string> = new Set([
   'state',
   'providerOptions',
   'providerMetadata',
+  CHAT_FIELDS,
 ]);
 
 /** A block as it was stored, unknown fields too. `changes`: other JSON texts for its members; null leaves one out. */

@@ -31,6 +31,7 @@ export const anthropic: ProviderFormat = {
   sendsFile: (media, { isAnswer }) => !isAnswer && mediaBlock(media) !== null,
   // ThinkingBlockParam requires the signature. One of Bedrock may be another model's.
   acceptsReasoning: (item) => isSigned(item) && bedrockSeal(item.part) === null,
+  acceptsPlain: () => true,
   thinkingLayout: 'blocks',
   // Members of BetaContentBlock that no other provider has.
   isVerbatim: (part) => (['fallback', 'mcp_tool_listing'].includes(part.kind) ? isOpaque(part) : part.kind === 'connector_text' || (part.kind === 'container_upload' && 'file_id' in part.value)),

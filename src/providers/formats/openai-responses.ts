@@ -4,7 +4,7 @@
  * Reasoning is sent whatever happened before it. OpenAI keeps it after a cut, and after an edit its newer models remove it without
  * an error (developers.openai.com, "Keep the prefix unchanged"). Leaving it out here would also cost the items after it their ids.
  */
-import type { MessageRow } from '../../contexts/index.ts';
+import { CHAT_FIELDS, type MessageRow } from '../../contexts/index.ts';
 import { agentsFields, fromAgentsItem } from '../agents-items.ts';
 import { IMAGES, fileText, isOpaque } from '../content.ts';
 import { isBlank, isClientCall, mediaNote } from '../conversation.ts';
@@ -46,6 +46,7 @@ const ADDED: ReadonlySet<string> = new Set([
   'async_',
   'providerData',
   'provider_data',
+  CHAT_FIELDS,
 ]);
 
 export const openaiResponses: ProviderFormat = {
@@ -70,6 +71,7 @@ export const openaiResponses: ProviderFormat = {
   sendsFile: (media, { isAnswer }) => !isAnswer && isReadable(media),
   // Without its encrypted content, reasoning is valid only while OpenAI stores the response.
   acceptsReasoning: ({ encrypted }) => encrypted !== '',
+  acceptsPlain: () => true,
   itemsOf,
   isVerbatim,
   needsId: ({ kind }) => NEEDS_ID.test(kind),
@@ -166,7 +168,9 @@ class AnswerWriter {
 
   write(turn: AssistantTurn): string[] {
     for (const item of sentItems(turn, openaiResponses)) {
-      if (item.type === 'reasoning') {
+      if (item.type === 'reasoning' && item.isAccepted === true) {
+        this.#items.push(this.#plainReasoning(item));
+      } else if (item.type === 'reasoning') {
         if (this.#reasoning.length === 0) this.#isAnonymous = false;
         // @ai-sdk/openai repeats the encrypted content in each part of a summary.
         if (this.#reasoning.at(-1)?.encrypted !== item.encrypted) this.#reasoning.push(item);
@@ -264,6 +268,17 @@ class AnswerWriter {
         `{"type":"${type}_output","call_id":"${id}","output":${inputContent(contentOf(outcomeOf(call)))}}`,
       );
     return text;
+  }
+
+  /** llama.cpp needs `content`, and vLLM an `id`. The Agents SDK for Python reads `summary` and `provider_data`. */
+  #plainReasoning({ part: { kind, value }, text }: ReasoningContent): string {
+    const count = Number(this.#sent.get('plain reasoning') ?? 0) + 1;
+    this.#sent.set('plain reasoning', String(count));
+    const isOwn = kind === 'reasoning' && Array.isArray(value['summary']);
+    const { id = `rs_${count}`, summary = [], content, ...rest } = isOwn ? value : {};
+    const hasContent = Array.isArray(content) && content.length > 0;
+    const item = { type: 'reasoning', id, summary, ...rest, content: hasContent ? content : [{ type: 'reasoning_text', text }] };
+    return withMembers(JSON.stringify(item), (_, json) => (json === 'null' ? null : json));
   }
 
   #reasoningItem({ part, text, encrypted }: ReasoningContent): string {

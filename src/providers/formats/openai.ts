@@ -1,7 +1,9 @@
 /** OpenAI's Chat Completions: `messages`. */
+import { authorOf, hasChatFields, reasoningFields } from '../chat-fields.ts';
 import { IMAGES, fileText } from '../content.ts';
 import { mediaNote, textContent } from '../conversation.ts';
-import type { AssistantTurn, Call, Content, MediaContent, Output, ProviderFormat, Turn } from '../conversation.ts';
+import type { AssistantTurn, Call, Content, MediaContent, Output, ProviderFormat, ReasoningContent, Turn } from '../conversation.ts';
+import type { Dialect } from '../../base/dialects.ts';
 import { OPENAI_FILES } from '../file-limits.ts';
 import { toolName } from '../ids.ts';
 import { isObject, memberText, quote, textBlock } from '../json.ts';
@@ -17,7 +19,7 @@ const NAME_UNITS_MAX = 64;
 /** System text stays where it was said. */
 export const openai: ProviderFormat = {
   members: { system: 'system', messages: 'messages' },
-  render: (turns) => ({ system: null, messages: turns.flatMap(messagesOf) }),
+  render: (turns, _sent, dialect) => ({ system: null, messages: turns.flatMap((turn) => messagesOf(turn, dialect)) }),
   systemSeparator: '',
   hasSystemMessages: true,
   overheadTokens: (messages) => messages * MESSAGE_TOKENS + REPLY_TOKENS,
@@ -25,43 +27,75 @@ export const openai: ProviderFormat = {
   idUnitsMax: 40,
   fileLimits: OPENAI_FILES,
   sendsFile: (media, { isAnswer }) => !isAnswer && userMedia(media) !== null,
-  // ChatCompletionAssistantMessageParam has no field for it.
-  acceptsReasoning: () => false,
+  // ChatCompletionAssistantMessageParam has no field for it, but compatible servers have.
+  acceptsReasoning: ({ part }) => hasChatFields(part),
+  acceptsPlain: (item, { reasoning }) => reasoning !== 'own' || hasChatFields(item.part) || isThinkingChunk(item),
+  thinkingLayout: 'chat',
 };
 
-function messagesOf(turn: Turn): string[] {
+function messagesOf(turn: Turn, dialect: Dialect): string[] {
   switch (turn.role) {
     case 'system':
       return [`{"role":"system","content":${oneOrMany(turn.texts.map(textBlock), turn.texts)}}`];
     case 'user':
       return [userMessage(turn.content)];
     case 'assistant':
-      return assistantMessages(turn);
+      return assistantMessages(turn, dialect);
   }
 }
 
 function userMessage(content: readonly Content[]): string {
   const only = content.length === 1 ? content[0] : undefined;
   const text = only?.type === 'text' ? [only.text] : [];
-  return `{"role":"user","content":${oneOrMany(content.map(userPart), text)}}`;
+  return `{"role":"user","content":${oneOrMany(content.map(userPart), text)}${nameField(content)}}`;
 }
 
-function assistantMessages(turn: AssistantTurn): string[] {
+function nameField(items: readonly Pick<Content, 'part'>[]): string {
+  const name = authorOf(items.find(({ part }) => authorOf(part) !== '')?.part ?? null);
+  return name === '' ? '' : `,"name":${quote(name)}`;
+}
+
+/** Mistral's reasoning is a part of `content`. */
+function isThinkingChunk({ part }: ReasoningContent): boolean {
+  return part.kind === 'thinking' && Array.isArray(part.value['thinking']);
+}
+
+/** Reasoning returns in the fields that it came in. Any other becomes `reasoning_content`. */
+function reasoningMembers(thoughts: readonly ReasoningContent[], { reasoning }: Dialect): string {
+  const fields = new Map<string, string>();
+  for (const [name, json] of thoughts.flatMap(({ part }) => reasoningFields(part))) {
+    const before = fields.get(name);
+    fields.set(name, before?.startsWith('[') === true && json.startsWith('[') ? `${before.slice(0, -1)},${json.slice(1)}` : json);
+  }
+  const isOwn = thoughts.every(({ part }) => hasChatFields(part));
+  if (!isOwn || (reasoning === 'required' && thoughts.length > 0)) fields.set('reasoning_content', quote([...new Set(thoughts.map(({ text }) => text))].join('\n\n') || ' '));
+  return [...fields].map(([name, json]) => `,${quote(name)}:${json}`).join('');
+}
+
+function assistantMessages(turn: AssistantTurn, dialect: Dialect): string[] {
   const texts: string[] = [];
   const calls: Call[] = [];
-  for (const item of sentItems(turn, openai)) {
+  const thoughts: ReasoningContent[] = [];
+  const chunks: string[] = [];
+  const items = sentItems(turn, openai);
+  for (const item of items) {
     if (item.type === 'text') texts.push(item.text);
+    else if (item.type === 'reasoning' && dialect.reasoning === 'own' && isThinkingChunk(item)) chunks.push(item.part.text);
+    else if (item.type === 'reasoning') thoughts.push(item);
     else if (item.type === 'media') texts.push(mediaNote(item));
     else if (item.type === 'call') calls.push(item);
   }
   if (texts.length === 0 && calls.length === 0) return [];
-  const content = texts.length === 0 ? 'null' : oneOrMany(texts.map(textBlock), texts);
+  const parts = [...chunks, ...texts.map(textBlock)];
+  // Templates fail on null.
+  const said = parts.length > 0 ? oneOrMany(parts, texts) : dialect.hasTemplate === true ? '""' : 'null';
+  const content = `${said}${nameField(items)}${thoughts.length === 0 ? '' : reasoningMembers(thoughts, dialect)}`;
   if (calls.length === 0) return [`{"role":"assistant","content":${content}}`];
   const messages = [`{"role":"assistant","content":${content},"tool_calls":[${calls.map(toolCall).join(',')}]}`];
   const shown: Content[] = [];
   for (const call of calls) {
     const outcome = outcomeOf(call);
-    messages.push(`{"role":"tool","tool_call_id":"${call.id}","content":${quote(resultText(outcome))}}`);
+    messages.push(`{"role":"tool","tool_call_id":"${call.id}","content":${quote(resultText(outcome))}${nameField(call.results.map((part) => ({ part })))}}`);
     const media = contentOf(outcome).filter((item) => item.type === 'media' && userMedia(item) !== null);
     if (media.length > 0) shown.push(textContent(`[returned by the tool ${toolName(call.name, NAME_UNITS_MAX)}]`), ...media);
   }

@@ -1,0 +1,136 @@
+/**
+ * Makes parts of a message of Chat Completions, which has its reasoning and its calls beside
+ * `content`. Values keep the text that the client sent. Fields that no part stands for are kept in
+ * CHAT_FIELDS, from which src/providers/chat-fields.ts reads them.
+ */
+import { elementsOf, isObject, type JsonObject } from '../base/json.ts';
+import { CHAT_FIELDS } from '../contexts/index.ts';
+import { invalid } from './validation.ts';
+
+const REASONING_TEXTS = ['reasoning_content', 'reasoning'] as const;
+/** Of OpenRouter, LiteLLM and Gemini. They return with the reasoning. */
+const REASONING_DATA = ['reasoning_details', 'thinking_blocks', 'extra_content'] as const;
+/** Of the API, and of the packages openai, mistralai, groq and litellm. */
+const KEPT = [
+  'name',
+  'annotations',
+  'audio',
+  'parsed',
+  'prefix',
+  'executed_tools',
+  'provider_specific_fields',
+] as const;
+/** Fields beside `role` and `content`. */
+export const CHAT_MESSAGE_FIELDS = [
+  'tool_calls',
+  'tool_call_id',
+  'function_call',
+  'refusal',
+  'images',
+  ...REASONING_TEXTS,
+  ...REASONING_DATA,
+  ...KEPT,
+] as const;
+
+type Field = (typeof CHAT_MESSAGE_FIELDS)[number] | 'content';
+
+/** The JSON of a part, and the place in the body that it comes from. */
+export interface ChatPart {
+  readonly json: string;
+  readonly path: string;
+}
+
+/** `textOf` returns the JSON of a field. Throws ApiError invalid_request. */
+export function chatParts(
+  message: JsonObject,
+  textOf: (field: Field) => string,
+  path: string,
+): ChatPart[] {
+  const has = (field: Field): boolean => !isEmpty(message[field]);
+  const member = (field: Field): string => `"${field}":${textOf(field)}`;
+  const part = (field: Field, json: string): ChatPart => ({ json, path: `${path}.${field}` });
+  const elements = (field: Field): ChatPart[] => {
+    if (!has(field)) return [];
+    const text = textOf(field);
+    return elementsOf(text).map(({ start, end }, i) => ({
+      json: text.slice(start, end),
+      path: `${path}.${field}[${i}]`,
+    }));
+  };
+  assertValid(message, path);
+  const { content, tool_calls: calls } = message;
+  const parts = reasoningJson(message, textOf).map((json) => part('reasoning', json));
+  if (has('tool_call_id')) {
+    const output = Array.isArray(content)
+      ? `"tool_result",${member('content')}`
+      : `"text","text":${has('content') ? textOf('content') : '""'}`;
+    parts.push(part('content', `{"type":${output},${member('tool_call_id')}}`));
+  }
+  const text = has('content') ? textOf('content') : transcriptOf(message);
+  const said = has('tool_call_id') ? [] : Array.isArray(content) ? elements('content') : [];
+  if (!has('tool_call_id') && !Array.isArray(content) && text !== '""')
+    said.push(part('content', `{"type":"text","text":${text}}`));
+  if (has('refusal')) said.push(part('refusal', `{"type":"refusal",${member('refusal')}}`));
+  const typed = elements('tool_calls').map((call, i) =>
+    // Mistral leaves it out.
+    (calls as JsonObject[])[i]?.['type'] == null ? withMember(call, '"type":"function"') : call,
+  );
+  const all = [...parts, ...said, ...elements('images'), ...typed];
+  const kept = KEPT.filter(has).map(member);
+  if (kept.length === 0) return all;
+  const at = has('tool_call_id') ? parts.length - 1 : parts.length;
+  const holder = all[at] ?? part('content', '{"type":"text","text":""}');
+  return all.toSpliced(at, 1, withMember(holder, `"${CHAT_FIELDS}":{${kept.join(',')}}`));
+}
+
+/** One part for each text. In CHAT_FIELDS, `true` stands for that text, which then counts once. */
+function reasoningJson(message: JsonObject, textOf: (field: Field) => string): string[] {
+  const named = REASONING_TEXTS.filter((field) => !isEmpty(message[field]));
+  const data = REASONING_DATA.filter((field) => !isEmpty(message[field]));
+  const texts = [...Map.groupBy(named, textOf)];
+  if (texts.length === 0 && data.length > 0) texts.push(['""', []]);
+  return texts.map(([text, fields], i) => {
+    const members = fields.map((field) => `"${field}":true`);
+    if (i === 0) members.push(...data.map((field) => `"${field}":${textOf(field)}`));
+    return `{"type":"reasoning","text":${text},"${CHAT_FIELDS}":{${members.join(',')}}}`;
+  });
+}
+
+/** JSON of the words of a spoken answer. The control character could pass for an attachment. */
+function transcriptOf({ audio }: JsonObject): string {
+  const transcript = isObject(audio) ? audio['transcript'] : null;
+  return JSON.stringify(typeof transcript === 'string' ? transcript.replaceAll('\u0001', '') : '');
+}
+
+function withMember({ json, path }: ChatPart, member: string): ChatPart {
+  // Anything but an object with members is refused as a part.
+  return /^\{\s*"/.test(json) ? { json: `${json.slice(0, -1)},${member}}`, path } : { json, path };
+}
+
+/** SDKs write these for fields that an answer lacks. */
+function isEmpty(value: unknown): boolean {
+  if (value == null || value === '' || value === false) return true;
+  return typeof value === 'object' && Object.keys(value).length === 0;
+}
+
+function assertValid(message: JsonObject, path: string): void {
+  const check = (field: string, isValid: (value: unknown) => boolean, what: string): void => {
+    const value = message[field];
+    if (value != null && !isValid(value))
+      throw invalid(`${path}.${field}`, `${field} must be ${what}.`);
+  };
+  const isString = (value: unknown): boolean => typeof value === 'string';
+  check('content', (value) => isString(value) || Array.isArray(value), 'a string, a list or null');
+  for (const field of ['name', 'refusal', ...REASONING_TEXTS]) check(field, isString, 'a string');
+  for (const field of ['images', 'reasoning_details', 'thinking_blocks'])
+    check(field, Array.isArray, 'a list');
+  check('function_call', () => false, 'null. Send tool_calls, which replace it');
+  const isCall = (call: unknown): boolean =>
+    isObject(call) &&
+    isString(call['id']) &&
+    call['id'] !== '' &&
+    isObject(call[call['type'] === 'custom' ? 'custom' : 'function']);
+  const isCalls = (value: unknown): boolean => Array.isArray(value) && value.every(isCall);
+  check('tool_calls', isCalls, 'a list of calls, each with an "id" and a "function"');
+  check('tool_call_id', (id) => isString(id) && id !== '', 'the id of a call');
+}
