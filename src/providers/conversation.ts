@@ -116,6 +116,8 @@ export interface Call {
   readonly input: string;
   /** The input of a free-form (custom) tool as it was written; null for a call with JSON. */
   readonly freeform: string | null;
+  /** With the dialect `gemini`: its signature, or the stand-in for one. */
+  readonly thoughtSignature?: string;
   readonly options: string;
   readonly part: StoredPart;
   /** The provider runs the call itself: its result is an item of an answer, and may be missing while a turn is paused. */

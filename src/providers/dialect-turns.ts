@@ -18,6 +18,7 @@ import type {
 import type { Dialect } from '../base/dialects.ts';
 import { toolName } from './ids.ts';
 import { partOf, stringOf } from './json.ts';
+import { thoughtSignatureOf, UNSIGNED } from './native.ts';
 import { sentItems } from './omissions.ts';
 import { outcomeOf } from './tools.ts';
 
@@ -46,10 +47,23 @@ export function inDialect(
 ): readonly Turn[] {
   const { ids, hasTemplate } = dialect;
   const named = ids === undefined ? turns : turns.map((turn) => withIds(turn, ids, sent));
+  if (dialect.name === 'gemini') return named.map(withSignatures);
   if (hasTemplate !== true) return named;
   const alternating = new Alternating(format, dialect, sent);
   for (const turn of named) alternating.add(turn);
   return alternating.done();
+}
+
+/** Gemini 3 refuses a step whose first call has no signature. */
+function withSignatures(turn: Turn): Turn {
+  if (turn.role !== 'assistant') return turn;
+  const first = turn.items.find(isClientCall);
+  const items = turn.items.map((item) => {
+    if (item.type !== 'call') return item;
+    const thoughtSignature = thoughtSignatureOf(item.part) || (item === first ? UNSIGNED : '');
+    return thoughtSignature === '' ? item : { ...item, thoughtSignature };
+  });
+  return { ...turn, items };
 }
 
 function withIds(turn: Turn, form: keyof typeof ID_FORMS, sent: Sent): Turn {
@@ -142,7 +156,10 @@ class Alternating {
     const texts = outcome.content.map((stored) => {
       const item = this.#shown(stored);
       if (item.type === 'text') return item.text;
-      files.push(textContent(`[returned by the tool ${toolName(call.name, NAME_UNITS_MAX)}]`), item);
+      files.push(
+        textContent(`[returned by the tool ${toolName(call.name, NAME_UNITS_MAX)}]`),
+        item,
+      );
       return `[${item.kind} in the next message]`;
     });
     return { ...call, outputs: [{ ...outcome, form: 'text', text: texts.join('\n\n') }] };

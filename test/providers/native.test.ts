@@ -85,6 +85,20 @@ describe('Gemini', () => {
     assert.match(store.text({ provider: 'ai-sdk' }), /"type":"reasoning","text":"Hm."/);
   });
 
+  it('gets its signature back through Chat Completions and the AI SDK; other models do not', () => {
+    const [ofGemini, ofNone] = [stored(CHAT, { model: 'gemini-3.1-pro' }), stored(CHAT)];
+    assert.match(
+      ofGemini.text({ provider: 'openai' }),
+      /"extra_content":{"google":{"thought_signature":"SEAL"}}/,
+    );
+    assert.match(
+      ofGemini.text({ provider: 'ai-sdk' }),
+      /"providerOptions":{"google":{"thoughtSignature":"SEAL"}}/,
+    );
+    for (const provider of ['openai', 'ai-sdk'] as const)
+      assert.doesNotMatch(ofNone.text({ provider }), /SEAL/);
+  });
+
   it('gets the signatures of other layouts, and a stand-in on the first call of another model', () => {
     const chat = { type: 'function', id: 'a', function: { name: 'f', arguments: '{}' } };
     const cases: readonly (readonly [Fields, string])[] = [
@@ -109,6 +123,14 @@ describe('Gemini', () => {
         sent('gemini', store)[1],
         model({ functionCall, thoughtSignature }, { functionCall }),
       );
+      for (const provider of ['openai', 'ai-sdk'] as const)
+        assert.equal(
+          store
+            .text({ provider })
+            .match(/SEAL|skip_thought\w+/g)
+            ?.join(),
+          thoughtSignature,
+        );
     }
   });
 

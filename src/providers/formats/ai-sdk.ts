@@ -70,7 +70,7 @@ function assistantMessages(turn: AssistantTurn, sent: Sent): string[] {
         break;
       case 'call': {
         const name = quote(item.name);
-        parts.push(`{"type":"tool-call","toolCallId":"${item.id}","toolName":${name},"input":${item.input}${item.isServed ? ',"providerExecuted":true' : ''}${options(isOutdated ? withoutOption(item.options, 'openrouter', 'reasoning_details') : item.options)}}`);
+        parts.push(`{"type":"tool-call","toolCallId":"${item.id}","toolName":${name},"input":${item.input}${item.isServed ? ',"providerExecuted":true' : ''}${options(isOutdated ? withoutOption(item.options, 'openrouter', 'reasoning_details') : signedOptions(item))}}`);
         if (item.isServed) break;
         const decision = turn.next !== null || item.results.length > 0 || approvals.has(item.decision?.approvalId ?? '') ? null : item.decision;
         if (decision !== null) {
@@ -106,6 +106,13 @@ function options(text: string): string {
 
 function textPart(text: string, providerOptions = ''): string {
   return `{"type":"text","text":${quote(text)}${options(providerOptions)}}`;
+}
+
+/** The SDK's providers for Vertex AI read the options of `google` too. */
+function signedOptions({ options: given, thoughtSignature }: Call): string {
+  if (thoughtSignature === undefined || given.includes('"thoughtSignature"')) return given;
+  const others = given === '' ? '{}' : withMembers(given, (provider, fields) => (provider === 'google' ? null : fields));
+  return `{"google":{"thoughtSignature":${quote(thoughtSignature)}}${others === '{}' ? '' : ','}${others.slice(1)}`;
 }
 
 function withoutOption(given: string, owner: string, option: string): string {

@@ -212,7 +212,10 @@ function ownResult(call: Call): { readonly blocks: string[]; readonly isSuccess:
   const { value, text } = result.native ?? result;
   const { content, status } = objectOf(value, 'toolResult') ?? {};
   if (!Array.isArray(content) || content.length === 0 || !content.every(isResultBlock)) return null;
-  if (contentOf(outcomeOf(call)).some(({ isChanged }) => isChanged)) return null;
+  const outcome = outcomeOf(call);
+  // A dialect may have taken the files out.
+  if (outcome.form === 'text' && content.some((block) => !('text' in block))) return null;
+  if (contentOf(outcome).some(({ isChanged }) => isChanged)) return null;
   const list = memberText(memberText(text, 'toolResult') ?? '{}', 'content') ?? '[]';
   return {
     blocks: elementTexts(list).map((block) => blockOf({ text: block })),

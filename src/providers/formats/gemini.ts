@@ -146,7 +146,9 @@ function ownResponse(call: Call): string | null {
   if (result === undefined || other !== undefined) return null;
   const { value, text } = result.native ?? result;
   if (!isObject(objectOf(value, 'functionResponse')?.['response'])) return null;
-  if (contentOf(outcomeOf(call)).some(({ isChanged }) => isChanged)) return null;
+  const outcome = outcomeOf(call);
+  // A dialect may have made it a text.
+  if (outcome.form === 'text' || contentOf(outcome).some(({ isChanged }) => isChanged)) return null;
   const members = withMembers(memberText(text, 'functionResponse') ?? '{}', (name, member) => {
     if (name === 'parts' && member.startsWith('[{'))
       return `[${elementTexts(member).map((part) => asStored({ text: part }))}]`;

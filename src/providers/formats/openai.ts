@@ -103,10 +103,11 @@ function assistantMessages(turn: AssistantTurn, dialect: Dialect): string[] {
   return shown.length > 0 ? [...messages, userMessage(shown)] : messages;
 }
 
-function toolCall({ id, name, input, freeform, part }: Call): string {
+function toolCall({ id, name, input, freeform, part, thoughtSignature }: Call): string {
   if (freeform !== null) return `{"id":"${id}","type":"custom","custom":{"name":"${toolName(name, NAME_UNITS_MAX)}","input":${quote(freeform)}}}`;
   // Gemini's OpenAI-compatible endpoint refuses a call without the thought signature that it put here.
-  const extra = isObject(part.value['extra_content']) ? `,"extra_content":${memberText(part.text, 'extra_content')}` : '';
+  const signed = thoughtSignature === undefined ? '' : `,"extra_content":{"google":{"thought_signature":${quote(thoughtSignature)}}}`;
+  const extra = isObject(part.value['extra_content']) ? `,"extra_content":${memberText(part.text, 'extra_content')}` : signed;
   return `{"id":"${id}","type":"function","function":{"name":"${toolName(name, NAME_UNITS_MAX)}","arguments":${quote(input)}}${extra}}`;
 }
 
