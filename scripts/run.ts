@@ -31,7 +31,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
   },
   property: {
     path: '../test/property',
-    names: ['conversations', 'edits', 'providers', 'tokens', 'validators', 'windows'],
+    names: ['conversations', 'edits', 'mistral', 'providers', 'tokens', 'validators', 'windows'],
   },
 };
 

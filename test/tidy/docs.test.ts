@@ -142,7 +142,8 @@ test('examples call the ports on which the nodes of the quick start listen', () 
   const first = Number(VARIABLES.PORT.defaultText);
   const postgres = 5432;
   const prometheus = 9090;
-  const known = new Set([first, first + 1, first + 2, postgres, prometheus]);
+  const modelServers = [8000, 8080, 11434];
+  const known = new Set([first, first + 1, first + 2, postgres, prometheus, ...modelServers]);
   for (const from of PAGES.flatMap((pattern) => globSync(pattern, { cwd: ROOT }))) {
     for (const [url, port] of page(from).matchAll(/(?:localhost|127\.0\.0\.1):(\d+)/g)) assert.ok(known.has(Number(port)), `${from}: ${url}`);
   }

@@ -1,9 +1,14 @@
 /** Windows as a real llama-server takes them, in its three formats and under real chat templates. */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { promisify } from 'node:util';
 import { call, ClusterProcesses } from '../../support/processes.ts';
-import { CONTEXT_TOKENS, serveModel, SMOLLM, THOUGHT } from './llama-server.ts';
+import { ROOT } from '../../support/programs.ts';
+import { CONTEXT_TOKENS, MODELS, serveModel, SMOLLM, TEXT, THOUGHT } from './llama-server.ts';
 import type { Model } from './llama-server.ts';
 import { FORMATS, post, type Format, type Json } from './server-formats.ts';
 
@@ -106,7 +111,7 @@ async function play(server: string, model: Model, format: Format): Promise<void>
   assert.ok(mean <= 0.05 && Math.max(...errors) <= (hasTools ? 0.15 : 0.05), errors.join());
 }
 
-for (const model of [SMOLLM]) {
+for (const model of MODELS) {
   test(`${model.name}: windows are accepted, counted closely, and cached while stable`, async (t) => {
     const server = await serveModel(t, model);
     for (const format of FORMATS) await t.test(format.name, () => play(server, model, format));
@@ -148,4 +153,16 @@ test('after "context too long", one report makes the next window fit', async (t)
     }
     assert.ok(refusals >= 1 && refusals <= 3, `${refusals} refusals`);
   }
+});
+
+test('the turn of docs/own-models.md runs as printed', async (t) => {
+  const page = readFileSync(join(ROOT, 'docs/own-models.md'), 'utf8');
+  const script = /^```sh\n(CHAT=.*?)^```/ms.exec(page)?.[1] ?? assert.fail('no turn');
+  const { url } = cluster.node(0);
+  const env = { PATH: process.env['PATH'], OPENAI_BASE_URL: `${await serveModel(t, SMOLLM)}/v1` };
+  const command = script.replaceAll('http://localhost:4000', url);
+  await promisify(execFile)('bash', ['-eo', 'pipefail', '-c', command], { env });
+  const { messages } = await post(`${url}/v1/contexts/local/context?for=openai`);
+  assert.deepEqual(messages.at(-1), say('assistant', TEXT));
+  assert.equal((await post(`${url}/v1/contexts/local/costs`)).calls.length, 1);
 });

@@ -1,0 +1,31 @@
+/** The table of dialects in docs/own-models.md says what the source does. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { dialectOf, DIALECTS } from '../../../src/base/dialects.ts';
+
+const WORDS: Readonly<Record<string, string>> = {
+  hasTemplate: 'template',
+  answersResults: 'answered results',
+  hasOneCall: 'one call',
+};
+
+test('docs/own-models.md lists every dialect with its traits, and a model that selects it', () => {
+  const page = readFileSync(new URL('../../../docs/own-models.md', import.meta.url), 'utf8');
+  const rows = [...page.matchAll(/^\| `([a-z-]+)` \| (?:`(.+)` )?\| ?(.*?) \|$/gm)];
+  assert.deepEqual(
+    rows.map(([, name]) => name),
+    DIALECTS,
+  );
+  for (const [, listed, model, words] of rows) {
+    const {
+      name,
+      isTextOnly: _,
+      ...traits
+    } = model === undefined ? dialectOf('', listed) : dialectOf(model);
+    const known = Object.entries(traits).map(
+      ([trait, value]) => WORDS[trait] ?? `${trait}: ${value}`,
+    );
+    assert.deepEqual([listed, words], [name, known.join(', ')]);
+  }
+});
