@@ -23,6 +23,7 @@ import { sentItems } from './omissions.ts';
 import { outcomeOf } from './tools.ts';
 
 const FILLER = '[No answer was recorded.]';
+const GAP = '[Messages are left out here.]';
 const NAME_UNITS_MAX = 64;
 const ID_FORMS = { nine: /^[a-zA-Z0-9]{9}$/, numbered: /^[\w.-]+:\d+$/, kept: /^[\w.:+/=-]+$/ };
 
@@ -137,6 +138,7 @@ class Alternating {
     const items = sentItems(turn, this.#format);
     if (items.length === 0) return;
     if (!this.#sent.has('user')) this.#addUser([textContent(OPENING)]);
+    if (hidesText(this.#turns.at(-1), items)) this.#addUser([textContent(GAP)]);
     let last = this.#turns.at(-1);
     if (last?.role !== 'assistant' || last.items.some(isClientCall))
       this.#turns.push((last = { ...turn, items: [] }));
@@ -144,9 +146,17 @@ class Alternating {
     const files: Content[] = [];
     for (const item of items) {
       if (item.type === 'media') last.items.push({ ...item, ...textContent(mediaNote(item)) });
-      else last.items.push(isClientCall(item) ? this.#withTextResult(item, files) : item);
+      else
+        last.items.push(
+          isClientCall(item) ? this.#withTextResult(this.#asFunction(item), files) : item,
+        );
     }
     if (files.length > 0) this.#addUser(files);
+  }
+
+  /** Templates know only calls with JSON. In the Responses API the server translates the others. */
+  #asFunction(call: Answered<Call>): Answered<Call> {
+    return this.#format.itemsOf === undefined ? { ...call, freeform: null } : call;
   }
 
   /** A template takes only text as a result. Its files are added to `files`. */
@@ -186,6 +196,15 @@ class Alternating {
     const steps = [[...thoughts, ...joinTexts(said), ...calls], ...later.map((call) => [call])];
     return steps.map((items) => ({ ...turn, items }));
   }
+}
+
+/**
+ * Whether a merge would put a text beside calls that it was not written with, as after a summary.
+ * The templates of Llama 3 and gpt-oss drop text beside a call.
+ */
+function hidesText(last: Turn | undefined, items: readonly AssistantItem[]): boolean {
+  if (last?.role !== 'assistant' || last.items.some(isClientCall)) return false;
+  return items.some(isClientCall) && last.items[0]?.origin.run !== items[0]?.origin.run;
 }
 
 function joinTexts<Item extends Content | AssistantItem>(items: readonly Item[]): Item[] {
