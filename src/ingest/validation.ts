@@ -114,7 +114,7 @@ export function expected(schema: Schema): string {
   const { minimum = 0, maximum } = schema;
   const [type, nullable] = typeof schema.type === 'object' ? schema.type : [schema.type];
   const orNull = nullable === undefined ? '' : ' or null';
-  if (schema.enum !== undefined) return schema.enum.length <= 2 ? schema.enum.join(' or ') : `one of ${schema.enum.join(', ')}`;
+  if (schema.enum !== undefined) return schema.enum.length <= 2 ? schema.enum.join(' or ') : `one of ${schema.enum.map(String).join(', ')}`;
   switch (type) {
     case 'integer':
       return `an integer ${maximum === undefined ? `of at least ${minimum}` : `from ${minimum} to ${maximum}`}${orNull}`;

@@ -71,7 +71,8 @@ function withIds(turn: Turn, form: keyof typeof ID_FORMS, sent: Sent): Turn {
   if (turn.role !== 'assistant') return turn;
   const idOf = (call: Call): string => {
     // The log shortens long ids.
-    const stored = (form === 'kept' && stringOf(call.part.value, 'id')) || call.storedId;
+    const whole = stringOf(call.part.value, 'id');
+    const stored = call.storedId.includes(`~${whole.length}~`) ? whole : call.storedId;
     // A framework that resumes the run will answer the id that it knows.
     const isWaiting = form !== 'nine' && turn.next === null && call.results.length === 0;
     let id = ID_FORMS[isWaiting ? 'kept' : form].test(stored) ? stored : '';

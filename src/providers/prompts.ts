@@ -142,7 +142,9 @@ export function signaturesOf(row: MessageRow, from = 0): Map<string, number> {
   const signatures = new Map<string, number>();
   for (const [index, info] of rowParts(row).entries()) {
     const signature =
-      info.end > from && (isReasoning(info.kind) || info.kind.startsWith('reasoning.')) ? signatureOf(partAt(row, info, index)) : '';
+      info.end > from && (isReasoning(info.kind) || info.kind.startsWith('reasoning.'))
+        ? signatureOf(partAt(row, info, index))
+        : '';
     if (signature !== '' && !signatures.has(signature)) signatures.set(signature, index);
   }
   return signatures;

@@ -42,7 +42,10 @@ export function partAt(
 
 /** A stored part in a layout that has a `type`. */
 export function readPart(value: JsonObject, text: string, isLegacy = false): StoredPart {
-  return fromNative(fromDetail(fromPydantic({ kind: String(pairType(value)), value, text })), isLegacy);
+  return fromNative(
+    fromDetail(fromPydantic({ kind: String(pairType(value)), value, text })),
+    isLegacy,
+  );
 }
 
 export function metadataOf(row: MessageRow): JsonObject {

@@ -114,7 +114,7 @@ function etagOf(id: string, view: WindowView, query: WindowQuery, dialect: Diale
 }
 
 /** An older node ignores `cacheTtl` and `dialect` in a forwarded read, which its ETag shows. Throws ApiError raft_unavailable. */
-export function assertUnderstood(etag: string, { cacheTtl, dialect = 'none' }: WindowQuery): void {
+export function assertUnderstood(etag: string, { cacheTtl, dialect = 'none' }: Pick<WindowQuery, 'cacheTtl' | 'dialect'>): void {
   const refuse = (name: string, value: string): never => {
     throw new ApiError('raft_unavailable', `The node that has this context is too old for ${name}=${value}. Finish the upgrade, or leave out ${name}.`);
   };

@@ -31,7 +31,7 @@ describe('usage', () => {
 
   it('learns a factor from 0.5 to 8, from windows that differ by a quarter', () => {
     const factorOf = (smaller: number, factor: number): number =>
-      learnCost([smaller, 1000].map((counted) => ({ counted, charged: factor * counted })), 1024, CALIBRATION_MAX).calibration / 1024;
+      learnCost([smaller, 1000].map((counted) => ({ counted, charged: factor * counted })), 1024, { factorMax: CALIBRATION_MAX }).calibration / 1024;
     assert.deepEqual([factorOf(750, 2), factorOf(751, 2), factorOf(500, 9), factorOf(500, 0.4)], [2, 1, 8, 0.5]);
   });
 

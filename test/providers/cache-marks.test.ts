@@ -126,7 +126,11 @@ it('all but Anthropic get a cache key, and only with marks', () => {
 });
 
 it('the answer of a node that ignored the parameter is not passed on', () => {
-  assert.throws(() => assertUnderstood('"1-0-default-anthropic"', '5m'), /cache=5m/);
+  assert.throws(() => assertUnderstood('"1-0-default-anthropic"', { cacheTtl: '5m' }), /cache=5m/);
+  assert.throws(
+    () => assertUnderstood('"1-0-default-openai"', { dialect: 'qwen' }),
+    /dialect=qwen/,
+  );
 });
 
 it('the rules refuse wrong marks', () => {

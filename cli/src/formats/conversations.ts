@@ -288,7 +288,15 @@ function readSettings(fields: Fields, reading: Reading): Settings {
   const rest = fields.rest();
   const { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } = rest;
   if (typeof token_budget === 'number') {
-    return { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds, metadata } as Settings;
+    return {
+      token_budget,
+      trigger_ratio,
+      policy,
+      model,
+      dialect,
+      ttl_seconds,
+      metadata,
+    } as Settings;
   }
   noteOthers(rest, reading);
   return { metadata: { ...filtered(rest, isScalar), ...metadata } };

@@ -139,8 +139,13 @@ export interface components {
             metadata?: {
                 [key: string]: unknown;
             };
-            /** Model whose tokenizer counts; null: the server's default. */
+            /** Selects the tokenizer and the dialect; null: the server's default. */
             model?: string | null;
+            /**
+             * Family of models that provider formats are fitted to; null: that of model.
+             * @enum {string|null}
+             */
+            dialect?: "none" | "gemini" | "deepseek" | "kimi" | "gpt-oss" | "qwen" | "mistral" | "gemma" | "llama" | "open" | "strict" | null;
             /** The context is erased this long after its last write; null: never. */
             ttl_seconds?: number | null;
         };
@@ -190,6 +195,8 @@ export interface components {
              * RFC 3339, UTC, milliseconds.
              */
             updated_at: string;
+            /** Present if it was set. */
+            dialect?: string;
             /** Present if the server does not list the model: the encoding that counts for it, and why. */
             tokenizer?: {
                 encoding: string;
@@ -228,6 +235,40 @@ export interface components {
             })[];
             /** Instead of parts: a string, which becomes one text part, or a list of parts. */
             content?: unknown;
+            /** With content: as in Chat Completions. */
+            tool_calls?: unknown;
+            /** With content: as in Chat Completions. */
+            tool_call_id?: unknown;
+            /** With content: as in Chat Completions. */
+            function_call?: unknown;
+            /** With content: as in Chat Completions. */
+            refusal?: unknown;
+            /** With content: as in Chat Completions. */
+            images?: unknown;
+            /** With content: as in Chat Completions. */
+            reasoning_content?: unknown;
+            /** With content: as in Chat Completions. */
+            reasoning?: unknown;
+            /** With content: as in Chat Completions. */
+            reasoning_details?: unknown;
+            /** With content: as in Chat Completions. */
+            thinking_blocks?: unknown;
+            /** With content: as in Chat Completions. */
+            extra_content?: unknown;
+            /** With content: as in Chat Completions. */
+            name?: unknown;
+            /** With content: as in Chat Completions. */
+            annotations?: unknown;
+            /** With content: as in Chat Completions. */
+            audio?: unknown;
+            /** With content: as in Chat Completions. */
+            parsed?: unknown;
+            /** With content: as in Chat Completions. */
+            prefix?: unknown;
+            /** With content: as in Chat Completions. */
+            executed_tools?: unknown;
+            /** With content: as in Chat Completions. */
+            provider_specific_fields?: unknown;
             metadata?: {
                 [key: string]: unknown;
             };
@@ -334,6 +375,8 @@ export interface components {
             over_budget?: boolean;
             prefix_hash?: string;
             stable_since_version?: number;
+            /** The dialect that was applied; absent: none. */
+            dialect?: string;
             prompt_cache_key?: string;
             overhead_tokens: number;
         } & {
@@ -361,6 +404,8 @@ export interface components {
             over_budget?: boolean;
             prefix_hash?: string;
             stable_since_version?: number;
+            /** The dialect that was applied; absent: none. */
+            dialect?: string;
             prompt_cache_key?: string;
             overhead_tokens: number;
         } & {
@@ -1028,6 +1073,8 @@ export interface operations {
             query?: {
                 /** Messages in this provider's request shape; absent: as stored. */
                 for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses" | "gemini" | "bedrock";
+                /** With for: replaces the context's dialect for this answer. */
+                dialect?: "none" | "gemini" | "deepseek" | "kimi" | "gpt-oss" | "qwen" | "mistral" | "gemma" | "llama" | "open" | "strict";
                 /** With for: adds marks for the provider's prompt cache; absent: off. */
                 cache?: "5m" | "1h" | "off";
                 /** Replaces token_budget for this answer. */

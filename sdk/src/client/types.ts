@@ -30,11 +30,11 @@ export interface MessageInput extends Omit<NewMessage, 'parts'> {
   readonly parts?: readonly (NewPart | { readonly [field: string]: unknown })[] | undefined;
 }
 
-/** A `Content` of @google/genai or a `Message` of the AWS SDK, whose types make every field optional. */
-export interface ReturnedMessage extends Omit<MessageInput, 'role' | 'parts' | 'content'> {
+/** A message of Chat Completions, a `Content` of @google/genai or a `Message` of the AWS SDK, whose types make every field optional. */
+export interface ReturnedMessage extends Omit<MessageInput, 'role' | 'parts' | 'content'>, Optional<Omit<Schemas['NewMessage'], keyof MessageInput>> {
   readonly role?: string | undefined;
   readonly parts?: readonly object[] | undefined;
-  readonly content?: readonly object[] | undefined;
+  readonly content?: string | readonly object[] | null | undefined;
 }
 
 /** A part that was written without a `type` is also read without one. */
@@ -116,7 +116,7 @@ export interface RewindOptions extends Omit<AppendOptions, 'upsert'> {
   readonly erase?: boolean | undefined;
 }
 /** `true`, or options as those of `window()`. */
-export type WindowRequest = true | (Pick<WindowOptions, 'cache' | 'budget_tokens' | 'full' | 'attachments'> & { readonly for?: Provider | 'openai-responses' | 'gemini' | 'bedrock' | undefined });
+export type WindowRequest = true | (Pick<WindowOptions, 'dialect' | 'cache' | 'budget_tokens' | 'full' | 'attachments'> & { readonly for?: Provider | 'openai-responses' | 'gemini' | 'bedrock' | undefined });
 export interface AskWindow<W extends WindowRequest = WindowRequest> {
   /** Also returns the window as it is right after this write, in the same call. */
   readonly window: W;

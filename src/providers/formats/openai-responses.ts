@@ -277,7 +277,13 @@ class AnswerWriter {
     const isOwn = kind === 'reasoning' && Array.isArray(value['summary']);
     const { id = `rs_${count}`, summary = [], content, ...rest } = isOwn ? value : {};
     const hasContent = Array.isArray(content) && content.length > 0;
-    const item = { type: 'reasoning', id, summary, ...rest, content: hasContent ? content : [{ type: 'reasoning_text', text }] };
+    const item = {
+      type: 'reasoning',
+      id,
+      summary,
+      ...rest,
+      content: hasContent ? content : [{ type: 'reasoning_text', text }],
+    };
     return withMembers(JSON.stringify(item), (_, json) => (json === 'null' ? null : json));
   }
 

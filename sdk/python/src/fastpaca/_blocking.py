@@ -180,7 +180,7 @@ class Client:
 
     def context(self, context_id: str, **settings: Any) -> Context:
         """A conversation. Makes no call: the first append creates it, with these settings: ``budget``, ``trigger``,
-        ``policy``, ``metadata``, ``model``, ``ttl_seconds``."""
+        ``policy``, ``metadata``, ``model``, ``dialect``, ``ttl_seconds``."""
         return Context(self._inner.context(context_id, **settings))
 
     contexts = iterating(AsyncClient.contexts)

@@ -82,7 +82,7 @@ class AsyncClient:
 
     def context(self, context_id: str, **settings: Any) -> AsyncContext:
         """A conversation. Makes no call: the first append creates it, with these settings: ``budget``, ``trigger``,
-        ``policy``, ``metadata``, ``model``, ``ttl_seconds``."""
+        ``policy``, ``metadata``, ``model``, ``dialect``, ``ttl_seconds``."""
         return AsyncContext(self._transport, context_id, settings)
 
     def contexts(

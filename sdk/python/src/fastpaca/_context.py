@@ -91,6 +91,7 @@ class AsyncContext:
         self,
         *,
         for_: Provider | None = None,
+        dialect: str | None = None,
         cache: Literal["5m", "1h", "off"] | None = None,
         budget_tokens: int | None = None,
         full: bool | None = None,
@@ -107,6 +108,7 @@ class AsyncContext:
             "/context",
             {
                 "for": for_,
+                "dialect": dialect,
                 "cache": cache,
                 "budget_tokens": budget_tokens,
                 "full": full,

@@ -19,7 +19,7 @@ NewMessages = Sequence[NewMessage]
 Provider = Literal["openai", "anthropic", "ai-sdk", "openai-responses", "gemini", "bedrock"]
 Attachments = Literal["links"]
 WindowRequest = bool | Mapping[str, Any]
-"""``True``, or ``for``, ``cache``, ``budget_tokens``, ``full`` and ``attachments`` as for a window."""
+"""``True``, or ``for``, ``dialect``, ``cache``, ``budget_tokens``, ``full`` and ``attachments`` as for a window."""
 
 
 class _Stored(TypedDict):
@@ -92,6 +92,7 @@ class Window(_Window, total=False):
     prompt_cache_key: str
     """With ``cache``, for OpenAI's parameter of this name."""
     overhead_tokens: int
+    dialect: str
     turns: list[int]
     """With ``turns=True``: the seqs of the questions, each of which begins a turn."""
 

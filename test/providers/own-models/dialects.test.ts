@@ -1,0 +1,239 @@
+/** Messages of Chat Completions as they are returned, and dialects, through the API. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import fc from 'fast-check';
+import { DIALECTS, dialectOf } from '../../../src/base/dialects.ts';
+import { ProviderWindow, renderFor } from '../../../src/providers/provider-formats.ts';
+import { HI, startApi } from '../../http/tables.ts';
+import { MemoryRows, policy, put } from '../../support/contexts-fixture.ts';
+import { anyHistory } from '../histories.ts';
+
+const { app, table } = await startApi();
+let contexts = 0;
+
+async function chatOf(settings: object, ...messages: object[]) {
+  const url = `/v1/contexts/chat-${contexts++}`;
+  const append = async (...added: object[]): Promise<void> => {
+    for (const message of added) {
+      const payload = { message, create: settings };
+      const answer = await app.inject({ method: 'POST', url: `${url}/messages`, payload });
+      assert.equal(answer.statusCode, 201, answer.body);
+    }
+  };
+  await append(...messages);
+  const read = async (query: string) => (await app.inject(`${url}/context?for=${query}`)).json();
+  return { append, read };
+}
+
+const windowOf = async (model: string | null, format: string, ...messages: object[]) =>
+  (await chatOf({ model }, ...messages)).read(format);
+const say = (role: string, content: unknown, rest = {}) => ({ role, content, ...rest });
+const call = (id: string) => ({ id, type: 'function', function: { name: 'f', arguments: '{}' } });
+const calling = (ids: string[], rest = {}) =>
+  say('assistant', null, { tool_calls: ids.map(call), ...rest });
+const result = (id: string, content: unknown = 'ok') => say('tool', content, { tool_call_id: id });
+const GO = say('user', 'Go');
+const IMAGE = { type: 'image_url', image_url: { url: 'https://example.com/a.png' } };
+const rolesOf = ({ messages }: { messages: { role: string }[] }): string =>
+  messages.map(({ role }) => role).join(' ');
+
+it('messages of Chat Completions return as they came', async () => {
+  const details = [{ type: 'reasoning.encrypted', data: 'SEAL', format: 'google-gemini-v1' }];
+  const messages = [
+    say('user', [{ type: 'text', text: 'Look' }, IMAGE], { name: 'Ada' }),
+    calling(['c1', 'c2'], { reasoning_content: 'Hm.', reasoning: 'Hm.' }),
+    { ...result('c1'), name: 'f' },
+    result('c2'),
+    say('assistant', 'Done', { name: 'Bot', reasoning_details: details }),
+  ];
+  assert.deepEqual((await windowOf(null, 'openai', ...messages)).messages, messages);
+  const translated = JSON.stringify((await windowOf(null, 'anthropic', ...messages)).messages);
+  assert.match(translated, /"tool_use","id":"c2".*"tool_use_id":"c2","content":"ok".*"Done"/);
+  assert.doesNotMatch(translated, /Hm\.|SEAL|chat_fields/);
+});
+
+it('fields that SDKs add are accepted, and not sent', async () => {
+  const empty = { refusal: null, annotations: [], audio: null, function_call: null, prefix: false };
+  const { type: _, ...untyped } = call('c1');
+  const { messages } = await windowOf(
+    null,
+    'openai',
+    GO,
+    say('assistant', '', { ...empty, tool_calls: [{ ...untyped, index: 0 }] }),
+    result('c1', [{ type: 'text', text: 'ok' }]),
+    say('assistant', null, { refusal: 'No.', tool_calls: null, annotations: [{ type: 'url' }] }),
+    GO,
+    say('assistant', null, { audio: { id: 'a', transcript: 'Spoken' } }),
+  );
+  const answers = [say('assistant', 'No.'), GO, say('assistant', 'Spoken')];
+  assert.deepEqual(messages, [GO, calling(['c1']), result('c1'), ...answers]);
+});
+
+table(
+  'refused',
+  'a wrong field of Chat Completions is refused by name',
+)(`
+  POST ~/messages {create: true, message: {role: assistant, content: null, tool_call: []}} => 400 path: message.tool_call
+  POST ~/messages {message: {role: assistant, tool_calls: [{function: {}}]}} => 400 path: message.tool_calls
+  POST ~/messages {message: {role: assistant, function_call: {name: f}}} => 400 path: message.function_call
+  POST ~/messages {message: {role: tool, content: ok, tool_call_id: 7}} => 400 path: message.tool_call_id
+  POST ~/messages {message: {role: user, parts: [], name: Ada}} => 400 path: message.name
+  POST ~/messages {message: {role: user, content: [7], name: Ada}} => 400 path: "message.content[0]"
+  POST ~/messages {message: {role: assistant, content: hi, reasoning: {}}} => 400 path: message.reasoning
+  GET ~ => 404
+`);
+
+table(
+  'setting',
+  'the model selects the dialect, and a context or a read overrides it',
+)(`
+  POST ~/messages {create: {model: "Qwen/Qwen3.5-4B"}, message: ${HI}, window: {for: openai}} => 201 window.dialect: qwen
+  PUT ~ {dialect: strict} => 200 dialect: strict
+  POST ~/messages {message: ${HI}, window: {for: openai, dialect: gemma}} => 201 window.dialect: gemma
+  GET ~/context?for=openai => 200 dialect: strict, messages.role: [user]
+  GET ~/context?for=openai&dialect=none => 200 dialect: absent, messages.role: [user, user]
+  GET ~/context?for=openai&at_version=1 => 200 dialect: qwen
+  GET ~/context => 200 dialect: absent
+  POST ~/fork {id: setting-2} => 201 dialect: strict
+  PUT ~ {dialect: null} => 200 dialect: absent
+  GET ~/context?for=openai => 200 dialect: qwen
+  PUT ~ {dialect: gwen} => 400 path: dialect
+  GET ~/context?dialect=qwen => 400 path: dialect
+  POST ~/messages {message: ${HI}, window: {dialect: qwen}} => 400 path: window.dialect
+`);
+
+it('a family is found anywhere in a name, and so is a model without vision', () => {
+  const expected = {
+    'ft:gpt-4o:acme:llama-bot': 'none',
+    'us.anthropic.claude-opus-4-5': 'none',
+    'ollama/my-model': 'none',
+    'ollama/qwen3:8b': 'qwen, text',
+    'Qwen/Qwen3-VL-8B': 'qwen',
+    'Qwen3.5-27B-Claude-Distilled': 'qwen',
+    'DeepSeek-R1-Distill-Llama-8B': 'deepseek, text',
+    'moonshotai/Kimi-K2.5': 'kimi',
+    'openai/gpt-oss-20b': 'gpt-oss, text',
+    'meta-llama/Llama-4-Scout': 'llama',
+  };
+  const found = Object.keys(expected).map((model) => {
+    const { name, isTextOnly } = dialectOf(model);
+    return [model, isTextOnly ? `${name}, text` : name];
+  });
+  assert.deepEqual(Object.fromEntries(found), expected);
+});
+
+it('plain reasoning returns to an open model in each format, and to no other', async () => {
+  const thought = [{ type: 'reasoning_text', text: 'THOUGHT' }];
+  const layouts = [
+    { type: 'reasoning', text: 'THOUGHT' },
+    { type: 'thinking', thinking: 'THOUGHT', signature: '' },
+    { type: 'reasoning', id: 'rs_1', summary: [], content: thought, encrypted_content: '' },
+    { type: 'reasoning', content: [], rawContent: thought },
+  ];
+  for (const part of layouts) {
+    const stored = [GO, say('assistant', [part]), calling(['c1']), result('c1')];
+    const chat = await chatOf({ model: 'deepseek-v4-pro' }, ...stored);
+    assert.equal((await chat.read('openai')).messages[1].reasoning_content, 'THOUGHT');
+    const block = { type: 'thinking', thinking: 'THOUGHT', signature: '' };
+    assert.deepEqual((await chat.read('anthropic')).messages[1].content[0], block);
+    assert.deepEqual((await chat.read('openai-responses')).input[1].content, thought);
+    for (const format of ['openai', 'anthropic', 'openai-responses'])
+      assert.doesNotMatch(JSON.stringify(await chat.read(`${format}&dialect=none`)), /THOUGHT/);
+  }
+  const bare = await windowOf('kimi-k2', 'openai', GO, calling(['c1']), result('c1'));
+  assert.equal(bare.messages[1].reasoning_content, ' ');
+});
+
+it('ids take the form that a family demands', async () => {
+  const signed = `call_1__thought__${'a/+'.repeat(100)}`;
+  const ids = ['functions.f:0', 'abcDEF123', signed];
+  const chat = await chatOf({}, GO, calling(ids), ...ids.map((id) => result(id)));
+  const idsIn = async (dialect: string): Promise<string[]> => {
+    const { messages } = await chat.read(`openai&dialect=${dialect}`);
+    const sent = messages[1].tool_calls.map(({ id }: { id: string }) => id);
+    assert.deepEqual(
+      messages.slice(2),
+      sent.map((id: string) => result(id)),
+    );
+    return sent;
+  };
+  assert.deepEqual(await idsIn('gemini'), ids);
+  assert.deepEqual(await idsIn('kimi'), ['functions.f:0', 'functions.f:1', 'functions.f:2']);
+  assert.match((await idsIn('mistral')).join(), /^[a-z\d]{9},abcDEF123,[a-z\d]{9}$/);
+});
+
+it('a template gets one system message, and then the user first, also after a cut', async () => {
+  const system = [say('system', 'Help.'), say('system', 'SECOND')];
+  const said = [say('user', 'One'), say('assistant', 'Two'), say('system', 'LATE'), GO];
+  assert.deepEqual((await windowOf('Qwen/Qwen3.5-4B', 'openai', ...system, ...said)).messages, [
+    say('system', 'Help.\n\nSECOND'),
+    ...said.slice(0, 2),
+    say('user', '<system-reminder>\nLATE\n</system-reminder>\n\nGo'),
+  ]);
+  const talk = [120, 10, 10, 10, 40].map((words, i) =>
+    say(i % 2 === 0 ? 'user' : 'assistant', 'word '.repeat(words)),
+  );
+  const chat = await chatOf({ token_budget: 240, model: 'Ministral-3' }, ...system, ...talk);
+  assert.match(rolesOf(await chat.read('openai&dialect=none')), /^system system assistant/);
+  assert.match(rolesOf(await chat.read('openai')), /^system (user assistant )+user$/);
+});
+
+it('strict sends one call at a time, answers results, and shows no image', async () => {
+  const results = [result('c1', [IMAGE]), result('c2')];
+  const chat = await chatOf({}, GO, calling(['c1', 'c2']), ...results, say('user', [IMAGE]));
+  const strict = await chat.read('openai&dialect=strict');
+  assert.equal(rolesOf(strict), 'user assistant tool assistant tool assistant user');
+  assert.doesNotMatch(JSON.stringify(strict), /image_url/);
+  const seeing = await chat.read('openai&dialect=qwen');
+  assert.equal(rolesOf(seeing), 'user assistant tool tool user');
+  assert.deepEqual(seeing.messages[4].content.slice(1), [IMAGE, IMAGE]);
+});
+
+it("Claude's thinking through a gateway returns until a cut", async () => {
+  const detail = { type: 'reasoning.text', text: 'Hm.', signature: 'SEAL' };
+  const details = { reasoning_details: [{ ...detail, format: 'anthropic-claude-v1' }] };
+  const providerMetadata = { openrouter: details };
+  const sdkCall = { type: 'tool-call', toolCallId: 'c1', toolName: 'f', providerMetadata };
+  const blocks = [{ type: 'thinking', thinking: 'Hm.', signature: 'SEAL' }];
+  for (const [format, answer] of [
+    ['openai', calling(['c1'], details)],
+    ['openai', calling(['c1'], { thinking_blocks: blocks })],
+    ['openai', say('assistant', [...details.reasoning_details, call('c1')])],
+    ['ai-sdk', say('assistant', [{ type: 'reasoning', text: 'Hm.', providerMetadata }, sdkCall])],
+  ] as const) {
+    const old = [say('user', 'Old', { token_count: 500 }), say('assistant', 'Yes')];
+    const chat = await chatOf({ token_budget: 1000 }, ...old, GO, answer, result('c1'));
+    assert.match(JSON.stringify(await chat.read(format)), /"signature":"SEAL"/);
+    await chat.append(say('user', 'More', { token_count: 200 }));
+    const cut = JSON.stringify(await chat.read(format));
+    assert.match(cut, /"Go".*"c1"/);
+    assert.doesNotMatch(cut, /SEAL|Old/);
+  }
+});
+
+it('a growing window has the bytes of one that is rendered at once, in every dialect', () => {
+  const formats = fc.constantFrom('openai', 'anthropic', 'openai-responses' as const);
+  const grows = fc.property(
+    anyHistory,
+    formats,
+    fc.constantFrom(...DIALECTS),
+    (history, format, name) => {
+      const dialect = dialectOf('', name);
+      const rows = new MemoryRows();
+      rows.run(put({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual' }) }));
+      for (const command of history) if (command.type === 'append') rows.run(command);
+      const { elements } = rows.window(null, true);
+      const window = new ProviderWindow(format, dialect);
+      const settled: string[] = [];
+      for (const [i, element] of elements.entries()) {
+        window.add(element);
+        const taken = window.take();
+        if (taken === null) return;
+        settled.push(...taken.settled);
+        const whole = renderFor(format, elements.slice(0, i + 1), undefined, dialect);
+        assert.deepEqual({ system: taken.system, messages: [...settled, ...taken.open] }, whole);
+      }
+    },
+  );
+  fc.assert(grows, { numRuns: 100, seed: 1 });
+});
