@@ -238,7 +238,9 @@ function fromWindow(item: Part): object {
       return { type, id, status, ...messageFields(fields) };
     case 'reasoning': {
       const { summary, ...rest } = item;
-      return { type, id, content: (summary as ItemPart[]).map(toContent), providerData: rest };
+      // The SDK's model for Chat Completions reads only `rawContent`.
+      const plain = (rest['content'] as Part[] | undefined)?.length ? { rawContent: rest['content'] } : {};
+      return { type, id, content: (summary as ItemPart[]).map(toContent), ...plain, providerData: rest };
     }
     case 'function_call': {
       const { name, namespace, arguments: input, ...rest } = fields;

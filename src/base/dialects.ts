@@ -33,7 +33,7 @@ const FAMILIES = {
   // api-docs.deepseek.com, "Thinking Mode".
   deepseek: {
     models: /deepseek/,
-    textOnly: /^(?!.*(vl|ocr|vision))/,
+    textOnly: /^/,
     hasTemplate: true,
     reasoning: 'required',
   },
@@ -50,7 +50,7 @@ const FAMILIES = {
   // The template of Qwen/Qwen3.5-4B: "System message must be at the beginning".
   qwen: {
     models: /qwen|qwq/,
-    textOnly: /^(?!.*(vl|omni)).*(qwq|qwen-?(2|3(?![.p]\d)))/,
+    textOnly: /qwq|qwen-?(2|3(?![.p]\d))/,
     hasTemplate: true,
   },
   // The validator of the package mistral-common.
@@ -63,18 +63,23 @@ const FAMILIES = {
     answersResults: true,
   },
   // The template of google/gemma-2-2b-it: "Conversation roles must alternate".
-  gemma: { models: /gemma/, textOnly: /gemma-?2/, hasTemplate: true, answersResults: true },
+  gemma: { models: /gemma/, textOnly: /gemma-?2(?!\d)/, hasTemplate: true, answersResults: true },
   // The template of meta-llama/Llama-3.1-8B-Instruct: "only supports single tool-calls at once".
+  // Bedrock refuses a result and text in one turn.
   llama: {
     models: /(?<!o)llama(?![._-]?cpp)/,
-    textOnly: /^(?!.*(vision|llama-?4))/,
+    textOnly: /llama-?(2|3(?![.-]2\b)|3.2.[13]b)/,
     hasTemplate: true,
+    answersResults: true,
     hasOneCall: true,
   },
   // Their templates drop or refuse a later system message.
   open: { models: /glm|minimax|granite|smollm|\bphi-?\d|nemotron|olmo|hermes/, hasTemplate: true },
   strict: { textOnly: /^/, hasTemplate: true, ids: 'nine', answersResults: true, hasOneCall: true },
 } satisfies Record<string, Family>;
+
+/** Models of any family that take more than text. */
+const MULTIMODAL = /llava|vl(?!lm)|vision|ocr|audio|omni|pali/;
 
 export type DialectName = keyof typeof FAMILIES;
 export const DIALECTS = Object.keys(FAMILIES) as DialectName[];
@@ -96,6 +101,7 @@ export function dialectOf(model: string, named = ''): Dialect {
     'none';
   const { models, textOnly, ...traits } = familyOf(name);
   // Of a model outside the family nothing is known.
-  const isTextOnly = models?.test(lower) !== false && textOnly?.test(lower) === true;
+  const isKnown = models === undefined || (models.test(lower) && !MULTIMODAL.test(lower));
+  const isTextOnly = isKnown && textOnly?.test(lower) === true;
   return { name, isTextOnly, ...traits };
 }

@@ -59,7 +59,8 @@ export function chatParts(
   };
   assertValid(message, path);
   const { content, tool_calls: calls } = message;
-  const parts = reasoningJson(message, textOf).map((json) => part('reasoning', json));
+  const thoughts = reasoningJson(message, textOf).map((json) => part('reasoning', json));
+  const parts = [...thoughts];
   if (has('tool_call_id')) {
     const output = Array.isArray(content)
       ? `"tool_result",${member('content')}`
@@ -78,9 +79,12 @@ export function chatParts(
   const all = [...parts, ...said, ...elements('images'), ...typed];
   const kept = KEPT.filter(has).map(member);
   if (kept.length === 0) return all;
-  const at = has('tool_call_id') ? parts.length - 1 : parts.length;
-  const holder = all[at] ?? part('content', '{"type":"text","text":""}');
-  return all.toSpliced(at, 1, withMember(holder, `"${CHAT_FIELDS}":{${kept.join(',')}}`));
+  // Reasoning returns with all its members.
+  const isThought =
+    all.length === thoughts.length || /"type"\s*:\s*"thinking"/.test(all.at(-1)?.json ?? '');
+  const holder =
+    (isThought ? undefined : all.pop()) ?? part('content', '{"type":"text","text":""}');
+  return [...all, withMember(holder, `"${CHAT_FIELDS}":{${kept.join(',')}}`)];
 }
 
 /** One part for each text. In CHAT_FIELDS, `true` stands for that text, which then counts once. */
@@ -121,6 +125,12 @@ function assertValid(message: JsonObject, path: string): void {
   };
   const isString = (value: unknown): boolean => typeof value === 'string';
   check('content', (value) => isString(value) || Array.isArray(value), 'a string, a list or null');
+  if (
+    message['content'] == null &&
+    message['role'] !== 'assistant' &&
+    message['tool_call_id'] == null
+  )
+    throw invalid(`${path}.content`, 'content is missing. Only the assistant may send none.');
   for (const field of ['name', 'refusal', ...REASONING_TEXTS]) check(field, isString, 'a string');
   for (const field of ['images', 'reasoning_details', 'thinking_blocks'])
     check(field, Array.isArray, 'a list');

@@ -166,7 +166,7 @@ export function encryptedOf(part: StoredPart): string {
 
 function readReasoning(part: StoredPart): Reading {
   const { value } = part;
-  const text = stringOf(value, 'thinking') || stringOf(value, 'text') || summaryOf(value) || textsOf(detailsIn(part), '');
+  const text = stringOf(value, 'thinking') || stringOf(value, 'text') || summaryOf(value) || summaryOf(objectOf(value, 'providerData') ?? {}) || textsOf(detailsIn(part), '');
   const { signature, redacted } = sealOf(part);
   const encrypted = encryptedOf(part);
   const options = optionsOf(part);

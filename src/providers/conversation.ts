@@ -207,6 +207,8 @@ export interface ProviderFormat {
   readonly overheadTokens: (messages: number) => number;
   readonly idUnitsMax: number;
   readonly fileLimits: FileLimits;
+  /** The provider reads documents for an open model too. */
+  readonly readsDocuments?: true;
   /** Whether a medium goes as a file, and not as text or a note. */
   readonly sendsFile: (media: MediaContent, place: { readonly isAnswer: boolean }) => boolean;
   readonly acceptsReasoning: (item: ReasoningContent) => boolean;

@@ -17,7 +17,7 @@ import type {
 } from './conversation.ts';
 import type { Dialect } from '../base/dialects.ts';
 import { toolName } from './ids.ts';
-import { partOf, stringOf } from './json.ts';
+import { objectText, partOf, stringOf } from './json.ts';
 import { thoughtSignatureOf, UNSIGNED } from './native.ts';
 import { sentItems } from './omissions.ts';
 import { outcomeOf } from './tools.ts';
@@ -97,6 +97,8 @@ class Alternating {
   readonly #sent: Sent;
   readonly #system: string[] = [];
   readonly #turns: Turn[] = [];
+  /** The last answer, while it has no calls and another one can join it. */
+  #joinable: AssistantTurn | undefined;
 
   constructor(format: ProviderFormat, dialect: Dialect, sent: Sent) {
     this.#format = format;
@@ -123,6 +125,7 @@ class Alternating {
 
   #addUser(content: readonly Content[]): void {
     this.#sent.set('user');
+    this.#joinable = undefined;
     let last = this.#turns.at(-1);
     if (last?.role !== 'user') {
       const call = last?.role === 'assistant' ? last.items.find(isClientCall) : undefined;
@@ -139,10 +142,10 @@ class Alternating {
     const items = sentItems(turn, this.#format);
     if (items.length === 0) return;
     if (!this.#sent.has('user')) this.#addUser([textContent(OPENING)]);
-    if (hidesText(this.#turns.at(-1), items)) this.#addUser([textContent(GAP)]);
-    let last = this.#turns.at(-1);
-    if (last?.role !== 'assistant' || last.items.some(isClientCall))
-      this.#turns.push((last = { ...turn, items: [] }));
+    if (hidesText(this.#joinable, items)) this.#addUser([textContent(GAP)]);
+    let last = this.#joinable;
+    if (last === undefined) this.#turns.push((last = { ...turn, items: [] }));
+    this.#joinable = items.some(isClientCall) ? undefined : last;
     last.next = turn.next;
     const files: Content[] = [];
     for (const item of items) {
@@ -157,7 +160,11 @@ class Alternating {
 
   /** Templates know only calls with JSON. In the Responses API the server translates the others. */
   #asFunction(call: Answered<Call>): Answered<Call> {
-    return this.#format.itemsOf === undefined ? { ...call, freeform: null } : call;
+    if (this.#format.itemsOf === undefined) return { ...call, freeform: null };
+    const written = call.part.value['arguments'];
+    // Without its stored part, a call that broke off is sent with its input wrapped.
+    const isBroken = typeof written === 'string' && objectText(written) === null;
+    return isBroken ? { ...call, part: partOf({}) } : call;
   }
 
   /** A template takes only text as a result. Its files are added to `files`. */
@@ -179,8 +186,8 @@ class Alternating {
   /** Servers of open models read no documents. */
   #shown(item: Content): Content {
     if (item.type === 'text') return item;
-    const isRead = item.kind !== 'file' && !this.#dialect.isTextOnly;
-    if (isRead && this.#format.sendsFile(item, { isAnswer: false })) return item;
+    const isRead = item.kind === 'file' ? this.#format.readsDocuments : !this.#dialect.isTextOnly;
+    if (isRead === true && this.#format.sendsFile(item, { isAnswer: false })) return item;
     return textContent(fileText(item) ?? mediaNote(item));
   }
 
@@ -191,8 +198,11 @@ class Alternating {
     const thoughts = turn.items.filter(({ type }) => type === 'reasoning');
     const said = turn.items.filter((item) => item.type !== 'reasoning' && !isClientCall(item));
     const isMissing = reasoning === 'required' && this.#format.acceptsPlain !== undefined;
-    if (isMissing && thoughts.length === 0 && calls[0] !== undefined)
-      thoughts.push({ ...NO_REASONING, origin: calls[0].origin });
+    // A plain chat stays as it is: hosts of models that do not think refuse the field.
+    if (calls.length + thoughts.length > 0) this.#sent.set('thinks');
+    const [first] = turn.items;
+    if (isMissing && thoughts.length === 0 && first !== undefined && this.#sent.has('thinks'))
+      thoughts.push({ ...NO_REASONING, origin: first.origin });
     const later = hasOneCall === true ? calls.splice(1) : [];
     const steps = [[...thoughts, ...joinTexts(said), ...calls], ...later.map((call) => [call])];
     return steps.map((items) => ({ ...turn, items }));
@@ -203,8 +213,8 @@ class Alternating {
  * Whether a merge would put a text beside calls that it was not written with, as after a summary.
  * The templates of Llama 3 and gpt-oss drop text beside a call.
  */
-function hidesText(last: Turn | undefined, items: readonly AssistantItem[]): boolean {
-  if (last?.role !== 'assistant' || last.items.some(isClientCall)) return false;
+function hidesText(last: AssistantTurn | undefined, items: readonly AssistantItem[]): boolean {
+  if (last === undefined) return false;
   return items.some(isClientCall) && last.items[0]?.origin.run !== items[0]?.origin.run;
 }
 

@@ -187,7 +187,7 @@ describe('a refusal as too long', () => {
   });
 
   it('counts at once and once, and is no bill', () => {
-    const rows = created();
+    const rows = twoMessages();
     assert.deepEqual(refuse(rows, 1050).reply, { ok: true, type: 'usage', calibration: 6827, fixedTokens: 0, changed: true });
     assert.equal(rows.shown(1000), '2');
     assert.equal(refuse(rows, 1050).header, null);
@@ -195,7 +195,7 @@ describe('a refusal as too long', () => {
   });
 
   it('changes nothing if the size is within the budget', () => {
-    assert.partialDeepStrictEqual(refuse(created(), 1000).reply, { changed: false });
+    assert.partialDeepStrictEqual(refuse(twoMessages(), 1000).reply, { changed: false });
   });
 });
 

@@ -1,9 +1,10 @@
-"""Messages as the SDKs of Google and AWS hand them over, and windows as they take them."""
+"""Messages as the SDKs of OpenAI, Google and AWS hand them over, and windows as they take them."""
 
 import unittest
 from typing import Any
 
 from google.genai import types
+from openai.types.chat import ChatCompletionMessage
 
 from fastpaca import Client
 
@@ -14,6 +15,13 @@ PNG = b"\x89PNG\r\n\x1a\n\0" + bytes(range(256)) * 400
 class ProvidersTest(unittest.TestCase):
     def setUp(self) -> None:
         self.client = self.enterContext(Client())
+
+    def test_answers_of_chat_completions_are_taken_as_objects(self) -> None:
+        answer = {"role": "assistant", "content": "Hi", "reasoning_content": "Hm."}
+        chat = self.client.context(self.id())
+        chat.append([ChatCompletionMessage(role="assistant"), ChatCompletionMessage.model_validate(answer)])
+        self.assertEqual(chat.window(for_="openai")["messages"], [answer])
+        self.assertEqual(chat.window(for_="openai", dialect="qwen")["dialect"], "qwen")
 
     def test_contents_of_gemini_return_as_they_came(self) -> None:
         call = types.FunctionCall(name="find", args={"user_id": None})

@@ -435,6 +435,8 @@ export interface components {
             over_budget?: boolean;
             prefix_hash?: string;
             stable_since_version?: number;
+            /** The dialect that was applied; absent: none. */
+            dialect?: string;
             overhead_tokens: number;
         } & {
             [key: string]: unknown;

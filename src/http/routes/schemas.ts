@@ -247,7 +247,7 @@ export const COMPONENTS: readonly Component[] = [
   },
   {
     $id: 'GeminiWindow',
-    ...closed({ ...windowHead, systemInstruction: { ...anyObject, description: 'System prompt, as a Content.' }, contents: listOf(anyObject), ...windowRest, overhead_tokens: count }, ['version', 'contents', 'overhead_tokens']),
+    ...closed({ ...windowHead, systemInstruction: { ...anyObject, description: 'System prompt, as a Content.' }, contents: listOf(anyObject), ...windowRest, dialect, overhead_tokens: count }, ['version', 'contents', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=gemini: as Window, with Gemini's contents.",
   },

@@ -32,11 +32,11 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.get('/contexts/:id/context', { schema: getWindow }, async (request, reply) => {
     const { id } = request.params;
-    const { for: provider, budget_tokens: budgetTokens, full, if_version: ifVersion, at_version: atVersion, config_revision: revision, turns, explain, from_seq: fromSeq, fold, limit, attachments } = request.query;
+    const { for: provider, dialect, budget_tokens: budgetTokens, full, if_version: ifVersion, at_version: atVersion, config_revision: revision, turns, explain, from_seq: fromSeq, fold, limit, attachments } = request.query;
     const consistency = freshnessOf(request.query);
     const cacheTtl = cacheTtlOf(request.query);
     assertDialect(request.query);
-    const selection = { dialect: request.query.dialect ?? undefined, budgetTokens, full, ifVersion, atVersion, ...(revision === null ? {} : { revision }) };
+    const selection = { ...(dialect === null ? {} : { dialect }), budgetTokens, full, ifVersion, atVersion, ...(revision === null ? {} : { revision }) };
     // An answer that ignored a parameter would be mistaken for the requested one.
     if (atVersion !== null && ifVersion !== null) throw invalid('if_version', 'if_version refers to the newest window, at_version to an older one: send one of them.');
     if (revision !== null && atVersion === null) throw invalid('config_revision', 'config_revision requires at_version.');

@@ -26,6 +26,7 @@ export const aiSdk: ProviderFormat = {
   idUnitsMax: 40,
   // The lowest again.
   fileLimits: ANTHROPIC_FILES,
+  readsDocuments: true,
   sendsFile: (media) => fileText(media) === null,
   // The SDK's providers skip the reasoning of others.
   acceptsReasoning: () => true,

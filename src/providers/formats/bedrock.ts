@@ -59,6 +59,7 @@ export const bedrock: ProviderFormat = {
   overheadTokens: () => 0,
   idUnitsMax: 64,
   fileLimits: BEDROCK_FILES,
+  readsDocuments: true,
   sendsFile: (media, { isAnswer }) =>
     !isAnswer &&
     ('isOfBedrock' in media.part.value || (ownBlock(media) ?? fileBlock(media)) !== null),

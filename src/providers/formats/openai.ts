@@ -1,6 +1,6 @@
 /** OpenAI's Chat Completions: `messages`. */
 import { authorOf, hasChatFields, reasoningFields } from '../chat-fields.ts';
-import { IMAGES, fileText } from '../content.ts';
+import { IMAGES, fileText, gatewaySeal } from '../content.ts';
 import { mediaNote, textContent } from '../conversation.ts';
 import type { AssistantTurn, Call, Content, MediaContent, Output, ProviderFormat, ReasoningContent, Turn } from '../conversation.ts';
 import type { Dialect } from '../../base/dialects.ts';
@@ -16,6 +16,9 @@ const REPLY_TOKENS = 3;
 /** FunctionDefinition in the package openai. */
 const NAME_UNITS_MAX = 64;
 
+/** Stands between two lists or two strings that become one, by their first character. */
+const JOINTS: ReadonlyMap<string, string> = new Map([['[', ','], ['"', '\\n\\n']]);
+
 /** System text stays where it was said. */
 export const openai: ProviderFormat = {
   members: { system: 'system', messages: 'messages' },
@@ -29,7 +32,7 @@ export const openai: ProviderFormat = {
   sendsFile: (media, { isAnswer }) => !isAnswer && userMedia(media) !== null,
   // ChatCompletionAssistantMessageParam has no field for it, but compatible servers have.
   acceptsReasoning: ({ part }) => hasChatFields(part),
-  acceptsPlain: (item, { reasoning }) => reasoning !== 'own' || hasChatFields(item.part) || isThinkingChunk(item),
+  acceptsPlain: (item, dialect) => dialect.reasoning !== 'own' || keepsFields(item, dialect) || isThinkingChunk(item),
   thinkingLayout: 'chat',
 };
 
@@ -60,15 +63,21 @@ function isThinkingChunk({ part }: ReasoningContent): boolean {
   return part.kind === 'thinking' && Array.isArray(part.value['thinking']);
 }
 
+/** An open model cannot read the seals of Claude. */
+function keepsFields({ part }: ReasoningContent, { hasTemplate }: Dialect): boolean {
+  return hasChatFields(part) && (hasTemplate !== true || gatewaySeal(part) === '');
+}
+
 /** Reasoning returns in the fields that it came in. Any other becomes `reasoning_content`. */
-function reasoningMembers(thoughts: readonly ReasoningContent[], { reasoning }: Dialect): string {
+function reasoningMembers(thoughts: readonly ReasoningContent[], dialect: Dialect): string {
+  const own = thoughts.filter((item) => keepsFields(item, dialect));
   const fields = new Map<string, string>();
-  for (const [name, json] of thoughts.flatMap(({ part }) => reasoningFields(part))) {
+  for (const [name, json] of own.flatMap(({ part }) => reasoningFields(part))) {
     const before = fields.get(name);
-    fields.set(name, before?.startsWith('[') === true && json.startsWith('[') ? `${before.slice(0, -1)},${json.slice(1)}` : json);
+    const joint = before?.[0] === json[0] ? JOINTS.get(json.charAt(0)) : undefined;
+    fields.set(name, joint === undefined ? json : `${before?.slice(0, -1)}${joint}${json.slice(1)}`);
   }
-  const isOwn = thoughts.every(({ part }) => hasChatFields(part));
-  if (!isOwn || (reasoning === 'required' && thoughts.length > 0)) fields.set('reasoning_content', quote([...new Set(thoughts.map(({ text }) => text))].join('\n\n') || ' '));
+  if (own.length < thoughts.length || dialect.reasoning === 'required') fields.set('reasoning_content', quote([...new Set(thoughts.map(({ text }) => text))].join('\n\n') || ' '));
   return [...fields].map(([name, json]) => `,${quote(name)}:${json}`).join('');
 }
 

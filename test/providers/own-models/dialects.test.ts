@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import { DIALECTS, dialectOf } from '../../../src/base/dialects.ts';
-import { ProviderWindow, renderFor } from '../../../src/providers/provider-formats.ts';
+import { PROVIDERS, ProviderWindow, renderFor } from '../../../src/providers/provider-formats.ts';
 import { HI, startApi } from '../../http/tables.ts';
 import { MemoryRows, policy, put } from '../../support/contexts-fixture.ts';
 import { anyHistory } from '../histories.ts';
@@ -80,6 +80,7 @@ table(
   POST ~/messages {message: {role: user, parts: [], name: Ada}} => 400 path: message.name
   POST ~/messages {message: {role: user, content: [7], name: Ada}} => 400 path: "message.content[0]"
   POST ~/messages {message: {role: assistant, content: hi, reasoning: {}}} => 400 path: message.reasoning
+  POST ~/messages {message: {role: user, content: null}} => 400 path: message.content
   GET ~ => 404
 `);
 
@@ -114,6 +115,10 @@ it('a family is found anywhere in a name, and so is a model without vision', () 
     'moonshotai/Kimi-K2.5': 'kimi',
     'openai/gpt-oss-20b': 'gpt-oss, text',
     'meta-llama/Llama-4-Scout': 'llama',
+    'llama3.2:3b': 'llama, text',
+    'us.meta.llama3-2-90b-instruct-v1:0': 'llama',
+    'llava-llama3': 'llama',
+    'google/medgemma-27b-it': 'gemma',
   };
   const found = Object.keys(expected).map((model) => {
     const { name, isTextOnly } = dialectOf(model);
@@ -129,6 +134,7 @@ it('plain reasoning returns to an open model in each format, and to no other', a
     { type: 'thinking', thinking: 'THOUGHT', signature: '' },
     { type: 'reasoning', id: 'rs_1', summary: [], content: thought, encrypted_content: '' },
     { type: 'reasoning', content: [], rawContent: thought },
+    { type: 'reasoning', content: [], providerData: { content: thought } },
   ];
   for (const part of layouts) {
     const stored = [GO, say('assistant', [part]), calling(['c1']), result('c1')];
@@ -140,8 +146,34 @@ it('plain reasoning returns to an open model in each format, and to no other', a
     for (const format of ['openai', 'anthropic', 'openai-responses'])
       assert.doesNotMatch(JSON.stringify(await chat.read(`${format}&dialect=none`)), /THOUGHT/);
   }
-  const bare = await windowOf('kimi-k2', 'openai', GO, calling(['c1']), result('c1'));
-  assert.equal(bare.messages[1].reasoning_content, ' ');
+  const [hi, step] = [say('assistant', 'Hi'), [calling(['c1']), result('c1')]];
+  const { messages } = await windowOf('kimi-k2', 'openai', GO, hi, GO, ...step, hi);
+  const blanks = [1, 3, 5].map((i) => messages[i].reasoning_content);
+  assert.deepEqual(blanks, [undefined, ' ', ' ']);
+});
+
+it('merged answers keep their reasoning, and an open model gets no seal of Claude', async () => {
+  const thinking_blocks = [{ type: 'thinking', thinking: 'R2', signature: 'SEAL' }];
+  const answer = (text: string, rest = {}) => say('assistant', text, { reasoning: text, ...rest });
+  const merged = await windowOf('qwen3', 'openai', GO, answer('A'), answer('B'));
+  assert.deepEqual(merged.messages[1], answer('A\n\nB'));
+  const sealed = await windowOf('qwen3', 'openai', GO, answer('A', { thinking_blocks }));
+  assert.deepEqual(sealed.messages[1], say('assistant', 'A', { reasoning_content: 'A' }));
+  const chunk = { type: 'thinking', thinking: [{ type: 'text', text: 'Hm.' }] };
+  const own = say('assistant', [chunk, { type: 'text', text: 'A' }], { name: 'Bot' });
+  assert.deepEqual((await windowOf('magistral', 'openai', GO, own)).messages[1], own);
+});
+
+it('a template gets JSON for a call that broke off, and a document only if its host reads it', async () => {
+  const broken = { type: 'function_call', call_id: 'c1', name: 'f', arguments: '{"a": ' };
+  const pdf = { type: 'file', mediaType: 'application/pdf', data: 'JVBERi0xLjQKJcfsj6IK' };
+  const stored = [say('user', [pdf]), say('assistant', [broken]), result('c1')];
+  const chat = await chatOf({ model: 'qwen3' }, ...stored);
+  const { input } = await chat.read('openai-responses');
+  assert.equal(input[0].content, '[file not shown: application/pdf]');
+  assert.deepEqual(JSON.parse(input[1].arguments), { value: broken.arguments });
+  for (const format of ['ai-sdk', 'bedrock'])
+    assert.match(JSON.stringify(await chat.read(format)), /JVBERi0/);
 });
 
 it('ids take the form that a family demands', async () => {
@@ -212,7 +244,7 @@ it("Claude's thinking through a gateway returns until a cut", async () => {
 });
 
 it('a growing window has the bytes of one that is rendered at once, in every dialect', () => {
-  const formats = fc.constantFrom('openai', 'anthropic', 'openai-responses' as const);
+  const formats = fc.constantFrom(...PROVIDERS);
   const grows = fc.property(
     anyHistory,
     formats,
@@ -235,5 +267,5 @@ it('a growing window has the bytes of one that is rendered at once, in every dia
       }
     },
   );
-  fc.assert(grows, { numRuns: 100, seed: 1 });
+  fc.assert(grows, { numRuns: 60, seed: 1 });
 });

@@ -259,7 +259,9 @@ def _json_of(value: Any) -> Any:
     if isinstance(value, bytes | bytearray | memoryview):
         return base64.b64encode(value).decode()
     if hasattr(value, "model_dump"):
-        return value.model_dump(by_alias=True, exclude_none=True)
+        fields = value.model_dump(by_alias=True, exclude_none=True)
+        # An empty answer of Chat Completions.
+        return fields | {"content": None} if fields == {"role": "assistant"} else fields
     raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
 
 
