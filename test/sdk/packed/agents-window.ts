@@ -218,6 +218,18 @@ describe('a session that sends the window', () => {
     ]);
   });
 
+  test('has the plain reasoning of an open model where Chat Completions reads it', async () => {
+    const context = client.context('agents-open', { model: 'deepseek-v4-pro' });
+    const session = new FastpacaSession({ context, history: 'window' });
+    const rawContent = [{ type: 'reasoning_text' as const, text: 'Hm.' }];
+    await session.addItems([
+      { role: 'user', content: 'Go' },
+      { type: 'reasoning', content: [], rawContent },
+      { role: 'assistant', status, content: [{ type: 'output_text', text: 'Done' }] },
+    ]);
+    assert.partialDeepStrictEqual((await session.getItems())[1], { rawContent });
+  });
+
   test('sends one output for an interrupted call that the next input answers', async (t) => {
     const { ask } = await start(t);
     await ask('Call pay');
