@@ -37,6 +37,13 @@ describe('formats', () => {
     assert.equal(raisableFormats(table), null);
   });
 
+  it('are raised once the last older member is removed', () => {
+    const joined = apply(founded(), { type: 'join', replaces: null, name: 'd', storeId: 'store-d', address: 'd:1' });
+    const table = apply(joined, ...['a', 'b', 'd'].map((name) => speaks(name, formats(2, 2))));
+    assert.equal(raisableFormats(table), null);
+    assert.deepEqual(raisableFormats(apply(table, { type: 'remove', name: 'c', lost: true })), formats(2, 2));
+  });
+
   it('are never lowered, nor raised beyond a member or on an outdated table', () => {
     const table = apply(founded(), ...NAMES.map((name) => speaks(name, formats(2, 2))));
     const raised = apply(table, { type: 'formats', ifEpoch: table.epoch, formats: formats(2, 2) });

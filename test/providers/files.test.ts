@@ -4,7 +4,12 @@ import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
 import { COMMAND_FORMAT, FLOOR_FORMAT, PIECE_BYTES } from '../../src/contexts/index.ts';
 import { PROVIDERS, type Provider } from '../../src/providers/index.ts';
-import { ANTHROPIC_FILES, OPENAI_FILES } from '../../src/providers/file-limits.ts';
+import {
+  ANTHROPIC_FILES,
+  BEDROCK_FILES,
+  GEMINI_FILES,
+  OPENAI_FILES,
+} from '../../src/providers/file-limits.ts';
 import { policy, put } from '../support/contexts-fixture.ts';
 import { requestIn, RULES } from './rules/index.ts';
 import type { Fields, Request } from './rules/json.ts';
@@ -151,6 +156,9 @@ describe('files above the limits of a request', () => {
   it('are those beyond the documented sizes, not at them', () => {
     const sizes = [ANTHROPIC_FILES, OPENAI_FILES].map((each) => [each.bytes, each.imageBytes]);
     assert.deepEqual(sizes.flat(), [28 * MB, 10 * 2 ** 20, 45 * MB, (80 * 2 ** 20) / 3]);
+    const { bytes, imageBytes, documents } = BEDROCK_FILES;
+    const others = [bytes, imageBytes, documents?.bytes, GEMINI_FILES.bytes];
+    assert.deepEqual(others, [18 * MB, 5 * MB, 6 * MB, 90 * MB]);
     const chat = new Chat();
     chat.append(user(image(chat.attach(png(8000), 7.5 * 2 ** 20))));
     assert.doesNotMatch(chat.text({ provider: 'anthropic' }), /not shown/);

@@ -179,10 +179,19 @@ describe('a cluster over mutual TLS', () => {
     const pair = pairs[0] ?? assert.fail();
     const keepsOpen = connect({ host: '127.0.0.1', port: node.port, ...trust });
     await once(keepsOpen, 'secureConnect');
-    const first = await serialOf(node);
-    await replace(pair, await authority.issue('renewed'));
-    process.kill(node.pid, 'SIGHUP');
-    await until('the new certificate to be shown', async () => (await serialOf(node)) !== first);
+    // More renewals than the node would find by itself while one wait lasts.
+    const renewals = await Promise.all(Array.from({ length: 9 }, (_, i) => authority.issue(`renewed-${i}`)));
+    let shown = '';
+    await until('each new certificate to be shown', async () => {
+      const serial = await serialOf(node);
+      if (serial === shown) return false;
+      shown = serial;
+      const next = renewals.pop();
+      if (next === undefined) return true;
+      await replace(pair, next);
+      process.kill(node.pid, 'SIGHUP');
+      return false;
+    });
     const second = await serialOf(node);
 
     await writeFile(pair.cert, 'half a certificate');

@@ -28,4 +28,7 @@ test('docs/own-models.md lists every dialect with its traits, and a model that s
     );
     assert.deepEqual([listed, words], [name, known.join(', ')]);
   }
+  const others = /^`open` covers (.*?)\./m.exec(page)?.[1] ?? assert.fail('no families');
+  for (const family of others.split(/, | and /))
+    assert.equal(dialectOf(`${family}-4`).name, 'open', family);
 });
