@@ -270,6 +270,16 @@ export function isClientCall(item: AssistantItem): item is Answered<Call> & { re
   return item.type === 'call' && !item.isServed;
 }
 
+/** Text in place of a result's file that follows in a message of the user. */
+export function movedNote({ kind }: MediaContent): string {
+  return `[${kind} in the next message]`;
+}
+
+/** Precedes those files in that message. */
+export function returnedBy(tool: string): TextContent {
+  return textContent(`[returned by the tool ${tool}]`);
+}
+
 /** Text in place of content that a provider does not accept. */
 export function mediaNote(media: MediaContent): string {
   const what = [media.name, media.mediaType, media.url].filter((word) => word !== '').join(', ');

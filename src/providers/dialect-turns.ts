@@ -4,7 +4,15 @@
  */
 import { hash } from 'node:crypto';
 import { fileText } from './content.ts';
-import { OPENING, isClientCall, mediaNote, noteText, textContent } from './conversation.ts';
+import {
+  OPENING,
+  isClientCall,
+  mediaNote,
+  movedNote,
+  noteText,
+  returnedBy,
+  textContent,
+} from './conversation.ts';
 import type {
   Answered,
   AssistantItem,
@@ -174,16 +182,13 @@ class Alternating {
     const texts = outcome.content.map((stored) => {
       const item = this.#shown(stored);
       if (item.type === 'text') return item.text;
-      files.push(
-        textContent(`[returned by the tool ${toolName(call.name, NAME_UNITS_MAX)}]`),
-        item,
-      );
-      return `[${item.kind} in the next message]`;
+      files.push(returnedBy(toolName(call.name, NAME_UNITS_MAX)), item);
+      return movedNote(item);
     });
     return { ...call, outputs: [{ ...outcome, form: 'text', text: texts.join('\n\n') }] };
   }
 
-  /** Servers of open models read no documents. */
+  /** Replaces a file that the model or its server cannot read by text. */
   #shown(item: Content): Content {
     if (item.type === 'text') return item;
     const isRead = item.kind === 'file' ? this.#format.readsDocuments : !this.#dialect.isTextOnly;
@@ -197,11 +202,11 @@ class Alternating {
     const calls = turn.items.filter(isClientCall);
     const thoughts = turn.items.filter(({ type }) => type === 'reasoning');
     const said = turn.items.filter((item) => item.type !== 'reasoning' && !isClientCall(item));
-    const isMissing = reasoning === 'required' && this.#format.acceptsPlain !== undefined;
+    const isRequired = reasoning === 'required' && this.#format.acceptsPlain !== undefined;
     // A plain chat stays as it is: hosts of models that do not think refuse the field.
     if (calls.length + thoughts.length > 0) this.#sent.set('thinks');
     const [first] = turn.items;
-    if (isMissing && thoughts.length === 0 && first !== undefined && this.#sent.has('thinks'))
+    if (isRequired && thoughts.length === 0 && first !== undefined && this.#sent.has('thinks'))
       thoughts.push({ ...NO_REASONING, origin: first.origin });
     const later = hasOneCall === true ? calls.splice(1) : [];
     const steps = [[...thoughts, ...joinTexts(said), ...calls], ...later.map((call) => [call])];

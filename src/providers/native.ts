@@ -4,6 +4,7 @@
  */
 import { asTyped } from '../base/native-parts.ts';
 import {
+  quote,
   elementTexts,
   isObject,
   memberText,
@@ -83,4 +84,9 @@ export function thoughtSignatureOf(part: StoredPart | null): string {
     {};
   const google = objectOf(options, 'google') ?? objectOf(options, 'vertex') ?? value;
   return stringOf(google, 'thoughtSignature') || stringOf(google, 'thought_signature');
+}
+
+/** JSON of a text for Gemini and Bedrock. */
+export function textPart(text: string): string {
+  return `{"text":${quote(text)}}`;
 }

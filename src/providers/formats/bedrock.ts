@@ -36,7 +36,7 @@ import {
   withMembers,
 } from '../json.ts';
 import type { JsonObject, StoredPart } from '../json.ts';
-import { nativeOf } from '../native.ts';
+import { nativeOf, textPart } from '../native.ts';
 import { sentItems } from '../omissions.ts';
 import { contentOf, outcomeOf } from '../tools.ts';
 import { textBeforeCalls } from './anthropic.ts';
@@ -82,12 +82,12 @@ class BedrockWriter {
   add(turn: Turn): void {
     if (turn.role === 'assistant') return this.#assistant(turn);
     if (turn.role === 'system') {
-      for (const text of turn.texts) this.#system.push(textBlock(text));
+      for (const text of turn.texts) this.#system.push(textPart(text));
       return;
     }
     const blocks = turn.content.map((item) => this.#content(item));
     const has = (name: string): boolean => blocks.some((block) => block.startsWith(`{"${name}"`));
-    if (has('document') && !has('text')) blocks.push(textBlock(BESIDE_DOCUMENT));
+    if (has('document') && !has('text')) blocks.push(textPart(BESIDE_DOCUMENT));
     for (const block of blocks) this.#push('user', block);
   }
 
@@ -113,10 +113,10 @@ class BedrockWriter {
         // Text that the model is to continue must not end in white space.
         return (
           this.#cited(item.part) ??
-          textBlock(isPrefill ? withoutTrailingSpace(item.text) : item.text)
+          textPart(isPrefill ? withoutTrailingSpace(item.text) : item.text)
         );
       case 'media':
-        return textBlock(mediaNote(item));
+        return textPart(mediaNote(item));
       case 'reasoning':
         return blockOf(item.part.native ?? item.part);
       case 'verbatim':
@@ -156,8 +156,8 @@ class BedrockWriter {
   #content(item: Content): string {
     const own = ownBlock(item);
     if (own !== null && !own.startsWith('{"citationsContent"')) return this.#source(own);
-    if (item.type === 'text') return textBlock(item.text);
-    return this.#source(fileBlock(item) ?? textBlock(fileText(item) ?? mediaNote(item)));
+    if (item.type === 'text') return textPart(item.text);
+    return this.#source(fileBlock(item) ?? textPart(fileText(item) ?? mediaNote(item)));
   }
 
   /** Notes a block that citations may refer to, and gives a document a valid name of its own. */
@@ -188,7 +188,7 @@ class BedrockWriter {
   #push(role: 'user' | 'assistant', block: string): void {
     const last = this.#messages.at(-1);
     if (last?.role === role) return void last.blocks.push(block);
-    if (this.#sent.set('message') && role === 'assistant') this.#push('user', textBlock(OPENING));
+    if (this.#sent.set('message') && role === 'assistant') this.#push('user', textPart(OPENING));
     this.#messages.push({ role, blocks: [block] });
   }
 }
@@ -249,8 +249,4 @@ function fileBlock(media: MediaContent): string | null {
   return format === undefined
     ? null
     : `{"document":{"format":"${format}","name":${quote(name)},"source":${source}}}`;
-}
-
-function textBlock(text: string): string {
-  return `{"text":${quote(text)}}`;
 }

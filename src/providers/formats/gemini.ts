@@ -1,7 +1,7 @@
 /** Gemini's generateContent: `systemInstruction` and `contents`. Pages are at ai.google.dev. */
 import { GEMINI_MEMBERS, isBedrockBlock } from '../../base/native-parts.ts';
 import { fileText, readContent } from '../content.ts';
-import { OPENING, isClientCall, mediaNote, textContent } from '../conversation.ts';
+import { OPENING, isClientCall, mediaNote, movedNote, returnedBy } from '../conversation.ts';
 import type {
   AssistantItem,
   Call,
@@ -26,7 +26,7 @@ import {
   withMembers,
 } from '../json.ts';
 import type { StoredPart } from '../json.ts';
-import { nativeOf, thoughtSignatureOf, UNSIGNED } from '../native.ts';
+import { nativeOf, textPart, thoughtSignatureOf, UNSIGNED } from '../native.ts';
 import { sentItems } from '../omissions.ts';
 import { contentOf, outcomeOf } from '../tools.ts';
 
@@ -167,9 +167,7 @@ function responseOf(outcome: Output): string {
     return `{"${key}":${outcome.text}}`;
   const texts = contentOf(outcome).map((item) => {
     if (item.type === 'text') return item.text;
-    return filePart(item) === null
-      ? (fileText(item) ?? mediaNote(item))
-      : `[${item.kind} in the next message]`;
+    return filePart(item) === null ? (fileText(item) ?? mediaNote(item)) : movedNote(item);
   });
   return `{"${key}":${quote(texts.join('\n\n'))}}`;
 }
@@ -180,7 +178,7 @@ function filesOf(call: Call): Content[] {
     (item) => item.type === 'media' && filePart(item) !== null,
   );
   if (files.length === 0 || ownResponse(call) !== null) return [];
-  return [textContent(`[returned by the tool ${toolName(call.name, NAME_UNITS_MAX)}]`), ...files];
+  return [returnedBy(toolName(call.name, NAME_UNITS_MAX)), ...files];
 }
 
 /** The part for a medium; null where the API has none. */
@@ -192,8 +190,4 @@ function filePart({ kind, data, url, mediaType, fileIds }: MediaContent): string
   if (data !== '') return `{"inlineData":{"mimeType":"${type}","data":${quote(data)}}}`;
   const uri = fileIds['google'] ?? (/^https:/i.test(url) ? url : '');
   return uri === '' ? null : `{"fileData":{"mimeType":"${type}","fileUri":${quote(uri)}}}`;
-}
-
-function textPart(text: string): string {
-  return `{"text":${quote(text)}}`;
 }

@@ -1,7 +1,7 @@
 /** OpenAI's Chat Completions: `messages`. */
 import { authorOf, hasChatFields, reasoningFields } from '../chat-fields.ts';
 import { IMAGES, fileText, gatewaySeal } from '../content.ts';
-import { mediaNote, textContent } from '../conversation.ts';
+import { mediaNote, movedNote, returnedBy } from '../conversation.ts';
 import type { AssistantTurn, Call, Content, MediaContent, Output, ProviderFormat, ReasoningContent, Turn } from '../conversation.ts';
 import type { Dialect } from '../../base/dialects.ts';
 import { OPENAI_FILES } from '../file-limits.ts';
@@ -16,8 +16,8 @@ const REPLY_TOKENS = 3;
 /** FunctionDefinition in the package openai. */
 const NAME_UNITS_MAX = 64;
 
-/** Stands between two lists or two strings that become one, by their first character. */
-const JOINTS: ReadonlyMap<string, string> = new Map([['[', ','], ['"', '\\n\\n']]);
+/** Separator for joining two JSON lists or strings, by their first character. */
+const SEPARATORS: ReadonlyMap<string, string> = new Map([['[', ','], ['"', '\\n\\n']]);
 
 /** System text stays where it was said. */
 export const openai: ProviderFormat = {
@@ -63,7 +63,7 @@ function isThinkingChunk({ part }: ReasoningContent): boolean {
   return part.kind === 'thinking' && Array.isArray(part.value['thinking']);
 }
 
-/** An open model cannot read the seals of Claude. */
+/** An open model cannot use Claude's signatures. */
 function keepsFields({ part }: ReasoningContent, { hasTemplate }: Dialect): boolean {
   return hasChatFields(part) && (hasTemplate !== true || gatewaySeal(part) === '');
 }
@@ -74,8 +74,8 @@ function reasoningMembers(thoughts: readonly ReasoningContent[], dialect: Dialec
   const fields = new Map<string, string>();
   for (const [name, json] of own.flatMap(({ part }) => reasoningFields(part))) {
     const before = fields.get(name);
-    const joint = before?.[0] === json[0] ? JOINTS.get(json.charAt(0)) : undefined;
-    fields.set(name, joint === undefined ? json : `${before?.slice(0, -1)}${joint}${json.slice(1)}`);
+    const separator = before?.[0] === json[0] ? SEPARATORS.get(json.charAt(0)) : undefined;
+    fields.set(name, separator === undefined ? json : `${before?.slice(0, -1)}${separator}${json.slice(1)}`);
   }
   if (own.length < thoughts.length || dialect.reasoning === 'required') fields.set('reasoning_content', quote([...new Set(thoughts.map(({ text }) => text))].join('\n\n') || ' '));
   return [...fields].map(([name, json]) => `,${quote(name)}:${json}`).join('');
@@ -106,7 +106,7 @@ function assistantMessages(turn: AssistantTurn, dialect: Dialect): string[] {
     const outcome = outcomeOf(call);
     messages.push(`{"role":"tool","tool_call_id":"${call.id}","content":${quote(resultText(outcome))}${nameField(call.results.map((part) => ({ part })))}}`);
     const media = contentOf(outcome).filter((item) => item.type === 'media' && userMedia(item) !== null);
-    if (media.length > 0) shown.push(textContent(`[returned by the tool ${toolName(call.name, NAME_UNITS_MAX)}]`), ...media);
+    if (media.length > 0) shown.push(returnedBy(toolName(call.name, NAME_UNITS_MAX)), ...media);
   }
   // A tool message holds text only, so images follow in a message of the user.
   return shown.length > 0 ? [...messages, userMessage(shown)] : messages;
@@ -125,7 +125,7 @@ function resultText(outcome: Output): string {
   return contentOf(outcome)
     .map((item) => {
       if (item.type === 'text') return item.text;
-      return userMedia(item) === null ? (fileText(item) ?? mediaNote(item)) : `[${item.kind} in the next message]`;
+      return userMedia(item) === null ? (fileText(item) ?? mediaNote(item)) : movedNote(item);
     })
     .join('\n\n');
 }
