@@ -66,20 +66,21 @@ export function chatParts(
       ? `"tool_result",${member('content')}`
       : `"text","text":${has('content') ? textOf('content') : '""'}`;
     parts.push(part('content', `{"type":${output},${member('tool_call_id')}}`));
+  } else if (Array.isArray(content)) {
+    for (const element of elements('content')) parts.push(element);
+  } else {
+    const text = has('content') ? textOf('content') : transcriptOf(message);
+    if (text !== '""') parts.push(part('content', `{"type":"text","text":${text}}`));
   }
-  const text = has('content') ? textOf('content') : transcriptOf(message);
-  const said = has('tool_call_id') ? [] : Array.isArray(content) ? elements('content') : [];
-  if (!has('tool_call_id') && !Array.isArray(content) && text !== '""')
-    said.push(part('content', `{"type":"text","text":${text}}`));
-  if (has('refusal')) said.push(part('refusal', `{"type":"refusal",${member('refusal')}}`));
+  if (has('refusal')) parts.push(part('refusal', `{"type":"refusal",${member('refusal')}}`));
   const typed = elements('tool_calls').map((call, i) =>
     // Mistral leaves it out.
     (calls as JsonObject[])[i]?.['type'] == null ? withMember(call, '"type":"function"') : call,
   );
-  const all = [...parts, ...said, ...elements('images'), ...typed];
+  const all = [...parts, ...elements('images'), ...typed];
   const kept = KEPT.filter(has).map(member);
   if (kept.length === 0) return all;
-  // Reasoning returns with all its members.
+  // Not on reasoning: that is sent back whole, so the provider would get these fields.
   const isThought =
     all.length === thoughts.length || /"type"\s*:\s*"thinking"/.test(all.at(-1)?.json ?? '');
   const holder =
