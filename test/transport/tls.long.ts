@@ -179,7 +179,7 @@ describe('a cluster over mutual TLS', () => {
     const pair = pairs[0] ?? assert.fail();
     const keepsOpen = connect({ host: '127.0.0.1', port: node.port, ...trust });
     await once(keepsOpen, 'secureConnect');
-    // More renewals than the node would find by itself while one wait lasts.
+    // Without SIGHUP, the poll every 10 s would not load nine certificates before the wait ends.
     const renewals = await Promise.all(Array.from({ length: 9 }, (_, i) => authority.issue(`renewed-${i}`)));
     let shown = '';
     await until('each new certificate to be shown', async () => {
@@ -196,7 +196,7 @@ describe('a cluster over mutual TLS', () => {
 
     await writeFile(pair.cert, 'half a certificate');
     process.kill(node.pid, 'SIGHUP');
-    await until('the broken file to be told', async () => /tls_refused.*holds no certificate/.test(await node.logTail()));
+    await until('the broken file to be logged', async () => /tls_refused.*holds no certificate/.test(await node.logTail()));
     assert.equal(await serialOf(node), second);
 
     // Existing connections stay; new links use the new certificate.

@@ -202,7 +202,7 @@ test('a renewed pair is taken by itself; one that cannot be used never is, and i
 
   await rm(live.cert);
   t.mock.timers.tick(10_000);
-  await until('the missing file is told', () => count(logger, 'tls_refused') > 1);
+  await until('the missing file to be logged', () => count(logger, 'tls_refused') > 1);
   assert.equal((await ask(port, 'client', { ca })).text, 'welcome');
 });
 
