@@ -209,11 +209,11 @@ function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: C
   const limits = !isLarge ? configured : { ...configured, messageBytesMax: Infinity };
   const attachments = [...files];
   const complete = (drafts: readonly MessageDraft[]): NewMessage[] => {
-    if (!isLarge) return estimate(drafts, count, format);
+    if (!isLarge) return estimate(drafts, count, format, model);
     // Before the count, which takes seconds for a text that is refused.
     const moved = drafts.map((each) => moveTexts(each, configured.messageBytesMax));
     for (const texts of moved) if (texts !== null) attachments.push(...texts.attachments);
-    return estimate(drafts, count, format).map((message, i) => withStandIns(message, moved[i] ?? null));
+    return estimate(drafts, count, format, model).map((message, i) => withStandIns(message, moved[i] ?? null));
   };
   if (kind === 'edit') {
     const { message, ifVersion } = parseEdit(body, limits);

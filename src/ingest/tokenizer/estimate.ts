@@ -11,7 +11,7 @@
  * own JSON is longer than NESTED_MEDIA_CHARS or refers to an attachment. Others, such as a listing of {"type":"file"}, count as JSON.
  *
  * From FLOOR_FORMAT on, files in unknown places count FILE_TOKENS too, a document of plain text counts as text, and items of
- * OpenAI count without their bookkeeping.
+ * OpenAI count without their bookkeeping. For models with a chat template, see templateTokens.
  */
 import type { TiktokenBPE } from 'js-tiktoken/lite';
 import { COMMAND_FORMAT, FILE_TOKENS, FLOOR_FORMAT, INPUT_MEMBERS, PartRole, documentText, isPydanticFile, isPydanticPart, pydanticText, referenceText, replaceFiles, type NewMessage } from '../../contexts/index.ts';
@@ -19,6 +19,7 @@ import { Encoding } from './tokens.ts';
 import { RankTable, buildRankTable } from './tokens-table.ts';
 import type { MessageDraft, PartDraft } from '../messages.ts';
 import type { EncodingName } from './models.ts';
+import { dialectOf } from '../../base/dialects.ts';
 import { asTyped } from '../../base/native-parts.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
 
@@ -38,11 +39,12 @@ const BOOKKEEPING: ReadonlySet<string> = new Set(['id', 'call_id', 'callId', 'st
 const CACHE_ENTRIES = 32_768;
 
 /** Completes drafts. Parts are counted even if the client sent a `token_count`, because skip_parts scales that by them. */
-export function estimate(drafts: readonly MessageDraft[], count: (text: string) => number, format = COMMAND_FORMAT): NewMessage[] {
+export function estimate(drafts: readonly MessageDraft[], count: (text: string) => number, format = COMMAND_FORMAT, model = ''): NewMessage[] {
+  const isLegacy = format < FLOOR_FORMAT;
   return drafts.map(({ roleText, roleKind, idText, partsText, metadataText, parts, tokenCount, givenMs }) => {
     let sum = 0;
     const counted = parts.map((part) => {
-      const tokens = partTokens(asCounted(part), count, format < FLOOR_FORMAT);
+      const tokens = !isLegacy && part.callId !== '' && dialectOf(model).hasTemplate === true ? templateTokens(part, count) : partTokens(asCounted(part), count, isLegacy);
       sum += tokens;
       return { start: part.start, end: part.end, kind: part.kind, role: part.role, callId: part.callId, tokens };
     });
@@ -56,6 +58,13 @@ function asCounted(part: PartDraft): PartDraft {
   if (part.value['type'] !== undefined) return part;
   const { thoughtSignature: _, ...unsigned } = part.value;
   return { ...part, value: asTyped(part.value) ?? unsigned };
+}
+
+/** A call or result as a chat template shows it: without the call's id, and a result of text without JSON around it. */
+function templateTokens(part: PartDraft, count: (text: string) => number): number {
+  const output = part.role === PartRole.result ? (part.value['content'] ?? part.value['output']) : null;
+  if (typeof output === 'string') return tokensWithFiles(output, count);
+  return partTokens(asCounted(part), (json) => count(json.replace(`:${JSON.stringify(part.callId)}`, '')), false);
 }
 
 function partTokens(part: PartDraft, count: (text: string) => number, isLegacy: boolean): number {

@@ -269,3 +269,31 @@ it('a growing window has the bytes of one that is rendered at once, in every dia
   );
   fc.assert(grows, { numRuns: 60, seed: 1 });
 });
+
+table(
+  'unset',
+  'dialect: null changes nothing where none was set',
+)(`
+  PUT ~ {model: qwen3} => 201 config_revision: 0
+  PUT ~ {dialect: null} => 200 config_revision: 0
+`);
+
+it('for a chat template, ids of calls and the JSON around a result do not count', async () => {
+  const text = 'Line one\n"Line" two\n'.repeat(20);
+  const countsOf = async (model: string, id: string): Promise<number[]> => {
+    const messages = [
+      say('assistant', [{ type: 'tool_use', id, name: 'find', input: {} }]),
+      say('user', [{ type: 'tool_result', tool_use_id: id, content: text }]),
+      say('user', text),
+    ];
+    const url = `/v1/contexts/${model}-${id}/messages`;
+    await app.inject({ method: 'POST', url, payload: { messages, create: { model } } });
+    const stored: { token_count: number }[] = (await app.inject(url)).json().messages;
+    return stored.map((message) => message.token_count);
+  };
+  const LONG = 'paMHzuZjwb41fVJaRaTfh29G0hrpgddY';
+  const [calling = 0, result = 0, plain = 0] = await countsOf('qwen3', 'a');
+  assert.deepEqual(await countsOf('qwen3', LONG), [calling, plain, plain]);
+  const [withId = 0, withJson = 0] = await countsOf('gpt-5', LONG);
+  assert.ok(withId > calling + 15 && withJson > result + 15, `${withId}, ${withJson}`);
+});

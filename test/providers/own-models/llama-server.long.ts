@@ -106,9 +106,7 @@ async function play(server: string, model: Model, format: Format): Promise<void>
   const rules = (await chat.send('/compactions'))['compactions'].map(({ rule }: Json) => rule);
   assert.deepEqual(new Set(rules), new Set(['last_n', 'compact']));
   assert.ok(seen.hits >= seen.calls * 0.6, `${seen.hits} hits in ${seen.calls} calls`);
-  const mean = errors.reduce((sum, error) => sum + error) / errors.length;
-  // The store counts the ids of calls and results, which templates leave out.
-  assert.ok(mean <= 0.05 && Math.max(...errors) <= (hasTools ? 0.15 : 0.05), errors.join());
+  assert.ok(Math.max(...errors) <= 0.05, errors.join());
 }
 
 for (const model of MODELS) {
