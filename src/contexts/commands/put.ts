@@ -29,7 +29,7 @@ export function changeSettings({ rows, context, header: before, config, stampMs 
   const next = { ...config, ...settings };
   if (!validConfig(next)) return refuse('invalid_command');
   const reply = { ok: true, type: 'put', created: false } as const;
-  if (equalBytes(encodeConfig(config), encodeConfig(next))) return answer(reply);
+  if (equalBytes(encodeConfig({ dialect: '', ...config }), encodeConfig({ dialect: '', ...next }))) return answer(reply);
   const header: ContextHeader = { ...refitted(before, config, next), configRevision: configRevision + 1, updatedAt: stampMs };
   const wasDue = needsCompaction(config, window.tokens, header);
   const event = windowEvent(context, header, next, wasDue);
