@@ -26,7 +26,7 @@ import type {
 import type { Dialect } from '../base/dialects.ts';
 import { toolName } from './ids.ts';
 import { objectText, partOf, stringOf } from './json.ts';
-import { thoughtSignatureOf, UNSIGNED } from './native.ts';
+import { sentSignature } from './native.ts';
 import { sentItems } from './omissions.ts';
 import { outcomeOf } from './tools.ts';
 
@@ -63,13 +63,12 @@ export function inDialect(
   return alternating.done();
 }
 
-/** Gemini 3 refuses a step whose first call has no signature. */
 function withSignatures(turn: Turn): Turn {
   if (turn.role !== 'assistant') return turn;
   const first = turn.items.find(isClientCall);
   const items = turn.items.map((item) => {
     if (item.type !== 'call') return item;
-    const thoughtSignature = thoughtSignatureOf(item.part) || (item === first ? UNSIGNED : '');
+    const thoughtSignature = sentSignature(item.part, item === first);
     return thoughtSignature === '' ? item : { ...item, thoughtSignature };
   });
   return { ...turn, items };

@@ -17,7 +17,7 @@ import {
 import type { JsonObject, StoredPart } from './json.ts';
 
 /** Gemini takes this for the signature of a call that it did not write ("Thought signatures"). */
-export const UNSIGNED = 'skip_thought_signature_validator';
+const UNSIGNED = 'skip_thought_signature_validator';
 
 const OUTPUTS: readonly string[] = ['content', 'response', 'parts'];
 const FILES: readonly string[] = ['file', 'image', 'document'];
@@ -70,6 +70,11 @@ function geminiOutput(fields: JsonObject, stored: string): string | null {
   const files = objectsOf(fields, 'parts').flatMap((part) => asTyped(part) ?? []);
   const text = memberText(stored, 'response') ?? '';
   return files.length === 0 ? null : JSON.stringify([{ type: 'text', text }, ...files]);
+}
+
+/** Gemini 3 refuses a step whose first call has no signature. */
+export function sentSignature(part: StoredPart | null, isFirstCall: boolean): string {
+  return thoughtSignatureOf(part) || (isFirstCall ? UNSIGNED : '');
 }
 
 /** Gemini's signature on a part of Gemini, of Chat Completions or of the AI SDK; '' for none. */

@@ -26,7 +26,7 @@ import {
   withMembers,
 } from '../json.ts';
 import type { StoredPart } from '../json.ts';
-import { nativeOf, textPart, thoughtSignatureOf, UNSIGNED } from '../native.ts';
+import { nativeOf, sentSignature, textPart, thoughtSignatureOf } from '../native.ts';
 import { sentItems } from '../omissions.ts';
 import { contentOf, outcomeOf } from '../tools.ts';
 
@@ -91,9 +91,8 @@ function userPart(item: Content): string {
   return ownPart(item) ?? filePart(item) ?? textPart(fileText(item) ?? mediaNote(item));
 }
 
-/** Gemini 3 refuses a step whose first call has no signature ("Thought signatures"). */
 function modelPart(item: AssistantItem, isFirstCall: boolean): string {
-  const signature = thoughtSignatureOf(item.part) || (isFirstCall ? UNSIGNED : '');
+  const signature = sentSignature(item.part, isFirstCall);
   const part = unsignedPart(item);
   if (signature === '' || memberText(part, 'thoughtSignature') !== null) return part;
   return `${part.slice(0, -1)},"thoughtSignature":${quote(signature)}}`;
