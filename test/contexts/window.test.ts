@@ -267,10 +267,20 @@ describe('shrunk results', () => {
     assert.equal(rows.window().elements.at(-1)?.tokens, 500);
   });
 
-  it('leave at a cut, the oldest first, if their messages exceed 16 MiB', () => {
+  it('leave, the oldest first, if their messages exceed 16 MiB', () => {
     const large = step(100, 'function_call_output', 'x'.repeat(2 ** 20 - 1000));
     const firstRule = (count: number) => explained(created({ policy: saving({ resultTokensMax: 20 }) }, [user(), ...Array(count).fill(large).flat()])).messages[1]?.rule;
     assert.deepEqual([16, 17].map(firstRule), [null, 'bounds']);
+  });
+
+  it('leave above 16 MiB also if no cut is due', () => {
+    const large = step(100, 'function_call_output', 'x'.repeat(2 ** 20 - 1000));
+    const rows = created({ policy: saving({ resultTokensMax: 20 }) }, [user()]);
+    const held = Array.from({ length: 30 }, () => {
+      rows.run(append(large));
+      return (rows.head.window.count - 1) / 2;
+    });
+    assert.equal(Math.max(...held), 19);
   });
 });
 

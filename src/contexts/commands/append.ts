@@ -6,7 +6,7 @@ import { compactionDue, needsCompaction, triggerTokens } from '../records/budget
 import { paceAfter } from '../window/cache-cuts.ts';
 import { equalBytes, textOf } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
-import { cutWindow, isFull, needsTexts, removeLateResults } from '../window/cut-window.ts';
+import { cutWindow, isFull, needsTexts, removeLateResults, SHRUNK_BYTES_STEP } from '../window/cut-window.ts';
 import type { CutInput, CutWindow } from '../window/cut-window.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { afterStep, removeMessage, replaceMessage, rewind, versionWith } from './edit-messages.ts';
@@ -184,7 +184,9 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   // An upsert that changes nothing makes no version, so it must not change the window.
   const isNew = version !== before.version;
   const input = { config, window: grown, lastSeq, leadingSeq: growth.leadingSeq, version, late: growth.late, cost: header, hasFloor: header.rules !== undefined, early: isNew ? (paced?.cut ?? null) : null };
-  const plain = cutIfDue(target, input, { doubtful: growth.doubtful, writes });
+  const shrunkBytes = header.rules === undefined ? 0 : (header.rules.shrunkBytes ?? 0) + growth.shrunkBytes;
+  const isHeavy = shrunkBytes > SHRUNK_BYTES_STEP;
+  const plain = cutIfDue(target, input, { doubtful: growth.doubtful, writes, isHeavy });
   const isDue = isNew && isRefillDue(target);
   // Late results must leave first: the refill waits for the next append.
   const refilled = isDue && growth.late.length === 0 ? refill(target, { ...input, early: null }, { plain: plain?.window ?? grown, writes }) : null;
@@ -217,6 +219,7 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
     const done = refilled !== null ? { isRefillDue: refilled.isPending, isWaiting: refilled.isPending, refilledVersion: version } : { isRefillDue: isDue || header.rules.isRefillDue };
     next.rules = { ...header.rules, ...done, cutTokens: Math.ceil(triggerTokens(config, header)) };
   }
+  if (next.rules !== undefined && shrunkBytes > 0) next.rules = { ...next.rules, shrunkBytes: isHeavy ? 0 : shrunkBytes };
   if (paced !== null) next.pace = { ...paced.pace, pinnedTokens: cut?.pinnedTokens ?? paced.pace.pinnedTokens };
   else if (next.pace !== undefined) delete next.pace;
   events.push(windowEvent(context, next, config, needsCompaction(config, before.window.tokens, before)));
@@ -237,10 +240,10 @@ function askedAt({ rows, context, header }: Target): number | null {
 }
 
 /** Runs the policy and removes late results; null where the window only grows. */
-function cutIfDue({ rows, context, header, config }: Target, given: Omit<CutInput, 'source'>, { doubtful, writes }: { readonly doubtful: readonly number[]; readonly writes: readonly Write[] }): CutWindow | null {
+function cutIfDue({ rows, context, header, config }: Target, given: Omit<CutInput, 'source'>, { doubtful, writes, isHeavy }: { readonly doubtful: readonly number[]; readonly writes: readonly Write[]; readonly isHeavy: boolean }): CutWindow | null {
   const { window: grown, late, early = null } = given;
   const hasNewLimit = (grown.shrink?.resultTokensMax ?? 0) !== (config.policy.savings?.resultTokensMax ?? 0);
-  const mustShorten = isFull(grown) || hasNewLimit || early !== null;
+  const mustShorten = isFull(grown) || isHeavy || hasNewLimit || early !== null;
   if (late.length === 0 && doubtful.length === 0 && !mustShorten && !compactionDue(config, grown, header)) return null;
   const source = new RowSource(withWrites(rows, writes), context, { heads: needsTexts(config, grown) ? undefined : rows.heads?.(context) });
   const input = { source, ...given };
@@ -256,6 +259,8 @@ class WindowGrowth {
   readonly late: number[] = [];
   /** Results of calls that skip_parts may have taken out: only reading tells what they cost. */
   readonly doubtful: number[] = [];
+  /** Of the added messages with shrunk results. */
+  shrunkBytes = 0;
   tokens: number;
   count: number;
   readonly #window: WindowState;
@@ -285,7 +290,9 @@ class WindowGrowth {
     }
     if (calls.some((call) => call > 0 && call < this.#strippedBefore)) this.doubtful.push(seq);
     const { shrink } = this.#window;
-    this.tokens += shrink === undefined ? message.tokens : tokensShownOf(message, shrunkResults(message, shrink.resultTokensMax));
+    const shrunk = shrink === undefined ? null : shrunkResults(message, shrink.resultTokensMax);
+    this.tokens += shrunk === null ? message.tokens : tokensShownOf(message, shrunk);
+    if (shrunk?.[0] !== undefined) this.shrunkBytes += message.partsText.length;
     this.count++;
   }
 

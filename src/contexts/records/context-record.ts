@@ -113,8 +113,7 @@ const BASE_HEADER = record({
 
 /** The command format that brings the floor (floor.ts) and refills (refill.ts). */
 export const FLOOR_FORMAT = 5;
-/** State of the window rules of FLOOR_FORMAT. A context gets it with its first command of that format. */
-export const RULES = record({
+const BASE_RULES = record({
   /** The first version under these rules. Earlier versions are shown by the former ones. */
   since: UINT,
   /** The trigger at the last cut or refill, in counted tokens; 0 if the policy has never cut. */
@@ -131,6 +130,11 @@ export const RULES = record({
   /** The window was last read with cache marks for one hour (cache-cuts.ts). */
   hasHourMarks: BOOL,
 });
+/**
+ * State of the window rules of FLOOR_FORMAT. A context gets it with its first command of that format.
+ * `shrunkBytes`: of the messages with shrunk results that were added since the window's bounds were checked.
+ */
+export const RULES = withOptional(BASE_RULES, 'shrunkBytes', UINT, 2);
 export interface Rules extends ValueOf<typeof RULES> {}
 export const NEW_RULES: Rules = { since: 0, cutTokens: 0, isRefillDue: false, refilledVersion: 0, restoreAt: 0, isWaiting: false, compactedSeq: -1, hasHourMarks: false };
 export const REFILL_DUE = { isRefillDue: true, isWaiting: false } as const;

@@ -29,6 +29,8 @@ const PINNED_INSTEAD = 128;
 const UNIT_MESSAGES_MAX = 1024;
 /** Shrunk results count few tokens, but every cut and answer reads all their bytes. */
 const SHRUNK_BYTES_MAX = 16 * 1024 * 1024;
+/** A check of that bound reads the window, so it runs once for so many new bytes. */
+export const SHRUNK_BYTES_STEP = SHRUNK_BYTES_MAX / 4;
 
 /** Whether the window lists too much: it must be cut shorter. */
 export function isFull({ pinned, excluded }: WindowState): boolean {
