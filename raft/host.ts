@@ -26,9 +26,9 @@ export type { ReadDone } from './replica.ts';
 
 export class RaftHost {
   readonly stats: HostStats = {
-    elections: 0, termChanges: 0, proposals: 0, readRounds: 0, framesIn: 0, framesOut: 0, bytesIn: 0, bytesOut: 0,
-    malformedFrames: 0, strayMessages: 0, droppedFrames: 0, withheldAppends: 0, writes: 0, entriesPersisted: 0,
-    entriesApplied: 0, snapshotsInstalled: 0, compactions: 0,
+    elections: 0, termChanges: 0, proposals: 0, readRounds: 0, bytesIn: 0, bytesOut: 0,
+    malformedFrames: 0, strayMessages: 0, withheldAppends: 0, writes: 0, entriesPersisted: 0,
+    snapshotsInstalled: 0, compactions: 0,
   };
   readonly #options: HostOptions;
   readonly #ports: HostPorts;
@@ -157,7 +157,6 @@ export class RaftHost {
   /** A frame that cannot be decoded is ignored as a whole and counted. */
   receive(from: NodeId, bytes: Uint8Array): void {
     if (this.#closed) return;
-    this.stats.framesIn += 1;
     this.stats.bytesIn += bytes.length;
     const frame = decodeFrame(bytes);
     if (typeof frame === 'string') {
@@ -479,7 +478,6 @@ export class RaftHost {
       storage.setApplied(group, { index: entry.index, term: entry.term, conf });
       raft.appliedTo(entry.index);
       replica.backlogAt += 1;
-      this.stats.entriesApplied += 1;
       proposals.onApplied(entry.index, entry.term, reply, raft.leader);
     }
     replica.reads.onApplied(raft.applied);

@@ -11,21 +11,16 @@ export interface HostStats {
   termChanges: number;
   proposals: number;
   readRounds: number;
-  framesIn: number;
-  framesOut: number;
   bytesIn: number;
   bytesOut: number;
   /** Frames that could not be decoded. */
   malformedFrames: number;
   /** Messages for a replica that is not here, or from a replica that is not on the sending node. */
   strayMessages: number;
-  /** Frames that the transport refused. */
-  droppedFrames: number;
   /** Appends withheld because too many bytes are in flight to their node. */
   withheldAppends: number;
   writes: number;
   entriesPersisted: number;
-  entriesApplied: number;
   snapshotsInstalled: number;
   compactions: number;
 }
@@ -112,10 +107,8 @@ export class Peer {
     this.#urgent = false;
     const appends = this.#appends;
     if (appends.length > 0) this.#appends = [];
-    this.#stats.framesOut += 1;
     this.#stats.bytesOut += frame.length;
     if (this.#transport.send(this.node, frame)) return;
-    this.#stats.droppedFrames += 1;
     for (let i = 0; i < appends.length; i += 2) unreachable(appends[i] ?? 0, appends[i + 1] ?? 0);
   }
 

@@ -15,8 +15,8 @@ export class GroupLog implements LogReader {
   private readonly db: Database;
   private readonly onDamage: (group: GroupId, reason: string) => void;
   private record: GroupRecord;
-  private readonly terms: TermRuns;
-  private readonly sizes = new EntrySizes();
+  private terms: TermRuns;
+  private sizes = new EntrySizes();
 
   constructor(group: GroupId, record: GroupRecord, ports: { db: Database; onDamage: (group: GroupId, reason: string) => void }) {
     this.group = group;
@@ -81,8 +81,8 @@ export class GroupLog implements LogReader {
    */
   advance(record: GroupRecord, entries: readonly Entry[], restarted: boolean): void {
     if (restarted) {
-      this.terms.reset(record.startIndex, record.startTerm);
-      this.sizes.reset();
+      this.terms = new TermRuns(record.startIndex, record.startTerm);
+      this.sizes = new EntrySizes();
       this.record = { ...record, lastIndex: record.startIndex };
     }
     const first = entries[0];
@@ -129,11 +129,6 @@ class TermRuns {
   private terms: number[];
 
   constructor(startIndex: number, startTerm: number) {
-    this.starts = [startIndex];
-    this.terms = [startTerm];
-  }
-
-  reset(startIndex: number, startTerm: number): void {
     this.starts = [startIndex];
     this.terms = [startTerm];
   }
@@ -193,13 +188,6 @@ class EntrySizes {
     this.base = this.end(count);
     this.head += count;
     this.count -= count;
-  }
-
-  reset(): void {
-    this.ends = new Float64Array(0);
-    this.head = 0;
-    this.count = 0;
-    this.base = 0;
   }
 
   /** Number of entries to drop from the front so that at most `bytes` remain. */
