@@ -249,7 +249,7 @@ test('a body reaches the store as the bytes that were sent', async () => {
 test('a key named __proto__ in metadata is data, neither dropped nor dangerous', async () => {
   assert.equal((await send({ method: 'PATCH', url: `${C}/metadata`, body: '{"metadata":{"__proto__":{"admin":true},"constructor":1}}' })).statusCode, 200);
   const call = started.store.calls.at(-1);
-  assert.ok(call?.verb === 'patch');
+  assert.ok(call?.verb === 'patch' && call.patch !== undefined);
   assert.deepEqual(Object.keys(call.patch), ['__proto__', 'constructor']);
   assert.equal(Object.getPrototypeOf(call.patch), Object.prototype);
   assert.equal('admin' in {}, false);

@@ -6,7 +6,6 @@ import { Readable } from 'node:stream';
 import type { TestContext } from 'node:test';
 import type { FastifyInstance } from 'fastify';
 import { Authenticator, Shares } from '../../src/access/index.ts';
-import type { Usage } from '../../src/contexts/index.ts';
 import { loadConfig } from '../../src/config/config.ts';
 import type { Config } from '../../src/config/config.ts';
 import { buildApp } from '../../src/http/app.ts';
@@ -16,38 +15,19 @@ import type { MessageName } from '../../src/ingest/ingest.ts';
 import { parseAppend, parseCompact, parseEdit, parseRewind } from '../../src/ingest/messages.ts';
 import type { Logger, LogFields } from '../../src/telemetry/log.ts';
 import { createMetrics } from '../../src/telemetry/metrics.ts';
-import type { ChunksRequest, DraftRequest } from '../../src/ingest/drafts.ts';
-import type { ClaimRequest } from '../../src/ingest/claims-and-usage.ts';
-import type { CompactionsQuery, ExplainQuery, ListQuery, MessageExport, MessagesQuery, ReadAnswer, TailQuery, WindowAnswer, WindowQuery } from '../../src/service/queries.ts';
-import type { ForkRequest } from '../../src/ingest/fork.ts';
-import type { DraftApi, ExportApi, ListingApi, SearchApi, StoreApi } from '../../src/service/index.ts';
-import type { PutSettings } from '../../src/ingest/settings.ts';
+import type { Freshness, ListQuery, MessageExport, MessagesQuery, ReadAnswer, WindowAnswer, WindowQuery } from '../../src/service/queries.ts';
+import type { DraftApi, ExportApi, ListingApi, SearchApi, StoreApi, Written } from '../../src/service/index.ts';
 
-export type Call =
-  | { verb: 'put'; id: string; settings: PutSettings }
-  | { verb: 'get' | 'find' | 'remove' | 'purge' | 'clear'; id: string; consistency?: string }
-  | { verb: 'append'; id: string; body: Buffer; idempotencyKey: string | null }
-  | { verb: 'tail'; id: string; query: TailQuery; consistency: string }
-  | { verb: 'messages'; id: string; query: MessagesQuery; consistency: string }
-  | { verb: 'rewind'; id: string; body: Buffer; options: { idempotencyKey: string | null; erase: boolean } }
-  | { verb: 'message' | 'removeMessage'; id: string; message: MessageName }
-  | { verb: 'replaceMessage'; id: string; message: MessageName; body: Buffer }
-  | { verb: 'list'; query: ListQuery; consistency: string; id?: string }
-  | { verb: 'search'; query: Parameters<SearchApi['page']>[0]; id?: string }
-  | { verb: 'export'; id: string; query: Omit<MessagesQuery, 'limit'>; consistency: string }
-  | { verb: 'window'; id: string; query: WindowQuery; consistency: string }
-  | { verb: 'explain'; id: string; query: ExplainQuery; consistency: string }
-  | { verb: 'compactions'; id: string; query: CompactionsQuery; consistency: string }
-  | { verb: 'fork'; id: string; request: ForkRequest }
-  | { verb: 'compact'; id: string; body: Buffer }
-  | { verb: 'claim'; id: string; request: ClaimRequest }
-  | { verb: 'usage'; id: string; report: Usage }
-  | { verb: 'patch'; id: string; patch: Record<string, unknown> }
-  | { verb: 'drafts'; id: string; consistency: string }
-  | { verb: 'draft_open'; id: string; request: DraftRequest }
-  | { verb: 'draft_add'; id: string; draft: string; chunks: ChunksRequest }
-  | { verb: 'draft_finish'; id: string; draft: string; body: Buffer; idempotencyKey: string | null }
-  | { verb: 'draft_stop' | 'draft_delete'; id: string; draft: string };
+/** A call of the store, with the arguments that tests look at. */
+export interface Call {
+  readonly verb: string;
+  readonly id?: string;
+  readonly query?: unknown;
+  readonly consistency?: Freshness;
+  readonly body?: Buffer;
+  readonly idempotencyKey?: string | null;
+  readonly patch?: object;
+}
 
 const ANSWER = Buffer.from('{"ok":true}');
 export const ETAG = '"v1"';
@@ -68,6 +48,28 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
 
   readonly attachments: StoreApi['attachments'] = { piece: async () => null, content: async function* () {}, renderTail: (_id, { body }) => body, render: (_id, { body }) => body };
 
+  readonly message = this.#reader('message');
+  readonly find = this.#reader('find');
+  tail = this.#reader('tail');
+  readonly messages = this.#reader('messages');
+  readonly explain = this.#reader('explain');
+  readonly compactions = this.#reader('compactions');
+  readonly remove = this.#writer('remove', () => undefined);
+  readonly purge = this.#writer('purge', () => ({ complete: this.complete }));
+  readonly clear = this.#writer('clear', () => ({ complete: this.complete }));
+  readonly fork = this.#writer('fork', () => ({ body: ANSWER }));
+  readonly claim = this.#writer('claim', () => ({ body: ANSWER }));
+  readonly usage = this.#writer('usage', () => ({ body: ANSWER }));
+  readonly removeMessage = this.#writer('removeMessage', () => this.#written());
+  readonly drafts: DraftApi = {
+    open: this.#writer('draft_open', () => this.#written()),
+    add: this.#writer('draft_add', () => this.#written()),
+    finish: async (id, _draft, body) => this.#parsed({ verb: 'draft_finish', id, body }, parseAppend),
+    stop: this.#writer('draft_stop', () => undefined),
+    remove: this.#writer('draft_delete', () => undefined),
+    list: (id, consistency) => this.#reader('drafts')(id, null, consistency),
+  };
+
   constructor(config: Config) {
     this.#config = config;
   }
@@ -77,8 +79,8 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
     return ANSWER;
   }
 
-  async put(id: string, settings: PutSettings): Promise<{ created: boolean; body: Buffer }> {
-    this.#called({ verb: 'put', id, settings });
+  async put(id: string): Promise<{ created: boolean; body: Buffer }> {
+    this.#called({ verb: 'put', id });
     const created = !this.ids.has(id);
     this.ids.add(id);
     return { created, body: ANSWER };
@@ -89,70 +91,20 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
     return read(consistency);
   }
 
-  async remove(id: string): Promise<void> {
-    this.#called({ verb: 'remove', id });
-  }
-
-  async purge(id: string): Promise<{ complete: boolean }> {
-    this.#called({ verb: 'purge', id });
-    return { complete: this.complete };
-  }
-
-  async clear(id: string): Promise<{ complete: boolean }> {
-    this.#called({ verb: 'clear', id });
-    return { complete: this.complete };
-  }
-
-  async fork(id: string, request: ForkRequest): Promise<{ body: Buffer }> {
-    this.#called({ verb: 'fork', id, request });
-    return { body: ANSWER };
-  }
-
-  async append(id: string, body: Buffer, idempotencyKey: string | null): Promise<{ body: string; replayed: boolean }> {
-    this.#called({ verb: 'append', id, body, idempotencyKey });
-    parseAppend(body, this.#limits());
-    return { body: ANSWER.toString(), replayed: this.replayed };
+  async append(id: string, body: Buffer, idempotencyKey: string | null): Promise<Written> {
+    return this.#parsed({ verb: 'append', id, body, idempotencyKey }, parseAppend);
   }
 
   async windowAfter(): Promise<never> {
     throw new Error('no write of this double asks for a window');
   }
 
-  async rewind(id: string, body: Buffer, options: { idempotencyKey: string | null; erase: boolean }): Promise<{ body: string; replayed: boolean }> {
-    this.#called({ verb: 'rewind', id, body, options });
-    parseRewind(body, this.#limits());
-    return { body: ANSWER.toString(), replayed: this.replayed };
+  async rewind(id: string, body: Buffer): Promise<Written> {
+    return this.#parsed({ verb: 'rewind', id, body }, parseRewind);
   }
 
-  async message(id: string, message: MessageName, consistency: 'linearizable' | 'stale'): Promise<ReadAnswer> {
-    this.#called({ verb: 'message', id, message });
-    return read(consistency);
-  }
-
-  async replaceMessage(id: string, message: MessageName, body: Buffer): Promise<{ body: string }> {
-    this.#called({ verb: 'replaceMessage', id, message, body });
-    parseEdit(body, this.#limits());
-    return { body: ANSWER.toString() };
-  }
-
-  async removeMessage(id: string, message: MessageName): Promise<{ body: string }> {
-    this.#called({ verb: 'removeMessage', id, message });
-    return { body: ANSWER.toString() };
-  }
-
-  async find(id: string, _query: unknown, consistency: 'linearizable' | 'stale'): Promise<ReadAnswer> {
-    this.#called({ verb: 'find', id, consistency });
-    return read(consistency);
-  }
-
-  async tail(id: string, query: TailQuery, consistency: 'linearizable' | 'stale'): Promise<ReadAnswer> {
-    this.#called({ verb: 'tail', id, query, consistency });
-    return read(consistency);
-  }
-
-  async messages(id: string, query: MessagesQuery, consistency: 'linearizable' | 'stale'): Promise<ReadAnswer> {
-    this.#called({ verb: 'messages', id, query, consistency });
-    return read(consistency);
+  async replaceMessage(id: string, _message: MessageName, body: Buffer): Promise<Written> {
+    return this.#parsed({ verb: 'replaceMessage', id, body }, parseEdit);
   }
 
   async window(id: string, query: WindowQuery, consistency: 'linearizable' | 'stale'): Promise<WindowAnswer> {
@@ -160,33 +112,12 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
     return { ...read(consistency), etag: ETAG, notModified: query.ifNoneMatch === ETAG };
   }
 
-  async explain(id: string, query: ExplainQuery, consistency: 'linearizable' | 'stale'): Promise<ReadAnswer> {
-    this.#called({ verb: 'explain', id, query, consistency });
-    return read(consistency);
-  }
-
   async costs(): Promise<ReadAnswer> {
     throw new Error('costs are tested with the real service');
   }
 
-  async compactions(id: string, query: CompactionsQuery, consistency: 'linearizable' | 'stale'): Promise<ReadAnswer> {
-    this.#called({ verb: 'compactions', id, query, consistency });
-    return read(consistency);
-  }
-
-  async claim(id: string, request: ClaimRequest): Promise<{ body: Buffer }> {
-    this.#called({ verb: 'claim', id, request });
-    return { body: ANSWER };
-  }
-
-  async usage(id: string, report: Usage): Promise<{ body: Buffer }> {
-    this.#called({ verb: 'usage', id, report });
-    return { body: ANSWER };
-  }
-
   async compact(id: string, body: Buffer): Promise<{ body: Buffer }> {
-    this.#called({ verb: 'compact', id, body });
-    parseCompact(body, this.#limits());
+    this.#parsed({ verb: 'compact', id, body }, parseCompact);
     return { body: ANSWER };
   }
 
@@ -194,28 +125,6 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
     this.#called({ verb: 'patch', id, patch });
     return { body: ANSWER };
   }
-
-  readonly drafts: DraftApi = {
-    open: async (id, request) => {
-      this.#called({ verb: 'draft_open', id, request });
-      return { body: ANSWER.toString() };
-    },
-    add: async (id, draft, chunks) => {
-      this.#called({ verb: 'draft_add', id, draft, chunks });
-      return { body: ANSWER.toString() };
-    },
-    finish: async (id, draft, body, { idempotencyKey }) => {
-      this.#called({ verb: 'draft_finish', id, draft, body, idempotencyKey });
-      parseAppend(body, this.#limits());
-      return { body: ANSWER.toString(), replayed: this.replayed };
-    },
-    stop: async (id, draft) => this.#called({ verb: 'draft_stop', id, draft }),
-    remove: async (id, draft) => this.#called({ verb: 'draft_delete', id, draft }),
-    list: async (id, consistency) => {
-      this.#called({ verb: 'drafts', id, consistency });
-      return read(consistency);
-    },
-  };
 
   async page(query: ListQuery, consistency: 'linearizable' | 'stale'): Promise<Buffer> {
     this.#called({ verb: 'list', query, consistency });
@@ -232,12 +141,32 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
     if (this.failure !== null) throw this.failure;
   }
 
-  #limits(): { messageBytesMax: number; depthMax: number } {
-    return { messageBytesMax: this.#config.messageBytesMax, depthMax: this.#config.depthMax };
+  #reader(verb: string) {
+    return async (id: string, query: unknown, consistency: Freshness): Promise<ReadAnswer> => {
+      this.#called({ verb, id, query, consistency });
+      return read(consistency);
+    };
+  }
+
+  #writer<T>(verb: string, answer: () => T) {
+    return async (id: string): Promise<T> => {
+      this.#called({ verb, id });
+      return answer();
+    };
+  }
+
+  #parsed(call: Call & { body: Buffer }, parse: (body: Buffer, limits: Config) => unknown): Written {
+    this.#called(call);
+    parse(call.body, this.#config);
+    return this.#written();
+  }
+
+  #written(): Written {
+    return { body: ANSWER.toString(), replayed: this.replayed };
   }
 }
 
-function read(consistency: string): ReadAnswer {
+function read(consistency: Freshness): ReadAnswer {
   return { body: ANSWER, appliedIndex: consistency === 'stale' ? 42 : null };
 }
 
