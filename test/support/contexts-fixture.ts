@@ -10,9 +10,8 @@ const decoder = new TextDecoder();
 export class MemoryRows implements Rows {
   readonly stored = new Map<string, Uint8Array>();
   readonly reads = new Map<Table, number>();
-  /** Windows answered so far, and those of them that were flagged over_budget. */
+  /** Windows answered so far. */
   windows = 0;
-  overBudget = 0;
   /** Format of the commands from now on. */
   format = COMMAND_FORMAT;
   /** The header decoded last. */
@@ -67,7 +66,6 @@ export class MemoryRows implements Rows {
   window(budgetTokens: number | null = null, full = false): Projection {
     const window = projectView(this, 'c', windowNow(this, 'c') ?? assert.fail('there is no context c'), { budgetTokens, full });
     this.windows++;
-    if (window.overBudget) this.overBudget++;
     return window;
   }
 
