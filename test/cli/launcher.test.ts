@@ -1,11 +1,11 @@
 /** `fastpaca` in a checkout, on a Node that is too old for its sources. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, existsSync, mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import manifest from '../../cli/package.json' with { type: 'json' };
+import { newDirectory } from '../storage/stores.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const OLD = 'data:text/javascript,Object.defineProperty(process, "versions", { value: { ...process.versions, node: "20.20.2" } })';
@@ -21,9 +21,8 @@ function assertRuns(folder: string): void {
 
 test('fastpaca runs on the Node of npm ci where the one that starts it is too old', () => assertRuns(ROOT));
 
-test('fastpaca says in one line what to do where no other Node is installed, and runs on that of a service', (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'fastpaca-old-node-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+test('fastpaca says in one line what to do where no other Node is installed, and runs on that of a service', () => {
+  const folder = newDirectory();
   for (const path of ['cli/fastpaca.js', 'cli/package.json', 'cli/src', 'sdk/src', 'src']) cpSync(join(ROOT, path), join(folder, path), { recursive: true });
   const { status, stdout, stderr } = onOldNode(folder);
   assert.deepEqual([status, stdout], [1, '']);

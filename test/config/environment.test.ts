@@ -1,19 +1,18 @@
 /** Environment files as people save them, and variables as other loaders deliver them. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { checkCommand } from '../../src/admin/index.ts';
 import { loadEnvironment, type Environment } from '../../src/config/environment.ts';
 import { loadConfig } from '../../src/config/config.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const NAME = 'FASTPACA_API_KEY';
 const KEY = 'abcdefghij0123456789';
 const PLAIN = `${NAME}=${KEY}\nPORT=4100\n`;
-const dir = mkdtempSync(join(tmpdir(), 'fastpaca-env-'));
+const dir = newDirectory();
 const file = join(dir, 'fastpaca.env');
-after(() => rmSync(dir, { recursive: true }));
 
 function load(content: string | Buffer, real: Record<string, string> = {}): Environment {
   writeFileSync(file, content);

@@ -1,11 +1,8 @@
 /** Connections: requests before their turn, upgrades out of turn, and a node whose places are all taken. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer } from 'node:https';
 import { Socket } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import fastify from 'fastify';
@@ -17,6 +14,7 @@ import { LogDouble } from '../support/http-double.ts';
 import type { StoreDouble } from '../support/http-double.ts';
 import { get, largeTails, listening, Wire } from '../support/http-wire.ts';
 import { until } from '../support/mesh.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const LARGE = 30 * 1024 * 1024;
 /** Makes reads of contexts wait until `open` is called, and counts those that do. */
@@ -166,8 +164,7 @@ test('clients that send their request slowly, or do not take their answer, give 
 });
 
 test('over TLS the same holds, and a connection counts before its handshake', async (t) => {
-  const directory = await mkdtemp(join(tmpdir(), 'fastpaca-connections-'));
-  t.after(() => rm(directory, { recursive: true, force: true }));
+  const directory = newDirectory();
   const authority = await Authority.create(directory, 'authority');
   const pair = await authority.issue('node', { names: 'IP:127.0.0.1' });
   const tls = await NodeTls.open({ ...pair, ca: null, clientAuth: 'none' }, { logger: new LogDouble(), reachedAt: null });

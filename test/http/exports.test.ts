@@ -1,11 +1,8 @@
 /** Messages as lines: negotiation, backpressure, and that a cut-off answer never looks complete. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
@@ -16,6 +13,7 @@ import { Authority } from '../support/certificates.ts';
 import { appFor, LogDouble } from '../support/http-double.ts';
 import { get, listening, Wire } from '../support/http-wire.ts';
 import { until } from '../support/mesh.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const LINES = { accept: 'application/x-ndjson' };
 const PATH = '/v1/contexts/c/messages';
@@ -87,8 +85,7 @@ test('without chunks, a failure in the middle resets the connection', async (t) 
 });
 
 test('over TLS, where there is no reset, such a failure ends the connection and not the process', async (t) => {
-  const directory = await mkdtemp(join(tmpdir(), 'fastpaca-exports-'));
-  t.after(() => rm(directory, { recursive: true, force: true }));
+  const directory = newDirectory();
   const pair = await (await Authority.create(directory, 'authority')).issue('node', { names: 'IP:127.0.0.1' });
   const tls = await NodeTls.open({ ...pair, ca: null, clientAuth: 'none' }, { logger: new LogDouble(), reachedAt: null });
   t.after(() => tls.close());

@@ -1,10 +1,10 @@
 /** All manifests have the version of the root package.json, and scripts/version.ts keeps it so. */
 import assert from 'node:assert/strict';
-import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { test, type TestContext } from 'node:test';
+import { test } from 'node:test';
 import { execute, ROOT, type Ended } from '../support/programs.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 /** Occurrences of the version in each file. */
 const COPIES = {
@@ -19,9 +19,8 @@ function run(cwd: string, ...args: string[]): Promise<Ended> {
   return execute('scripts/version.ts', args, { cwd, env: {} });
 }
 
-function checkoutWith(t: TestContext, version: string): string {
-  const dir = mkdtempSync(join(tmpdir(), 'fastpaca-version-'));
-  t.after(() => rmSync(dir, { recursive: true }));
+function checkoutWith(version: string): string {
+  const dir = newDirectory();
   for (const file of Object.keys(COPIES)) cpSync(join(ROOT, file), join(dir, file));
   writeFileSync(join(dir, 'package.json'), JSON.stringify({ version }));
   return dir;
@@ -31,8 +30,8 @@ test('all manifests have one version', async () => {
   assert.deepEqual(await run(ROOT, '--check'), { code: 0, out: '', err: '' });
 });
 
-test('a new version fails the check until it is copied', async (t) => {
-  const dir = checkoutWith(t, '77.88.99');
+test('a new version fails the check until it is copied', async () => {
+  const dir = checkoutWith('77.88.99');
   const { code, err } = await run(dir, '--check');
   assert.equal(code, 1);
   assert.equal((await run(dir)).code, 0);
@@ -43,14 +42,14 @@ test('a new version fails the check until it is copied', async (t) => {
   assert.equal((await run(dir, '--check')).code, 0);
 });
 
-test('a pre-release is refused', async (t) => {
-  const { code, err } = await run(checkoutWith(t, '1.0.0-next.1'));
+test('a pre-release is refused', async () => {
+  const { code, err } = await run(checkoutWith('1.0.0-next.1'));
   assert.equal(code, 1);
   assert.match(err, /1\.0\.0-next\.1; use three numbers/);
 });
 
-test('no file changes if one has lost its version', async (t) => {
-  const dir = checkoutWith(t, '77.88.99');
+test('no file changes if one has lost its version', async () => {
+  const dir = checkoutWith('77.88.99');
   writeFileSync(join(dir, 'helm/Chart.yaml'), 'name: fastpaca\n');
   assert.match((await run(dir)).err, /Chart\.yaml has no version/);
   assert.doesNotMatch(readFileSync(join(dir, 'cli/package.json'), 'utf8'), /77\.88\.99/);

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { compare } from '../../scripts/replay-check.ts';
 import type { ReadMessage } from '../../scripts/replay-check.ts';
 import { readConversations } from '../../scripts/replay-file.ts';
 import type { ReplayMessage } from '../../scripts/replay-file.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const ROLE = Buffer.from('"user"');
 const NONE = Buffer.from('{}');
@@ -53,9 +53,8 @@ test('a hole in the seqs is a change even where the texts agree', () => {
   assert.equal(compare(sent('abc'), found, null).changed, 1);
 });
 
-test('a file keeps the bytes of its messages, repeated ids apart, and names the bad line', async (t) => {
-  const dir = await mkdtemp(join(tmpdir(), 'fastpaca-replay-'));
-  t.after(() => rm(dir, { recursive: true }));
+test('a file keeps the bytes of its messages, repeated ids apart, and names the bad line', async () => {
+  const dir = newDirectory();
   const file = join(dir, 'a.jsonl');
   await writeFile(file, '{"id":"x", "messages":[ {"role":"user" ,"parts": [ {"type":"t","n":1.50} ],"extra":1} ]}\r\n\n{"messages":[],"metadata":{ "k":1e2},"id":"x"}');
   const [first, second, ...rest] = await readConversations(file);

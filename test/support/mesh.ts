@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { HOST_DEFAULTS, RaftHost } from '../../raft/host.ts';
 import type { SnapshotFetcher } from '../../raft/ports.ts';
-import { ConfChangeType, type ConfState, type GroupId, type NodeId, type SnapshotMeta } from '../../raft/types.ts';
+import { ConfChangeType, NO_CONF, type GroupId, type NodeId, type SnapshotMeta } from '../../raft/types.ts';
 import { ColdReads } from '../../archiver/index.ts';
 import { Health } from '../../src/cluster/health.ts';
 import type { PeerNetwork, RequestFailure, RequestHandler, RequestKind } from '../../src/transport/peer-network.ts';
@@ -244,8 +244,6 @@ async function copySnapshot(source: Storage, target: Storage, group: GroupId): P
     await snapshot.close();
   }
 }
-
-const NO_CONF: ConfState = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
 
 export class Mesh {
   readonly options: MeshOptions;

@@ -27,7 +27,6 @@ export class StreamClient {
   readonly ws: WebSocket;
   readonly texts: string[] = [];
   readonly frames: StreamFrame[] = [];
-  pings = 0;
   closed: { code: number; reason: string } | null = null;
 
   private constructor(ws: WebSocket) {
@@ -36,7 +35,6 @@ export class StreamClient {
       const text = String(data);
       const frame = JSON.parse(text) as StreamFrame;
       if (frame.type === 'ping') {
-        this.pings++;
         ws.send('{"type":"pong"}');
         return;
       }

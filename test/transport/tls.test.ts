@@ -1,14 +1,13 @@
 /** One node's TLS on a real server: which files are taken, what a connection may do without a certificate, renewal while running. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { copyFile, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { copyFile, readFile, rm, writeFile } from 'node:fs/promises';
 import type { IncomingMessage, Server } from 'node:http';
 import { request } from 'node:https';
 import type { AgentOptions } from 'node:https';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, before, test } from 'node:test';
+import { test } from 'node:test';
 import { TLSSocket } from 'node:tls';
 import type { TlsConfig } from '../../src/config/config.ts';
 import { NodeTls, nameProblem, TlsError } from '../../src/transport/tls.ts';
@@ -17,18 +16,11 @@ import type { Pair } from '../support/certificates.ts';
 import { until } from '../support/mesh.ts';
 import type { Audience } from '../../src/transport/tls.ts';
 import { LogDouble } from '../support/http-double.ts';
+import { newDirectory } from '../storage/stores.ts';
 
-let directory = '';
-let authority: Authority;
-let stranger: Authority;
-let node: Pair;
-
-before(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'fastpaca-tls-'));
-  [authority, stranger] = await Promise.all([Authority.create(directory, 'authority'), Authority.create(directory, 'stranger')]);
-  node = await authority.issue('node', { names: 'DNS:node.example,IP:127.0.0.1' });
-});
-after(() => rm(directory, { recursive: true, force: true }));
+const directory = newDirectory();
+const [authority, stranger] = await Promise.all([Authority.create(directory, 'authority'), Authority.create(directory, 'stranger')]);
+const node = await authority.issue('node', { names: 'DNS:node.example,IP:127.0.0.1' });
 
 function configOf(pair: Pair, changes: Partial<TlsConfig> = {}): TlsConfig {
   return { cert: pair.cert, key: pair.key, ca: authority.cert, clientAuth: 'none', ...changes };

@@ -1,20 +1,15 @@
 /** Fencing of stale disks: a data directory that was wiped, copied or rolled back never votes as the member it was. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, before, test } from 'node:test';
+import { test } from 'node:test';
 import type { PeerHello } from '../../src/transport/link-frames.ts';
 import { type Generation, IdentityError, LINEAGE_MAX, openIdentity } from '../../src/transport/identity.ts';
 import { type StoreState, StoreFence } from '../../src/transport/fencing.ts';
 import { PeerRegistry } from '../../src/transport/peer-registry.ts';
 import { FileFacts } from '../support/cluster-facts.ts';
+import { newDirectory } from '../storage/stores.ts';
 
-let directory = '';
-before(() => {
-  directory = mkdtempSync(join(tmpdir(), 'fastpaca-identity-'));
-});
-after(() => rmSync(directory, { recursive: true, force: true }));
+const directory = newDirectory();
 
 test('name and store id are kept, and each open takes a new generation and nonce', async () => {
   const first = await openIdentity(new FileFacts(join(directory, 'minted')), null);
