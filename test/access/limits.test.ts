@@ -89,10 +89,12 @@ test("a tenant gets half of the node's streams, and a user with some contexts ha
 });
 
 test('a user uses up only its own bytes', async (t) => {
-  const { append } = await start(t, { FASTPACA_TENANT_LIMITS: 'bytes=200' });
+  const { append, metrics } = await start(t, { FASTPACA_TENANT_LIMITS: 'bytes=200' });
   for (const caller of [await personOf('u-1'), await personOf('u-2'), ACME]) {
     assert.deepEqual(await statuses(3, () => append(caller, 100)), [201, 201, 429]);
   }
+  const name = 'fastpaca_tenant_body_bytes_total';
+  assert.match(await metrics.registry.getSingleMetricAsString(name), /\{tenant="acme"\} 600$/);
 });
 
 test('all users of a tenant together get ten times the limit, and leave its backend', async (t) => {

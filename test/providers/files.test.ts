@@ -162,6 +162,11 @@ describe('files above the limits of a request', () => {
     const chat = new Chat();
     chat.append(user(image(chat.attach(png(8000), 7.5 * 2 ** 20))));
     assert.doesNotMatch(chat.text({ provider: 'anthropic' }), /not shown/);
+    for (const size of [4.5 * MB, 4.5 * MB + 1]) {
+      const data = chat.attach(Buffer.from('%PDF-1.7'), size);
+      chat.append(user({ type: 'file', mediaType: 'application/pdf', data }));
+    }
+    assert.equal(chat.text({ provider: 'bedrock' }).match(/file not shown/g)?.length, 1);
   });
 
   it('are all but 1,500 images for OpenAI', () => {

@@ -131,6 +131,13 @@ test('vote requests are sent only after term and log are durable', () => {
   ]);
 });
 
+test('a vote in a term that is durable already is synced too', () => {
+  const raft = open(diskWith(5, []));
+  raft.step(message(MessageType.vote, 2, 5));
+  const { hardState, sync } = raft.ready();
+  assert.deepEqual([hardState?.vote, sync], [2, true]);
+});
+
 test('a restarted candidate votes for nobody else in its term', () => {
   const disk = new Disk(conf);
   persist(disk, { hardState: { term: 5, vote: 1, commit: 0 }, entries: [] });

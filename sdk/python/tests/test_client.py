@@ -150,11 +150,13 @@ class CallsTest(unittest.TestCase):
             draft.add("a", {"b": 1})
             reader = self.chat.draft("latest").stream()
             self.assertEqual([next(reader), next(reader)], ["a", {"b": 1}])
+            # A copy continues on a new connection.
+            copied = pickle.loads(pickle.dumps(reader))
             self.chat.draft("latest").stop()
             draft.add("c")
             self.assertTrue(draft.stopped)
             draft.finish({"role": "assistant", "content": "abc"})
-        self.assertEqual(list(reader), ["c"])
+        self.assertEqual([list(reader), list(copied)], [["c"], ["c"]])
         with self.chat.draft():
             pass
         self.assertEqual(list(self.chat.draft("latest").stream()), [])

@@ -150,6 +150,9 @@ it('plain reasoning returns to an open model in each format, and to no other', a
   const { messages } = await windowOf('kimi-k2', 'openai', GO, hi, GO, ...step, hi);
   const blanks = [1, 3, 5].map((i) => messages[i].reasoning_content);
   assert.deepEqual(blanks, [undefined, ' ', ' ']);
+  const thinking = { ...hi, reasoning_content: 'Hm.' };
+  const withoutCalls = await windowOf('kimi-k2', 'openai', GO, thinking, GO, hi);
+  assert.equal(withoutCalls.messages[3].reasoning_content, ' ');
 });
 
 it('merged answers keep their reasoning, and an open model gets no seal of Claude', async () => {
