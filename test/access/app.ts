@@ -1,18 +1,17 @@
 /** The real application over the store's double, with a keys file and streams that stay open. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import { after, type TestContext } from 'node:test';
+import { type TestContext } from 'node:test';
 import type { AppDeps } from '../../src/http/app.ts';
 import { listening } from '../support/http-wire.ts';
 import { bearer, keysJson, OPERATOR, SECRET } from './setup.ts';
+import { newDirectory } from '../storage/stores.ts';
 
-export const folder = mkdtempSync(join(tmpdir(), 'fastpaca-access-'));
-after(() => rmSync(folder, { recursive: true }));
+export const folder = newDirectory();
 
 export function saved(content: string | Uint8Array): string {
-  const path = join(mkdtempSync(join(folder, 'file-')), 'keys.json');
+  const path = join(newDirectory(), 'keys.json');
   writeFileSync(path, content);
   return path;
 }

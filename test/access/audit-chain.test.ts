@@ -8,7 +8,8 @@ import { TrailFile } from '../../src/access/audit-file.ts';
 import { AuditQuota } from '../../src/access/audit-quota.ts';
 import { apiKey } from '../../src/access/keys.ts';
 import { until } from '../support/processes.ts';
-import { folderFor, LINE, Trail } from './audit-trail.ts';
+import { LINE, Trail } from './audit-trail.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const REFUSAL = { ...LINE, outcome: 'refused', status: 401 } as const;
 const ANONYMOUS = { kind: 'anonymous', name: 'a' } as const;
@@ -39,8 +40,8 @@ const INTERRUPTIONS: Record<string, [Interruption, n: number, lost?: number]> = 
 };
 
 for (const [name, [interrupt, n, lost]] of Object.entries(INTERRUPTIONS)) {
-  test(`the chain goes on after ${name}`, (t) => {
-    const trail = new Trail(folderFor(t));
+  test(`the chain goes on after ${name}`, () => {
+    const trail = new Trail(newDirectory());
     trail.run(2);
     const head = fs.readFileSync(join(trail.dataDir, 'audit.head'));
     trail.run(1);
@@ -53,8 +54,8 @@ for (const [name, [interrupt, n, lost]] of Object.entries(INTERRUPTIONS)) {
   });
 }
 
-test('the next line counts those that were lost, also after a restart', async (t) => {
-  const trail = new Trail(folderFor(t));
+test('the next line counts those that were lost, also after a restart', async () => {
+  const trail = new Trail(newDirectory());
   const log = trail.open();
   fs.renameSync(trail.path, `${trail.path}.1`);
   fs.mkdirSync(trail.path);
@@ -87,7 +88,7 @@ for (const spareMiB of [256, 255]) {
   test(`with ${spareMiB} MiB above the soft mark, ${count} of 4 lines are only counted`, (t) => {
     t.mock.timers.enable({ apis: ['setTimeout'] });
     t.mock.method(TrailFile.prototype, 'freeBytes', () => 1000 + spareMiB * 2 ** 20);
-    const trail = new Trail(folderFor(t));
+    const trail = new Trail(newDirectory());
     const log = trail.open(1000);
     t.after(() => log.close());
     for (const line of [LINE, LINE, REFUSAL, REFUSAL]) log.write(line, ANONYMOUS);
@@ -99,8 +100,8 @@ for (const spareMiB of [256, 255]) {
   });
 }
 
-test('a stop writes the count of omitted lines, with their callers and without an outcome', (t) => {
-  const trail = new Trail(folderFor(t));
+test('a stop writes the count of omitted lines, with their callers and without an outcome', () => {
+  const trail = new Trail(newDirectory());
   const log = trail.open();
   for (let i = 0; i < 62; i++) log.write(REFUSAL, ANONYMOUS);
   log.close();
@@ -109,8 +110,8 @@ test('a stop writes the count of omitted lines, with their callers and without a
   assert.partialDeepStrictEqual(details, { count: 2, callers: [{ who: 'zoë', count: 2 }] });
 });
 
-test('the id of a key changes with the cluster secret', (t) => {
-  const logs = ['old', 'old', 'new'].map((secret) => new Trail(folderFor(t)).open(0, secret));
+test('the id of a key changes with the cluster secret', () => {
+  const logs = ['old', 'old', 'new'].map((secret) => new Trail(newDirectory()).open(0, secret));
   const [first, same, other] = logs.map((log) => log.keyIdOf(apiKey('key')));
   for (const log of logs) log.close();
   assert.deepEqual([first === same, first === other], [true, false]);

@@ -5,8 +5,9 @@ import { test, type TestContext } from 'node:test';
 import { ApiError } from '../../src/base/errors.ts';
 import { outlineOf } from '../../src/ingest/outline.ts';
 import { GUARDED, openApp, times } from './app.ts';
-import { folderFor, Trail } from './audit-trail.ts';
+import { Trail } from './audit-trail.ts';
 import { bearer, jwt, keyOf, OPERATOR, said, SECRET } from './setup.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const APP = keyOf('app');
 const ACME = { 'fastpaca-tenant': 'acme' };
@@ -15,7 +16,7 @@ const DELETE = 'DELETE /contexts/c';
 
 /** The clock stands still, so all calls fall into one minute. */
 async function open(t: TestContext, env: Record<string, string> = GUARDED, extra = {}) {
-  const trail = new Trail(folderFor(t));
+  const trail = new Trail(newDirectory());
   const audit = trail.open();
   t.after(() => audit.close());
   t.mock.method(performance, 'now', () => 0);

@@ -1,9 +1,7 @@
 /** Trails that the node's own writer makes in a temporary folder. */
 import assert from 'node:assert/strict';
 import * as fs from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
 import { AuditLog, type AuditLine } from '../../src/access/index.ts';
 
 export const LINE: AuditLine = {
@@ -16,12 +14,6 @@ export const LINE: AuditLine = {
   status: 200,
   address: '127.0.0.1',
 };
-
-export function folderFor(t: TestContext): string {
-  const folder = fs.mkdtempSync(join(tmpdir(), 'fastpaca-audit-'));
-  t.after(() => fs.rmSync(folder, { recursive: true }));
-  return folder;
-}
 
 export class Trail {
   readonly path: string;

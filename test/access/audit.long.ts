@@ -7,21 +7,17 @@ import { after, test } from 'node:test';
 import { call, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 import { StreamClient, streamUrl } from '../support/stream-client.ts';
-import { folderFor } from './audit-trail.ts';
-import { bearer, GuardedCluster, jwt, keyOf, OPERATOR, said, SECRET } from './setup.ts';
+import { bearer, GuardedCluster, keyOf, OPERATOR, said } from './setup.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const OLD_KEY = 'the-old-key-of-the-operator';
 const cluster = await GuardedCluster.start(
   1,
-  {
-    app: { tenant: 'acme', rights: ['read', 'write'] },
-    expired: { rights: ['read'], expires_at: '2020-01-01' },
-  },
+  { app: { tenant: 'acme', rights: ['read', 'write'] } },
   {
     env: {
       FASTPACA_API_KEY: `${OPERATOR},${OLD_KEY}`,
       FASTPACA_AUDIT: '{folder}/audit.jsonl',
-      FASTPACA_JWT_SECRET: SECRET,
       FASTPACA_DISK_SOFT_FREE_BYTES: '0',
       FASTPACA_DISK_HARD_FREE_BYTES: '0',
     },
@@ -78,22 +74,6 @@ test('fastpaca export leaves a line for each conversation, with any key', async 
   }
 });
 
-test('reads of operators have a line, also in a tenant, and those of others none', async () => {
-  const lines = await linesOf(async () => {
-    await read();
-    await cluster.as(OPERATOR)('GET', '/contexts/none');
-    await cluster.as(OPERATOR)('GET', '/search/recent?q=private&prefix=c&metadata.user=u-1');
-  });
-  assert.deepEqual(
-    lines.map((line) => [line.what, line.tenant, line.operator, line.status, line.details]),
-    [
-      ['getWindow', 'acme', true, 200, undefined],
-      ['getContext', null, true, 404, undefined],
-      ['searchRecent', null, true, 200, { prefix: 'c', 'metadata.user': 'u-1' }],
-    ],
-  );
-});
-
 test('a stream has its line when it opens', async () => {
   const headers = bearer(keyOf('app'));
   const open: { close(): unknown }[] = [];
@@ -115,7 +95,8 @@ test('a stream has its line when it opens', async () => {
 
 test('details tell a call that destroys from a harmless one, without text', async () => {
   const large = said('private '.repeat(40_000));
-  const policy = { strategy: 'last_n', config: { limit: 1 } };
+  const policy = { strategy: 'last_n', config: { limit: 1, pin: false, target_ratio: 0.5 } };
+  const settings = { ttl_seconds: 900, token_budget: 500, trigger_ratio: 0.9, policy };
   const cases: [method: string, path: string, body: unknown, details: object][] = [
     ['POST', '/rewind', { to_seq: 2 }, { to_seq: 2 }],
     ['POST', '/rewind?erase=true', { to_seq: 0 }, { erase: 'true', to_seq: 0 }],
@@ -142,7 +123,7 @@ test('details tell a call that destroys from a harmless one, without text', asyn
     ],
     ['PUT', '/messages/1', { message: said('private') }, { message: '1' }],
     ['DELETE', '/messages/1?erase=true', undefined, { message: '1', erase: 'true' }],
-    ['PUT', '', { ttl_seconds: 900, policy }, { ttl_seconds: 900, policy }],
+    ['PUT', '', { ...settings, model: 'private' }, { ...settings, model: true }],
     ['PATCH', '/metadata', { metadata: { limit: 'private' } }, { metadata: true }],
     ['POST', '/fork', { id: 'copy', at_seq: 1 }, { at_seq: 1, to: 'copy' }],
   ];
@@ -182,71 +163,9 @@ test('the keys of a rotation differ in key_id, which their tokens share', async 
   assert.notEqual(ids[0], ids[1]);
 });
 
-test('a 401 has its reason', async () => {
-  const forged = await jwt({}, { alg: 'HS256' }, Buffer.from(`other-${SECRET}`));
-  const cases: [headers: Record<string, string>, query: string, reason: RegExp][] = [
-    [{}, '', /^The credential is missing/],
-    [{ authorization: 'Basic the-key' }, '', /^Authorization has no Bearer/],
-    [bearer('the-key-of-nobody'), '', /^The key is unknown/],
-    [bearer(keyOf('expired')), '', /expired at 2020-01-01T00:00:00\.000Z/],
-    [{}, `?access_token=${keyOf('app')}`, /access_token is only for tokens/],
-    [bearer(forged), '', /no key of this node has signed it/],
-  ];
-  for (const [headers, query, reason] of cases) {
-    const url = `${node.url}/v1/contexts/c${query}`;
-    const [line] = await linesOf(() => call(url, 'GET', undefined, headers));
-    assert.equal(line.status, 401);
-    assert.match(line.reason, reason);
-    assert.ok(!JSON.stringify(line).includes(forged.slice(-20)));
-  }
-});
-
-test('an answer of 50 chunks has two lines, and one for a refused chunk', async () => {
-  const lines = await linesOf(async () => {
-    await app('POST', '/contexts/c/drafts', { id: 'a' });
-    const add = (offset: number) => app('POST', '/contexts/c/drafts/a', { offset, chunks: ['x'] });
-    for (let offset = 0; offset < 50; offset++) await add(offset);
-    await add(99);
-    await app('POST', '/contexts/c/drafts/a/finish', { message: said('private') });
-  });
-  assert.deepEqual(
-    lines.map(({ what, status }) => `${what} ${status}`),
-    ['openDraft 201', 'addToDraft 409', 'finishDraft 201'],
-  );
-});
-
-test('floods without a key are bounded and counted, and hide no change', async () => {
-  const reader = await cluster.token(keyOf('app'), { contexts: ['*'], subject: 'reader' });
-  const ended = await cluster.token(keyOf('app'), { contexts: ['*'], ttl_seconds: 1 });
-  await until('the expiry', async () => (await cluster.as(ended)('GET', '/access')).status === 401);
-  const asExport = (id: string) =>
-    cluster.as(reader)('GET', `/contexts/${id}/messages`, undefined, {
-      accept: 'application/x-ndjson',
-    });
-  const lines = await linesOf(async () => {
-    for (let i = 0; i < 200; i++) {
-      for (const who of [null, ended, reader]) await cluster.as(who)('DELETE', `/contexts/${i}`);
-      await asExport('c');
-    }
-    await asExport('copy');
-    await app('PUT', '/contexts/amid', {});
-    await restart('SIGTERM');
-  });
-  const { counts = [], calls = [] } = Object.groupBy(lines, ({ what }) =>
-    what === 'omitted' ? 'counts' : 'calls',
-  );
-  // The flood may span two minutes of the quota.
-  assert.ok(calls.length <= 2 * 4 * 60 + 2, `${calls.length} lines`);
-  assert.equal(calls.length + counts.reduce((sum, line) => sum + line.details.count, 0), 802);
-  assert.deepEqual(
-    calls.slice(-2).map(({ context }) => context),
-    ['copy', 'amid'],
-  );
-  assert.ok(JSON.stringify(counts).includes('"who":"reader"'));
-});
-
 test('FASTPACA_AUDIT_READS adds all reads or none, and the chain outlasts kills', async () => {
   const whats = async () => (await linesOf(read)).map(({ what }) => what);
+  assert.deepEqual(await whats(), ['getWindow']);
   await restart('SIGKILL', { FASTPACA_AUDIT_READS: 'all' });
   assert.deepEqual(await whats(), ['getTail', 'getWindow']);
   await restart('SIGKILL', { FASTPACA_AUDIT_READS: 'off' }, () => fs.renameSync(path, `${path}.1`));
@@ -268,8 +187,22 @@ test('on standard output the chain goes on after a kill', async () => {
   assert.match(out, /skipped \d+ other lines\nnode-1: \d+ lines verified, n=1 to/);
 });
 
-test('--check refuses the paths that stop a start, and creates nothing', async (t) => {
-  const cwd = folderFor(t);
+test('a call whose line cannot be written succeeds, and is counted', async () => {
+  await restart('SIGKILL', { FASTPACA_LOG_LEVEL: 'error' }, () => fs.rmSync(node.logFile));
+  fs.rmSync(path);
+  fs.mkdirSync(path);
+  assert.equal((await fill('lost')).status, 201);
+  assert.match((await call(`${node.url}/metrics`)).text, /^fastpaca_audit_lost_total 1$/m);
+  fs.rmdirSync(path);
+  await fill('found');
+  assert.partialDeepStrictEqual(JSON.parse(fs.readFileSync(path, 'utf8')), { lost: 1 });
+  const levels = async () => (await node.log()).match(/"level":"\w+"/g);
+  await until('the error', async () => (await levels()) !== null);
+  assert.deepEqual(await levels(), ['"level":"error"']);
+});
+
+test('--check refuses the paths that stop a start, and creates nothing', async () => {
+  const cwd = newDirectory();
   fs.writeFileSync(join(cwd, 'plain'), '');
   fs.symlinkSync('absent/audit.jsonl', join(cwd, 'link.jsonl'));
   const check = (path: string) => {

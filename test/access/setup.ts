@@ -1,10 +1,10 @@
 /** Nodes with a keys file that tests change, and JWTs of every kind. */
 import { hash } from 'node:crypto';
-import { mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { SignJWT, type JWTHeaderParameters } from 'jose';
 import { call, ClusterProcesses, until, type Answer } from '../support/processes.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 export const OPERATOR = 'the-key-of-the-operator';
 export const SECRET = 'the-secret-of-the-issuer-32-bytes';
@@ -62,7 +62,7 @@ export class GuardedCluster {
     keys: Record<string, KeyEntry>,
     { env = {}, files = {} }: Partial<Record<'env' | 'files', Record<string, string>>> = {},
   ): Promise<GuardedCluster> {
-    const folder = await mkdtemp(join(tmpdir(), 'fastpaca-access-'));
+    const folder = newDirectory();
     for (const [name, text] of Object.entries({ 'keys.json': keysJson(keys), ...files })) {
       await writeFile(join(folder, name), text);
     }
@@ -109,6 +109,5 @@ export class GuardedCluster {
 
   async stop(): Promise<void> {
     await this.processes.stop();
-    await rm(this.folder, { recursive: true, force: true });
   }
 }

@@ -3,17 +3,18 @@ import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
-import { test, type TestContext } from 'node:test';
+import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { folderFor, LINE, Trail } from '../access/audit-trail.ts';
+import { LINE, Trail } from '../access/audit-trail.ts';
 import { execute } from '../support/programs.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const OLD = JSON.stringify({ time: '2026-01-05T09:30:00.000Z', node: 'node-1', type: 'audit' });
 const LOG = '{"level":"info","time":"2026-01-05T09:30:00.000Z","node":"node-1","type":"peer"}';
 const text = (lines: readonly string[]): string => lines.map((line) => `${line}\n`).join('');
 
-function setUp(t: TestContext) {
-  const cwd = folderFor(t);
+function setUp() {
+  const cwd = newDirectory();
   const trail = new Trail(cwd);
   trail.run(6);
   const lines = trail.texts();
@@ -27,8 +28,8 @@ function setUp(t: TestContext) {
   return { cwd, trail, lines, at, checkpoint, verify };
 }
 
-test('a whole chain passes, however it was saved or collected', async (t) => {
-  const { lines, checkpoint, verify } = setUp(t);
+test('a whole chain passes, however it was saved or collected', async () => {
+  const { lines, checkpoint, verify } = setUp();
   const forms: Record<string, string | Buffer>[] = [
     { a: lines.join('\n') },
     { a: `\ufeff${lines.join('\r\n')}\r\n\r\n` },
@@ -51,8 +52,8 @@ test('a whole chain passes, however it was saved or collected', async (t) => {
   }
 });
 
-test('a changed, removed, inserted or reordered line is named with file and line', async (t) => {
-  const { lines, at, verify } = setUp(t);
+test('a changed, removed, inserted or reordered line is named with file and line', async () => {
+  const { lines, at, verify } = setUp();
   const forged = at(3).replace('zoë', 'eve');
   const cases: [lines: string[], first: RegExp][] = [
     [lines.with(2, forged), /^a, line 3: changed/],
@@ -81,8 +82,8 @@ test('a changed, removed, inserted or reordered line is named with file and line
   assert.match(end.out, /^a, line 3: changed/);
 });
 
-test('--expect shows a changed or removed end', async (t) => {
-  const { lines, at, checkpoint, verify } = setUp(t);
+test('--expect shows a changed or removed end', async () => {
+  const { lines, at, checkpoint, verify } = setUp();
   const cases: [lines: string[], expected: number, code: number][] = [
     [lines, 6, 0],
     [lines.slice(3), 3, 0],
@@ -96,8 +97,8 @@ test('--expect shows a changed or removed end', async (t) => {
   assert.equal((await verify({ a: text(lines) }, '--expect', 'node-1:6')).code, 2);
 });
 
-test('lines without a chain and empty files are never verified', async (t) => {
-  const { lines, verify } = setUp(t);
+test('lines without a chain and empty files are never verified', async () => {
+  const { lines, verify } = setUp();
   const upgraded = await verify({ a: text([OLD, OLD, ...lines]) });
   assert.equal(upgraded.code, 0);
   assert.match(
@@ -115,8 +116,8 @@ test('lines without a chain and empty files are never verified', async (t) => {
   assert.deepEqual([damaged.code, /gzip data is truncated/.test(damaged.err)], [1, true]);
 });
 
-test('mixed nodes, a line torn within a character and lost lines are reported', async (t) => {
-  const { cwd, trail, at, verify } = setUp(t);
+test('mixed nodes, a line torn within a character and lost lines are reported', async () => {
+  const { cwd, trail, at, verify } = setUp();
   new Trail(cwd, 'node-2').run(2);
   const bytes = Buffer.from(at(6));
   fs.appendFileSync(trail.path, bytes.subarray(0, bytes.indexOf('ë') + 1));
@@ -129,7 +130,7 @@ test('mixed nodes, a line torn within a character and lost lines are reported', 
 });
 
 test('a chain that begins again is reported', async (t) => {
-  const { trail, lines, verify } = setUp(t);
+  const { trail, lines, verify } = setUp();
   for (const path of [trail.path, trail.dataDir]) fs.rmSync(path, { recursive: true });
   t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 1000 });
   trail.run(2);
@@ -138,8 +139,8 @@ test('a chain that begins again is reported', async (t) => {
   assert.match(out, /^b, line 1: node-1 begins a new chain after a, line 3/);
 });
 
-test('a trail larger than the heap is verified, and its problems are counted', async (t) => {
-  const { cwd, trail } = setUp(t);
+test('a trail larger than the heap is verified, and its problems are counted', async () => {
+  const { cwd, trail } = setUp();
   const log = trail.open();
   for (let i = 0; i < 100_000; i++) log.write({ ...LINE, context: 'c'.repeat(256) });
   log.close();
