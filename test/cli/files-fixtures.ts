@@ -1,16 +1,14 @@
 /** Writes files for the tests of cli/src/files, and reads them back through its entry. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after } from 'node:test';
 import { crc32, deflateRawSync } from 'node:zlib';
 import { openSources, type FileRecord } from '../../cli/src/files/index.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 export type Content = string | Buffer;
 
-export const directory = mkdtempSync(join(tmpdir(), 'fastpaca-files-'));
-after(() => rmSync(directory, { recursive: true }));
+export const directory = newDirectory();
 
 export const latin1 = (text: string): Buffer => Buffer.from(text, 'latin1');
 export const utf16 = (text: string): Buffer => Buffer.from(text, 'utf16le');

@@ -1,42 +1,26 @@
 /** `fastpaca import` against a real node: the windows that files give, and what a fault leaves. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join, relative } from 'node:path';
-import { after, test } from 'node:test';
+import { readdirSync, readFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { test } from 'node:test';
 import fc from 'fast-check';
 import { createFormats } from '../../cli/src/formats/index.ts';
 import { createClient, type Message } from '../../sdk/src/index.ts';
 import { ClusterProcesses } from '../support/processes.ts';
-import { execute, ROOT, type Ended } from '../support/programs.ts';
+import { execute } from '../support/programs.ts';
 import { checkOutRelease } from '../support/released.ts';
 import '../support/seed.ts';
 import { fileText, SAMPLES, TIME, type Sample } from './import-samples.ts';
 import { SHAPES } from './shapes.ts';
+import { directory, save as saveFile } from './files-fixtures.ts';
+import { outputOf, run, startNode } from './setup.ts';
 
-const directory = mkdtempSync(join(tmpdir(), 'fastpaca-import-'));
-const cluster = await ClusterProcesses.start(1);
-const env = { FASTPACA_URL: cluster.node(0).url };
+const { env, cli, output } = await startNode();
 const client = createClient({ baseUrl: env.FASTPACA_URL });
 const hello = { role: 'user', content: 'Hello' };
 
-after(async () => {
-  await cluster.stop();
-  rmSync(directory, { recursive: true });
-});
-
-const cli = (...args: string[]): Promise<Ended> =>
-  execute('cli/fastpaca.js', args, { cwd: directory, env });
-
-async function output(...args: string[]): Promise<string> {
-  const { code, out, err } = await cli(...args);
-  assert.equal(code, 0, err);
-  return out;
-}
-
 function save(name: string, records: Sample['records']): string {
-  writeFileSync(join(directory, name), fileText(records));
-  return name;
+  return basename(saveFile(fileText(records), name));
 }
 
 interface ChatMessage {
@@ -95,23 +79,24 @@ test('a dry run needs no node, names each format, and prints no control sequence
     shown,
     /\n {2}user: red\n\nWould import \d+ conversations with \d+ messages\. Nothing was stored\.\n$/,
   );
-  const unsampled = createFormats().filter(
-    ({ name }) => !SAMPLES.some(({ format }) => format === name),
-  );
-  assert.deepEqual(
-    unsampled.map(({ name }) => name),
-    ['wrapper'],
-  );
+  const names = new Set(createFormats().map(({ name }) => name));
+  assert.deepEqual(names, new Set([...SAMPLES.map(({ format }) => format), 'wrapper']));
+});
+
+test('the options for reading reach the readers, and a time without a zone is UTC', async () => {
+  const csv = 'ticket,role,content,date\n7,user,a,01/02/2025\n7,agent,b,02/02/2025\n';
+  const pair = save('pair', [{ prompt: 'q', chosen: 'a', rejected: 'b' }]);
+  const line = 'import - --dry-run --group-by ticket --role agent=assistant --dates day-first';
+  const args = [...line.split(' '), '--order=newest-first'];
+  const shown = outputOf(await run(args, { TZ: 'Asia/Tokyo' }, csv));
+  assert.match(shown, /^7 .*\n +2025-02-02T00:00\S+ assistant: b\n +2025-02-01T00:00\S+ user: a/);
+  assert.match(await output('import', '--dry-run', '--no-branches', pair), /import 1 conversation/);
 });
 
 test('saved files give the windows of imports/windows.json', async () => {
   const folder = join(import.meta.dirname, 'imports');
-  await output(
-    'import',
-    ...readdirSync(folder)
-      .filter((name) => name !== 'windows.json')
-      .map((name) => join(folder, name)),
-  );
+  const names = readdirSync(folder).filter((name) => name !== 'windows.json');
+  await output('import', ...names.map((name) => join(folder, name)));
   const windows: Record<string, ChatMessage[]> = JSON.parse(
     readFileSync(join(folder, 'windows.json'), 'utf8'),
   );
@@ -144,17 +129,7 @@ test('a late fault stores nothing, also a limit that only the node knows', async
 
 test('an export read back is the same conversation, whatever characters it has', async () => {
   const odd = fc.constantFrom(
-    '\u2028',
-    '\u2029',
-    '\ufeff',
-    '\ufffd',
-    '\0',
-    '\r',
-    '\n',
-    '\x85',
-    '\ud800',
-    '"',
-    '\\',
+    ...'\u2028\u2029\ufeff\ufffd\0\r\n\x85\ud800"\\'.split(''),
     ',]',
     'NaN',
   );
@@ -243,7 +218,7 @@ test('a flag replaces that setting of an export and of an earlier import, and no
   const file = save('own.jsonl', [{ id: 'own', ...own, messages: [hello] }]);
   await output('import', file, '--policy', '{"strategy":"last_n","config":{"target_ratio":0.8}}');
   assert.deepEqual(await settingsOf('own'), [500, 'gpt-4o', 'last_n', 0.9]);
-  await client.context('own').update({ model: 'gpt-5', policy: { strategy: 'manual' } });
+  await output('import', file, '--model', 'gpt-5', '--policy', 'manual');
   await output('import', file, '--budget', '900');
   await output('import', file);
   assert.deepEqual(await settingsOf('own'), [900, 'gpt-5', 'manual', 0.9]);
@@ -298,22 +273,13 @@ test('an import of the released version continues on a released node, with times
     { id: 'items', messages: [...items, ...messages] },
     ...SHAPES.map((shape) => ({ id: shape.name, messages: shape.messages })),
   ];
-  writeFileSync(
-    join(directory, 'released'),
-    fileText(all.map((each) => ({ ...each, messages: each.messages.slice(0, 2) }))),
-  );
-  const begun = await execute(
-    relative(ROOT, join(released, 'cli/fastpaca.js')),
-    ['import', 'released'],
-    { cwd: directory, env: oldEnv },
-  );
-  assert.equal(begun.code, 0, begun.err);
+  const starts = all.map((each) => ({ ...each, messages: each.messages.slice(0, 2) }));
+  save('released', starts);
+  const program = join(released, 'cli/fastpaca.js');
+  outputOf(await execute(program, ['import', 'released'], { cwd: directory, env: oldEnv }));
 
-  writeFileSync(join(directory, 'released'), fileText(all));
-  const { code, out, err } = await execute('cli/fastpaca.js', ['import', 'released', '--json'], {
-    cwd: directory,
-    env: oldEnv,
-  });
+  save('released', all);
+  const { code, out, err } = await run(['import', 'released', '--json'], oldEnv);
   assert.equal(code, 0, err);
   assert.equal(JSON.parse(out).messages, all.flatMap((each) => each.messages.slice(2)).length);
   for (const note of [/metadata\.inserted_at/, /left out the system prompt/, /after the file/]) {

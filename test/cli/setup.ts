@@ -1,15 +1,13 @@
 /** A node and an empty folder for a test file, and `fastpaca` run in that folder against it. */
 import assert from 'node:assert/strict';
-import { after } from 'node:test';
-import { ClusterProcesses } from '../support/processes.ts';
+import { startCluster } from '../support/processes.ts';
 import { execute, type Ended } from '../support/programs.ts';
 import { directory } from './files-fixtures.ts';
 
 /** `keys`: FASTPACA_API_KEY of the node and of the commands. */
 export async function startNode(keys?: string, settings: Record<string, string> = {}) {
   const key = keys === undefined ? {} : { FASTPACA_API_KEY: keys };
-  const cluster = await ClusterProcesses.start(1, { ...key, ...settings });
-  after(() => cluster.stop());
+  const cluster = await startCluster(1, { ...key, ...settings });
   const node = cluster.node(0);
   const env = { FASTPACA_URL: node.url, ...key };
   const cli = (...args: string[]) => run(args, env);

@@ -1,8 +1,8 @@
 /** Items and parameters of the Conversations API, as the package openai 7.79 declares them. */
 import assert from 'node:assert/strict';
-import { after, before, describe, test } from 'node:test';
+import { describe, test } from 'node:test';
 import OpenAI, { NotFoundError } from 'openai';
-import { ClusterProcesses } from '../support/processes.ts';
+import { startCluster } from '../support/processes.ts';
 
 const CALLS = [
   'function',
@@ -42,16 +42,11 @@ const TYPES = [
 ];
 const FUTURE_TYPES = ['hologram', 'hologram_call', 'constructor'];
 
-describe('items of the Conversations API', () => {
-  let cluster: ClusterProcesses;
-  let api: OpenAI['conversations'];
-  before(async () => {
-    cluster = await ClusterProcesses.start(1);
-    api = new OpenAI({ baseURL: `${cluster.node(0).url}/v1`, apiKey: 'any', maxRetries: 0 })
-      .conversations;
-  });
-  after(() => cluster.stop());
+const cluster = await startCluster(1);
+const api = new OpenAI({ baseURL: `${cluster.node(0).url}/v1`, apiKey: 'any', maxRetries: 0 })
+  .conversations;
 
+describe('items of the Conversations API', () => {
   const create = async (items: readonly object[]): Promise<string> =>
     (await api.create({ items: items as never })).id;
 

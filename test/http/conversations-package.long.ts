@@ -1,20 +1,16 @@
 /** OpenAI's Conversations API with OpenAI's own package: only the base URL is ours. */
 import assert from 'node:assert/strict';
-import { after, before, describe, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { Agent, OpenAIConversationsSession, Runner } from '@openai/agents';
 import OpenAI, { NotFoundError } from 'openai';
 import { MockModel } from '../../examples/agent/mock-model.ts';
 import { calculate } from '../../examples/agent/calculate.ts';
-import { call, ClusterProcesses } from '../support/processes.ts';
+import { call, startCluster } from '../support/processes.ts';
+
+const cluster = await startCluster(1);
+const client = new OpenAI({ baseURL: `${cluster.node(0).url}/v1`, apiKey: 'any' });
 
 describe('the Conversations API', () => {
-  let cluster: ClusterProcesses;
-  let client: OpenAI;
-  before(async () => {
-    cluster = await ClusterProcesses.start(1);
-    client = new OpenAI({ baseURL: `${cluster.node(0).url}/v1`, apiKey: 'any' });
-  });
-  after(() => cluster.stop());
   const context = (id: string): string => `${cluster.node(0).url}/v1/contexts/${id}`;
   const texts = async (id: string, query: OpenAI.Conversations.ItemListParams): Promise<unknown[]> => {
     const found: unknown[] = [];

@@ -9,12 +9,9 @@ import { ConfChangeType, EntryType, MessageType } from '../../raft/types.ts';
 import { decodeFrame, FrameWriter } from '../../raft/wire.ts';
 import { Disk, MemoryStorage } from './sim/disk.ts';
 import { seededRandom } from './sim/clock.ts';
+import { confOf } from '../storage/stores.ts';
 
 const GROUP = 7;
-
-function votersOnly(...voters: number[]): ConfState {
-  return { voters, votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
-}
 
 function text(data: Uint8Array): string {
   return Buffer.from(data).toString();
@@ -68,7 +65,7 @@ class Bench {
       },
       snapshots: {
         fetch: (group, _from, index, done) => {
-          const meta = { index, term: 2, conf: votersOnly(1, 2, 3) };
+          const meta = { index, term: 2, conf: confOf([1, 2, 3]) };
           this.storage.stage(group, meta, null);
           done(null, meta);
         },
@@ -174,11 +171,11 @@ function entry(index: number, term: number, data = `e${index}`): Entry {
   return { index, term, type: EntryType.normal, data: new TextEncoder().encode(data) };
 }
 
-const THREE = votersOnly(1, 2, 3);
+const THREE = confOf([1, 2, 3]);
 
 /** The leader of a group of one. */
 function alone(options: Partial<HostOptions> = {}, disk?: Disk<null>): Bench {
-  const bench = new Bench(votersOnly(1), options, disk);
+  const bench = new Bench(confOf([1]), options, disk);
   bench.host.campaign(GROUP);
   bench.settle();
   return bench;
@@ -406,7 +403,7 @@ describe('host: idle', () => {
 
   it('heartbeats of all groups are due at the same tick', () => {
     const groups = [1, 2, 3];
-    const bench = new Bench(votersOnly(1, 2), {}, new Disk<null>('store'), groups);
+    const bench = new Bench(confOf([1, 2]), {}, new Disk<null>('store'), groups);
     for (const group of groups) {
       bench.host.tick();
       bench.host.campaign(group);
@@ -517,7 +514,7 @@ describe('host: answers', () => {
     const change = { changes: [{ type: ConfChangeType.addLearner, replica: 9 }], joint: false, autoLeave: false, context: Uint8Array.of(5) };
     bench.host.proposeConfChange(GROUP, change, (outcome) => outcomes.push(outcome));
     bench.settle();
-    const expected = { ...votersOnly(1), learners: [9] };
+    const expected = confOf([1], [9]);
     assert.deepEqual(bench.confs, [expected]);
     assert.deepEqual(outcomes.map((outcome) => (outcome.status === 'applied' ? outcome.reply : outcome)), [expected]);
     bench.tick();

@@ -7,6 +7,7 @@ import { createWriteStream } from 'node:fs';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { after } from 'node:test';
 import { freePort } from './ports.ts';
 import { commandOf } from './programs.ts';
 
@@ -218,4 +219,11 @@ export class ClusterProcesses {
     await Promise.all([...this.nodes, ...this.added].filter((node) => node.running).map((node) => node.kill('SIGKILL')));
     await rm(this.dir, { recursive: true, force: true });
   }
+}
+
+/** A cluster that runs until the tests of the file have ended. Call it at the top level. */
+export async function startCluster(count: number, env: Record<string, string> = {}): Promise<ClusterProcesses> {
+  const cluster = await ClusterProcesses.start(count, env);
+  after(() => cluster.stop());
+  return cluster;
 }

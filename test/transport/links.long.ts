@@ -1,12 +1,11 @@
 import assert from 'node:assert/strict';
-import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
+import { copyFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { Server } from 'node:http';
 import { connect, createServer as createTcpServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, afterEach, test } from 'node:test';
+import { afterEach, test } from 'node:test';
 import { WebSocket } from 'ws';
 import type { PeerRefusal } from '../../src/telemetry/metrics.ts';
 import { PeerDialer, PeerDoor, PeerKeys } from '../../src/transport/channel.ts';
@@ -22,12 +21,12 @@ import { PeerRegistry } from '../../src/transport/peer-registry.ts';
 import { Turn } from '../../src/transport/timers.ts';
 import { FileFacts } from '../support/cluster-facts.ts';
 import { until } from '../support/processes.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const CLUSTER = 'c0ffee';
-const directory = mkdtempSync(join(tmpdir(), 'fastpaca-links-'));
+const directory = newDirectory();
 const running: TestNode[] = [];
 
-after(() => rmSync(directory, { recursive: true, force: true }));
 afterEach(async () => {
   await Promise.all(running.splice(0).map((node) => node.stop()));
 });

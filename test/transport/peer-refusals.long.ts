@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { after, before, test } from 'node:test';
+import { test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import type { WebSocket } from 'ws';
 import { encodeDocument } from '../../src/transport/documents.ts';
@@ -12,23 +12,15 @@ import { type PeerHello, encodeFrame, FRAME_BYTES_MAX, FrameKind } from '../../s
 import { LINK_PATH } from '../../src/transport/link-dialer.ts';
 import { WIRE_FORMAT, WIRE_FORMAT_MIN } from '../../src/base/constants.ts';
 import { PeerCaller } from '../support/peers.ts';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
-import type { NodeProcess } from '../support/processes.ts';
+import { call, until, startCluster } from '../support/processes.ts';
 import { PEER_REFUSALS, type PeerRefusal } from '../../src/telemetry/metrics.ts';
 
 const SECRET = 'the-secret-of-this-cluster';
 const peer = new PeerCaller(SECRET);
 
-let cluster: ClusterProcesses;
-let node: NodeProcess;
-let clusterId = '';
-
-before(async () => {
-  cluster = await ClusterProcesses.start(1, { FASTPACA_CLUSTER_SECRET: SECRET });
-  node = cluster.node(0);
-  clusterId = String((await call(`${node.url}/v1/cluster`)).json['cluster_id']);
-});
-after(() => cluster.stop());
+const cluster = await startCluster(1, { FASTPACA_CLUSTER_SECRET: SECRET });
+const node = cluster.node(0);
+const clusterId = String((await call(`${node.url}/v1/cluster`)).json['cluster_id']);
 
 async function counts(): Promise<Map<PeerRefusal, number>> {
   const { text } = await call(`${node.url}/metrics`);
