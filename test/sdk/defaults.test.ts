@@ -66,6 +66,53 @@ test('only a write that is safe to repeat is repeated after a lost answer', asyn
   }
 });
 
+test('options that guard or erase reach the node, with the first key', async (t) => {
+  t.mock.property(process, 'env', { FASTPACA_API_KEY: 'new,old' });
+  const { chat, sent } = scripted(() => new Response(null, { status: 204 }));
+  await chat.rewind(1, [], { erase: true, if_version: 2, idempotency_key: 'k' });
+  await chat.remove(1, { erase: true, if_version: 2 });
+  await chat.replace(1, user('a'), { if_version: 2 });
+  await all(chat.stream({ cursor: 2, include_messages: false }));
+  await all(chat.draft('d').stream({ offset: 2 }));
+  const expected =
+    /erase=true.*"if_version":2.*\n.*erase=true&if_version=2.*\n.*"if_version":2.*\n.*messages=false.*\n.*offset=2/;
+  assert.match(sent.map(({ url, body }) => `${url} ${String(body)}`).join('\n'), expected);
+  assert.partialDeepStrictEqual(sent[0]?.headers, {
+    authorization: 'Bearer new',
+    'idempotency-key': 'k',
+  });
+});
+
+test('a stream continues after its cursor and after a gap, and repeats no chunk', async () => {
+  const [draft, gap] = [
+    { type: 'draft', draft: 'd', offset: 0, chunks: ['a'] },
+    { type: 'gap', actual: 9 },
+  ];
+  const purged = { type: 'purged', version: 9 };
+  const connections = [
+    [draft, gap],
+    [{ ...draft, chunks: ['a', 'b'] }, purged],
+  ];
+  const { chat, sent } = scripted((url) => {
+    if (!url.includes('/stream')) return { version: 3 };
+    const events = connections.shift()?.map((frame) => `data: ${JSON.stringify(frame)}\n\n`);
+    return new Response(events?.join('') ?? null, {
+      status: events ? 200 : 204,
+      headers: { 'content-type': 'text/event-stream' },
+    });
+  });
+  assert.deepEqual(await all(chat.stream()), [
+    draft,
+    gap,
+    { ...draft, offset: 1, chunks: ['b'] },
+    purged,
+  ]);
+  assert.deepEqual(
+    sent.map(({ url }) => /cursor=(\d)/.exec(url)?.[1]),
+    [undefined, '3', '8'],
+  );
+});
+
 test('every method takes a signal', async () => {
   const { client, chat, sent } = scripted(() => ({}));
   const stop = { signal: AbortSignal.abort() };

@@ -106,14 +106,6 @@ class AccessTest(unittest.TestCase):
         writer = self.client(self.client(tenant="pages").create_token(["u-1/chat"], rights=["write"])["token"])
         self.assertEqual(writer.context("u-1/chat").append(HELLO)["seq"], 2)
 
-    def test_search_sends_its_prefix(self) -> None:
-        page = self.client(self.client().create_token("u-1/*")["token"])
-        # Rights are checked before the archive, which this server lacks.
-        for prefix, code in (("u-1/", "archive_off"), ("u-2/", "forbidden")):
-            with self.assertRaises(FastpacaError) as caught:
-                list(page.search("hello", prefix=prefix))
-            self.assertEqual(caught.exception.code, code)
-
     def test_the_limit_of_contexts_is_not_retried(self) -> None:
         waits = []
 

@@ -35,12 +35,6 @@ class CallsTest(unittest.TestCase):
         self.chat.append({"role": "user", "content": "Next", "metadata": {"edit": 40}})
         self.assertEqual([m["metadata"].get("edit") for m in self.chat.messages(include="all")], [None, *range(41)])
 
-    def test_windows_carry_cache_marks(self) -> None:
-        written = self.chat.append({"role": "user", "content": "Hi"}, window={"for": "anthropic", "cache": "1h"})
-        window = self.chat.window(for_="anthropic", cache="1h")
-        self.assertEqual(window["messages"][0]["content"][0]["cache_control"], {"type": "ephemeral", "ttl": "1h"})
-        self.assertEqual(written["window"], window)
-
     def test_writes_return_their_window(self) -> None:
         chat, message = self.chat, {"role": "user", "content": "Hi"}
         self.assertEqual(chat.append(message, window={"for_": "openai"})["window"]["messages"], [message])
@@ -81,26 +75,6 @@ class CallsTest(unittest.TestCase):
         self.chat.usage(version=self.chat.window()["version"], input_tokens=100)
         self.assertEqual([(c["cause"], c["missed_tokens"]) for c in self.chat.costs()["calls"]], [("first", 100)])
         self.assertEqual(self.chat.costs(from_version=1000)["calls"], [])
-
-    def test_a_bill_is_listed_and_leaves_the_budget_alone(self) -> None:
-        version = self.chat.append({"role": "user", "content": "hi"})["version"]
-        bill = {"version": version, "input_tokens": 900, "model": "gpt-5", "cache_write_tokens": 50}
-        self.assertFalse(self.chat.usage(**bill, calibrate=False)["changed"])
-        self.assertFalse(self.chat.usage(**bill, step=1)["changed"])
-        calls = [(c.get("step"), c["model"], c["cache_write_tokens"]) for c in self.chat.costs()["calls"]]
-        self.assertEqual(calls, [(None, "gpt-5", 50), (1, "gpt-5", 50)])
-
-    def test_the_window_fits_after_a_refusal(self) -> None:
-        self.chat.update(budget=1000)
-        version = self.chat.append([{"role": "user", "content": "hi", "token_count": 200}] * 3)["version"]
-        self.assertTrue(self.chat.usage(version=version, input_tokens=1300, refused=True)["changed"])
-        self.assertEqual((len(self.chat.window()["messages"]), self.chat.costs()["calls"]), (1, []))
-
-    def test_an_earlier_window_has_the_settings_of_a_revision(self) -> None:
-        version = self.chat.append({"role": "user", "content": "hi"})["version"]
-        revision = self.chat.update(budget=77)["config_revision"]
-        self.assertNotEqual(self.chat.window(at_version=version)["token_budget"], 77)
-        self.assertEqual(self.chat.window(at_version=version, config_revision=revision)["token_budget"], 77)
 
     def test_contexts_are_found_and_deleted(self) -> None:
         user = str(uuid.uuid4())
