@@ -77,6 +77,9 @@ test("a tenant's own limit replaces that of all tenants, and FASTPACA_RATE_LIMIT
   assert.deepEqual(await statuses(4, () => read(ACME)), [200, 200, 200, 429]);
   assert.deepEqual(await statuses(3, () => read(backend('other'))), [200, 200, 429]);
   assert.deepEqual(await statuses(2, () => read(bearer(OPERATOR))), [200, 429]);
+  assert.deepEqual((await read(await personOf('u-1'), '/v1/access')).json().limits, {
+    requests: 3,
+  });
 });
 
 test("a tenant gets half of the node's streams, and a user with some contexts half of those", async (t) => {

@@ -54,6 +54,11 @@ test('an append is counted once, and neither its text nor its key is logged', as
     assert.ok(count > (before[i] ?? NaN), `${names[i]}`);
   assert.deepEqual(await scrape('messages_token_count_sum', 'append_duration_ms_count'), [70, 2]);
   assert.doesNotMatch(log.join(), new RegExp(`a secret|${KEY}`));
+  await send('POST /v1/contexts/c/messages', { messages: [body.message, body.message] });
+  const sources = ['single', 'batch'].map(
+    (source) => `messages_append_total{role="user",source="${source}"}`,
+  );
+  assert.deepEqual(await scrape(...sources, 'messages_token_count_sum'), [1, 2, 210]);
 });
 
 test('each sampled metric has the number of its own source', async (t) => {

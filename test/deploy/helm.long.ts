@@ -116,6 +116,8 @@ test('each documented value and default reaches its object', async () => {
     'podAntiAffinity=off,auth.existingSecret=mine': ['!podAntiAffinity', '!"kind":"Secret"', '{"name":"mine","key":"api-key"}', '{"name":"mine","key":"cluster-secret"}'],
     'archiver.enabled=true,archiver.existingSecret=db,tls.existingSecret=tls': ['{"name":"db","key":"DATABASE_URL"}', '"FASTPACA_TLS_CA","value":"/tls/ca.crt"', '!"scheme":"HTTP"'],
     'networkPolicy.from[0].ipBlock.cidr=192.0.2.0/24,metrics.dashboard.enabled=true': ['"from":[{"podSelector":{}},{"ipBlock"', '"grafana_dashboard":"1"', '"fastpaca.json":"{'],
+    'service.type=NodePort,service.port=80,service.annotations.a=1a,podLabels.b=2b,podAnnotations.c=3c,networkPolicy.enabled=false,podDisruptionBudget.enabled=false': ['"type":"NodePort"', '"port":80,', '"a":"1a"', '"b":"2b"', '"c":"3c"', '!NetworkPolicy', '!PodDisruptionBudget'],
+    'nodeSelector.a=b,tolerations[0].key=c,priorityClassName=high,topologyKey=rack,image.pullSecrets[0].name=pull,clusterDomain=own.test': ['"nodeSelector":{"a":"b"}', '"tolerations":[{"key":"c"}]', '"priorityClassName":"high"', '"topologyKey":"rack"', '"imagePullSecrets":[{"name":"pull"}]', '.svc.own.test:4000'],
     'metrics.token=scrape-me-with-this,metrics.serviceMonitor.enabled=true': ['FASTPACA_METRICS_TOKEN', '"credentials":{"name":"demo-fastpaca-metrics","key":"metrics-token"}'],
   };
   for (const [set, parts] of Object.entries(expected)) {

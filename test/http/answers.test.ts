@@ -98,27 +98,16 @@ test('readiness says why not, and asks to be tried again', async (t) => {
   assert.equal((await app.inject('/health/live')).statusCode, 200);
 });
 
-test('metrics: bounded labels, and a token where one is set', async (t) => {
-  const { app, metrics } = await appFor(t, { FASTPACA_METRICS_TOKEN: NEW });
+test('metrics count each kind of answer, and need a token where one is set', async (t) => {
+  const { app } = await appFor(t, { FASTPACA_METRICS_TOKEN: NEW });
   assert.equal((await app.inject('/metrics')).statusCode, 401);
-  metrics.messageAppended('user', 'single', 10);
-  for (let i = 0; i < 100; i++) metrics.messageAppended(`role-${i}`, 'batch', 1);
-  metrics.sampleFrom(() => ({
-    raftGroups: 257, raftLeaders: 86, raftApplyLagEntries: 1, raftTermChangesTotal: 2, raftElectionsTotal: 3, raftProposalsTotal: 4,
-    raftSnapshotsSentTotal: 5, raftSnapshotsInstalledTotal: 6, stateComparisonsTotal: 14, stateMismatchesTotal: 0, clusterMembers: 3, peersUp: 2, peerBytesSentTotal: 7, peerBytesReceivedTotal: 8,
-    certificateExpiresAt: 0, keysStale: 0, streamsOpen: 9, streamsEvictedTotal: 10, levelZeroFiles: 11, storageBytes: 12, diskFreeBytes: 13,
-  }));
+  await app.inject({ method: 'DELETE', url: '/v1/contexts/c' });
+  for (const accept of ['*/*', 'application/x-ndjson']) await app.inject({ url: APPEND.url, headers: { accept } });
   await app.inject('/nothing');
   const { statusCode, body, headers } = await app.inject({ method: 'GET', url: '/metrics', headers: { authorization: `Bearer ${NEW}` } });
   assert.equal(statusCode, 200);
   assert.match(String(headers['content-type']), /^text\/plain; version=0\.0\.4/);
-  const appended = body.split('\n').filter((line) => line.startsWith('fastpaca_messages_append_total{'));
-  assert.deepEqual(appended.sort(), ['fastpaca_messages_append_total{role="other",source="batch"} 100', 'fastpaca_messages_append_total{role="user",source="single"} 1']);
-  assert.match(body, /^fastpaca_raft_leaders 86$/m);
-  assert.match(body, /^fastpaca_raft_elections_total 3$/m);
-  assert.match(body, /^fastpaca_http_requests_total\{status="404"\} 1$/m);
-  const again = await app.inject({ method: 'GET', url: '/metrics', headers: { authorization: `Bearer ${NEW}` } });
-  assert.match(again.body, /^fastpaca_raft_elections_total 3$/m, 'a scrape must not add up totals');
+  assert.deepEqual(body.match(/(?<=^fastpaca_http_requests_total\{status=)"\d+"\} [1-9].*/gm)?.sort(), ['"200"} 2', '"204"} 1', '"401"} 1', '"404"} 1']);
 });
 
 test('an unknown path is answered before its body is looked at', async (t) => {

@@ -157,8 +157,8 @@ describe('files above the limits of a request', () => {
     const sizes = [ANTHROPIC_FILES, OPENAI_FILES].map((each) => [each.bytes, each.imageBytes]);
     assert.deepEqual(sizes.flat(), [28 * MB, 10 * 2 ** 20, 45 * MB, (80 * 2 ** 20) / 3]);
     const { bytes, imageBytes, documents } = BEDROCK_FILES;
-    const others = [bytes, imageBytes, documents?.bytes, GEMINI_FILES.bytes];
-    assert.deepEqual(others, [18 * MB, 5 * MB, 6 * MB, 90 * MB]);
+    const others = [bytes, imageBytes, documents, GEMINI_FILES.bytes];
+    assert.deepEqual(others, [18 * MB, 5 * MB, { count: 5, bytes: 6 * MB }, 90 * MB]);
     const chat = new Chat();
     chat.append(user(image(chat.attach(png(8000), 7.5 * 2 ** 20))));
     assert.doesNotMatch(chat.text({ provider: 'anthropic' }), /not shown/);
@@ -169,10 +169,14 @@ describe('files above the limits of a request', () => {
     assert.equal(chat.text({ provider: 'bedrock' }).match(/file not shown/g)?.length, 1);
   });
 
-  it('are all but 1,500 images for OpenAI', () => {
-    const chat = new Chat();
-    chat.append(user(...range(1, 1501).map((n) => image(small(n)))));
-    assert.deepEqual(chat.shown('openai'), range(2, 1501));
+  it('are images beyond the count or the side that each format takes', () => {
+    const counts = { openai: 1500, 'openai-responses': 1500, gemini: 3000, bedrock: 20 };
+    for (const [provider, count] of Object.entries(counts) as [Provider, number][]) {
+      const chat = new Chat();
+      chat.append(user(...range(0, count).map((n) => image(small(8000 - n))), image(small(8001))));
+      const widths = chat.shown(provider);
+      assert.deepEqual([widths.length, widths.includes(8001)], [count, provider !== 'bedrock']);
+    }
   });
 
   it('leave alone if one is too large, and count only where they are sent', () => {

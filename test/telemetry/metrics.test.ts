@@ -15,7 +15,7 @@ test('no client can grow the number of series', async () => {
   assert.ok(before < 500, `${before} lines`);
 });
 
-test('each number is exported under its own name and labels', async () => {
+test('each number is exported under its own name and labels, also at a second scrape', async () => {
   const { registry, notices, spans, archive, ofTenant, ...metrics } = createMetrics();
   const { pendingRows, pendingContexts, attempted, inserted, bytesAttempted, bytesInserted, jsonRefused, trimmed, lag, tailSize, llmTokenCount } = archive;
   const counted = [
@@ -32,15 +32,20 @@ test('each number is exported under its own name and labels', async () => {
   for (const ms of [7, 9000]) metrics.commitDuration.observe(ms);
   for (let i = 1; i <= 1002; i++) ofTenant(`t${i}`).bytes += i;
   ofTenant('t1').streams = 4;
+  for (const status of [200, 429, 200]) ofTenant('t1').answered(status);
+  for (let i = 0; i < 2; i++) metrics.peerRefused('stale');
+  archive.flushDuration.observe(3);
+  await registry.metrics();
   const lines = (await registry.metrics()).split('\n');
   const expected = [
     ...counted.map(([name], i) => `${name} ${i + 1}`),
     ...roles.map((role) => `messages_append_total{role="${role}",source="batch"} 1`),
     'fsync_duration_ms_bucket{le="3"} 1', 'commit_duration_ms_count 2', 'commit_duration_ms_bucket{le="5000"} 1',
     'tenant_body_bytes_total{tenant="t1000"} 1000', 'tenant_body_bytes_total{tenant="_other"} 2003', 'tenant_streams_open{tenant="t1"} 4',
+    'tenant_requests_total{tenant="t1",status="200"} 2', 'peer_refused_total{reason="stale"} 2', 'archive_flush_duration_ms_sum 3',
   ];
   assert.deepEqual(expected.filter((line) => !lines.includes(`fastpaca_${line}`)), []);
-  for (const status of [200, 404, 429, 500, 503]) metrics.requestAnswered(status);
+  for (const status of [200, 200, 404, 429, 500, 503]) metrics.requestAnswered(status);
   const { appended, answered, failed, archivePending } = await metrics.totals();
-  assert.deepEqual([appended, answered, failed, archivePending], [5, 5, 3, 7]);
+  assert.deepEqual([appended, answered, failed, archivePending], [5, 6, 3, 7]);
 });

@@ -44,7 +44,7 @@ it('messages of Chat Completions return as they came', async () => {
     calling(['c1', 'c2'], { reasoning_content: 'Hm.', reasoning: 'Hm.' }),
     { ...result('c1'), name: 'f' },
     result('c2'),
-    say('assistant', 'Done', { name: 'Bot', reasoning_details: details }),
+    say('assistant', 'Done', { name: 'Bot', reasoning_details: details, extra_content: { a: 1 } }),
   ];
   assert.deepEqual((await windowOf(null, 'openai', ...messages)).messages, messages);
   const translated = JSON.stringify((await windowOf(null, 'anthropic', ...messages)).messages);
@@ -71,17 +71,23 @@ it('fields that SDKs add are accepted, and not sent', async () => {
 
 table(
   'refused',
-  'a wrong field of Chat Completions is refused by name',
+  'a field of Chat Completions is refused by name, or stored',
 )(`
   POST ~/messages {create: true, message: {role: assistant, content: null, tool_call: []}} => 400 path: message.tool_call
   POST ~/messages {message: {role: assistant, tool_calls: [{function: {}}]}} => 400 path: message.tool_calls
   POST ~/messages {message: {role: assistant, function_call: {name: f}}} => 400 path: message.function_call
+  POST ~/messages {message: {role: assistant, tool_calls: [{id: "", function: {}}]}} => 400 path: message.tool_calls
   POST ~/messages {message: {role: tool, content: ok, tool_call_id: 7}} => 400 path: message.tool_call_id
   POST ~/messages {message: {role: user, parts: [], name: Ada}} => 400 path: message.name
   POST ~/messages {message: {role: user, content: [7], name: Ada}} => 400 path: "message.content[0]"
   POST ~/messages {message: {role: assistant, content: hi, reasoning: {}}} => 400 path: message.reasoning
   POST ~/messages {message: {role: user, content: null}} => 400 path: message.content
   GET ~ => 404
+  POST ~/messages {create: true, message: {role: assistant, content: a, annotations: [1], audio: {id: b}, parsed: 2, prefix: true, executed_tools: [3], provider_specific_fields: {c: 4}}} => 201
+  GET ~/messages/1 => 200 parts.chat_fields: [{annotations: [1], audio: {id: b}, parsed: 2, prefix: true, executed_tools: [3], provider_specific_fields: {c: 4}}]
+  GET ~/context?for=openai => 200 messages: [{role: assistant, content: a}]
+  POST ~/messages {message: {role: assistant, images: [{type: image_url}], tool_calls: [{id: c, type: custom, custom: {}}]}} => 201
+  GET ~/messages/2 => 200 parts.type: [image_url, custom]
 `);
 
 table(
@@ -119,6 +125,13 @@ it('a family is found anywhere in a name, and so is a model without vision', () 
     'us.meta.llama3-2-90b-instruct-v1:0': 'llama',
     'llava-llama3': 'llama',
     'google/medgemma-27b-it': 'gemma',
+    'gemma2:9b': 'gemma, text',
+    'kimi-k2': 'kimi, text',
+    'moonshot-v1-8k': 'kimi',
+    'qwq-32b': 'qwen, text',
+    'mixtral-8x22b': 'mistral, text',
+    'devstral-small': 'mistral',
+    'pixtral-12b': 'mistral',
   };
   const found = Object.keys(expected).map((model) => {
     const { name, isTextOnly } = dialectOf(model);
@@ -165,6 +178,11 @@ it('merged answers keep their reasoning, and an open model gets no seal of Claud
   const chunk = { type: 'thinking', thinking: [{ type: 'text', text: 'Hm.' }] };
   const own = say('assistant', [chunk, { type: 'text', text: 'A' }], { name: 'Bot' });
   assert.deepEqual((await windowOf('magistral', 'openai', GO, own)).messages[1], own);
+  const plain = say('assistant', [
+    { type: 'reasoning', text: 'Hm.' },
+    { type: 'text', text: 'A' },
+  ]);
+  assert.doesNotMatch(JSON.stringify(await windowOf('magistral', 'openai', GO, plain)), /Hm\./);
 });
 
 it('a template gets JSON for a call that broke off, and a document only if its host reads it', async () => {
@@ -221,6 +239,8 @@ it('strict sends one call at a time, answers results, and shows no image', async
   assert.doesNotMatch(JSON.stringify(strict), /image_url/);
   const seeing = await chat.read('openai&dialect=qwen');
   assert.equal(rolesOf(seeing), 'user assistant tool tool user');
+  const answered = await chat.read('openai&dialect=gemma');
+  assert.equal(rolesOf(answered), 'user assistant tool tool assistant user');
   assert.deepEqual(seeing.messages[4].content.slice(1), [IMAGE, IMAGE]);
 });
 
