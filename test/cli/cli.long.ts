@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFileSync, existsSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
@@ -42,16 +42,20 @@ test('a conversation is begun, listed, read, compacted and deleted', async () =>
   assert.deepEqual(JSON.parse(await output('window', 'chat', '--for', 'openai', '--at-version', '2')).messages[1], { role: 'assistant', content: 'On its way.' });
   assert.equal(await output('ls', '--prefix', 'chat', '--deleted'), 'No conversation matches.\n');
   assert.deepEqual([(await cli('rm', 'chat')).code, (await cli('rm', 'chat', '--yes')).code, (await cli('append', 'chat', 'x')).code], [2, 0, 1]);
+  assert.match(await output('ls', '--deleted'), /^chat +2 /m, 'only --purge erases');
+  assert.equal((await cli('export', '--all')).out, '');
 });
 
 test('append and compact read standard input, and rm --purge erases', async () => {
   const piped = async (input: string, ...args: string[]): Promise<string> => outputOf(await run(args, env, input));
-  await piped('Hello\n', 'append', 'piped', '--create');
-  await piped(fileText(texts('a', 'b', 'c', 'd')), 'append', 'piped');
+  await piped('Hello\n', 'append', 'piped', '--create', '--role', 'system');
+  await piped(fileText(texts('x', 'y', 'a', 'b', 'c', 'd')), 'append', 'piped');
   assert.match(await output('show', 'piped', '--json'), /"text":"Hello"/);
   await piped('They met.', 'compact', 'piped');
   const { messages } = JSON.parse(await output('window', 'piped', '--for', 'openai'));
-  assert.match(messages.map(({ content }: { content: unknown }) => JSON.stringify(content)).join(), /They met\..*a.*"b","c","d"$/);
+  assert.match(messages.map(({ content }: { content: unknown }) => JSON.stringify(content)).join(), /^"Hello","[^"]*They met\.","a","b","c","d"$/);
+  const selected = [['show', '--from', '6'], ['tail', '-n', '2'], ['window', '--budget', '1']].map(async (args) => (await output(...args, 'piped', '--json')).match(/(?<="text":")\w+/g)?.join());
+  assert.deepEqual(await Promise.all(selected), ['c,d', 'c,d', 'Hello,c,d']);
   await output('rm', 'piped', '--purge', '--yes');
   assert.equal((await api('piped')).status, 404);
 });
@@ -100,10 +104,11 @@ test('an import that was killed continues without repeats', async () => {
 });
 
 test('an export that was interrupted continues after its last whole line', async () => {
-  await output('import', save('three.jsonl', ...['x-1', 'x-2', 'x-3'].map((id) => ({ id, metadata: { of: 'export' }, messages: texts(`I am ${id}`) }))));
+  await output('import', save('three.jsonl', ...['x-1', 'x-2', 'x-3'].map((id) => ({ id, metadata: { of: 'export', part: id }, messages: texts(`I am ${id}`) }))));
   const file = join(directory, 'saved.jsonl');
   assert.equal(await output('export', '--metadata', 'of=export', '-o', file), `Saved 3 conversations to ${file} with 3 messages.\n`);
   const complete = readFileSync(file, 'utf8');
+  assert.equal(statSync(file).mode & 0o777, 0o600);
   const [first = ''] = complete.split('\n');
   writeFileSync(`${file}.fastpaca.part`, `${first}\n`);
   appendFileSync(`${file}.fastpaca.part`, complete.slice(first.length + 1, first.length + 60));
@@ -111,6 +116,8 @@ test('an export that was interrupted continues after its last whole line', async
   assert.match(await output('export', '--metadata', 'of=export', '-o', file), /1 of them before the interruption/);
   assert.equal(readFileSync(file, 'utf8'), complete);
   assert.ok(!existsSync(`${file}.fastpaca.part`));
+  assert.equal((await cli('export', '--all', '-m', 'of=export', '-m', 'part=x-2')).out, `${complete.split('\n')[1]}\n`);
+  assert.deepEqual((await output('ls', '-m', 'part=x-2', '-m', 'of=export')).match(/^x-\d/gm), ['x-2']);
 });
 
 test('doctor finds what is broken, and mends it', async () => {
@@ -136,9 +143,9 @@ test('doctor finds what is broken, and mends it', async () => {
   assert.deepEqual(exported.messages.slice(0, 4), [messages[0], { role: 'assistant', content: 'I look.', tool_calls: [call('a')] }, messages[3], messages[6]]);
 });
 
-test('doctor takes a repetition for a retry only within a minute', async () => {
+test('doctor takes a repetition for a retry only within a minute, and of one role', async () => {
   const messages = ['00:00', '01:01', '02:01'].map((time) => ({ role: 'user', content: 'Yes', inserted_at: `2026-01-05T09:${time}Z` }));
-  await api('repeated/messages', { create: true, messages });
+  await api('repeated/messages', { create: true, messages: [...messages, { ...messages[2], role: 'assistant' }] });
   assert.deepEqual((await cli('doctor', '--all', '--json')).out.match(/.*"repeated".*/g), ['{"id":"repeated","seq":3,"problem":"duplicate"}']);
 });
 
