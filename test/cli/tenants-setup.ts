@@ -76,14 +76,15 @@ export function inTenant(tenant: string | undefined, baseUrl = url): Client {
 export async function contentOf(client: Client): Promise<{ id: string }[]> {
   const all = [];
   for await (const info of client.contexts()) {
-    const { id, metadata, token_budget, trigger_ratio, policy, model, ttl_seconds } = info;
+    const { id, metadata, token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } = info;
     const messages = [];
     for await (const { seq: _seq, version: _version, ...message } of client
       .context(id)
       .messages()) {
       messages.push(message);
     }
-    all.push({ id, metadata, token_budget, trigger_ratio, policy, model, ttl_seconds, messages });
+    const kept = { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds };
+    all.push({ id, metadata, kept, messages });
   }
   return all;
 }
@@ -95,6 +96,7 @@ await acme.context('chat').update({
   trigger_ratio: 0.9,
   policy: { strategy: 'skip_parts', config: { limit: 30, skip_kinds: ['reasoning'] } },
   model: 'gpt-4o',
+  dialect: 'strict',
   ttl_seconds: 86_400,
   metadata: { user_id: 'u-17', tags: ['a', { b: null }] },
 });

@@ -5,6 +5,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { decodeJwt } from 'jose';
 import { openDatabase } from '../support/postgres.ts';
 import { ClusterProcesses, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
@@ -53,6 +54,7 @@ test('search takes each prefix of a key, and erase-tenant clears the archive', a
   });
   const found = await output('support', `search brakes ${at}`);
   assert.deepEqual(found.match(/^\S+/gm)?.toSorted(), ['ID', 't-1', 'u-1']);
+  assert.match(await output('acme', `search brakes -m user_id=none ${at}`), /^Nothing found/);
 
   assert.match(await output(OPERATOR, `erase-tenant acme --yes ${at}`), /^Erased 3 conversations/);
   assert.deepEqual(await database.query('SELECT seq FROM messages'), []);
@@ -75,7 +77,14 @@ test('a generated key works with its rights, and gets narrower tokens', async ()
     await output(key, 'whoami'),
     /^Caller +key new\nTenant +acme\nRights +read\nContexts +t-\*\nExpires +2999-01-31T00:00/,
   );
-  const token = (await output(key, 'token --contexts t-2 --expires 1h')).trim();
+  const token = (await output('acme', 'token --contexts t-2 --expires 1h --subject ada')).trim();
+  const { sub, scope, exp = 0 } = decodeJwt(token);
+  assert.deepEqual([sub, scope, Math.round((exp - Date.now() / 1000) / 900)], ['ada', 'read', 4]);
+  const { entry } = JSON.parse(
+    await output('', 'key a --rights read --expires 90d --file own --json'),
+  );
+  assert.equal(Math.round((Date.parse(entry.expires_at) - Date.now()) / 86_400_000), 90);
+  assert.equal(fs.statSync(join(cwd, 'own')).mode & 0o777, 0o600);
   assert.deepEqual(idsIn(await output(token, 'ls --json')), ['t-2']);
 
   fs.writeFileSync(join(cwd, 'notes'), 'a secret');
