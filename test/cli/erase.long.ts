@@ -44,7 +44,10 @@ test('erase waits, names what it erased, and spares other users and tenants', as
   assert.deepEqual(await acme.deleteContext('chat', { purge: true }), { status: 'done' });
   assert.match(await output('acme', 'erase -m user_id=u-17 -y'), /^There are no conversations/);
   assert.match((await cli('acme', 'erase --prefix t-* -y')).err, /ordinary character/);
-  assert.match(await output('acme', 'erase --prefix t -m user_id=u-17 -y'), /^There are no/);
+  await acme.context('empty').update({ metadata: { a: 1, b: 2 } });
+  for (const filters of ['--prefix t -m a=1', '-m a=1 -m b=0', '-m a=0 -m b=2']) {
+    assert.match(await output('acme', `erase ${filters} -y`), /^There are no/);
+  }
   assert.deepEqual(JSON.parse(await output('support', 'erase --prefix t --yes --json')), {
     conversations: 2,
     ids: ['t-1', 't-2'],
