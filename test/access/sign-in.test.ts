@@ -50,6 +50,7 @@ for (const { provider, TENANT, ...row } of ROWS) {
     );
     const foreign = await access({ ...person, [audience]: 'billing' });
     assert.match(foreign.message, /aud is "billing".*FASTPACA_JWT_AUDIENCE/);
+    assert.match((await access({ ...person, exp: undefined })).message, /missing.*"exp"/);
   });
 
   test(`${provider}: without a limit a person is refused, and a machine is not`, async (t) => {

@@ -134,6 +134,8 @@ describe('the console with rights', () => {
       await second.getByText('chat of acme').waitFor();
       await photoShown(second);
       assert.equal(await second.evaluate('localStorage.length + document.cookie'), '0');
+      const kept = await second.evaluate('sessionStorage.getItem("fastpaca-key")');
+      assert.equal(kept, KEY, 'for a reload after the first tab has closed');
       await click(second, 'link', 'Cluster');
       await second.getByRole('cell', { name: 'node-1' }).first().waitFor();
       await second.locator('.caller').click();

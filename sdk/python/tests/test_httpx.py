@@ -7,13 +7,14 @@ import os
 import socket
 import threading
 import unittest
+import zlib
 from unittest import mock
 
 import httpx
 import respx
 
 import run
-from fastpaca import AsyncClient, Client, FastpacaError, _keep_alive, _pools
+from fastpaca import AsyncClient, Client, FastpacaError, _keep_alive, _nodes, _pools
 from fastpaca.langgraph import FastpacaSaver
 from fastpaca.openai_agents import FastpacaSession
 from proxy import Proxy
@@ -133,6 +134,7 @@ class RoutingTest(unittest.TestCase):
     def test_calls_follow_the_leader(self) -> None:
         for self.leader in "bca":
             self.assertEqual(self.append()[2:], self.leader * 4)
+        self.assertEqual(_nodes.group_of("/contexts/%C3%A9%2F1/messages"), zlib.crc32("é/1".encode()) % 256)
 
     def test_a_failing_leader_is_avoided_while_others_still_name_it(self) -> None:
         self.append()
