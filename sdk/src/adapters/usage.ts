@@ -1,0 +1,94 @@
+/** Reports the model calls of one answer, in order and in the background. */
+import type { Context } from '../client/context.ts';
+import { FastpacaError } from '../client/errors.ts';
+
+const MODEL_CHARS_MAX = 256;
+/** Fields that older nodes refuse. */
+const NEWER_FIELDS = ['model', 'cache_write_tokens', 'calibrate', 'step'];
+
+/** The provider's counts for one call. */
+export interface ModelCall {
+  /** All of them: those read from the cache and those written to it too. */
+  readonly inputTokens?: number | null | undefined;
+  readonly outputTokens?: number | null | undefined;
+  readonly cachedTokens?: number | null | undefined;
+  readonly cacheWriteTokens?: number | null | undefined;
+  readonly model?: string | null | undefined;
+  /**
+   * `false`: the input was not just the window, as with a whole history, a sub-agent's prompt or
+   * tools that the provider runs. Later steps never calibrate.
+   */
+  readonly calibrate?: boolean | undefined;
+}
+
+export interface UsageReporterOptions {
+  /** Of the window that the first call was sent. Default: the newest, and no call calibrates. */
+  readonly version?: number | undefined;
+  /** Number of the first call, if the answer began elsewhere. Default: 0. */
+  readonly step?: number | undefined;
+  /** Gets the error of each report that failed. Default: `console.error`. */
+  readonly onError?: ((error: unknown) => unknown) | undefined;
+}
+
+export class UsageReporter {
+  readonly #context: Context;
+  readonly #options: UsageReporterOptions;
+  #version: number | undefined;
+  #step: number;
+  #sending: Promise<unknown> = Promise.resolve();
+
+  constructor(context: Context, options: UsageReporterOptions = {}) {
+    this.#context = context;
+    this.#options = options;
+    this.#version = options.version;
+    this.#step = options.step ?? 0;
+  }
+
+  /** Reports the next call of the answer. A call without input tokens only takes its step. */
+  add(call: ModelCall): void {
+    const step = this.#step++;
+    if (countOf(call.inputTokens) === 0) return;
+    this.#sending = this.#sending
+      .then(() => this.#send(call, step))
+      .catch(this.#options.onError ?? console.error)
+      // The handler is the application's, and may throw.
+      .catch(console.error);
+  }
+
+  /** Resolves when all reports were answered or have failed. Never rejects. */
+  async settled(): Promise<void> {
+    await this.#sending;
+  }
+
+  async #send(call: ModelCall, step: number): Promise<void> {
+    this.#version ??= (await this.#context.info()).version;
+    const calibrates =
+      step === 0 && call.calibrate !== false && this.#options.version !== undefined;
+    const input = countOf(call.inputTokens);
+    const cached = Math.min(input, countOf(call.cachedTokens));
+    const written = Math.min(input - cached, countOf(call.cacheWriteTokens));
+    const counts = {
+      version: this.#version,
+      input_tokens: input,
+      cached_tokens: cached,
+      output_tokens: countOf(call.outputTokens),
+    };
+    try {
+      await this.#context.usage({
+        ...counts,
+        ...(call.model && { model: call.model.slice(0, MODEL_CHARS_MAX) }),
+        ...(written > 0 && { cache_write_tokens: written }),
+        ...(step > 0 && { step }),
+        ...(step === 0 && !calibrates && { calibrate: false }),
+      });
+    } catch (error) {
+      if (!(error instanceof FastpacaError && NEWER_FIELDS.includes(error.path ?? ''))) throw error;
+      // An older node learns from every report, so a bill would change the size of its windows.
+      if (calibrates) await this.#context.usage(counts);
+    }
+  }
+}
+
+function countOf(tokens: number | null | undefined): number {
+  return Number.isFinite(tokens) ? Math.max(0, Math.round(Number(tokens))) : 0;
+}
