@@ -19,6 +19,8 @@ const SAMPLES = {
   erase: 'README',
   'assistant-ui': 'assistant-ui',
 };
+/** Files of test/ that test/frameworks imports. */
+const SUPPORT = ['support/oracle', 'providers/simulation/dice.ts', 'raft/sim/clock.ts'];
 const parent = mkdtempSync(join(tmpdir(), 'fastpaca-frameworks-'));
 /** Has the client in its own `node_modules`, and the frameworks in that of its parent. */
 const dir = join(parent, 'app');
@@ -31,6 +33,8 @@ const ENVIRONMENT = {
   CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC: '1',
   MASTRA_TELEMETRY_DISABLED: '1',
   MASTRA_OFFLINE: '1',
+  ORACLE_RUNS: process.env['ORACLE_RUNS'],
+  TEST_SEED: process.env['TEST_SEED'],
 };
 
 async function run(...args: string[]): Promise<void> {
@@ -46,6 +50,8 @@ before(async () => {
   symlinkSync(packages, join(parent, 'node_modules'));
   copy(join(app, 'node_modules/@fastpaca'), 'node_modules/@fastpaca');
   for (const path of ['sdk/src', 'sdk/tsconfig.json']) copy(join(ROOT, path), path);
+  for (const path of SUPPORT) copy(join(ROOT, 'test', path), join('..', path));
+  writeFileSync(join(parent, 'package.json'), '{"type":"module"}');
   const model =
     "model: { id: 'mock/model', url: String(process.env['MODEL_URL']), apiKey: 'none' },";
   for (const [name, page] of Object.entries(SAMPLES)) {
