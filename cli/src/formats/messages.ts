@@ -95,7 +95,7 @@ export function isPydantic({ kind, parts }: Json): boolean {
   );
 }
 
-/** The layout of `encode` in the Python client's _pydantic_messages.py. */
+/** The layout of `encode` in the Python client's pydantic_messages.py. */
 function readPydantic({ parts, ...fields }: Json, reading: Reading): Entry[] {
   const metadata = { [LAYOUT]: { 'pydantic-ai': fields } };
   const runs: { role: string; parts: Json[] }[] = [];

@@ -110,6 +110,13 @@ class Transport:
         transport.net = net
         return transport
 
+    def without_retries(self, timeout: float) -> Transport:
+        """The same nodes, key and pools. Each node is asked once, for at most ``timeout`` seconds."""
+        transport = copy.copy(self)
+        transport._timeout = min(timeout, self._timeout)
+        transport._retries = 0
+        return transport
+
     def for_tenant(self, name: str) -> Transport:
         """The same nodes, key and pools in another tenant."""
         transport = copy.copy(self)

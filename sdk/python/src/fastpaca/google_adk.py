@@ -24,7 +24,7 @@ from google.adk.sessions import BaseSessionService, Session, State
 from google.adk.sessions.base_session_service import GetSessionConfig, ListSessionsResponse
 
 from ._adapter import async_client
-from ._adk_events import Json, decode, decode_window, delta_of, encode, timestamp_of
+from ._adapters.adk_events import Json, decode, decode_window, delta_of, encode, timestamp_of
 from ._blocking import Client
 from ._client import AsyncClient
 from ._context import AsyncContext

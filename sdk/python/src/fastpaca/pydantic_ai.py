@@ -14,12 +14,12 @@ from pydantic_ai.messages import ModelMessage, ModelRequest, SystemPromptPart, r
 from pydantic_ai.models import ModelRequestContext
 
 from ._adapter import async_context
+from ._adapters.pydantic_messages import decode, encode, is_claude_thinking, with_opening
 from ._blocking import Client, Context
 from ._client import AsyncClient
 from ._context import AsyncContext
 from ._frameworks import History, checked_history, ignore_missing, read_log
 from ._oversize import save_rest
-from ._pydantic_messages import decode, encode, is_claude_thinking, with_opening
 from ._types import Window
 
 

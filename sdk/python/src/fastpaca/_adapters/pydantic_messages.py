@@ -10,7 +10,7 @@ from typing import Any
 
 from pydantic_ai.messages import ModelMessage, ModelMessagesTypeAdapter
 
-from ._frameworks import LAYOUT, OPENING, layout_of, plain_text, standard_base64
+from .._frameworks import LAYOUT, OPENING, layout_of, plain_text, standard_base64
 
 NAME = "pydantic-ai"
 Json = dict[str, Any]

@@ -10,7 +10,7 @@ from typing import Any
 from google.adk.events import Event
 from google.adk.sessions import State
 
-from ._frameworks import LAYOUT, OPENING, epoch_seconds, layout_of, plain_text, standard_base64
+from .._frameworks import LAYOUT, OPENING, epoch_seconds, layout_of, plain_text, standard_base64
 
 NAME = "google-adk"
 Json = dict[str, Any]

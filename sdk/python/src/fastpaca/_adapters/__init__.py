@@ -1,0 +1,1 @@
+"""Private parts of the framework adapters. The client imports none of them."""
