@@ -9,11 +9,12 @@ import { IdentityError, LINK_PATH, NodeTls, PEER_PATH, TlsError, openIdentity, o
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
-import { ContextService, Listing, LongReads, MessageExporter, RecentContexts, Search, Tenants } from './service/index.ts';
+import { Bill, ContextService, Listing, LongReads, MessageExporter, RecentContexts, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
 import { CompactionWebhook, Erasure, Expiry, openNodeArchive } from './jobs/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
 import type { Config } from './config/config.ts';
+import { readPricesFile, type OwnPrices } from './config/prices-file.ts';
 import { StartError, messageOf } from './base/errors.ts';
 import type { Logger, NodeLogger } from './telemetry/log.ts';
 import { createMetrics, type NodeSample } from './telemetry/metrics.ts';
@@ -33,6 +34,7 @@ interface NodeHooks {
 /** Parts that exist before the node joins its cluster. */
 interface Base extends NodeParts {
   readonly traces: OtlpTraces | null;
+  readonly prices: OwnPrices;
 }
 
 export class Node {
@@ -53,6 +55,7 @@ export class Node {
   static async start(config: Config, logger: NodeLogger, { fatal, restart }: NodeHooks): Promise<Node> {
     let cluster: ClusterNode | null = null;
     const metrics = createMetrics();
+    const prices = await readPricesFile(config.pricesFile);
     const address = await ownAddress(config);
     const storage = await openStorage(config, logger, {
       onError: fatal,
@@ -69,7 +72,7 @@ export class Node {
       // Loaded only if configured: it takes 50 ms.
       const traces = settings === null ? null : new (await import('./telemetry/tracing.ts')).OtlpTraces(settings, { node: identity.name, logger, counters: metrics.spans });
       const tls = config.tls === null ? null : await NodeTls.open(config.tls, { logger, reachedAt: config.clusterSeeds.length === 0 ? null : address });
-      const base: Base = { config, logger, metrics, storage, identity, tls, traces };
+      const base: Base = { config, logger, metrics, storage, identity, tls, traces, prices };
       cluster = new ClusterNode({ ...base, address, fatal, restart });
       cluster.checkFormats();
       const access = await openAccess(base, cluster);
@@ -177,7 +180,7 @@ async function openAccess({ config, logger, metrics, identity }: Base, { keys, v
 }
 
 /** Step 3: the service room, streams and background jobs. */
-function buildServices({ config, logger, metrics, storage, identity }: Base, cluster: ClusterNode, archive: Archive | null) {
+function buildServices({ config, logger, metrics, storage, identity, prices }: Base, cluster: ClusterNode, archive: Archive | null) {
   const { host, router, links: network, machine, clock, view } = cluster;
   const leads = (group: number): boolean => host.isLeader(group);
   const now = (): number => clock.now();
@@ -187,9 +190,12 @@ function buildServices({ config, logger, metrics, storage, identity }: Base, clu
   const longReads = new LongReads();
   const cold = new ColdReads(archive?.reader ?? null);
   const timeoutMs = config.requestTimeoutMs;
-  const store = new ContextService({ commandFormat: (deadline) => cluster.formats.commandFormat(deadline), machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex: (group) => host.status(group)?.applied ?? 0 });
+  const commandFormat = (deadline: number) => cluster.formats.commandFormat(deadline);
+  const appliedIndex = (group: number): number => host.status(group)?.applied ?? 0;
+  const store = new ContextService({ commandFormat, machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex });
   const recent = new RecentContexts(storage);
   const listing = new Listing({ rows: storage, recent, router, network, timeoutMs });
+  const bill = new Bill({ rows: storage, router, network, commandFormat, appliedIndex, prices, timeoutMs });
   const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), timeoutMs });
   const search = new Search(archive?.search ?? null);
   const shares = new Shares(config.tenantLimits);
@@ -214,7 +220,7 @@ function buildServices({ config, logger, metrics, storage, identity }: Base, clu
     storage,
     sender: cluster.sender,
     router,
-    appliedIndex: (group) => host.status(group)?.applied ?? 0,
+    appliedIndex,
     addresses: (group) => cluster.hostAddresses(group),
     dialer: cluster.dialer,
     timeoutMs,
@@ -253,15 +259,16 @@ function buildServices({ config, logger, metrics, storage, identity }: Base, clu
     // Nothing is applied here any more, and clients would not notice.
     halted: () => streams.disconnect('the disk of this node is full'),
   });
-  return { connections, ingest, longReads, archive, store, listing, tenants, shares, search, streams, backups, webhook, erasure, expiry };
+  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, streams, backups, webhook, erasure, expiry };
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */
 async function serve({ config, logger, metrics, tls, traces, identity }: Base, cluster: ClusterNode, services: Services): Promise<FastifyInstance> {
-  const { store, listing, tenants, shares, search, streams, backups, connections, authenticator, audit } = services;
+  const { store, listing, bill, tenants, shares, search, streams, backups, connections, authenticator, audit } = services;
   const app = await buildApp({
     store,
     listing,
+    bill,
     tenants,
     shares,
     search,

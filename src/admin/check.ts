@@ -4,6 +4,7 @@ import { auditProblem, Authenticator, jwtWarnings } from '../access/index.ts';
 import { OfflineStore } from '../storage/index.ts';
 import { IdentityError, TlsError, checkStoredName, nameProblem, readCertificate } from '../transport/index.ts';
 import { ConfigError, isOpen, loadConfig } from '../config/config.ts';
+import { readPricesFile } from '../config/prices-file.ts';
 import type { Config } from '../config/config.ts';
 import { messageOf } from '../base/errors.ts';
 import { placedMessage, type Environment } from '../config/environment.ts';
@@ -22,6 +23,7 @@ export async function checkStart(environment: Environment): Promise<Findings> {
   notes.push(...config.traces.warnings, ...jwtWarnings(config.jwt));
   await checkTls(config, problems, notes);
   await checkKeys(config, problems);
+  await readPricesFile(config.pricesFile).catch((error: unknown) => problems.push(messageOf(error)));
   await checkDirectory(config, problems, notes);
   checkAudit(config, problems, notes);
   for (const { type, message } of config.archiver === null ? [] : connectionWarnings(config.archiver)) {

@@ -74,6 +74,7 @@ export const VARIABLES = {
   FASTPACA_LOG_LEVEL: { defaultText: 'info', meaning: 'trace, debug, info, warn, error or silent.' },
   FASTPACA_STREAM_MAX_CONNECTIONS: { defaultText: '512', meaning: 'Maximum number of open streams.' },
   FASTPACA_TOKEN_ESTIMATOR: { defaultText: 'tiktoken:gpt-4o', meaning: 'tiktoken:MODEL. The tokenizer of MODEL counts for contexts without a model.' },
+  FASTPACA_PRICES_FILE: { defaultText: '', meaning: 'JSON file with prices of models, which add to the bundled ones and override them. It is read at the start.' },
   FASTPACA_MAX_MESSAGE_BYTES: { defaultText: String(MiB), meaning: 'Maximum size of a message, in bytes of its JSON text without its files. Of a larger one, the largest values are stored as files are.' },
   FASTPACA_MAX_BODY_BYTES: { defaultText: String(48 * MiB), meaning: 'Maximum size of a request body, in bytes. The default has room for 32 MiB of files in base64.' },
   FASTPACA_MAX_DRAFT_BYTES: { defaultText: String(4 * MiB), meaning: 'Maximum size of a draft, in bytes. Each call that adds to it counts 64 bytes more than its chunks.' },
@@ -139,6 +140,7 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     clusterSecrets: Object.freeze(from.secrets('FASTPACA_CLUSTER_SECRET')),
     apiKeys: Object.freeze(from.secrets('FASTPACA_API_KEY')),
     keysFile: from.place('FASTPACA_KEYS_FILE'),
+    pricesFile: from.place('FASTPACA_PRICES_FILE'),
     /** null: JWTs are refused. */
     jwt: jwtConfig(from),
     tenantLimits: from.parsed('FASTPACA_TENANT_LIMITS', parseTenantLimits, TENANT_LIMITS_ALLOWED),

@@ -4,10 +4,9 @@
 export * from './records/index.ts';
 export { apply } from './commands/apply.ts';
 export { followsHourMarks } from './window/cache-cuts.ts';
-export { MISS_CAUSES } from './window/cache-misses.ts';
 export { KEPT_MAX } from './commands/compact.ts';
-export { LATER_CALLS_MAX, listCosts } from './window/costs.ts';
-export type { CostPosition, CostsQuery, CostSum } from './window/costs.ts';
+export { listCosts } from './window/costs.ts';
+export type { CostPosition, CostsQuery } from './window/costs.ts';
 export { decodeErasures, encodeErasures, ERASURES_MAX, callIdsOf } from './commands/erase-messages.ts';
 export type { ErasedRange } from './commands/erase-messages.ts';
 export { DRAFT_METADATA_BYTES_MAX, DRAFT_ROW_BYTES, DRAFT_TTL_SECONDS_MAX } from './commands/drafts.ts';

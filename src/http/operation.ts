@@ -8,7 +8,7 @@ import { Readable } from 'node:stream';
 import type { Authenticator, Shares } from '../access/index.ts';
 import { type JsonObject } from '../base/json.ts';
 import { closed, expected, invalid, matches, SETTINGS_BODY_BYTES_MAX, shorten, type Schema, type ValueOf } from '../ingest/index.ts';
-import type { ExportApi, ListingApi, ReadAnswer, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
+import type { BillApi, ExportApi, ListingApi, ReadAnswer, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
 import type { Config } from '../config/config.ts';
 import { ERROR_STATUS, type ErrorCode } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';
@@ -152,6 +152,7 @@ export function refuseBody(request: Pick<FastifyRequest, 'body'>): void {
 export interface RouteDeps {
   readonly store: StoreApi;
   readonly listing: ListingApi;
+  readonly bill: BillApi;
   readonly search: SearchApi;
   readonly exports: ExportApi;
   readonly tenants: TenantApi;

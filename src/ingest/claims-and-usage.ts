@@ -1,5 +1,6 @@
 /** Compaction claims and usage reports: their request bodies, and the text of a claim's token. */
 import { randomFillSync } from 'node:crypto';
+import { parseTime } from '../base/time.ts';
 import { CLAIM_TOKEN_BYTES, CLAIM_TTL_SECONDS_MAX, USAGE_TOKENS_MAX, type Usage } from '../contexts/index.ts';
 import { closed, invalid, parseFields } from './validation.ts';
 
@@ -30,7 +31,8 @@ export const USAGE_BODY = {
     cached_tokens: { ...TOKENS, description: 'Cached tokens among input_tokens. Shown in last_usage, without effect on windows.' },
     tool_tokens: { ...TOKENS, description: 'Tokens of tool definitions among input_tokens, if known.' },
     cache_write_tokens: { ...TOKENS, description: 'Tokens among input_tokens that were written to the prompt cache.' },
-    model: { type: 'string', minLength: 1, maxLength: 256, description: 'Model of this call. Shown in costs.' },
+    model: { type: 'string', minLength: 1, maxLength: 256, description: 'Model of this call; absent: that of the context.' },
+    at: { type: 'string', description: 'Time of the call, in RFC 3339; absent or in the future: now.' },
     calibrate: { type: 'boolean', description: 'false: a bill only, which says nothing about the size of the window; absent: true.' },
     refused: { type: 'boolean', description: 'true: the provider refused the window as too long, and input_tokens is the size that its error names. The next window fits. It is no bill.' },
     step: { type: 'integer', minimum: 0, maximum: 1_000_000, description: 'Number of a further call of the same answer, from 1. It is a bill only.' },
@@ -52,7 +54,7 @@ export function parseClaim(body: Buffer, limits: { readonly depthMax: number }):
 /** Validates the body of POST …/usage. Throws ApiError: invalid_json, invalid_request (with `path`). */
 export function parseUsage(body: Buffer, limits: { readonly depthMax: number }): Usage {
   const { version, input_tokens: inputTokens, output_tokens: outputTokens = 0, cached_tokens: cachedTokens = 0, tool_tokens: toolTokens = 0, ...rest } = parseFields(body, USAGE_BODY, limits.depthMax).fields;
-  const { calibrate = true, refused = false, step = 0, model = '', cache_write_tokens: cacheWriteTokens = 0 } = rest;
+  const { calibrate = true, refused = false, step = 0, model = '', cache_write_tokens: cacheWriteTokens = 0, at } = rest;
   if (cachedTokens > inputTokens) {
     throw invalid('cached_tokens', 'cached_tokens are part of input_tokens. If the provider reports them separately, as Anthropic does, send the sum as input_tokens.');
   }
@@ -62,8 +64,15 @@ export function parseUsage(body: Buffer, limits: { readonly depthMax: number }):
   }
   if (refused && (!calibrate || step > 0)) throw invalid('refused', 'refused reports the size of a window, while step and calibrate: false report a bill only. Send one or the other.');
   const usage = { version, inputTokens, outputTokens, cachedTokens, toolTokens };
-  const isPlain = calibrate && !refused && step === 0 && model === '' && cacheWriteTokens === 0;
-  return isPlain ? usage : { ...usage, details: { calibrate: calibrate && step === 0, step, model, cacheWriteTokens, refused } };
+  const isPlain = calibrate && !refused && step === 0 && model === '' && cacheWriteTokens === 0 && at === undefined;
+  return isPlain ? usage : { ...usage, details: { calibrate: calibrate && step === 0, step, model, cacheWriteTokens, refused, ...timeOfCall(at) } };
+}
+
+function timeOfCall(at: string | undefined): { atMs?: number } {
+  if (at === undefined) return {};
+  const atMs = parseTime(at) ?? -1;
+  if (atMs < 0) throw invalid('at', 'at must be a time from 1970 on, with its zone: 2026-01-05T09:30:00Z.');
+  return { atMs };
 }
 
 export function encodeClaimToken(token: Uint8Array): string {

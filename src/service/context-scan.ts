@@ -197,9 +197,18 @@ export class GroupTerms {
     }
   }
 
+  /** Whether a context has all terms. */
+  has(id: string): boolean {
+    return this.hasTerm(id, this.rarest) && this.hasOthers(id);
+  }
+
   /** Whether a context has the other terms too. */
   hasOthers(id: string): boolean {
-    return this.others.every(({ term, contexts }) => contexts?.includes(id) ?? this.rows.get(this.group, 'metadata', term, id) !== undefined);
+    return this.others.every((term) => this.hasTerm(id, term));
+  }
+
+  private hasTerm(id: string, { term, contexts }: GroupTerms['rarest']): boolean {
+    return contexts?.includes(id) ?? this.rows.get(this.group, 'metadata', term, id) !== undefined;
   }
 }
 

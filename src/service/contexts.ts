@@ -172,7 +172,7 @@ export class ContextService {
     const commandFormat = await this.options.commandFormat(deadline);
     const type = commandFormat >= SAVINGS_FORMAT ? 'model_call' : 'usage';
     if (report.details !== undefined && commandFormat < FLOOR_FORMAT) {
-      throw new ApiError('invalid_request', 'calibrate, refused, step, model and cache_write_tokens need a newer version on every node. Finish the upgrade first.');
+      throw new ApiError('invalid_request', 'calibrate, refused, step, model, at and cache_write_tokens need a newer version on every node. Finish the upgrade first.');
     }
     const { calibration, fixedTokens, changed } = accepted(id, 'usage', await this.propose({ type, context: id, ...report }, 'normal', deadline));
     return { body: Buffer.from(`{"calibration":${calibrationRatio(calibration)},"fixed_tokens":${fixedTokens},"changed":${changed}}\n`) };

@@ -1,5 +1,6 @@
 /** Operations of the API: contexts, their messages, windows and drafts, forks, listing, search and export. Knows neither HTTP nor streams. */
 import type { Attachments } from './attachments.ts';
+import type { Bill } from './bill/bill.ts';
 import type { ContextService } from './contexts.ts';
 import type { DraftService } from './drafts.ts';
 import type { MessageExporter } from './export.ts';
@@ -11,10 +12,12 @@ export type DraftApi = Pick<DraftService, 'open' | 'add' | 'finish' | 'stop' | '
 export type AttachmentApi = Pick<Attachments, 'piece' | 'content' | 'render' | 'renderTail'>;
 export type StoreApi = Omit<ContextService, 'reads' | 'slice' | 'drafts' | 'attachments'> & { readonly drafts: DraftApi; readonly attachments: AttachmentApi };
 export type ListingApi = Pick<Listing, 'page'>;
+export type BillApi = Pick<Bill, 'page'>;
 export type SearchApi = Pick<Search, 'page'>;
 export type TenantApi = Pick<Tenants, 'assertSupported' | 'count' | 'erase'>;
 export type ExportApi = Pick<MessageExporter, 'open'>;
 export { withTextsAndLinks } from './attachments.ts';
+export { Bill } from './bill/bill.ts';
 export { ContextService } from './contexts.ts';
 export { parseCostsCursor } from './costs.ts';
 export { MessageExporter } from './export.ts';

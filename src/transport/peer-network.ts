@@ -20,6 +20,8 @@ export const RequestKind = {
   history: 8,
   /** The contexts of a tenant in some groups. */
   census: 9,
+  /** Sums of the model calls in some groups. */
+  costs: 10,
 } as const;
 export type RequestKind = (typeof RequestKind)[keyof typeof RequestKind];
 

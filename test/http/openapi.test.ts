@@ -50,7 +50,7 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
     'getClusterHistory', 'getContext', 'getConversation', 'getItem', 'getMessage', 'getMessageById', 'getMessages', 'getTail', 'getWindow', 'listCompactions',
     'listContexts', 'listCosts', 'listDrafts', 'listItems', 'live', 'metrics', 'openDraft', 'patchMetadata', 'ping', 'putContext', 'ready',
     'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'rewindMessages',
-    'searchMessages', 'searchRecent', 'stopDraft', 'transferGroup', 'undrainNode', 'updateConversation',
+    'searchMessages', 'searchRecent', 'stopDraft', 'sumCosts', 'transferGroup', 'undrainNode', 'updateConversation',
   ]);
 });
 

@@ -15,7 +15,9 @@ import { isDeepStrictEqual } from 'node:util';
 import type { FastifyInstance } from 'fastify';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';
 import { MessageExporter } from '../../src/service/export.ts';
-import { Listing, RecentContexts, Tenants } from '../../src/service/index.ts';
+import { Bill, Listing, RecentContexts, Tenants } from '../../src/service/index.ts';
+import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
+import type { OwnPrices } from '../../src/config/prices-file.ts';
 import { startApp } from '../support/http-double.ts';
 import { Mesh, until } from '../support/mesh.ts';
 
@@ -92,7 +94,7 @@ export async function play(app: FastifyInstance, id: string, table: string, head
 }
 
 /** One node with all groups, until the tests of the file have ended. */
-export async function startApi() {
+export async function startApi({ env = {}, prices = new Map() as OwnPrices } = {}) {
   const groups = Array.from({ length: 256 }, (_, group) => group);
   const timeoutMs = 60_000;
   const mesh = await Mesh.start(1, { groups, timeoutMs, now: () => clock.now });
@@ -102,10 +104,19 @@ export async function startApi() {
   const recent = new RecentContexts(rows);
   machine.subscribe({ applied: (...change) => recent.applied(...change) });
   const { app } = await startApp(
-    { FASTPACA_REQUEST_TIMEOUT_MS: `${timeoutMs}` },
+    { FASTPACA_REQUEST_TIMEOUT_MS: `${timeoutMs}`, ...env },
     {
       store,
       listing: new Listing({ rows, recent, router, network, timeoutMs }),
+      bill: new Bill({
+        rows,
+        router,
+        network,
+        timeoutMs,
+        prices,
+        commandFormat: () => COMMAND_FORMAT,
+        appliedIndex: (group) => node.host.status(group)?.applied ?? 0,
+      }),
       tenants: new Tenants({ rows, router, network, timeoutMs, purge: (id) => store.purge(id) }),
       exports: new MessageExporter((...query) => store.slice(...query), store.attachments),
       leaders: { self: node.name, leaderOf: (group) => (group === 0 ? null : `of-${group}`) },

@@ -1212,8 +1212,10 @@ export interface operations {
                     tool_tokens?: number;
                     /** Tokens among input_tokens that were written to the prompt cache. */
                     cache_write_tokens?: number;
-                    /** Model of this call. Shown in costs. */
+                    /** Model of this call; absent: that of the context. */
                     model?: string;
+                    /** Time of the call, in RFC 3339; absent or in the future: now. */
+                    at?: string;
                     /** false: a bill only, which says nothing about the size of the window; absent: true. */
                     calibrate?: boolean;
                     /** true: the provider refused the window as too long, and input_tokens is the size that its error names. The next window fits. It is no bill. */
@@ -1236,6 +1238,75 @@ export interface operations {
                         /** Tokens that the provider adds to every window: tool definitions, templates. */
                         fixed_tokens: number;
                         changed: boolean;
+                    };
+                };
+            };
+        };
+    };
+    sumCosts: {
+        parameters: {
+            query?: {
+                /** day, model, context or metadata.KEY. */
+                by?: string;
+                /** Only at or after this time: RFC 3339, or a day in UTC. */
+                since?: string;
+                /** Only before this time. */
+                until?: string;
+                /** Only contexts whose id starts with it. */
+                prefix?: string;
+                /** Only contexts with this metadata, as in a listing. */
+                "metadata.KEY"?: string;
+                /** Rows of a page; a limit above 10000 counts as 10000. */
+                limit?: number;
+                /** next_cursor of the previous page; absent: the first page. */
+                cursor?: string;
+                /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** Done. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        rows: {
+                            /** UTC day, model, context id or metadata value; null for calls without one. */
+                            key: string | null;
+                            calls: number;
+                            /** With cached_tokens and cache_write_tokens. */
+                            input_tokens: number;
+                            cached_tokens: number;
+                            cache_write_tokens: number;
+                            output_tokens: number;
+                            /** null if one of the calls has no price. */
+                            usd: number | null;
+                            /** Of the calls that have a price. */
+                            priced_usd: number;
+                            unpriced_calls: number;
+                        }[];
+                        total: {
+                            calls: number;
+                            /** With cached_tokens and cache_write_tokens. */
+                            input_tokens: number;
+                            cached_tokens: number;
+                            cache_write_tokens: number;
+                            output_tokens: number;
+                            /** null if one of the calls has no price. */
+                            usd: number | null;
+                            /** Of the calls that have a price. */
+                            priced_usd: number;
+                            unpriced_calls: number;
+                        };
+                        /** At most 100. */
+                        unpriced_models: string[];
+                        next_cursor: string | null;
                     };
                 };
             };

@@ -1,8 +1,8 @@
 /** The client: contexts by their ids, and the calls for several of them. */
 import { Context, contextPath } from './context.ts';
-import { pages } from './pages.ts';
+import { metadataFilters, pages } from './pages.ts';
 import { pause, Transport, type Call, type ClientOptions } from './transport.ts';
-import type { Access, CallOptions, ContextEntry, ContextsQuery, EraseQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
+import type { Access, Bill, BillQuery, CallOptions, ContextEntry, ContextsQuery, EraseQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
 
 /** The address and the key come from the options, or from FASTPACA_URL and FASTPACA_API_KEY. */
 export function createClient(options: ClientOptions = {}): Client {
@@ -35,6 +35,11 @@ export class Client {
   /** Searches the text of archived messages, best matches first. */
   search(text: string, query: SearchQuery = {}): AsyncGenerator<SearchResult, void> {
     return pages(this.#transport, '/search', 'results', query, { q: text });
+  }
+
+  /** A page of sums of the model calls in all contexts, with their price: `{ by: 'metadata.user_id', since: '2026-01-01' }`. */
+  async costs({ signal, metadata, ...query }: BillQuery = {}): Promise<Bill> {
+    return this.#transport.send({ path: '/costs', query: { ...query, ...metadataFilters(metadata) }, signal });
   }
 
   /**

@@ -7,10 +7,7 @@ const PAGE_MAX = 1000;
 
 /** All entries, or the first `limit`. `name`: the list in the answer. */
 export async function* pages<T>(transport: Transport, path: string, name: string, { signal, metadata = {}, limit = Infinity, ...rest }: ContextsQuery | SearchQuery, more: Call['query'] = {}): AsyncGenerator<T, void> {
-  const filters = Object.entries(metadata).map(([key, value]) => [`metadata.${key}`, value]);
-  // A query would leave it out, and show the conversations of all users.
-  for (const [filter, value] of filters) if (value == null) throw new TypeError(`The filter ${filter} is ${value}. Pass a value, or leave the filter out.`);
-  const query: Call['query'] = { ...rest, ...more, ...Object.fromEntries(filters) };
+  const query: Call['query'] = { ...rest, ...more, ...metadataFilters(metadata) };
   for (let cursor: string | null | undefined, left = limit; cursor !== null && left > 0; ) {
     const page: { readonly next_cursor: string | null } & Record<string, unknown> = await transport.send({ path, query: { ...query, limit: Math.min(left, PAGE_MAX), cursor }, signal });
     const entries = page[name] as readonly T[];
@@ -18,4 +15,11 @@ export async function* pages<T>(transport: Transport, path: string, name: string
     left -= entries.length;
     cursor = page.next_cursor;
   }
+}
+
+export function metadataFilters(metadata: ContextsQuery['metadata'] = {}): Call['query'] {
+  const filters = Object.entries(metadata).map(([key, value]) => [`metadata.${key}`, value]);
+  // A query would leave it out, and show the conversations of all users.
+  for (const [filter, value] of filters) if (value == null) throw new TypeError(`The filter ${filter} is ${value}. Pass a value, or leave the filter out.`);
+  return Object.fromEntries(filters);
 }

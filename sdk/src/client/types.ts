@@ -148,6 +148,11 @@ type Filter = { readonly metadata?: Readonly<Record<string, string | number | bo
 type ListQuery<O extends keyof operations> = CallOptions & Filter & Omit<QueryOf<O>, 'metadata.KEY' | 'cursor' | 'q'>;
 export interface ContextsQuery extends ListQuery<'listContexts'> {}
 export interface SearchQuery extends ListQuery<'searchMessages'> {}
+export interface BillQuery extends CallOptions, Filter, Omit<QueryOf<'sumCosts'>, 'metadata.KEY' | 'by'> {
+  /** Default: `day`. */
+  readonly by?: 'day' | 'model' | 'context' | `metadata.${string}` | undefined;
+}
+export interface Bill extends AnswerOf<'sumCosts', 200> {}
 /** At least one filter; all must hold. One that is `undefined` or empty is refused. */
 export interface EraseQuery extends CallOptions {
   /** Top-level fields, as in a listing. */

@@ -100,6 +100,7 @@ function decide(rows: Rows, stampMs: number, command: Command, { header, format 
   if (command.type === 'draft_finish') return finishDraft(target, command);
   if (command.type === 'draft_end') return endDraft(target, command);
   if (command.type === 'tombstone') return tombstone(target);
+  if (command.type === 'model_call' && header.rules !== undefined) return reportUsage(target, command);
   if (header.status !== 'active') return refuse('context_tombstoned');
   switch (command.type) {
     case 'put':

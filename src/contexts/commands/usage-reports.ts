@@ -25,12 +25,18 @@ const SHARE_MIN = 4;
 export function reportUsage(target: Target, { type, version, inputTokens, outputTokens, cachedTokens, toolTokens, details }: CommandOf<'usage' | 'model_call'>): Outcome {
   const isValid = inputTokens >= 1 && Math.max(inputTokens, outputTokens) <= USAGE_TOKENS_MAX && Math.max(toolTokens, cachedTokens + (details?.cacheWriteTokens ?? 0)) <= inputTokens;
   if (!isValid) return refuse('invalid_command');
-  const view = windowAt(target.rows, target.context, version);
+  const { rows, context, header } = target;
+  const isBilled = type === 'model_call' && details?.refused !== true;
+  const sent = windowAt(rows, context, version);
+  // A call was paid, even if its window is in the archive by now or its context has ended.
+  const isBillOnly = isBilled && header.rules !== undefined && (header.status !== 'active' || (sent !== null && 'code' in sent));
+  if (header.status !== 'active' && !isBillOnly) return refuse('context_tombstoned');
+  const view = isBillOnly ? windowAt(rows, context, version, false) : sent;
   if (view === null) return refuse('context_not_found');
   if ('code' in view) return answer({ ok: false, ...view });
   const usage: Usage = { version, inputTokens, outputTokens, cachedTokens, toolTokens, ...(details === undefined ? {} : { details }) };
-  const outcome = calibrate(target, view, usage);
-  return type === 'model_call' && details?.refused !== true ? withCall(outcome, target, { usage, view }) : outcome;
+  const outcome = isBillOnly ? answerWith(header, false) : calibrate(target, view, usage);
+  return isBilled ? withCall(outcome, target, { usage, view }) : outcome;
 }
 
 function calibrate(target: Target, view: WindowView, lastUsage: Usage): Outcome {

@@ -53,7 +53,8 @@ const CALL_DETAILS = record({
   /** The provider refused the window as too long: a size only, no bill. */
   refused: BOOL,
 });
-export const USAGE = withOptional(BASE_USAGE, 'details', CALL_DETAILS);
+/** `atMs`: time of the call, if the client gives it. */
+export const USAGE = withOptional(BASE_USAGE, 'details', withOptional(CALL_DETAILS, 'atMs', UINT));
 export interface Usage extends ValueOf<typeof USAGE> {}
 
 export function sameUsage(a: Usage, b: Usage): boolean {

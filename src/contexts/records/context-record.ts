@@ -148,8 +148,15 @@ function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly p
   return withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
 }
 
-/** `pace`: only under a policy with `cache`. `costKeys`: only after a `model_call` (costs.ts). */
-const HEADER = withTrailing(withOptionals(BASE_HEADER), 'costKeys', record({ from: UINT, end: UINT }));
+const CALL_MARKS = record({
+  /** No call is newer. */
+  reportedAt: UINT,
+  /** The archive has the calls below this key. */
+  archivedKey: UINT,
+});
+
+/** `pace`: only under a policy with `cache`. `costKeys`: only after a `model_call` (model-calls.ts). `callMarks`: only with them, from FLOOR_FORMAT on. */
+const HEADER = withTrailing(withTrailing(withOptionals(BASE_HEADER), 'costKeys', record({ from: UINT, end: UINT })), 'callMarks', CALL_MARKS);
 export interface ContextHeader extends ValueOf<typeof HEADER> {}
 export const { encode: encodeHeader, decode: decodeHeader } = row(HEADER);
 export type ListedHeader = Pick<ContextHeader, keyof typeof LISTED>;

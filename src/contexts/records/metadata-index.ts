@@ -71,14 +71,18 @@ function storedTerms(tenant: string, metadata: Uint8Array | null): ReadonlySet<s
 }
 
 function termsOf(metadata: Uint8Array | null): ReadonlySet<string> {
-  const terms = new Set<string>();
+  return new Set([...indexedFields(metadata)].flatMap(([key, value]) => metadataTerm(key, value) ?? []));
+}
+
+/** The fields that filters match, with their values as text. */
+export function indexedFields(metadata: Uint8Array | null): ReadonlyMap<string, string> {
+  const fields = new Map<string, string>();
   for (const [key, value] of fieldsOf(metadata)) {
     if (typeof value !== 'string' && typeof value !== 'number' && typeof value !== 'boolean') continue;
-    const term = metadataTerm(key, String(value));
-    if (term !== null) terms.add(term);
-    if (terms.size === TERMS_MAX) break;
+    if (key.length + String(value).length <= TERM_LENGTH_MAX) fields.set(key, String(value));
+    if (fields.size === TERMS_MAX) break;
   }
-  return terms;
+  return fields;
 }
 
 function fieldsOf(metadata: Uint8Array | null): [string, unknown][] {

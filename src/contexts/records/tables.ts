@@ -28,7 +28,7 @@ export type Table =
   | 'draftChunk' // key draft id/row number
   | 'attachment' // key SHA-256; '' lists those that wait for their message (attachments.ts)
   | 'attachmentPiece' // key SHA-256/piece
-  | 'cost' // key within the header's costKeys. Reported model calls and their sums (costs.ts)
+  | 'cost' // key within the header's costKeys. Reported model calls and their sums (model-calls.ts)
   | 'metadata'; // the context is a term, the key '' or the id of a context that has it (metadata-index.ts)
 export type RowKey = number | string;
 

@@ -216,9 +216,9 @@ export function windowNow(rows: Rows, context: string): WindowView | null {
 
 /**
  * The window at `version`; null when there is no such context. A version inside one append was never the newest: its window
- * is shown as if the append had ended there, before the policy ran.
+ * is shown as if the append had ended there, before the policy ran. Unless `needsSums`, a trimmed version gets the sums of a later one.
  */
-export function windowAt(rows: Rows, context: string, version: number): WindowView | NotKept | null {
+export function windowAt(rows: Rows, context: string, version: number, needsSums = true): WindowView | NotKept | null {
   const header = rows.header(context);
   if (!isVisible(header)) return null;
   if (version === header.version) return windowNow(rows, context);
@@ -230,7 +230,7 @@ export function windowAt(rows: Rows, context: string, version: number): WindowVi
   const last = cuts.at(next - 1);
   const { window: grown, lastSeq } = windowBefore(cuts.at(next), header, version);
   const sums = version === last?.version ? { tokens: last.tokensAfter, count: last.countAfter } : grownSums(rows, context, version, lastSeq);
-  if (sums === null) return notKept;
+  if (sums === null && needsSums) return notKept;
   const window: WindowState = { ...grown, ...sums, excluded: within(grown.excluded, grown.firstSeq, lastSeq + 1) };
   return { version, window, lastSeq, leadingSeq: Math.min((cuts.at(next) ?? header).leadingSeq, lastSeq), settings, rulesSince: rulesSince(header) };
 }

@@ -2,36 +2,10 @@
  * Cause of a miss of the prompt cache, from two successive model calls and the cuts between them.
  * It reads no messages, which may have been archived or erased.
  */
-import { CALIBRATION_ONE, USAGE } from '../records/budget.ts';
-import { BOOL, oneOf, record, UINT, type ValueOf } from '../../base/codec.ts';
+import { CALIBRATION_ONE } from '../records/budget.ts';
+import { MISS_CAUSES, type Miss, type MissCause, type ModelCall } from '../records/model-calls.ts';
 import { isEdit, type CutKind, type Cuts } from '../records/window-history.ts';
 
-/** Rows store positions in this list: append only. */
-export const MISS_CAUSES = ['first', 'expired', 'compact', 'cut', 'edit'] as const;
-export type MissCause = (typeof MISS_CAUSES)[number];
-
-/** A usage report, with the window and the settings of its version. */
-export const MODEL_CALL = record({
-  usage: USAGE,
-  stampMs: UINT,
-  lastSeq: UINT,
-  /** Of the stored window. */
-  countedTokens: UINT,
-  stableSinceVersion: UINT,
-  /** The budget left out messages of the stored window. */
-  isTruncated: BOOL,
-  calibration: UINT,
-  ttlSeconds: UINT,
-});
-export interface ModelCall extends ValueOf<typeof MODEL_CALL> {}
-
-export const MISS = record({
-  /** null: only new messages were paid. */
-  cause: oneOf<MissCause | null>(null, ...MISS_CAUSES),
-  /** Missed tokens beyond those of new messages. */
-  extraTokens: UINT,
-});
-export interface Miss extends ValueOf<typeof MISS> {}
 const NO_MISS: Miss = { cause: null, extraTokens: 0 };
 
 /** Providers cache whole blocks, so a hit may end this far before the end of the last prompt. */

@@ -1,63 +1,22 @@
-/**
- * The table `cost`: reported model calls in the order of their versions, and their sums.
- *
- * The header has the range of the keys, so no lookup asks for a missing row. The first row has the
- * sums. `clear` empties the range, and the erasure deletes the rows below it.
- */
-import { firstWhere } from '../../base/binary-search.ts';
+/** Stores reported model calls with their misses of the prompt cache, and lists them. */
 import { countedBudget, sameUsage, type Usage } from '../records/budget.ts';
 import { pricesOf } from './cache-cuts.ts';
-import { MISS, MISS_CAUSES, missOf, MODEL_CALL, type ModelCall } from './cache-misses.ts';
-import { list, record, row, UINT, type ValueOf } from '../../base/codec.ts';
+import { missOf } from './cache-misses.ts';
+import {
+  CALL_ROW,
+  CostRows,
+  LATER_CALLS_MAX,
+  MISS_CAUSES,
+  NO_CALLS,
+  SUMS_ROW,
+} from '../records/model-calls.ts';
+import type { CallCost, CostSum, ModelCall } from '../records/model-calls.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
 import type { Rows, Write } from '../records/tables.ts';
 import { Cuts, type WindowView } from '../records/window-history.ts';
 
-const CALL_COST = record({ call: MODEL_CALL, miss: MISS });
-export interface CallCost extends ValueOf<typeof CALL_COST> {}
-const CALL_ROW = row(CALL_COST);
-
-const SUM = record({ calls: UINT, input: UINT, cached: UINT, output: UINT, extra: UINT });
-export interface CostSum extends ValueOf<typeof SUM> {}
-/** The sum of all calls, then one for each of MISS_CAUSES. */
-const SUMS_ROW = row(list(SUM));
-const ZERO: CostSum = { calls: 0, input: 0, cached: 0, output: 0, extra: 0 };
-const NO_SUMS = [ZERO, ...MISS_CAUSES.map(() => ZERO)];
-
-/** Rows that a late report moves. One that comes after more later calls is not stored. */
-export const LATER_CALLS_MAX = 256;
 /** Lifetime of the prompt cache under a policy without `cache`. */
 const TTL_SECONDS_DEFAULT = 300;
-
-class CostRows {
-  readonly sumsKey: number;
-  /** Keys of the calls, without `end`. */
-  readonly first: number;
-  readonly end: number;
-  readonly #get: (key: number) => Uint8Array;
-
-  constructor(rows: Rows, context: string) {
-    const { from = 0, end = 0 } = rows.header(context)?.costKeys ?? {};
-    this.sumsKey = from;
-    this.first = from + 1;
-    this.end = Math.max(end, this.first);
-    this.#get = (key) => rows.get('cost', context, key) ?? new Uint8Array();
-  }
-
-  at(key: number): CallCost | null {
-    return key < this.first || key >= this.end ? null : CALL_ROW.decode(this.#get(key));
-  }
-
-  sums(): readonly CostSum[] {
-    return (this.first < this.end ? SUMS_ROW.decode(this.#get(this.sumsKey)) : null) ?? NO_SUMS;
-  }
-
-  /** Key of the first call with at least this version. */
-  keyOf(version: number): number {
-    const isReached = (key: number): boolean => (this.at(key)?.call.usage.version ?? 0) >= version;
-    return firstWhere(this.first, this.end, isReached);
-  }
-}
 
 /** Adds the rows of a call to the outcome of its report. `view`: the window that was sent. */
 export function withCall(
@@ -70,8 +29,11 @@ export function withCall(
   if (place === null) return outcome;
   const [next, ...rest] = place.later;
   // A call that is reported late was still made before the next one.
-  const call = {
-    ...callOf(usage, view, Math.min(stampMs, next?.call.stampMs ?? stampMs)),
+  const madeMs = Math.min(stampMs, usage.details?.atMs ?? next?.call.stampMs ?? stampMs);
+  const isCurrent = header.rules !== undefined;
+  const call: ModelCall = {
+    ...callOf(usage, view, madeMs),
+    ...(isCurrent && !usage.details?.model ? { contextModel: view.settings.model } : {}),
     ttlSeconds: pricesOf(view.settings, header.rules)?.ttlSeconds ?? TTL_SECONDS_DEFAULT,
   };
   const cuts = new Cuts(rows, context);
@@ -86,10 +48,16 @@ export function withCall(
   const key = stored.end - place.later.length;
   const writes = [...changed, ...rest].map((cost, i) => write(key + i, CALL_ROW.encode(cost)));
   const costKeys = { from: stored.sumsKey, end: stored.end + 1 };
+  const { reportedAt = 0, archivedKey = 0 } = header.callMarks ?? {};
+  const callMarks = {
+    reportedAt: Math.max(reportedAt, stampMs),
+    archivedKey: Math.min(archivedKey, key),
+  };
+  const hasMarks = isCurrent || header.callMarks !== undefined;
   return {
     ...outcome,
     writes: [...outcome.writes, ...writes, write(stored.sumsKey, SUMS_ROW.encode(sums))],
-    header: { ...(outcome.header ?? header), costKeys },
+    header: { ...(outcome.header ?? header), costKeys, ...(hasMarks ? { callMarks } : {}) },
   };
 }
 
@@ -103,12 +71,18 @@ function placeOf(
   for (let back = 0; back <= LATER_CALLS_MAX; back++) {
     const cost = stored.at(stored.end - 1 - back);
     if (cost === null) break;
-    if (sameUsage(cost.call.usage, usage)) return null;
+    if (isSameCall(cost.call.usage, usage)) return null;
     if (cost.call.usage.version > usage.version) later.unshift(cost);
     else previous ??= cost.call;
     if (cost.call.usage.version < usage.version) break;
   }
   return later.length > LATER_CALLS_MAX ? null : { previous, later };
+}
+
+/** A report without a model may repeat one with it. */
+function isSameCall(a: Usage, b: Usage): boolean {
+  const [one, other] = [a.details?.model, b.details?.model];
+  return sameUsage(a, b) && (!one || !other || one === other);
 }
 
 function callOf(usage: Usage, view: WindowView, stampMs: number): Omit<ModelCall, 'ttlSeconds'> {
@@ -165,6 +139,6 @@ export function listCosts(rows: Rows, context: string, query: CostsQuery): Costs
   const calls = Array.from({ length: query.limit }, (_, i) => stored.at(from + i) ?? []).flat();
   const version = stored.at(end)?.call.usage.version;
   const next = version === undefined ? null : { version, skip: end - stored.keyOf(version) };
-  const [total = ZERO, ...byCause] = stored.sums();
+  const [total = NO_CALLS, ...byCause] = stored.sums();
   return { calls, next, total, byCause };
 }

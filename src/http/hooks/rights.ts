@@ -27,6 +27,7 @@ const CLUSTER = { on: 'cluster', rights: ['admin'] } as const;
 const SPECIAL: Readonly<Record<string, Partial<Call>>> = {
   listContexts: { on: 'prefix' },
   eraseContexts: { on: 'prefix' },
+  sumCosts: { on: 'prefix' },
   searchMessages: { on: 'prefix' },
   searchRecent: { on: 'prefix' },
   createConversation: { ...APPEND, on: 'prefix', creates: 'another' },

@@ -13,7 +13,8 @@ const PRICE_MS = { call: 0.3, bodyByte: 0.0001, sentByte: 0.00002 } as const;
 const DEPOSIT_MS = 10;
 const LARGE_KINDS_MAX = 10_000;
 /** Calls that work long for a short answer. */
-const SCANS = /^(listContexts|eraseContexts|searchMessages|searchRecent|findMessages|forkContext)$/;
+const SCANS =
+  /^(listContexts|sumCosts|eraseContexts|searchMessages|searchRecent|findMessages|forkContext)$/;
 
 /** Covers every route registered on `api` afterwards. `waitMs`: longest wait for a share. */
 export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number): void {

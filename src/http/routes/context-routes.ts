@@ -12,7 +12,7 @@ import { TIME_RANGE, timeRangeOf } from './time-range.ts';
 /** Each reads all groups, as a listing does. */
 const ERASURES = { what: 'erasures', running: 8, runningPerClient: 2, waiting: 256, waitingPerClient: 64 };
 const QUERY_BYTES_MAX = 1024;
-const PREFIX = { prefix: { type: 'string', default: '', description: 'Only contexts whose id starts with it.' } } as const;
+export const PREFIX = { prefix: { type: 'string', default: '', description: 'Only contexts whose id starts with it.' } } as const;
 
 export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store, listing, search, tenants, answers, sender, config } = deps;
@@ -197,7 +197,7 @@ function checkFilters(filters: ReadonlyMap<string, string>): [string, string][] 
 }
 
 /** Throws ApiError invalid_request for filters that the index cannot have. */
-function metadataTerms(filters: ReadonlyMap<string, string>): string[] {
+export function metadataTerms(filters: ReadonlyMap<string, string>): string[] {
   return checkFilters(filters).map(([key, value]) => {
     const term = metadataTerm(key, value);
     if (term === null) throw invalid(`metadata.${key}`, `A metadata filter must have at most ${TERM_LENGTH_MAX} characters, key and value together. Longer fields are not indexed.`);
@@ -205,7 +205,7 @@ function metadataTerms(filters: ReadonlyMap<string, string>): string[] {
   });
 }
 
-function storedPrefix(grant: Grant, prefix: string): string {
+export function storedPrefix(grant: Grant, prefix: string): string {
   if (prefix !== '' && (/\p{Cc}/u.test(prefix) || Buffer.byteLength(prefix) > CONTEXT_ID_BYTES_MAX)) {
     throw invalid('prefix', `The query parameter prefix must be the start of a context id: at most ${CONTEXT_ID_BYTES_MAX} bytes without control characters.`);
   }

@@ -1,8 +1,11 @@
-/** The call that lists reported model calls with their misses of the prompt cache. */
-import { MISS_CAUSES } from '../../contexts/index.ts';
-import { closed } from '../../ingest/index.ts';
+/** The calls that sum reported model calls, and list those of one context. */
+import type { Grant } from '../../access/index.ts';
+import { scopeWithin } from '../../base/rights.ts';
+import { MISS_CAUSES, storedId } from '../../contexts/index.ts';
+import { closed, invalid, shorten } from '../../ingest/index.ts';
 import { parseCostsCursor } from '../../service/index.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
+import { metadataTerms, PREFIX, storedPrefix } from './context-routes.ts';
 import {
   CONSISTENCY,
   CONTEXT,
@@ -10,9 +13,11 @@ import {
   CURSOR,
   instant,
   LIMIT,
+  listOf,
   pageSize,
   READ_ERRORS,
 } from './schemas.ts';
+import { TIME_RANGE, timeRangeOf } from './time-range.ts';
 
 const TOKENS = {
   input_tokens: count,
@@ -43,10 +48,88 @@ const COSTS = closed({
   next_cursor: { type: ['string', 'null'] },
 });
 
+const ROWS_DEFAULT = 100;
+const ROWS_MAX = 10_000;
+const PRICED_SUM = {
+  calls: count,
+  input_tokens: { ...count, description: 'With cached_tokens and cache_write_tokens.' },
+  cached_tokens: count,
+  cache_write_tokens: count,
+  output_tokens: count,
+  usd: { type: ['number', 'null'], description: 'null if one of the calls has no price.' },
+  priced_usd: { type: 'number', description: 'Of the calls that have a price.' },
+  unpriced_calls: count,
+} as const;
+const KEY = {
+  type: ['string', 'null'],
+  description: 'UTC day, model, context id or metadata value; null for calls without one.',
+} as const;
+const BILL = closed({
+  rows: listOf(closed({ key: KEY, ...PRICED_SUM })),
+  total: closed(PRICED_SUM),
+  unpriced_models: { ...listOf({ type: 'string' }), description: 'At most 100.' },
+  next_cursor: { type: ['string', 'null'] },
+});
+
 export function mountCostRoutes(
   api: Api,
-  { store, answers, sender, clientOf }: ApiRouteDeps,
+  { store, bill, answers, sender, clientOf }: ApiRouteDeps,
 ): void {
+  const sumCosts = operation({
+    id: 'sumCosts',
+    summary: 'Sum the model calls of all contexts that the caller may read',
+    description: 'The costliest row first, days in order. total covers all pages.',
+    query: {
+      by: {
+        type: 'string',
+        default: 'day',
+        description: 'day, model, context or metadata.KEY.',
+      },
+      ...TIME_RANGE,
+      ...PREFIX,
+      'metadata.KEY': {
+        type: 'string',
+        description: 'Only contexts with this metadata, as in a listing.',
+      },
+      limit: {
+        type: 'integer',
+        minimum: 1,
+        default: ROWS_DEFAULT,
+        description: `Rows of a page; a limit above ${ROWS_MAX} counts as ${ROWS_MAX}.`,
+      },
+      ...CURSOR,
+      ...CONSISTENCY,
+    },
+    success: { 200: BILL },
+    errors: [
+      'invalid_request',
+      'unauthorized',
+      'rate_limited',
+      'overloaded',
+      'raft_unavailable',
+      'timeout',
+      'internal',
+    ],
+  });
+  api.get('/costs', { schema: sumCosts }, async (request, reply) => {
+    const { by, prefix, limit, cursor, consistency, 'metadata.KEY': metadata } = request.query;
+    const { grant } = request;
+    if (!/^(day|model|context|metadata\..+)$/s.test(by)) {
+      throw invalid(
+        'by',
+        `The query parameter by is ${JSON.stringify(shorten(by))}. It must be day, model, context or metadata.KEY, such as metadata.user_id.`,
+      );
+    }
+    const terms = metadataTerms(metadata).map((term) => storedId(grant.tenant, term));
+    const filter = { ...storedScope(grant, prefix), terms, ...timeRangeOf(request.query) };
+    const query = { by, filter, limit: Math.min(limit, ROWS_MAX), cursor, consistency };
+    const answer = await answers.hold(request, reply, async (client) => ({
+      body: await bill.page(query, client),
+      appliedIndex: null,
+    }));
+    return sender.sendRead(reply, answer);
+  });
+
   const listCosts = operation({
     id: 'listCosts',
     summary: 'List reported model calls and their cache misses, oldest first',
@@ -68,4 +151,15 @@ export function mountCostRoutes(
     const read = () => store.costs(request.params.id, query, consistency, () => clientOf(request));
     return sender.sendRead(reply, await answers.hold(request, reply, read));
   });
+}
+
+/** The caller's contexts that begin with `asked`. Throws ApiError forbidden if it has none. */
+function storedScope(grant: Grant, asked: string): Record<'prefixes' | 'ids', string[]> {
+  const { prefixes, ids } = scopeWithin(grant, asked);
+  const own = prefixes.length + ids.length === 0 ? [asked] : prefixes;
+  return {
+    prefixes: own.map((prefix) => storedPrefix(grant, prefix)),
+    // A credential may name such an id, which would be the stored one of another tenant.
+    ids: ids.filter((id) => !/\p{Cc}/u.test(id)).map((id) => storedId(grant.tenant, id)),
+  };
 }

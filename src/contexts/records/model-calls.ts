@@ -1,0 +1,107 @@
+/**
+ * The table `cost`: reported model calls in the order of their versions, and their sums.
+ *
+ * The header has the range of the keys, so no lookup asks for a missing row. The first row has the
+ * sums. `clear` empties the range, and the erasure deletes the rows below it.
+ */
+import { firstWhere } from '../../base/binary-search.ts';
+import { BOOL, list, oneOf, record, row, STRING, UINT, withOptional } from '../../base/codec.ts';
+import type { ValueOf } from '../../base/codec.ts';
+import { USAGE } from './budget.ts';
+import type { ContextHeader } from './context-record.ts';
+import type { Rows } from './tables.ts';
+import { revisionAt } from './window-history.ts';
+
+/** Rows store positions in this list: append only. */
+export const MISS_CAUSES = ['first', 'expired', 'compact', 'cut', 'edit'] as const;
+export type MissCause = (typeof MISS_CAUSES)[number];
+
+/** A usage report, with the window and the settings of its version. */
+const BASE_CALL = record({
+  usage: USAGE,
+  stampMs: UINT,
+  lastSeq: UINT,
+  /** Of the stored window. */
+  countedTokens: UINT,
+  stableSinceVersion: UINT,
+  /** The budget left out messages of the stored window. */
+  isTruncated: BOOL,
+  calibration: UINT,
+  ttlSeconds: UINT,
+});
+/** `contextModel`: from FLOOR_FORMAT on, if the report names no model. */
+const MODEL_CALL = withOptional(BASE_CALL, 'contextModel', STRING, 1);
+export interface ModelCall extends ValueOf<typeof MODEL_CALL> {}
+
+const MISS = record({
+  /** null: only new messages were paid. */
+  cause: oneOf<MissCause | null>(null, ...MISS_CAUSES),
+  /** Missed tokens beyond those of new messages. */
+  extraTokens: UINT,
+});
+export interface Miss extends ValueOf<typeof MISS> {}
+
+const CALL_COST = record({ call: MODEL_CALL, miss: MISS });
+export interface CallCost extends ValueOf<typeof CALL_COST> {}
+export const CALL_ROW = row(CALL_COST);
+
+const SUM = record({ calls: UINT, input: UINT, cached: UINT, output: UINT, extra: UINT });
+export interface CostSum extends ValueOf<typeof SUM> {}
+/** The sum of all calls, then one for each of MISS_CAUSES. */
+export const SUMS_ROW = row(list(SUM));
+export const NO_CALLS: CostSum = { calls: 0, input: 0, cached: 0, output: 0, extra: 0 };
+const NO_SUMS = [NO_CALLS, ...MISS_CAUSES.map(() => NO_CALLS)];
+
+/**
+ * Rows that a late report moves; all earlier ones are final. One that comes after more later calls
+ * is not stored.
+ */
+export const LATER_CALLS_MAX = 256;
+
+/** Key of the first call that the archive may lack; the end of the keys if it has all. */
+export function unarchivedCallKey({ costKeys, callMarks }: ContextHeader): number {
+  const { from = 0, end = 0 } = costKeys ?? {};
+  return Math.min(end, Math.max(from + 1, callMarks?.archivedKey ?? 0));
+}
+
+export class CostRows {
+  readonly sumsKey: number;
+  /** Keys of the calls, without `end`. */
+  readonly first: number;
+  readonly end: number;
+  readonly #rows: Rows;
+  readonly #context: string;
+
+  constructor(rows: Rows, context: string) {
+    const { from = 0, end = 0 } = rows.header(context)?.costKeys ?? {};
+    this.sumsKey = from;
+    this.first = from + 1;
+    this.end = Math.max(end, this.first);
+    this.#rows = rows;
+    this.#context = context;
+  }
+
+  at(key: number): CallCost | null {
+    return key < this.first || key >= this.end ? null : CALL_ROW.decode(this.#get(key));
+  }
+
+  sums(): readonly CostSum[] {
+    return (this.first < this.end ? SUMS_ROW.decode(this.#get(this.sumsKey)) : null) ?? NO_SUMS;
+  }
+
+  /** Key of the first call with at least this version. */
+  keyOf(version: number): number {
+    const isReached = (key: number): boolean => (this.at(key)?.call.usage.version ?? 0) >= version;
+    return firstWhere(this.first, this.end, isReached);
+  }
+
+  /** The model of the report, else that of the context at the time; '' if neither had one. */
+  modelOf({ usage, contextModel }: ModelCall): string {
+    const known = usage.details?.model || contextModel;
+    return known ?? revisionAt(this.#rows, this.#context, usage.version)?.model ?? '';
+  }
+
+  #get(key: number): Uint8Array {
+    return this.#rows.get('cost', this.#context, key) ?? new Uint8Array();
+  }
+}

@@ -1,0 +1,173 @@
+/** GET /v1/costs: sums of model calls over all groups, wherever their replicas are. */
+import { hash } from 'node:crypto';
+import { ApiError } from '../../base/errors.ts';
+import { inTurns } from '../../base/in-turns.ts';
+import type { OwnPrices } from '../../config/prices-file.ts';
+import { FLOOR_FORMAT, indexedFields, plainId } from '../../contexts/index.ts';
+import { FairQueue, type ClientName } from '../../ingest/index.ts';
+import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
+import { readAllGroups, readHostedGroups, type GroupRouter } from '../all-groups.ts';
+import { readCursor, writeCursor } from '../cursor.ts';
+import type { Consistency } from '../queries.ts';
+import { GroupCalls, type CallFilter, type GroupCallsOptions, type Run } from './group-calls.ts';
+import { DAY_MS, NANOS_PER_USD, Prices } from './prices.ts';
+import { Sums, type Part, type RowPosition, type RowsQuery, type Sum } from './sums.ts';
+
+/** The four groupings of one client run together, so that they share their reads. */
+const QUEUE = { what: 'sums of costs', running: 16, runningPerClient: 4 };
+const WAITING = { waiting: 128, waitingPerClient: 32 };
+const GROUPS_AT_ONCE = 4;
+/** A sum may take so many request timeouts. Its wait for leaders takes one. */
+const TIMEOUTS_MAX = 12;
+const METADATA = 'metadata.';
+
+interface BillOptions extends GroupCallsOptions {
+  readonly router: GroupRouter;
+  readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
+  readonly commandFormat: (deadline: number) => number | Promise<number>;
+  readonly prices: OwnPrices;
+  readonly timeoutMs: number;
+}
+
+export interface BillQuery extends Omit<RowsQuery, 'after'> {
+  readonly filter: CallFilter;
+  readonly cursor: string | null;
+  readonly consistency: Consistency;
+}
+
+interface PartQuery extends RowsQuery, Pick<BillQuery, 'filter' | 'consistency'> {
+  readonly client: string;
+  readonly groups: readonly number[];
+}
+
+/** Later pages end where the first did: new calls would move rows across the cursor. */
+type Cursor = RowPosition & { readonly until: number };
+
+export class Bill {
+  readonly #options: BillOptions;
+  readonly #requests: PeerRequests<PartQuery, Part>;
+  readonly #queue = new FairQueue({ ...QUEUE, ...WAITING });
+  #calls: Promise<GroupCalls> | null = null;
+
+  constructor(options: BillOptions) {
+    this.#options = options;
+    this.#requests = new PeerRequests(options.network, RequestKind.costs, (query, timeoutMs) =>
+      this.#partHere(query, performance.now() + timeoutMs),
+    );
+  }
+
+  /** The answer's body. Throws ApiError unless all groups were read. */
+  async page({ cursor, ...query }: BillQuery, client: ClientName): Promise<Buffer> {
+    const { router, timeoutMs, commandFormat } = this.#options;
+    const identity = [query.by, query.filter];
+    const after = cursor === null ? null : readCursor(cursor, identity, isCursor);
+    if ((await commandFormat(performance.now() + timeoutMs)) < FLOOR_FORMAT) {
+      throw new ApiError(
+        'raft_unavailable',
+        'Sums of costs need this version on every node. Finish the upgrade first.',
+      );
+    }
+    const filter = { ...query.filter, until: after?.until ?? query.filter.until };
+    const asked = { ...query, filter, after, client: client() };
+    const deadline = performance.now() + TIMEOUTS_MAX * timeoutMs;
+    const parts = await readAllGroups(router, deadline, {
+      here: (groups) => this.#partHere({ ...asked, groups }, deadline),
+      there: (node, groups, ms) => this.#requests.send(node, { ...asked, groups }, ms),
+    });
+    const sums = new Sums(asked);
+    for (const part of parts) sums.merge(part);
+    const rows = sums.page();
+    const last = rows.length > query.limit ? rows[query.limit - 1] : undefined;
+    const until = after?.until ?? sums.newestMs + 1;
+    const next = last && { key: last.key, nanos: last.nanos, input: last.input, until };
+    const answer = {
+      rows: rows.slice(0, query.limit).map((row) => ({ key: row.key, ...renderSum(row) })),
+      total: renderSum(sums.total),
+      unpriced_models: sums.unpricedModels,
+      next_cursor: next === undefined ? null : writeCursor(next, identity),
+    };
+    return Buffer.from(`${JSON.stringify(answer)}\n`);
+  }
+
+  #partHere(query: PartQuery, deadline: number): Promise<Part> {
+    const { router, timeoutMs } = this.#options;
+    const { groups, consistency, client } = query;
+    const read = (): Promise<Part> => {
+      const barrierEnd = consistency === 'stale' ? null : performance.now() + timeoutMs;
+      return readHostedGroups(router, { groups, deadline: barrierEnd }, () =>
+        this.#sumGroups(query, deadline),
+      );
+    };
+    return this.#queue.run(() => client, read);
+  }
+
+  async #sumGroups(query: PartQuery, deadline: number): Promise<Part> {
+    const { appliedIndex, prices } = this.#options;
+    const { groups, filter, by } = query;
+    const indexes = groups.map((group) => appliedIndex(group));
+    this.#calls ??= Prices.load(prices).then((loaded) => new GroupCalls(this.#options, loaded));
+    const calls = await this.#calls;
+    const filterKey = hash('sha256', JSON.stringify(filter), 'base64');
+    const sums = new Sums(query);
+    await inTurns(groups, GROUPS_AT_ONCE, async (group, i) => {
+      if (performance.now() > deadline) throw tooLong();
+      const runs = await calls.runs(group, { filter, filterKey, minIndex: indexes[i] ?? 0 });
+      const keyOf = keyReader(by, (id) => calls.configOf(group, id)?.metadataText ?? null);
+      let context = '';
+      for (const run of runs) {
+        // Only between contexts, because another group may trim the rows meanwhile.
+        if (run.context !== context) while (calls.isSliceOver) await calls.nextSlice();
+        context = run.context;
+        sums.add(keyOf(run), run);
+        sums.count(run);
+        sums.newestMs = Math.max(sums.newestMs, run.newestMs);
+        if (run.unpriced > 0 && run.model !== '') sums.addUnpriced(run.model);
+      }
+      sums.trim();
+    });
+    return sums.part();
+  }
+}
+
+function keyReader(
+  by: string,
+  metadataOf: (context: string) => Uint8Array | null,
+): (run: Run) => string | null {
+  if (by === 'model') return ({ model }) => model || null;
+  if (by === 'context') return ({ context }) => plainId(context);
+  const keys = new Map<string | number, string | null>();
+  const once = <K extends string | number>(of: K, read: (of: K) => string | null) => {
+    if (!keys.has(of)) keys.set(of, read(of));
+    return keys.get(of) ?? null;
+  };
+  const dayText = (day: number): string => new Date(day * DAY_MS).toISOString().slice(0, 10);
+  const field = by.slice(METADATA.length);
+  const valueOf = (id: string): string | null => indexedFields(metadataOf(id)).get(field) ?? null;
+  return by === 'day' ? ({ day }) => once(day, dayText) : ({ context }) => once(context, valueOf);
+}
+
+function renderSum({ calls, input, cached, written, output, nanos, unpriced }: Sum): object {
+  return {
+    calls,
+    input_tokens: input,
+    cached_tokens: cached,
+    cache_write_tokens: written,
+    output_tokens: output,
+    usd: unpriced > 0 ? null : nanos / NANOS_PER_USD,
+    priced_usd: nanos / NANOS_PER_USD,
+    unpriced_calls: unpriced,
+  };
+}
+
+function isCursor(value: unknown): value is Cursor {
+  const { key, nanos, input, until } = Object(value) as Record<keyof Cursor, unknown>;
+  const hasNumbers = [nanos, input, until].every((field) => typeof field === 'number');
+  return hasNumbers && (key === null || typeof key === 'string');
+}
+
+function tooLong(): ApiError {
+  return new ApiError(
+    'timeout',
+    'Summing the costs took too long. Narrow the time range, or add a prefix or a metadata filter.',
+  );
+}

@@ -1,0 +1,121 @@
+/** GET /v1/costs over a real store: which calls count, and who sees them. */
+import { test } from 'node:test';
+import { SignJWT } from 'jose';
+import { parsePrices } from '../../src/config/prices-file.ts';
+import { HI, play, startApi, talk } from './tables.ts';
+
+const SECRET = 'a-secret-of-the-tests-of-costs-that-is-long';
+const KEY = 'the-key-of-the-operator';
+const dollar = { input_mtok: 1000, output_mtok: 0 };
+const prices = parsePrices({ one: dollar, two: { ...dollar, input_mtok: 2000 } });
+const env = { FASTPACA_JWT_SECRET: SECRET, FASTPACA_API_KEY: KEY };
+const { app } = await startApi({ env, prices });
+
+const table = (id: string, name: string) => (rows: string) =>
+  test(name, () => play(app, id, rows, { authorization: `Bearer ${KEY}` }));
+/** 1,000 tokens of `one` cost a dollar. */
+const call = (fields: string, id = '~', tokens = 1000): string =>
+  `POST ${id}/usage {input_tokens: ${tokens}, calibrate: false, ${fields}} => 200`;
+
+table(
+  'paid',
+  'a paid call counts once, whatever happens to its messages, until a purge',
+)(`
+  POST ~/messages {${talk(4)}, create: {model: one}} => 201
+  ${call('version: 3')}
+  ${call('version: 3')}
+  ${call('version: 3, model: one')}
+  ${call('version: 3, step: 1, model: one')}
+  ${call('version: 3, step: 1, model: two')}
+  ${call('version: 1')}
+  POST ~/usage {version: 4, input_tokens: 5000, refused: true} => 200
+  GET /costs?prefix=paid => 200 total.calls: 4, total.usd: 5, unpriced_models: []
+  DELETE ~/messages/3?erase=true => 200
+  PUT ~/messages/2 {message: ${HI}} => 200
+  POST ~/fork {id: paid-fork} => 201
+  POST ~/rewind {to_seq: 1} => 200
+  POST ~/compact {replacement: [${HI}]} => 200
+  ${call('version: 2')}
+  ${call('version: 3')}
+  DELETE ~ => 204
+  ${call('version: 4')}
+  POST ~/usage {version: 4, input_tokens: 5000, refused: true} => 409
+  POST ~/usage {version: 99, input_tokens: 1} => 400
+  ${call('version: 1', '~-fork')}
+  GET /costs?prefix=paid&by=context => 200 rows.key: [paid, paid-fork], rows.usd: [7, 1]
+  DELETE ~?purge=true => 2xx
+  GET /costs?prefix=paid&by=context => 200 rows.key: [paid-fork], total.calls: 1
+  DELETE ~-fork?purge=true&keep_id=true => 2xx
+  GET /costs?prefix=paid => 200 rows: [], total.calls: 0, total.usd: 0
+`);
+
+table(
+  'days',
+  'a call has the day and the model of its own time',
+)(`
+  POST ~/messages {message: ${HI}, create: {}} => 201
+  ${call('version: 1')}
+  GET /costs?prefix=days&by=model => 200 rows.key: [null], rows.usd: [null], total.unpriced_calls: 1
+  POST ~/messages {message: ${HI}} => 201
+  PUT ~ {model: one} => 200
+  ${call('version: 2')}
+  ${call('version: 2, step: 1, at: "2026-01-01T23:30:00-01:00", model: ours')}
+  wait 86400000
+  PUT ~ {model: two} => 200
+  ${call('version: 2, step: 2, at: "2030-01-01"')}
+  GET /costs?prefix=days => 200 rows.key: ["2026-01-02", "2026-01-05", "2026-01-06"], rows.usd: [null, 3, 2]
+  GET /costs?prefix=days&by=model => 200 rows.key: [two, one, ours], unpriced_models: [ours], total.usd: null, total.priced_usd: 5
+  GET /costs?prefix=days&since=2026-01-05&until=2026-01-06 => 200 total.usd: 3, unpriced_models: []
+  GET /costs?prefix=days&since=2026-01-06T09:30:00Z => 200 total.usd: 2
+  GET /costs?prefix=days&until=2026-01-06T09:30:00Z => 200 total.calls: 3
+  POST ~/usage {version: 1, input_tokens: 1, at: yesterday} => 400 path: at
+  GET /costs?by=week => 400 path: by
+  GET /costs?by=metadata. => 400 path: by
+  GET /costs?since=soon => 400 path: since
+`);
+
+table(
+  'users',
+  'rows by metadata come the costliest first, in pages',
+)(`
+  PUT ~-a {model: one, metadata: {user: 17, plan: pro}} => 201
+  PUT ~-b {model: one, metadata: {user: "17"}} => 201
+  PUT ~-c {model: two, metadata: {user: "=1", plan: pro}} => 201
+  PUT ~-d {model: one, metadata: {user: [1]}} => 201
+  ${['a', 'b', 'd'].map((id) => call('version: 0', `~-${id}`)).join('\n')}
+  ${call('version: 0, cached_tokens: 3, cache_write_tokens: 2, output_tokens: 1', '~-c', 2000)}
+  GET /costs?prefix=users&by=metadata.user => 200 rows.key: ["=1", "17", null], rows.usd: [4, 2, 1]
+  GET /costs?prefix=users&by=metadata.constructor => 200 rows.key: [null]
+  GET /costs?metadata.plan=pro&metadata.user=17&by=context => 200 rows.key: [users-a]
+  GET /costs?metadata.plan=pro => 200 total: {calls: 2, input_tokens: 3000, cached_tokens: 3, cache_write_tokens: 2, output_tokens: 1, usd: 5, priced_usd: 5, unpriced_calls: 0}
+  wait 1000
+  GET /costs?prefix=users&by=context&limit=1 => 200 rows.key: [users-c], total.usd: 7
+  GET /costs?prefix=users&by=context&limit=2&cursor=$next_cursor => 200 rows.key: [users-a, users-b]
+  GET /costs?prefix=users&by=context&limit=1&cursor=$next_cursor => 200 rows.key: [users-d], next_cursor: null
+  GET /costs?prefix=users&by=context&limit=1 => 200
+  GET /costs?prefix=users&by=day&cursor=$next_cursor => 400 path: cursor
+`);
+
+test('a caller gets the sum of its own contexts and tenant', async () => {
+  const as = async (claims: object, rows: string): Promise<void> => {
+    const token = await new SignJWT({ sub: 'u', scope: 'read write', contexts: ['*'], ...claims })
+      .setProtectedHeader({ alg: 'HS256' })
+      .setExpirationTime('1h')
+      .sign(Buffer.from(SECRET));
+    await play(app, 'own', rows, { authorization: `Bearer ${token}` });
+  };
+  const fill = (id: string): string =>
+    `PUT ${id} {model: one, metadata: {a: 1}} => 201\n${call('version: 0', id)}`;
+  await as({}, ['~-a1', '~-b1', '~-c', '~-c2'].map(fill).join('\n'));
+  await as({ tenant: 'acme' }, fill('~-a2'));
+  await as({ tenant: 'acme' }, 'GET /costs?by=context => 200 rows.key: [own-a2]');
+  await as({}, 'GET /costs?by=context&metadata.a=1 => 200 total.calls: 4');
+  await as(
+    { contexts: ['own-a*', 'own-a1', 'own-b*', 'own-c', 'own-none'] },
+    `GET /costs?by=context => 200 rows.key: [own-a1, own-b1, own-c], total.calls: 3
+     GET /costs?by=context&metadata.a=1&prefix=own-c => 200 rows.key: [own-c]
+     GET /costs?metadata.a=2 => 200 total.calls: 0
+     GET /costs?prefix=own-c2 => 403`,
+  );
+  await as({ scope: 'write' }, 'GET /costs => 403');
+});
