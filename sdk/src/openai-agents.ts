@@ -1,13 +1,15 @@
 /** A session of the OpenAI Agents SDK. Loads `@openai/agents` only to compact. */
 import type {
   AgentInputItem, OpenAIResponsesCompactionArgs, OpenAIResponsesCompactionAwareSession, OpenAIResponsesCompactionResult, OpenAIResponsesCompactionSessionOptions,
-  SessionHistoryTransactionArgs, SessionHistoryTransactionAwareSession,
+  RunContext, SessionHistoryTransactionArgs, SessionHistoryTransactionAwareSession,
 } from '@openai/agents';
 import type { Context } from './client/context.ts';
-import { contextOf, usesWindow, type ConversationByContext, type ConversationById } from './adapters/conversation.ts';
+import { contextOf, isWhole, usesWindow, type ConversationByContext, type ConversationById } from './adapters/conversation.ts';
 import { hasCode } from './client/errors.ts';
 import { ifExists, LAYOUT, layoutOf, readHistory, textOf, type HistoryMessage, type Item, type ItemPart } from './adapters/history.ts';
+import { beginBill, billOf, RunBill } from './adapters/openai-agents/run-bill.ts';
 import { saveRest } from './adapters/oversize.ts';
+import type { UsageOptions } from './adapters/usage.ts';
 import type { Message, NewMessage, NewPart, Part } from './client/types.ts';
 
 const TAIL_MAX = 1000;
@@ -18,7 +20,7 @@ const NEVER = 2 ** 52;
 /** Output that the window gives a call without a result. */
 const UNANSWERED = 'No result was recorded for this call.';
 
-export interface SessionOptions extends ConversationById {
+export interface SessionOptions extends ConversationById, UsageOptions {
   /** Compacts long histories with OpenAI's `responses.compact`, by the options of OpenAIResponsesCompactionSession. */
   readonly compaction?: Omit<OpenAIResponsesCompactionSessionOptions, 'underlyingSession' | 'compactionMode'>;
 }
@@ -27,13 +29,11 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
   /** Makes the runner pass its run context to `getItems`. */
   readonly acceptsRunContext = true;
   readonly #context: Context;
-  readonly #compaction: SessionOptions['compaction'];
-  readonly #history: SessionOptions['history'];
+  readonly #options: Pick<SessionOptions, 'history' | 'compaction' | keyof UsageOptions>;
 
-  constructor(options: SessionOptions | (ConversationByContext & Pick<SessionOptions, 'compaction'>)) {
+  constructor(options: SessionOptions | (ConversationByContext & Pick<SessionOptions, 'compaction' | keyof UsageOptions>)) {
     this.#context = contextOf(options);
-    this.#history = options.history;
-    this.#compaction = options.compaction;
+    this.#options = { ...options };
   }
 
   async getSessionId(): Promise<string> {
@@ -45,8 +45,8 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
    * The runner passes `runContext` when it checks its own writes, and gets the stored items too.
    */
   async getItems(limit?: number, runContext?: unknown): Promise<AgentInputItem[]> {
-    const isForModel = limit === undefined && runContext === undefined;
-    if (isForModel && (await usesWindow(this.#context, this.#history))) return ifExists(() => readWindow(this.#context), []);
+    if (limit === undefined && runContext === undefined) return ifExists(() => this.#readForModel(), []);
+    this.#bill(billOf, runContext);
     if (limit !== undefined && limit <= 0) return [];
     const messages = await readHistory(this.#context, isOwn, limit !== undefined && limit <= TAIL_MAX ? limit : undefined);
     return toItems(messages).slice(-(limit ?? Infinity));
@@ -57,15 +57,18 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
   }
 
   /** The runner reads the model's history here. */
-  async getItemsWithCompactionOwnership(): Promise<{ items: AgentInputItem[]; ownership: object }> {
+  async getItemsWithCompactionOwnership(runContext?: RunContext): Promise<{ items: AgentInputItem[]; ownership: object }> {
+    this.#bill(beginBill, runContext);
     const items = await this.getItems();
     // runCompaction guards its write with the version instead.
     return { items, ownership: {} };
   }
 
   /** The runner calls the method above only if this one exists too. */
-  async addItemsWithCompactionOwnership(items: AgentInputItem[]): Promise<void> {
+  async addItemsWithCompactionOwnership(items: AgentInputItem[], _ownership?: object | null, runContext?: RunContext): Promise<void> {
+    const bill = this.#bill(billOf, runContext);
     await this.addItems(items);
+    if (items.some(({ type }) => type?.endsWith('_call'))) await bill?.waitForFirstReport();
   }
 
   async popItem(): Promise<AgentInputItem | undefined> {
@@ -97,14 +100,18 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
   }
 
   /** Called by the runner after each turn. Stores nothing if another run writes meanwhile. */
-  async runCompaction(args?: OpenAIResponsesCompactionArgs): Promise<OpenAIResponsesCompactionResult | null> {
-    if (this.#compaction === undefined) return null;
+  async runCompaction(args?: OpenAIResponsesCompactionArgs, runContext?: RunContext): Promise<OpenAIResponsesCompactionResult | null> {
+    const { compaction, reportUsage } = this.#options;
+    this.#bill(billOf, runContext);
+    if (compaction === undefined) return null;
     const { MemorySession, OpenAIResponsesCompactionSession } = await import('@openai/agents');
     const info = await ifExists(() => this.#context.info(), null);
     const items = await this.getItems(Infinity);
     // OpenAI's session clears its history before it stores the new one, so it works on a copy.
     const copy = new MemorySession({ initialItems: items.slice(Math.max(0, items.findLastIndex(isCompaction))) });
-    const result = await new OpenAIResponsesCompactionSession({ ...this.#compaction, underlyingSession: copy }).runCompaction({ ...args, compactionMode: 'input' });
+    const result = await new OpenAIResponsesCompactionSession({ ...compaction, underlyingSession: copy }).runCompaction({ ...args, compactionMode: 'input' });
+    // The runner adds the call to the usage of its run.
+    if (result !== null && runContext === undefined && reportUsage !== false) new RunBill(this.#context, this.#options, 0).report([result.usage]);
     const compacted = result === null ? undefined : (await copy.getItems()).findLast(isCompaction);
     try {
       if (compacted !== undefined) await this.#context.append(fromItem(compacted), { if_version: info?.version });
@@ -115,7 +122,8 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
   }
 
   /** Called by the runner when a guardrail blocks an output. Can be repeated with the same `operationId`, until the session is emptied. */
-  async applyHistoryTransaction({ operationId, transaction }: SessionHistoryTransactionArgs): Promise<void> {
+  async applyHistoryTransaction({ operationId, transaction }: SessionHistoryTransactionArgs, runContext?: RunContext): Promise<void> {
+    this.#bill(billOf, runContext);
     const { version, last_seq } = await ifExists<{ version: number; last_seq: number }>(() => this.#context.info(), { version: 0, last_seq: 0 });
     // Keys outlive `clearSession`, so they name the history that they belong to.
     const start = last_seq === 0 ? 1 : ((await historyStart(this.#context)) ?? last_seq + 1);
@@ -137,6 +145,21 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
       const isRepeated = hasCode(error, 'idempotency_conflict') && canonical(await this.getItems(Infinity)).includes(canonical(replacement).slice(1, -1));
       if (!isRepeated) throw error;
     }
+  }
+
+  /** A window with all of the session's own items, and no others, is read as stored. Any other needs the server's repairs. */
+  async #readForModel(): Promise<AgentInputItem[]> {
+    const context = this.#context;
+    const { history } = this.#options;
+    const isWindow = await usesWindow(context, history);
+    if (isWindow && (history === undefined || !isWhole(await context.explain()))) return readWindow(context);
+    const messages = await readHistory(context, isOwn);
+    return isWindow && !messages.every(isOwn) ? readWindow(context) : toItems(messages);
+  }
+
+  #bill(find: typeof billOf, runContext: unknown): RunBill | undefined {
+    const usage = (runContext as Partial<RunContext> | null | undefined)?.usage;
+    return usage === undefined || this.#options.reportUsage === false ? undefined : find(this.#context, usage, this.#options);
   }
 }
 
@@ -217,25 +240,33 @@ async function readWindow(context: Context): Promise<AgentInputItem[]> {
 }
 
 /**
- * The next input may answer the calls of an interrupted run, so the outputs that the window made for them are removed. Otherwise the
+ * A later input may answer the calls of an interrupted run, so the outputs that the window made for them are removed. Otherwise the
  * runner drops these calls with their reasoning, without which OpenAI refuses the ids of parallel calls.
  */
 function reopenCalls(items: readonly Part[]): readonly Part[] {
-  const outputs = items.slice(items.findLastIndex(({ type }) => !type.endsWith('_output')) + 1);
-  const open = outputs.filter(({ output }) => output === UNANSWERED);
-  if (open.length === 0) return items;
-  const answered = new Set(outputs.filter((item) => !open.includes(item)).map((item) => item['call_id']));
-  return items.filter((item) => !open.includes(item)).map((item) => (item.type === 'function_call' && answered.has(item['call_id']) ? { ...item, id: undefined } : item));
+  const answered = new Set<unknown>();
+  let isOpen = false;
+  let step: unknown[] = [];
+  for (const [i, item] of items.entries()) {
+    if (!item.type.endsWith('_output')) continue;
+    if (item['output'] === UNANSWERED) isOpen = true;
+    else step.push(item['call_id']);
+    if (items[i + 1]?.type.endsWith('_output')) continue;
+    if (isOpen) for (const id of step) answered.add(id);
+    [isOpen, step] = [false, []];
+  }
+  return items.filter(({ output }) => output !== UNANSWERED).map((item) => (item.type === 'function_call' && answered.has(item['call_id']) ? { ...item, id: undefined } : item));
 }
 
-/** A Responses item in the layout of the SDK, whose model sends `providerData` as further fields. */
+/** A Responses item in the layout of the SDK, whose model sends `providerData` as further fields. A run can pause only if its items fit the SDK's schema. */
 function fromWindow(item: Part): object {
   const { type, id, status, call_id: callId, caller, ...fields } = item;
-  const head = { type, id, status, callId, caller: camelCased(caller) };
+  const head = { type, id, status, callId, caller: camelCased(caller ?? undefined) };
+  const done = { ...head, status: status ?? 'completed' };
   const { output, ...providerData } = fields;
   switch (type) {
     case 'message':
-      return { type, id, status, ...messageFields(fields) };
+      return { type, id, status: fields['role'] === 'assistant' ? done.status : status, ...messageFields(fields) };
     case 'reasoning': {
       const { summary, ...rest } = item;
       // The SDK's model for Chat Completions reads only `rawContent`.
@@ -247,14 +278,14 @@ function fromWindow(item: Part): object {
       return { ...head, name, namespace, arguments: input, providerData: rest };
     }
     case 'function_call_output':
-      return { ...head, type: 'function_call_result', name: '', output: Array.isArray(output) ? output.map(toContent) : output, providerData };
+      return { ...done, type: 'function_call_result', name: '', output: Array.isArray(output) ? output.map(toContent) : output, providerData };
     case 'computer_call_output':
       return { ...head, type: 'computer_call_result', output: { type: 'computer_screenshot', data: (output as Part)['image_url'] }, providerData };
     case 'program_output':
-      return { ...head, output: fields['result'] };
+      return { ...done, output: fields['result'] };
     default:
-      if (/^(shell|apply_patch)_call/.test(type)) return { ...(camelCased(item) as object), providerData };
-      if (/^(compaction|computer_call|program|tool_search_\w+)$/.test(type)) return { ...head, ...fields, providerData: item };
+      if (/^(shell|apply_patch)_call/.test(type)) return { ...(type.startsWith('shell') ? head : done), ...(camelCased(item) as object), providerData };
+      if (/^(compaction|computer_call|program|tool_search_\w+)$/.test(type)) return { ...(type === 'computer_call' ? done : head), ...fields, providerData: item };
       if (/^(mcp|web_search|file_search|code_interpreter|image_generation)_/.test(type)) return { ...head, type: 'hosted_tool_call', name: type, providerData: item };
       return { type: 'unknown', id, providerData: item };
   }
@@ -267,8 +298,9 @@ function messageFields({ role, content, ...providerData }: Record<string, unknow
   return { role, providerData, content: parts.map(({ type, text, refusal, ...rest }: Part) => ({ type, ...(type === 'refusal' ? { refusal } : { text }), providerData: rest })) };
 }
 
+/** Without nulls, which the schema allows only for an exit code. */
 function camelCased(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(camelCased);
   if (typeof value !== 'object' || value === null) return value;
-  return Object.fromEntries(Object.entries(value).map(([name, inner]) => [name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()), camelCased(inner)]));
+  return Object.fromEntries(Object.entries(value).filter(([name, inner]) => inner !== null || name === 'exit_code').map(([name, inner]) => [name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()), camelCased(inner)]));
 }

@@ -104,6 +104,7 @@ describe('imports run one way', () => {
   test('sdk/ imports only itself, and each adapter the package that it is for', async () => {
     const packages: Record<string, RegExp> = { 'sdk/src/ai-sdk.ts': /^ai$/, 'sdk/src/langchain.ts': /^@langchain\/core\//, 'sdk/src/langgraph.ts': /^@langchain\/langgraph-checkpoint$/, 'sdk/src/openai-agents.ts': /^@openai\/agents$/ };
     for (const path of globSync('sdk/src/adapters/ai-sdk/*.ts', { cwd: root })) packages[path] = /^ai$/;
+    packages['sdk/src/adapters/openai-agents/run-bill.ts'] = /^@openai\/agents$/;
     packages['sdk/src/react.ts'] = /^react$/;
     packages['sdk/src/ai-sdk-react.ts'] = /^(react|ai|@ai-sdk\/react)$/;
     packages['sdk/src/assistant-ui.ts'] = /^(react|@assistant-ui\/react)$/;

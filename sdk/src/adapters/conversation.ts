@@ -47,19 +47,25 @@ export function contextOf(options: Partial<ConversationById & ConversationByCont
 export async function usesWindow(context: Context, history: HistoryOptions['history']) {
   if (history !== undefined) return history === 'window';
   return ifExists(async () => {
-    const [info, { messages, arithmetic }] = await Promise.all([context.info(), context.explain()]);
-    if (arithmetic.replacement.messages > 0) return true;
-    // While the window leaves nothing out, the log has the same messages, verbatim.
-    const { strategy, config } = info.policy;
-    const changesParts = strategy === 'skip_parts' || 'max_result_tokens' in { ...config };
-    const whole = messages.filter(({ state }) => state === 'in');
-    if (whole.length === info.message_count && !changesParts) return false;
+    const [info, explanation] = await Promise.all([context.info(), context.explain()]);
+    if (explanation.arithmetic.replacement.messages > 0) return true;
+    if (isWhole(explanation)) return false;
     const { budget, token_budget, trigger, trigger_ratio, policy } = context.settings ?? {};
     return (
       (budget ?? token_budget ?? trigger ?? trigger_ratio ?? policy) !== undefined ||
       !hasDefaults(info)
     );
   }, false);
+}
+
+/** Whether the window leaves nothing out. The log then has the same messages, verbatim. */
+export function isWhole(explanation: Awaited<ReturnType<Context['explain']>>): boolean {
+  const { messages, left_out = [], arithmetic } = explanation;
+  return (
+    arithmetic.replacement.messages === 0 &&
+    left_out.length === 0 &&
+    messages.every(({ state, parts_shrunk }) => state === 'in' && parts_shrunk === undefined)
+  );
 }
 
 function hasDefaults({ token_budget, trigger_ratio, policy }: ContextInfo): boolean {

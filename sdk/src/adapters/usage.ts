@@ -21,6 +21,13 @@ export interface ModelCall {
   readonly calibrate?: boolean | undefined;
 }
 
+export interface UsageOptions {
+  /** `false`: model calls are not reported to the costs of the context. */
+  readonly reportUsage?: boolean | undefined;
+  /** Gets the reports that are under way, on platforms that stop a function after its response. */
+  readonly waitUntil?: ((work: Promise<unknown>) => void) | undefined;
+}
+
 export interface UsageReporterOptions {
   /** Of the window that the first call was sent. Default: the newest, and no call calibrates. */
   readonly version?: number | undefined;

@@ -5,8 +5,8 @@ import {
   Agent,
   OpenAIResponsesModel,
   OutputGuardrailTripwireTriggered,
+  protocol,
   Runner,
-  RunState,
   tool,
   withTrace,
   setTracingDisabled,
@@ -52,6 +52,8 @@ async function start(t: TestContext) {
   return { mock, model, agent, session, ask, chat: client.context(sessionId) };
 }
 
+/** With a message of another framework, even a whole window is made by the server. */
+const FOREIGN = { role: 'user', content: 'Hi' };
 const status = 'completed';
 const mcp = { server_label: 'shop', name: 'find', arguments: '{}' };
 const caller = { type: 'program', caller_id: 'p' };
@@ -172,7 +174,10 @@ describe('a session that sends the window', () => {
     );
     const screenshot = { type: 'computer_screenshot', data: 'data:image/png;base64,AAAA' } as const;
     output.splice(11, 0, { type: 'computer_call_result', callId: 'c', output: screenshot });
-    await session.addItems([{ role: 'user', content: 'Hi' }, ...output]);
+    await chat.append(FOREIGN);
+    await session.addItems(output);
+    // A paused run is stored by this schema.
+    for (const item of await session.getItems()) protocol.ModelItem.parse(item);
     assert.deepEqual((await chat.window({ for: 'openai-responses' })).input.slice(1), TOOL_ITEMS);
     assert.deepEqual((await ask('Thanks')).slice(1, -1), TOOL_ITEMS);
   });
@@ -188,16 +193,6 @@ describe('a session that sends the window', () => {
       { content: [{ image_url: url }] },
       { content: [{ text: 'A cat.' }] },
     ]);
-  });
-
-  test('sends one output for an approved call', async (t) => {
-    const { ask, agent, session } = await start(t);
-    await ask('Hi');
-    const paused = await runner.run(agent, 'Call pay weather', { session });
-    const state = await RunState.fromString(agent, paused.state.toString());
-    for (const interruption of state.getInterruptions()) state.approve(interruption);
-    await runner.run(agent, state, { session });
-    assert.deepEqual(outputsOf(await ask('Thanks')), ['pay done', 'weather done']);
   });
 
   test('finds its own write after a lost answer, although the window differs', async (t) => {
@@ -222,28 +217,23 @@ describe('a session that sends the window', () => {
     const context = client.context('agents-open', { model: 'deepseek-v4-pro' });
     const session = new FastpacaSession({ context, history: 'window' });
     const rawContent = [{ type: 'reasoning_text' as const, text: 'Hm.' }];
+    await context.append(FOREIGN);
     await session.addItems([
-      { role: 'user', content: 'Go' },
       { type: 'reasoning', content: [], rawContent },
       { role: 'assistant', status, content: [{ type: 'output_text', text: 'Done' }] },
     ]);
     assert.partialDeepStrictEqual((await session.getItems())[1], { rawContent });
   });
 
-  test('sends one output for an interrupted call that the next input answers', async (t) => {
-    const { ask } = await start(t);
-    await ask('Call pay');
+  test('keeps a call open while the conversation goes on, until an input answers it', async (t) => {
+    const { ask, chat } = await start(t);
+    await chat.append(FOREIGN);
+    await ask('Call weather pay');
+    assert.deepEqual(outputsOf(await ask('Never mind')), ['weather done']);
     const sent = await ask([
       { type: 'function_call_result', callId: 'pay1', name: 'pay', status, output: 'cash' },
     ]);
-    assert.deepEqual(outputsOf(sent), ['cash']);
-  });
-
-  test('goes on after an approval that is never given', async (t) => {
-    const { ask } = await start(t);
-    await ask('Call pay weather');
-    assert.deepEqual(outputsOf(await ask('Never mind')), ['weather done']);
-    assert.equal(outputsOf(await ask('Thanks')).length, 2);
+    assert.deepEqual(outputsOf(sent), ['weather done', 'cash']);
   });
 
   test('starts at the newest compaction', async (t) => {
