@@ -5,23 +5,28 @@ import type { Context } from './client/context.ts';
 import { contextOf, usesWindow, type ConversationByContext, type ConversationById, type HistoryOptions } from './adapters/conversation.ts';
 import { ifExists, readHistory, textOf, type ItemPart } from './adapters/history.ts';
 import { fromStored, isFromLangChain, toStored } from './adapters/langchain/langchain-messages.ts';
+import { callOf, isAnswer } from './adapters/langchain/model-calls.ts';
+import { UsageReporter, type UsageOptions } from './adapters/usage.ts';
 import { readWindowHistory, type WindowEntry } from './adapters/window-history.ts';
 import { saveRest } from './adapters/oversize.ts';
+import { toBase64 } from './adapters/packing.ts';
+
+const FIELDS = ['id', 'name', 'additional_kwargs', 'response_metadata', 'tool_calls', 'invalid_tool_calls', 'usage_metadata', 'artifact', 'status', 'metadata'];
 
 export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   lc_namespace = ['fastpaca', 'client'];
   readonly #context: Context;
-  readonly #history: HistoryOptions['history'];
+  readonly #options: HistoryOptions & UsageOptions;
 
-  constructor(options: ConversationById | ConversationByContext) {
+  constructor(options: (ConversationById | ConversationByContext) & UsageOptions) {
     super();
     this.#context = contextOf(options);
-    this.#history = options.history;
+    this.#options = { ...options };
   }
 
   /** The history for the model: see the option `history`. */
   async getMessages(): Promise<BaseMessage[]> {
-    const read = (await usesWindow(this.#context, this.#history)) ? readWindowHistory : readHistory;
+    const read = (await usesWindow(this.#context, this.#options.history)) ? readWindowHistory : readHistory;
     return toMessages(await read(this.#context, isFromLangChain));
   }
 
@@ -30,12 +35,35 @@ export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   }
 
   override async addMessages(messages: BaseMessage[]): Promise<void> {
-    if (messages.length > 0) await saveRest(messages.map((message) => fromStored(message.toDict())), (stored) => this.#context.append(stored));
+    if (messages.length === 0) return;
+    const appended = await saveRest(messages.map((message) => fromStored(storedOf(message))), (stored) => this.#context.append(stored));
+    const first = messages.findIndex(isAnswer);
+    const version = appended.messages[first]?.version;
+    // Several turns at once are a copy of a history, whose calls were made elsewhere.
+    const isCopy = messages.slice(first).some(({ type }) => type === 'human');
+    if (version === undefined || isCopy || this.#options.reportUsage === false) return;
+    const reporter = new UsageReporter(this.#context, { version: version - 1 });
+    for (const answer of messages.filter(isAnswer)) reporter.add(callOf(answer));
+    this.#options.waitUntil?.(reporter.settled());
   }
 
   override async clear(): Promise<void> {
     await ifExists(async () => void (await this.#context.rewind(0)), undefined);
   }
+}
+
+/** `toDict` knows only the arguments of the constructor: it lacks `contentBlocks` and later changes, and wraps objects with a field `lc`. */
+function storedOf(message: BaseMessage): StoredMessage {
+  const { type, data } = message.toDict();
+  const { content_blocks: _blocks, ...given } = data as typeof data & { content_blocks?: unknown };
+  const fields = Object.entries(message).filter(([name, value]) => FIELDS.includes(name) && value !== undefined);
+  const content = typeof message.content === 'string' ? message.content : message.content.map(withBase64);
+  return { type, data: { ...given, ...Object.fromEntries(fields), content } as unknown as typeof data };
+}
+
+/** A block may have the bytes of its file, which JSON lacks. */
+function withBase64(block: object): object {
+  return 'data' in block && block.data instanceof Uint8Array ? { ...block, data: toBase64(block.data) } : block;
 }
 
 function toMessages(stored: readonly WindowEntry[]): BaseMessage[] {

@@ -35,6 +35,10 @@ export async function pack(value: unknown): Promise<string> {
         'Store large files elsewhere, and refer to them.',
     );
   }
+  return toBase64(bytes);
+}
+
+export function toBase64(bytes: Uint8Array): string {
   let text = '';
   for (let at = 0; at < bytes.length; at += CHUNK) {
     text += String.fromCharCode(...bytes.subarray(at, at + CHUNK));

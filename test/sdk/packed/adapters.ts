@@ -127,6 +127,8 @@ describe('the adapter', () => {
     assert.equal(JSON.stringify(window).split('"photo"').length, 2, 'a call is shown once');
     await history.clear();
     assert.deepEqual(await history.getMessages(), []);
+    await history.addMessage(new HumanMessage({ contentBlocks: [{ type: 'image', mimeType: 'image/png', data: new Uint8Array([1, 2, 3]) }] }));
+    assert.deepEqual((await history.getMessages())[0]?.content, [{ type: 'image', mimeType: 'image/png', data: 'AQID' }]);
   });
 
   test('of each framework runs the code of docs/frameworks', async () => {

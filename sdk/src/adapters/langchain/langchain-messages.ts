@@ -17,7 +17,9 @@ interface Data {
 /** Tool calls become parts, and results name their call, so that a window never separates them. */
 export function fromStored({ type, data }: StoredMessage): NewMessage {
   const { content, tool_calls, ...rest } = data as Data;
-  const parts = typeof content === 'string' ? [{ type: 'text', text: content }] : content;
+  // A result needs a part to name its call.
+  const isEmpty = rest.tool_call_id !== undefined && Array.isArray(content) && content.length === 0;
+  const parts = typeof content === 'string' || isEmpty ? [{ type: 'text', text: String(content) }] : content;
   // Anthropic's content has the calls already.
   const isRepeated = tool_calls?.some(({ id }) => parts.some((part) => 'id' in part && part.id === id)) === true;
   const calls = isRepeated ? [] : (tool_calls ?? []);
@@ -25,17 +27,17 @@ export function fromStored({ type, data }: StoredMessage): NewMessage {
   return {
     role: type,
     parts: [...parts.map((part) => ({ ...part, ...link })), ...calls.map((call) => ({ ...call, type: 'tool_call' }))],
-    metadata: { [LAYOUT]: { langchain: { ...rest, calls: calls.length, text: typeof content === 'string', ...(isRepeated ? { tool_calls } : {}) } } },
+    metadata: { [LAYOUT]: { langchain: { ...rest, calls: calls.length, text: typeof content === 'string', ...(isRepeated ? { tool_calls } : {}), ...(isEmpty ? { empty: true } : {}) } } },
   };
 }
 
 /** Of a message that isFromLangChain. */
 export function toStored(message: Pick<Message, 'role' | 'parts' | 'metadata'>): StoredMessage {
   const { role: type, parts } = message;
-  const { calls, text, ...rest } = layoutOf(message)['langchain'] as { readonly calls: number; readonly text: boolean; readonly tool_call_id?: string };
+  const { calls, text, empty, ...rest } = layoutOf(message)['langchain'] as { readonly calls: number; readonly text: boolean; readonly empty?: true; readonly tool_call_id?: string };
   // In a window, `skip_parts` may have taken calls.
   const shown = Math.min(calls, parts.length - 1 - parts.findLastIndex((part) => part.type !== 'tool_call'));
-  const content = parts.slice(0, parts.length - shown).map((part) => {
+  const content = parts.slice(0, empty ? 0 : parts.length - shown).map((part) => {
     const { tool_call_id: _id, status: _status, ...own } = part;
     return rest.tool_call_id === undefined ? part : own;
   });
