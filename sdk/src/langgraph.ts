@@ -10,6 +10,9 @@ import { createClient, type Client } from './client/client.ts';
 import type { Context } from './client/context.ts';
 import { FastpacaError, hasCode } from './client/errors.ts';
 import { ifExists } from './adapters/history.ts';
+import { ThreadBill } from './adapters/langchain/thread-bill.ts';
+import { toBase64 } from './adapters/packing.ts';
+import type { UsageOptions } from './adapters/usage.ts';
 import type { Message, NewMessage, NewPart, Settings } from './client/types.ts';
 
 type Config = CheckpointTuple['config'];
@@ -47,9 +50,11 @@ const NEWEST = '';
 const ATTEMPTS_MAX = 1000;
 const PAGE = 32;
 const SHORT_BYTES = 1024;
-const CHUNK = 0x8000;
+/** Paths of the tasks that write a graph's input and the application's updates. */
+const INPUT_PATH = /\b__start__$/;
+const UPDATE_PATH = /^$|^~__interrupt__,/;
 
-export interface FastpacaSaverOptions {
+export interface FastpacaSaverOptions extends UsageOptions {
   readonly client?: Client;
   /** Context ids are this and the id of the thread. Default: `langgraph:`. */
   readonly prefix?: string;
@@ -68,13 +73,15 @@ export class FastpacaSaver extends BaseCheckpointSaver {
   readonly #prefix: string;
   readonly #settings: FastpacaSaverOptions['settings'];
   readonly #branching: boolean;
+  readonly #bill: ThreadBill;
 
-  constructor({ client = createClient(), prefix = 'langgraph:', serde, settings, branching = true }: FastpacaSaverOptions = {}) {
+  constructor({ client = createClient(), prefix = 'langgraph:', serde, settings, branching = true, ...usage }: FastpacaSaverOptions = {}) {
     super(serde);
     this.#client = client;
     this.#prefix = prefix;
     this.#settings = settings;
     this.#branching = branching;
+    this.#bill = new ThreadBill(usage);
   }
 
   async getTuple(config: Config): Promise<CheckpointTuple | undefined> {
@@ -106,6 +113,7 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     const { thread_id, checkpoint_ns: ns = '', checkpoint_id: parent } = config.configurable ?? {};
     const context = this.#context(thread_id, config);
     const { channel_values: values, ...rest } = checkpoint;
+    const answers = this.#bill.take(Object.keys(newVersions).map((channel) => values[channel]));
     const changed = Object.entries(newVersions).filter(([channel]) => channel in values).map(async ([channel, version]) => ({
       id: idOf('value', ns, channel, version),
       role: 'value',
@@ -122,25 +130,31 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     ];
     if (this.#branching || ns !== '') await context.append(messages, { upsert: true });
     else await appendAfter(context, [parent, checkpoint.id], messages);
+    if (metadata.source === 'loop' || (metadata.source === 'input' && ns !== '')) this.#bill.report(context, answers);
     return { configurable: { thread_id, checkpoint_ns: ns, checkpoint_id: checkpoint.id } };
   }
 
   /** The first output of a task stays. Its errors, interrupts and answers to them replace earlier ones. */
-  async putWrites(config: Config, writes: PendingWrite[], task: string, path = ''): Promise<void> {
+  async putWrites(config: Config, writes: PendingWrite[], task: string, taskPath?: string): Promise<void> {
     const { thread_id, checkpoint_ns: ns = '', checkpoint_id } = config.configurable ?? {};
     const context = this.#context(thread_id, config);
     if (checkpoint_id === undefined) throw new Error('putWrites needs the checkpoint_id of the checkpoint that the task ran on, in config.configurable.');
+    const path = taskPath ?? '';
+    // Without the path of the task, the next checkpoint tells whether these are input.
+    const answers = taskPath === undefined ? [] : this.#bill.take(writes);
     const parts = await Promise.all(writes.map(async ([channel, value]) => ({ ...(await this.#dump(value)), channel })));
     const isSpecial = writes.every(([channel]) => channel in WRITES_IDX_MAP);
     const add = (kind: string, list: readonly NewPart[]): Promise<void> =>
       addWrites(context, idOf('writes', ns, checkpoint_id), { role: 'writes', parts: list, metadata: { task, path, kind }, token_count: 0 }, isSpecial);
     await Promise.all(isSpecial ? parts.map((part) => add(part.channel, [part])) : [add('output', parts)]);
+    if (!UPDATE_PATH.test(path) && !(ns === '' && INPUT_PATH.test(path))) this.#bill.report(context, answers);
   }
 
   /** Erases the thread from all disks. Its id can be used again. */
   async deleteThread(threadId: string): Promise<void> {
+    const context = this.#context(threadId);
     // Unlike the deletion of a context, this can be repeated safely after a lost answer.
-    await ifExists(async () => void (await this.#context(threadId).rewind(0, [], { erase: true })), undefined);
+    await this.#bill.after(context, () => ifExists(async () => void (await context.rewind(0, [], { erase: true })), undefined));
   }
 
   /** Branches that began at one checkpoint must not give two values the same version. */
@@ -197,15 +211,15 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     const [encoding, bytes] = await this.serde.dumpsTyped(value);
     const gzip = bytes.length > SHORT_BYTES;
     const packed = gzip ? await through(new CompressionStream('gzip'), bytes) : bytes;
-    let text = '';
-    for (let at = 0; at < packed.length; at += CHUNK) text += String.fromCharCode(...packed.subarray(at, at + CHUNK));
-    return { type: 'file', encoding, gzip, data: btoa(text) };
+    return { type: 'file', encoding, gzip, data: toBase64(packed) };
   }
 
   async #load(part: Message['parts'][number] | undefined): Promise<unknown> {
     const { encoding, gzip, data } = part as unknown as Packed;
     const packed = Uint8Array.from(atob(data), (char) => char.charCodeAt(0));
-    return this.serde.loadsTyped(encoding, gzip ? await through(new DecompressionStream('gzip'), packed) : packed);
+    const value: unknown = await this.serde.loadsTyped(encoding, gzip ? await through(new DecompressionStream('gzip'), packed) : packed);
+    this.#bill.take(value);
+    return value;
   }
 }
 
