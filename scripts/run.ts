@@ -31,7 +31,16 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
   },
   property: {
     path: '../test/property',
-    names: ['conversations', 'edits', 'mistral', 'providers', 'tokens', 'validators', 'windows'],
+    names: [
+      'adapters',
+      'conversations',
+      'edits',
+      'mistral',
+      'providers',
+      'tokens',
+      'validators',
+      'windows',
+    ],
   },
 };
 

@@ -17,6 +17,7 @@ import './packed/released.ts';
 import './packed/writers.ts';
 import './packed/claude-sessions.ts';
 import './packed/commonjs.ts';
+import './oracles/index.ts';
 
 after(() => cluster.stop());
 

@@ -94,11 +94,18 @@ export async function assertSameBills(
     await new Promise((resolve) => setTimeout(resolve, 10));
     calls = await callsOf(contexts);
   }
-  const [stored, billed] = [calls.map(lineOf).sort(), ledger.map(lineOf).sort()];
-  const lines = (bills: string[]): string => bills.join('\n    ');
+  const extra = calls.map(lineOf);
+  const missing = ledger.map(lineOf).filter((line) => {
+    const index = extra.indexOf(line);
+    return index === -1 || extra.splice(index, 1).length === 0;
+  });
+  const lines = [
+    ...missing.map((line) => `only in the ledger: ${line}`),
+    ...extra.map((line) => `only in the store:  ${line}`),
+  ];
   assert.ok(
-    lines(stored) === lines(billed),
-    `the store's calls differ from the ledger\n  store:\n    ${lines(stored)}\n  ledger:\n    ${lines(billed)}`,
+    lines.length === 0,
+    ["the store's calls differ from the ledger", ...lines].join('\n  '),
   );
 }
 

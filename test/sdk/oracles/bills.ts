@@ -1,0 +1,148 @@
+/** Usage reports of the Agents SDK, LangChain and LangGraph, in cases that the oracles do not play. */
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { AIMessage, HumanMessage } from '@langchain/core/messages';
+import { entrypoint, MessagesAnnotation, START, StateGraph, task } from '@langchain/langgraph';
+import { Agent, RunContext, Runner, RunState, tool, Usage, type Model } from '@openai/agents';
+import { z } from 'zod';
+import { createClient, type Client } from '../../../sdk/src/index.ts';
+import { FastpacaChatMessageHistory } from '../../../sdk/src/langchain.ts';
+import { FastpacaSaver } from '../../../sdk/src/langgraph.ts';
+import { FastpacaSession } from '../../../sdk/src/openai-agents.ts';
+import { olderNode } from '../older-node.ts';
+import { url as baseUrl } from '../setup.ts';
+
+const runner = new Runner({ tracingDisabled: true });
+
+function answer(input_tokens: number): AIMessage {
+  const usage_metadata = { input_tokens, output_tokens: 1, total_tokens: input_tokens + 1 };
+  const message = new AIMessage({ id: `answer-${input_tokens}`, content: 'Hi' });
+  return Object.assign(message, { usage_metadata });
+}
+
+/** Its calls cost 100, 200, … tokens. It calls a tool that needs an approval if asked to pay. */
+function shop(): Agent {
+  let inputTokens = 0;
+  const model: Model = {
+    getResponse: async ({ input }) => {
+      inputTokens += 100;
+      const status = 'completed';
+      const content = [{ type: 'output_text' as const, text: 'Hi' }];
+      const output = JSON.stringify(input.at(-1)).includes('Pay')
+        ? ({ type: 'function_call', callId: 'c', name: 'pay', arguments: '{}', status } as const)
+        : ({ type: 'message', role: 'assistant', status, content } as const);
+      return { usage: new Usage({ inputTokens, outputTokens: 1 }), output: [output] };
+    },
+    getStreamedResponse: () => assert.fail('not used'),
+  };
+  const pay = { name: 'pay', description: 'Pays', parameters: z.object({}), needsApproval: true };
+  return new Agent({ name: 'shop', model, tools: [tool({ ...pay, execute: () => 'paid' })] });
+}
+
+/** Options for an adapter with a new conversation, and the input tokens that it has billed. */
+function start(client: Client = createClient({ baseUrl }), reportUsage = true) {
+  const reports: Promise<unknown>[] = [];
+  const sessionId = crypto.randomUUID();
+  const waitUntil = (work: Promise<unknown>): number => reports.push(work);
+  const billed = async (): Promise<number[]> => {
+    await Promise.all(reports);
+    return (await client.context(sessionId).costs()).calls.map((call) => call.input_tokens);
+  };
+  const options = { client, sessionId, prefix: '', waitUntil, reportUsage };
+  return { options, billed, thread: { configurable: { thread_id: sessionId } } };
+}
+
+function graphOf(checkpointer: FastpacaSaver) {
+  return new StateGraph(MessagesAnnotation)
+    .addNode('model', () => ({ messages: answer(100) }))
+    .addEdge(START, 'model')
+    .compile({ checkpointer });
+}
+
+const TURNS: Record<string, (started: ReturnType<typeof start>) => Promise<unknown>> = {
+  'a session': ({ options }) => runner.run(shop(), 'Hi', { session: new FastpacaSession(options) }),
+  'a history': ({ options }) => new FastpacaChatMessageHistory(options).addMessage(answer(100)),
+  'a checkpointer': ({ options, thread }) =>
+    graphOf(new FastpacaSaver(options)).invoke({ messages: 'Hi' }, thread),
+};
+
+describe('usage reports', () => {
+  for (const [adapter, turn] of Object.entries(TURNS)) {
+    test(`${adapter} goes on without them: turned off, refused, or on an older node`, async (t) => {
+      const logged = t.mock.method(console, 'error', () => undefined);
+      const older = olderNode('model', 'cache_write_tokens', 'calibrate', 'step');
+      for (const [fetch, reportUsage, calls, errors] of [
+        [globalThis.fetch, true, [100], 0],
+        [globalThis.fetch, false, [], 0],
+        [older, true, [], 0],
+        [olderNode('input_tokens'), true, [], 1],
+      ] as const) {
+        const started = start(createClient({ baseUrl, fetch }), reportUsage);
+        await turn(started);
+        assert.deepEqual([await started.billed(), logged.mock.callCount()], [calls, errors]);
+      }
+    });
+
+    test(`${adapter} does not wait for them`, async () => {
+      const gate = Promise.withResolvers<void>();
+      const slow: typeof fetch = async (to, init) => {
+        if (String(to).endsWith('/usage')) await gate.promise;
+        return fetch(to, init);
+      };
+      const started = start(createClient({ baseUrl, fetch: slow }));
+      await turn(started);
+      gate.resolve();
+      assert.deepEqual(await started.billed(), [100]);
+    });
+  }
+
+  test('a session bills each call once if its runs share a RunContext', async () => {
+    const { options, billed } = start();
+    const [agent, context] = [shop(), new RunContext()];
+    const open = () => ({ session: new FastpacaSession(options), context });
+    await runner.run(agent, 'Hi', open());
+    const paused = await runner.run(agent, 'Pay', open());
+    await billed();
+    const state = await RunState.fromString(agent, paused.state.toString());
+    for (const interruption of state.getInterruptions()) state.approve(interruption);
+    await runner.run(agent, state, { session: new FastpacaSession(options) });
+    assert.deepEqual(await billed(), [100, 200, 300]);
+  });
+
+  test('a session bills a first run that fails, in a context with its settings', async () => {
+    const { options, billed } = start();
+    const session = new FastpacaSession({ ...options, settings: { metadata: { user_id: 'ada' } } });
+    await assert.rejects(runner.run(shop().clone({ tools: [] }), 'Pay', { session }), /not found/);
+    assert.deepEqual(await billed(), [100]);
+    const { metadata } = await options.client.context(options.sessionId).info();
+    assert.deepEqual(metadata, { user_id: 'ada' });
+  });
+
+  test('a history bills no copy of a conversation', async () => {
+    const { options, billed } = start();
+    const history = new FastpacaChatMessageHistory(options);
+    await history.addMessages([1, 2].flatMap((n) => [new HumanMessage('Hi'), answer(n)]));
+    await history.addMessages([new HumanMessage('Hi'), answer(3), answer(4)]);
+    assert.deepEqual(await billed(), [3, 4]);
+  });
+
+  test('a checkpointer bills no answer that the application gave it', async () => {
+    const { options, billed, thread } = start();
+    const graph = graphOf(new FastpacaSaver(options));
+    await graph.invoke({ messages: [answer(1), new HumanMessage('Hi')] }, thread);
+    await graph.updateState(thread, { messages: [answer(2)] }, START);
+    await graph.invoke(null, thread);
+    assert.deepEqual(await billed(), [100]);
+  });
+
+  test("a checkpointer bills the answers of a workflow's tasks", async () => {
+    const { options, billed, thread } = start();
+    const ask = task('ask', async (tokens: number) => answer(tokens));
+    const workflow = entrypoint(
+      { name: 'workflow', checkpointer: new FastpacaSaver(options) },
+      async (tokens: number) => [(await ask(tokens)).text, answer(tokens + 1)],
+    );
+    await workflow.invoke(5, thread);
+    assert.deepEqual((await billed()).sort(), [5, 6]);
+  });
+});
