@@ -3,9 +3,10 @@
  * what is archived. Keeps nothing, so a restart or a new leader continues from the same rows.
  */
 import { setImmediate as yieldToEventLoop, setTimeout as sleep } from 'node:timers/promises';
-import { ACKS_MAX, Cuts, decodeCompaction, encodeCommand, isEdit, Removals, trimmedBy, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type MessageRow, type Policy, type Rows } from '../src/contexts/records/index.ts';
+import { ACKS_MAX, Cuts, decodeCompaction, decodeHeader, encodeCommand, FLOOR_FORMAT, isEdit, lacksCalls, Removals, trimmedBy, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type MessageRow, type Policy, type Rows } from '../src/contexts/records/index.ts';
 import { gaps, withRange, type SeqRanges } from '../src/base/seq-ranges.ts';
 import { splitRow, type ArchiveMessage } from './archived-rows.ts';
+import { unarchivedCalls, type CallSlice } from './model-calls.ts';
 
 const PAGE = 500;
 /** Message rows read in one turn of the event loop. */
@@ -24,6 +25,7 @@ const DISK_WAIT_MS = 1000;
 export interface ArchiveNode {
   readonly storage: {
     listed(group: number, table: 'unarchived', range: { after?: string; limit: number }): Promise<readonly string[]>;
+    contexts(group: number, range: { after?: string; limit: number }): Promise<readonly { readonly context: string; readonly header: Uint8Array }[]>;
     rows(group: number, table: 'compaction', context: string, range: { gte: number; lt: number; limit: number }): Promise<readonly { readonly value: Uint8Array }[]>;
     stats(): { readonly level0Files: number };
   };
@@ -32,6 +34,7 @@ export interface ArchiveNode {
   /** Data groups with a replica on this node. */
   readonly groups: () => readonly number[];
   readonly leads: (group: number) => boolean;
+  readonly hasFormat: (format: number) => boolean;
   /** Commits a command in a group led here; true once it is applied here. Never rejects. */
   readonly propose: (group: number, command: Uint8Array) => Promise<boolean>;
   /** A message and a policy as the API returns them. */
@@ -75,6 +78,8 @@ export interface ContextSlice {
   /** Removed messages that an earlier slice held. The ranges do not overlap. */
   readonly removed: readonly RemovedRange[];
   readonly compactions: readonly CompactionRecord[];
+  /** Only in the first slice of a flush. */
+  readonly calls?: CallSlice | undefined;
   /** Start of the next slice; null where this one reaches the state's end. */
   readonly next: SliceStart | null;
 }
@@ -101,6 +106,8 @@ interface AckCommand {
 
 export class Backlog {
   private readonly node: ArchiveNode;
+  /** Groups without calls of earlier releases that the archive lacks. */
+  private readonly backfilled = new Set<number>();
 
   constructor(node: ArchiveNode) {
     this.node = node;
@@ -108,29 +115,50 @@ export class Backlog {
 
   /** One pass over all pending contexts, by group and id. */
   async *pending(): AsyncGenerator<PendingContext, void, void> {
-    const { storage, groups, leads } = this.node;
-    for (const group of groups().toSorted((a, b) => a - b)) {
-      for (let after: string | undefined; leads(group); ) {
-        const page: readonly string[] = await storage.listed(group, 'unarchived', { ...(after === undefined ? {} : { after }), limit: PAGE });
-        for (const context of page) {
-          const header = this.node.rowsOf(context).header(context);
-          if (!isVisible(header)) continue;
-          const { version, lastSeq, archivedSeq, trimmedSeq, window } = header;
-          yield { context, version, lastSeq, archivedSeq, tailSize: lastSeq - trimmedSeq, windowTokens: window.tokens };
-        }
-        if (page.length < PAGE) break;
-        after = page.at(-1);
+    for (const group of this.node.groups().toSorted((a, b) => a - b)) {
+      for await (const context of this.pendingIds(group)) {
+        const header = this.node.rowsOf(context).header(context);
+        if (!isVisible(header)) continue;
+        const { version, lastSeq, archivedSeq, trimmedSeq, window } = header;
+        yield { context, version, lastSeq, archivedSeq, tailSize: lastSeq - trimmedSeq, windowTokens: window.tokens };
       }
+    }
+  }
+
+  /** The listed contexts, then those with calls of earlier releases, which listed none. */
+  private async *pendingIds(group: number): AsyncGenerator<string, void, void> {
+    const { storage, leads, hasFormat, rowsOf } = this.node;
+    for (let from: { after?: string } = {}; leads(group); ) {
+      const page = await storage.listed(group, 'unarchived', { ...from, limit: PAGE });
+      yield* page;
+      if (page.length < PAGE) break;
+      from = { after: page.at(-1) ?? '' };
+    }
+    if (this.backfilled.has(group) || !hasFormat(FLOOR_FORMAT)) return;
+    let isComplete = true;
+    for (let from: { after?: string } = {}; leads(group); ) {
+      const page = await storage.contexts(group, { ...from, limit: PAGE });
+      for (const { context, header: row } of page) {
+        const header = decodeHeader(row);
+        if (header === null || header.callMarks !== undefined || !lacksCalls(header)) continue;
+        isComplete = false;
+        if (rowsOf(context).get('unarchived', context, '') === undefined) yield context;
+      }
+      if (page.length < PAGE && isComplete) this.backfilled.add(group);
+      if (page.length < PAGE) return;
+      from = { after: page.at(-1)?.context ?? '' };
     }
   }
 
   /** Unarchived messages and changes from `bounds` on, with the context's state; null if it was purged or is led elsewhere. */
   async read(context: string, { fromSeq, afterVersion, countMax, bytesMax }: SliceBounds): Promise<ContextSlice | null> {
-    const { rowsOf, groupOf, leads, renderPolicy } = this.node;
+    const { rowsOf, groupOf, leads, hasFormat, renderPolicy } = this.node;
     const rows = rowsOf(context);
     const header = rows.header(context);
     const config = rows.config(context);
     if (!isVisible(header) || config === undefined || !leads(groupOf(context))) return null;
+    // An older node could neither apply their mark nor erase them.
+    const calls = fromSeq === 1 && afterVersion === 0 && hasFormat(FLOOR_FORMAT) ? unarchivedCalls(rows, context) : undefined;
     const compactions = await this.compactions(context, header);
     let seq = Math.max(fromSeq, header.archivedSeq + 1);
     const reader = new MessageReader(this.node, context, { countMax, bytesMax });
@@ -144,7 +172,7 @@ export class Backlog {
     const compacted = compactions.length < COMPACTIONS_MAX ? header.version : (compactions.at(-1)?.version ?? header.version);
     const state = { ...header, ...config, status: header.status, version: Math.min(compacted, upto), policyText: renderPolicy(config.policy), windowTokens: header.window.tokens };
     const next = reader.isFull && (upto < header.version || seq <= header.lastSeq) ? { fromSeq: seq, afterVersion: upto } : null;
-    return { context, state, messages: reader.messages.sort((a, b) => a.seq - b.seq), removed, compactions, next };
+    return { context, state, messages: reader.messages.sort((a, b) => a.seq - b.seq), removed, compactions, calls, next };
   }
 
   /** Proposes marks and trims what they allow. A context whose command fails stays pending, as does one with messages left to trim. */
@@ -181,7 +209,8 @@ export class Backlog {
     for (let waited = 0; rows > 0 && this.isDiskBusy && waited < DISK_WAIT_MS; waited += DISK_POLL_MS) await sleep(DISK_POLL_MS);
     const context = acks[0]?.context ?? '';
     const before = this.trimmedSeqs(acks);
-    if (!(await propose(group, encodeCommand({ type: 'ack_archived', context, acks, tailKeep })))) return;
+    const format = acks.some(({ calls }) => calls !== undefined) ? FLOOR_FORMAT : undefined;
+    if (!(await propose(group, encodeCommand({ type: 'ack_archived', context, acks, tailKeep }, format)))) return;
     for (const ack of acks) applied.add(ack.context);
     trimmed.inc(Math.max(0, this.trimmedSeqs(acks) - before));
   }

@@ -37,6 +37,7 @@ interface Batch {
   readonly slices: ContextSlice[];
   rows: number;
   bytes: number;
+  calls: number;
 }
 
 export class FlushLoop {
@@ -143,7 +144,7 @@ export class FlushLoop {
 
   private async *batches(): AsyncGenerator<Batch, void, void> {
     const { backlog } = this.options;
-    let batch: Batch = { slices: [], rows: 0, bytes: 0 };
+    let batch: Batch = { slices: [], rows: 0, bytes: 0, calls: 0 };
     for await (const { context, lastSeq, version } of this.survey()) {
       if ((this.rejected.get(context) ?? 0) > performance.now()) continue;
       this.rejected.delete(context);
@@ -152,13 +153,14 @@ export class FlushLoop {
         if (slice === null) break;
         batch.slices.push(slice);
         batch.rows += slice.messages.length;
+        batch.calls += slice.calls?.rows.length ?? 0;
         for (const { body } of slice.messages) batch.bytes += body.length;
         start = slice.next !== null && (slice.next.fromSeq <= lastSeq || slice.next.afterVersion < version) ? slice.next : null;
-        const isFull = Math.max(batch.rows, batch.slices.length) >= this.batchRows || batch.bytes >= BATCH_BYTES;
+        const isFull = Math.max(batch.rows, batch.calls, batch.slices.length) >= this.batchRows || batch.bytes >= BATCH_BYTES;
         // A batch has one slice of a context.
         if (!isFull && start === null) continue;
         yield batch;
-        batch = { slices: [], rows: 0, bytes: 0 };
+        batch = { slices: [], rows: 0, bytes: 0, calls: 0 };
       }
     }
     if (batch.slices.length > 0) yield batch;
@@ -215,7 +217,7 @@ export class FlushLoop {
   }
 
   private async acknowledge(slices: readonly ContextSlice[]): Promise<void> {
-    await this.options.backlog.ack(slices.map(({ context, state, messages }) => ({ context, upto: messages.at(-1)?.seq ?? 0, version: state.version, configRevision: state.configRevision })));
+    await this.options.backlog.ack(slices.map(({ context, state, messages, calls }) => ({ context, upto: messages.at(-1)?.seq ?? 0, version: state.version, configRevision: state.configRevision, ...(calls && { calls: calls.ack }) })));
   }
 
   private fail(error: unknown): void {

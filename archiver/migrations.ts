@@ -4,6 +4,7 @@
  * nodes of the previous version keep writing during a rolling upgrade.
  */
 import type { Client } from 'pg';
+import { CALLS_SCHEMA } from './model-calls.ts';
 import { ArchiveSetupError } from './postgres.ts';
 import { LISTED_TEXTS, SEARCH_SCHEMA } from './search.ts';
 import { NESTED_ERRORS, TYPELESS_VIEWS, VIEWS } from './views.ts';
@@ -89,7 +90,7 @@ BEGIN
 END $$`;
 
 /** The index + 1 is the schema version. */
-const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, `${LISTED_TEXTS};${TYPELESS_VIEWS}`, NESTED_ERRORS];
+const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, `${LISTED_TEXTS};${TYPELESS_VIEWS}`, `${NESTED_ERRORS};${CALLS_SCHEMA}`];
 
 export const SCHEMA_VERSION = MIGRATIONS.length;
 

@@ -114,6 +114,7 @@ export class ArchiveReader {
       await this.checkOwner?.(this.pool);
       await this.pool.query(MARK_PURGED, [context]);
       await this.pool.query('DELETE FROM compactions WHERE context_id = $1', [context]);
+      await this.pool.query('DELETE FROM model_calls WHERE context_id = $1', [context]);
       let erased = 0;
       for (let from = 0; ; ) {
         const { rows } = await this.pool.query<{ upto: number | null }>(NEXT_DELETE, [context, from]);
@@ -141,6 +142,14 @@ export class ArchiveReader {
         await this.pool.query(ERASE_MESSAGES, [context, int8Array(messages.map(({ seq }) => seq)), bytesArray('bytea', messages.map(({ body }) => body)), bytesArray('bytea', messages.map(({ rowHead }) => rowHead))]);
         erased += rows.length;
       }
+    });
+  }
+
+  /** Deletes the model calls from before a context was cleared at `version`. May be repeated. */
+  eraseCalls(context: string, version: number): Promise<ArchiveRead<unknown>> {
+    return this.attempt(async () => {
+      await this.checkOwner?.(this.pool);
+      await this.pool.query('DELETE FROM model_calls WHERE context_id = $1 AND version < $2', [context, version]);
     });
   }
 

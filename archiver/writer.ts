@@ -8,6 +8,7 @@
 import type { Client } from 'pg';
 import type { ArchiveMessage } from './archived-rows.ts';
 import type { ContextSlice, RemovedRange } from './backlog.ts';
+import { callColumns, INSERT_CALLS } from './model-calls.ts';
 import { bytesArray, float8Array, int8Array, isJsonbText, textOfLiteral } from './parameters.ts';
 import { errorText, isDataError } from './postgres.ts';
 import { LIST_UNINDEXED } from './search.ts';
@@ -61,6 +62,7 @@ WITH touched AS (
   -- A removed message has its final content. A late flush must not take back an edit or a removal.
   WHERE old.replaced_at_version IS NULL AND (excluded.replaced_at_version IS NOT NULL OR excluded.edited_at_version > coalesce(old.edited_at_version, 0))
   RETURNING context_id, seq, octet_length(body) AS bytes
+), called AS (${INSERT_CALLS}
 ), listed AS (${LIST_UNINDEXED}
 )
 SELECT (SELECT count(*) FROM touched)::int AS contexts, (SELECT count(*) FROM inserted)::int AS rows, (SELECT coalesce(sum(bytes), 0) FROM inserted)::float8 AS bytes,
@@ -152,12 +154,13 @@ function split(slices: readonly ContextSlice[]): [ContextSlice[], ContextSlice[]
   const [only] = slices;
   if (only === undefined || only.messages.length < 2) return null;
   const middle = only.messages.length >> 1;
-  return [[{ ...only, messages: only.messages.slice(0, middle), compactions: [] }], [{ ...only, messages: only.messages.slice(middle) }]];
+  return [[{ ...only, messages: only.messages.slice(0, middle), compactions: [], calls: undefined }], [{ ...only, messages: only.messages.slice(middle) }]];
 }
 
 async function insert(client: Client, slices: readonly ContextSlice[], json: Json, result: BatchResult): Promise<void> {
   const messages = messageColumns(slices, json.messages);
-  const { rows } = await client.query<{ contexts: number; rows: number; bytes: number }>(INSERT, [...contextColumns(slices, json.contexts), ...compactionColumns(slices), ...messages.columns]);
+  const calls = callColumns(slices.flatMap((slice) => slice.calls?.rows ?? []));
+  const { rows } = await client.query<{ contexts: number; rows: number; bytes: number }>(INSERT, [...contextColumns(slices, json.contexts), ...compactionColumns(slices), ...messages.columns, ...calls]);
   const [done] = rows;
   if (done === undefined) throw new Error('the insert returned no row');
   result.rowsInserted += done.rows;

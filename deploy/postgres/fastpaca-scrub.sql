@@ -75,7 +75,7 @@ BEGIN
 END $$;
 
 -- A plain VACUUM leaves bytes in the free space of pages, and words in the index.
-VACUUM FULL contexts, compactions, messages, message_words;
+VACUUM FULL contexts, compactions, messages, message_words, model_calls;
 
 \if :owns_database
   VACUUM FULL pg_statistic, pg_statistic_ext_data;

@@ -21,7 +21,7 @@ DECLARE
   label constant text := 'Fastpaca archive of the tenant ' || tenant;
   -- Each view comes after those that it reads.
   views constant text[] := ARRAY['current_messages', 'usage_daily', 'conversations', 'tool_parts',
-    'tool_calls', 'tool_call_stats'];
+    'tool_calls', 'tool_call_stats', 'model_call_messages'];
   archive regnamespace;
   archive_owner name;
   existing oid;
@@ -65,7 +65,7 @@ BEGIN
 
   -- Stored ids are U+001F, the tenant, U+001F and the id, so a tenant is a range of each primary
   -- key. The barrier keeps a reader's conditions and functions from the rows outside it.
-  FOREACH relation IN ARRAY ARRAY['contexts', 'messages', 'compactions', 'message_words'] LOOP
+  FOREACH relation IN ARRAY ARRAY['contexts', 'messages', 'compactions', 'message_words', 'model_calls'] LOOP
     id_column := CASE relation WHEN 'contexts' THEN 'id' ELSE 'context_id' END;
     SELECT string_agg(
       format(CASE attname WHEN id_column THEN 'split_part(%1$I, chr(31), -1) AS %1$I' ELSE '%I' END, attname),

@@ -16,6 +16,7 @@ export async function openNodeArchive({ config, storage, metrics, logger }: Node
     rowsOf: (context) => machine.rowsOf(context),
     groups: () => host.groups().filter((group) => group !== TOPOLOGY_GROUP),
     leads: (group) => host.isLeader(group),
+    hasFormat: (format) => router.hasFormat(format),
     propose: (group, command) => router.proposeLed(group, command),
     renderMessage,
     renderPolicy: policyText,

@@ -53,6 +53,7 @@ export interface ErasureOptions {
 interface ErasedArchive {
   erase(context: string): Promise<{ readonly ok: boolean }>;
   eraseMessages(context: string, range: { readonly from: number; readonly to: number }, render: (seq: number, row: MessageRow) => Uint8Array): Promise<{ readonly ok: boolean }>;
+  eraseCalls(context: string, beforeVersion: number): Promise<{ readonly ok: boolean }>;
   /** Ends within seconds, and never rejects. */
   cleanIndex(): Promise<void>;
 }
@@ -220,7 +221,8 @@ export class Erasure {
       // An unfinished fork was never archived, and the archive must not reserve its id.
       if (header === null || (ranges === undefined && header.forkedFrom !== null)) continue;
       if (ranges === undefined && !(await archive.erase(context)).ok) return false;
-      for (const { fromSeq, endSeq, version } of ranges ?? []) {
+      for (const { fromSeq, endSeq, version, sinceVersion } of ranges ?? []) {
+        if (sinceVersion === 0 && header.costKeys !== undefined && !(await archive.eraseCalls(context, version)).ok) return false;
         if (fromSeq < endSeq && !(await archive.eraseMessages(context, { from: fromSeq, to: endSeq - 1 }, renderMessage)).ok) return false;
         // A flush under way may still write what it has read before.
         if (header.archivedSeq < endSeq - 1 || header.archivedVersion < version) isDone = false;

@@ -5,9 +5,10 @@ import { Backlog, TRIM_ROWS_AT_ONCE, type ContextSlice, type PendingContext } fr
 import { ColdReads } from '../../archiver/index.ts';
 import { proposeRestoring } from '../../src/service/restored-messages.ts';
 import { groupOf } from '../../src/base/constants.ts';
-import type { ArchiveAck, Reply } from '../../src/contexts/index.ts';
+import { encodeCommand, type ArchiveAck, type Reply } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { policyText } from '../../src/service/render.ts';
+import { OWN_FORMATS } from '../../src/cluster/formats.ts';
 import { Mesh, type MeshNode } from '../support/mesh.ts';
 import { renderMessage } from '../../src/service/index.ts';
 
@@ -29,6 +30,7 @@ function source(): Backlog {
   return new Backlog({
     storage: {
       listed: (...args) => node.storage.listed(...args),
+      contexts: (...args) => node.storage.contexts(...args),
       rows: (...args) => node.storage.rows(...args),
       stats: () => ({ level0Files: level0Files?.() ?? 0 }),
     },
@@ -36,6 +38,7 @@ function source(): Backlog {
     rowsOf: (context) => node.machine.rowsOf(context),
     groups: () => node.host.groups(),
     leads,
+    hasFormat: (format) => node.router.hasFormat(format),
     propose: (group, command) => {
       proposed.push(group);
       const commit = (): Promise<boolean> => node.router.proposeLed(group, command);
@@ -239,6 +242,36 @@ describe('a slice', () => {
     assert.deepEqual((await slice(id)).compactions.map(({ version }) => version), [9]);
     await node.store.remove(id);
     assert.equal((await slice(id)).state.status, 'tombstoned');
+  });
+
+  it('holds the calls of an earlier release, and a late one that comes during a flush', async (t) => {
+    const [id, before] = ['called', mesh.topology];
+    t.after(() => void (mesh.topology = before));
+    mesh.topology = { ...before, formats: { ...OWN_FORMATS, command: 4 } };
+    const report = async (version: number, inputTokens: number, format: number) => {
+      const usage = { version, inputTokens, outputTokens: 0, cachedTokens: 0, toolTokens: 0 };
+      assert.ok(await node.router.proposeLed(groupOf(id), encodeCommand({ type: 'model_call', context: id, ...usage }, format)));
+    };
+    const flush = async (meanwhile = async () => {}) => {
+      const { state, calls } = await slice(id);
+      await meanwhile();
+      await source().ack([{ context: id, upto: 3, version: 3, configRevision: state.configRevision + 1, ...(calls && { calls: calls.ack }) }]);
+      return calls?.rows.map(({ usage, ordinal, model }) => [usage.version, ordinal, model].join());
+    };
+    await node.store.put(id, { model: 'm' });
+    await append(id, 3);
+    await report(3, 1, 4);
+    await source().ack([{ context: id, upto: 3, version: 3, configRevision: 9 }]);
+    assert.equal(node.storage.get(groupOf(id), 'unarchived', id, ''), undefined);
+    assert.equal((await slice(id)).calls, undefined);
+    mesh.topology = { ...before, formats: OWN_FORMATS };
+    assert.ok((await pendingIds()).includes(id));
+    assert.deepEqual(await flush(() => report(2, 1, 5)), ['3,1,m']);
+    assert.deepEqual(await flush(), ['2,1,m', '3,1,m']);
+    assert.ok(!(await pendingIds()).includes(id));
+    await report(3, 2, 5);
+    assert.ok((await pendingIds()).includes(id));
+    assert.deepEqual([await flush(), await flush()], [['3,2,m'], undefined]);
   });
 
   it('holds what changed in archived messages, in bounds too, and says where the next slice begins', async () => {

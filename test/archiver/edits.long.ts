@@ -27,13 +27,14 @@ const log = new KeptLog();
 before(async () => {
   database = await openDatabase();
   const backlog = new Backlog({
-    storage: { listed: (...args) => node.storage.listed(...args), rows: (...args) => node.storage.rows(...args), stats: () => ({ level0Files: 0 }) },
+    storage: { listed: (...args) => node.storage.listed(...args), contexts: (...args) => node.storage.contexts(...args), rows: (...args) => node.storage.rows(...args), stats: () => ({ level0Files: 0 }) },
     groupOf,
     rowsOf: (context) => node.machine.rowsOf(context),
     groups: () => node.host.groups(),
     leads: (group) => node.host.isLeader(group),
     propose: (group, command) => node.router.proposeLed(group, command),
     renderMessage,
+    hasFormat: () => true,
     renderPolicy: policyText,
     tailKeep: 2,
     trimmed: { inc: () => undefined },

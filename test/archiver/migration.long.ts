@@ -85,6 +85,8 @@ test('an archive of schema 1 is migrated with the same results', async () => {
   assert.deepEqual(await schema(), [{ max: SCHEMA_VERSION }]);
   assert.deepEqual(await resultsOf(database, ArchiveSearch), before);
 
+  assert.deepEqual(await database.query('SELECT * FROM model_call_messages'), []);
+
   // During a rolling upgrade, released nodes go on starting and writing.
   await released.prepareArchive(client, OPTIONS);
   assert.equal((await released.writeBatch(client, sampleBatch('later-'))).rejected.size, 0);

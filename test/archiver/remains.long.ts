@@ -54,7 +54,7 @@ function slice(context: string, word: string, count: number) {
 }
 
 /** A database whose owner is no superuser, with the contexts `gone` and `stays`. */
-async function openArchive(t: TestContext, prepare = prepareArchive) {
+async function openArchive(t: TestContext, program = { prepareArchive, writeBatch }) {
   const name = `archive_${++databases}`;
   await server.query(`CREATE DATABASE ${name} OWNER owner`);
   const urlOf = (role: string) => `postgres://${role}@127.0.0.1:${server.port}/${name}`;
@@ -72,7 +72,7 @@ async function openArchive(t: TestContext, prepare = prepareArchive) {
   const has = async (rows: string) =>
     (await superuser.query(`SELECT FROM ${rows}`)).rows.length > 0;
   const write = async (...slices: Parameters<typeof writeBatch>[1]) => {
-    assert.equal((await writeBatch(owner, slices)).rejected.size, 0);
+    assert.equal((await program.writeBatch(owner, slices)).rejected.size, 0);
     search.index();
     await until('the words', async () => !(await has('fastpaca_unindexed')));
   };
@@ -83,7 +83,7 @@ async function openArchive(t: TestContext, prepare = prepareArchive) {
     const file = `pg_read_binary_file(pg_relation_filepath('message_words_words'))`;
     return has(`${file} f WHERE position('${WORD}' IN f) > 0`);
   };
-  await prepare(owner, SETUP);
+  await program.prepareArchive(owner, SETUP);
   await write(slice('gone', WORD, 50), slice('stays', 'other', 50));
   const archive = { owner, superuser, reader, search, log, options };
   return { ...archive, connect, has, write, isSampled, isIndexed };
@@ -98,7 +98,7 @@ describe('statistics of content', () => {
           ...(await import(`${dir}/archiver/migrations.ts`)),
           ...(await import(`${dir}/archiver/writer.ts`)),
         };
-        const archive = await openArchive(t, released.prepareArchive);
+        const archive = await openArchive(t, released);
         const { owner, log } = archive;
         await prepareArchive(owner, SETUP);
         await owner.query(`

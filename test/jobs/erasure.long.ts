@@ -86,7 +86,7 @@ describe('erasure', () => {
 
   it('takes single messages and their summaries from every disk, and all else stays', async () => {
     const ranges: unknown[] = [];
-    const archive = { cleanIndex: async () => undefined, erase: async () => assert.fail('the context goes on'), eraseMessages: async (...[context, range]: [string, object, unknown]) => ({ ok: ranges.push([context, range]) > 0 }) };
+    const archive = { cleanIndex: async () => undefined, eraseCalls: async () => ({ ok: true }), erase: async () => assert.fail('the context goes on'), eraseMessages: async (...[context, range]: [string, object, unknown]) => ({ ok: ranges.push([context, range]) > 0 }) };
     const leader = await start(archive);
     await leader.store.put('c', {});
     for (let i = 1; i <= 6; i++) await leader.store.append('c', Buffer.from(JSON.stringify({ message: { id: `${SECRET}-${i}-`, role: 'user', parts: [{ type: 'text', text: `${SECRET}-${i}-` }, { type: 'tool_call', toolCallId: `${SECRET}-${i}-` }] } })), null);
@@ -127,7 +127,7 @@ describe('erasure', () => {
 
   it('frees the id of an unfinished fork, which the archive never had', async () => {
     const archived: string[] = [];
-    const leader = await start({ cleanIndex: async () => undefined, erase: async (context) => ({ ok: archived.push(context) > 0 }), eraseMessages: async () => ({ ok: true }) });
+    const leader = await start({ cleanIndex: async () => undefined, eraseCalls: async () => ({ ok: true }), erase: async (context) => ({ ok: archived.push(context) > 0 }), eraseMessages: async () => ({ ok: true }) });
     await converse(leader);
     const rows = leader.machine.rowsOf('c');
     const [header, config] = [rows.header('c') ?? assert.fail(), rows.config('c') ?? assert.fail()];
@@ -188,7 +188,7 @@ describe('erasure', () => {
         return { ok: !isDown };
       },
       eraseMessages: async () => assert.fail('no message was erased'),
-      cleanIndex: async () => undefined,
+      cleanIndex: async () => undefined, eraseCalls: async () => ({ ok: true }),
     });
     await converse(leader);
     await isPurged();

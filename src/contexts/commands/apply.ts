@@ -38,7 +38,8 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   const { context } = command;
   if (context === '' || plainId(context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
   const before = stored.header(context);
-  const isUpgrade = format >= FLOOR_FORMAT && isVisible(before) && before.rules === undefined;
+  // An ack is for many contexts, and changes none of their windows.
+  const isUpgrade = format >= FLOOR_FORMAT && command.type !== 'ack_archived' && isVisible(before) && before.rules === undefined;
   const header = isUpgrade ? { ...before, rules: firstRules(stored, context, before) } : before;
   const rows = isUpgrade ? withHeader(stored, context, header) : stored;
   const stamp = Number.isSafeInteger(stampMs) && stampMs <= STAMP_MAX ? stampMs : 0;

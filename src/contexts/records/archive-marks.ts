@@ -9,6 +9,7 @@ import { isVisible } from './context-record.ts';
 import type { ContextHeader } from './context-record.ts';
 import { answer, refuse } from './outcome.ts';
 import { indexedSeq } from './message-ids.ts';
+import { lacksCalls, LATER_CALLS_MAX } from './model-calls.ts';
 import type { Outcome } from './outcome.ts';
 import { countOf, firstOf, forEachSeq, gaps, holds, join, minus, within } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
@@ -26,6 +27,7 @@ export const TRIM_ROWS_MAX = 512;
 /** Whether the archive lacks anything of the context. */
 export function isPending(header: ContextHeader): boolean {
   if (header.status === 'copying') return false;
+  if (header.callMarks !== undefined && lacksCalls(header)) return true;
   return header.archivedSeq < header.lastSeq || header.archivedVersion < header.version || header.archivedRevision < header.configRevision;
 }
 
@@ -58,7 +60,7 @@ export function ackArchived(rows: Rows, { acks, tailKeep }: CommandOf<'ack_archi
     const { context } = ack;
     const before = headers.get(context) ?? rows.header(context);
     if (!isVisible(before)) continue;
-    const marked = withMarks(before, ack);
+    const marked = withCallMark(withMarks(before, ack), ack, stampMs);
     const { header, trimmed } = trim(marked, { tailKeep, left, stampMs });
     left -= countOf(trimmed);
     forEachSeq(trimmed, (key) => void writes.push({ table: 'message', context, key, value: null }));
@@ -106,4 +108,13 @@ function withMarks(header: ContextHeader, ack: ArchiveAck): ContextHeader {
   const archivedRevision = Math.max(header.archivedRevision, Math.min(ack.configRevision, header.configRevision));
   const isSame = archivedSeq === header.archivedSeq && archivedVersion === header.archivedVersion && archivedRevision === header.archivedRevision;
   return isSame ? header : { ...header, archivedSeq, archivedVersion, archivedRevision };
+}
+
+/** The same header where the mark does not move. */
+function withCallMark(header: ContextHeader, { calls }: ArchiveAck, stampMs: number): ContextHeader {
+  const { costKeys, callMarks = { reportedAt: Math.max(stampMs, header.updatedAt), archivedKey: 0 } } = header;
+  if (calls === undefined || costKeys === undefined) return header;
+  // A report since the read may have moved the newest of those calls.
+  const archivedKey = Math.min(calls.upto, costKeys.end, calls.end === costKeys.end ? calls.end : calls.end - LATER_CALLS_MAX);
+  return archivedKey <= callMarks.archivedKey ? header : { ...header, callMarks: { ...callMarks, archivedKey } };
 }

@@ -19,7 +19,7 @@ import type { RowKey } from './tables.ts';
 import { WINDOW_STATE } from './window-state.ts';
 
 /** Archived marks of one context: each only rises, and never beyond what there is. */
-const ARCHIVE_ACK = record({
+const BASE_ACK = record({
   context: STRING,
   /** All messages up to here; 0 says nothing about messages. */
   upto: UINT,
@@ -27,6 +27,8 @@ const ARCHIVE_ACK = record({
   version: UINT,
   configRevision: UINT,
 });
+/** `calls`: the model calls below the key `upto`, read while their keys ended at `end`. Needs FLOOR_FORMAT. */
+const ARCHIVE_ACK = withOptional(BASE_ACK, 'calls', record({ upto: UINT, end: UINT }));
 export interface ArchiveAck extends ValueOf<typeof ARCHIVE_ACK> {}
 
 const ROW_KEY: Codec<RowKey> = {

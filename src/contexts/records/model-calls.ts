@@ -64,6 +64,11 @@ export function unarchivedCallKey({ costKeys, callMarks }: ContextHeader): numbe
   return Math.min(end, Math.max(from + 1, callMarks?.archivedKey ?? 0));
 }
 
+/** Whether the archive may lack one of the calls. */
+export function lacksCalls(header: ContextHeader): boolean {
+  return unarchivedCallKey(header) < (header.costKeys?.end ?? 0);
+}
+
 export class CostRows {
   readonly sumsKey: number;
   /** Keys of the calls, without `end`. */

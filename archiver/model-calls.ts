@@ -1,0 +1,112 @@
+/** Model calls in the archive: their table and view, and the calls that it lacks of a context. */
+import {
+  CostRows,
+  lacksCalls,
+  unarchivedCallKey,
+  type ArchiveAck,
+  type ModelCall,
+  type Rows,
+} from '../src/contexts/records/index.ts';
+import { bytesArray, int8Array, textOfLiteral } from './parameters.ts';
+
+/** Calls of one context in a flush. They are read in one turn, because a late report moves them. */
+const CALLS_MAX = 1000;
+
+/** The view joins by equal keys only, so that it stays fast over the views of a tenant. */
+export const CALLS_SCHEMA = `
+CREATE TABLE model_calls (
+  version bigint NOT NULL,
+  ordinal bigint NOT NULL,
+  called_at timestamptz NOT NULL,
+  last_seq bigint NOT NULL,
+  step bigint NOT NULL,
+  input_tokens bigint NOT NULL,
+  cached_tokens bigint NOT NULL,
+  cache_write_tokens bigint NOT NULL,
+  output_tokens bigint NOT NULL,
+  context_id text COLLATE "C" NOT NULL,
+  model text,
+  PRIMARY KEY (context_id, version, ordinal)
+);
+ALTER TABLE model_calls ALTER model SET STATISTICS 0;
+CREATE INDEX model_calls_called ON model_calls USING brin (called_at);
+COMMENT ON TABLE model_calls IS 'Calls of models, as reported with usage';
+COMMENT ON COLUMN model_calls.ordinal IS 'Position among the reports of its version, from 1';
+COMMENT ON COLUMN model_calls.last_seq IS 'The newest message at that version';
+COMMENT ON COLUMN model_calls.model IS 'Of the report, else of the context at that version';
+
+CREATE VIEW model_call_messages AS
+SELECT k.context_id, k.version, k.ordinal, k.step, k.called_at, (k.called_at AT TIME ZONE 'UTC')::date AS day,
+  coalesce(k.model, c.model) AS model, k.input_tokens, k.cached_tokens, k.cache_write_tokens, k.output_tokens,
+  c.metadata, q.seq AS question_seq, q.parts AS question, a.seq AS answer_seq, a.parts AS answer
+FROM model_calls k
+JOIN contexts c ON c.id = k.context_id
+LEFT JOIN (
+  SELECT context_id, seq, max(seq) FILTER (WHERE role = 'user') OVER (PARTITION BY context_id ORDER BY seq) AS question_seq
+  FROM messages) AS asked ON asked.context_id = k.context_id AND asked.seq = k.last_seq
+LEFT JOIN messages q ON q.context_id = k.context_id AND q.seq = asked.question_seq
+LEFT JOIN messages a ON a.context_id = k.context_id AND a.seq = k.last_seq + 1 AND a.role <> 'user';
+COMMENT ON VIEW model_call_messages IS 'Each call with the last question before it and the first message of its answer, removed or not'`;
+
+/** Part of the writer's statement, whose `touched` has the contexts that are not purged. */
+export const INSERT_CALLS = `
+  INSERT INTO model_calls (context_id, model, version, ordinal, called_at, last_seq, step, input_tokens, cached_tokens, cache_write_tokens, output_tokens)
+  SELECT k.context_id, k.model, k.version, k.ordinal, to_timestamp(k.stamp_ms / 1000.0), k.last_seq, k.step, k.input, k.cached, k.written, k.output
+  FROM unnest($38::text[], $39::text[], $40::int8[], $41::int8[], $42::int8[], $43::int8[], $44::int8[], $45::int8[], $46::int8[], $47::int8[], $48::int8[])
+    AS k(context_id, model, version, ordinal, stamp_ms, last_seq, step, input, cached, written, output)
+  JOIN touched ON touched.id = k.context_id
+  ON CONFLICT DO NOTHING`;
+
+interface ArchiveCall extends ModelCall {
+  readonly context: string;
+  /** '': unknown. */
+  readonly model: string;
+  readonly ordinal: number;
+}
+
+export interface CallSlice {
+  readonly rows: readonly ArchiveCall[];
+  readonly ack: NonNullable<ArchiveAck['calls']>;
+}
+
+/** The first calls that the archive may lack; undefined if it has all. */
+export function unarchivedCalls(rows: Rows, context: string): CallSlice | undefined {
+  const header = rows.header(context);
+  if (header === undefined || !lacksCalls(header)) return undefined;
+  const stored = new CostRows(rows, context);
+  const from = unarchivedCallKey(header);
+  const upto = Math.min(stored.end, from + CALLS_MAX);
+  const calls: ArchiveCall[] = [];
+  for (let key = from; key < upto; key++) {
+    const call = stored.at(key)?.call;
+    // The row passed its checksum, so this is a bug.
+    if (call === undefined) throw new Error('a row of a model call does not decode');
+    const { version } = call.usage;
+    const last = calls.at(-1);
+    const inVersion = last?.usage.version === version ? last.ordinal : 0;
+    const before = last === undefined ? key - stored.keyOf(version) : inVersion;
+    calls.push({ ...call, context, model: stored.modelOf(call), ordinal: before + 1 });
+  }
+  return { rows: calls, ack: { upto, end: stored.end } };
+}
+
+/** Parameters of INSERT_CALLS. */
+export function callColumns(calls: readonly ArchiveCall[]): Buffer[] {
+  const integers: ((call: ArchiveCall) => number)[] = [
+    ({ usage }) => usage.version,
+    ({ ordinal }) => ordinal,
+    ({ stampMs }) => stampMs,
+    ({ lastSeq }) => lastSeq,
+    ({ usage }) => usage.details?.step ?? 0,
+    ({ usage }) => usage.inputTokens,
+    ({ usage }) => usage.cachedTokens,
+    ({ usage }) => usage.details?.cacheWriteTokens ?? 0,
+    ({ usage }) => usage.outputTokens,
+  ];
+  const ids = calls.map(({ context }) => Buffer.from(context));
+  const models = calls.map(({ model }) =>
+    model === '' ? null : textOfLiteral(Buffer.from(JSON.stringify(model))),
+  );
+  const texts = [ids, models].map((column) => bytesArray('text', column));
+  return [...texts, ...integers.map((of) => int8Array(calls.map(of)))];
+}
