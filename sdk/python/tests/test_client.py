@@ -7,6 +7,7 @@ import tempfile
 import threading
 import unittest
 import uuid
+from datetime import UTC, date, datetime
 
 import run
 from fastpaca import AsyncClient, Client, FastpacaError
@@ -75,6 +76,13 @@ class CallsTest(unittest.TestCase):
         self.chat.usage(version=self.chat.window()["version"], input_tokens=100)
         self.assertEqual([(c["cause"], c["missed_tokens"]) for c in self.chat.costs()["calls"]], [("first", 100)])
         self.assertEqual(self.chat.costs(from_version=1000)["calls"], [])
+
+    def test_calls_are_summed_and_priced(self) -> None:
+        self.chat.update(model="claude-sonnet-5-5", metadata={"payer": self.chat.id})
+        for day in (1, 2):
+            self.chat.usage(version=0, step=day, input_tokens=1000, at=datetime(2026, 3, day, tzinfo=UTC))
+        bill = self.client.costs(since=date(2026, 3, 2), metadata={"payer": self.chat.id})
+        self.assertEqual([(row["key"], row["usd"]) for row in bill["rows"]], [("2026-03-02", 0.002)])
 
     def test_contexts_are_found_and_deleted(self) -> None:
         user = str(uuid.uuid4())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import secrets
 from collections.abc import Mapping
+from datetime import date
 from typing import Any
 
 from ._errors import FastpacaError
@@ -81,3 +82,7 @@ def keyed(key: str | None) -> dict[str, str]:
 
 def given(**fields: Any) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None}
+
+
+def time_text(time: str | date | None) -> str | None:
+    return time.isoformat() if isinstance(time, date) else time

@@ -185,6 +185,7 @@ class Client:
 
     contexts = iterating(AsyncClient.contexts)
     search = iterating(AsyncClient.search)
+    costs = blocking(AsyncClient.costs)
     delete_context = blocking(AsyncClient.delete_context)
     erase_contexts = blocking(AsyncClient.erase_contexts)
     access = blocking(AsyncClient.access)

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from datetime import date
 from types import EllipsisType
 from typing import Any, Literal
 
 import httpx
 
-from ._append import given
+from ._append import given, time_text
 from ._context import AsyncContext, context_path
 from ._net import AsyncioNet, Net
 from ._pools import Pools
 from ._transport import Key, Transport, segment
-from ._types import Access, ContextInfo, SearchResult, Token
+from ._types import Access, Bill, ContextInfo, SearchResult, Token
 
 PAGE_MAX = 1000
 """Entries of one page; more count as so many."""
@@ -120,6 +121,23 @@ class AsyncClient:
         """Searches the text of archived messages, best matches first. ``prefix``: only in contexts whose id starts
         with it."""
         return self._pages("/search", "results", {"q": text, "prefix": prefix}, metadata, limit)
+
+    async def costs(
+        self,
+        *,
+        by: str | None = None,
+        since: str | date | None = None,
+        until: str | date | None = None,
+        prefix: str | None = None,
+        metadata: Mapping[str, str | int | float | bool] | None = None,
+        limit: int | None = None,
+        cursor: str | None = None,
+    ) -> Bill:
+        """A page of sums of the model calls in all contexts, with their price. ``by`` is ``day``, ``model``,
+        ``context`` or ``metadata.KEY``. ``since`` and ``until`` are days in UTC, or times with their zone."""
+        query = given(by=by, since=time_text(since), until=time_text(until), prefix=prefix, limit=limit, cursor=cursor)
+        bill: Bill = await self._transport.send("GET", "/costs", query={**query, **_metadata_filters(metadata or {})})
+        return bill
 
     async def delete_context(self, context_id: str, *, purge: bool = False, keep_id: bool = False) -> bool:
         """Deletes a context: it can be read, but not changed. ``purge`` erases it from all disks: repeat the call

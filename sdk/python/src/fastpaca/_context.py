@@ -5,9 +5,10 @@ from __future__ import annotations
 import inspect
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from datetime import datetime
 from typing import Any, Literal, overload
 
-from ._append import append, given, keyed, with_bytes, write
+from ._append import append, given, keyed, time_text, with_bytes, write
 from ._compaction import Messages, compact_with
 from ._draft import AsyncDraft
 from ._errors import FastpacaError
@@ -318,6 +319,7 @@ class AsyncContext:
         cache_write_tokens: int | None = None,
         tool_tokens: int | None = None,
         model: str | None = None,
+        at: str | datetime | None = None,
         step: int | None = None,
         calibrate: bool | None = None,
         refused: bool | None = None,
@@ -334,6 +336,7 @@ class AsyncContext:
             cache_write_tokens=cache_write_tokens,
             tool_tokens=tool_tokens,
             model=model,
+            at=time_text(at),
             step=step,
             calibrate=calibrate,
             refused=refused,

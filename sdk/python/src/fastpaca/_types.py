@@ -195,5 +195,28 @@ class Costs(TypedDict):
     next_cursor: str | None
 
 
+class PricedSum(TypedDict):
+    calls: int
+    input_tokens: int
+    cached_tokens: int
+    cache_write_tokens: int
+    output_tokens: int
+    usd: float | None
+    """None if one of the calls has no price."""
+    priced_usd: float
+    unpriced_calls: int
+
+
+class BillRow(PricedSum):
+    key: str | None
+
+
+class Bill(TypedDict):
+    rows: list[BillRow]
+    total: PricedSum
+    unpriced_models: list[str]
+    next_cursor: str | None
+
+
 Frame = dict[str, Any]
 """A change of a context, see docs/streams.md#frames."""
