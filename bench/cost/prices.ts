@@ -1,28 +1,26 @@
-/** Cache prices of current models. Source and date are in docs/prompt-caches.md. */
+/** Cache prices of a model, from the table that the server ships. */
+import { calcPrice } from '@pydantic/genai-prices';
 import type { Prices } from './bill.ts';
 
-const MODELS: ReadonlyMap<string, Prices> = new Map([
-  ['claude-fable-5-1', { write: 1.25, read: 0.025 }],
-  ['claude-opus-5-5', { write: 1.25, read: 0.05 }],
-  ['claude-sonnet-5-5', { write: 1.25, read: 0.05 }],
-  ['claude-haiku-5-5', { write: 1.25, read: 0.1 }],
-  ['gpt-6.1-sol', { write: 1.25, read: 0.05 }],
-  ['gpt-6-astra', { write: 1.25, read: 0.1 }],
-  ['gpt-6-sol', { write: 1.25, read: 0.1 }],
-  ['gpt-6-luna', { write: 1.25, read: 0.1 }],
-  ['gemini-3.1-pro-preview', { write: 1, read: 0.1 }],
-  ['gemini-3.8-flash', { write: 1, read: 0.1 }],
-]);
 const PRICE_MAX = 100;
+/** Below all price steps. */
+const TOKENS = 1000;
 
 /** `text`: a model, or the prices of a cache write and read as multiples of the input price. */
 export function parsePrices(text: string): Prices {
-  const known = MODELS.get(text);
-  if (known !== undefined) return known;
-  const [write = 0, read = 0, ...rest] = text.split(',').map(Number);
+  const [write = 0, read = 0, ...rest] = ratiosOf(text) ?? text.split(',').map(Number);
   if (read > 0 && read <= write && write <= PRICE_MAX && rest.length === 0) return { write, read };
   throw new Error(
     `--prices must be WRITE,READ with 0 < READ <= WRITE <= ${PRICE_MAX}, ` +
-      `or one of ${[...MODELS.keys()].join(', ')}; not "${text}".`,
+      `or a model of genai-prices such as claude-sonnet-5-5; not "${text}".`,
   );
+}
+
+function ratiosOf(model: string): number[] | null {
+  const [input, ...cached] = [
+    {},
+    { cache_write_tokens: TOKENS },
+    { cache_read_tokens: TOKENS },
+  ].map((part) => calcPrice({ input_tokens: TOKENS, ...part }, model)?.input_price ?? 0);
+  return input ? cached.map((price) => Number((price / input).toFixed(6))) : null;
 }
