@@ -16,6 +16,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
     names: [
       'append-cpu',
       'archive',
+      'bill',
       'cost',
       'drafts',
       'footprint',

@@ -9,6 +9,7 @@ import { audit } from './commands/audit.ts';
 import { backupCommand } from './commands/backup.ts';
 import { cluster } from './commands/cluster.ts';
 import { compact } from './commands/compact.ts';
+import { costs } from './commands/costs.ts';
 import { doctor } from './commands/doctor.ts';
 import { erase } from './commands/erase.ts';
 import { eraseTenant } from './commands/erase-tenant.ts';
@@ -29,7 +30,7 @@ import { window } from './commands/window.ts';
 
 /** As in the help. Each function adds the command of its file. */
 const COMMANDS: Readonly<Record<string, readonly ((program: Command) => void)[]>> = {
-  'Read conversations:': [ls, show, tail, window, why, search],
+  'Read conversations:': [ls, show, tail, window, why, search, costs],
   'Change conversations:': [append, compact, rm, erase, doctor],
   'Move conversations:': [exportCommand, importCommand],
   'Keys and tenants:': [whoami, key, token, eraseTenant],

@@ -4,6 +4,8 @@ import { after, test } from 'node:test';
 import { createClient, type Context } from '../../sdk/src/index.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { execute } from '../support/programs.ts';
+import { assertApi, assertCommandLine, assertSql, replay } from './bill-replay.ts';
 import { assertLarge, DATED, LARGE, TIMES, timesOf } from './stored-samples.ts';
 
 const postgres = await PostgresServer.start();
@@ -99,6 +101,71 @@ test('archived messages return with the next append, on every node', async () =>
     assert.match((await call(`${urlOf('a', node)}/context?for=openai`)).text, /"Message 1"/);
     assert.equal((await call(`${urlOf('a', node)}/context?at_version=1000`)).text, before);
   }
+});
+
+test('the ledger of a replay equals the API on every node, the command line and SQL', async () => {
+  const urls = cluster.nodes.map(({ url }) => url);
+  const ledger = await replay(urls, 60);
+  await assertApi(urls, ledger, 7);
+  await assertCommandLine(cluster.node(1).url, ledger);
+  await assertSql(postgres.url, ledger);
+});
+
+test('late calls of trimmed messages reach the archive, and a purge takes them', async () => {
+  const archived = (count: number) =>
+    until('the calls', async () => {
+      const calls = await postgres.query(`SELECT FROM model_calls WHERE context_id = 'late'`);
+      return calls.length === count;
+    });
+  const report = async (version: number) => {
+    const answer = await call(`${urlOf('late')}/usage`, 'POST', { version, input_tokens: 99 });
+    assert.equal(answer.status, 200, answer.text);
+  };
+  await trimmed('late');
+  await report(999);
+  await archived(1);
+  await report(3);
+  await archived(2);
+  assert.deepEqual(
+    await postgres.query(`SELECT question->0->>'text' AS asked, answer->0->>'text' AS answered
+      FROM model_call_messages WHERE context_id = 'late' ORDER BY version`),
+    [3, 999].map((seq) => ({ asked: `Message ${seq}`, answered: `Message ${seq + 1}` })),
+  );
+  await call(`${urlOf('late')}?purge=true&keep_id=true`, 'DELETE');
+  await report(1001);
+  await archived(1);
+  await call(`${urlOf('late')}?purge=true`, 'DELETE');
+  await archived(0);
+});
+
+test("fastpaca costs prints a table, and CSV in which users' text stays text", async () => {
+  const names = ['=1+1', ' @a', '007', '17', 'a,"b"\n;=c'];
+  for (const [i, name] of names.entries()) {
+    await call(urlOf(`csv${i}`), 'PUT', { model: i ? 'gpt-4o' : 'ours', metadata: { name } });
+    await call(`${urlOf(`csv${i}`)}/usage`, 'POST', { version: 0, input_tokens: 1000 * (i + 1) });
+  }
+  const costs = async (...more: string[]) => {
+    const args = ['costs', '--url', cluster.node(0).url, '--prefix', 'csv', '--since', '1d'];
+    return (
+      await execute('cli/fastpaca.js', [...args, '--by', 'metadata.name', ...more], {
+        cwd: '.',
+        env: {},
+      })
+    ).out;
+  };
+  assert.deepEqual((await costs('--csv')).split('\n').slice(1), [
+    '"a,""b""',
+    ';=c",1,5000,0,0,0,0.0125,0.0125,0',
+    '"17",1,4000,0,0,0,0.01,0.01,0',
+    `"'007",1,3000,0,0,0,0.0075,0.0075,0`,
+    `"' @a",1,2000,0,0,0,0.005,0.005,0`,
+    `"'=1+1",1,1000,0,0,0,,0,1`,
+    '',
+  ]);
+  assert.match(
+    await costs('-n', '2'),
+    /^17 .* 0\.0100\nTotal +5 +15,000 .* ≥ 0\.0350\n\n.*more rows/m,
+  );
 });
 
 test('without the archive the append succeeds, with what hot storage has', async () => {

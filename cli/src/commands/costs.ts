@@ -1,0 +1,129 @@
+/** `fastpaca costs`: prints the sums of model calls. */
+import { Option, type Command } from 'commander';
+import type { Bill, BillQuery, Client } from '../../../sdk/src/index.ts';
+import { parseTime } from '../../../src/base/time.ts';
+import { sinceOf } from '../cluster-events.ts';
+import { authorize, isJson } from '../connection.ts';
+import { CliError, ExitCode } from '../errors.ts';
+import { counted, note, plain, print, printJson, style, table } from '../terminal.ts';
+import { addMetadataOption, wholeNumber } from './ls.ts';
+
+type Row = Bill['rows'][number];
+
+const PAGE_ROWS = 10_000;
+const TABLE_ROWS = 30;
+const COUNTS = [
+  ['calls', 'CALLS'],
+  ['input_tokens', 'INPUT'],
+  ['cached_tokens', 'CACHED'],
+  ['cache_write_tokens', 'WRITTEN'],
+  ['output_tokens', 'OUTPUT'],
+] as const;
+const CSV_NUMBERS = [
+  ...COUNTS.map(([name]) => name),
+  'usd',
+  'priced_usd',
+  'unpriced_calls',
+] as const;
+
+interface Options extends BillQuery {
+  readonly by: NonNullable<BillQuery['by']>;
+  readonly csv?: true;
+}
+
+export function costs(program: Command): void {
+  const command = program
+    .command('costs')
+    .summary('sum what the model calls cost')
+    .description('Sum the reported model calls of all conversations. Days are in UTC.')
+    .addOption(new Option('--by <field>', 'day, model, context or metadata.KEY').default('day'))
+    .option('--since <time>', 'such as 30d or 2026-01-01', timeOf)
+    .option('--until <time>', 'only calls before it', timeOf)
+    .option('--prefix <text>', 'only ids that begin with it')
+    .option(
+      '-n, --limit <count>',
+      `how many rows; else all, or ${TABLE_ROWS} in a table`,
+      wholeNumber,
+    )
+    .option('--csv', 'print CSV for a spreadsheet');
+  addMetadataOption(command).action(async ({ csv, limit, ...query }: Options) => {
+    if (csv && isJson(command))
+      throw new CliError(ExitCode.usage, 'pass --csv or --json, not both');
+    const { client } = await authorize(command, { rights: ['read'] });
+    const isTable = !csv && !isJson(command);
+    const rowsMax = limit ?? (isTable && query.by !== 'day' ? TABLE_ROWS : Infinity);
+    const bill = await readBill(client, query, rowsMax);
+    if (isTable) printTable(bill, query.by);
+    else if (csv) print([['key', ...CSV_NUMBERS].join(), ...bill.rows.map(csvLine)].join('\n'));
+    else bill.rows.forEach(printJson);
+    noteUnpriced(bill);
+  });
+}
+
+/** A day begins in UTC, as those of the rows do. */
+function timeOf(text: string): string {
+  return parseTime(text) === null ? sinceOf(text) : text;
+}
+
+/** All pages first, so that a failure prints no part of a bill. */
+async function readBill(client: Client, query: BillQuery, rowsMax: number): Promise<Bill> {
+  const rows: Row[] = [];
+  for (let cursor: string | undefined; ;) {
+    const limit = Math.min(PAGE_ROWS, rowsMax - rows.length);
+    const page: Bill = await client.costs({ ...query, limit, cursor });
+    rows.push(...page.rows);
+    if (page.next_cursor === null || rows.length >= rowsMax) return { ...page, rows };
+    cursor = page.next_cursor;
+  }
+}
+
+function printTable({ rows, total, next_cursor: more }: Bill, by: string): void {
+  if (total.calls === 0)
+    return print('No model calls match. Adapters and POST …/usage report them.');
+  const last = { ...total, key: 'Total' };
+  const digits = rows.some(({ priced_usd: usd }) => usd > 0 && usd < 1) ? 4 : 2;
+  const dollars = ({ usd, priced_usd: priced, calls, unpriced_calls: unpriced }: Row): string => {
+    const options = { minimumFractionDigits: digits, maximumFractionDigits: digits };
+    const text = priced.toLocaleString('en', options);
+    if (usd !== null) return text;
+    return unpriced === calls ? 'no price' : `≥ ${text}`;
+  };
+  const title = plain(by).replace('metadata.', '').toUpperCase();
+  print(
+    table<Row>(
+      [
+        { title, cell: ({ key }) => key ?? '(none)', style: (row) => (row === last ? 'bold' : []) },
+        ...COUNTS.map(([name, heading]) => ({
+          title: heading,
+          cell: (row: Row) => row[name].toLocaleString('en'),
+          align: 'right' as const,
+        })),
+        { title: 'USD', cell: dollars, align: 'right' },
+      ],
+      [...rows, last],
+    ),
+  );
+  if (more !== null) print(`\n${style('dim', 'The total has more rows: pass --limit, or --csv.')}`);
+}
+
+function noteUnpriced({ total, unpriced_models: models }: Bill): void {
+  if (total.unpriced_calls === 0) return;
+  const remedy =
+    models.length === 0
+      ? 'Report the model of a call, or set that of its conversation'
+      : `Add ${models.join(', ')} to FASTPACA_PRICES_FILE`;
+  note(`no price for ${counted(total.unpriced_calls, 'call')}. ${remedy}`);
+}
+
+function csvLine(row: Row): string {
+  const numbers = CSV_NUMBERS.map((name) => row[name]?.toFixed(9).replace(/\.?0+$/, '') ?? '');
+  return [row.key === null ? '' : csvText(row.key), ...numbers].join();
+}
+
+/** A spreadsheet would run a formula, and would change a number such as 007, 1e5 or a long id. */
+function csvText(given: string): string {
+  const text = process.stdout.isTTY ? plain(given) : given;
+  const isFormula = /^[\s\p{C}]*[-=+@']|^[\t\r\n]/u.test(text.normalize('NFKC'));
+  const isChanged = /^\s*[\d.]+(e[-+]?\d+)?\s*$/i.test(text) && !/^(0|[1-9]\d{0,14})$/.test(text);
+  return `"${isFormula || isChanged ? "'" : ''}${text.replaceAll('"', '""')}"`;
+}
