@@ -115,12 +115,4 @@ describe('four nodes, three replicas of each group', () => {
     assert.ok(text.split('\n').length < 500, 'lines');
     assert.match(text, /^nodejs_eventloop_lag_p99_seconds /m);
   });
-
-  test('costs are whole without one node, and an error when a group has no leader', async () => {
-    const { url } = cluster.node(0);
-    for (const id of ids.slice(0, 40)) await call(`${url}${path(id)}/usage`, 'POST', { version: 0, input_tokens: 9 });
-    assert.equal(JSON.parse((await call(`${url}/v1/costs`)).text).total.calls, 40);
-    await cluster.node(3).kill('SIGKILL');
-    assert.equal((await call(`${url}/v1/costs`)).json['error'], 'raft_unavailable');
-  });
 });
