@@ -8,23 +8,32 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import time
 import uuid
 from collections.abc import Callable, Mapping
+from contextvars import ContextVar
 from copy import deepcopy
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple
 from urllib.parse import quote
 from weakref import WeakValueDictionary
 
+from google.adk.agents import InvocationContext
 from google.adk.errors import StaleSessionError
 from google.adk.errors.already_exists_error import AlreadyExistsError
 from google.adk.errors.session_not_found_error import SessionNotFoundError
 from google.adk.events import Event, EventActions
+from google.adk.plugins import BasePlugin
 from google.adk.sessions import BaseSessionService, Session, State
 from google.adk.sessions.base_session_service import GetSessionConfig, ListSessionsResponse
+from google.adk.tools.base_tool import BaseTool
+from google.adk.tools.tool_context import ToolContext
 
 from ._adapter import async_client
-from ._adapters.adk_events import Json, decode, decode_window, delta_of, encode, timestamp_of
+from ._adapters.adk_events import NAME, Json, decode, delta_of, encode, timestamp_of
+from ._adapters.adk_window import decode_window, is_hidden
+from ._adapters.usage import report_usage
 from ._blocking import Client
 from ._client import AsyncClient
 from ._context import AsyncContext
@@ -40,6 +49,8 @@ SEGMENT_CHARS_MAX = 65
 PARALLEL_READS = 8
 APPEND_ATTEMPTS = 5
 """Attempts that a compaction or an edit may overtake; then the conflict is raised."""
+CALL_SECONDS_MAX = 3600
+"""An older event is a copy from another store, and no new model call."""
 
 
 class SessionKey(NamedTuple):
@@ -99,7 +110,7 @@ class FastpacaSessionService(BaseSessionService):
             return None
         session = _session_of(key, log, await self._shared_state(key))
         if config is None and self._history == "window":
-            session.events = decode_window(log[1:], (await context.window())["messages"])
+            session.events = decode_window(log[1:], await context.window())
         else:
             session.events = [decode(message) for message in _select(log[1:], config)]
         return session
@@ -136,28 +147,36 @@ class FastpacaSessionService(BaseSessionService):
         if event.partial:
             return event
         key = SessionKey(session.app_name, session.user_id, session.id)
-        message = encode(event)
+        context, message = self._context(key), encode(event)
         # Tasks that share a session object take turns; only other objects make it stale.
         async with self._locks.setdefault(id(session), asyncio.Lock()):
-            seq = await self._append(self._context(key), session, message)
-            session._storage_update_marker = str(seq)
+            if event.author == "user" and event.get_function_responses():
+                await _reveal(context, session, event.invocation_id)
+            version = await self._append(context, session, message)
             session.last_update_time = event.timestamp
             await super().append_event(session, event)
             await self._share(key, delta_of(message))
+        if event.timestamp > time.time() - CALL_SECONDS_MAX:
+            await _report(context, event, version=version)
         return event
 
     async def _append(self, context: AsyncContext, session: Session, message: Json) -> int:
+        """Returns the version before the message. The marker is the newest seq, and after an append its version."""
+        _, _, known = (session._storage_update_marker or "").partition(":")
         attempts = 0
         while True:
             attempts += 1
-            version = await _version_if_current(context, session)
+            version = int(known) if known and attempts == 1 else await _version_if_current(context, session)
             try:
                 # partial() has the type of the first overload, which takes one message.
                 written: Any = await save_rest([message], partial(context.append, if_version=version))
-                return written["messages"][0]["seq"]
             except FastpacaError as error:
-                if error.code != "conflict" or attempts == APPEND_ATTEMPTS:
+                is_outdated = error.code == "conflict" or (error.status in (404, 409, 410) and attempts == 1)
+                if not is_outdated or attempts == APPEND_ATTEMPTS:
                     raise
+            else:
+                session._storage_update_marker = f"{written['messages'][0]['seq']}:{written['version']}"
+                return version
 
     async def _share(self, key: SessionKey, delta: Json) -> None:
         """Each key is upserted by itself, so that concurrent sessions keep each other's keys."""
@@ -182,6 +201,66 @@ class FastpacaSessionService(BaseSessionService):
         return self._client.context(self._prefix + "/".join(map(_segment, path)), **settings)
 
 
+@dataclass
+class _Bill:
+    context: AsyncContext
+    steps: int = 0
+
+
+_bill: ContextVar[_Bill | None] = ContextVar("fastpaca_bill", default=None)
+"""Bill of the session whose tool is running. ADK runs each tool in a task of its own."""
+
+
+class FastpacaUsage(BasePlugin):
+    """Reports the model calls inside an ``AgentTool``, which ADK hides from the session service."""
+
+    def __init__(self) -> None:
+        super().__init__("fastpaca_usage")
+        self._bills: WeakValueDictionary[str, _Bill] = WeakValueDictionary()
+
+    async def before_tool_callback(
+        self, *, tool: BaseTool, tool_args: dict[str, Any], tool_context: ToolContext
+    ) -> None:
+        service, session = tool_context.get_invocation_context().session_service, tool_context.session
+        if isinstance(service, FastpacaSessionService):
+            context = service._context((session.app_name, session.user_id, session.id))
+            # Parallel tools share their steps, as equal reports count once.
+            _bill.set(self._bills.setdefault(tool_context.invocation_id, _Bill(context)))
+
+    async def on_event_callback(self, *, invocation_context: InvocationContext, event: Event) -> None:
+        bill = _bill.get()
+        is_stored = isinstance(invocation_context.session_service, FastpacaSessionService)
+        if bill and event.usage_metadata and not event.partial and not is_stored:
+            bill.steps += 1
+            await _report(bill.context, event, version=None, step=bill.steps)
+
+
+async def _report(context: AsyncContext, event: Event, *, version: int | None, step: int = 0) -> None:
+    if usage := event.usage_metadata:
+        await report_usage(
+            context,
+            version=version,
+            input_tokens=(usage.prompt_token_count or 0) + (usage.tool_use_prompt_token_count or 0),
+            output_tokens=(usage.candidates_token_count or 0) + (usage.thoughts_token_count or 0),
+            cached_tokens=usage.cached_content_token_count,
+            # The event of a summary has only the second.
+            cache_write_tokens=event.cache_creation_token_count or getattr(usage, "cache_creation_input_tokens", None),
+            model=event.model_version,
+            step=step,
+            # ADK builds each agent's prompt from a selection of the window and of the run's events.
+            calibrate=False,
+        )
+
+
+async def _reveal(context: AsyncContext, session: Session, invocation_id: str) -> None:
+    """An answer resumes its invocation, so the model needs that invocation's events outside the window."""
+    events = enumerate(session.events)
+    places = {event.id: index for index, event in events if event.invocation_id == invocation_id and is_hidden(event)}
+    for message in await read_log(context) if places else ():
+        if (index := places.get((layout_of(message, NAME) or {}).get("id", ""))) is not None:
+            session.events[index] = decode(message)
+
+
 async def _version_if_current(context: AsyncContext, session: Session) -> int:
     version, tail = 0, []
     with ignore_missing():
@@ -189,7 +268,7 @@ async def _version_if_current(context: AsyncContext, session: Session) -> int:
         tail = await context.get_tail(limit=1, attachments="links")
     if not tail:
         raise SessionNotFoundError(f"Session {session.id} not found. Create it with create_session.")
-    marker = session._storage_update_marker
+    marker, _, _ = (session._storage_update_marker or "").partition(":")
     # A session that went through JSON has no marker.
     if marker != str(tail[0]["seq"]) if marker else timestamp_of(tail[0]) > session.last_update_time:
         raise StaleSessionError(f"Session {session.id} has changed since it was read. Call get_session again.")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextvars import ContextVar
 from copy import copy
 from dataclasses import replace
 from typing import Any
@@ -10,17 +11,31 @@ from typing import Any
 import anyio
 from pydantic_ai import AgentRunResult, RunContext, UserError, UserPromptNode
 from pydantic_ai.capabilities import AbstractCapability, AgentNode, CapabilityOrdering, WrapRunHandler
-from pydantic_ai.messages import ModelMessage, ModelRequest, SystemPromptPart, repair_messages
+from pydantic_ai.messages import ModelMessage, ModelRequest, repair_messages
 from pydantic_ai.models import ModelRequestContext
 
 from ._adapter import async_context
-from ._adapters.pydantic_messages import decode, encode, is_claude_thinking, with_opening
+from ._adapters.pydantic_messages import (
+    decode,
+    decode_for_run,
+    dynamic_prompts,
+    encode,
+    is_claude_thinking,
+    note_prompts,
+    set_dynamic_prompts,
+    with_opening,
+)
+from ._adapters.pydantic_ui import last_requests, new_requests, question_id, take_back, ui_id_of
+from ._adapters.pydantic_usage import Bill, Requests
 from ._blocking import Client, Context
 from ._client import AsyncClient
 from ._context import AsyncContext
 from ._frameworks import History, checked_history, ignore_missing, read_log
 from ._oversize import save_rest
 from ._types import Window
+
+_bill: ContextVar[Bill | None] = ContextVar("fastpaca_bill", default=None)
+"""Bill of the enclosing run that has a ``FastpacaHistory``."""
 
 
 class FastpacaHistory(AbstractCapability[Any]):
@@ -45,8 +60,12 @@ class FastpacaHistory(AbstractCapability[Any]):
         self._run_messages: list[ModelMessage] = []
         # Parts that need no saving, by identity: the framework rebuilds messages, but keeps parts.
         self._known: dict[int, object] = {}
+        self._known_empty: list[ModelMessage] = []
         # Set while other capabilities process the history.
         self._request: ModelMessage | None = None
+        # Id for the browser's question, until that is saved.
+        self._question_id: str | None = None
+        self._requests = Requests(Bill(self._context))
 
     async def messages(self) -> list[ModelMessage]:
         """All messages, also those outside the window."""
@@ -71,29 +90,46 @@ class FastpacaHistory(AbstractCapability[Any]):
         return CapabilityOrdering(position="outermost")
 
     async def for_run(self, ctx: RunContext[Any]) -> FastpacaHistory:
-        return copy(self)
+        run = copy(self)
+        run._requests = Requests(Bill(self._context))
+        return run
 
     async def wrap_run(self, ctx: RunContext[Any], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
-        if ctx.messages:
+        if ctx.messages and not any(map(ui_id_of, ctx.messages)):
             raise UserError(
                 f"The history comes from the context {self._context.id!r}. Pass no message_history "
                 "or conversation; import earlier messages with add_messages()."
             )
+        turn = last_requests(ctx.messages)
+        self._question_id = question_id(turn)
+        if self._question_id:
+            await take_back(self._context, self._question_id)
+        stored: list[ModelMessage] = []
         with ignore_missing():
-            ctx.messages[:] = await self._load(None)
-        self._remember(ctx.messages)
+            stored = await self._load(None)
+        self._remember(stored)
+        ctx.messages[:] = [*stored, *new_requests(stored, turn)]
         self._run_messages = ctx.messages
+        enclosing = _bill.get()
+        _bill.set(self._requests.bill)
         try:
             return await handler()
         finally:
-            if self._request is None:
-                with anyio.CancelScope(shield=True):
-                    await self._save(self._run_messages)
+            _bill.set(enclosing)
+            with anyio.CancelScope(shield=True):
+                if self._request is None:
+                    await self._save(self._run_messages, is_last=True)
+                await self._requests.report()
 
     async def before_node_run(self, ctx: RunContext[Any], *, node: AgentNode[Any]) -> AgentNode[Any]:
         # The first node replaces the run's list.
         self._run_messages = ctx.messages
-        if isinstance(node, UserPromptNode) and node.user_prompt is not None and node.deferred_tool_results is None:
+        await self._requests.report()
+        if (
+            isinstance(node, UserPromptNode)
+            and node.deferred_tool_results is None
+            and (node.user_prompt is not None or self._question_id)
+        ):
             # The framework refuses a question after a call without a result.
             ctx.messages[:] = repair_messages(ctx.messages)
         return node
@@ -104,7 +140,7 @@ class FastpacaHistory(AbstractCapability[Any]):
         version = await self._save(ctx.messages)
         if version is not None and self._history == "window":
             window = await self._load(version)
-            _refresh_system_prompts(window, messages)
+            set_dynamic_prompts(window, dynamic_prompts(messages))
             # The request was empty, or held only results whose calls have left the window.
             if not window or not isinstance(window[-1], ModelRequest):
                 window.append(messages[-1])
@@ -118,6 +154,8 @@ class FastpacaHistory(AbstractCapability[Any]):
     ) -> ModelRequestContext:
         """Saves what was added behind the request meanwhile, such as changes of instructions."""
         request, self._request = self._request, None
+        sent = {id(part) for message in request_context.messages for part in message.parts}
+        is_window = request is not None and self._known.keys() <= sent
         present = {id(part) for message in ctx.messages for part in message.parts}
         # Additions cannot be told from the copies of a processor that rewrote the request.
         if request is not None and all(id(part) in present for part in request.parts):
@@ -126,11 +164,20 @@ class FastpacaHistory(AbstractCapability[Any]):
             if version is not None and version - count == self._window_version:
                 self._window_version = version
         self._remember(ctx.messages)
+        # Further attempts are part of the same request.
+        if request is not None:
+            self._requests.add(request_context, self._window_version, is_window=is_window)
         return request_context
 
-    async def _save(self, messages: list[ModelMessage]) -> int | None:
+    async def _save(self, messages: list[ModelMessage], *, is_last: bool = False) -> int | None:
         """Returns the context's version, or None if nothing was new."""
         stored = encode(self._unsaved(messages), self._window_version)
+        if is_last:
+            note_prompts(stored, dynamic_prompts(messages))
+        for message in stored if self._question_id else ():
+            if any(part["part_kind"] == "user-prompt" for part in message["parts"]):
+                message["id"], self._question_id = self._question_id, None
+                break
         # Before the call: an append that is cancelled or fails may have been applied.
         self._remember(messages)
         return (await save_rest(stored, self._context.append))["version"] if stored else None
@@ -139,9 +186,11 @@ class FastpacaHistory(AbstractCapability[Any]):
         """Everything behind the last known part."""
         unsaved: list[ModelMessage] = []
         for message in reversed(messages):
+            if not message.parts and message in self._known_empty:
+                break
             known = [index for index, part in enumerate(message.parts) if id(part) in self._known]
             parts: Any = message.parts[max(known, default=-1) + 1 :]
-            if parts:
+            if parts or not message.parts:
                 unsaved.insert(0, replace(message, parts=parts))
             if known:
                 break
@@ -149,11 +198,12 @@ class FastpacaHistory(AbstractCapability[Any]):
 
     def _remember(self, messages: list[ModelMessage]) -> None:
         self._known = {id(part): part for message in messages for part in message.parts}
+        self._known_empty = [message for message in messages if not message.parts]
 
     async def _load(self, version: int | None) -> list[ModelMessage]:
         """At the ``version`` of its own append, a run's window ends with its own request."""
         if self._history == "all":
-            return await self.messages()
+            return decode_for_run(await read_log(self._context))
         window = await self._context.window(at_version=version)
         self._window_version = window["version"]
         stored = window["messages"]
@@ -167,7 +217,7 @@ class FastpacaHistory(AbstractCapability[Any]):
                     for index, part in enumerate(message["parts"])
                     if not is_claude_thinking(part) or (seq and (seq, index) not in outdated)
                 ]
-        return decode(with_opening(stored))
+        return decode_for_run(with_opening(stored))
 
     async def _outdated_thinking(self, window: Window) -> set[tuple[int, int]]:
         """Seq and index of the blocks that Claude refuses, as something before them has changed."""
@@ -186,13 +236,33 @@ class FastpacaHistory(AbstractCapability[Any]):
         return outdated
 
 
-def _refresh_system_prompts(window: list[ModelMessage], current: list[ModelMessage]) -> None:
-    """Each run evaluates the dynamic system prompts again, while the log has their first text."""
-    texts = {
-        part.dynamic_ref: part.content
-        for part in current[0].parts
-        if isinstance(part, SystemPromptPart) and part.dynamic_ref
-    }
-    for part in window[0].parts if window else ():
-        if isinstance(part, SystemPromptPart) and part.dynamic_ref in texts:
-            part.content = texts[part.dynamic_ref]
+class FastpacaUsage(AbstractCapability[Any]):
+    """For an agent that a tool runs: reports its model calls to the context of the run around it."""
+
+    def __init__(self) -> None:
+        self._requests: Requests | None = None
+
+    @classmethod
+    def get_serialization_name(cls) -> None:
+        return None
+
+    async def for_run(self, ctx: RunContext[Any]) -> FastpacaUsage:
+        return copy(self)
+
+    async def wrap_run(self, ctx: RunContext[Any], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
+        has_history = any(isinstance(other, FastpacaHistory) for other in ctx.capabilities.values())
+        if has_history or (bill := _bill.get()) is None:
+            return await handler()
+        self._requests = Requests(bill)
+        try:
+            return await handler()
+        finally:
+            with anyio.CancelScope(shield=True):
+                await self._requests.report()
+
+    async def before_model_request(
+        self, ctx: RunContext[Any], request_context: ModelRequestContext
+    ) -> ModelRequestContext:
+        if self._requests:
+            self._requests.add(request_context, None, is_window=False)
+        return request_context

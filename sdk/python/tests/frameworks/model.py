@@ -21,6 +21,9 @@ class Model(ThreadingHTTPServer):
         self.thinks = thinks
         self.requests: list[Json] = []
         self.on_request: Callable[[], object] = lambda: None
+        self.answer: Callable[[Json], Json] = lambda request: (
+            gemini(request) if "contents" in request else claude(request, self.thinks)
+        )
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
         test.addCleanup(self.server_close)
         test.addCleanup(self.shutdown)
@@ -32,15 +35,18 @@ class Model(ThreadingHTTPServer):
 
 class Handler(BaseHTTPRequestHandler):
     server: Model
+    disable_nagle_algorithm = True
 
     def do_POST(self) -> None:
         request = json.loads(self.rfile.read(int(self.headers["content-length"])))
         self.server.requests.append(request)
         try:
             self.server.on_request()
-            answer = gemini(request) if "contents" in request else claude(request, self.server.thinks)
+            answer = self.server.answer(request)
         except AssertionError as error:
             return self.reply(400, "application/json", json.dumps({"error": {"message": str(error)}}))
+        if "alt=sse" in self.path:
+            return self.reply(200, "text/event-stream", "".join(f"data: {json.dumps(c)}\n\n" for c in chunks(answer)))
         if not request.get("stream"):
             return self.reply(200, "application/json", json.dumps(answer))
         frames = (f"event: {event['type']}\ndata: {json.dumps(event)}\n\n" for event in events(answer))
@@ -111,9 +117,27 @@ def events(answer: Json) -> Iterator[Json]:
     yield {"type": "message_start", "message": {**answer, "content": [], "stop_reason": None}}
     for index, block in enumerate(answer["content"]):
         start = {**block, "text": ""} if "text" in block else block
-        yield {"type": "content_block_start", "index": index, "content_block": start}
+        yield {
+            "type": "content_block_start",
+            "index": index,
+            "content_block": start | ({"input": {}} if "input" in block else {}),
+        }
+        if block.get("input"):
+            delta = {"type": "input_json_delta", "partial_json": json.dumps(block["input"])}
+            yield {"type": "content_block_delta", "index": index, "delta": delta}
         if "text" in block:
             yield {"type": "content_block_delta", "index": index, "delta": {**block, "type": "text_delta"}}
         yield {"type": "content_block_stop", "index": index}
     yield {"type": "message_delta", "delta": {"stop_reason": answer["stop_reason"]}, "usage": answer["usage"]}
     yield {"type": "message_stop"}
+
+
+def chunks(answer: Json) -> Iterator[Json]:
+    """Gemini's stream: a chunk for each part."""
+    for part in answer["candidates"][0]["content"]["parts"][:-1]:
+        yield {**answer, "candidates": [{"content": {"role": "model", "parts": [part]}}]}
+    candidate = answer["candidates"][0]
+    yield {
+        **answer,
+        "candidates": [{**candidate, "content": {"role": "model", "parts": candidate["content"]["parts"][-1:]}}],
+    }

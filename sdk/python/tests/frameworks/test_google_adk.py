@@ -18,11 +18,12 @@ from google.adk.models import Gemini
 from google.adk.sessions import BaseSessionService, Session
 from google.adk.sessions.base_session_service import GetSessionConfig
 from google.adk.sessions.sqlite_session_service import SqliteSessionService
-from google.adk.tools import ToolContext
-from google.genai.types import Content, Part
+from google.adk.tools import FunctionTool, LongRunningFunctionTool, ToolContext
+from google.genai.types import Content, FunctionResponse, Part
 
 from fastpaca import AsyncClient, Client
 from fastpaca.google_adk import FastpacaSessionService
+from oracle import Call, assert_billed
 from run import until
 
 from .model import Model
@@ -136,6 +137,41 @@ class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
         self.use(history="all")
         await self.ask("Hi")
         self.assertIn("My name is Ada", self.model.last)
+
+    async def send(self, part: Part) -> list[Event]:
+        message = Content(role="user", parts=[part])
+        return [event async for event in self.runner.run_async(user_id="ada", session_id="s", new_message=message)]
+
+    async def test_a_pending_call_stays_and_takes_its_late_answer(self) -> None:
+        self.use(settings={"budget": 1000})
+        confirmed = FunctionTool(weather, require_confirmation=True)
+        # The long questions exceed the quarter of the budget that pending invocations may add.
+        for tool in (confirmed, LongRunningFunctionTool(weather)):
+            for question in ("My name is Ada. Weather?", "My name is Ada. Weather?" + " word" * 300):
+                with self.subTest(type(tool).__name__, chars=len(question)):
+                    await self.service.delete_session(**KEY)
+                    self.runner.agent.tools = [tool]
+                    call = [
+                        call for event in await self.send(Part(text=question)) for call in event.get_function_calls()
+                    ][-1]
+                    for text in ("forgotten " * 400, "other " * 400, "other " * 400):
+                        await self.ask(text)
+                    self.assertNotIn("forgotten", self.model.last)
+                    self.assertEqual("My name is Ada" in self.model.last, len(question) < 100)
+                    response = {"confirmed": True} if tool is confirmed else {"result": "hail"}
+                    await self.send(
+                        Part(function_response=FunctionResponse(id=call.id, name=call.name, response=response))
+                    )
+                    self.assertRegex(self.model.last, "My name is Ada.*" + ("rain" if tool is confirmed else "hail"))
+                    self.assertEqual((await self.service.get_session(**KEY)).state, {"calls": 1})
+
+    async def test_copied_events_are_no_model_calls(self) -> None:
+        session = await self.service.create_session(**KEY)
+        for tokens, fields in ((5, {"timestamp": 1e9}), (7, {})):
+            await self.service.append_event(
+                session, change({}, usage_metadata={"prompt_token_count": tokens}, **fields)
+            )
+        await assert_billed(0, [Call(None, 7, 0)], self.client, self.context.id)
 
     async def test_only_the_model_gets_shrunk_results(self) -> None:
         def weather() -> str:

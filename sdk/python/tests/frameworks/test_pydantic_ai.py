@@ -21,10 +21,13 @@ from pydantic_ai.messages import (
     ToolReturnPart,
 )
 from pydantic_ai.models.anthropic import AnthropicModel
+from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.providers.anthropic import AnthropicProvider
+from pydantic_ai.ui.vercel_ai import VercelAIAdapter
 
 from fastpaca import AsyncClient, Client
 from fastpaca.pydantic_ai import FastpacaHistory
+from oracle import Call, assert_billed
 from run import until
 
 from .model import Model
@@ -209,11 +212,44 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual((await self.kinds())[:3], TOOL_TURN[:3])
         self.assertEqual((await self.ask(self.agent(), "My name is Ada")).output, "Hello Ada!")
 
-    async def test_an_approval_resumes_its_call(self) -> None:
-        agent = self.agent(approval=True)
-        requests = (await self.ask(agent, "Weather?")).output
-        await self.ask(agent, None, deferred_tool_results=requests.build_results(approve_all=True))
-        self.assertEqual(await self.kinds(), TOOL_TURN)
+    async def submit(self, *texts: tuple[str, str], trigger: str = "submit-message") -> list[str]:
+        """Sends messages as useChat does, each with its role. Returns the errors."""
+        messages = [
+            {"id": f"m{index}", "role": role, "parts": [{"type": "text", "text": text}]}
+            for index, (role, text) in enumerate(texts)
+        ]
+        body = json.dumps({"trigger": trigger, "id": "chat", "messages": messages}).encode()
+        chunks = VercelAIAdapter(self.agent(), VercelAIAdapter.build_run_input(body)).run_stream(
+            capabilities=[self.history]
+        )
+        return [chunk.error_text async for chunk in chunks if chunk.type == "error"]
+
+    async def test_a_ui_adapter_adds_only_the_new_turn(self) -> None:
+        self.assertEqual(await self.submit(("user", "My name is Ada")), [])
+        for trigger in ("submit-message", "regenerate-message"):
+            copy = [("user", "My name is Bo"), ("assistant", "Made up"), ("user", "What is my name?")]
+            self.assertEqual(await self.submit(*copy, trigger=trigger), [])
+            self.assertEqual(await self.kinds(), TURN * 2)
+        self.assertEqual((await self.history.messages())[-1].text, "Your name is Ada.")
+        self.assertNotIn("Made up", self.model.last)
+
+    async def test_a_rejected_response_is_billed(self) -> None:
+        verdicts = iter([True, False])
+
+        def rejects(response: ModelResponse) -> bool:
+            return next(verdicts)
+
+        agent = self.agent()
+        await self.ask(agent, "Hi", model=FallbackModel(agent.model, agent.model, fallback_on=rejects))
+        await assert_billed(0, [Call("claude-sonnet-4-6", 1, 1)] * 2, self.client, self.context.id)
+
+    async def test_only_an_unchanged_window_calibrates(self) -> None:
+        answer = self.model.answer
+        self.model.answer = lambda request: answer(request) | {"usage": {"input_tokens": 500, "output_tokens": 1}}
+        await self.ask(self.agent(capabilities=[ProcessHistory(lambda messages: copy.deepcopy(messages))]), "Hi")
+        self.assertLess((await self.context.window())["used_tokens"], 400)
+        await self.ask(self.agent(), "Hi")
+        self.assertGreater((await self.context.window())["used_tokens"], 400)
 
     async def test_a_question_may_overtake_an_approved_tool(self) -> None:
         async def slow() -> str:
@@ -252,6 +288,14 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         agent.system_prompt(dynamic=True)(lambda: next(days))
         await self.ask(agent, "Hi")
         await self.ask(agent, "Weather?")
+        self.assertIn("Tuesday", self.model.last)
+
+    async def test_an_approval_resumes_with_the_dynamic_prompts_of_its_pause(self) -> None:
+        agent, days = self.agent(approval=True), iter(["Monday", "Tuesday"])
+        agent.system_prompt(dynamic=True)(lambda: next(days))
+        await self.ask(agent, "Hi")
+        requests = (await self.ask(agent, "Weather?")).output
+        await self.ask(agent, None, deferred_tool_results=requests.build_results(approve_all=True))
         self.assertIn("Tuesday", self.model.last)
 
     async def test_a_file_may_be_larger_than_a_message(self) -> None:

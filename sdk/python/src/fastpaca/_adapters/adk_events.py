@@ -10,7 +10,7 @@ from typing import Any
 from google.adk.events import Event
 from google.adk.sessions import State
 
-from .._frameworks import LAYOUT, OPENING, epoch_seconds, layout_of, plain_text, standard_base64
+from .._frameworks import LAYOUT, epoch_seconds, layout_of, plain_text, standard_base64
 
 NAME = "google-adk"
 Json = dict[str, Any]
@@ -25,6 +25,9 @@ def encode(event: Event) -> Json:
     parts = [_encode_part(part) for part in content.pop("parts")] if content.get("parts") else []
     if any("functionResponse" in part for part in parts):
         role = "tool"
+    elif any("functionCall" in part for part in parts):
+        # ADK gives its requests for credentials the user's role.
+        role = "assistant"
     else:
         # A user message starts a turn, which a mere change of state does not.
         role = "user" if parts and content.get("role", event.author) == "user" else "assistant"
@@ -38,25 +41,6 @@ def decode(message: Mapping[str, Any]) -> Event:
     parts = [_decode_part(part) for part in message["parts"]]
     content = {**fields.get("content", {}), "parts": parts} if parts else fields.get("content")
     return Event.model_validate_json(json.dumps({**fields, "content": content}))
-
-
-def decode_window(log: list[Any], window: list[Json]) -> list[Event]:
-    """Events outside the window lose only their content: ADK's rewind computes the state from the
-    actions of all events."""
-    live = {message["seq"]: message for message in window if "seq" in message}
-    opening = [message for message in window if "seq" not in message and message["parts"]]
-    roles = [message["role"] for message in window if message["parts"]]
-    is_cut = any(message["seq"] not in live for message in log)
-    if is_cut and roles[:1] == ["assistant"]:
-        opening.insert(0, {"role": "user", "parts": [{"type": "text", "text": OPENING}]})
-    events = []
-    for message in log:
-        if message["seq"] in live:
-            events += [*map(decode, opening), decode(live[message["seq"]])]
-            opening = []
-        else:
-            events.append(decode({**message, "parts": []}).model_copy(update={"content": None}))
-    return [*events, *map(decode, opening)]
 
 
 def delta_of(message: Mapping[str, Any]) -> Json:

@@ -8,11 +8,13 @@ from collections.abc import Mapping, Sequence
 from itertools import groupby
 from typing import Any
 
-from pydantic_ai.messages import ModelMessage, ModelMessagesTypeAdapter
+from pydantic_ai.messages import ModelMessage, ModelMessagesTypeAdapter, SystemPromptPart
 
 from .._frameworks import LAYOUT, OPENING, layout_of, plain_text, standard_base64
 
 NAME = "pydantic-ai"
+PROMPTS = "pydantic-ai-prompts"
+"""Layout of the dynamic system prompts with which a run paused."""
 Json = dict[str, Any]
 
 
@@ -20,11 +22,13 @@ def encode(messages: list[ModelMessage], window_version: int | None) -> list[Jso
     """``window_version``: the window that the model answered, to which its thinking is bound."""
     stored = []
     for fields in json.loads(ModelMessagesTypeAdapter.dump_json(messages)):
-        parts = fields.pop("parts")
+        # An empty message marks an interruption or an empty answer, which the next run acts on.
+        # Its fields keep "parts", unlike those of a message that a window has emptied.
+        parts = fields["parts"] and fields.pop("parts")
         for part in parts:
             _standardise_files([part.get("content"), part.get("audio")])
         metadata: Json = {LAYOUT: {NAME: fields}}
-        if fields["kind"] == "request":
+        if fields["kind"] == "request" and parts:
             for role, run in groupby(parts, _request_role):
                 stored.append({"role": role, "parts": list(run), "metadata": metadata})
             continue
@@ -38,7 +42,7 @@ def decode(stored: Sequence[Mapping[str, Any]]) -> list[ModelMessage]:
     messages: list[Json] = []
     for fields, run in groupby(stored, _fields_of):
         parts = [_part_of(part, message) for message in run for part in message["parts"]]
-        if parts:
+        if parts or "parts" in fields:
             messages.append({**fields, "parts": parts})
     _quote_late_results(messages)
     return ModelMessagesTypeAdapter.validate_json(json.dumps(messages))
@@ -52,6 +56,35 @@ def with_opening(stored: list[Json]) -> list[Json]:
         if message["role"] != "system":
             break
     return stored
+
+
+def dynamic_prompts(messages: list[ModelMessage]) -> dict[str, str]:
+    """Each run evaluates them again, while the log has their first text."""
+    return {part.dynamic_ref or "": part.content for part in _dynamic_parts(messages)}
+
+
+def set_dynamic_prompts(messages: list[ModelMessage], texts: Mapping[str, str]) -> None:
+    for part in _dynamic_parts(messages):
+        part.content = texts.get(part.dynamic_ref or "", part.content)
+
+
+def note_prompts(stored: list[Json], texts: Mapping[str, str]) -> None:
+    """A run that resumes calls does not evaluate the prompts, so it needs those of the run before."""
+    for message in stored if texts else ():
+        if any(part["part_kind"] == "tool-call" for part in message["parts"]):
+            message["metadata"][LAYOUT][PROMPTS] = texts
+
+
+def decode_for_run(stored: Sequence[Mapping[str, Any]]) -> list[ModelMessage]:
+    messages = decode(stored)
+    answers = (message for message in reversed(stored) if message["role"] == "assistant" and message["parts"])
+    set_dynamic_prompts(messages, layout_of(next(answers, {}), PROMPTS) or {})
+    return messages
+
+
+def _dynamic_parts(messages: list[ModelMessage]) -> list[SystemPromptPart]:
+    parts = messages[0].parts if messages else ()
+    return [part for part in parts if isinstance(part, SystemPromptPart) and part.dynamic_ref]
 
 
 def is_claude_thinking(part: Json) -> bool:

@@ -25,7 +25,7 @@ _repeats: set[asyncio.Task[None] | threading.Thread] = set()
 async def report_usage(
     context: AsyncContext,
     *,
-    version: int,
+    version: int | None,
     input_tokens: int | None,
     output_tokens: int | None = None,
     cached_tokens: int | None = None,
@@ -37,7 +37,7 @@ async def report_usage(
     """Takes the fields of ``usage``: ``input_tokens`` include cache reads and writes. Without them nothing is sent.
 
     ``context`` may be the inner one of a blocking client. Equal reports count once: give each call
-    its own ``version`` or ``step``.
+    its own ``version`` or ``step``. ``version=None``: a bill for the newest version.
     """
     if not input_tokens:
         return
@@ -49,7 +49,7 @@ async def report_usage(
         "cache_write_tokens": cache_write_tokens or None,
         "model": model or None,
         "step": step or None,
-        "calibrate": None if calibrate else False,
+        "calibrate": None if calibrate and version is not None else False,
     }
     try:
         await _send(AsyncContext(context._transport.without_retries(WAIT_MAX), context.id, {}), report)
@@ -62,6 +62,8 @@ async def report_usage(
 
 
 async def _send(context: AsyncContext, report: dict[str, Any]) -> None:
+    if report["version"] is None:
+        report["version"] = (await context.info())["version"]
     try:
         await context.usage(**report)
     except FastpacaError as error:
