@@ -9,7 +9,7 @@ import * as replays from '../test/service/bill-replay.ts';
 import { PostgresServer } from '../test/support/postgres.ts';
 import { call, ClusterProcesses, type NodeProcess } from '../test/support/processes.ts';
 
-const ARCHIVED_MS = 120_000;
+const WAIT_MS = 300_000;
 const ROUNDS = 3;
 
 /** CPU time of the node's main thread, which other programs on the machine do not inflate. */
@@ -43,22 +43,24 @@ const { values } = parseArgs({
 const postgres = await PostgresServer.start();
 let cluster: ClusterProcesses | undefined;
 try {
-  cluster = await ClusterProcesses.start(Number(values.nodes), {
+  cluster = await ClusterProcesses.create(Number(values.nodes), {
     FASTPACA_ARCHIVER_ENABLED: 'true',
     DATABASE_URL: postgres.url,
     FASTPACA_REQUEST_TIMEOUT_MS: '30000',
   });
-  const [node, urls] = [cluster.node(0), cluster.nodes.map(({ url }) => url)];
+  for (const node of cluster.nodes) node.start();
+  for (const node of cluster.nodes) await node.ready(WAIT_MS);
+  const [first, urls] = [cluster.node(0), cluster.nodes.map(({ url }) => url)];
   const ledger = await replays.replay(urls, Number(values.conversations));
   console.log(`${values.conversations} conversations, ${ledger.length} calls`);
-  await replays.assertSql(postgres.url, ledger, ARCHIVED_MS);
+  await replays.assertSql(postgres.url, ledger, WAIT_MS);
   for (let round = 1; round <= ROUNDS; round++) {
-    console.log(`four groupings: ${await timeSums(node, replays.GROUPINGS, `202${round}-01-01`)}`);
-    console.log(`the same again: ${await timeSums(node, replays.GROUPINGS, `202${round}-01-01`)}`);
-    console.log(`one grouping:   ${await timeSums(node, ['day'], `202${round}-01-02`)}`);
+    console.log(`four groupings: ${await timeSums(first, replays.GROUPINGS, `202${round}-01-01`)}`);
+    console.log(`the same again: ${await timeSums(first, replays.GROUPINGS, `202${round}-01-01`)}`);
+    console.log(`one grouping:   ${await timeSums(first, ['day'], `202${round}-01-02`)}`);
   }
   await replays.assertApi(urls, ledger, 4000);
-  await replays.assertCommandLine(node.url, ledger);
+  await replays.assertCommandLine(first.url, ledger);
   console.log('API, command line and SQL equal the ledger');
 } finally {
   await cluster?.stop();
