@@ -56,7 +56,7 @@ function ParameterView({ api, parameter: { in: place, name, description = '', re
   const input = (event: Event): void => onInput((event.target as HTMLInputElement).value);
   const hint = isWithKey(name) ? 'user_id=u-17' : schema.default === undefined ? '' : String(schema.default);
   return html`<li class="parameter">
-    <div><code>${name}</code> <span class="quiet">${typeOf(api, schema)}${bounds === '' ? '' : `, ${bounds}`}${place === 'header' ? ', header' : ''}${required === true ? '' : ', optional'}</span><${Prose} text=${description} /></div>
+    <div><code>${name}</code> <span class="quiet">${isWithKey(name) ? 'string' : typeOf(api, schema)}${bounds === '' ? '' : `, ${bounds}`}${place === 'header' ? ', header' : ''}${required === true ? '' : ', optional'}</span><${Prose} text=${description} /></div>
     ${place === 'header' ? null : options === undefined
       ? html`<input aria-label=${name} autocomplete="off" placeholder=${hint} value=${value} onInput=${input} />`
       : html`<select aria-label=${name} value=${value} onChange=${input}><option value="">${hint}</option>${options.map((one) => html`<option key=${one}>${String(one)}</option>`)}</select>`}

@@ -10,6 +10,7 @@ export interface Schema {
   readonly properties?: Readonly<Record<string, Schema>>;
   readonly required?: readonly string[];
   readonly items?: Schema;
+  readonly allOf?: readonly Schema[];
   readonly oneOf?: readonly Schema[];
   readonly anyOf?: readonly Schema[];
   readonly enum?: readonly unknown[];
@@ -73,6 +74,7 @@ export function groupsOf({ paths }: OpenApi): (readonly [name: string, calls: re
 }
 
 export function resolve(api: OpenApi, schema: Schema): Schema {
+  if (schema.allOf !== undefined) return schema.allOf.map((one) => resolve(api, one)).reduce((all, one) => ({ ...all, properties: { ...all.properties, ...one.properties } }));
   const name = schema.$ref?.split('/').at(-1);
   return name === undefined ? schema : { title: name, ...api.components.schemas[name], ...(schema.description === undefined ? {} : { description: schema.description }) };
 }

@@ -1,7 +1,6 @@
 /** The HTTP application: fastify with the routes of the API, access checks and limits. node.ts listens and closes. */
 import { createServer, type ServerOptions } from 'node:http';
 import type { Duplex } from 'node:stream';
-import swagger, { type FastifyDynamicSwaggerOptions } from '@fastify/swagger';
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
 import type { AuditLog } from '../access/index.ts';
 import type { Ingest } from '../ingest/index.ts';
@@ -23,15 +22,15 @@ import { mountContextRoutes } from './routes/context-routes.ts';
 import { allowOrigins } from './hooks/cors.ts';
 import { mountCostRoutes } from './routes/cost-routes.ts';
 import { mountDraftRoutes } from './routes/draft-routes.ts';
-import { answerClientError, JSON_TYPE, sendError } from './error-answers.ts';
+import { answerClientError, sendError } from './error-answers.ts';
 import { acceptOnlyJson, LargeAnswers, limitBodies } from './hooks/memory-limits.ts';
 import { mountFindRoutes } from './routes/find-routes.ts';
 import { mountForkRoutes } from './routes/fork-routes.ts';
 import { nameLeaders, type Leaders } from './hooks/leader-headers.ts';
 import { mountMessageRoutes } from './routes/message-routes.ts';
-import { compileValidator, Sender, toJson, type ApiRouteDeps, type RouteDeps, type SchemaTypes } from './operation.ts';
+import { mountOpenApi } from './openapi.ts';
+import { compileValidator, Sender, type ApiRouteDeps, type RouteDeps, type SchemaTypes } from './operation.ts';
 import { mountClusterRoutes, mountNodeRoutes } from './routes/operator-routes.ts';
-import { COMPONENTS } from './routes/schemas.ts';
 import { limitTenants } from './hooks/tenant-limits.ts';
 import { shareTime } from './hooks/tenant-shares.ts';
 import { mountWindowRoutes } from './routes/window-routes.ts';
@@ -81,7 +80,7 @@ export async function buildApp(deps: AppDeps): Promise<FastifyInstance> {
   const app = createApp(deps);
   acceptOnlyJson(app);
   if (deps.tls != null) requireCertificates(app, deps.tls);
-  await app.register(swagger, OPENAPI);
+  await mountOpenApi(app);
   // Answers preflights, which carry no key, before the hooks that check keys.
   allowOrigins(app, config.corsOrigins, deps.authenticator);
   app.register(async (unknown) => {
@@ -92,17 +91,10 @@ export async function buildApp(deps: AppDeps): Promise<FastifyInstance> {
     unknown.addHook('onRequest', checking(notFound));
     unknown.setNotFoundHandler(notFound);
   });
-  for (const component of COMPONENTS) app.addSchema(component);
   app.register(async (api) => mountApi(api, deps), { prefix: '/v1' });
   const metricsAccess = new Access(config.metricsToken === null ? [] : [config.metricsToken], config);
   app.register(async (node) => mountNodeRoutes(node.withTypeProvider<SchemaTypes>(), deps, (request) => metricsAccess.check(request)));
   mountConsole(app);
-  let document: Buffer | null = null;
-  app.get('/openapi.json', { schema: { hide: true } }, (_request, reply) => {
-    const api = app.swagger();
-    document ??= toJson({ ...api, components: { ...('components' in api ? api.components : {}), securitySchemes: SECURITY_SCHEMES }, security: SECURITY });
-    reply.header('content-type', JSON_TYPE).send(document);
-  });
   await app.ready();
   return app;
 }
@@ -188,32 +180,3 @@ function traceRequests(api: FastifyInstance, traces: RequestTraces): void {
     else span.run(done);
   });
 }
-
-/** Added when the document is served, because the types of @fastify/swagger are those of OpenAPI 3.0, without mutualTLS. */
-const SECURITY_SCHEMES = {
-  apiKey: { type: 'http', scheme: 'bearer', description: 'A key, a JWT of your issuer, or a token of POST /v1/tokens, unless the API is open.' },
-  clientCertificate: { type: 'mutualTLS', description: 'A certificate of FASTPACA_TLS_CA for all calls but /health, if FASTPACA_TLS_CLIENT_AUTH is require.' },
-};
-/** The configuration of a node decides which of them it requires. */
-const SECURITY = [{ apiKey: [] }, { clientCertificate: [] }, { apiKey: [], clientCertificate: [] }, {}];
-
-const OPENAPI: FastifyDynamicSwaggerOptions = {
-  openapi: {
-    openapi: '3.1.0',
-    info: {
-      title: 'Fastpaca Context Store',
-      version: '1',
-      description: 'Stores the conversations of LLM applications: every message in order, durably, and the window that fits a token budget.',
-      license: { name: 'Apache-2.0', identifier: 'Apache-2.0' },
-    },
-    tags: [
-      { name: 'contexts', description: 'Conversations and their windows.' },
-      { name: 'access', description: 'Rights, tokens and tenants.' },
-      { name: 'cluster', description: 'Nodes and groups.' },
-      { name: 'node', description: 'Probes and metrics of one node; outside /v1.' },
-    ],
-  },
-  refResolver: {
-    buildLocalReference: (schema, _base, _fragment, index) => (typeof schema['$id'] === 'string' ? schema['$id'] : `schema-${index}`),
-  },
-};

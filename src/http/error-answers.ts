@@ -17,7 +17,7 @@ const CONTEXT_PATH = '/v1/contexts/';
 /** Largest rest of a refused body that is still read. */
 const LEFTOVER_BYTES_MAX = 64 * 1024 * 1024;
 
-export function sendError(error: unknown, request: FastifyRequest, reply: FastifyReply, deps: { logger: Logger; metrics: Metrics; bodyBytesMax: number; /** Another form of the answer. */ bodyOf?: (error: ApiError) => object }): void {
+export function sendError(error: unknown, request: FastifyRequest, reply: FastifyReply, deps: { logger: Logger; metrics: Metrics; bodyBytesMax: number }): void {
   const known = error instanceof ApiError ? error : fromFramework(error, request, deps.bodyBytesMax);
   const answer = known ?? new ApiError('internal', 'Internal error; the details are in the log of this node. The call may have had an effect.');
   const id = requestId(request);
@@ -33,7 +33,18 @@ export function sendError(error: unknown, request: FastifyRequest, reply: Fastif
   if (answer.status === 403) reply.header('www-authenticate', 'Bearer error="insufficient_scope"');
   // Closing the connection while the body arrives would reset it and lose the answer, so the rest is read and discarded.
   if (answer.code === 'payload_too_large' && Number(request.headers['content-length']) <= LEFTOVER_BYTES_MAX) reply.removeHeader('connection');
-  reply.code(answer.status).header('content-type', JSON_TYPE).send(Buffer.from(`${JSON.stringify(deps.bodyOf?.(answer) ?? answer.toBody())}\n`));
+  reply.code(answer.status).header('content-type', JSON_TYPE).send(Buffer.from(textOf(answer, request.url)));
+}
+
+/** Errors of the Conversations API have the form that OpenAI's packages read. */
+export function hasOpenAiErrors(url: string): boolean {
+  return /^\/v1\/conversations(?:[/?]|$)/.test(url);
+}
+
+function textOf(error: ApiError, url = ''): string {
+  const { code, status, message, fields } = error;
+  const type = status < 500 ? 'invalid_request_error' : 'server_error';
+  return `${JSON.stringify(hasOpenAiErrors(url) ? { error: { message, type, param: fields['path'] ?? null, code } } : error.toBody())}\n`;
 }
 
 /** The id that a client or a proxy gave, or a new one. */
@@ -90,7 +101,7 @@ export function answerEarly(response: ServerResponse, status: number, error: Api
   response.statusCode = status;
   response.setHeader('content-type', JSON_TYPE);
   if (error.retryAfterSeconds !== null) response.setHeader('retry-after', error.retryAfterSeconds);
-  response.end(`${JSON.stringify(error.toBody())}\n`);
+  response.end(textOf(error, response.req.url));
 }
 
 /** Answers bytes that are not an HTTP request, and closes the connection. */

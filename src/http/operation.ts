@@ -10,7 +10,7 @@ import { type JsonObject } from '../base/json.ts';
 import { closed, expected, invalid, matches, SETTINGS_BODY_BYTES_MAX, shorten, type Schema, type ValueOf } from '../ingest/index.ts';
 import type { BillApi, ExportApi, ListingApi, ReadAnswer, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
 import type { Config } from '../config/config.ts';
-import { ERROR_STATUS, type ErrorCode } from '../base/errors.ts';
+import type { ErrorCode } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { JSON_TYPE } from './error-answers.ts';
@@ -20,7 +20,7 @@ const MEANING: Readonly<Record<string, string>> = { 200: 'Done.', 201: 'Created.
 
 type Properties = Readonly<Record<string, Schema>>;
 
-interface OperationOptions<P, Q> {
+interface OperationOptions<P, Q, R> {
   readonly id: string;
   readonly tag?: 'contexts' | 'access' | 'cluster' | 'node';
   readonly summary: string;
@@ -29,47 +29,48 @@ interface OperationOptions<P, Q> {
   readonly params?: P;
   /** Query parameters; others are refused. A name that ends in `.KEY` stands for all with any key in its place. Lists may be repeated. */
   readonly query?: Q;
+  /** Query parameters that must be sent. One with a default may still be absent, for clients that were written before. */
+  readonly required?: readonly R[];
   readonly headers?: Properties;
   readonly body?: object;
+  readonly isBodyOptional?: true;
   /** Schema of the answer by status; null: no body. */
   readonly success: Readonly<Record<number, object | null>>;
+  /** Of the answer; default: JSON. */
+  readonly mediaTypes?: readonly string[];
   /** Schema of a line of the answer as application/x-ndjson. */
   readonly lines?: object;
-  readonly errors: readonly ErrorCode[];
+  /** Beside those of every call (openapi.ts). */
+  readonly errors?: readonly ErrorCode[];
 }
 
 /** The schema of a route. */
-export function operation<const P extends Properties = {}, const Q extends Properties = {}>(options: OperationOptions<P, Q>) {
-  const { id, tag = 'contexts', summary, description, params, query, headers, body, success, lines, errors } = options;
-  const required = Object.keys(params ?? {}) as unknown as readonly (keyof P)[];
+export function operation<const P extends Properties = {}, const Q extends Properties = {}, const R extends keyof Q = never>(options: OperationOptions<P, Q, R>) {
+  const { id, tag = 'contexts', summary, description, params, query, required = [], headers, body, isBodyOptional, errors = [] } = options;
   return {
     operationId: id,
     summary,
     ...(description === undefined ? {} : { description }),
     tags: [tag],
-    params: { type: 'object' as const, properties: params ?? ({} as P), required },
-    querystring: closed(query ?? ({} as Q), []),
+    params: { type: 'object' as const, properties: params ?? ({} as P), required: Object.keys(params ?? {}) as unknown as readonly (keyof P)[] },
+    querystring: closed(query ?? ({} as Q), required),
     ...(headers === undefined ? {} : { headers: { type: 'object', properties: headers } as unknown }),
     ...(body === undefined ? {} : { body: body as unknown }),
-    response: { ...successResponses(success, lines), ...errorResponses(errors.includes('unauthorized') ? [...errors, 'forbidden', 'issuer_unavailable'] : errors) },
+    response: successResponses(options),
+    // For openapi.ts.
+    'x-errors': errors,
+    ...(isBodyOptional ? { 'x-optional-body': true } : {}),
   };
 }
 
-function successResponses(success: Readonly<Record<number, object | null>>, lines: object | undefined): Record<string, object> {
+function successResponses({ success, mediaTypes = ['application/json'], lines }: OperationOptions<unknown, unknown, unknown>): Record<string, object> {
   const asLines = lines === undefined ? {} : { 'application/x-ndjson': { schema: lines } };
   return Object.fromEntries(
     Object.entries(success).map(([status, schema]) => {
       const description = MEANING[status] ?? '';
-      return [status, schema === null ? { description, type: 'null' } : { description, content: { 'application/json': { schema }, ...asLines } }];
+      const content = { ...Object.fromEntries(mediaTypes.map((type) => [type, { schema }])), ...asLines };
+      return [status, schema === null ? { description, type: 'null' } : { description, content }];
     }),
-  );
-}
-
-/** One response per status, which names its error codes. */
-export function errorResponses(codes: readonly ErrorCode[]): Record<string, object> {
-  const byStatus = Object.entries(Object.groupBy(codes, (code) => ERROR_STATUS[code]));
-  return Object.fromEntries(
-    byStatus.map(([status, list = []]) => [status, { description: list.map((code) => `\`${code}\``).join(', '), content: { 'application/json': { schema: { $ref: 'Error#' } } } }]),
   );
 }
 
@@ -87,11 +88,11 @@ export type Api = FastifyInstance<RawServerDefault, IncomingMessage, ServerRespo
 
 /** Makes fastify's validators from the schemas of `operation`. */
 export const compileValidator: FastifySchemaCompiler<Schema> = ({ schema, httpPart }) => {
-  if (httpPart === 'querystring') return queryReader(schema.properties ?? {});
+  if (httpPart === 'querystring') return queryReader(schema);
   return () => true;
 };
 
-function queryReader(properties: Properties): (query: JsonObject) => { value: unknown } | { error: Error } {
+function queryReader({ properties = {}, required = [] }: Schema): (query: JsonObject) => { value: unknown } | { error: Error } {
   const names = Object.keys(properties);
   const keyed = names.filter((name) => name.endsWith('.KEY'));
   const defaults: Readonly<Record<string, unknown>> = Object.fromEntries(Object.entries(properties).map(([name, schema]) => [name, schema.default ?? null]));
@@ -109,6 +110,8 @@ function queryReader(properties: Properties): (query: JsonObject) => { value: un
       if (family === undefined) values[name] = value;
       else maps.get(family)?.set(name.slice(family.length - KEY.length), value);
     }
+    const missing = required.find((name) => values[name] === null);
+    if (missing !== undefined) throw invalid(missing, `The query parameter ${missing} is missing. ${properties[missing]?.description ?? ''}`);
     return values;
   });
 }

@@ -22,7 +22,7 @@ interface Document {
   openapi: string;
   info: { title: string; version: string };
   paths: Record<string, Record<string, Operation>>;
-  components: { schemas: Record<string, unknown>; securitySchemes: Record<string, { type: string }> };
+  components: { schemas: Record<string, unknown>; headers: Record<string, unknown>; securitySchemes: Record<string, { type: string }> };
   security: Record<string, string[]>[];
 }
 
@@ -68,7 +68,7 @@ test('every operation is described: summary, tag, path parameters, responses, er
       assert.match(status, /^[2345]\d\d$/, name);
       assert.ok(response.description !== '', `${name} ${status}`);
       if (Number(status) < 400 || path === '/health/ready') continue;
-      assert.deepEqual(response.content?.['application/json']?.schema, { $ref: '#/components/schemas/Error' }, `${name} ${status}`);
+      assert.deepEqual(response.content?.['application/json']?.schema, { $ref: `#/components/schemas/${path.startsWith('/v1/conversations') ? 'OpenAIError' : 'Error'}` }, `${name} ${status}`);
       for (const [, code = ''] of response.description.matchAll(/`(\w+)`/g)) {
         assert.equal(Object.entries(ERROR_STATUS).find(([known]) => known === code)?.[1], Number(status), `${name} ${code}`);
       }
@@ -81,8 +81,8 @@ test('every reference in the document resolves', () => {
   const references = [...text.matchAll(/"\$ref":"([^"]+)"/g)].map((match) => match[1] ?? '');
   assert.ok(references.length > 20);
   for (const reference of references) {
-    const name = /^#\/components\/schemas\/(\w+)$/.exec(reference)?.[1] ?? '';
-    assert.ok(name in document.components.schemas, reference);
+    const [, kind, name = ''] = /^#\/components\/(schemas|headers)\/([\w-]+)$/.exec(reference) ?? [];
+    assert.ok(name in document.components[kind === 'headers' ? kind : 'schemas'], reference);
   }
   assert.ok(!text.includes('"$id"') && !text.includes('#"'), 'nothing of the way it was made is left');
 });
@@ -175,6 +175,38 @@ test('the schema of a message and the code that reads it accept the same bodies'
     { numRuns: 1500 },
   );
   assert.ok(agreed > 200, `only ${agreed} messages were acceptable at all`);
+});
+
+test('the schema of a message and the code agree on when it needs content', async () => {
+  const accepts = await validatorOf({ $ref: 'NewMessage#' });
+  const text = { type: 'text', text: 'x' };
+  const extras = [{}, { parts: [text] }, { name: 'ann' }, { name: 5 }, { tool_call_id: 'c1' }, { tool_call_id: '' }, { tool_calls: null }, { tool_calls: [{ id: 'c1', function: {} }] }, { tool_calls: [{}] }, { function_call: {} }, { parts: [], name: 'ann' }];
+  for (const role of ['user', 'assistant']) {
+    for (const content of [undefined, null, 'x', [text], 5]) {
+      for (const extra of extras) {
+        const message = JSON.stringify({ role, content, ...extra });
+        assert.equal(accepts(JSON.parse(message)), taken(() => parseAppend(Buffer.from(`{"message":${message}}`), { messageBytesMax: 1 << 20, depthMax: 64 })), message);
+      }
+    }
+  }
+});
+
+test('required query parameters are marked, and a call without one is refused by its name', async (t) => {
+  const { app } = await startApp();
+  t.after(() => app.close());
+  const required = operations.flatMap(({ path, method, operation: { parameters = [] } }) => parameters.filter((one) => one.in === 'query' && one.required).map(({ name }) => ({ path, method, name })));
+  assert.deepEqual(required.map(({ path, name }) => `${path} ${name}`).sort(), ['/v1/contexts purge', '/v1/contexts/{id}/find q', '/v1/search q', '/v1/search/recent q']);
+  for (const { path, method, name } of required) {
+    const answer = await app.inject({ method: method as 'GET', url: path.replace('{id}', 'c') });
+    assert.deepEqual([answer.statusCode, answer.json().path], [400, name], path);
+  }
+});
+
+test("every error under /v1/conversations has OpenAI's form, also that of a malformed path", async (t) => {
+  const { app } = await startApp();
+  t.after(() => app.close());
+  const accepts = await validatorOf({ $ref: 'OpenAIError#' });
+  for (const path of ['%ff', '%00', 'c?x=1', 'c/unknown']) assert.ok(accepts((await app.inject(`/v1/conversations/${path}`)).json()), path);
 });
 
 test('every example in the document is accepted by the code it is an example for', () => {

@@ -18,17 +18,18 @@ const CALLS = new Set([
 
 interface Operation {
   readonly operationId: string;
-  readonly responses: Record<string, unknown>;
+  readonly parameters: readonly { readonly in: string }[];
+  readonly responses: Record<string, object>;
 }
 
-/** Only what is used: the named schemas, and the requests and successes of CALLS. */
-function used(document: { readonly paths: Record<string, Record<string, Operation>> }): object {
+/** Only what is used: the named schemas, and the requests and successes of CALLS, without headers. */
+function used(document: { readonly paths: Record<string, Record<string, Operation>>; readonly components: object }): object {
   const paths = Object.entries(document.paths).map(([path, calls]) => {
     const kept = Object.entries(calls).filter(([, { operationId }]) => CALLS.has(operationId));
-    const successes = (all: Record<string, unknown>): object => Object.fromEntries(Object.entries(all).filter(([status]) => Number(status) < 300));
-    return [path, Object.fromEntries(kept.map(([method, operation]) => [method, { ...operation, responses: successes(operation.responses) }]))];
+    const successes = (all: Record<string, object>): object => Object.fromEntries(Object.entries(all).filter(([status]) => Number(status) < 300).map(([status, one]) => [status, { ...one, headers: undefined }]));
+    return [path, Object.fromEntries(kept.map(([method, operation]) => [method, { ...operation, parameters: operation.parameters.filter((one) => one.in !== 'header'), responses: successes(operation.responses) }]))];
   });
-  return { ...document, paths: Object.fromEntries(paths) };
+  return { ...document, components: { ...document.components, headers: undefined }, paths: Object.fromEntries(paths) };
 }
 
 test('sdk/src/client/api.ts is in step with the OpenAPI document', async (t) => {

@@ -24,6 +24,24 @@ export interface components {
              * claim_held: end of the claim.
              */
             expires_at?: string;
+            /** conflict: chunks that the draft has. */
+            offset?: number;
+            /** message_exists: the message with that id. draft_ended: the message that finished it. */
+            seq?: number;
+            /**
+             * draft_ended: how it ended.
+             * @enum {string}
+             */
+            reason?: "finished" | "deleted" | "stopped" | "expired";
+            /**
+             * rate_limited: the limit of the tenant.
+             * @enum {string}
+             */
+            limit?: "requests" | "bytes" | "contexts" | "streams" | "share";
+            /** would_lose_quorum: nodes that would be left. */
+            active_nodes?: number;
+            /** would_lose_quorum: groups that would be lost. */
+            groups?: number;
             /**
              * Whether a failed write may have been applied.
              * @enum {string}
@@ -31,6 +49,18 @@ export interface components {
             outcome?: "unknown" | "not_applied";
         } & {
             [key: string]: unknown;
+        };
+        /** An error of /v1/conversations. */
+        OpenAIError: {
+            error: {
+                message: string;
+                /** @enum {string} */
+                type: "invalid_request_error" | "server_error";
+                /** As `path` of Error. */
+                param: string | null;
+                /** @enum {string} */
+                code: "invalid_request" | "invalid_context_id" | "invalid_json" | "unauthorized" | "forbidden" | "context_not_found" | "draft_not_found" | "not_found" | "message_not_found" | "conflict" | "message_exists" | "context_exists" | "context_tombstoned" | "context_purged" | "idempotency_conflict" | "claim_held" | "draft_ended" | "archive_off" | "would_lose_quorum" | "payload_too_large" | "unsupported_media_type" | "rate_limited" | "overloaded" | "raft_unavailable" | "timeout" | "archive_unavailable" | "issuer_unavailable" | "read_only" | "internal";
+            };
         };
         /**
          * @example {
@@ -233,8 +263,8 @@ export interface components {
             } & {
                 [key: string]: unknown;
             })[];
-            /** Instead of parts: a string, which becomes one text part, or a list of parts. */
-            content?: unknown;
+            /** Instead of parts: a string, which becomes one text part, or a list of parts. Only the assistant and tool results may have none. */
+            content?: string | unknown[] | null;
             /** With content: as in Chat Completions. */
             tool_calls?: unknown;
             /** With content: as in Chat Completions. */
@@ -703,7 +733,9 @@ export interface operations {
                 /** Only contexts of this status; absent: all. */
                 status?: "active" | "tombstoned";
                 /** Only contexts whose metadata has the top-level field KEY with this value: a string, number or boolean. All filters must hold, 8 at most. */
-                "metadata.KEY"?: string;
+                "metadata.KEY"?: {
+                    [key: string]: string;
+                };
                 /** Without a metadata filter, an order by time shows the contexts that changed last, at least 10,000. */
                 order?: "id" | "created_at" | "updated_at";
                 /** Absent: asc by id, desc by time. */
@@ -726,7 +758,10 @@ export interface operations {
                 };
                 content: {
                     "application/json": {
-                        contexts: components["schemas"]["Context"][];
+                        contexts: (components["schemas"]["Context"] & {
+                            /** With include=last_message. */
+                            last_message?: components["schemas"]["Message"] | null;
+                        })[];
                         next_cursor: string | null;
                     };
                 };
@@ -735,13 +770,15 @@ export interface operations {
     };
     searchMessages: {
         parameters: {
-            query?: {
+            query: {
                 /** Words, or "phrases" in quotes, all of which must occur. Each also stands for words that begin with it. */
-                q?: string;
+                q: string;
                 /** Only contexts whose id starts with it. */
                 prefix?: string;
                 /** Only contexts with this metadata, as in a listing. */
-                "metadata.KEY"?: string;
+                "metadata.KEY"?: {
+                    [key: string]: string;
+                };
                 /** Only at or after this time: RFC 3339, or a day in UTC. */
                 since?: string;
                 /** Only before this time. */
@@ -784,15 +821,17 @@ export interface operations {
     };
     searchRecent: {
         parameters: {
-            query?: {
-                /** Words, or "phrases" in quotes, all of which must occur, also inside a word. Optional with in=metadata. */
-                q?: string;
+            query: {
+                /** Words, or "phrases" in quotes, all of which must occur, also inside a word. With in=metadata it may be empty: all match. */
+                q: string;
                 /** `metadata` searches the id and all values of the metadata. */
                 in?: "messages" | "metadata";
                 /** Only contexts whose id starts with it. */
                 prefix?: string;
                 /** Only contexts with this metadata, as in a listing. */
-                "metadata.KEY"?: string;
+                "metadata.KEY"?: {
+                    [key: string]: string;
+                };
                 /** Only at or after this time: RFC 3339, or a day in UTC. */
                 since?: string;
                 /** Only before this time. */
@@ -979,9 +1018,9 @@ export interface operations {
     };
     findMessages: {
         parameters: {
-            query?: {
-                /** Literal text; case is ignored. */
-                q?: string;
+            query: {
+                /** The text to find, literally; case is ignored. */
+                q: string;
                 /** Messages of the answer; a limit above 100 counts as 100. */
                 limit?: number;
                 /** Ignores later messages. */
@@ -1033,7 +1072,7 @@ export interface operations {
             };
             cookie?: never;
         };
-        requestBody: {
+        requestBody?: {
             content: {
                 /**
                  * @example {
@@ -1106,10 +1145,7 @@ export interface operations {
                 /** Accept any state with at least this version. A replica that has it answers without asking the leader. */
                 after_version?: number;
             };
-            header?: {
-                /** ETag of an earlier answer. */
-                "If-None-Match"?: string;
-            };
+            header?: never;
             path: {
                 /** Context id: 1 to 256 bytes of UTF-8 without control characters, percent-encoded. */
                 id: string;
@@ -1255,7 +1291,9 @@ export interface operations {
                 /** Only contexts whose id starts with it. */
                 prefix?: string;
                 /** Only contexts with this metadata, as in a listing. */
-                "metadata.KEY"?: string;
+                "metadata.KEY"?: {
+                    [key: string]: string;
+                };
                 /** Rows of a page; a limit above 10000 counts as 10000. */
                 limit?: number;
                 /** next_cursor of the previous page; absent: the first page. */

@@ -4,7 +4,7 @@ import type { components, operations } from './api.ts';
 type Schemas = components['schemas'];
 type Schema<N extends keyof Schemas> = Schemas[N];
 type QueryOf<O extends keyof operations> = Optional<NonNullable<operations[O]['parameters']['query']>>;
-type BodyOf<O extends keyof operations> = operations[O] extends { readonly requestBody: { readonly content: { readonly 'application/json': infer B } } } ? B : never;
+type BodyOf<O extends keyof operations> = operations[O] extends { readonly requestBody?: { readonly content: { readonly 'application/json': infer B } } } ? B : never;
 type AnswerOf<O extends keyof operations, S extends number> = operations[O] extends { readonly responses: { readonly [K in S]: { readonly content: { readonly 'application/json': infer A } } } } ? A : never;
 /** Fields may also be undefined, as optional values often are. */
 type Optional<T> = { readonly [K in keyof T]?: T[K] | undefined };

@@ -2,21 +2,13 @@
 import { isOperator, TOKEN_BODY } from '../../access/index.ts';
 import { closed, parseFields } from '../../ingest/index.ts';
 import { RIGHTS } from '../../base/rights.ts';
+import { TENANT_PATTERN } from '../../base/tenant-names.ts';
 import { limitsOf } from '../../config/access-settings.ts';
 import { actingIn } from '../hooks/callers.ts';
 import { assertPrefix } from '../hooks/rights.ts';
 import { bodyOf, operation, refuseBody, smallBody } from '../operation.ts';
 import type { Api, ApiRouteDeps } from '../operation.ts';
 import { count, instant, listOf, text } from './schemas.ts';
-
-const ERRORS = [
-  'invalid_request',
-  'unauthorized',
-  'rate_limited',
-  'overloaded',
-  'raft_unavailable',
-  'internal',
-] as const;
 
 const ACCESS = closed({
   via: { type: 'string', enum: ['key', 'jwt', 'token', 'open'] },
@@ -40,7 +32,6 @@ export function mountAccessRoutes(api: Api, deps: ApiRouteDeps): void {
     tag: 'access',
     summary: 'Read the rights of the caller',
     success: { 200: ACCESS },
-    errors: ERRORS,
   });
   api.get('/access', { schema: getAccess }, async ({ grant }, reply) =>
     sender.sendValue(reply.header('cache-control', 'no-store'), 200, {
@@ -62,7 +53,7 @@ export function mountAccessRoutes(api: Api, deps: ApiRouteDeps): void {
     description: "It has some of the key's rights, is valid on every node, and ends with the key.",
     body: TOKEN_BODY,
     success: { 201: closed({ token: text, expires_at: instant }) },
-    errors: [...ERRORS, 'invalid_json', 'payload_too_large', 'unsupported_media_type'],
+    errors: ['invalid_json'],
   });
   api.post('/tokens', { schema: createToken, ...smallBody(deps) }, async (request, reply) => {
     const { fields } = parseFields(bodyOf(request), TOKEN_BODY, config.depthMax);
@@ -77,7 +68,7 @@ export function mountAccessRoutes(api: Api, deps: ApiRouteDeps): void {
     tag: 'access',
     summary: 'Purge all contexts of a tenant',
     description: 'Each call purges contexts for a few seconds. Repeat it until it answers 204.',
-    params: { tenant: text },
+    params: { tenant: { ...text, pattern: `^${TENANT_PATTERN}$` } },
     success: {
       202: closed({
         status: { type: 'string', enum: ['purging'] },
@@ -85,7 +76,7 @@ export function mountAccessRoutes(api: Api, deps: ApiRouteDeps): void {
       }),
       204: null,
     },
-    errors: [...ERRORS, 'timeout'],
+    errors: ['timeout'],
   });
   api.delete('/tenants/:tenant', { schema: eraseTenant }, async (request, reply) => {
     refuseBody(request);

@@ -6,7 +6,7 @@ import { LIST_ORDERS, RecentSearch } from '../../service/index.ts';
 import { CONTEXT_ID_BYTES_MAX, FILTERS_MAX } from '../../base/constants.ts';
 import { isAppendOnly, listedPrefix } from '../hooks/rights.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
-import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
+import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, LISTED_CONTEXT, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
 import { TIME_RANGE, timeRangeOf } from './time-range.ts';
 
 /** Each reads all groups, as a listing does. */
@@ -32,8 +32,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       include: { type: 'string', enum: ['last_message'], description: 'Adds the newest message of each context, or null.' },
       ...CONSISTENCY,
     },
-    success: { 200: pageOf('contexts', ref('Context')) },
-    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'overloaded', 'raft_unavailable', 'internal'],
+    success: { 200: pageOf('contexts', LISTED_CONTEXT) },
   });
   api.get('/contexts', { schema: listContexts }, async (request, reply) => {
     const { limit, cursor, prefix, status, order, direction, include, consistency } = request.query;
@@ -52,8 +51,9 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     query: {
       prefix: { type: 'string', description: 'Only contexts whose id starts with it. Not empty.' },
       'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing. Not empty.' },
-      purge: { type: 'boolean', description: 'Must be true.' },
+      purge: { type: 'boolean', const: true, description: 'Send purge=true: this call erases permanently.' },
     },
+    required: ['purge'],
     success: {
       202: closed({
         status: { type: 'string', enum: ['purging'] },
@@ -62,14 +62,14 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       }),
       204: null,
     },
-    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'overloaded', 'raft_unavailable', 'timeout', 'internal'],
+    errors: ['timeout'],
   });
   api.delete('/contexts', { schema: eraseContexts }, async (request, reply) => {
     const { prefix, purge, 'metadata.KEY': metadata } = request.query;
     const { grant } = request;
     refuseBody(request);
     assertNarrowing(prefix, metadata);
-    if (purge !== true) throw invalid('purge', 'This call erases permanently, and cannot tombstone. Add purge=true.');
+    if (!purge) throw invalid('purge', 'This call erases permanently, and cannot tombstone. Add purge=true.');
     const terms = metadataTerms(metadata).map((term) => storedId(grant.tenant, term));
     const filter = { prefix: storedPrefix(grant, prefix ?? ''), terms };
     const { complete, purged, contexts } = await erasures.run(() => deps.clientOf(request), () => tenants.erase(grant.tenant, filter));
@@ -90,12 +90,12 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       ...LIMIT,
       ...CURSOR,
     },
+    required: ['q'],
     success: { 200: pageOf('results', SEARCH_RESULT) },
-    errors: ['invalid_request', 'unauthorized', 'archive_off', 'rate_limited', 'overloaded', 'archive_unavailable', 'internal'],
+    errors: ['archive_off', 'archive_unavailable'],
   });
   api.get('/search', { schema: searchMessages }, async (request, reply) => {
     const { q, prefix, limit, cursor } = request.query;
-    if (q === null) throw invalid('q', 'The query parameter q is missing: the words to search for.');
     const range = timeRangeOf(request.query);
     const query = { ...(range.since === null && range.until === null ? {} : { range }), text: q, prefix: storedPrefix(request.grant, prefix), metadata: checkFilters(request.query['metadata.KEY']), limit: pageSize(limit), cursor };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await search.page(query, client), appliedIndex: null })));
@@ -106,7 +106,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     summary: 'Search the contexts that changed last, without an archive',
     description: 'Searches one context after the other, newest first. A page may have no results and still have a next_cursor.',
     query: {
-      q: { type: 'string', minLength: 1, maxLength: QUERY_BYTES_MAX, description: 'Words, or "phrases" in quotes, all of which must occur, also inside a word. Optional with in=metadata.' },
+      q: { type: 'string', maxLength: QUERY_BYTES_MAX, default: '', description: 'Words, or "phrases" in quotes, all of which must occur, also inside a word. With in=metadata it may be empty: all match.' },
       in: { type: 'string', enum: ['messages', 'metadata'], default: 'messages', description: '`metadata` searches the id and all values of the metadata.' },
       ...PREFIX,
       'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing.' },
@@ -114,15 +114,16 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       ...LIMIT,
       ...CURSOR,
     },
+    required: ['q'],
     success: { 200: RECENT_PAGE },
-    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'overloaded', 'raft_unavailable', 'archive_unavailable', 'timeout', 'internal'],
+    errors: ['archive_unavailable', 'timeout'],
   });
   api.get('/search/recent', { schema: searchRecent }, async (request, reply) => {
     const { q, in: target, prefix, limit, cursor } = request.query;
     const { grant } = request;
-    if (q === null && target === 'messages') throw invalid('q', 'The query parameter q is missing: the words to search for.');
+    if (q === '' && target === 'messages') throw invalid('q', 'The query parameter q is missing: the words to search for.');
     const terms = metadataTerms(request.query['metadata.KEY']).map((term) => storedId(grant.tenant, term));
-    const query = { text: q, target, prefix: storedPrefix(grant, prefix), terms, range: timeRangeOf(request.query), limit: pageSize(limit), cursor };
+    const query = { text: q || null, target, prefix: storedPrefix(grant, prefix), terms, range: timeRangeOf(request.query), limit: pageSize(limit), cursor };
     const sources = { listing, store, timeoutMs: config.requestTimeoutMs };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await new RecentSearch(sources, query, client).page(), appliedIndex: null })));
   });
@@ -133,6 +134,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     description: 'An update changes only the fields it sends. A target_ratio that it does not send follows trigger_ratio down.',
     params: CONTEXT,
     body: ref('Settings'),
+    isBodyOptional: true,
     success: { 200: ref('Context'), 201: ref('Context') },
     errors: WRITE_ERRORS,
   });
@@ -156,7 +158,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       keep_id: { type: 'boolean', default: false, description: 'With purge: leave an empty context with the same settings.' },
     },
     success: { 202: { type: 'object', properties: { status: { type: 'string', enum: ['purging'] } }, required: ['status'] }, 204: null },
-    errors: [...READ_ERRORS, 'context_tombstoned', 'context_purged', 'overloaded'],
+    errors: [...READ_ERRORS, 'context_tombstoned', 'context_purged'],
   });
   api.delete('/contexts/:id', { schema: deleteContext }, async (request, reply) => {
     const { id } = request.params;

@@ -1,6 +1,6 @@
 /**
  * OpenAI's Conversations API, so that its packages work with a base URL alone. A conversation is a context and an item a message:
- * /v1/contexts/:id shows the same, with its window. Errors have the form that these packages read.
+ * /v1/contexts/:id shows the same, with its window.
  */
 import { hash, randomUUID } from 'node:crypto';
 import type { FastifyReply } from 'fastify';
@@ -12,9 +12,8 @@ import { itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage }
 import { checkContextId } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
 import { prefixToCreate } from '../hooks/rights.ts';
-import { sendError } from '../error-answers.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
-import { bodyOf, operation, refuseBody, toJson, type Api, type ApiRouteDeps, type SchemaTypes } from '../operation.ts';
+import { bodyOf, operation, refuseBody, toJson, type Api, type ApiRouteDeps } from '../operation.ts';
 import { anyObject, CONTEXT, count, listOf, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
 
 /** As documented by OpenAI. */
@@ -27,11 +26,12 @@ const PREFIXED_ID = /(?<=^\/v1\/conversations\/)(?:(?!\/items\/)[^?])+\/conv_[0-
 const ITEM = { item: { type: 'string', minLength: 1, description: 'Item id.' } } as const;
 /** Sent by the packages; items are always complete. */
 const INCLUDE = { include: listOf(text), 'include[]': listOf(text) } as const;
-const ITEMS = { type: 'array', items: anyObject, maxItems: 1000 } as const;
+const NEW_ITEM = { ...anyObject, if: { required: ['type'] }, else: { required: ['role', 'content'] } } as const;
+const ITEMS = { type: 'array', items: NEW_ITEM, maxItems: 1000 } as const;
 const METADATA = { type: ['object', 'null'], additionalProperties: true } as const;
 const CREATE_BODY = closed({ items: { ...ITEMS, type: ['array', 'null'] }, metadata: METADATA, safety_identifier: { type: ['string', 'null'], description: 'Ignored.' } }, []);
 const UPDATE_BODY = closed({ metadata: METADATA }, ['metadata']);
-const ITEMS_BODY = closed({ items: ITEMS }, ['items']);
+const ITEMS_BODY = closed({ items: { ...ITEMS, minItems: 1 } }, ['items']);
 const CONVERSATION = closed({ id: text, object: { type: 'string', enum: ['conversation'] }, created_at: count, metadata: anyObject });
 const ITEM_LIST = closed({ object: { type: 'string', enum: ['list'] }, data: listOf(anyObject), first_id: { type: ['string', 'null'] }, last_id: { type: ['string', 'null'] }, has_more: { type: 'boolean' } });
 
@@ -44,23 +44,14 @@ interface MessagePage {
   readonly next_seq?: number | null;
 }
 
-export function mountConversationRoutes(parent: Api, deps: ApiRouteDeps): void {
-  void parent.register(async (scope) => {
-    const { config, logger, metrics } = deps;
-    scope.setErrorHandler((error, request, reply) => sendError(error, request, reply, { logger, metrics, bodyBytesMax: config.bodyBytesMax, bodyOf: errorBody }));
-    const api = scope.withTypeProvider<SchemaTypes>();
-    mountConversations(api, deps);
-    mountItems(api, deps);
-  });
+export function mountConversationRoutes(api: Api, deps: ApiRouteDeps): void {
+  mountConversations(api, deps);
+  mountItems(api, deps);
 }
 
 /** Older Python packages of OpenAI do not encode the `/` of a caller's prefix in an id. */
 export function encodeConversationId({ url = '' }: { readonly url?: string | undefined }): string {
   return url.startsWith(CONVERSATIONS_PATH) ? url.replace(PREFIXED_ID, (id) => id.replaceAll('/', '%2F')) : url;
-}
-
-function errorBody({ code, status, message, fields }: ApiError): object {
-  return { error: { message, type: status < 500 ? 'invalid_request_error' : 'server_error', param: fields['path'] ?? null, code } };
 }
 
 async function readConversation({ store }: Pick<ApiRouteDeps, 'store'>, id: string): Promise<Buffer> {
@@ -155,7 +146,6 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
   api.post('/conversations/:id/items', { schema: createItems }, async (request, reply) => {
     const { id } = request.params;
     const { items: given } = parseFields(bodyOf(request), ITEMS_BODY, config.depthMax).fields as { items: readonly unknown[] };
-    if (given.length === 0) throw invalid('items', 'items must have at least one item.');
     const key = idempotencyKey(request.headers['idempotency-key']);
     const messages = messagesOf(given, key);
     const { body } = await store.append(id, toJson({ messages }), key, () => clientOf(request));

@@ -20,6 +20,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
     description: 'A repeated call with the same id and settings returns the current offset, and renews the ttl.',
     params: CONTEXT,
     body: DRAFT_BODY,
+    isBodyOptional: true,
     success: { 201: closed({ draft: text, offset: count }) },
     errors: [...WRITE_ERRORS, 'conflict', 'draft_ended'],
   });
@@ -79,7 +80,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
     description: 'The next answer to the writer has stop: true. The writer then finishes or deletes the draft.',
     params: DRAFT,
     success: { 202: closed({ status: { type: 'string', enum: ['stopping'] } }) },
-    errors: [...READ_ERRORS, ...ENDED, 'context_tombstoned', 'context_purged', 'overloaded'],
+    errors: [...READ_ERRORS, ...ENDED, 'context_tombstoned', 'context_purged'],
   });
   api.post('/contexts/:id/drafts/:draft/stop', { schema: stopDraft, ...smallBody(deps) }, async (request, reply) => {
     const { id, draft } = request.params;
@@ -93,7 +94,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
     description: 'Can be repeated.',
     params: DRAFT,
     success: { 204: null },
-    errors: [...READ_ERRORS, 'context_purged', 'overloaded'],
+    errors: [...READ_ERRORS, 'context_purged'],
   });
   api.delete('/contexts/:id/drafts/:draft', { schema: deleteDraft }, async (request, reply) => {
     const { id, draft } = request.params;

@@ -1,5 +1,5 @@
 /** The call that finds a text in one context. */
-import { closed, invalid } from '../../ingest/index.ts';
+import { closed } from '../../ingest/index.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import {
   CONTEXT,
@@ -27,7 +27,7 @@ export function mountFindRoutes(api: Api, { store, sender, answers }: ApiRouteDe
         type: 'string',
         minLength: 1,
         maxLength: TEXT_BYTES_MAX,
-        description: 'Literal text; case is ignored.',
+        description: 'The text to find, literally; case is ignored.',
       },
       limit: {
         type: 'integer',
@@ -38,6 +38,7 @@ export function mountFindRoutes(api: Api, { store, sender, answers }: ApiRouteDe
       to_seq: { type: 'integer', minimum: 0, description: 'Ignores later messages.' },
       ...FRESHNESS,
     },
+    required: ['q'],
     success: {
       200: closed({
         messages: listOf(closed({ seq: count, role: text, snippet: text, inserted_at: instant })),
@@ -47,11 +48,10 @@ export function mountFindRoutes(api: Api, { store, sender, answers }: ApiRouteDe
         },
       }),
     },
-    errors: [...READ_ERRORS, 'conflict', 'overloaded', 'archive_unavailable'],
+    errors: [...READ_ERRORS, 'conflict', 'archive_unavailable'],
   });
   api.get('/contexts/:id/find', { schema: findMessages }, async (request, reply) => {
     const { q, limit, to_seq: toSeq } = request.query;
-    if (q === null) throw invalid('q', 'The query parameter q is missing: the text to find.');
     const query = { text: q, limit: Math.min(limit, LIMIT_MAX), toSeq };
     const answer = await answers.hold(request, reply, (client) =>
       store.find(request.params.id, query, freshnessOf(request.query), client),

@@ -1,6 +1,6 @@
 /** Calls for the message log: append, read, replace, remove, rewind. */
 import { ID_BYTES_MAX, MESSAGES_MAX } from '../../base/message-limits.ts';
-import { closed, invalid, PUT_BODY, type MessageName } from '../../ingest/index.ts';
+import { closed, invalid, type MessageName } from '../../ingest/index.ts';
 import { acceptsLines, isAppendOnly } from '../hooks/rights.ts';
 import { LineExports } from './line-exports.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
@@ -9,9 +9,11 @@ import { sendWritten, WINDOW_ANSWER, WINDOW_FIELD } from './write-answers.ts';
 
 const IDEMPOTENCY_KEY_BYTES_MAX = 200;
 export const IDEMPOTENCY_KEY = {
-  'Idempotency-Key': { type: 'string', maxLength: IDEMPOTENCY_KEY_BYTES_MAX, description: 'Visible ASCII. The same key with the same body returns the first answer.' },
+  'Idempotency-Key': { type: 'string', maxLength: IDEMPOTENCY_KEY_BYTES_MAX, pattern: '^[!-~]+$', description: 'Visible ASCII. The same key with the same body returns the first answer.' },
 } as const;
 const ERASE = { erase: { type: 'boolean', default: false, description: 'Also erase the content from all disks and the archive.' } } as const;
+const SEQ = { type: 'string', pattern: '^[1-9][0-9]{0,15}$', description: 'Seq of the message.' } as const;
+const MESSAGE_ID = { type: 'string', minLength: 1, maxLength: ID_BYTES_MAX, description: "The client's own id of the message, percent-encoded." } as const;
 /** Slower appends are logged. */
 const SLOW_APPEND_MS = 1000;
 
@@ -19,7 +21,7 @@ const SLOW_APPEND_MS = 1000;
 const APPEND_OPTIONS = {
   if_version: count,
   upsert: { type: 'boolean', description: 'Messages whose id a current message has replace it in place.' },
-  create: { oneOf: [{ type: 'boolean' }, PUT_BODY], description: 'Create the context if there is none, with default or these settings.' },
+  create: { oneOf: [{ type: 'boolean' }, ref('Settings')], description: 'Create the context if there is none, with default or these settings.' },
   ...WINDOW_FIELD,
 } as const;
 
@@ -89,7 +91,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
     params: CONTEXT,
     query: { offset: { type: 'integer', minimum: 0, default: 0, description: 'Newest messages to skip.' }, ...LIMIT, ...ATTACHMENTS, ...FRESHNESS },
     success: { 200: closed({ messages: listOf(ref('Message')) }) },
-    errors: [...READ_ERRORS, 'conflict', 'payload_too_large'],
+    errors: [...READ_ERRORS, 'conflict', 'payload_too_large', 'archive_unavailable'],
   });
   api.get('/contexts/:id/tail', { schema: getTail }, async (request, reply) => {
     const { offset, limit, attachments } = request.query;
@@ -123,7 +125,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
       }, ['messages', 'version', 'next_seq']),
     },
     lines: ref('Message'),
-    errors: [...READ_ERRORS, 'overloaded'],
+    errors: [...READ_ERRORS, 'payload_too_large', 'archive_unavailable'],
   });
   api.get('/contexts/:id/messages', { schema: getMessages }, async (request, reply) => {
     const { from_seq: fromSeq, to_seq: toSeq, after_version: afterVersion, include, replaced_before: replacedBefore, parts, limit, attachments, consistency } = request.query;
@@ -149,7 +151,7 @@ function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): voi
   const { store, answers, sender, clientOf } = deps;
   const path = by === 'seq' ? '/contexts/:id/messages/:message' : '/contexts/:id/messages/by-id/:message';
   const suffix = by === 'seq' ? '' : 'ById';
-  const params = { ...CONTEXT, message: { type: 'string', description: by === 'seq' ? 'Seq of the message.' : "The client's own id of the message, percent-encoded." } } as const;
+  const params = { ...CONTEXT, message: by === 'seq' ? SEQ : MESSAGE_ID } as const;
   const nameOf = ({ message }: { readonly message: string }): MessageName => (by === 'seq' ? { seq: checkSeq(message), id: '' } : { seq: 0, id: checkMessageId(message) });
 
   const getMessage = operation({
@@ -158,7 +160,7 @@ function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): voi
     params,
     query: { ...ATTACHMENTS, ...FRESHNESS },
     success: { 200: ref('Message') },
-    errors: [...READ_ERRORS, 'conflict', 'message_not_found'],
+    errors: [...READ_ERRORS, 'conflict', 'message_not_found', 'archive_unavailable'],
   });
   api.get(path, { schema: getMessage }, async (request, reply) => {
     const { id } = request.params;

@@ -4,11 +4,11 @@ import { closed, invalid, parseFields } from '../../ingest/index.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { JSON_TYPE } from '../error-answers.ts';
 import { limitStalls } from '../hooks/memory-limits.ts';
-import { bodyOf, errorResponses, operation, toJson, type Api, type RouteDeps, type ApiRouteDeps } from '../operation.ts';
+import { bodyOf, operation, toJson, type Api, type RouteDeps, type ApiRouteDeps } from '../operation.ts';
 import { ref, text } from './schemas.ts';
 import { timeOf } from './time-range.ts';
 
-const CHANGE_ERRORS: readonly ErrorCode[] = ['invalid_request', 'unauthorized', 'not_found', 'conflict', 'would_lose_quorum', 'rate_limited', 'overloaded', 'raft_unavailable', 'timeout', 'internal'];
+const CHANGE_ERRORS: readonly ErrorCode[] = ['not_found', 'conflict', 'would_lose_quorum', 'timeout'];
 const NODE = { node: { type: 'string', minLength: 1 } } as const;
 const NODE_STATE = closed({ node: text, state: text });
 const TRANSFER_BODY = { ...closed({ to: { type: 'string', minLength: 1, description: 'An active node with a voting replica of the group.' } }), examples: [{ to: 'node-2' }] } as const;
@@ -19,7 +19,6 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
     tag: 'cluster',
     summary: 'Nodes and groups, as known to this node',
     success: { 200: ref('Cluster') },
-    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'raft_unavailable', 'internal'],
   });
   api.get('/cluster', { schema: getCluster }, async (_request, reply) => sender.sendValue(reply, 200, cluster.describe()));
 
@@ -30,7 +29,6 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
     description: 'Events are folded, the latest first, and survive restarts. The advice holds for one restart: ask again before the next.',
     query: { since: { type: 'string', description: 'Only events that lasted until this time or later, in RFC 3339.' } },
     success: { 200: ref('ClusterEvents') },
-    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'internal'],
   });
   api.get('/cluster/events', { schema: getEvents }, async ({ query: { since } }, reply) => sender.sendValue(reply, 200, await cluster.events(timeOf('since', since) ?? 0)));
 
@@ -40,7 +38,6 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
     summary: 'Metrics of all nodes over the last hour',
     description: 'Nodes sample their metrics every 10 seconds and keep them in memory. Every list has one value for each sample from `from` on, or null.',
     success: { 200: ref('ClusterHistory') },
-    errors: ['invalid_request', 'unauthorized', 'rate_limited', 'internal'],
   });
   api.get('/cluster/history', { schema: getHistory }, async (_request, reply) => sender.sendValue(reply, 200, await cluster.metrics()));
 
@@ -85,7 +82,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
     params: { group: { type: 'integer', minimum: 0 } },
     body: TRANSFER_BODY,
     success: { 202: closed({ group: { type: 'integer' }, to: text }) },
-    errors: [...CHANGE_ERRORS, 'invalid_json', 'payload_too_large', 'unsupported_media_type'],
+    errors: [...CHANGE_ERRORS, 'invalid_json'],
   });
   api.post('/cluster/groups/:group/transfer', { schema: transferGroup }, async (request, reply) => {
     const group = groupIn(request.params);
@@ -102,7 +99,8 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
     description: 'Contains every message that was acknowledged before the call. `fastpaca backup` calls it for all groups.',
     params: { group: { type: 'integer', minimum: 0 } },
     success: { 200: { type: 'string', format: 'binary' } },
-    errors: ['invalid_request', 'unauthorized', 'not_found', 'rate_limited', 'overloaded', 'raft_unavailable', 'internal'],
+    mediaTypes: ['application/octet-stream'],
+    errors: ['not_found'],
   });
   api.get('/cluster/groups/:group/backup', { schema: backupGroup, exposeHeadRoute: false }, async (request, reply) => {
     const body = await backups.open(groupIn(request.params), () => clientOf(request));
@@ -131,7 +129,7 @@ export function mountNodeRoutes(api: Api, { health, metrics }: RouteDeps, checkM
   const status = { 200: closed({ status: text }) };
   const alive = toJson({ status: 'ok' });
   const describe = (id: string, summary: string, success: Readonly<Record<number, object>> = status): object => {
-    const { querystring: _ignored, ...schema } = operation({ id, tag: 'node', summary, success, errors: [] });
+    const { querystring: _ignored, ...schema } = operation({ id, tag: 'node', summary, success });
     return schema;
   };
   for (const [name, summary] of [['live', 'Liveness: the process answers'], ['ping', 'Same as live']] as const) {
@@ -147,7 +145,7 @@ export function mountNodeRoutes(api: Api, { health, metrics }: RouteDeps, checkM
   });
 
   const exposition = { description: 'Text exposition format.', content: { 'text/plain': { schema: text } } };
-  api.get('/metrics', { schema: { ...describe('metrics', 'Prometheus metrics'), response: { 200: exposition, ...errorResponses(['unauthorized']) } } }, async (request, reply) => {
+  api.get('/metrics', { schema: { ...describe('metrics', 'Prometheus metrics'), response: { 200: exposition }, 'x-errors': ['invalid_request', 'unauthorized'] } as object }, async (request, reply) => {
     checkMetrics(request);
     return reply.header('content-type', metrics.registry.contentType).send(await metrics.registry.metrics());
   });

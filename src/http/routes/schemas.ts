@@ -34,7 +34,7 @@ export function listOf(items: object): object {
 const PAGE_LIMIT_MAX = 1000;
 const PAGE_LIMIT_DEFAULT = 100;
 
-export const CONTEXT = { id: { type: 'string', minLength: 1, description: `Context id: 1 to ${CONTEXT_ID_BYTES_MAX} bytes of UTF-8 without control characters, percent-encoded.` } } as const;
+export const CONTEXT = { id: { type: 'string', minLength: 1, maxLength: CONTEXT_ID_BYTES_MAX, description: `Context id: 1 to ${CONTEXT_ID_BYTES_MAX} bytes of UTF-8 without control characters, percent-encoded.` } } as const;
 export const CONSISTENCY = {
   consistency: { type: 'string', enum: ['linearizable', 'stale'], default: 'linearizable', description: '`stale` answers from the local replica, even without quorum; X-Applied-Index is its log position.' },
 } as const;
@@ -51,8 +51,8 @@ export const ATTACHMENTS = {
 export const LIMIT = { limit: { type: 'integer', minimum: 1, description: `Entries of a page: ${PAGE_LIMIT_DEFAULT} if absent, ${PAGE_LIMIT_MAX} at most; a larger limit counts as ${PAGE_LIMIT_MAX}.` } } as const;
 export const CURSOR = { cursor: { type: 'string', description: 'next_cursor of the previous page; absent: the first page.' } } as const;
 
-export const READ_ERRORS: readonly ErrorCode[] = ['invalid_request', 'invalid_context_id', 'unauthorized', 'context_not_found', 'rate_limited', 'raft_unavailable', 'timeout', 'internal'];
-export const WRITE_ERRORS: readonly ErrorCode[] = [...READ_ERRORS, 'invalid_json', 'context_tombstoned', 'context_purged', 'payload_too_large', 'unsupported_media_type', 'overloaded', 'read_only'];
+export const READ_ERRORS: readonly ErrorCode[] = ['invalid_context_id', 'context_not_found', 'timeout'];
+export const WRITE_ERRORS: readonly ErrorCode[] = [...READ_ERRORS, 'invalid_json', 'context_tombstoned', 'context_purged', 'read_only'];
 
 /** Entries of a page for the query parameter `limit`. */
 export function pageSize(limit: number | null): number {
@@ -63,6 +63,8 @@ export function pageSize(limit: number | null): number {
 export function pageOf(name: string, items: object): object {
   return { type: 'object', additionalProperties: false, properties: { [name]: listOf(items), next_cursor: { type: ['string', 'null'] } }, required: [name, 'next_cursor'] };
 }
+
+export const LISTED_CONTEXT = { allOf: [ref('Context'), { type: 'object', properties: { last_message: { anyOf: [ref('Message'), { type: 'null' }], description: 'With include=last_message.' } } }] };
 
 export const RECENT_PAGE = closed({
   results: listOf(closed({
@@ -105,6 +107,29 @@ const part = {
   if: { anyOf: [withField('part_kind', typeName), ...TOOL_MEMBERS.map((name) => withField(name, { type: 'object' })), ...[...CONTENT_MEMBERS, ...SNAKE_CASE_MEMBERS].map((name) => withField(name, {}))] },
   else: { required: ['type'] },
 } as const;
+
+const hasAny = (names: readonly string[]): object => ({ anyOf: names.map((name) => ({ required: [name] })) });
+const listOrNull = { type: ['array', 'null'] } as const;
+const CHAT_TYPES = {
+  tool_calls: { ...listOrNull, items: { type: 'object', ...withField('id', { ...text, minLength: 1 }), ...hasAny(['function', 'custom']) } },
+  tool_call_id: { ...textOrNull, minLength: 1 },
+  function_call: { type: 'null' },
+  ...Object.fromEntries(['name', 'refusal', 'reasoning', 'reasoning_content'].map((name) => [name, textOrNull])),
+  ...Object.fromEntries(['images', 'reasoning_details', 'thinking_blocks'].map((name) => [name, listOrNull])),
+};
+/** A message has parts or is one of Chat Completions, where the assistant and tool results need no content. */
+const PARTS_OR_CONTENT = {
+  if: { required: ['parts'] },
+  then: { not: hasAny(['content', ...CHAT_MESSAGE_FIELDS]) },
+  else: {
+    properties: CHAT_TYPES,
+    anyOf: [
+      withField('content', { type: ['string', 'array'], items: part }),
+      withField('tool_call_id', text),
+      { properties: { role: { enum: ['assistant'] }, content: { type: 'null' } }, ...hasAny(['content', ...CHAT_MESSAGE_FIELDS]) },
+    ],
+  },
+};
 
 export const EXAMPLE_MESSAGE = { role: 'user', parts: [{ type: 'text', text: 'Where is my order?' }] };
 const EXAMPLE_STORED = { seq: 1, version: 1, ...EXAMPLE_MESSAGE, token_count: 5, metadata: {}, inserted_at: '2026-01-05T09:30:00.000Z' };
@@ -151,9 +176,27 @@ export const COMPONENTS: readonly Component[] = [
       expected: { ...count, description: 'conflict: version that the call expected.' },
       found: { ...count, description: 'conflict: version of the context.' },
       expires_at: { ...instant, description: 'claim_held: end of the claim.' },
+      offset: { ...count, description: 'conflict: chunks that the draft has.' },
+      seq: { ...count, description: 'message_exists: the message with that id. draft_ended: the message that finished it.' },
+      reason: { type: 'string', enum: ['finished', 'deleted', 'stopped', 'expired'], description: 'draft_ended: how it ended.' },
+      limit: { type: 'string', enum: ['requests', 'bytes', 'contexts', 'streams', 'share'], description: 'rate_limited: the limit of the tenant.' },
+      active_nodes: { ...count, description: 'would_lose_quorum: nodes that would be left.' },
+      groups: { ...count, description: 'would_lose_quorum: groups that would be lost.' },
       outcome: { type: 'string', enum: ['unknown', 'not_applied'], description: 'Whether a failed write may have been applied.' },
     },
     examples: [{ error: 'conflict', message: 'Context version changed (expected 83, found 84)', expected: 83, found: 84 }],
+  },
+  {
+    $id: 'OpenAIError',
+    ...closed({
+      error: closed({
+        message: text,
+        type: { type: 'string', enum: ['invalid_request_error', 'server_error'] },
+        param: { ...textOrNull, description: 'As `path` of Error.' },
+        code: { type: 'string', enum: Object.keys(ERROR_STATUS) },
+      }),
+    }),
+    description: 'An error of /v1/conversations.',
   },
   { $id: 'Policy', oneOf: Object.values(POLICIES), examples: PUT_BODY.properties.policy.examples },
   { $id: 'Settings', ...PUT_BODY, properties: { ...PUT_BODY.properties, policy: ref('Policy') } },
@@ -197,7 +240,7 @@ export const COMPONENTS: readonly Component[] = [
       {
         role: { type: 'string', minLength: 1, maxLength: ROLE_BYTES_MAX },
         parts: { type: 'array', maxItems: PARTS_MAX, items: part },
-        content: { description: 'Instead of parts: a string, which becomes one text part, or a list of parts.' },
+        content: { type: ['string', 'array', 'null'], items: {}, description: 'Instead of parts: a string, which becomes one text part, or a list of parts. Only the assistant and tool results may have none.' },
         ...Object.fromEntries(CHAT_MESSAGE_FIELDS.map((name) => [name, { description: 'With content: as in Chat Completions.' }])),
         metadata: anyObject,
         token_count: { ...count, maximum: TOKEN_COUNT_MAX, description: 'Replaces the estimate.' },
@@ -210,6 +253,7 @@ export const COMPONENTS: readonly Component[] = [
       },
       ['role'],
     ),
+    ...PARTS_OR_CONTENT,
     examples: [EXAMPLE_MESSAGE],
   },
   {
@@ -232,7 +276,7 @@ export const COMPONENTS: readonly Component[] = [
     additionalProperties: true,
     examples: [EXAMPLE_STORED],
   },
-  { $id: 'Window', ...withOptional({ ...windowHead, messages: listOf(ref('Message')), ...windowRest }, { turns: { ...listOf(count), description: 'With turns=true: seqs of the questions, which begin turns.' } }), additionalProperties: true },
+  { $id: 'Window', ...withOptional({ ...windowHead, messages: listOf(ref('Message')), ...windowRest }, { turns: { ...listOf(count), description: 'With turns=true: seqs of the questions, which begin turns.' } }), additionalProperties: true, not: { required: ['overhead_tokens'] } },
   {
     $id: 'ProviderWindow',
     ...closed({ ...windowHead, system: { description: 'System prompt, for providers that take it separately.' }, messages: listOf(anyObject), ...windowRest, dialect, prompt_cache_key: text, overhead_tokens: count }, ['version', 'messages', 'overhead_tokens']),
@@ -322,7 +366,7 @@ export const COMPONENTS: readonly Component[] = [
         token_budget: count,
         budget: count,
         ...calibration,
-        trigger_tokens: count,
+        trigger_tokens: { type: 'number' },
         target_tokens: { type: 'number' },
         stored: sum,
         left_out: sum,

@@ -1,0 +1,247 @@
+/**
+ * Serves the OpenAPI document. Routes describe their own parameters, answers and errors
+ * (operation.ts). This file adds the errors and headers of the hooks, which every call passes.
+ */
+import swagger, { type FastifyDynamicSwaggerOptions } from '@fastify/swagger';
+import type { FastifyInstance } from 'fastify';
+import { ERROR_STATUS, type ErrorCode } from '../base/errors.ts';
+import { TENANT_PATTERN } from '../base/tenant-names.ts';
+import { hasOpenAiErrors, JSON_TYPE } from './error-answers.ts';
+import { toJson } from './operation.ts';
+import { COMPONENTS, count, text } from './routes/schemas.ts';
+
+interface Parameter {
+  readonly in: string;
+  readonly name: string;
+  readonly required?: boolean;
+  readonly description?: string;
+  readonly schema: object;
+}
+
+/** An operation as @fastify/swagger makes it from the result of `operation`. */
+interface Operation {
+  readonly operationId: string;
+  readonly parameters?: readonly Parameter[];
+  readonly requestBody?: object;
+  readonly responses: Readonly<Record<string, object>>;
+  readonly 'x-errors': readonly ErrorCode[];
+  readonly 'x-optional-body'?: true;
+}
+
+interface Call extends Operation {
+  readonly method: string;
+  readonly path: string;
+}
+
+interface Header {
+  readonly description: string;
+  readonly schema: object;
+  readonly required?: true;
+  /** Whether an answer can have it. */
+  readonly isOn: (call: Call, status: number) => boolean;
+}
+
+const API_ERRORS: readonly ErrorCode[] = [
+  'invalid_request',
+  'unauthorized',
+  'forbidden',
+  'rate_limited',
+  'overloaded',
+  'internal',
+  'raft_unavailable',
+  'issuer_unavailable',
+];
+/** Every method but GET has its body read, also where the call takes none. */
+const BODY_ERRORS: readonly ErrorCode[] = ['payload_too_large', 'unsupported_media_type'];
+
+const isApi = ({ path }: Call): boolean => path.startsWith('/v1/');
+const namesContext = ({ path }: Call): boolean => path.includes('{id}');
+const takes = ({ parameters = [] }: Call, name: string): boolean =>
+  parameters.some((parameter) => parameter.name === name);
+const rateHeader = (description: string): Header => ({
+  description: `With FASTPACA_RATE_LIMIT: ${description}`,
+  schema: count,
+  isOn: isApi,
+});
+
+const HEADERS: Readonly<Record<string, Header>> = {
+  ETag: {
+    description: 'Names this content. An explanation has none.',
+    schema: text,
+    isOn: ({ operationId: id }, status) =>
+      status < 400 && (id === 'getWindow' || id === 'getAttachment'),
+  },
+  'Idempotent-Replayed': {
+    description: 'Present if this is the answer of an earlier call with the same key.',
+    schema: { type: 'string', enum: ['true'] },
+    isOn: (call, status) => status < 300 && takes(call, 'Idempotency-Key'),
+  },
+  'X-Applied-Index': {
+    description: 'With consistency=stale: log position of the replica that answered.',
+    schema: count,
+    isOn: (call, status) => status < 300 && takes(call, 'consistency'),
+  },
+  'Fastpaca-Node': { description: 'The node that answered.', schema: text, isOn: namesContext },
+  'Fastpaca-Leader': {
+    description: "Leader of the context's group, if known.",
+    schema: text,
+    isOn: namesContext,
+  },
+  'Fastpaca-Key-Id': {
+    description: "With an audit trail: the name of the caller's credential there.",
+    schema: text,
+    isOn: ({ operationId }) => operationId === 'getAccess',
+  },
+  'X-RateLimit-Limit': rateHeader('requests in a period.'),
+  'X-RateLimit-Remaining': rateHeader('requests left in this period.'),
+  'X-RateLimit-Reset': rateHeader('seconds until the next period.'),
+  'X-Request-Id': {
+    description: 'That of the request, or a new one.',
+    schema: text,
+    isOn: (_call, status) => status >= 400,
+  },
+  'Retry-After': {
+    description: 'Seconds to wait before asking this node again.',
+    schema: count,
+    required: true,
+    isOn: (_call, status) => status === 429 || status === 503,
+  },
+  'WWW-Authenticate': {
+    description: 'As in RFC 6750.',
+    schema: text,
+    required: true,
+    isOn: (_call, status) => status === 401 || status === 403,
+  },
+};
+
+const TENANT: Parameter = {
+  in: 'header',
+  name: 'Fastpaca-Tenant',
+  required: false,
+  description: 'The tenant to act in: for operators, and required of a key for any tenant.',
+  schema: { type: 'string', pattern: `^${TENANT_PATTERN}$` },
+};
+
+/** Not among the options of @fastify/swagger, whose types lack mutualTLS. */
+const SECURITY_SCHEMES = {
+  apiKey: {
+    type: 'http',
+    scheme: 'bearer',
+    description:
+      'A key, a JWT of your issuer, or a token of POST /v1/tokens, unless the API is open.',
+  },
+  clientCertificate: {
+    type: 'mutualTLS',
+    description:
+      'A certificate of FASTPACA_TLS_CA for all calls but /health, if FASTPACA_TLS_CLIENT_AUTH is require.',
+  },
+};
+/** The configuration of a node decides which of them it requires. */
+const SECURITY = [
+  { apiKey: [] },
+  { clientCertificate: [] },
+  { apiKey: [], clientCertificate: [] },
+  {},
+];
+
+const OPTIONS: FastifyDynamicSwaggerOptions = {
+  openapi: {
+    openapi: '3.1.0',
+    info: {
+      title: 'Fastpaca Context Store',
+      version: '1',
+      description:
+        'Stores the conversations of LLM applications: every message in order, durably, and the window that fits a token budget.',
+      license: { name: 'Apache-2.0', identifier: 'Apache-2.0' },
+    },
+    tags: [
+      { name: 'contexts', description: 'Conversations and their windows.' },
+      { name: 'access', description: 'Rights, tokens and tenants.' },
+      { name: 'cluster', description: 'Nodes and groups.' },
+      { name: 'node', description: 'Probes and metrics of one node; outside /v1.' },
+    ],
+  },
+  refResolver: {
+    buildLocalReference: (schema, _base, _fragment, index) =>
+      typeof schema['$id'] === 'string' ? schema['$id'] : `schema-${index}`,
+  },
+};
+
+/** Serves /openapi.json, with the routes that are registered on `app` afterwards. */
+export async function mountOpenApi(app: FastifyInstance): Promise<void> {
+  await app.register(swagger, OPTIONS);
+  for (const component of COMPONENTS) app.addSchema(component);
+  let document: Buffer | null = null;
+  app.get('/openapi.json', { schema: { hide: true } }, (_request, reply) => {
+    document ??= toJson(documentOf(app));
+    reply.header('content-type', JSON_TYPE).send(document);
+  });
+}
+
+function documentOf(app: FastifyInstance): object {
+  const { paths, components, ...rest } = app.swagger() as unknown as {
+    paths: Record<string, Record<string, Operation>>;
+    components: object;
+  };
+  const headers = mapValues(HEADERS, ({ isOn: _isOn, ...header }) => header);
+  return {
+    ...rest,
+    paths: mapValues(paths, (operations, path) =>
+      mapValues(operations, (operation, method) => complete({ ...operation, method, path })),
+    ),
+    components: { ...components, headers, securitySchemes: SECURITY_SCHEMES },
+    security: SECURITY,
+  };
+}
+
+function complete(call: Call): object {
+  const { method, path, 'x-errors': own, 'x-optional-body': isOptional, ...operation } = call;
+  const { parameters = [], requestBody, responses } = operation;
+  const codes = [...(isApi(call) ? API_ERRORS : []), ...(method === 'get' ? [] : BODY_ERRORS)];
+  const answers = { ...responses, ...errorResponses([...codes, ...own], path) };
+  const isInTenant = isApi(call) && !path.startsWith('/v1/cluster');
+  return {
+    ...operation,
+    parameters: [...parameters.map(withAnyKey), ...(isInTenant ? [TENANT] : [])],
+    ...(isOptional ? { requestBody: { ...requestBody, required: false } } : {}),
+    responses: mapValues(answers, (answer, status) => ({
+      ...answer,
+      headers: headersOf(call, Number(status)),
+    })),
+  };
+}
+
+/** One response per status, which names its error codes. */
+function errorResponses(codes: readonly ErrorCode[], path: string): Record<string, object> {
+  const $ref = `#/components/schemas/${hasOpenAiErrors(path) ? 'OpenAIError' : 'Error'}`;
+  const byStatus = Object.groupBy(new Set(codes), (code) => String(ERROR_STATUS[code]));
+  return mapValues(byStatus, (list = []) => ({
+    description: list.map((code) => `\`${code}\``).join(', '),
+    content: { 'application/json': { schema: { $ref } } },
+  }));
+}
+
+function headersOf(call: Call, status: number): object {
+  const names = Object.keys(HEADERS).filter((name) => HEADERS[name]?.isOn(call, status));
+  return Object.fromEntries(names.map((name) => [name, { $ref: `#/components/headers/${name}` }]));
+}
+
+/** `metadata.KEY` as an exploded object. Generated clients would send the name itself. */
+function withAnyKey(parameter: Parameter): object {
+  if (!parameter.name.endsWith('.KEY')) return parameter;
+  const family = parameter.name.slice(0, -'.KEY'.length);
+  const schema = {
+    type: 'object',
+    propertyNames: { pattern: `^${family}\\.` },
+    additionalProperties: parameter.schema,
+    examples: [{ [`${family}.user_id`]: 'u-17' }],
+  };
+  return { ...parameter, style: 'form', explode: true, schema };
+}
+
+function mapValues<A, B>(
+  record: Readonly<Record<string, A>>,
+  map: (value: A, key: string) => B,
+): Record<string, B> {
+  return Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value, key)]));
+}
