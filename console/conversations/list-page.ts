@@ -6,7 +6,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { covers, scopeOf } from '../access.ts';
 import { call, client, explain } from '../api.ts';
 import { linkToMetadata, metadataText } from './context-facts.ts';
-import { blocksOf } from './message-parts.ts';
+import { previewOf } from './previews.ts';
 import { go, linkTo, route } from '../route.ts';
 import { FirstSteps } from '../search/first-steps.ts';
 import { numberOf, Time, type Html } from '../ui.ts';
@@ -195,25 +195,12 @@ function ContextList({ filters, scope, isSplit }: ListProps): Html {
 function ContextRow({ context: { id, status, metadata, message_count: count, used_tokens: tokens, updated_at: at, last_message: last } }: { readonly context: ContextEntry }): Html {
   return html`<tr>
     <td class="talks-name"><a href=${linkTo(['conversations', id])}>${id}</a>${status === 'tombstoned' ? html` <span class="warn">deleted</span>` : null}
-      <span class="quiet">${last === null || last === undefined ? 'No messages' : `${last.role}: ${preview(last.parts)}`}</span></td>
+      <span class="quiet">${last === null || last === undefined ? 'No messages' : `${last.role}: ${previewOf(last.parts)}`}</span></td>
     <td data-name="Metadata"><span class="tags">${Object.entries(metadata).slice(0, 4).map(([key, value]) => html`<a key=${key} href=${linkToMetadata(key, value)}><span class="quiet">${key}</span> ${metadataText(value)}</a>`)}</span></td>
     <td class="number" data-name="Messages">${numberOf(count)}</td>
     <td class="number" data-name="Tokens">${numberOf(tokens)}</td>
     <td class="number" data-name="Changed"><${Time} at=${at} /></td>
   </tr>`;
-}
-
-const PREVIEW = 160;
-
-/** The beginning of a message in one line. */
-function preview(parts: readonly object[]): string {
-  for (const block of blocksOf(parts)) {
-    if (block.type === 'text') return block.text.slice(0, PREVIEW).replace(/\s+/g, ' ');
-    if (block.type === 'call') return `calls ${block.name}`;
-    if (block.type === 'result') return `result ${JSON.stringify(block.blocks[0] ?? '').slice(0, PREVIEW)}`;
-    if (block.type === 'file') return block.name || block.kind;
-  }
-  return '';
 }
 
 /** The end of what can be ordered by time is no failure. */

@@ -1,8 +1,9 @@
 /**
  * Reads messages for display, in the layouts of OpenAI, Anthropic, the AI SDK, LangChain and others. It is lenient: what it does not
- * know is shown as JSON. src/providers/ reads the same layouts exactly, for models.
+ * know is shown as data. src/providers/ reads the same layouts exactly, for models.
  */
-import { isObject, parseOr, type JsonObject as Fields } from '../../src/base/json.ts';
+import { isObject, type JsonObject as Fields } from '../../src/base/json.ts';
+import { parseExactly, textsOf } from '../../src/base/message-texts.ts';
 import { asTyped } from '../../src/base/native-parts.ts';
 
 export interface FileBlock {
@@ -29,49 +30,83 @@ export interface ResultBlock {
   readonly isError: boolean;
 }
 export type Block =
-  | { readonly type: 'text' | 'reasoning'; readonly text: string }
+  | { readonly type: 'text' | 'reasoning'; readonly text: string; /** A system prompt, whatever the role of its message. */ readonly isSystem?: true }
   | { readonly type: 'json'; readonly value: unknown }
   | FileBlock
   | CallBlock
   | ResultBlock;
 
 /** Parts whose fields are in a member named like their type, which some layouts leave out. */
-const NESTING = ['function', 'custom', 'functionCall', 'functionResponse', 'toolUse', 'toolResult'];
+const NESTING = ['function', 'custom', 'functionCall', 'functionResponse', 'toolUse', 'toolResult', 'toolInvocation'];
 const CALL_IDS = ['toolCallId', 'tool_call_id', 'tool_use_id', 'toolUseId', 'call_id', 'callId', 'id'];
 const NAMES = ['toolName', 'name', 'tool_name'];
-const INPUTS = ['input', 'args', 'arguments', 'parameters', 'action', 'operation', 'code'];
-const OUTPUTS = ['output', 'result', 'content', 'response', 'value', 'errorText', 'error', 'text', 'tools'];
+const INPUTS = ['input', 'rawInput', 'args', 'arguments', 'parameters', 'action', 'actions', 'operation', 'code', 'queries'];
+const OUTPUTS = ['output', 'outputs', 'result', 'results', 'content', 'response', 'value', 'errorText', 'error', 'text', 'tools'];
 const CALL = /^(function|custom|functionCall|toolUse|tool-call|builtin-tool-call|dynamic-tool|function\.call|(server_|mcp_)?tool_use)$|_call$/;
 const RESULT = /^(functionResponse|toolResult|tool-(result|error|return))$|_(result|output)$/;
 const MEDIA = /^(input_|output_)?(image|file|audio|document|media|video)([_-](url|data|id))?$|^computer_screenshot$/;
-const REASONING = /^(redacted[_-])?(reasoning|thinking)$/;
+const REASONING = /^(redacted[_-])?(reasoning|thinking)(_content)?$/;
+const SOURCE = /^(source(-url|-document)?|(web_)?search_result)$/;
+const UNSEEN = ['step-start', 'data-cache-point', 'data-empty'];
 const PYDANTIC_FILE = /^(binary|uploaded-file|(image|audio|video|document)-url)$/;
 
 export function blocksOf(parts: readonly object[]): readonly Block[] {
-  return parts.flatMap((part) => blocksOfPart(asTyped(part as Fields) ?? (part as Fields)));
+  return parts.flatMap((part) => blocksOfPart(withType(part as Fields)));
+}
+
+/** The adapter of Google ADK gives Gemini's parts the name of their member as `type`. */
+function withType(part: Fields): Fields {
+  const { type, ...rest } = part;
+  return asTyped(typeof type === 'string' && type !== 'text' && type in rest ? rest : part) ?? part;
+}
+
+/** The parts of a message or an item in a provider's request. */
+export function partsOfRequest(message: Fields): readonly object[] {
+  if (typeof message['type'] === 'string') return [message];
+  const { content = message['parts'], tool_calls: calls, tool_call_id: id } = message;
+  if (typeof id === 'string') return [{ type: 'tool_result', tool_call_id: id, content }];
+  const thought = textIn(message, 'reasoning_content', 'reasoning');
+  const said = typeof content === 'string' ? { type: 'text', text: content } : content;
+  return [thought === '' ? null : { type: 'reasoning', text: thought }, said, calls].flat().filter(isObject);
 }
 
 function blocksOfPart(part: Fields): readonly Block[] {
   if (typeof part['part_kind'] === 'string' && (part['type'] ?? part['part_kind']) === part['part_kind']) return pydanticBlocks(part['part_kind'], part);
   const type = typeof part['type'] === 'string' ? part['type'] : (NESTING.find((name) => isObject(part[name])) ?? '');
-  const nested = NESTING.includes(type) ? part[type] : null;
+  const nested = NESTING.includes(type) ? part[type] : part['toolInvocation'];
   const fields = isObject(nested) ? { ...part, ...nested } : part;
   const text = textIn(fields, 'text');
+  if (SOURCE.test(type)) return sourceBlocks(isObject(fields['source']) ? fields['source'] : fields);
   // The text of a chat tool message names its call.
   if (RESULT.test(type) || (/text$/.test(type) && textIn(fields, 'tool_call_id', 'toolCallId') !== '')) return [resultOf(fields)];
   if (CALL.test(type) || (type.startsWith('tool-') && !type.startsWith('tool-approval'))) return [callOf(type, fields)];
-  if (REASONING.test(type)) return [{ type: 'reasoning', text: textIn(fields, 'thinking') || text || textsOf(fields['summary']) || textsOf(fields['content']) || 'Not readable: only the provider can decrypt it.' }];
-  if (type === 'step-start' || type === 'data-cache-point') return [];
+  if (REASONING.test(type)) return [{ type: 'reasoning', text: thinkingIn(fields) || 'Not readable: only the provider can decrypt it.' }];
+  if (UNSEEN.includes(type)) return [];
   if (typeof fields['text'] === 'string' && /text$/.test(type)) return text.trim() === '' ? [] : [{ type: 'text', text }];
   if (type === 'refusal') return [{ type: 'text', text: textIn(fields, 'refusal') }];
-  if (type === 'message' || type === 'steering-message') return blocksOfValue(fields['content'] ?? fields['parts']);
+  if (type === 'message' || type === 'steering-message') return blocksOf(partsOfRequest({ content: fields['content'] ?? fields['parts'] }));
+  if (typeof fields['encrypted_content'] === 'string') return [{ type: 'text', text: `Encrypted ${type}` }];
+  if (type === 'document' && isObject(fields['source']) && fields['source']['type'] === 'text') return blocksOfPart({ type: 'text', text: [textIn(fields, 'title'), fields['source']['data']].join('\n\n').trim() });
   return [(MEDIA.test(type) ? fileOf(type, fields) : null) ?? { type: 'json', value: part }];
+}
+
+/** Some layouts have the text only in a further list. */
+function thinkingIn(part: Fields): string {
+  const further = Object.values(part).filter(isObject).flatMap((fields) => [fields['reasoning_details'], fields['thinking_blocks']]);
+  const texts = [[part], [part['reasoning_content'], part['rawContent'], ...further].flat().filter(isObject)].map((parts) => textsOf(parts).map(({ text }) => text).join('\n\n'));
+  return texts.find((text) => text !== '') ?? '';
+}
+
+function sourceBlocks(source: Fields): readonly Block[] {
+  const text = ['Source:', textIn(source, 'title', 'filename'), textIn(source, 'url', 'source')].filter((word) => word !== '').join(' ');
+  return [{ type: 'text', text }, ...blocksOfValue(source['content'])];
 }
 
 function pydanticBlocks(kind: string, part: Fields): readonly Block[] {
   if (CALL.test(kind)) return [callOf(kind, part)];
   const content = part['content'] ?? part['transcript'] ?? part['audio'] ?? null;
   if (kind === 'thinking') return blocksOfPart({ type: kind, text: content });
+  if (kind === 'system-prompt' && typeof content === 'string') return [{ type: 'text', text: content, isSystem: true }];
   const items = [content].flat();
   if (typeof part['tool_name'] !== 'string') return content === null ? [{ type: 'json', value: part }] : items.flatMap(pydanticContent);
   const hasFile = items.some((item) => isObject(item) && PYDANTIC_FILE.test(textIn(item, 'kind')));
@@ -83,7 +118,7 @@ function pydanticContent(item: unknown): readonly Block[] {
   if (!isObject(item)) return [{ type: 'text', text: typeof item === 'string' ? item : JSON.stringify(item) }];
   const kind = textIn(item, 'kind');
   if (kind === 'cache-point') return [];
-  if (kind.endsWith('-content')) return blocksOfValue(item['content']);
+  if (kind.endsWith('-content')) return pydanticContent(item['content'] ?? '');
   // Pydantic writes URL-safe base64, which data URLs do not allow. A link to an attachment stays as it is.
   const stored = textIn(item, 'data');
   const data = stored.includes('/') ? stored : stored.replaceAll('-', '+').replaceAll('_', '/');
@@ -93,9 +128,9 @@ function pydanticContent(item: unknown): readonly Block[] {
 function callOf(type: string, fields: Fields): CallBlock {
   const input = INPUTS.map((name) => fields[name]).find((value) => value !== undefined && value !== null);
   const named = textIn(fields, ...NAMES) || type.replace(/^tool-|_call$/g, '');
-  const hasOutput = fields['output'] !== undefined || fields['errorText'] !== undefined;
+  const hasOutput = fields['output'] !== undefined || fields['state'] === 'result' || ['errorText', 'results', 'outputs'].some((name) => fields[name] != null);
   // Calls that the provider runs itself have no result apart from them.
-  const isHosted = type.endsWith('_call') && !/^(tool|function)_call$/.test(type);
+  const isHosted = type.endsWith('_call') && !/^((server_|invalid_)?tool|function)_call$/.test(type);
   return { type: 'call', id: isHosted ? textIn(fields, 'call_id', 'callId') : idIn(fields), name: named, input: parsed(input), output: hasOutput ? resultOf(fields) : null };
 }
 
@@ -103,11 +138,11 @@ function resultOf(fields: Fields): ResultBlock {
   const name = OUTPUTS.find((one) => fields[one] !== undefined && fields[one] !== null);
   const output = name === undefined ? '' : fields[name];
   // The AI SDK says what the value is.
-  const typed = isObject(output) && typeof output['type'] === 'string' && 'value' in output ? output : null;
+  const typed = isObject(output) && typeof output['type'] === 'string' && ('value' in output || output['type'] === 'execution-denied') ? output : null;
   const isError = fields['is_error'] === true || fields['isError'] === true || fields['status'] === 'error' || fields['type'] === 'tool-error' || /^error/.test(name ?? '') || /^(error|execution-denied)/.test(String(typed?.['type'] ?? ''));
   // Gemini has the files beside the response.
   const files = 'functionResponse' in fields && Array.isArray(fields['parts']) ? blocksOf(fields['parts'].filter(isObject)) : [];
-  const blocks = 'toolResult' in fields && Array.isArray(output) && output.every(isObject) ? output.flatMap((one) => ('json' in one ? [{ type: 'json', value: one['json'] } as const] : blocksOf([one]))) : blocksOfValue(typed === null ? output : typed['value']);
+  const blocks = 'toolResult' in fields && Array.isArray(output) && output.every(isObject) ? output.flatMap((one) => ('json' in one ? [{ type: 'json', value: one['json'] } as const] : blocksOf([one]))) : blocksOfValue(typed === null ? output : (typed['value'] ?? typed['reason']));
   return { type: 'result', id: idIn(fields), blocks: [...blocks, ...files], isError };
 }
 
@@ -138,13 +173,13 @@ function fileOf(type: string, fields: Fields): FileBlock | null {
 }
 
 /** Arguments and results are often JSON in a text. */
-function parsed(value: unknown): unknown {
+export function parsed(value: unknown): unknown {
   if (typeof value !== 'string' || !/^\s*[[{]/.test(value)) return value ?? '';
-  return parseOr(value, value);
-}
-
-function textsOf(list: unknown): string {
-  return Array.isArray(list) ? list.flatMap((one) => (isObject(one) ? textIn(one, 'text') : [])).join('\n\n') : '';
+  try {
+    return parseExactly(value);
+  } catch {
+    return value;
+  }
 }
 
 function textIn(fields: Fields, ...names: readonly string[]): string {

@@ -7,7 +7,7 @@ import { Attachment } from './attachment.ts';
 import { Copy } from '../copy.ts';
 import { blocksOf, type Block, type CallBlock, type ResultBlock } from './message-parts.ts';
 import type { Answer, Entry, MessageLog } from './message-log.ts';
-import { Json, RichText } from './rich-text.ts';
+import { Data, Json, RichText } from './rich-text.ts';
 import { linkTo } from '../route.ts';
 import { tokensOf, type Html } from '../ui.ts';
 
@@ -30,6 +30,7 @@ export function MessageView({ context, seq, entry, log, isSelected, previousAt, 
   const { role, version = 0, inserted_at: at } = message;
   const tokens = Math.round(message.token_count * calibration);
   const isAnswer = speakerNamed(role) === 'assistant';
+  const shown = speakerNamed(role) === 'system' ? blocks.map((block) => ({ ...block, isSystem: true })) : blocks;
   // The model wrote its answer after the window before it.
   const window = linkTo(['conversations', context, 'window'], { version: isAnswer ? version - 1 : version });
   const toggle = (what: typeof opened) => (): void => open(opened === what ? null : what);
@@ -51,7 +52,7 @@ export function MessageView({ context, seq, entry, log, isSelected, previousAt, 
     </header>
     ${opened === 'json' ? html`<div class="source"><${Copy} text=${() => JSON.stringify(message, null, 2)}>Copy<//><${Json} value=${message} /></div>` : null}
     ${opened === 'former' ? former.map((one) => html`<${Former} message=${one} />`) : null}
-    ${opened === 'json' ? null : blocks.map((block) => html`<${BlockView} block=${block} context=${context} seq=${seq} log=${log} isSelected=${isSelected} calibration=${calibration} />`)}
+    ${opened === 'json' ? null : shown.map((block) => html`<${BlockView} block=${block} context=${context} seq=${seq} log=${log} isSelected=${isSelected} calibration=${calibration} />`)}
   </article>`;
 }
 
@@ -78,14 +79,14 @@ export function isShownElsewhere({ blocks }: Entry, seq: number, log: MessageLog
   return blocks.length > 0 && blocks.every((block) => block.type === 'result' && log.callOf(seq, block) !== null);
 }
 
-function Content({ block }: { readonly block: Block }): Html {
+export function Content({ block }: { readonly block: Block }): Html {
   switch (block.type) {
     case 'text':
-      return html`<${RichText} text=${block.text} />`;
+      return html`<${RichText} text=${block.text} isAside=${block.isSystem} />`;
     case 'reasoning':
-      return html`<div class="reasoning"><${RichText} text=${block.text} /></div>`;
+      return html`<div class="reasoning"><p>Thinking</p><${RichText} text=${block.text} isAside /></div>`;
     case 'json':
-      return html`<${Json} value=${block.value} />`;
+      return html`<${Data} value=${block.value} />`;
     case 'file':
       return html`<${Attachment} file=${block} />`;
     case 'call':
@@ -99,10 +100,10 @@ function Call({ call, context, answers }: { readonly call: CallBlock; readonly c
   const { name, input, output } = call;
   const isEmpty = input === '' || (typeof input === 'object' && input !== null && Object.keys(input).length === 0);
   return html`<div class="call">
-    <div><p><code>${name}</code></p>${isEmpty ? null : typeof input === 'string' ? html`<pre>${input}</pre>` : html`<${Json} value=${input} />`}</div>
+    <div><p><code>${name}</code></p>${isEmpty ? null : html`<${Data} value=${input} />`}</div>
     ${output === null ? null : html`<${Result} result=${output} />`}
     ${answers.map(({ seq, result, tokens }) => html`<${Result} key=${seq} result=${result} seq=${seq} tokens=${tokens} link=${linkTo(['conversations', context], { seq })} />`)}
-    ${output === null && answers.length === 0 && call.id !== '' ? html`<p class="quiet">No result</p>` : null}
+    ${output === null && answers.length === 0 && call.id !== '' && context !== '' ? html`<p class="quiet">No result</p>` : null}
   </div>`;
 }
 
@@ -111,6 +112,6 @@ function Result({ result: { blocks, isError }, seq, tokens, link }: { readonly r
   const name = isError ? 'Error' : 'Result';
   return html`<div class="result">
     <p class=${isError ? 'bad' : 'quiet'}>${seq === undefined ? name : html`<a href=${link}>${name} #${seq}</a>`}${tokens === undefined ? '' : `, ${tokensOf(tokens)}`}</p>
-    ${blocks.length === 0 ? html`<p class="quiet">Empty</p>` : blocks.map((block) => (block.type === 'text' ? html`<${RichText} text=${block.text} isResult />` : html`<${Content} block=${block} />`))}
+    ${blocks.length === 0 ? html`<p class="quiet">Empty</p>` : blocks.map((block) => (block.type === 'text' ? html`<${RichText} text=${block.text} isAside />` : html`<${Content} block=${block} />`))}
   </div>`;
 }

@@ -2,6 +2,7 @@
 import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
+import { linesOf, type DataLine } from './data-lines.ts';
 import { splitTables, type Table } from './markdown-table.ts';
 import { numberOf, type Html } from '../ui.ts';
 
@@ -12,7 +13,9 @@ interface Fold {
 }
 const TEXT_FOLD: Fold = { characters: 1500, lines: 30 };
 const JSON_FOLD: Fold = { characters: 1500, lines: 12 };
-const RESULT_FOLD: Fold = { characters: 300, lines: 6 };
+const SHORT_FOLD: Fold = { characters: 300, lines: 6 };
+/** Lines of tool data that a fold shows. */
+const DATA_LINES = 8;
 const JSON_WIDTH = 56;
 /** A run without spaces that is longer than this is data, not text. */
 const RUN = /[\w+/=-]{400,}/g;
@@ -21,9 +24,9 @@ const FENCE = /^```[^\n]*\n([\s\S]*?)(?:^```[^\S\n]*$|$(?![\s\S]))/gm;
 /** Code, strong text, a link, a heading. */
 const INLINE = /`([^`\n]+)`|\*\*([^*\n]+)\*\*|(https?:\/\/[^\s<>")\]]*[^\s<>")\].,;:!?])|^#{1,6} +(.*)$/gm;
 
-/** A text with the marks that people and models write. Results of tools are folded sooner. */
-export function RichText({ text, isResult = false }: { readonly text: string; readonly isResult?: boolean }): Html {
-  return html`<${Folded} text=${text} fold=${isResult ? RESULT_FOLD : TEXT_FOLD}>${(shown: string) => blocks(shown)}<//>`;
+/** A text with the marks that people and models write. `isAside`: it is folded sooner, as results, thinking and system prompts are. */
+export function RichText({ text, isAside = false }: { readonly text: string; readonly isAside?: boolean }): Html {
+  return html`<${Folded} text=${text} fold=${isAside ? SHORT_FOLD : TEXT_FOLD}>${(shown: string) => blocks(shown)}<//>`;
 }
 
 function blocks(text: string): ComponentChildren {
@@ -59,6 +62,19 @@ function inline(text: string): ComponentChildren[] {
     end = index + all.length;
   }
   return [...found, text.slice(end)];
+}
+
+/** Arguments and results of tools. Values are plain text: they may be code. */
+export function Data({ value }: { readonly value: unknown }): Html {
+  const [isOpen, open] = useState(false);
+  const lines = useMemo(() => linesOf(value), [value]);
+  const short = (lines.length > 2 * DATA_LINES ? lines.slice(0, DATA_LINES) : lines).map((line) => ({ ...line, text: shorten(line.text, SHORT_FOLD) }));
+  const isFolded = lines.some(({ text }, i) => text !== short[i]?.text);
+  const lineOf = ({ depth, label, text }: DataLine): Html => html`<div style=${{ paddingLeft: `${2 * depth}ch` }}>${label === '' ? null : html`<span class="quiet">${label} </span>`}<bdi>${text}</bdi></div>`;
+  return html`<div class="rich">
+    <div class="data">${(isOpen ? lines : short).map(lineOf)}</div>
+    ${isFolded ? html`<button class="link" aria-expanded=${isOpen} onClick=${() => open(!isOpen)}>${isOpen ? 'Show less' : 'Show all'}</button>` : null}
+  </div>`;
 }
 
 /** JSON, indented where it does not fit into a line. */

@@ -5,9 +5,9 @@ import { speakerNamed } from '../../src/base/roles.ts';
 import { keepSpelling as reviver } from '../../src/base/message-texts.ts';
 import { textWith } from '../../src/base/phrases.ts';
 import { call, contextPath } from '../api.ts';
+import { previewOf } from '../conversations/previews.ts';
 import { linkTo } from '../route.ts';
 import { useLoaded, type Html } from '../ui.ts';
-import { textOf } from './rows.ts';
 
 const QUOTE_MAX = 120;
 
@@ -42,7 +42,7 @@ function Found({ id, window, phrase }: AnswerProps): Html {
 }
 
 function quoted(id: string, { seq, parts }: Message): Html {
-  const letters = [...textOf(parts)];
+  const letters = [...previewOf(parts)];
   const text = `${letters.slice(0, QUOTE_MAX).join('')}${letters.length > QUOTE_MAX ? '…' : ''}`;
   const link = html`<a href=${linkTo(['conversations', id], { seq })}>answer #${seq}</a>`;
   return html`<span class="ways">The model wrote ${link} from this window: “<bdi>${text}</bdi>”</span>`;

@@ -1,7 +1,9 @@
 /** One message of the window page: all of its parts, and why they were sent or not. */
-import type { Message, WindowMessage } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { useEffect } from 'preact/hooks';
+import type { JsonObject } from '../../src/base/json.ts';
+import { blocksOf, partsOfRequest } from '../conversations/message-parts.ts';
+import { Content } from '../conversations/message-view.ts';
 import { numberOf, Time, useLoaded, Waiting, type Html } from '../ui.ts';
 import { loadMessages } from './data.ts';
 import { REASONS, reasonOf, ruleOf } from './list.ts';
@@ -26,14 +28,16 @@ export function WindowDetail({ id, version, row, onClose }: WindowDetailProps): 
       <h2>${explained === null ? 'Message' : `Message ${numberOf(explained.seq)}`}</h2>
       <button class="link" onClick=${onClose}>Close</button>
     </header>
-    ${row.type === 'sent' && explained === null ? html`<${Value} row=${row} />` : html`<${Stored} key=${explained?.seq} id=${id} version=${version} explained=${explained} />`}
+    ${row.type === 'sent' && explained === null ? html`<${Value} key=${row.position} row=${row} />` : html`<${Stored} key=${explained?.seq} id=${id} version=${version} explained=${explained} />`}
   </aside>`;
 }
 
 /** As it was sent. */
 function Value({ row: { compaction, value } }: { readonly row: Sent }): Html {
-  if (compaction === null) return html`<pre tabindex="0">${JSON.stringify(value, null, 2)}</pre>`;
-  return html`<p>From the compaction that made version ${numberOf(compaction)}.</p>${(value as WindowMessage).parts.map((part, index) => html`<${Part} key=${index} part=${part} />`)}`;
+  return html`
+    ${compaction === null ? null : html`<p>From the compaction that made version ${numberOf(compaction)}.</p>`}
+    ${partsOfRequest(value as JsonObject).map((part, index) => html`<${Part} key=${index} part=${part} />`)}
+    ${source(value)}`;
 }
 
 /** From the log, which also has the parts that were not sent. */
@@ -44,7 +48,8 @@ function Stored({ id, version, explained }: { readonly id: string; readonly vers
   return html`
     <p class="quiet">${role}, <${Time} at=${at} />, ${numberOf(explained.token_count)} tokens</p>
     <p>${sentenceOf(explained)}${explained.returned_at_version == null ? '' : ` It had left the window, and returned at version ${numberOf(explained.returned_at_version)}.`}</p>
-    ${parts.map((part, index) => html`<${Part} key=${index} part=${part} taken=${explained.parts_taken.find((one) => one.index === index)} />`)}`;
+    ${parts.map((part, index) => html`<${Part} key=${index} part=${part} taken=${explained.parts_taken.find((one) => one.index === index)} />`)}
+    ${source(parts)}`;
 }
 
 function sentenceOf({ state, rule, at_version: version, parts_taken: taken, parts_shrunk: shrunk, tokens_shown: shown }: Explained): string {
@@ -55,13 +60,13 @@ function sentenceOf({ state, rule, at_version: version, parts_taken: taken, part
   return `This message was ${reasonOf({ state, rule })} (${by}).`;
 }
 
-function Part({ part, taken }: { readonly part: Message['parts'][number]; readonly taken?: Explained['parts_taken'][number] | undefined }): Html {
-  const type = part.type ?? part['part_kind'] ?? Object.keys(part)[0];
-  const content = part['text'] ?? part['content'];
-  const isText = type === 'text' || type === 'user-prompt' || type === 'system-prompt';
-  const text = isText && typeof content === 'string' ? content : JSON.stringify(part, null, 2);
+function Part({ part, taken }: { readonly part: object; readonly taken?: Explained['parts_taken'][number] | undefined }): Html {
   return html`<section class=${taken === undefined ? 'part' : 'part taken'}>
-    <h3>${type}${taken === undefined ? null : html` <span class="quiet">not sent, ${numberOf(taken.tokens)} tokens</span>`}</h3>
-    <pre tabindex="0" dir=${isText ? 'auto' : null}>${text}</pre>
+    ${taken === undefined ? null : html`<p class="warn">${taken.type}: not sent, ${numberOf(taken.tokens)} tokens</p>`}
+    ${blocksOf([part]).map((block) => html`<${Content} block=${block} />`)}
   </section>`;
+}
+
+function source(value: unknown): Html {
+  return html`<details class="part"><summary>JSON</summary><pre tabindex="0">${JSON.stringify(value, null, 2)}</pre></details>`;
 }

@@ -1,8 +1,9 @@
 /** List of the window page. Only lines near the view are in the document. */
 import { html } from 'htm/preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { previewOf } from '../conversations/previews.ts';
 import { numberOf, tokensOf, type Html } from '../ui.ts';
-import { textOf, type Explained, type Fold, type Row, type Sent, type Unsent } from './rows.ts';
+import type { Explained, Fold, Row, Sent, Unsent } from './rows.ts';
 
 /** Heights of a line in pixels, on wide and on narrow screens. */
 const HEIGHTS = [32, 54] as const;
@@ -113,7 +114,7 @@ function unsentCells({ explained: { seq, rule, at_version: version, token_count:
   return html`
     <span class="place">${numberOf(seq)}</span>
     <span class="role">${message?.role}</span>
-    <span class="text" dir="auto">${message === null ? 'Loading …' : textOf(message.parts)}</span>
+    <span class="text" dir="auto">${message === null ? 'Loading …' : previewOf(message.parts)}</span>
     <span class="why">not sent ${versionOf('since', { rule, at_version: version })}</span>
     <span class="tokens">${tokensOf(tokens)}</span>`;
 }

@@ -1,6 +1,9 @@
 /** Lines of the window page: messages that were sent, and runs of messages that were not, in the order of the log. */
 import type { components } from 'client/api.ts';
 import type { Message, ProviderWindow, Window, WindowMessage } from 'client/types.ts';
+import { speakerNamed } from '../../src/base/roles.ts';
+import { partsOfRequest } from '../conversations/message-parts.ts';
+import { previewOf } from '../conversations/previews.ts';
 import { resultNames } from '../costs/tools.ts';
 
 export type Explanation = components['schemas']['Explanation'];
@@ -83,14 +86,14 @@ export function rowsOf({ window, explanation, opened, reused }: Log): Row[] {
     const first = unsent.findIndex((one) => seqOf(one) > next);
     if (index === reused && index > 0) rows.push({ type: 'edge' });
     rows.push(...unsent.splice(0, first === -1 ? unsent.length : first));
-    rows.push(tools[index]?.length ? { ...row, text: `${tools[index].join(', ')} → ${row.text}` } : row);
+    rows.push(tools[index]?.length && speakerNamed(row.role) !== 'assistant' ? { ...row, text: `${tools[index].join(', ')} → ${row.text}` } : row);
   }
   return [...rows, ...unsent];
 }
 
 function sentOf(message: WindowMessage, index: number, isReused: boolean, known: ReadonlyMap<number, Explained>): Omit<Sent, 'tokens'> {
   const { seq = null, role, parts } = message;
-  return { type: 'sent', position: index + 1, seq, compaction: seq === null ? (message.version ?? 0) : null, role, text: textOf(parts), isReused, explained: known.get(seq ?? 0) ?? null, value: message };
+  return { type: 'sent', position: index + 1, seq, compaction: seq === null ? (message.version ?? 0) : null, role, text: previewOf(parts), isReused, explained: known.get(seq ?? 0) ?? null, value: message };
 }
 
 const seqOf = (row: Unsent | Fold): number => (row.type === 'fold' ? row.from_seq : row.explained.seq);
@@ -108,14 +111,13 @@ export function requestRows({ system, messages }: ProviderWindow, used: number, 
   const lengths = values.map((value) => JSON.stringify(value).length);
   const length = lengths.reduce((sum, one) => sum + one, 0);
   return values.flatMap((value, index): Row[] => {
-    const sent: Sent = { type: 'sent', position: index + 1, seq: null, compaction: null, role: value.role ?? roleOfItem(String(value.type)), text: textOf(value), tokens: Math.round((used * (lengths[index] ?? 0)) / length), isEstimate: true, isReused: index < reused, explained: null, value };
+    const sent: Sent = { type: 'sent', position: index + 1, seq: null, compaction: null, role: value.role ?? roleOfItem(String(value.type)), text: previewOf(partsOfRequest(value)), tokens: Math.round((used * (lengths[index] ?? 0)) / length), isEstimate: true, isReused: index < reused, explained: null, value };
     return index === reused && index > 0 ? [{ type: 'edge' }, sent] : [sent];
   });
 }
 
 /** Of the items of the Responses API, only messages have a role. */
 function roleOfItem(type: string): string {
-  if (type === 'reasoning') return type;
   return type.endsWith('_output') ? 'tool' : 'assistant';
 }
 
@@ -130,29 +132,4 @@ export function sameBeginning(now: Window | ProviderWindow, before: Window | Pro
 /** Models get neither the time nor the metadata of a stored message. */
 function sentPart(message: Partial<WindowMessage>): unknown {
   return message.inserted_at === undefined ? message : [message.role, message.parts];
-}
-
-const TEXT_MAX = 300;
-/** Members in which Gemini and Bedrock have their content. */
-const NESTED = ['parts', 'functionCall', 'functionResponse', 'response', 'toolUse', 'toolResult', 'reasoningContent', 'reasoningText'];
-
-/** The beginning of a message in one line, whatever its format. */
-export function textOf(value: unknown): string {
-  return plain(value).slice(0, 2 * TEXT_MAX).replace(/\s+/g, ' ').trim().slice(0, TEXT_MAX);
-}
-
-function plain(value: unknown): string {
-  if (typeof value === 'string') return value;
-  if (Array.isArray(value)) return value.map(plain).join(' ');
-  if (typeof value !== 'object' || value === null) return '';
-  const part = value as Readonly<Record<string, unknown>>;
-  if (part['type'] === 'step-start') return '';
-  if (typeof part['encrypted_content'] === 'string') return plain(part['summary']) || `Encrypted ${String(part['type'])}`;
-  const name = part['name'] ?? part['toolName'] ?? part['tool_name'];
-  const input = part['input'] ?? part['arguments'] ?? part['args'];
-  if (typeof name === 'string' && input !== undefined) return `${name}(${typeof input === 'string' ? input : JSON.stringify(input)})`;
-  const inner = part['text'] ?? part['output'] ?? part['result'] ?? part['content'] ?? part['function'] ?? part['value'] ?? NESTED.map((member) => part[member]).find((one) => one !== undefined);
-  const calls = part['tool_calls'];
-  if (inner === undefined && calls === undefined) return JSON.stringify(value);
-  return [inner, calls].map((one) => (one === undefined || one === null ? '' : typeof one === 'object' ? plain(one) : String(one))).join(' ');
 }

@@ -64,6 +64,35 @@ describe('conversations', () => {
     });
   });
 
+  test('thinking and tool data are shown as people read them, and a long system prompt is folded', async () => {
+    const prompt = `${'Answer briefly and kindly. '.repeat(40)}Never promise a date.`;
+    const args = JSON.stringify({ to: '<b>Oslo</b>', note: 'Say "hi"\nat the door' });
+    const result = { parcel: 'P-17', stops: Array.from({ length: 12 }, (_, i) => ({ depot: `Depot ${i + 1}`, scanned: true })) };
+    await browser.client.context('parcel').append([
+      { role: 'system', content: prompt },
+      { role: 'user', content: '{"send": "<i>it</i>"}' },
+      { role: 'assistant', content: null, reasoning_content: 'The address is known.', tool_calls: [{ id: 'c1', type: 'function', function: { name: 'ship', arguments: args } }] },
+      { role: 'tool', tool_call_id: 'c1', content: JSON.stringify(result) },
+    ]);
+    await browser.inAllViews('readable', '#/conversations', async (page) => {
+      await page.getByText('tool: parcel: P-17, depot: Depot 1, scanned: true').waitFor();
+      await page.getByRole('link', { name: 'parcel', exact: true }).click();
+      await page.getByText('{"send": "<i>it</i>"}').waitFor();
+      assert.equal(await page.locator('.reasoning').innerText(), 'Thinking\n\nThe address is known.');
+      assert.equal(await page.locator('.call .data').first().innerText(), 'to: <b>Oslo</b>\nnote: Say "hi"\nat the door');
+      for (const [button, hidden] of [[/^Show all 1,101/, 'Never promise a date.'], [/^Show all$/, 'Depot 12']] as const) {
+        assert.equal(await page.getByText(hidden).count(), 0);
+        await page.getByRole('button', { name: button }).click();
+        await page.getByText(hidden).waitFor();
+        await page.getByRole('button', { name: 'Show less' }).click();
+      }
+    });
+    await browser.inAllViews('readable-window', '#/conversations/parcel/window?for=anthropic', async (page) => {
+      await page.getByRole('button', { name: 'ship(to: <b>Oslo</b>, note: Say "hi" at the door)' }).click();
+      await page.getByRole('complementary').locator('.data').getByText('<b>Oslo</b>').waitFor();
+    });
+  });
+
   test('a draft is shown while it is written; a pause stops changes, and a jump finds old messages', async () => {
     await browser.inAllViews('live', '#/conversations/long', async (page) => {
       await page.setViewportSize(PHONE);

@@ -4,9 +4,12 @@ import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import '../support/seed.ts';
 import { stuckMessages } from '../../console/cluster/history.ts';
-import { blocksOf, textOfChunk, type Block } from '../../console/conversations/message-parts.ts';
+import { linesOf } from '../../console/conversations/data-lines.ts';
+import { blocksOf, partsOfRequest, textOfChunk, type Block } from '../../console/conversations/message-parts.ts';
+import { previewOf } from '../../console/conversations/previews.ts';
 import { RowHeights } from '../../console/conversations/row-heights.ts';
 import PYDANTIC from '../ingest/pydantic-parts.json' with { type: 'json' };
+import { RESULT_LAYOUTS } from '../providers/result-layouts.ts';
 
 /** A block in one line. */
 function line(block: Block): string {
@@ -61,9 +64,57 @@ describe('messages', () => {
     ['Pydantic AI', PYDANTIC.resultWithFile, 'result c1 text Map, image data:image/png;base64,iVBORw0KGgoA+//+ image/png'],
     ['Pydantic AI', PYDANTIC.retry, 'error c1 text No such city'],
     ['Pydantic AI', PYDANTIC.retryWithoutTool, 'text Too long'],
+    ['OpenAI chat', { type: 'reasoning', text: '', chat_fields: { reasoning_details: [{ type: 'reasoning.text', text: 'Hm', signature: 's' }] } }, 'reasoning Hm'],
+    ['OpenAI items', { type: 'message', role: 'user', content: '{"a": 1}' }, 'text {"a": 1}'],
+    ['OpenAI items', { type: 'reasoning', summary: [], encrypted_content: 'gAAA' }, 'reasoning Not readable: only the provider can decrypt it.'],
+    ['OpenAI items', { type: 'file_search_call', id: 'fs_1', queries: ['a'], results: [{ text: 'b' }] }, 'call  file_search ["a"] = result fs_1 json [{"text":"b"}]'],
+    ['OpenAI items', { type: 'function_call', call_id: 'c1', name: 'get', arguments: '{"id":12345678901234567890}' }, 'call c1 get {"id":"12345678901234567890"}'],
+    ['Agents SDK for JavaScript', { type: 'reasoning', content: [], rawContent: [{ type: 'reasoning_text', text: 'Hm' }] }, 'reasoning Hm'],
+    ['Anthropic', { type: 'web_search_tool_result', tool_use_id: 's1', content: [{ type: 'web_search_result', title: 'Oslo', url: 'https://example.com', encrypted_content: 'x' }] }, 'result s1 text Source: Oslo https://example.com'],
+    ['Anthropic', { type: 'document', title: 'Note', source: { type: 'text', media_type: 'text/plain', data: 'Hi' } }, 'text Note\n\nHi'],
+    ['Mistral', { type: 'thinking', thinking: [{ type: 'text', text: 'Hm' }] }, 'reasoning Hm'],
+    ['AI SDK', { type: 'tool-result', toolCallId: 'c1', output: { type: 'execution-denied', reason: 'No' } }, 'error c1 text No'],
+    ['AI SDK UI', { type: 'source-url', sourceId: 's', url: 'https://example.com' }, 'text Source: https://example.com'],
+    ['AI SDK 4', { type: 'tool-invocation', toolInvocation: { state: 'result', toolCallId: 'c1', toolName: 'add', args: { a: 1 }, result: 2 } }, 'call c1 add {"a":1} = result c1 json 2'],
+    ['LangChain', { type: 'reasoning', reasoning: 'Hm' }, 'reasoning Hm'],
+    ['LangChain', { type: 'reasoning_content', reasoning_content: { text: 'Hm', signature: 's' } }, 'reasoning Hm'],
+    ['Google ADK', { type: 'reasoning', text: 'Hm', thought: true, thoughtSignature: 's' }, 'reasoning Hm'],
+    ['Google ADK', { type: 'executableCode', executableCode: { code: 'f()', language: 'PYTHON' } }, 'text ```\nf()\n```'],
     ['another', { type: 'score', value: 3 }, 'json {"type":"score","value":3}'],
   ];
   for (const [layout, part, expected] of cases) test(`${layout}: ${JSON.stringify(part).slice(0, 60)}`, () => assert.deepEqual(blocksOf([part]).map(line), [expected]));
+
+  test('previews name calls and show results without JSON, in every layout', () => {
+    for (const [layout, partsOf] of Object.entries(RESULT_LAYOUTS)) {
+      assert.match(previewOf(partsOf('weather', 'Rain\nin Oslo')), /^weather\(\) (→ )?(\w+: )?Rain in Oslo$/, layout);
+    }
+  });
+
+  test('previews show thinking only where nothing is said, and leave a text as it is', () => {
+    const thinking = { type: 'thinking', thinking: 'I add.', signature: 'x' };
+    assert.equal(previewOf([thinking]), 'Thinking: I add.');
+    assert.equal(previewOf([thinking, { type: 'text', text: '{"a": "<b>"}' }]), '{"a": "<b>"}');
+    assert.equal(previewOf([{ type: 'text', text: `a${'😀'.repeat(200)}` }]), `a${'😀'.repeat(149)}`);
+  });
+
+  test("previews read the messages of providers' requests", () => {
+    const call = { id: 'c1', type: 'function', function: { name: 'find', arguments: '{"tags":["a","b"],"max":2}' } };
+    const requests = [
+      { role: 'assistant', content: null, reasoning_content: 'Hm', tool_calls: [call] },
+      { role: 'tool', tool_call_id: 'c1', content: '{"found":"\\u00e9"}' },
+      { role: 'model', parts: [{ text: 'Hm', thought: true }] },
+      { role: 'system', content: [{ text: 'Be brief.' }, { cachePoint: { type: 'default' } }] },
+      { type: 'function_call_output', call_id: 'c1', output: 'rain' },
+    ];
+    assert.deepEqual(requests.map((one) => previewOf(partsOfRequest(one))), ['find(tags: a, b, max: 2)', 'found: é', 'Thinking: Hm', 'Be brief.', 'rain']);
+  });
+
+  test('tool data becomes lines of names and values, at any depth', () => {
+    const shown = (data: unknown): string[] => linesOf(data).map(({ depth, label, text }) => `${'  '.repeat(depth)}${label} ${text}`.trimEnd());
+    const data = { note: 'Say "hi"\nnow', tags: ['a', 'b'], none: [], gone: null, body: '{"items":[{"name":"pads","count":2},"a, b"]}' };
+    assert.deepEqual(shown(data), ['note: Say "hi"\nnow', 'tags: a, b', 'none: (none)', 'gone: null', 'body:', '  items:', '    • name: pads', '      count: 2', '    • a, b']);
+    assert.equal(linesOf(`${'['.repeat(5000)}1${']'.repeat(5000)}`)[0]?.text, '…');
+  });
 
   test('drafts add the text of their chunks', () => {
     const chunks = ['a', { type: 'text-delta', delta: 'b' }, { choices: [{ delta: { content: 'c' } }] }, { type: 'content_block_delta', delta: { type: 'text_delta', text: 'd' } }, { type: 'finish' }];

@@ -113,7 +113,7 @@ describe('the pages of windows and calls', () => {
     const link = '#/conversations/reasoning/window?for=openai';
     await browser.inAllViews('window-responses', link, async (page) => {
       await page.getByRole('link', { name: 'Responses' }).click({ timeout: 15_000 });
-      for (const name of [/system You are/, /reasoning Look for a slot/, /assistant find_slots/, /tool .*workshop/]) await page.getByRole('button', { name }).waitFor();
+      for (const name of [/system You are/, /assistant Thinking: Look for a slot/, /assistant find_slots/, /tool .*workshop/]) await page.getByRole('button', { name }).waitFor();
       const omitted = page.getByRole('region', { name: 'Left out of this request' });
       await omitted.getByText('200 parts').click();
       await omitted.getByText('did not finish').waitFor();
