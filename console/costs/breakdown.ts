@@ -1,190 +1,130 @@
-/** The sums of a report: totals, the main findings as sentences, charts, and one table. */
+/** The table of the section "Costs": sums by conversation, model, day or metadata value. */
 import type { ContextInfo } from 'client/types.ts';
 import { html } from 'htm/preact';
-import { linkToMetadata, metadataText } from '../conversations/context-facts.ts';
+import type { ComponentChildren } from 'preact';
+import { useState } from 'preact/hooks';
+import { scopeOf } from '../access.ts';
+import { call } from '../api.ts';
+import { metadataText } from '../conversations/context-facts.ts';
 import { go, linkTo, route } from '../route.ts';
-import { numberOf, type Html } from '../ui.ts';
-import { DayCharts } from './chart.ts';
-import { valueOf, type Conversation } from './load.ts';
-import { moneyText, priceOf } from './prices.ts';
-import { add, causeText, costliestFirst, moneyOf, NO_CALLS, percentOf, sumBy } from './sums.ts';
-import type { Entry, Sum } from './sums.ts';
-import { sumTable, toolTable, type SumRow } from './tables.ts';
-import { mergeToolUse, type ToolUse } from './tools.ts';
+import { numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
+import { loadBill, ROWS_MAX, type Query, type Row } from './bill.ts';
+import { sumTable } from './tables.ts';
 
-const VIEWS = {
-  conversation: 'Conversations',
-  tool: 'Tools',
-  day: 'Days',
-  metadata: 'Metadata',
-  cause: 'Cache misses',
-};
+export const METADATA = 'metadata.';
+const VIEWS = { context: 'Conversations', model: 'Models', day: 'Days', metadata: 'Metadata' };
 type View = keyof typeof VIEWS;
-
-interface Item extends Entry, Sum {
-  readonly info: ContextInfo;
-}
+const ROWS_FIRST = 20;
+const ROWS_GROWTH = 5;
+/** Conversations whose metadata fields are suggested. */
+const SAMPLE = 50;
 
 /** The link to this page with other filters. */
-export function linkWith(changes: Readonly<Record<string, string | number | undefined>>): string {
+export function linkWith(changes: Readonly<Record<string, string | undefined>>): string {
   return linkTo(['costs'], { ...Object.fromEntries(route.value.query), ...changes });
 }
 
 interface BreakdownProps {
-  readonly of: readonly Conversation[];
-  /** First day of the period. */
-  readonly from: string;
+  readonly filter: Query;
+  readonly days: readonly Row[];
 }
 
-export function Breakdown({ of, from }: BreakdownProps): Html {
-  const items = of.flatMap(({ info, entries }) =>
-    entries.map((entry) => ({ ...entry, info, money: moneyOf(entry, priceOf(info.model)) })),
-  );
-  const tools = mergeToolUse(of.flatMap((one) => one.tools ?? []));
-  if (items.length === 0) {
-    return html`${tools.tools.length === 0 ? null : [html`<h2>Tools</h2>`, toolView(tools)]}`;
-  }
+export function Breakdown(props: BreakdownProps): Html {
   const views = Object.keys(VIEWS) as View[];
-  const view = views.find((name) => name === route.value.query.get('by')) ?? 'conversation';
+  const view = views.find((name) => name === route.value.query.get('by')) ?? 'context';
   const tabs = views.map((by) => {
     return html`<a href=${linkWith({ by })} aria-current=${by === view || null}>${VIEWS[by]}</a>`;
   });
-  return html`
-    ${totals(items.reduce(add, NO_CALLS))} ${unpriced(items)} ${findings(items, tools)}
-    <${DayCharts} sums=${sumBy(items, ({ day }) => day)} from=${from} />
-    <nav class="cost-views" aria-label="Costs by">${tabs}</nav>
-    ${tableOf(view, items, tools)}`;
+  return html`<nav class="cost-views" aria-label="Costs by">${tabs}</nav>
+    <div key=${view}>${tableOf(view, props)}</div>`;
 }
 
-function totals(sum: Sum): Html {
-  const calls = `${numberOf(sum.calls)} model ${sum.calls === 1 ? 'call' : 'calls'}`;
-  const shareOf = (tokens: number): string => `${percentOf(tokens, sum.input_tokens)} of sent`;
-  const figures = [
-    ['Cost', ...(sum.money === null ? ['–', 'needs your prices'] : [moneyText(sum.money), calls])],
-    ['Sent', numberOf(sum.input_tokens), `tokens in ${calls}`],
-    ['From the cache', numberOf(sum.cached_tokens), shareOf(sum.cached_tokens)],
-    [
-      'Not cached',
-      numberOf(sum.missed_tokens),
-      `tokens; ${numberOf(sum.extra_tokens)} lost from the cache`,
-    ],
-    ['Output', numberOf(sum.output_tokens), 'tokens'],
-  ];
-  const tiles = figures.map(([name, value, note]) => {
-    return html`<div><dt>${name}</dt><dd><strong>${value}</strong> ${note}</dd></div>`;
-  });
-  return html`<dl class="cost-totals">${tiles}</dl>`;
-}
-
-/** Warns if the cost leaves out some of the calls. */
-function unpriced(items: readonly Item[]): Html | null {
-  const missing = items.filter(({ money }) => money === null);
-  if (missing.length === 0 || missing.length === items.length) return null;
-  const models = new Set(missing.map(({ info }) => info.model ?? 'conversations without a model'));
-  return html`<p class="notice warn">
-    The cost leaves out calls without a price: ${[...models].join(', ')}.
-  </p>`;
-}
-
-function findings(items: readonly Item[], { tools: [tool], tokens }: ToolUse): Html {
-  const lines: Html[] = [];
-  const [costliest] = costliestFirst(sumBy(items, ({ info }) => info.id));
-  if (costliest !== undefined) {
-    const [id, { money, missed_tokens: missed }] = costliest;
-    const amount = money === null ? `${numberOf(missed)} tokens not cached` : moneyText(money);
-    lines.push(html`The costliest conversation is ${conversationLink(id)}, with ${amount}.`);
-  }
-  if (tool !== undefined) {
-    const link = viewLink('tool', tool.name);
-    const share = percentOf(tool.tokens, tokens);
-    lines.push(
-      html`The largest tool is ${link}, with ${share} of the tokens in the largest windows.`,
-    );
-  }
-  const causes = [...sumBy(items, ({ cause }) => cause)];
-  const [worst] = causes.sort(([, a], [, b]) => b.extra_tokens - a.extra_tokens);
-  if (worst !== undefined && worst[1].extra_tokens > 0) {
-    const cause = causeText(worst[0]).toLowerCase();
-    const link = viewLink('cause', cause);
-    const extra = numberOf(worst[1].extra_tokens);
-    lines.push(
-      html`The main cause of cache misses: ${link}, with ${extra} tokens lost from the cache.`,
-    );
-  }
-  return html`<ul class="cost-findings ways">${lines.map((line) => html`<li>${line}</li>`)}</ul>`;
-}
-
-/** On a phone, the table that the link changes is out of sight. */
-function viewLink(by: View, text: string): Html {
-  const reveal = (): void => document.querySelector('.cost-views')?.scrollIntoView();
-  return html`<a href=${linkWith({ by })} onClick=${reveal}>${text}</a>`;
-}
-
-function conversationLink(id: string): Html {
-  return html`<a href=${linkTo(['conversations', id, 'costs'])}>${id}</a>`;
-}
-
-function tableOf(view: View, items: readonly Item[], tools: ToolUse): Html {
+function tableOf(view: View, { filter, days }: BreakdownProps): Html {
+  const query = { ...filter, by: view };
   switch (view) {
-    case 'conversation': {
-      const sums = costliestFirst(sumBy(items, ({ info }) => info.id));
-      const rows = sums.map(([id, sum]): SumRow => [conversationLink(id), sum]);
-      return sumTable('Conversation', rows);
-    }
-    case 'day': {
-      const sums = [...sumBy(items, ({ day }) => day)].sort(([a], [b]) => b.localeCompare(a));
-      const rows = sums.map(([day, sum]): SumRow => {
-        return [html`<a href=${linkWith({ period: day, by: undefined })}>${day}</a>`, sum];
-      });
-      return sumTable('Day', rows);
-    }
-    case 'cause':
-      return sumTable('Cause', costliestFirst(sumBy(items, ({ cause }) => causeText(cause))));
+    case 'context':
+      return html`<${Costliest} query=${query} name="Conversation" nameOf=${conversationLink} />`;
+    case 'model':
+      return html`<${Costliest} query=${query} name="Model" nameOf=${modelName} />`;
+    case 'day':
+      return sumTable('Day', days.toReversed(), dayLink);
     case 'metadata':
-      return metadataView(items);
-    case 'tool':
-      return toolView(tools);
+      return html`<${ByMetadata} filter=${filter} />`;
   }
 }
 
-function toolView(tools: ToolUse): Html {
-  const which =
-    tools.windows === 1 ? 'the conversation' : `each of ${numberOf(tools.windows)} conversations`;
-  return html`<p class="quiet">
-      Measured in the largest call of ${which}, or in its newest window if no call was reported.
-    </p>
-    ${toolTable(tools)}`;
+function conversationLink(id: string | null): Html {
+  return html`<a href=${linkTo(['conversations', id ?? '', 'costs'])}>${id}</a>`;
 }
 
-function metadataView(items: readonly Item[]): Html {
-  const infos = [...new Set(items.map(({ info }) => info))];
-  const present = infos.flatMap((info) =>
-    Object.keys(info.metadata).filter((name) => valueOf(info, name) !== null),
-  );
-  const fields = [...new Set(present)].sort();
-  const field = fields.find((name) => name === route.value.query.get('field')) ?? fields[0];
-  if (field === undefined) {
-    return html`<p class="quiet">
-      These conversations have no metadata. Give them fields such as <code>user_id</code> to sum by.
-    </p>`;
-  }
-  const sums = costliestFirst(sumBy(items, ({ info }) => valueOf(info, field)));
-  const rows = sums.map(([value, sum]): SumRow => [valueLink(field, value), sum]);
+function modelName(model: string | null): ComponentChildren {
+  return model ?? html`<span class="quiet">Not named</span>`;
+}
+
+function dayLink(day: string | null): Html {
+  return html`<a href=${linkWith({ period: day ?? '', by: undefined })}>${day}</a>`;
+}
+
+interface CostliestProps {
+  readonly query: Query;
+  readonly name: string;
+  readonly nameOf: (key: string | null) => ComponentChildren;
+}
+
+function Costliest({ query, name, nameOf }: CostliestProps): Html {
+  const [limit, setLimit] = useState(ROWS_FIRST);
+  const loaded = useLoaded((signal) => loadBill({ ...query, limit }, signal), [limit]);
+  const { data: bill } = loaded;
+  if (bill === null) return html`<${Waiting} ...${loaded} />`;
+  const showMore = (): void => setLimit(Math.min(limit * ROWS_GROWTH, ROWS_MAX));
+  const way =
+    bill.rows.length < ROWS_MAX
+      ? html`<button class="link" onClick=${showMore}>Show more</button>`
+      : html`<code>fastpaca costs</code> prints all.`;
+  const more = html`<p class="quiet cost-note">
+    These are the costliest ${numberOf(bill.rows.length)}; the totals above cover all. ${way}
+  </p>`;
+  return html`${sumTable(name, bill.rows, nameOf)} ${bill.next_cursor === null ? null : more}
+    <${Waiting} ...${loaded} />`;
+}
+
+function ByMetadata({ filter }: { readonly filter: Query }): Html {
+  const suggested = useLoaded(loadFields, []);
+  const fields = suggested.data ?? [];
+  const field = route.value.query.get('field') ?? fields[0] ?? '';
   const choose = (event: Event): void => {
-    go(linkWith({ field: (event.target as HTMLSelectElement).value }), true);
+    event.preventDefault();
+    const form = new FormData(event.currentTarget as HTMLFormElement);
+    go(linkWith({ field: String(form.get('field')) }));
   };
-  return html`<p>
-      <label>Field <select value=${field} onChange=${choose}>
-        ${fields.map((name) => html`<option value=${name}>${name}</option>`)}
-      </select></label>
-    </p>
-    ${sumTable('Value', rows)}`;
+  const hint = html`<p class="quiet">
+    Enter a field of the conversations' metadata, such as <code>user_id</code>.
+  </p>`;
+  const table = html`<${Costliest} key=${field} query=${{ ...filter, by: METADATA + field }}
+    name="Value" nameOf=${(value: string | null) => valueLink(field, value)} />`;
+  return html`<form class="cost-filters" onSubmit=${choose}>
+      <label>Field <input key=${field} name="field" list="cost-fields" defaultValue=${field} /></label>
+      <datalist id="cost-fields">${fields.map((name) => html`<option value=${name} />`)}</datalist>
+      <button>Sum</button>
+    </form>
+    ${field === '' ? hint : table}`;
+}
+
+/** Fields of some recent conversations, the most frequent first. */
+async function loadFields(signal: AbortSignal): Promise<string[]> {
+  const [prefix] = scopeOf('').prefixes;
+  if (prefix === undefined) return [];
+  const query = { prefix, order: 'updated_at', limit: SAMPLE };
+  const { contexts } = await call<{ contexts: ContextInfo[] }>('/contexts', { query, signal });
+  const counts = new Map<string, number>();
+  for (const [name, value] of contexts.flatMap(({ metadata }) => Object.entries(metadata))) {
+    if (typeof value !== 'object') counts.set(name, (counts.get(name) ?? 0) + 1);
+  }
+  return [...counts].toSorted(([, a], [, b]) => b - a).map(([name]) => name);
 }
 
 function valueLink(field: string, value: string | null): Html {
   if (!value) return html`<span class="quiet">${value === null ? 'Not set' : 'Empty'}</span>`;
-  // Listings cannot filter by every value.
-  if (linkToMetadata(field, value) === undefined) return html`${metadataText(value)}`;
-  const link = linkWith({ [`metadata.${field}`]: value, by: undefined });
+  const link = linkWith({ [METADATA + field]: value, by: undefined });
   return html`<a href=${link}>${metadataText(value)}</a>`;
 }

@@ -3,8 +3,8 @@ import { html } from 'htm/preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import Plot from 'uplot';
 import { numberOf, type Html } from '../ui.ts';
-import { moneyText } from './prices.ts';
-import { addDays, NO_CALLS, type Sum } from './sums.ts';
+import { moneyText, type Row, type Sum } from './bill.ts';
+import { addDays } from './periods.ts';
 
 const HEIGHT = 140;
 const DAYS_MIN = 7;
@@ -22,30 +22,37 @@ interface Bars {
 interface ChartProps {
   readonly title: string;
   readonly days: readonly string[];
-  /** Stacked, the first on top. */
+  /** Each is a part of the one before, and is drawn over it. */
   readonly bars: readonly Bars[];
   readonly format: (value: number) => string;
   readonly axisFormat: (value: number) => string;
 }
 
 interface DayChartsProps {
-  readonly sums: ReadonlyMap<string, Sum>;
+  /** In order. */
+  readonly rows: readonly Row[];
   /** First day of the period. Earlier days would look as if they had no calls. */
   readonly from: string;
 }
 
-export function DayCharts({ sums, from }: DayChartsProps): Html {
-  const known = [...sums.keys()].sort();
-  const [first = '', last = ''] = [known[0], known.at(-1)];
+export function DayCharts({ rows, from }: DayChartsProps): Html {
+  const sums = new Map(rows.map((row) => [row.key, row]));
+  const [first, last] = [rows[0]?.key ?? '', rows.at(-1)?.key ?? ''];
   const range = Array.from({ length: DAYS_MAX }, (_, i) => addDays(last, i + 1 - DAYS_MAX));
   const days = range.filter((day, i) => day >= from && (day >= first || i >= DAYS_MAX - DAYS_MIN));
   const bars = (label: string, color: string, field: keyof Sum): Bars => {
-    return { label, color, values: days.map((day) => (sums.get(day) ?? NO_CALLS)[field] ?? 0) };
+    return { label, color, values: days.map((day) => sums.get(day)?.[field] ?? 0) };
   };
   const money: ChartProps = {
     title: 'Cost by day',
     days,
-    bars: [bars('Cost', 'var(--three)', 'money')],
+    bars: [
+      bars(
+        rows.some(({ usd }) => usd === null) ? 'Calls with a price' : 'Cost',
+        'var(--three)',
+        'priced_usd',
+      ),
+    ],
     format: moneyText,
     axisFormat: moneyText,
   };
@@ -53,13 +60,13 @@ export function DayCharts({ sums, from }: DayChartsProps): Html {
     title: 'Tokens by day',
     days,
     bars: [
+      bars('Sent', 'var(--two)', 'input_tokens'),
       bars('From the cache', 'var(--one)', 'cached_tokens'),
-      bars('Not cached', 'var(--two)', 'missed_tokens'),
     ],
     format: numberOf,
     axisFormat: COMPACT.format,
   };
-  const isPriced = [...sums.values()].some((sum) => sum.money !== null);
+  const isPriced = rows.some((row) => row.unpriced_calls < row.calls);
   const charts = isPriced ? [money, tokens] : [tokens];
   return html`<div class="cost-charts">
     ${charts.map((chart) => html`<${Chart} key=${chart.title} ...${chart} />`)}
@@ -73,7 +80,7 @@ function Chart(props: ChartProps): Html {
   useEffect(() => {
     const element = frame.current;
     if (element === null) return undefined;
-    const data = [days.map((_, i) => i), ...stacked(bars)] as Plot.AlignedData;
+    const data = [days.map((_, i) => i), ...bars.map(({ values }) => values)] as Plot.AlignedData;
     const plot = new Plot(optionsOf(element, props, point), data, element);
     const resize = (): void => plot.setSize({ width: element.clientWidth, height: HEIGHT });
     const sizes = new ResizeObserver(resize);
@@ -86,7 +93,7 @@ function Chart(props: ChartProps): Html {
       scheme.removeEventListener('change', recolor);
       plot.destroy();
     };
-  }, [JSON.stringify([days, bars, format(1)])]);
+  }, [JSON.stringify([days, bars])]);
   const at = Math.min(pointed ?? Infinity, days.length - 1);
   const legend = bars.map(({ label, color, values }) => {
     const chip = html`<span class="chip" style=${{ background: color }}></span>`;
@@ -97,13 +104,6 @@ function Chart(props: ChartProps): Html {
     <p class="values"><span class="quiet">${dayText(days[at])}</span>${legend}</p>
     <div ref=${frame} aria-hidden="true"></div>
   </figure>`;
-}
-
-/** The top of each bar. uPlot draws all bars from zero, later ones over earlier ones. */
-function stacked(bars: readonly Bars[]): number[][] {
-  return bars.map(({ values }, from) =>
-    values.map((_, day) => bars.slice(from).reduce((sum, bar) => sum + (bar.values[day] ?? 0), 0)),
-  );
 }
 
 function dayText(day: string | undefined): string {

@@ -1,19 +1,10 @@
 /** Tables of sums and of tools, for all conversations and for one. */
 import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
-import { useState } from 'preact/hooks';
 import { linkTo } from '../route.ts';
 import { numberOf, type Html } from '../ui.ts';
-import { moneyText } from './prices.ts';
-import { percentOf, type Sum } from './sums.ts';
+import { costText, percentOf, type Row as SumRow } from './bill.ts';
 import type { ToolSum, ToolUse } from './tools.ts';
-
-const ROWS_STEP = 20;
-/** The API's `extra_tokens`. */
-export const LOST =
-  'Lost from the cache: the part of the tokens not cached that belongs to old messages.';
-
-export type SumRow = readonly [name: ComponentChildren, sum: Sum];
 
 interface TableProps {
   /** Heading of the first column, which has names. The others have numbers. */
@@ -30,48 +21,46 @@ interface Row {
 }
 
 function Table({ name, columns, rows }: TableProps): Html {
-  const [shown, show] = useState(ROWS_STEP);
   const rowOf = (row: Row): Html => html`<tr>
     <td class="cost-name">
       ${row.name}<span class="cost-bar" style=${{ width: `${100 * row.share}%` }}></span>
     </td>
     ${row.cells.map((cell, i) => html`<td class="number" data-name=${columns[i]}>${cell}</td>`)}
   </tr>`;
-  const more = html`<p class="actions">
-    <button onClick=${() => show(shown * 5)}>Show more of ${numberOf(rows.length)} rows</button>
-  </p>`;
   return html`<table class="cost-table" aria-label=${`By ${name.toLowerCase()}`}>
       <thead>
         <tr><th>${name}</th>${columns.map((one) => html`<th class="number">${one}</th>`)}</tr>
       </thead>
-      <tbody>${rows.slice(0, shown).map(rowOf)}</tbody>
-    </table>
-    ${rows.length > shown ? more : null}`;
+      <tbody>${rows.map(rowOf)}</tbody>
+    </table>`;
 }
 
-export function sumTable(name: string, sums: readonly SumRow[]): Html {
-  const isPriced = sums.some(([, sum]) => sum.money !== null);
-  const weightOf = (sum: Sum): number => (isPriced ? (sum.money ?? 0) : sum.missed_tokens);
-  const most = sums.reduce((max, [, sum]) => Math.max(max, weightOf(sum)), 0);
-  const counts = ['Calls', 'Sent', 'From the cache', 'Not cached', 'Lost from the cache', 'Output'];
-  const rows = sums.map(([label, sum]) => ({
-    name: label,
-    share: most === 0 ? 0 : weightOf(sum) / most,
+const SUM_COLUMNS = [
+  ['calls', 'Calls'],
+  ['input_tokens', 'Sent'],
+  ['cached_tokens', 'From the cache'],
+  ['cache_write_tokens', 'Written to the cache'],
+  ['output_tokens', 'Output'],
+] as const;
+
+/** Bars show the cost, or the tokens sent if nothing has a price. */
+export function sumTable(
+  name: string,
+  sums: readonly SumRow[],
+  nameOf: (key: string | null) => ComponentChildren,
+): Html {
+  const weight = sums.some((sum) => sum.priced_usd > 0) ? 'priced_usd' : 'input_tokens';
+  const most = sums.reduce((max, sum) => Math.max(max, sum[weight]), 0);
+  const rows = sums.map((sum) => ({
+    name: nameOf(sum.key),
+    share: sum[weight] / (most || 1),
     cells: [
-      ...(isPriced ? [html`<strong>${moneyText(sum.money, most)}</strong>`] : []),
-      numberOf(sum.calls),
-      numberOf(sum.input_tokens),
-      numberOf(sum.cached_tokens),
-      numberOf(sum.missed_tokens),
-      numberOf(sum.extra_tokens),
-      numberOf(sum.output_tokens),
+      html`<strong>${costText(sum)}</strong>`,
+      ...SUM_COLUMNS.map(([field]) => numberOf(sum[field])),
     ],
   }));
-  const columns = isPriced ? ['Cost', ...counts] : counts;
-  return html`<${Table} key=${name} name=${name} columns=${columns} rows=${rows} />
-    <p class="quiet cost-note">
-      ${LOST} Bars show ${isPriced ? 'the cost' : 'tokens not cached'}.
-    </p>`;
+  const columns = ['Cost', ...SUM_COLUMNS.map(([, title]) => title)];
+  return html`<${Table} name=${name} columns=${columns} rows=${rows} />`;
 }
 
 export function toolTable({ tools, tokens }: ToolUse): Html {
@@ -105,11 +94,11 @@ function largestResult({ largest }: ToolSum): ComponentChildren {
 export function howToReport(): Html {
   const lines = [
     'POST /v1/contexts/:id/usage',
-    '{"version": 12, "input_tokens": 5200, "cached_tokens": 4096, "output_tokens": 180}',
+    '{"version": 12, "model": "gpt-5", "input_tokens": 5200, "cached_tokens": 4096, "output_tokens": 180}',
   ];
   return html`<p>
-      After each model call, send the provider's counts with the version of the window that it got.
-      In the clients, this is the method <code>usage</code> of a context.
+      The adapters report each model call. Without one, send the provider's counts with the version
+      of the window that it got. In the clients, this is the method <code>usage</code> of a context.
     </p>
     <pre>${lines.join('\n')}</pre>`;
 }

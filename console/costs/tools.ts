@@ -22,7 +22,6 @@ interface LargestResult {
 }
 
 export interface ToolUse {
-  readonly windows: number;
   /** Of all messages, with or without tools. */
   readonly tokens: number;
   /** The largest first. */
@@ -40,7 +39,7 @@ export function toolUseOf(
     token_count: Math.round(one.token_count * calibration),
   }));
   const tokens = messages.reduce((sum, message) => sum + message.token_count, 0);
-  return { windows: 1, tokens, tools: sumByName(toolsByMessage(context, messages).flat()) };
+  return { tokens, tools: sumByName(toolsByMessage(context, messages).flat()) };
 }
 
 /** For each message, the tools whose results it has. */
@@ -69,14 +68,6 @@ function toolsByMessage(context: string, messages: readonly WindowMessage[]): To
     }
     return found;
   });
-}
-
-export function mergeToolUse(uses: readonly ToolUse[]): ToolUse {
-  return {
-    windows: uses.reduce((sum, use) => sum + use.windows, 0),
-    tokens: uses.reduce((sum, use) => sum + use.tokens, 0),
-    tools: sumByName(uses.flatMap((use) => use.tools)),
-  };
 }
 
 /** A window has token counts only for whole messages. Their blocks share them by length. */

@@ -58,7 +58,9 @@ export interface ApiCall extends Operation {
 
 /** The first pattern that fits a path names its group. */
 const GROUPS: readonly (readonly [string, RegExp])[] = [
-  ['Windows', /\{id\}\/(context|compact|compactions|usage)\b/],
+  ['Costs', /\/(costs|usage)$/],
+  ['Windows', /\{id\}\/(context|compact|compactions)\b/],
+  ['Access', /^\/v1\/(access|tokens|tenants)/],
   ['Drafts', /\/drafts/],
   ['Messages', /^\/v1\/contexts\/\{id\}\/(messages|tail|rewind|attachments)|search/],
   ['Contexts', /^\/v1\/contexts/],
@@ -66,7 +68,7 @@ const GROUPS: readonly (readonly [string, RegExp])[] = [
   ['Cluster', /^\/v1\/cluster/],
   ['Node', /^\//],
 ];
-const ORDER = ['Contexts', 'Messages', 'Windows', 'Drafts', 'OpenAI conversations', 'Cluster', 'Node'];
+const ORDER = ['Contexts', 'Messages', 'Windows', 'Drafts', 'Costs', 'OpenAI conversations', 'Access', 'Cluster', 'Node'];
 
 export function groupsOf({ paths }: OpenApi): (readonly [name: string, calls: readonly ApiCall[]])[] {
   const calls = Object.entries(paths).flatMap(([path, methods]) => Object.entries(methods).map(([method, operation]): ApiCall => ({ ...operation, method: method.toUpperCase(), path })));

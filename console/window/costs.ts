@@ -1,14 +1,24 @@
 /** Reported model calls: their page, and their line on the window page. */
-import type { ContextInfo, Costs } from 'client/types.ts';
+import type { Costs } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { call, contextPath } from '../api.ts';
-import { loadUsage } from '../costs/load.ts';
-import { moneyText, priceOf, PricesButton } from '../costs/prices.ts';
-import { CAUSES, causeText, moneyOf, type Cause } from '../costs/sums.ts';
-import { howToReport, LOST, toolTable } from '../costs/tables.ts';
+import { callsText, costText, loadSumOf } from '../costs/bill.ts';
+import { loadTools } from '../costs/load.ts';
+import { howToReport, toolTable } from '../costs/tables.ts';
 import { linkTo } from '../route.ts';
 import { numberOf, Time, useLoaded, Waiting, type Html } from '../ui.ts';
 
+type Cause = keyof Costs['by_cause'];
+
+const CAUSES: Readonly<Record<Cause, string>> = {
+  cut: 'Cut of old messages',
+  compact: 'Compaction',
+  edit: 'Edit',
+  expired: 'Cache expired or unused',
+  first: 'First call',
+};
+/** The API's `extra_tokens`. */
+const LOST = 'Lost from the cache: the part of the tokens not cached that belongs to old messages.';
 const COLUMNS = [
   ['input_tokens', 'Sent'],
   ['cached_tokens', 'From the cache'],
@@ -16,6 +26,10 @@ const COLUMNS = [
   ['extra_tokens', 'Lost from the cache'],
 ] as const;
 const RELOAD_MS = 5000;
+
+function causeText(cause: Cause | null): string {
+  return cause === null ? 'Only new messages' : CAUSES[cause];
+}
 
 function useCosts(id: string, query: Readonly<Record<string, string | number | null>>) {
   const load = (signal: AbortSignal) => call<Costs>(`${contextPath(id)}/costs`, { query, signal });
@@ -77,38 +91,48 @@ function summary({ total, by_cause: { cut, compact, edit } }: Costs): string {
 function tables(id: string, costs: Costs): Html {
   if (costs.total.calls === 0) {
     return html`<p class="quiet">No model call has been reported.</p>
-      ${howToReport()}<${Tools} key=${id} id=${id} title="Tools in the window" />`;
+      ${howToReport()}<${Tools} key=${id} id=${id} calls=${[]} />`;
   }
   const sums = (Object.keys(CAUSES) as Cause[])
     .filter((cause) => costs.by_cause[cause].calls > 0)
     .map((cause) => sumRow(CAUSES[cause], costs.by_cause[cause]));
   const calls = costs.calls.map((one) => callRow(id, one));
   return html`
+    <${Money} key=${`money ${id}`} id=${id} calls=${costs.total.calls} />
     <p><strong>${summary(costs)}</strong></p>
     <p class="quiet">${LOST}</p>
-    <${Money} key=${`money ${id}`} id=${id} total=${costs.total} />
-    <${Tools} key=${id} id=${id} title="Tools in the window of the largest call" />
+    <${Tools} key=${id} id=${id} calls=${costs.calls} />
     ${table('Sums', ['Cause', 'Calls'], [...sums, sumRow('All calls', costs.total)])}
-    ${table('Calls', ['Window', 'Reported', 'Cause'], calls)}`;
+    ${table('Calls', ['Window', 'Reported', 'Model', 'Cause'], calls)}`;
 }
 
-function Money({ id, total }: { readonly id: string; readonly total: Costs['total'] }): Html {
-  const info = useLoaded((signal) => call<ContextInfo>(contextPath(id), { signal }), []);
-  if (info.data === null) return html`<${Waiting} ...${info} />`;
-  const { model } = info.data;
-  const money = moneyOf(total, priceOf(model));
-  const cost = html`At your prices, the calls cost <strong>${moneyText(money)}</strong>.`;
-  return html`<div class="cost-coverage">
-    <p>${money === null ? 'The cost in money needs your prices.' : cost}</p>
-    <${PricesButton} models=${[model]} />
-  </div>`;
+function Money({ id, calls }: { readonly id: string; readonly calls: number }): Html {
+  const loaded = useLoaded((signal) => loadSumOf(id, signal), [calls]);
+  const { data: sum } = loaded;
+  if (sum === null) return html`<${Waiting} ...${loaded} />`;
+  const link = linkTo(['costs'], { prefix: id, by: 'model' });
+  const unpriced = html`<a href=${link}>No price is known for ${callsText(sum.unpriced_calls)}.</a>`;
+  const cost = html`Cost of ${callsText(sum.calls)}: <strong>${costText(sum)}</strong>.`;
+  return html`<p class="ways">
+    ${sum.unpriced_calls < sum.calls ? cost : null} ${sum.unpriced_calls > 0 ? unpriced : null}
+  </p>`;
 }
 
-function Tools({ id, title }: { readonly id: string; readonly title: string }): Html | null {
-  const usage = useLoaded((signal) => loadUsage(id, { from: '', to: '' }, signal), []);
-  if (usage.data === null) return html`<${Waiting} ...${usage} />`;
-  const { tools } = usage.data;
-  return tools?.tools.length ? html`<h2>${title}</h2>${toolTable(tools)}` : null;
+function Tools({
+  id,
+  calls,
+}: {
+  readonly id: string;
+  readonly calls: Costs['calls'];
+}): Html | null {
+  const loaded = useLoaded(
+    async (signal) => ({ use: await loadTools(id, calls, signal) }),
+    [calls[0]?.version],
+  );
+  if (loaded.data === null) return html`<${Waiting} ...${loaded} />`;
+  const { use } = loaded.data;
+  const title = `Tools in the window${calls.length === 0 ? '' : ' of the largest call below'}`;
+  return use?.tools.length ? html`<h2>${title}</h2>${toolTable(use)}` : null;
 }
 
 function table(title: string, names: readonly string[], rows: readonly Html[]): Html {
@@ -132,11 +156,15 @@ function sumRow(name: string, sum: Costs['total']): Html {
   </tr>`;
 }
 
-function callRow(id: string, { version, at, cause, ...tokens }: Costs['calls'][number]): Html {
+function callRow(
+  id: string,
+  { version, at, cause, model, ...tokens }: Costs['calls'][number],
+): Html {
   const link = linkTo(['conversations', id, 'window'], { version });
   return html`<tr>
     <td data-name="Window"><a href=${link}>Version ${numberOf(version)}</a></td>
     <td data-name="Reported"><${Time} at=${at} /></td>
+    <td data-name="Model">${model}</td>
     <td data-name="Cause" class=${cause === null ? 'quiet' : null}>${causeText(cause)}</td>
     ${tokenCells(tokens)}
   </tr>`;

@@ -1,50 +1,91 @@
-/** The section "Costs": sums over conversations and of one, prices, filters, and what they cover. */
+/** The section "Costs" against a ledger of the calls, and the costs of one conversation. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Page } from 'playwright-core';
 import type { Client } from '../../sdk/src/index.ts';
 import { ConsoleBrowser, KEY } from './setup.ts';
 
-const AGENTS = [
-  { id: 'small', model: 'gpt-4o', user: 'u-1', scale: 1 },
-  { id: 'large', model: 'gpt-4o-mini', user: 'u-1', scale: 3 },
-  { id: 'middle', model: 'gpt-4o', user: '<b>u&2', scale: 2 },
-];
+/** Dollars for a million tokens, from the providers' price lists. */
+const MODELS = [
+  { name: 'gpt-4o', price: { input: 2.5, read: 1.25, write: 2.5, output: 10 } },
+  { name: 'claude-haiku-4-5', price: { input: 1, read: 0.1, write: 1.25, output: 5 } },
+  { name: '<i>our-model</i>', price: null },
+] as const;
+const USERS = ['u-1', '<b>u&2', null] as const;
+const CONVERSATIONS = 24;
 
-/** For each unit of scale: 30,000 tokens sent, 10,000 of them cached, and 1,000 of output. */
-async function runAgents(client: Client): Promise<void> {
-  for (const { id, model, user, scale } of AGENTS) {
-    const chat = client.context(id, { token_budget: 100_000, model, metadata: { user_id: user } });
-    for (const [turn, name] of ['search_docs', 'get_time'].entries()) {
-      const output = 'A line of the result. '.repeat(turn === 0 ? 200 * scale : 2);
-      await chat.append([
-        { role: 'user', content: 'Look it up.' },
-        { role: 'assistant', parts: [{ type: 'tool_use', id: `call_${turn}`, name, input: {} }] },
-        { role: 'user', parts: [{ type: 'tool_result', tool_use_id: `call_${turn}`, output }] },
-      ]);
-      await chat.usage({
-        version: (await chat.window()).version,
-        input_tokens: 10_000 * (turn + 1) * scale,
-        cached_tokens: 10_000 * turn * scale,
-        output_tokens: 500 * scale,
-      });
-    }
+/** Three calls in each conversation, over the turn of a month. Only the last has unpriced ones. */
+const LEDGER = Array.from({ length: 3 * CONVERSATIONS }, (_, i) => {
+  const chat = Math.floor(i / 3);
+  const { name: model, price } = MODELS[i % (chat === CONVERSATIONS - 1 ? 3 : 2)] ?? assert.fail();
+  const [fresh, read, output] = [100_003 + 7919 * i, 4001 * i, 9001 + 13 * i];
+  const write = model.startsWith('claude') ? 20_011 : 0;
+  const perMillion =
+    price && fresh * price.input + read * price.read + write * price.write + output * price.output;
+  return {
+    id: `chat-${chat}`,
+    user: USERS[chat % USERS.length] ?? null,
+    model,
+    day: new Date(Date.UTC(2026, 0, 27 + (i % 9))).toISOString().slice(0, 10),
+    tokens: [fresh + read + write, read, write, output] as const,
+    usd: perMillion === null ? null : perMillion / 1e6,
+  };
+});
+type Call = (typeof LEDGER)[number];
+
+async function report(client: Client): Promise<void> {
+  for (const [step, { id, user, model, day, tokens }] of LEDGER.entries()) {
+    if (step % 3 === 0)
+      await client.context(id).update({ metadata: user ? { user_id: user } : {} });
+    const [input_tokens, cached_tokens, cache_write_tokens, output_tokens] = tokens;
+    const counts = { input_tokens, cached_tokens, cache_write_tokens, output_tokens };
+    await client.context(id).usage({ version: 0, step, model, at: `${day}T23:30:00Z`, ...counts });
   }
 }
 
-/** The first two cells of each row. */
-async function rowsOf(page: Page, name: string): Promise<string[]> {
-  const table = page.getByRole('table', { name });
-  await table.waitFor();
-  const cells = await table.locator('td:nth-child(-n+2)').allTextContents();
-  return cells.map((text) => text.trim());
+const usdOf = (calls: readonly Call[]): number =>
+  calls.reduce((sum, { usd }) => sum + (usd ?? 0), 0);
+
+/** `cells`: cost, calls and the four counts of tokens, as shown. */
+function assertSums([cost = '', ...counts]: readonly string[], calls: readonly Call[]): void {
+  const tokens = [0, 1, 2, 3].map((i) => calls.reduce((sum, one) => sum + (one.tokens[i] ?? 0), 0));
+  const expected = [calls.length, ...tokens].map((count) => count.toLocaleString('en'));
+  assert.deepEqual(counts, expected);
+  if (calls.every(({ usd }) => usd === null)) return assert.equal(cost, 'no price');
+  assert.equal(
+    cost.startsWith('at least '),
+    calls.some(({ usd }) => usd === null),
+  );
+  const shown = Number(cost.replace(/^.*\$/, ''));
+  assert.ok(Math.abs(shown - usdOf(calls)) < 0.005_001, `${cost} is not ${usdOf(calls)}`);
 }
 
-async function savePrices(page: Page, model: string, prices: readonly string[]): Promise<void> {
-  const inputs = page.getByRole('group', { name: model }).getByRole('spinbutton');
-  for (const [i, price] of prices.entries()) await inputs.nth(i).fill(price);
-  await page.getByRole('button', { name: 'Save' }).click();
+async function assertTotals(page: Page, calls: readonly Call[]): Promise<void> {
+  await page.locator('.cost-totals').getByText(`${calls.length} model calls`).waitFor();
+  const [cost = '', ...tokens] = await page.locator('.cost-totals strong').allTextContents();
+  assertSums([cost, String(calls.length), ...tokens], calls);
 }
+
+async function assertTable(
+  page: Page,
+  name: string,
+  groups: ReadonlyMap<string, readonly Call[]>,
+): Promise<void> {
+  const rows = page.getByRole('table', { name }).locator('tbody tr');
+  await rows.nth(groups.size - 1).waitFor();
+  const shown = (await rows.allInnerTexts()).map((row) => row.split(/\s*\t\s*/));
+  const order =
+    name === 'By day'
+      ? [...groups].toSorted(([a], [b]) => b.localeCompare(a))
+      : [...groups].toSorted(([, a], [, b]) => usdOf(b) - usdOf(a));
+  assert.deepEqual(
+    shown.map(([key]) => key),
+    order.map(([key]) => key),
+  );
+  for (const [key = '', ...cells] of shown) assertSums(cells, groups.get(key) ?? []);
+}
+
+const byId = (calls: readonly Call[]): Map<string, Call[]> => Map.groupBy(calls, ({ id }) => id);
 
 test('the section "Costs"', async (t) => {
   const browser = await ConsoleBrowser.start(1);
@@ -57,92 +98,72 @@ test('the section "Costs"', async (t) => {
     });
   });
 
-  await runAgents(client);
+  await report(client);
 
-  await t.test('names the costliest conversation and the largest tool', async () => {
-    await browser.inAllViews('all-costs', '', async (page) => {
-      await page.getByRole('link', { name: 'Costs' }).click();
-      await page
-        .getByText('costliest conversation is large, with 60,000 tokens not cached')
-        .waitFor();
-      await page.getByText(/largest tool is search_docs, with 9\d%/).waitFor();
-      await page.getByRole('button', { name: 'Enter prices' }).click();
-      await savePrices(page, 'gpt-4o-mini', ['1']);
-      await page.getByText('gpt-4o-mini needs all three prices').waitFor();
-      await savePrices(page, 'gpt-4o-mini', ['1', '0', '0']);
-      await page.getByText('leaves out calls without a price: gpt-4o.').waitFor();
-      await page.getByRole('button', { name: 'Change prices' }).click();
-      await savePrices(page, 'Any model', ['100', '10', '400']);
-      await page.getByText('$7.56').first().waitFor();
+  await t.test('equals the ledger in every table, and names the unpriced models', async () => {
+    await browser.inAllViews('all-costs', '#/costs', async (page) => {
+      await assertTotals(page, LEDGER);
+      const notice = 'leaves out 1 model call. No price is known for <i>our-model</i>.';
+      await page.getByText(notice).waitFor();
+      await page.getByText('These are the costliest 20').getByRole('button').click();
+      await assertTable(page, 'By conversation', byId(LEDGER));
+      for (const [tab, table, keyOf] of [
+        ['Days', 'By day', (one: Call) => one.day],
+        ['Metadata', 'By value', (one: Call) => one.user ?? 'Not set'],
+        ['Models', 'By model', (one: Call) => one.model],
+      ] as const) {
+        await page.getByRole('link', { name: tab }).click();
+        await assertTable(page, table, Map.groupBy(LEDGER, keyOf));
+      }
+    });
+  });
+
+  await t.test('loads with at most five requests', async () => {
+    await browser.inAllViews('all-costs-metadata', '#/costs?by=metadata', async (page) => {
+      await page.getByRole('table', { name: 'By value' }).waitFor();
+      const requests: string[] = [];
+      page.on('request', (one) => void (one.url().includes('/v1/') && requests.push(one.url())));
       await page.reload();
-      const expected = ['middle', '$5.00', 'small', '$2.50', 'large', '$0.06'];
-      assert.deepEqual(await rowsOf(page, 'By conversation'), expected);
+      await page.getByRole('table', { name: 'By value' }).waitFor();
+      assert.ok(requests.length >= 2 && requests.length <= 5, requests.join(' '));
     });
   });
 
-  await t.test('sums results under the name of their call', async () => {
-    await browser.inAllViews('all-costs-tools', '#/costs?by=tool', async (page) => {
-      const [first, , second, , ...rest] = await rowsOf(page, 'By tool');
-      assert.deepEqual([first, second, rest], ['search_docs', 'get_time', []]);
-      const largest = page.getByRole('row', { name: /^search_docs/ }).getByRole('link');
-      assert.equal(await largest.getAttribute('href'), '#/conversations/large?seq=3');
-      await page.getByRole('link', { name: 'search_docs' }).click();
-    });
-    await browser.inAllViews('all-costs-prices', '#/conversations/small/costs', async (page) => {
-      await page.getByRole('button', { name: 'Enter prices' }).click();
-      await savePrices(page, 'gpt-4o', ['100', '10', '400']);
-      await page.getByText('the calls cost $2.50').waitFor();
-      await page.getByRole('button', { name: 'Change prices' }).click();
-    });
-  });
-
-  await t.test('keeps its filters in the URL', async () => {
-    await browser.inOneView('#/costs?by=metadata', KEY, async (page) => {
-      assert.deepEqual(await rowsOf(page, 'By value'), ['u-1', '4', '<b>u&2', '2']);
+  await t.test('keeps a month, a day and a metadata value in the URL', async () => {
+    await browser.inOneView('#/costs?period=2026-02&by=metadata', KEY, async (page) => {
+      const february = LEDGER.filter(({ day }) => day.startsWith('2026-02'));
+      await assertTotals(page, february);
       await page.getByRole('link', { name: '<b>u&2' }).click();
       await page.reload();
-      assert.deepEqual(await rowsOf(page, 'By conversation'), ['middle', '2']);
-      await page.getByRole('link', { name: 'Cache misses' }).click();
-      assert.deepEqual(await rowsOf(page, 'By cause'), [
-        'First call',
-        '1',
-        'Only new messages',
-        '1',
-      ]);
+      const ofUser = february.filter(({ user }) => user === '<b>u&2');
+      await assertTable(page, 'By conversation', byId(ofUser));
       await page.getByRole('link', { name: 'Days' }).click();
-      await page.getByRole('table', { name: 'By day' }).getByRole('link').first().click();
-      assert.equal((await rowsOf(page, 'By conversation'))[0], 'middle');
-      assert.match(page.url(), /period=\d{4}-\d\d-\d\d/);
-      await page.goto(page.url().replace(/period=[\d-]+/, 'period=2001-01-01'));
+      await page.getByRole('link', { name: '2026-02-01' }).click();
+      await assertTotals(
+        page,
+        ofUser.filter(({ day }) => day === '2026-02-01'),
+      );
+      await page.getByRole('combobox', { name: 'Period' }).selectOption('Last 30 days');
       await page.getByText('No model call was reported in this period').waitFor();
-      await page.goto(page.url().replace('2001-01-01', '2001-02-31'));
+      await page.goto(page.url().replace('30d', '2001-02-31'));
       await page.getByText('The period "2001-02-31" is not valid').waitFor();
     });
   });
 
   await t.test('covers the conversations of a limited token', async () => {
-    const body = { contexts: ['sm*', 'middle', 'absent'], rights: ['read'] };
+    const body = { contexts: ['chat-2*', 'chat-1', 'absent'], rights: ['read'] };
     const { token } = await client.request<{ token: string }>({
       method: 'POST',
       path: '/tokens',
       body,
     });
     await browser.inOneView('#/costs', token, async (page) => {
-      assert.deepEqual(await rowsOf(page, 'By conversation'), ['middle', '2', 'small', '2']);
-    });
-  });
-
-  await t.test('says that older conversations are missing, and loads them', async () => {
-    await client.request({ method: 'DELETE', path: '/contexts/small' });
-    for (let i = 0; i < 100; i++) {
-      await client
-        .context(`new-${i}`, { token_budget: 1000 })
-        .append({ role: 'user', content: 'Hi' });
-    }
-    await browser.inOneView('#/costs', KEY, async (page) => {
-      await page.getByText(/Covers only the 100 conversations .*; 0 of them/).waitFor();
-      await page.getByRole('link', { name: 'Cover up to 400' }).click();
-      await page.getByText('Covers all conversations: 103, of which 3 reported').waitFor();
+      const own = LEDGER.filter(({ id }) => /^chat-(2|1$)/.test(id));
+      await assertTable(page, 'By conversation', byId(own));
+      // Its id is the start of others.
+      await page.getByRole('link', { name: 'chat-2', exact: true }).click();
+      const usd = usdOf(byId(own).get('chat-2') ?? []).toPrecision(3);
+      await page.getByText(`Cost of 3 model calls: $${Number(usd)}`).waitFor();
     });
   });
 
@@ -174,6 +195,7 @@ test('the section "Costs"', async (t) => {
     await browser.inAllViews('costs', '#/conversations/orders', async (page) => {
       await page.getByRole('main').getByRole('link', { name: 'Costs' }).click();
       await page.getByRole('row', { name: /^track_order/ }).waitFor();
+      await page.getByText('No price is known for 7 model calls').waitFor();
       await page.getByText(sum).waitFor();
       assert.equal(await page.getByRole('link', { name: /^Version/ }).count(), 7);
     });
