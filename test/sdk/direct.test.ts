@@ -35,6 +35,12 @@ test('a call skips fetch, unless the application has replaced it', async (t) => 
   assert.equal(mock.callCount(), 1);
 });
 
+test('a call has the User-Agent and Accept of fetch, which firewalls demand', async () => {
+  const fetched = await get('/echo', { fetch: (url, init) => fetch(url, init) });
+  const direct = await get('/echo');
+  for (const name of ['user-agent', 'accept']) assert.equal(direct[name], fetched[name] ?? '');
+});
+
 test('the global dispatcher gets the call', async (t) => {
   const [before, agent] = [getGlobalDispatcher(), new MockAgent()];
   t.after(() => setGlobalDispatcher(before));

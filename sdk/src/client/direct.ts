@@ -50,9 +50,10 @@ export function dispatch(
   return new Promise((resolve, reject) => {
     const exchange = new Exchange(url.href, resolve, reject);
     deadline.onAbort = (reason) => exchange.abort(reason);
-    const fields: Record<string, string> = {};
+    // Those of `fetch`. Common firewalls refuse a request without them.
+    const fields: Record<string, string> = { 'user-agent': 'node', accept: '*/*' };
     // As `fetch` does: a key that was read from a file may end with a line break.
-    for (const name in headers) fields[name] = String(headers[name]).trim();
+    for (const name in headers) fields[name.toLowerCase()] = String(headers[name]).trim();
     const path = url.pathname + url.search;
     dispatcher.dispatch({ origin: url.origin, path, method, headers: fields, body }, exchange);
   });
