@@ -87,6 +87,8 @@ export const DIALECTS = Object.keys(FAMILIES) as DialectName[];
 export interface Dialect extends Traits {
   readonly name: DialectName;
   readonly isTextOnly: boolean;
+  /** Of a read with `ui_steps`: steps of the AI SDK's UI messages are not translated. */
+  readonly keepsUiSteps?: true;
 }
 
 export const NO_DIALECT: Dialect = { name: 'none', isTextOnly: false };

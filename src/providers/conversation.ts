@@ -146,6 +146,13 @@ export interface UserTurn {
   readonly content: Content[];
 }
 
+/** The parts that one model call added to a UI message of the AI SDK. */
+export interface UiStep {
+  readonly parts: readonly MessagePart[];
+  /** Time of its message. */
+  readonly stampMs: number;
+}
+
 /** Text and calls of the assistant. Each call has its results. */
 export interface AssistantTurn {
   readonly role: 'assistant';
@@ -161,6 +168,8 @@ export interface AssistantTurn {
   isOfClaude: boolean;
   /** Role of the turn after it; null at the end of the window. */
   next: Turn['role'] | null;
+  /** With `ui_steps`: the step that all its items come from. */
+  step?: UiStep | undefined;
 }
 
 export type Turn = SystemTurn | UserTurn | AssistantTurn;

@@ -18,20 +18,28 @@ import type {
   ProviderFormat,
   ReasoningContent,
   Turn,
+  UiStep,
 } from './conversation.ts';
 import { toolName } from './ids.ts';
 import { objectOf, stringOf } from './json.ts';
 import type { MessagePart } from './stored-parts.ts';
 import { contentOf, readOutput } from './tools.ts';
+import { dependsOnUiSteps } from './ui-steps.ts';
 
 type Thought = Answered<ReasoningContent>;
 
 interface Author {
   readonly speaker: Speaker;
   readonly isOfClaude: boolean;
+  readonly hasSteps: boolean;
+  readonly steps: ReadonlyMap<number, UiStep>;
 }
 
 export class SignedThinking {
+  /** The current message was written from a window with `ui_steps` and is read without, or the reverse. */
+  isOfOtherSteps = false;
+  /** So far, Claude gets the same request with `ui_steps` and without. */
+  #ignoresSteps = true;
   readonly #layout: ProviderFormat['thinkingLayout'];
   /** Blocks that are valid so far, in their order, with the numbers of their turns. */
   readonly #valid: { readonly thought: Thought; readonly turn: number }[] = [];
@@ -72,6 +80,7 @@ export class SignedThinking {
     if (this.#layout === undefined) return;
     this.#unchecked.push([part, author]);
     this.#isPortable &&= isPortable(part);
+    if (author.hasSteps) this.#ignoresSteps &&= !dependsOnUiSteps(part);
   }
 
   /** A part is not rendered as it was stored. The rest of its append was written by a model that saw it as it was stored. */
@@ -98,7 +107,8 @@ export class SignedThinking {
       if (this.#unchecked.splice(0).some(([part, author]) => !this.#isSentAsStored(part, author)))
         this.alter();
       const isOwn = layoutOf(item.part) === this.#layout;
-      if (isUnchanged && !this.#isAltered && (isOwn || this.#isPortable))
+      const isSame = (isOwn || this.#isPortable) && (this.#ignoresSteps || !this.isOfOtherSteps);
+      if (isUnchanged && !this.#isAltered && isSame)
         this.#valid.push({ thought: item, turn: turn.number });
       else item.isOutdated = true;
     }
@@ -135,11 +145,14 @@ export class SignedThinking {
     return first;
   }
 
-  #isSentAsStored(part: MessagePart, { speaker, isOfClaude }: Author): boolean {
+  #isSentAsStored(part: MessagePart, { speaker, isOfClaude, steps }: Author): boolean {
     if (part.role === PartRole.call) return true;
+    const isKept = steps.has(part.index);
     if (part.role !== PartRole.none) {
       // The page is shown another text than the model if the application masks errors.
       if (part.value['state'] === 'output-error') return false;
+      // The SDK sends a denial as an error, except in the request that follows it directly.
+      if (isKept) return part.value['state'] !== 'output-denied';
       const content = contentOf(readOutput(part));
       return (
         content.length > 0 &&
@@ -149,7 +162,7 @@ export class SignedThinking {
     }
     if (part.kind === 'text') {
       const text = stringOf(part.value, 'text');
-      if (optionsOf(part).includes('"citations"')) return false;
+      if (!isKept && optionsOf(part).includes('"citations"')) return false;
       // The AI SDK leaves out empty text too.
       if (isBlank(text)) return text === '' && this.#layout !== 'blocks';
       return (

@@ -84,7 +84,11 @@ export function readOutput(stored: StoredPart): Output {
   return kind === 'dynamic-tool' || kind.startsWith('tool-') ? uiOutput(part) : rest(part, failed);
 }
 
-function uiOutput({ value, text }: StoredPart): Output {
+function uiOutput(part: StoredPart): Output {
+  const { value, text } = part;
+  // The chat store saves what `toModelOutput` made of a result.
+  const converted = value['isModelOutput'] === true ? modelOutput(part) : null;
+  if (converted !== null) return converted;
   const error = value['errorText'];
   if (typeof error === 'string' && value['output'] === undefined) return failure(error);
   return jsonOutput(text, 'output', value['output'], false) ?? { form: 'text', text: '', failed: false };
@@ -200,7 +204,7 @@ function searchOutput(part: StoredPart): Output | null {
   return { form: 'json', text: JSON.stringify(shown), failed: false };
 }
 
-const UNANSWERED: Output = { form: 'text', text: 'No result was recorded for this call.', failed: true };
+export const UNANSWERED = { form: 'text', text: 'No result was recorded for this call.', failed: true } as const;
 const EMPTY = '(empty result)';
 
 /** The outputs of a call as one. */

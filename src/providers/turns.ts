@@ -13,7 +13,7 @@
 import { speakerNamed, type Speaker } from '../base/roles.ts';
 import { PartRole, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement, type WindowRead } from '../contexts/index.ts';
 import { isBlank, isClientCall, isSigned, noteText, textContent } from './conversation.ts';
-import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, ProviderFormat, ReasoningContent, SystemTurn, Turn, UserTurn } from './conversation.ts';
+import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, ProviderFormat, ReasoningContent, SystemTurn, Turn, UiStep, UserTurn } from './conversation.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import type { Dialect } from '../base/dialects.ts';
 import { CallIds } from './ids.ts';
@@ -28,6 +28,7 @@ import { SignedThinking } from './signed-thinking.ts';
 import { partAt, roleOf, speakerOf } from './stored-parts.ts';
 import type { MessagePart } from './stored-parts.ts';
 import { decisionOf, readCall, readOutput } from './tools.ts';
+import { isHosted, NO_STEPS, sawUiSteps, uiSteps } from './ui-steps.ts';
 
 export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept' | 'shrunk' | 'isLegacy'> & ShownElement;
 
@@ -41,6 +42,8 @@ interface Message {
   readonly read: WindowRead | undefined;
   /** It tells where each of the model's answers begins. */
   readonly hasSteps: boolean;
+  /** The steps that are not translated, by the indices of their parts. */
+  readonly steps: ReadonlyMap<number, UiStep>;
   readonly links: ReadonlyMap<number, Link>;
   /** Indices of the signed parts whose history is unchanged. */
   readonly unchanged: ReadonlySet<number>;
@@ -93,6 +96,8 @@ export class TurnBuilder {
     const speaker = speakerOf(row);
     const stored = infos.flatMap((info, index) => (shown?.has(index) === false && speaker !== 'assistant' ? [] : [partAt(row, info, index, isLegacy)]));
     const parts = shown === null ? (this.format.itemsOf?.(stored, row) ?? stored) : stored;
+    const hasSteps = parts[0]?.kind === 'step-start';
+    const keepsSteps = this.dialect.keepsUiSteps === true;
     const message: Message = {
       place: source === 'message' ? seq : -replacementKey(row.version, position),
       speaker,
@@ -100,13 +105,15 @@ export class TurnBuilder {
       isOfClaude: speaker === 'assistant' && isAnswerOfClaude(parts),
       isLegacy,
       read,
-      hasSteps: parts[0]?.kind === 'step-start',
+      hasSteps,
+      steps: hasSteps && keepsSteps && speaker === 'assistant' ? uiSteps(parts, shown, row) : NO_STEPS,
       links: new Map(rowLinks(row).map((link) => [link.part, link])),
       unchanged,
     };
     const isSameAppend = row.writtenMs === this.writtenMs;
     this.writtenMs = row.writtenMs;
     if (!isSameAppend) this.thinking.beginAppend();
+    if (unchanged.size > 0) this.thinking.isOfOtherSteps = ((hasSteps ? sawUiSteps(row) : false) ?? keepsSteps) !== keepsSteps;
     this.ownsLast = this.origins.beginMessage(seq, infos[0]) && this.ownsLast && speaker === 'assistant' && this.continuesAnswer(parts, isSameAppend);
     const isNewAnswer = speaker === 'assistant' && !this.ownsLast;
     if (isNewAnswer && this.serving.size > 0) this.abandonUnless(parts.filter(({ index }) => shown?.has(index) !== false));
@@ -237,6 +244,8 @@ export class TurnBuilder {
   private push(message: Message, item: AssistantItem, turn = this.assistantTurn()): void {
     this.thinking.add(item, turn, message.unchanged.has(item.origin.index));
     turn.isOfClaude ||= message.isOfClaude;
+    const step = message.steps.get(item.origin.index);
+    if (step !== turn.step) turn.step = turn.items.length === 0 ? step : undefined;
     turn.items.push(item);
     this.ownsLast = true;
     if (item.type === 'media' || item.type === 'verbatim') this.followFile(message, { items: turn.items, index: turn.items.length - 1, turn: turn.number });
@@ -274,12 +283,14 @@ export class TurnBuilder {
     const results = role === PartRole.both ? [part] : [];
     const call: Answered<Call> = { type: 'call', id: this.ids.issue(storedId), storedId, turn, part, origin, results, outputs: [], isServed: false, ...readCall(part) };
     call.isServed = role === PartRole.call && call.id === storedId && this.format.serves?.(call, null) === true;
+    const isKept = message.steps.has(index);
     if (call.isServed) this.serving.add(call);
+    else call.isServed = isKept && isHosted(part);
     this.push(message, call, turn);
     if (role === PartRole.both) this.addOutput(message, call, part);
     this.newest.set(storedId, call);
     // Claude may think between the calls of one step.
-    const isInStep = message.isOfClaude && message.hasSteps && part.value['providerExecuted'] !== true;
+    const isInStep = isKept || (message.isOfClaude && message.hasSteps && part.value['providerExecuted'] !== true);
     if (role === PartRole.both && !isInStep) turn.state = 'answered';
     if (part.kind !== 'mcp_call') this.calls.set(message.place, (this.calls.get(message.place) ?? new Map<number, Answered<Call>>()).set(index, call));
   }

@@ -215,7 +215,7 @@ export class ContextService {
 
   /** The window right after the write that made `version`. */
   async windowAfter(id: string, { request, version, isReplay }: NonNullable<Written['window']>, client: ClientName): Promise<WindowAnswer> {
-    const query = { provider: request.for ?? null, dialect: request.dialect, cacheTtl: cacheTtlOf(request), budgetTokens: request.budget_tokens ?? null, full: request.full ?? false, ifNoneMatch: null, ifVersion: version, atVersion: null };
+    const query = { provider: request.for ?? null, dialect: request.dialect, uiSteps: request.ui_steps, cacheTtl: cacheTtlOf(request), budgetTokens: request.budget_tokens ?? null, full: request.full ?? false, ifNoneMatch: null, ifVersion: version, atVersion: null };
     const asMade = (): Promise<WindowAnswer> => this.window(id, { ...query, ifVersion: null, atVersion: version }, { afterVersion: version }, client);
     // A usage report may have changed the present window since the first answer.
     if (isReplay) return asMade();

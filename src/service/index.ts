@@ -32,5 +32,5 @@ export { Tenants } from './tenants.ts';
 export type { Consistency, Freshness, MessageExport, ReadAnswer, TimeRange } from './queries.ts';
 export { messageRow, policyText, renderMessage } from './render.ts';
 export { contextNotFound } from './reply-errors.ts';
-export { assertDialect, cacheTtlOf, WINDOW_OPTIONS, WINDOW_REQUEST } from './write-window.ts';
+export { assertDialect, assertUiSteps, cacheTtlOf, WINDOW_OPTIONS, WINDOW_REQUEST } from './write-window.ts';
 export type { Written } from './write-window.ts';

@@ -23,6 +23,8 @@ export interface WindowSelection {
   readonly revision?: number;
   /** Replaces the context's dialect. */
   readonly dialect?: string | undefined;
+  /** An older node ignores it in a forwarded read, which its answer shows. */
+  readonly uiSteps?: boolean | undefined;
 }
 
 export interface WindowQuery extends WindowSelection {

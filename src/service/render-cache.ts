@@ -226,8 +226,8 @@ class WholeWindow extends RenderedWindow {
   }
 
   /** Whether `window` is this one, or has only grown since. */
-  isBeginningOf(window: WindowState, { name, isTextOnly }: Dialect): boolean {
-    return this.dialect.name === name && this.dialect.isTextOnly === isTextOnly && this.window.replacementVersion === window.replacementVersion && sameSelection(this.window, window);
+  isBeginningOf(window: WindowState, { name, isTextOnly, keepsUiSteps }: Dialect): boolean {
+    return this.dialect.name === name && this.dialect.isTextOnly === isTextOnly && this.dialect.keepsUiSteps === keepsUiSteps && this.window.replacementVersion === window.replacementVersion && sameSelection(this.window, window);
   }
 
   /**

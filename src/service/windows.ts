@@ -40,7 +40,8 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
 }
 
 function dialectIn({ settings }: WindowView, query: WindowSelection): Dialect {
-  return dialectOf(settings.model, query.dialect ?? settings.dialect);
+  const dialect = dialectOf(settings.model, query.dialect ?? settings.dialect);
+  return query.uiSteps === true && dialect.hasTemplate !== true ? { ...dialect, keepsUiSteps: true } : dialect;
 }
 
 type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly cacheKey: string | null; readonly dialect: Dialect; readonly turns?: readonly number[] | undefined };
@@ -56,6 +57,7 @@ function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, s
     `"prefix_hash":"${shown.prefixHash}","stable_since_version":${window.stableSinceVersion}` +
     (shown.turns === undefined ? '' : `,"turns":[${shown.turns.join()}]`) +
     (shown.dialect.name === 'none' ? '' : `,"dialect":"${shown.dialect.name}"`) +
+    (shown.dialect.keepsUiSteps === true ? ',"ui_steps":true' : '') +
     (shown.cacheKey === null ? '' : `,"prompt_cache_key":"${shown.cacheKey}"`) +
     `${shown.overheadTokens === null ? '' : `,"overhead_tokens":${shown.overheadTokens}`}}\n`;
   return Buffer.concat([Buffer.from(head), ...shown.members, Buffer.from(rest)]);
@@ -106,7 +108,7 @@ export function hasNewMarks({ rules, status }: ContextHeader, config: ContextCon
 
 /** Covers all that the answer depends on. A version read by at_version has the tag that it had when it was made. */
 function etagOf(id: string, view: WindowView, query: WindowQuery, dialect: Dialect): string {
-  const shape = query.provider === null ? '' : `-${query.provider}${dialect.name === 'none' ? '' : `~${dialect.name}`}`;
+  const shape = query.provider === null ? '' : `-${query.provider}${dialect.keepsUiSteps === true ? '-ui' : ''}${dialect.name === 'none' ? '' : `~${dialect.name}`}`;
   const marks = query.cacheTtl === undefined ? '' : `-${query.cacheTtl}`;
   // Tenants share URLs, and a browser's cache may serve several of them.
   const tenant = tenantOf(id);

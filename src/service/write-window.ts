@@ -15,6 +15,11 @@ export const WINDOW_OPTIONS = {
     enum: DIALECTS,
     description: "With for: replaces the context's dialect for this answer.",
   },
+  ui_steps: {
+    type: 'boolean',
+    default: false,
+    description: 'With for=ai-sdk: steps of stored UI messages stay UI messages.',
+  },
   cache: {
     type: 'string',
     enum: ['5m', '1h', 'off'],
@@ -64,6 +69,7 @@ export function windowRequest(value: unknown): WindowRequest | null {
   validate(WINDOW_REQUEST, value, 'window');
   cacheTtlOf(value as WindowRequest, 'window.cache');
   assertDialect(value as WindowRequest, 'window.dialect');
+  assertUiSteps(value as WindowRequest, 'window.ui_steps');
   return value as WindowRequest;
 }
 
@@ -74,6 +80,15 @@ export function assertDialect(
 ): void {
   if (options.dialect == null || options.for != null) return;
   throw invalid(path, `${path} requires for: pass one of ${PROVIDERS.join(', ')}.`);
+}
+
+/** Throws ApiError invalid_request. */
+export function assertUiSteps(
+  options: { readonly for?: string | null; readonly ui_steps?: boolean },
+  path = 'ui_steps',
+): void {
+  if (options.ui_steps === true && options.for !== 'ai-sdk')
+    throw invalid(path, `${path} requires for=ai-sdk.`);
 }
 
 interface CacheOptions {

@@ -407,6 +407,8 @@ export interface components {
             stable_since_version?: number;
             /** The dialect that was applied; absent: none. */
             dialect?: string;
+            /** Present if ui_steps was applied. */
+            ui_steps?: boolean;
             prompt_cache_key?: string;
             overhead_tokens: number;
         } & {
@@ -1116,6 +1118,8 @@ export interface operations {
                 for?: "openai" | "anthropic" | "ai-sdk" | "openai-responses" | "gemini" | "bedrock";
                 /** With for: replaces the context's dialect for this answer. */
                 dialect?: "none" | "gemini" | "deepseek" | "kimi" | "gpt-oss" | "qwen" | "mistral" | "gemma" | "llama" | "open" | "strict";
+                /** With for=ai-sdk: steps of stored UI messages stay UI messages. */
+                ui_steps?: boolean;
                 /** With for: adds marks for the provider's prompt cache; absent: off. */
                 cache?: "5m" | "1h" | "off";
                 /** Replaces token_budget for this answer. */

@@ -116,7 +116,7 @@ export interface RewindOptions extends Omit<AppendOptions, 'upsert'> {
   readonly erase?: boolean | undefined;
 }
 /** `true`, or options as those of `window()`. */
-export type WindowRequest = true | (Pick<WindowOptions, 'dialect' | 'cache' | 'budget_tokens' | 'full' | 'attachments'> & { readonly for?: Provider | 'openai-responses' | 'gemini' | 'bedrock' | undefined });
+export type WindowRequest = true | (Pick<WindowOptions, 'dialect' | 'ui_steps' | 'cache' | 'budget_tokens' | 'full' | 'attachments'> & { readonly for?: Provider | 'openai-responses' | 'gemini' | 'bedrock' | undefined });
 export interface AskWindow<W extends WindowRequest = WindowRequest> {
   /** Also returns the window as it is right after this write, in the same call. */
   readonly window: W;

@@ -1,6 +1,7 @@
 /** Sends a write, and makes sure that its answer has the window if it asks for one. */
 import { withBytes } from './blobs.ts';
 import { FastpacaError } from './errors.ts';
+import { withOptional } from './older-nodes.ts';
 import type { Call, Transport } from './transport.ts';
 
 interface Write extends Call {
@@ -27,17 +28,20 @@ async function withWindow(transport: Transport, context: string, call: Write): P
     if (!isOlderNode || error.path !== 'window') throw error;
     return transport.send<Written>({ ...call, body: { ...call.body, window: undefined } });
   });
-  const options = call.body['window'] as object;
+  const options = call.body['window'] as { readonly for?: string; readonly ui_steps?: boolean };
   if (answer.window !== undefined) return { ...answer, window: withBytes(answer.window, options) };
   const { window_error: _reason, ...written } = answer;
-  const query = { ...options, at_version: written.version };
+  const { ui_steps, ...query } = { ...options, at_version: written.version };
+  const read = (steps: object) =>
+    transport.send({
+      path: `${context}/context`,
+      query: { ...query, ...steps },
+      signal: call.signal,
+    });
   try {
     return {
       ...written,
-      window: withBytes(
-        await transport.send({ path: `${context}/context`, query, signal: call.signal }),
-        options,
-      ),
+      window: withBytes(await withOptional({ ui_steps }, read), options),
     };
   } catch (error) {
     if (!(error instanceof FastpacaError)) throw error;

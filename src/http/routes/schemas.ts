@@ -279,7 +279,7 @@ export const COMPONENTS: readonly Component[] = [
   { $id: 'Window', ...withOptional({ ...windowHead, messages: listOf(ref('Message')), ...windowRest }, { turns: { ...listOf(count), description: 'With turns=true: seqs of the questions, which begin turns.' } }), additionalProperties: true, not: { required: ['overhead_tokens'] } },
   {
     $id: 'ProviderWindow',
-    ...closed({ ...windowHead, system: { description: 'System prompt, for providers that take it separately.' }, messages: listOf(anyObject), ...windowRest, dialect, prompt_cache_key: text, overhead_tokens: count }, ['version', 'messages', 'overhead_tokens']),
+    ...closed({ ...windowHead, system: { description: 'System prompt, for providers that take it separately.' }, messages: listOf(anyObject), ...windowRest, dialect, ui_steps: { type: 'boolean', description: 'Present if ui_steps was applied.' }, prompt_cache_key: text, overhead_tokens: count }, ['version', 'messages', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=…: as Window, with messages in the provider's request shape.",
   },

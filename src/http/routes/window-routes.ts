@@ -1,7 +1,7 @@
 /** Calls for the LLM window: read it, explain it, compact it, calibrate its token counts. */
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { CLAIM_BODY, CLAIM_PATTERN, closed, invalid, parseClaim, parseUsage, USAGE_BODY } from '../../ingest/index.ts';
-import { assertDialect, cacheTtlOf, WINDOW_OPTIONS } from '../../service/index.ts';
+import { assertDialect, assertUiSteps, cacheTtlOf, WINDOW_OPTIONS } from '../../service/index.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { calibration, CONSISTENCY, CONTEXT, count, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, pageOf, pageSize, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 
@@ -36,7 +36,8 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     const consistency = freshnessOf(request.query);
     const cacheTtl = cacheTtlOf(request.query);
     assertDialect(request.query);
-    const selection = { ...(dialect === null ? {} : { dialect }), budgetTokens, full, ifVersion, atVersion, ...(revision === null ? {} : { revision }) };
+    assertUiSteps(request.query);
+    const selection = { ...(dialect === null ? {} : { dialect }), ...(request.query.ui_steps ? { uiSteps: true } : {}), budgetTokens, full, ifVersion, atVersion, ...(revision === null ? {} : { revision }) };
     // An answer that ignored a parameter would be mistaken for the requested one.
     if (atVersion !== null && ifVersion !== null) throw invalid('if_version', 'if_version refers to the newest window, at_version to an older one: send one of them.');
     if (revision !== null && atVersion === null) throw invalid('config_revision', 'config_revision requires at_version.');

@@ -7,6 +7,7 @@ import { quote, stringOf, withMembers } from '../json.ts';
 import type { StoredPart } from '../json.ts';
 import { sentItems } from '../omissions.ts';
 import { outcomeOf } from '../tools.ts';
+import { uiMessages } from '../ui-steps.ts';
 
 /** The system prompt goes to `system`. */
 export const aiSdk: ProviderFormat = {
@@ -44,7 +45,7 @@ function messagesOf(turn: Turn, sent: Sent): string[] {
     case 'user':
       return [`{"role":"user","content":${oneOrMany(turn.content, turn.content.map(userPart))}}`];
     case 'assistant':
-      return assistantMessages(turn, sent);
+      return uiMessages(turn, aiSdk, resultOutput) ?? assistantMessages(turn, sent);
   }
 }
 
@@ -71,12 +72,15 @@ function assistantMessages(turn: AssistantTurn, sent: Sent): string[] {
         break;
       case 'call': {
         const name = quote(item.name);
-        parts.push(`{"type":"tool-call","toolCallId":"${item.id}","toolName":${name},"input":${item.input}${item.isServed ? ',"providerExecuted":true' : ''}${options(isOutdated ? withoutOption(item.options, 'openrouter', 'reasoning_details') : signedOptions(item))}}`);
-        if (item.isServed) break;
         const decision = turn.next !== null || item.results.length > 0 || approvals.has(item.decision?.approvalId ?? '') ? null : item.decision;
+        const isPaused = item.isServed && item.results.length === 0 && item.decision === null;
+        // The provider that asked for an approval also runs the call.
+        const providerExecuted = isPaused || (decision !== null && item.part.value['providerExecuted'] === true);
+        parts.push(`{"type":"tool-call","toolCallId":"${item.id}","toolName":${name},"input":${item.input}${providerExecuted ? ',"providerExecuted":true' : ''}${options(isOutdated ? withoutOption(item.options, 'openrouter', 'reasoning_details') : signedOptions(item))}}`);
+        if (isPaused) break;
         if (decision !== null) {
           approvals.add(decision.approvalId);
-          pushDecision(parts, results, { id: item.id, decision });
+          pushDecision(parts, results, { id: item.id, decision, providerExecuted });
         }
         if (decision?.approved !== true) results.push(`{"type":"tool-result","toolCallId":"${item.id}","toolName":${name},"output":${resultOutput(item)}${resultOptions(item)}}`);
       }
@@ -88,11 +92,11 @@ function assistantMessages(turn: AssistantTurn, sent: Sent): string[] {
 }
 
 /** The SDK runs an approved call before it asks the model, and tells the page of a denied one. */
-function pushDecision(parts: string[], results: string[], { id, decision }: { readonly id: string; readonly decision: Decision }): void {
+function pushDecision(parts: string[], results: string[], { id, decision, providerExecuted }: { readonly id: string; readonly decision: Decision; readonly providerExecuted: boolean }): void {
   const { approvalId, approved, reason, request } = decision;
   const { signature, inputSchemaInput } = request;
   parts.push(JSON.stringify({ type: 'tool-approval-request', approvalId, toolCallId: id, signature, inputSchemaInput }));
-  results.push(JSON.stringify({ type: 'tool-approval-response', approvalId, approved, ...(reason === '' ? {} : { reason }) }));
+  results.push(JSON.stringify({ type: 'tool-approval-response', approvalId, approved, ...(reason === '' ? {} : { reason }), ...(providerExecuted ? { providerExecuted } : {}) }));
 }
 
 /** One plain text goes as a string. */
