@@ -30,8 +30,8 @@ export interface ChatStoreOptions {
 export interface ChatStore<M extends UIMessage = UIMessage> {
   /** The messages of a chat; none if it is new. Calls without a result are shown as failed; `pendingCalls` keeps those of the last message open. */
   loadChat(id: string, options?: { readonly pendingCalls?: boolean | undefined }): Promise<M[]>;
-  /** Saves new, edited and regenerated messages, and keeps turns of other writers. `seen`: ids of the messages that the list was made from; only these can be removed. */
-  saveChat(chat: { readonly chatId: string; readonly messages: readonly M[]; readonly seen?: readonly string[] | undefined }): Promise<void>;
+  /** Saves new, edited and regenerated messages, and keeps turns of other writers. `seen`: ids of the messages that the list was made from; only these can be removed. `tools`: for their `toModelOutput`. */
+  saveChat(chat: { readonly chatId: string; readonly messages: readonly M[]; readonly seen?: readonly string[] | undefined; readonly tools?: ToolSet | undefined }): Promise<void>;
   /** Stores the answer that is being written, so that `resume` finds it. */
   streamFor(id: string, options?: DraftOptions): ChatStream;
   /** The answer of the endpoint from which `useChat({ resume: true })` resumes. */
@@ -68,9 +68,9 @@ export function createChatStore<M extends UIMessage = UIMessage>(client: Client 
       return messages as M[];
     },
 
-    async saveChat({ chatId, messages, seen }) {
+    async saveChat({ chatId, messages, seen, tools }) {
       const load = messages.map((message) => loads.get(message)).findLast((each) => each?.id === chatId);
-      await saveList(await contextOf(chatId), messages, seen ?? load?.seen);
+      await saveList(await contextOf(chatId), messages, { seen: seen ?? load?.seen, tools });
       // The caller may change the same list again.
       load?.seen.push(...messages.map(({ id }) => id).filter((id) => !load.seen.includes(id)));
     },

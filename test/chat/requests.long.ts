@@ -1,11 +1,19 @@
-/** Requests of a chat with notes and photos, from a node through the real client and AI SDK. */
+/** Requests that reach a provider, from a node through the real client and AI SDK. */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { createAnthropic } from '@ai-sdk/anthropic';
-import { createChatStore } from '../../sdk/src/ai-sdk.ts';
+import type { UIMessage } from 'ai';
+import { createChatStore, type AnswerOptions } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
 import { ClusterProcesses } from '../support/processes.ts';
 import { assertAnthropic, type Request } from '../providers/rules/index.ts';
+import { assertSameBills, assertSameRequests, forEachSeed } from '../support/oracle/index.ts';
+import { Conversation } from './oracle/conversation.ts';
+import type { Providers } from './oracle/providers.ts';
+import { answerRoute, ownRoute, saveRoute } from './oracle/routes.ts';
+import { HIDDEN, PICTURES, TOOLS } from './oracle/tools.ts';
+import { calls, says, scripted } from './scripted-model.ts';
+import { olderNode } from '../sdk/older-node.ts';
 import { objects } from '../providers/rules/json.ts';
 
 const cluster = await ClusterProcesses.start(1);
@@ -61,4 +69,153 @@ test('a system note follows the cached request', async () => {
   const note = '<system-reminder>\nNew date\n</system-reminder>';
   assert.deepEqual(blocksOf(await read('note')), [...start, `${note}*`]);
   assert.deepEqual(blocksOf(await ask('note', 'Two')), [...start, note, 'Two*']);
+});
+
+const serverWith = (budget: number) => () =>
+  createChatStore(createClient({ baseUrl: cluster.node(0).url }), { settings: { budget } });
+
+function assertAccepted({ requests, refusals }: Providers): void {
+  assert.deepEqual(refusals, []);
+  assert.ok(!JSON.stringify(requests).includes(HIDDEN), 'a provider got an output for the page');
+}
+
+test("answer() and saveChat send what the AI SDK's own route sends", async (t) => {
+  Object.assign(globalThis, { AI_SDK_LOG_WARNINGS: false });
+  t.mock.method(console, 'warn', () => undefined);
+  await forEachSeed(8, async (seed) => {
+    const server = serverWith(1_000_000);
+    const own = await new Conversation(seed, ownRoute()).play();
+    const answered = await new Conversation(seed, answerRoute(`answer-${seed}`, server)).play();
+    assertSameRequests(answered.requests, own.requests);
+    assertAccepted(answered);
+    await assertSameBills([client.context(`answer-${seed}`)], answered.ledger);
+    const id = `save-${seed}`;
+    const saving = saveRoute(id, server, { namesAnswers: seed % 2 > 0, passesTools: seed % 3 > 0 });
+    const saved = await new Conversation(seed, saving).play(
+      seed % 5 < 2 ? { next: answerRoute(id, server) } : {},
+    );
+    assertSameRequests(saved.requests, own.requests);
+  });
+});
+
+test('answer() goes on with a small budget, and with another provider', async () => {
+  await forEachSeed(4, async (seed) => {
+    const id = `small-${seed}`;
+    const route = answerRoute(id, serverWith([600, 1500, 3000, 1_000_000][seed % 4] ?? 0));
+    const providers = await new Conversation(seed, route).play({ switches: seed % 4 > 1 });
+    assertAccepted(providers);
+    await assertSameBills([client.context(id)], providers.ledger);
+  });
+});
+
+const question = (id: string): UIMessage<object> => ({
+  id,
+  role: 'user',
+  parts: [{ type: 'text', text: id }],
+});
+const step = (...parts: object[]) =>
+  ({ id: 'a1', role: 'assistant', parts: [{ type: 'step-start' }, ...parts] }) as UIMessage<object>;
+const result = (name: string, output: unknown, toolCallId = name) => ({
+  type: `tool-${name}`,
+  toolCallId,
+  state: 'output-available',
+  input: { n: 1 },
+  output,
+});
+
+/** The prompt of the question q2, as JSON. */
+async function promptOf(
+  id: string,
+  options: Partial<AnswerOptions> = {},
+  from = client,
+  provider = 'mock',
+) {
+  const model = Object.assign(scripted(says('a2')), { provider });
+  const request = { id, message: question('q2'), tools: TOOLS, model, ...options };
+  await (await createChatStore(from).answer(request)).text();
+  return JSON.stringify(model.doStreamCalls[0]?.prompt);
+}
+
+test('an output for the page takes no budget, and is in no format', async () => {
+  const [chat, store] = [client.context('page'), serverWith(300)()];
+  const model = scripted([...calls('customer')]);
+  await (await store.answer({ id: 'page', message: question('q1'), tools: TOOLS, model })).text();
+  assert.match(await promptOf('page'), /q1.*"value":"Ada".*q2/);
+  assert.equal(JSON.stringify(await store.loadChat('page')).split(HIDDEN).length - 1, 301);
+  const { messages } = await chat.window({ for: 'openai' });
+  assert.equal(messages[2].content, 'Ada');
+  const { parts } = await chat.get(2);
+  assert.ok(!JSON.stringify(parts).includes(HIDDEN));
+});
+
+test('toModelOutput gets the whole output of a result that was saved without its tool', async () => {
+  const image = PICTURES[1]?.toString('base64') ?? '';
+  const rows = Array(2000).fill(HIDDEN);
+  const answer = step(
+    result('screenshot', { image, note: HIDDEN }),
+    result('customer', { name: 'Ada', rows }, 'an id that is refused'),
+    result('subAgent', { steps: rows, summary: 'word '.repeat(9000) }),
+  );
+  const policy = { strategy: 'last_n', config: { max_result_tokens: 1500 } } as const;
+  await client.context('old', { budget: 32_000, policy }).append([question('q1'), answer]);
+  const prompt = await promptOf('old');
+  assert.ok(prompt.includes(`"data":"${image}"`) && !prompt.includes(HIDDEN));
+  assert.match(prompt, /"value":"Ada".*"value":"(word ){100}.{0,20000}characters not shown/);
+});
+
+test('an older node gets the window without ui_steps, and the model its outputs', async () => {
+  const baseUrl = cluster.node(0).url;
+  const older = createClient({ baseUrl, fetch: olderNode('ui_steps', 'window') });
+  await client
+    .context('older')
+    .append([question('q1'), step(result('customer', { name: 'Ada', HIDDEN }))]);
+  assert.match(await promptOf('older', {}, older), /"output":\{"type":"text","value":"Ada"\}/);
+});
+
+test('items that OpenAI no longer has are sent by their content', async () => {
+  const text = { type: 'text', text: 'a1', providerMetadata: { openai: { itemId: 'msg_1' } } };
+  for (const days of [28, 30]) {
+    const inserted_at = new Date(Date.now() - days * 86_400_000).toISOString();
+    const messages = [question('q1'), step(text)].map((each) => ({ ...each, inserted_at }));
+    await client.context(`aged-${days}`).append(messages);
+    const prompt = await promptOf(`aged-${days}`, {}, client, 'openai.responses');
+    assert.equal(prompt.includes('msg_1'), days === 28);
+  }
+});
+
+test('for=ai-sdk sends the provider the approval that it asked for', async () => {
+  const call = { type: 'dynamic-tool', toolName: 'mcp.order', toolCallId: 'c', input: {} };
+  const approval = { id: 'mcpr_1', approved: true };
+  const decided = { ...call, providerExecuted: true, state: 'approval-responded', approval };
+  const chat = client.context('hosted');
+  const { window } = await chat.append([question('q1'), step(decided)], {
+    window: { for: 'ai-sdk' },
+  });
+  assert.partialDeepStrictEqual(window.messages.slice(1), [
+    { content: [{ type: 'tool-call', providerExecuted: true }] },
+    { content: [{ approvalId: 'mcpr_1', approved: true, providerExecuted: true }] },
+  ]);
+  assert.deepEqual((await chat.window({ for: 'ai-sdk', ui_steps: true })).messages[1].parts, [
+    decided,
+  ]);
+  await assert.rejects(chat.window({ for: 'openai', ui_steps: true }), { path: 'ui_steps' });
+});
+
+test('thinking behind a search returns only in the form that it was written under', async () => {
+  const search = { ...result('web_search', [], 'srvtoolu_1'), providerExecuted: true };
+  const thought = {
+    type: 'reasoning',
+    text: 'Hm.',
+    providerMetadata: { anthropic: { signature: 'SIG' } },
+  };
+  for (const written of [true, false]) {
+    const chat = client.context(`form-${written}`);
+    const { version } = await chat.append([question('q1'), step(search), question('q2')]);
+    const metadata = { fastpaca_window: { version, ui_steps: written } };
+    await chat.append({ ...step(thought, { type: 'text', text: 'a2' }), id: 'a2', metadata });
+    for (const ui_steps of [true, false]) {
+      const window = JSON.stringify(await chat.window({ for: 'ai-sdk', ui_steps }));
+      assert.equal(window.includes('SIG'), ui_steps === written);
+    }
+  }
 });

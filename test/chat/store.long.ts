@@ -95,7 +95,7 @@ describe('answer', { concurrency: true }, () => {
     assert.deepEqual(plain(page.messages), await store.loadChat('reload'));
   });
 
-  test('reports the tokens of the call that got the window, unless told not to', async () => {
+  test('reports the tokens of each step, unless told not to', async () => {
     const reported = async (id: string, reportUsage?: boolean) => {
       const steps = [
         [...calls('add'), ...counts(40, 30)],
@@ -106,7 +106,10 @@ describe('answer', { concurrency: true }, () => {
       const { bills } = await reportOf(id, [], fetch, options);
       return bills.map((one) => [one.version, one.input_tokens, one.cached_tokens]);
     };
-    assert.deepEqual(await reported('usage'), [[1, 40, 30]]);
+    assert.deepEqual(await reported('usage'), [
+      [1, 40, 30],
+      [1, 90, 40],
+    ]);
     assert.deepEqual(await reported('no-usage', false), []);
   });
 
@@ -473,25 +476,39 @@ test('a page resumes from a draft that was written without the chat store', asyn
 });
 
 describe('saveChat', () => {
-  /** A star marks changed content. */
+  /** A star marks changed content, a dash an empty id. Commas part saves. */
   const list = (words: string): UIMessage[] =>
-    words.split(' ').map((word) => ui(word.replace('*', ''), word));
+    words
+      .split(' ')
+      .map((word) => ui(word.endsWith('-') ? '' : word.replace('*', ''), word.replace('-', '')));
   const cases = [
     ['keeps the turn of another tab', 'q1 a1 qA aA', 'q1 a1 qB', 'q1 a1 qA aA qB'],
     ['keeps the first turn of another tab', 'qA aA', 'qB aB', 'qA aA qB aB'],
-    ['adds the answer of the later tab', 'qA aA qB', 'qB aB', 'qA aA qB aB'],
+    ['adds the answer of the later tab', 'qA aA,qB', 'qB aB', 'qA aA qB aB'],
     ['adds the answer of the earlier tab', 'qA qB aB', 'qA aA', 'qA aA qB aB'],
+    ['keeps an answer that came between', 'qA,qB,qA aA-', 'qB aB', 'qA aA qB aB'],
+    ['keeps an unseen turn for good', 'qA aA,qB,qB aB,qB aB qC', 'qC aC', 'qA aA qC aC'],
+    [
+      'stores an answer without an id once',
+      'q1 a1-,q1 a1 q2 a2-',
+      'q1 a1 q2 a2 q3',
+      'q1 a1 q2 a2 q3',
+    ],
+    ['takes several answers without an id', 'q1 a1-,q1 a1-', 'q1 a1- q2 a2-', 'q1 a1 q2 a2'],
+    ['regenerates an answer without an id', 'q1 a1- q2 a2-', 'q1 a3-', 'q1 a3'],
+    ['takes a summary for old turns', 'q1 a1 q2 a2', 'summary q2 a2', 'summary q2 a2'],
     ['continues an answer before another turn', 'q1 a1 q2', 'q1 a1*', 'q1 a1* q2'],
     ['edits', 'q1 a1 q2 a2', 'q1* a3', 'q1* a3'],
     ['regenerates', 'q1 a1 q2 a2', 'q1 a3', 'q1 a3'],
     ['shortens a list whose page reshaped an answer', 'q1 a1 q2 a2', 'q1 a1* q2', 'q1 a1* q2'],
     ['shortens', 'q1 a1 q2 a2', 'q1', 'q1'],
     ['refuses to undo an edit', 'q1* a2', 'q1 a1 q2', null],
-    ['refuses to drop a turn in the middle', 'qA aA qB aB', 'qB aB', null],
+    ['drops old turns for an up-to-date list', 'q1 a1 q2 a2', 'q2 a2', 'q2 a2'],
+    ['refuses to drop old turns for an older list', 'q1 a1 q2 a2 q3', 'q2 a2', null],
   ] as const;
   for (const [chatId, stored, given, expected] of cases) {
     test(chatId, async () => {
-      await store.saveChat({ chatId, messages: list(stored) });
+      for (const each of stored.split(',')) await store.saveChat({ chatId, messages: list(each) });
       const saving = store.saveChat({ chatId, messages: list(given) });
       await (expected === null ? assert.rejects(saving, { code: 'conflict' }) : saving);
       assert.equal(await texts(chatId), expected ?? stored);

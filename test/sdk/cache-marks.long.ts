@@ -97,8 +97,49 @@ test('answer() marks the end of the instructions and the question', async () => 
         prompt.slice(0, -1).map((each) => each.providerOptions),
         marks,
       );
-      assert.partialDeepStrictEqual(prompt.at(-1), { content: [{ providerOptions: mark }] });
+      assert.partialDeepStrictEqual(prompt.at(-1), { providerOptions: mark });
     }
+  }
+});
+
+test('answer() sets the marks that its model takes, and keeps the options of the caller', async () => {
+  const point = { bedrock: { cachePoint: { type: 'default' } } };
+  const breakpoint = { promptCacheBreakpoint: { mode: 'explicit' } };
+  const alibaba = { alibaba: { cacheControl: { type: 'ephemeral' } } };
+  const cases = [
+    ['amazon-bedrock', 'us.anthropic.claude-sonnet-4-5', point, point, false],
+    ['amazon-bedrock', 'amazon.nova-pro-v1:0', point, {}, false],
+    ['amazon-bedrock', 'meta.llama3-70b', {}, {}, false],
+    ['alibaba.chat', 'qwen-plus', alibaba, alibaba, false],
+    ['openai.responses', 'gpt-6', { openai: breakpoint }, {}, true],
+    ['azure.responses', 'gpt-5.6', { azure: breakpoint }, {}, true],
+    ['openai.chat', 'gpt-5-mini', {}, {}, true],
+    ['openai.chat', 'qwen', {}, {}, false],
+  ] as const;
+  const anthropic = { cacheControl: { type: 'ephemeral' } };
+  for (const [provider, modelId, ofInstructions, ofQuestion, hasKey] of cases) {
+    const model = Object.assign(scripted(says('a')), { provider, modelId });
+    const response = await createChatStore(client).answer({
+      id: modelId,
+      message: { id: 'q', role: 'user', parts: [{ type: 'text', text: 'Hi' }] },
+      model,
+      instructions: { role: 'system', content: 'Be kind.', providerOptions: { own: { a: 1 } } },
+      providerOptions: { openai: { store: false } },
+      cache: '5m',
+    });
+    await response.text();
+    const { prompt, providerOptions } = model.doStreamCalls[0] ?? assert.fail(modelId);
+    const { prompt_cache_key } = await client
+      .context(modelId)
+      .window({ for: 'ai-sdk', cache: '5m' });
+    assert.deepEqual(
+      [...prompt.map((each) => each.providerOptions), providerOptions],
+      [
+        { own: { a: 1 }, anthropic, ...ofInstructions },
+        { anthropic, ...ofQuestion },
+        { openai: { store: false, ...(hasKey && { promptCacheKey: prompt_cache_key }) } },
+      ],
+    );
   }
 });
 

@@ -89,11 +89,17 @@ export class UsageReporter {
         ...(step === 0 && !calibrates && { calibrate: false }),
       });
     } catch (error) {
-      if (!(error instanceof FastpacaError && NEWER_FIELDS.includes(error.path ?? ''))) throw error;
+      if (!isOfOlderNode(error)) throw error;
       // An older node learns from every report, so a bill would change the size of its windows.
       if (calibrates) await this.#context.usage(counts);
     }
   }
+}
+
+/** A cluster that still has an older node refuses the same fields, and names none. */
+function isOfOlderNode(error: unknown): boolean {
+  if (!(error instanceof FastpacaError)) return false;
+  return NEWER_FIELDS.includes(error.path ?? '') || error.message.includes('Finish the upgrade');
 }
 
 function countOf(tokens: number | null | undefined): number {

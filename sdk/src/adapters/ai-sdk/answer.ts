@@ -2,17 +2,19 @@
 import type { streamText, ToolSet, UIMessage, UIMessageChunk, UIMessageStreamOptions } from 'ai';
 import type { Context } from '../../client/context.ts';
 import type { Draft } from '../../client/draft.ts';
-import { FastpacaError, hasCode } from '../../client/errors.ts';
-import { withOptional } from '../../client/older-nodes.ts';
+import { FastpacaError } from '../../client/errors.ts';
 import type { ProviderWindow, Settings } from '../../client/types.ts';
+import { UsageReporter } from '../usage.ts';
+import { withMarks, type Prompt } from './cache-marks.ts';
 import { BROKE_OFF, HEARTBEAT, HEARTBEAT_MS, idOf, unfinished } from './drafts.ts';
 import type { AnswerDrafts, OpenDraft } from './drafts.ts';
 import { conflict } from './log.ts';
 import { callsOf } from './messages.ts';
 import { saveRequest, type ChatRequest, type Turn } from './question.ts';
 import { respond, toChunks, type Send } from './response.ts';
-import { UsageReport } from './usage-report.ts';
 import { placementOf, saveAnswer, type Placement } from './save-answer.ts';
+import { reportSteps } from './step-usage.ts';
+import { messagesOf, nameOf, readWindow } from './window.ts';
 
 export interface AnswerSettings<M extends UIMessage = UIMessage> extends ChatRequest {
   /** Id of the chat. */
@@ -25,7 +27,7 @@ export interface AnswerSettings<M extends UIMessage = UIMessage> extends ChatReq
   readonly settings?: Settings | undefined;
   /** Adds marks for the provider's prompt cache, with this lifetime. Default: `off`. */
   readonly cache?: '5m' | '1h' | 'off' | undefined;
-  /** Reports the provider's token counts, for `costs` and the budget. Default: true. */
+  /** Reports the provider's token counts of each step, for `costs` and the budget. Default: true. */
   readonly reportUsage?: boolean | undefined;
   /** Options of `toUIMessageStream`. */
   readonly ui?: Pick<
@@ -49,7 +51,7 @@ interface Writing {
   readonly turn: Turn;
   readonly window: ProviderWindow;
   readonly placement: Placement;
-  readonly usage: UsageReport;
+  readonly usage: UsageReporter;
   readonly options: AnswerOptions;
 }
 
@@ -100,44 +102,27 @@ export async function answer(
   ) {
     throw conflict(`The approval in ${anchor.id} was sent before, and its tool may have run.`);
   }
-  const format = { for: 'ai-sdk', cache: options.cache } as const;
-  let window = turn.window ?? (await chat.window(format));
-  // Another tab's question may have come since.
-  if (window['version'] !== version) window = await lastWindowAt(chat, version, format);
-  const placement = await placementOf(anchor, version);
+  const window = await readWindow(chat, turn, options);
+  const placement = await placementOf(anchor, {
+    version,
+    ...(window['ui_steps'] === true && { ui_steps: true }),
+  });
   const draft = await drafts.open(placement);
   if (draft === null)
     return join({ draft: idOf(placement), offset: 0, metadata: { fastpaca_answer: placement } });
   return respond(async (send) => {
-    const usage = new UsageReport(chat, version);
+    const usage = new UsageReporter(chat, {
+      version,
+      onError: (error) => report(options, error),
+    });
     const saving = write({ chat, draft, turn, window, placement, usage, options }, send);
     const work = saving
-      .then(async (saved) => {
-        if (saved === null) return;
-        await Promise.all([
-          options.reportUsage !== false && usage.send(),
-          options.onSaved?.(saved),
-        ]);
-      })
-      .catch((error: unknown) => report(options, error));
+      .then((saved) => saved && options.onSaved?.(saved))
+      .catch((error: unknown) => report(options, error))
+      .then(() => usage.settled());
     options.waitUntil?.(work);
     await saving.catch(() => send({ type: 'error', errorText: 'The answer could not be saved.' }));
   });
-}
-
-/** The window as a read got it just before the next version, whose settings it therefore has. */
-async function lastWindowAt(
-  chat: Context,
-  version: number,
-  format: { readonly for: 'ai-sdk'; readonly cache: AnswerSettings['cache'] },
-): Promise<ProviderWindow> {
-  const next = await chat
-    .window({ at_version: version + 1, budget_tokens: 1, attachments: 'links' })
-    // A version with an erased message cannot be read.
-    .catch((error: unknown) => (hasCode(error, 'invalid_request') ? null : Promise.reject(error)));
-  return withOptional({ config_revision: next?.config_revision }, (revision) =>
-    chat.window({ ...format, at_version: version, ...revision }),
-  );
 }
 
 /** Runs to the end whether or not the page reads. If saving fails, the draft stays for recovery. */
@@ -168,7 +153,10 @@ async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
     if (end.type !== 'finish') await emit(unfinished(end.type === 'abort' ? 'stopped' : 'failed'));
     const saved = fence.signal.aborted
       ? null
-      : await saveAnswer(chat, placement, [...chunks, end], (error) => report(options, error));
+      : await saveAnswer(chat, placement, [...chunks, end], {
+          tools: options.tools,
+          report: (error) => report(options, error),
+        });
     // The end comes after the save: a page that has seen it finds the answer in the chat.
     const last = saved === null ? BROKE_OFF : end;
     clearInterval(heartbeat);
@@ -185,7 +173,7 @@ async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
 
 /** Emits the model's chunks, and returns the one that ends the answer. */
 async function generate(
-  { turn, window, usage, options }: Writing,
+  { chat, turn, window, usage, options }: Writing,
   emit: (chunk: UIMessageChunk) => Promise<void>,
   abortSignal: AbortSignal,
 ): Promise<UIMessageChunk> {
@@ -205,25 +193,26 @@ async function generate(
     waitUntil,
     ...call
   } = options;
-  const instructions = [call.instructions ?? [], window.system ?? []]
+  // With `cache`, the store's system text is a message with its own marks.
+  const instructions = [call.instructions ?? [], window.system?.content ?? window.system ?? []]
     .flat()
     .map((content) => (typeof content === 'string' ? { role: 'system', content } : content));
-  // The store marks only its own system text. Options of the caller have priority.
-  if (cache !== 'off' && instructions.length > 0) {
-    const providerOptions = { anthropic: { cacheControl: { type: 'ephemeral', ttl: cache } } };
-    instructions.push({ providerOptions, ...instructions.pop() });
-  }
-  const { stream } = ai.streamText({
+  const plain: Prompt = {
     ...call,
     instructions,
-    messages: window.messages,
-    abortSignal,
-  });
+    messages: await messagesOf(chat, window, call.tools),
+  };
+  const key = window.prompt_cache_key;
+  const prompt =
+    cache === 'off' ? plain : withMarks(plain, { model: nameOf(call.model), ttl: cache, key });
+  const { stream } = ai.streamText({ ...call, ...prompt, abortSignal });
+  // An approved tool runs first, and the first call is sent its result too.
+  const isWindow = !callsOf(turn.anchor).some(({ state }) => state === 'approval-responded');
   const reader = ai
     .toUIMessageStream({
       generateMessageId: ai.generateId,
       ...ui,
-      stream: usage.watch(stream),
+      stream: reportUsage === false ? stream : reportSteps(stream, usage, isWindow),
       tools: call.tools ?? {},
       originalMessages: [turn.anchor],
     })

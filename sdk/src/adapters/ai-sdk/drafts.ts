@@ -190,7 +190,10 @@ export class AnswerDrafts {
     if (!(refusal instanceof FastpacaError) || refusal.details['reason'] !== 'expired') return;
     const mark = unfinished('interrupted');
     if (question?.role === 'user') {
-      await saveAnswer(this.#chat, await placementOf(question, NO_WINDOW), [...chunks, mark]);
+      await saveAnswer(this.#chat, await placementOf(question, { version: NO_WINDOW }), [
+        ...chunks,
+        mark,
+      ]);
     }
     [mark, BROKE_OFF].forEach(send);
   }

@@ -1,12 +1,21 @@
 /** Converts between stored messages and UI messages of the AI SDK. */
-import type { DynamicToolUIPart, UIMessage } from 'ai';
+import type { DynamicToolUIPart, ToolSet, UIMessage } from 'ai';
 import { LAYOUT, textOf, type HistoryMessage, type Item, type ItemPart } from '../history.ts';
 import type { Message, NewMessage } from '../../client/types.ts';
+import { joinOutputs, OUTPUTS, splitOutputs } from './model-outputs.ts';
 
 /** Metadata field that names the window under which an answer was written. Pages never see it. */
 export const WINDOW = 'fastpaca_window';
 /** As the version of a window: no window of this chat was the request. */
 export const NO_WINDOW = 0;
+/** Metadata field with the ids of earlier messages that its writer did not have. Pages never see it. */
+export const UNSEEN = 'fastpaca_unseen';
+
+/** The value of the field WINDOW. */
+export interface WindowName {
+  readonly version: number;
+  readonly ui_steps?: true | undefined;
+}
 
 /** String field that parts of the AI SDK have, by type. Other frameworks have parts of the same types. */
 const FIELDS: Readonly<Record<string, string>> = {
@@ -59,8 +68,9 @@ class Chat {
   #isAnswered = false;
 
   add(message: HistoryMessage): void {
-    const { role, parts, items } = message;
-    const { [WINDOW]: _, ...metadata } = message.metadata;
+    const { role, items } = message;
+    const { [WINDOW]: _, [UNSEEN]: __, [OUTPUTS]: outputs, ...metadata } = message.metadata;
+    const parts = joinOutputs(message.parts as UIMessage['parts'], outputs);
     if (items === undefined)
       this.#begin(message, {
         role,
@@ -147,10 +157,25 @@ function toPart(part: ItemPart): UIMessage['parts'][number] {
   };
 }
 
-/** `version`: of the window that the model was sent. Only reasoning depends on it. */
-export function fromUi({ id, role, parts, metadata }: UIMessage, version?: number): NewMessage {
-  const isNamed = version !== undefined && parts.some(({ type }) => type === 'reasoning');
-  const stored = isNamed ? { ...(metadata as object), [WINDOW]: { version } } : metadata;
+export interface Origin {
+  readonly tools?: ToolSet | undefined;
+  /** The window that the model was sent. Only reasoning depends on it. */
+  readonly window?: WindowName | undefined;
+  readonly unseen?: readonly string[] | undefined;
+}
+
+export async function fromUi(
+  message: UIMessage,
+  { tools, window, unseen = [] }: Origin = {},
+): Promise<NewMessage> {
+  const { id, role, metadata } = message;
+  const { parts, outputs } = await splitOutputs(message.parts, tools);
+  const own = {
+    ...(window && parts.some(({ type }) => type === 'reasoning') && { [WINDOW]: window }),
+    ...(outputs && { [OUTPUTS]: outputs }),
+    ...(unseen.length > 0 && { [UNSEEN]: unseen }),
+  };
+  const stored = Object.keys(own).length > 0 ? { ...(metadata as object), ...own } : metadata;
   return { id, role, parts, metadata: stored ?? {} };
 }
 

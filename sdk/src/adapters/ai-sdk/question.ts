@@ -1,8 +1,8 @@
 /** Saves a request of `useChat`: a question, an edit, a regeneration, or results and approvals. */
-import type { DynamicToolUIPart, UIMessage } from 'ai';
+import type { DynamicToolUIPart, ToolSet, UIMessage } from 'ai';
 import type { Context } from '../../client/context.ts';
 import { FastpacaError } from '../../client/errors.ts';
-import type { ProviderWindow, WindowOptions } from '../../client/types.ts';
+import type { NewMessage, ProviderWindow, WindowOptions } from '../../client/types.ts';
 import {
   checkSeen,
   conflict,
@@ -14,6 +14,7 @@ import {
 } from './log.ts';
 import type { ChatLog } from './log.ts';
 import { callsOf, fromUi, jsonOf, type ChatEntry } from './messages.ts';
+import { withFormat } from './window.ts';
 
 /** Messages before the last one that a request can add. Older ones are ignored. */
 const EARLIER_MAX = 16;
@@ -42,7 +43,8 @@ export interface Turn {
   readonly window?: ProviderWindow;
 }
 
-type RequestFields = ChatRequest & Pick<WindowOptions, 'cache'>;
+type RequestFields = ChatRequest &
+  Pick<WindowOptions, 'cache'> & { readonly tools?: ToolSet | undefined };
 
 interface Request extends RequestFields {
   readonly message: UIMessage;
@@ -74,7 +76,7 @@ async function checkRequest(
   all: readonly (UIMessage | undefined)[],
   fields: RequestFields,
 ): Promise<Request> {
-  const { trigger, messageId, seen, cache } = fields;
+  const { trigger, messageId, seen, cache, tools } = fields;
   checkSeen(seen);
   if (![undefined, 'submit-message', 'regenerate-message'].includes(trigger)) {
     throw invalid('trigger', `trigger is ${trigger}. Pass submit-message or regenerate-message.`);
@@ -110,7 +112,7 @@ async function checkRequest(
   const earlier: UIMessage[] = [];
   // A page keeps a refused message in its list, which must not fail its later requests.
   for (const each of all.slice(from, -1)) if (await isValid(each)) earlier.push(each as UIMessage);
-  return { trigger, messageId: messageId ?? undefined, seen, cache, message, earlier };
+  return { trigger, messageId: messageId ?? undefined, seen, cache, tools, message, earlier };
 }
 
 async function saveQuestion(chat: Context, log: ChatLog, request: Request): Promise<Turn> {
@@ -140,7 +142,7 @@ async function saveQuestion(chat: Context, log: ChatLog, request: Request): Prom
 async function append(
   chat: Context,
   log: ChatLog,
-  { message, earlier, cache }: Request,
+  { message, earlier, cache, tools }: Request,
 ): Promise<Turn> {
   const unsaved = earlier.flatMap((given) => {
     const entry = log.entries[indexOf(log, given.id)];
@@ -149,20 +151,19 @@ async function append(
     const isWhole = !entry.isJoined && log.stored.some(({ id }) => id === given.id);
     return isWhole && jsonOf(merged) !== jsonOf(entry.message) ? [merged] : [];
   });
-  const messages = [...unsaved, message].map((each) => fromUi(each));
-  const options = {
-    if_version: log.version,
-    upsert: true,
-    window: { for: 'ai-sdk', cache },
-  } as const;
-  const { version, window } = await chat.append(messages, options).catch((error: unknown) => {
+  const messages = await Promise.all([...unsaved, message].map((each) => fromUi(each, { tools })));
+  const write = (list: NewMessage[]) =>
+    withFormat(cache, (window) =>
+      chat.append(list, { if_version: log.version, upsert: true, window }),
+    );
+  const { version, window } = await write(messages).catch((error: unknown) => {
     // The store may have refused an earlier message before, for example for its size.
     const isRefused =
       error instanceof FastpacaError &&
       error.outcome !== 'unknown' &&
       [400, 413].includes(error.status);
     if (!isRefused || unsaved.length === 0) throw error;
-    return chat.append(messages.slice(-1), options);
+    return write(messages.slice(-1));
   });
   return { kind: 'new', anchor: message, version, window };
 }
@@ -184,15 +185,19 @@ async function rewind(
   const later = entries.slice(entries.indexOf(entry) + 1).map((each) => each.message);
   const unseen = later.filter(({ id, role }) => role === 'user' && !seen.includes(id));
   if (unseen.length > 0) throw unseenConflict(unseen);
-  const options = { if_version, window: { for: 'ai-sdk', cache } } as const;
-  const { version, window } = isEdit
-    ? await chat.rewind(entry.seq - 1, [fromUi(message)], options)
-    : await chat.rewind(entry.seq, [], options);
+  const [seq, added] = isEdit ? [entry.seq - 1, [await fromUi(message)]] : [entry.seq, []];
+  const { version, window } = await withFormat(cache, (format) =>
+    chat.rewind(seq, added, { if_version, window: format }),
+  );
   const outdated = [entry.message, ...later].map(({ id }) => id);
   return { kind: 'rewound', anchor: isEdit ? message : entry.message, version, outdated, window };
 }
 
-async function saveResults(chat: Context, log: ChatLog, { message }: Request): Promise<Turn> {
+async function saveResults(
+  chat: Context,
+  log: ChatLog,
+  { message, tools }: Request,
+): Promise<Turn> {
   const entry = log.entries.at(-1);
   if (entry?.message.id !== message.id || entry.message.role !== 'assistant') {
     throw conflict(`The answer ${message.id} is not the last message of the chat.`);
@@ -202,7 +207,10 @@ async function saveResults(chat: Context, log: ChatLog, { message }: Request): P
     const answer = anchor.parts.length > message.parts.length ? anchor : undefined;
     return { kind: 'repeated', anchor, version: log.version, answer };
   }
-  const version = await replaceEntry(chat, log, { entry, message: anchor });
+  const version = await replaceEntry(chat, log, {
+    entry,
+    message: await fromUi(anchor, { tools }),
+  });
   return { kind: 'new', anchor, version };
 }
 
@@ -210,12 +218,12 @@ async function saveResults(chat: Context, log: ChatLog, { message }: Request): P
 async function replaceEntry(
   chat: Context,
   { stored, version: if_version }: ChatLog,
-  { entry, message }: { readonly entry: ChatEntry; readonly message: UIMessage },
+  { entry, message }: { readonly entry: ChatEntry; readonly message: NewMessage },
 ): Promise<number> {
   const { version } =
     !entry.isJoined && stored.some(({ id }) => id === message.id)
-      ? await chat.append([fromUi(message)], { if_version, upsert: true })
-      : await chat.rewind(entry.seq - 1, [fromUi(message)], { if_version });
+      ? await chat.append([message], { if_version, upsert: true })
+      : await chat.rewind(entry.seq - 1, [message], { if_version });
   return version;
 }
 

@@ -1,24 +1,22 @@
 /** Saves an answer directly behind its question, once, and only while that question is unchanged. */
-import type { UIMessage, UIMessageChunk } from 'ai';
+import type { ToolSet, UIMessage, UIMessageChunk } from 'ai';
 import type { Context } from '../../client/context.ts';
 import { saveRest, type Report } from '../oversize.ts';
 import type { Message, NewMessage } from '../../client/types.ts';
 import { indexOf, readLog, retryRaces } from './log.ts';
-import { fromUi, jsonOf, NO_WINDOW, WINDOW } from './messages.ts';
+import { fromUi, jsonOf, NO_WINDOW, WINDOW, type WindowName } from './messages.ts';
 import { toMessage } from './response.ts';
 
 /** All that another server needs to save an answer from its chunks. It is the draft's metadata. */
-export interface Placement {
+export interface Placement extends WindowName {
   /** Id of the question, or of the answer that is continued. */
   readonly anchor: string;
   /** Digest of the anchor's content. */
   readonly digest: string;
-  /** Version of the window that the model was sent. */
-  readonly version: number;
 }
 
-export async function placementOf(anchor: UIMessage, version: number): Promise<Placement> {
-  return { anchor: anchor.id, digest: await digestOf(anchor), version };
+export async function placementOf(anchor: UIMessage, window: WindowName): Promise<Placement> {
+  return { anchor: anchor.id, digest: await digestOf(anchor), ...window };
 }
 
 export async function digestOf({ id, role, parts }: UIMessage): Promise<string> {
@@ -29,9 +27,9 @@ export async function digestOf({ id, role, parts }: UIMessage): Promise<string> 
 /** The answer; null if the chat has no place for it any more. An answer without content is not stored. */
 export function saveAnswer(
   chat: Context,
-  { anchor, digest, version }: Placement,
+  { anchor, digest, version, ui_steps }: Placement,
   chunks: readonly UIMessageChunk[],
-  report?: Report,
+  { tools, report }: { readonly tools?: ToolSet | undefined; readonly report?: Report } = {},
 ): Promise<UIMessage | null> {
   return retryRaces(async () => {
     const log = await readLog(chat, [anchor]);
@@ -40,7 +38,11 @@ export function saveAnswer(
     if (entry === undefined || (await digestOf(entry.message)) !== digest) return null;
     const answer = await toMessage(chunks, entry.message);
     if (answer.parts.every(({ type }) => type === 'step-start')) return answer;
-    const [message, if_version] = [fromUi(answer, version), log.version];
+    const message = await fromUi(answer, {
+      tools,
+      window: { version, ...(ui_steps && { ui_steps }) },
+    });
+    const if_version = log.version;
     if (answer.id === anchor) {
       await saveRest([message], (own) => chat.append(own, { if_version, upsert: true }), report);
       return answer;

@@ -1,33 +1,96 @@
 /** Saves a whole list of messages, merged with the turns that other writers have added. */
-import type { UIMessage } from 'ai';
+import type { ToolSet, UIMessage } from 'ai';
 import type { Context } from '../../client/context.ts';
 import { saveRest } from '../oversize.ts';
 import type { NewMessage } from '../../client/types.ts';
 import { checkSeen, invalid, readLog, retryRaces, unseenConflict, type ChatLog } from './log.ts';
-import { fromUi, jsonOf, NO_WINDOW, withFailedCalls } from './messages.ts';
+import { fromUi, jsonOf, NO_WINDOW, UNSEEN, withFailedCalls } from './messages.ts';
 
 type List = readonly UIMessage[];
 
-export async function saveList(chat: Context, list: List, seen?: readonly string[]): Promise<void> {
+/** Begins the stand-in for an empty id, which `toUIMessageStream` gives without `generateMessageId`. */
+const NO_ID = '\0';
+
+export interface ListOptions {
+  readonly seen?: readonly string[] | undefined;
+  readonly tools?: ToolSet | undefined;
+}
+
+export async function saveList(
+  chat: Context,
+  messages: List,
+  { seen, tools }: ListOptions,
+): Promise<void> {
   checkSeen(seen);
-  if (byId(list).size < list.length) {
+  const given = messages.map((each, i) => (each.id ? each : { ...each, id: NO_ID + i }));
+  if (byId(given).size < given.length) {
     throw invalid('messages', 'Two messages have the same id. Give each its own.');
   }
-  let guessed: List | undefined;
+  let [removable, guessed]: [typeof seen, List] = [seen, []];
   await retryRaces(async () => {
     const log = await readLog(chat);
-    const stored = log.entries.map(({ message }) => message);
+    const { list, stored } = identify(
+      given,
+      log.entries.map(({ message }) => message),
+    );
     // Decided once: messages that arrive during the save are never removed.
-    const removable = seen ?? (guessed ??= removedBy(list, stored)).map(({ id }) => id);
-    await write(chat, log, { list, merged: merge(list, stored, new Set(removable)) });
+    removable ??= leftOutBy(list, stored, log) ?? idsOf((guessed = removedBy(list, stored)));
+    await write(chat, log, { list, merged: merge(list, stored, new Set(removable)), tools });
   });
   // An edit of an earlier turn and a stale tab send the same list, so neither can be refused.
-  const questions = guessed?.filter(isQuestion).map(({ id }) => id) ?? [];
+  const questions = idsOf(guessed.filter(isQuestion));
   if (questions.length === 0) return;
   console.warn(
     `fastpaca: saveChat removed the questions ${JSON.stringify(questions)} from ${JSON.stringify(chat.id)}. ` +
       'They stay in the log (include=all). Pass "seen" to keep the turns of other tabs.',
   );
+}
+
+/**
+ * Gives a message without an id that of its counterpart: the one of the same role behind the same
+ * message. A page names an answer itself if the server does not.
+ */
+function identify(given: List, log: List): { readonly list: List; readonly stored: List } {
+  const [list, stored] = [[...given], [...log]];
+  const ids = new Set(idsOf(given));
+  const places = new Map(log.map(({ id }, i) => [id, i]));
+  const isUnnamed = ({ id }: UIMessage): boolean => id.startsWith(NO_ID) || /^seq-\d+$/.test(id);
+  let next = 0;
+  for (const [i, message] of given.entries()) {
+    const at = places.get(message.id) ?? next;
+    const old = log[at];
+    next = at + 1;
+    if (old?.id === message.id) continue;
+    // Another answer that ends the list before the chat's end is a regeneration.
+    const mayDiffer = message.role === 'assistant' && (next === log.length || i < list.length - 1);
+    if (old?.role !== message.role || ids.has(old.id)) next = log.length;
+    else if (isUnnamed(message) && isSame(old, message)) list[i] = { ...message, id: old.id };
+    else if (isUnnamed(old) && (mayDiffer || isSame(old, message)))
+      stored[at] = { ...old, id: message.id };
+    else next = log.length;
+  }
+  return { list, stored };
+}
+
+/**
+ * Ids of the stored messages that an up-to-date list leaves out; null if it lacks the newest one.
+ * A tab that wrote the newest message still lacks those that it had not seen then.
+ */
+function leftOutBy(list: List, stored: List, log: ChatLog): string[] | null {
+  const given = byId(list);
+  if (!given.has(stored.at(-1)?.id ?? '')) return null;
+  const unseen = new Set(unseenByNewest(log));
+  let isUnseen = false;
+  return stored.flatMap(({ id, role }) => {
+    // The answer to such a question may have come later, or under another id.
+    isUnseen = unseen.has(id) || (isUnseen && role === 'assistant');
+    return given.has(id) || isUnseen ? [] : [id];
+  });
+}
+
+function unseenByNewest({ stored }: ChatLog): string[] {
+  const ids = stored.at(-1)?.metadata[UNSEEN];
+  return Array.isArray(ids) ? ids : [];
 }
 
 /** Stored messages that the list takes back, judged by its shape. Throws if that is in doubt. */
@@ -76,9 +139,10 @@ function merge(list: List, stored: List, removable: ReadonlySet<string>): List {
 
 async function write(
   chat: Context,
-  { entries, version }: ChatLog,
-  { list, merged }: { readonly list: List; readonly merged: List },
+  log: ChatLog,
+  { list, merged, tools }: { readonly list: List; readonly merged: List } & ListOptions,
 ): Promise<void> {
+  const { entries, version } = log;
   // A message that stands for several is replaced with all that follow.
   const differs = entries.findIndex(
     ({ message, isJoined }, i) =>
@@ -86,16 +150,28 @@ async function write(
   );
   const kept = differs === -1 ? entries.length : differs;
   const known = byId(entries.map(({ message }) => message));
-  // The model that wrote these did not see the messages that now come before them.
-  const rest = merged.slice(kept).map((message, i): NewMessage => {
-    const isMoved = known.has(message.id) || message.id !== list[kept + i]?.id;
-    return fromUi(message, isMoved ? NO_WINDOW : undefined);
-  });
+  const given = byId(list);
+  const last = merged.at(-1);
+  const unseen = given.has(last?.id ?? '')
+    ? idsOf(merged).filter((id) => !given.has(id))
+    : [...unseenByNewest(log), ...idsOf(list).filter((id) => !known.has(id))];
+  const toStored = (message: UIMessage, isMoved: boolean): Promise<NewMessage> =>
+    fromUi(message.id.startsWith(NO_ID) ? { ...message, id: '' } : message, {
+      tools,
+      // The model that wrote it did not see the messages that now come before it.
+      window: isMoved ? { version: NO_WINDOW } : undefined,
+      unseen: message === last ? unseen.filter((id) => !id.startsWith(NO_ID)) : [],
+    });
+  const rest = await Promise.all(
+    merged
+      .slice(kept)
+      .map((each, i) => toStored(each, known.has(each.id) || each.id !== list[kept + i]?.id)),
+  );
   let if_version = version;
   for (const [i, { seq, message: old }] of entries.slice(0, kept).entries()) {
     const message = merged[i];
     if (message === undefined || message === old) continue;
-    const edited = fromUi(message);
+    const edited = await toStored(message, false);
     const replace = ([by = edited]: readonly NewMessage[]) => chat.replace(seq, by, { if_version });
     if_version = (await saveRest([edited], replace)).version;
   }
@@ -118,6 +194,10 @@ function isSame(stored: UIMessage | undefined, given: UIMessage): boolean {
 
 function isQuestion({ role }: UIMessage): boolean {
   return role === 'user';
+}
+
+function idsOf(list: List): string[] {
+  return list.map(({ id }) => id);
 }
 
 function byId(list: List): ReadonlyMap<string, UIMessage> {

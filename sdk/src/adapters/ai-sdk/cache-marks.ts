@@ -1,0 +1,106 @@
+/**
+ * Marks for the prompt cache of the model that answers. The store cannot set them here: it knows
+ * neither that model, nor the instructions, nor the messages that the AI SDK makes of a step.
+ */
+import type { ModelMessage, SystemModelMessage } from 'ai';
+
+type Options = NonNullable<ModelMessage['providerOptions']>;
+type Marked = { readonly providerOptions?: Options | undefined };
+
+/** With that of the instructions, three of the four marks that providers take. */
+const REQUEST_ENDS = 2;
+
+export interface Prompt {
+  readonly instructions: SystemModelMessage[];
+  readonly messages: ModelMessage[];
+  readonly providerOptions?: Options;
+}
+
+export interface Cache {
+  /** Provider and id, in lower case. */
+  readonly model: string;
+  readonly ttl: '5m' | '1h';
+  /** OpenAI's `prompt_cache_key`. */
+  readonly key: string | undefined;
+}
+
+/** Options of the caller have priority. */
+export function withMarks(prompt: Prompt, cache: Cache): Prompt {
+  const marks = marksFor(cache);
+  const instructions = prompt.instructions.map((each, i, all) =>
+    i === all.length - 1 ? withOptions(each, { ...marks.ends, ...marks.instructions }) : each,
+  );
+  const ends = requestEnds(prompt.messages, 'bedrock' in marks.ends);
+  const messages = prompt.messages
+    .map(withoutMarks)
+    .map((each, i) => (ends.includes(i) ? withOptions(each, marks.ends) : each));
+  return withOptions({ ...prompt, instructions, messages }, marks.call);
+}
+
+function marksFor({ model, ttl, key }: Cache): Record<'instructions' | 'ends' | 'call', Options> {
+  const lifetime = ttl === '5m' ? {} : { ttl };
+  // OpenRouter and the providers for Claude at other clouds read these too.
+  const ends: Options = { anthropic: { cacheControl: { type: 'ephemeral', ...lifetime } } };
+  const instructions: Options = {};
+  const call: Options = {};
+  // Bedrock refuses marks for other models. Nova takes neither a lifetime nor one behind a result.
+  if (/bedrock\/.*claude/.test(model))
+    ends['bedrock'] = { cachePoint: { type: 'default', ...lifetime } };
+  if (/bedrock\/.*nova/.test(model)) instructions['bedrock'] = { cachePoint: { type: 'default' } };
+  if (/^(gateway\/)?alibaba/.test(model)) ends['alibaba'] = { cacheControl: { type: 'ephemeral' } };
+  // Compatible servers refuse these fields, and models before GPT-5.6 a breakpoint.
+  const gpt = /^(?:gateway\/)?(openai|azure)\b.*\/gpt-(\d)(?:\.(\d+))?/.exec(model);
+  if (gpt !== null) {
+    const [, name = '', major, minor = 0] = gpt;
+    const owner = model.startsWith('azure.chat') ? 'openai' : name;
+    if (key !== undefined) call[owner] = { promptCacheKey: key };
+    if (Number(major) > 5 || (Number(major) === 5 && Number(minor) >= 6))
+      instructions[owner] = { promptCacheBreakpoint: { mode: 'explicit' } };
+  }
+  return { instructions, ends, call };
+}
+
+/** Indices of the last messages of this request and of the one before. */
+function requestEnds(messages: readonly ModelMessage[], isBedrock: boolean): number[] {
+  const ends = messages.flatMap(({ role, content }, i) => {
+    if (role === 'assistant' || (messages[i + 1]?.role ?? 'assistant') !== 'assistant') return [];
+    const last = typeof content === 'string' ? undefined : content.at(-1);
+    // Bedrock refuses a cache point directly behind some documents.
+    if (isBedrock && last?.type === 'file' && !last.mediaType.startsWith('image')) return [];
+    // The results of calls that Claude's code made are not in the prompt.
+    const caller = (last as Marked | undefined)?.providerOptions?.['anthropic']?.['caller'];
+    return typeof caller === 'object' && caller !== null && 'toolId' in caller ? [] : [i];
+  });
+  return ends.slice(-REQUEST_ENDS);
+}
+
+function withOptions<T extends Marked>(holder: T, added: Options): T {
+  if (Object.keys(added).length === 0) return holder;
+  const providerOptions = { ...holder.providerOptions };
+  for (const [name, options] of Object.entries(added)) {
+    // @ai-sdk/openai reads the options of `azure`, or else those of `openai`.
+    const owner = name === 'azure' && !providerOptions[name] && providerOptions['openai'];
+    const to = owner ? 'openai' : name;
+    providerOptions[to] = { ...options, ...providerOptions[to] };
+  }
+  return { ...holder, providerOptions };
+}
+
+/** The SDK sends only the first four marks, so those of the window would displace these. */
+function withoutMarks(message: ModelMessage): ModelMessage {
+  if (typeof message.content === 'string') return message;
+  return { ...message, content: message.content.map(withoutMark) } as ModelMessage;
+}
+
+function withoutMark(holder: object): object {
+  const { providerOptions, output } = holder as Marked & {
+    output?: { type: string; value: object[] };
+  };
+  const { cacheControl: _, cache_control: __, ...anthropic } = providerOptions?.['anthropic'] ?? {};
+  const items = output?.type === 'content' && { value: output.value.map(withoutMark) };
+  return {
+    ...holder,
+    ...(providerOptions?.['anthropic'] && { providerOptions: { ...providerOptions, anthropic } }),
+    ...(output && { output: { ...withoutMark(output), ...items } }),
+  };
+}

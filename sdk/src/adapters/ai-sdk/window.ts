@@ -1,0 +1,191 @@
+/** Reads the window of an answer, and makes the messages of it that the AI SDK's own route sends. */
+import type { LanguageModel, ModelMessage, ToolResultPart, ToolSet, UIMessage } from 'ai';
+import type { Context } from '../../client/context.ts';
+import { FastpacaError, hasCode } from '../../client/errors.ts';
+import { withOptional } from '../../client/older-nodes.ts';
+import type { ProviderWindow, WindowOptions } from '../../client/types.ts';
+import { collect } from '../history.ts';
+import { callsOf } from './messages.ts';
+import { isResult, modelOutputOf, storedOutput, toolNameOf } from './model-outputs.ts';
+import type { ModelOutput, ResultPart } from './model-outputs.ts';
+
+/** OpenAI keeps the items that a request refers to for 30 days. */
+const ITEMS_KEPT_MS = 29 * 86_400_000;
+/** The store's notes in place of a result, and of its middle. */
+const MASK = '[This older tool result is no longer shown.]';
+const GAP = /\n\[… (?:about )?\d+ characters not shown …\]\n/;
+
+interface Format extends Pick<WindowOptions, 'cache'> {
+  readonly for: 'ai-sdk';
+  readonly ui_steps?: true;
+}
+
+/** A step of a stored answer, in a window with `ui_steps`. */
+interface Step extends UIMessage {
+  readonly inserted_at: string;
+}
+
+/** Provider and id of a model, such as `anthropic.messages/claude-sonnet-4-5`. */
+export function nameOf(model: LanguageModel): string {
+  return (typeof model === 'string' ? model : `${model.provider}/${model.modelId}`).toLowerCase();
+}
+
+/** Calls `send` with the options of the window, and again without those that an older node refuses. */
+export async function withFormat<T>(
+  cache: Format['cache'],
+  send: (format: Format) => Promise<T>,
+): Promise<T> {
+  try {
+    return await send({ for: 'ai-sdk', cache, ui_steps: true });
+  } catch (error) {
+    if (!(error instanceof FastpacaError) || !error.path?.endsWith('ui_steps')) throw error;
+    return send({ for: 'ai-sdk', cache });
+  }
+}
+
+/** The window of `version`. `turn.window`: what the write returned. */
+export async function readWindow(
+  chat: Context,
+  turn: { readonly version: number; readonly window?: ProviderWindow },
+  { cache, model }: Pick<Format, 'cache'> & { readonly model: LanguageModel },
+): Promise<ProviderWindow> {
+  const read = async (format: Format, given?: ProviderWindow): Promise<ProviderWindow> => {
+    const window = given ?? (await chat.window(format));
+    // Another tab's question may have come since.
+    return window['version'] === turn.version ? window : lastWindowAt(chat, turn.version, format);
+  };
+  const window = await withFormat(cache, (format) => read(format, turn.window));
+  const fits = window.messages.every((each) => !isStep(each) || isValidFor(nameOf(model), each));
+  return fits ? window : read({ for: 'ai-sdk', cache });
+}
+
+/** The window as a read got it just before the next version, whose settings it therefore has. */
+async function lastWindowAt(
+  chat: Context,
+  version: number,
+  format: Format,
+): Promise<ProviderWindow> {
+  const next = await chat
+    .window({ at_version: version + 1, budget_tokens: 1, attachments: 'links' })
+    // A version with an erased message cannot be read.
+    .catch((error: unknown) => (hasCode(error, 'invalid_request') ? null : Promise.reject(error)));
+  return withOptional({ config_revision: next?.config_revision }, (revision) =>
+    chat.window({ ...format, at_version: version, ...revision }),
+  );
+}
+
+function isStep(message: object): message is Step {
+  return 'parts' in message;
+}
+
+/** False if the step has tools that another provider ran, or refers to items that have expired. */
+function isValidFor(model: string, step: Step): boolean {
+  const writers = step.parts.flatMap((part) =>
+    Object.entries(part).flatMap(([name, value]) =>
+      name.endsWith('roviderMetadata') ? Object.keys(value ?? {}) : [],
+    ),
+  );
+  const isOfOpenAi = writers.includes('openai') || writers.includes('azure');
+  const isResponses = /\.responses\/|^(gateway\/)?(openai|azure)\//.test(model);
+  const hosted = callsOf(step).filter(({ providerExecuted }) => providerExecuted === true);
+  const isOld = Date.now() - Date.parse(step.inserted_at) > ITEMS_KEPT_MS;
+  if (isResponses && isOld && (isOfOpenAi || hosted.length > 0)) return false;
+  return hosted.every(({ toolCallId }) => {
+    if (/^(srv|mcp)toolu_/.test(toolCallId)) return /anthropic|claude/.test(model);
+    if (isOfOpenAi || writers.length === 0) return isResponses;
+    return writers.some((name) => model.replace(/\W/g, '').includes(name.toLowerCase()));
+  });
+}
+
+export async function messagesOf(
+  chat: Context,
+  window: ProviderWindow,
+  tools: ToolSet = {},
+): Promise<ModelMessage[]> {
+  const { convertToModelMessages } = await import('ai');
+  // A stored output may be converted already, or shortened.
+  const bare = Object.entries(tools).map(([name, { inputSchema }]) => [name, { inputSchema }]);
+  const options = { tools: Object.fromEntries(bare) };
+  const messages: ModelMessage[] = [];
+  const converted = new Set<ToolResultPart>();
+  for (const message of window.messages) {
+    if (!isStep(message)) {
+      messages.push(message);
+      continue;
+    }
+    const step = await convertToModelMessages([message], options);
+    const parts = message.parts.filter(isResult);
+    for (const result of resultsIn(step)) {
+      const part = parts.find(({ toolCallId }) => toolCallId === result.toolCallId);
+      if (part?.isModelOutput !== true) continue;
+      result.output = storedOutput(part.output);
+      converted.add(result);
+    }
+    messages.push(...step);
+  }
+  const open = resultsIn(messages).filter(
+    (result) =>
+      !converted.has(result) &&
+      tools[result.toolName]?.toModelOutput !== undefined &&
+      ['text', 'json'].includes(result.output.type),
+  );
+  if (open.length > 0) await convertFromLog(chat, { messages, open, tools });
+  return messages;
+}
+
+function partsIn(messages: readonly ModelMessage[]) {
+  return messages.flatMap(({ content }) => (typeof content === 'string' ? [] : [...content]));
+}
+
+function resultsIn(messages: readonly ModelMessage[]): ToolResultPart[] {
+  return partsIn(messages).filter((part) => part.type === 'tool-result');
+}
+
+/**
+ * Converts results that were saved without their tools. The window may lack files or the middle of
+ * an output, so `toModelOutput` gets that of the log.
+ */
+async function convertFromLog(
+  chat: Context,
+  work: { messages: readonly ModelMessage[]; open: readonly ToolResultPart[]; tools: ToolSet },
+): Promise<void> {
+  const { messages, open, tools } = work;
+  const calls = partsIn(messages).filter((part) => part.type === 'tool-call');
+  const inputs = new Map(calls.map(({ toolCallId, input }) => [toolCallId, input]));
+  const read = async (log: Promise<readonly { readonly parts: readonly object[] }[]>) => {
+    const stored = new Map<string, ResultPart>();
+    for (const part of (await log).flatMap(({ parts }) => parts.filter(isResult))) {
+      stored.set(JSON.stringify([toolNameOf(part), part.input, part.toolCallId]), part);
+      // The window gives a call another id if a provider would refuse its own.
+      stored.set(JSON.stringify([toolNameOf(part), part.input]), part);
+    }
+    return open.map(({ toolName, toolCallId }) => {
+      const call = [toolName, inputs.get(toolCallId)];
+      return stored.get(JSON.stringify([...call, toolCallId])) ?? stored.get(JSON.stringify(call));
+    });
+  };
+  let parts = await read(chat.getTail({ limit: messages.length }));
+  if (parts.includes(undefined)) parts = await read(collect(chat.messages()));
+  for (const [i, result] of open.entries()) {
+    // Results in other layouts are what the model saw.
+    const part = parts[i];
+    if (part !== undefined) result.output = await shownOutput(result.output, part, tools);
+  }
+}
+
+async function shownOutput(shown: ModelOutput, part: ResultPart, tools: ToolSet) {
+  if (part.isModelOutput === true) {
+    // An older node takes a stored model output for data.
+    const isData = 'value' in shown && JSON.stringify(shown.value) === JSON.stringify(part.output);
+    return isData ? storedOutput(part.output) : shown;
+  }
+  const text = shown.type === 'text' && shown.value !== part.output ? shown.value : '';
+  if (text === MASK) return shown;
+  const output = (await modelOutputOf(part, tools)) ?? shown;
+  if (!GAP.test(text) || (output.type !== 'text' && output.type !== 'json')) return output;
+  const whole = output.type === 'text' ? output.value : JSON.stringify(output.value);
+  if (whole.length <= text.length) return output;
+  const head = whole.slice(0, text.length).replace(/[\ud800-\udbff]$/, '');
+  const value = `${head}\n[… ${whole.length - head.length} characters not shown …]\n`;
+  return { type: 'text', value } as const;
+}
