@@ -4,7 +4,7 @@ import subprocess
 import unittest
 import uuid
 
-from agents import Agent, OpenAIResponsesModel, RunConfig, Runner, RunState, function_tool
+from agents import Agent, OpenAIResponsesModel, RunConfig, Runner, function_tool
 from agents.memory import OpenAIResponsesCompactionSession, SessionSettings
 from openai import AsyncOpenAI
 
@@ -42,7 +42,7 @@ class WindowTest(unittest.IsolatedAsyncioTestCase):
     async def ask(self, question):
         """Returns the last input of the model."""
         config = RunConfig(tracing_disabled=True)
-        self.result = await Runner.run(self.agent, question, session=self.session, run_config=config)
+        await Runner.run(self.agent, question, session=self.session, run_config=config)
         return (await self.openai.get("/inputs", cast_to=object))[-1]
 
     async def test_it_keeps_the_budget_reasoning_and_ids(self) -> None:
@@ -68,23 +68,19 @@ class WindowTest(unittest.IsolatedAsyncioTestCase):
         self.assertIn("characters not shown", values(await self.ask("Thanks"), "output")[0])
         self.assertEqual(values(await self.session.get_items(100), "output"), [whole])
 
-    async def test_an_approved_call_has_one_output(self) -> None:
-        await self.ask("Hi")
-        await self.ask("Call pay weather")
-        state = await RunState.from_string(self.agent, self.result.to_state().to_string())
-        state.approve(state.get_interruptions()[0])
-        await self.ask(state)
-        self.assertEqual(values(await self.ask("Thanks"), "output"), ["pay done", "weather done"])
-
-    async def test_an_interrupted_call_that_the_next_input_answers_has_one_output(self) -> None:
+    async def test_a_waiting_call_outlasts_the_window(self) -> None:
+        await self.chat.update(budget=100)
         await self.ask("Call pay")
+        for _ in range(3):
+            self.assertNotIn("pay1", values(await self.ask("word " * 50), "call_id"))
+        self.assertNotIn("pay1", str(await self.chat.window()))
         sent = await self.ask([{"type": "function_call_output", "call_id": "pay1", "output": "cash"}])
-        self.assertEqual(values(sent, "output"), ["cash"])
+        self.assertEqual(values(sent[-2:], "type"), ["function_call", "function_call_output"])
 
     async def test_it_goes_on_after_an_approval_that_is_never_given(self) -> None:
         await self.ask("Call pay weather")
         self.assertEqual(values(await self.ask("Never mind"), "output"), ["weather done"])
-        self.assertEqual(len(values(await self.ask("Thanks"), "output")), 2)
+        self.assertEqual(values(await self.ask("Thanks"), "output"), ["weather done"])
 
     async def test_it_sends_a_compaction(self) -> None:
         await self.ask("Hi")

@@ -8,6 +8,8 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Literal, cast
 
 from ._adapter import async_context
+from ._adapters.agents_calls import reopened, with_valid_ids
+from ._adapters.agents_usage import RunBill, bill_of
 from ._blocking import Client, Context
 from ._client import AsyncClient
 from ._context import AsyncContext
@@ -17,12 +19,12 @@ from ._oversize import save_rest
 from ._types import Message, NewMessage
 
 if TYPE_CHECKING:
-    from agents import TResponseInputItem
+    from agents import RunContextWrapper, TResponseInputItem
     from agents.memory import SessionSettings
 
 TAIL_MAX = 1000
-UNANSWERED = "No result was recorded for this call."
-"""Output that the window gives a call without a result."""
+LOOK_BACK = 200
+"""Items before the window among which calls without a result stay."""
 DEFAULTS = {
     "token_budget": 8000,
     "policy": {"strategy": "last_n", "config": {"limit": 400, "target_ratio": 0.5, "pin": True}},
@@ -40,6 +42,8 @@ class FastpacaSession:
 
     ``history``: a run sends the model ``"all"`` items, or the ``"window"`` that fits the token budget. The default is
     the window if the context was given a budget or a policy, or was compacted.
+
+    With ``report_usage``, each model call of a run is added to the costs of the context.
     """
 
     def __init__(
@@ -51,6 +55,7 @@ class FastpacaSession:
         context: Context | AsyncContext | None = None,
         settings: Mapping[str, Any] | None = None,
         history: Literal["all", "window"] | None = None,
+        report_usage: bool = True,
     ) -> None:
         source = context or session_id
         if source is None or (context is not None and session_id is not None):
@@ -62,11 +67,16 @@ class FastpacaSession:
         if history == "window" and session_settings is not None and session_settings.limit is not None:
             raise ValueError(f"limit={session_settings.limit} would replace the window. Set a token budget instead.")
         self._history = history
+        self._reports_usage = report_usage
         self._context = async_context(source, client, settings)
         self.session_id = self._context.id
         self.session_settings = session_settings
 
-    async def get_items(self, limit: int | None = None) -> list[TResponseInputItem]:
+    async def get_items(
+        self, limit: int | None = None, *, wrapper: RunContextWrapper[Any] | None = None
+    ) -> list[TResponseInputItem]:
+        """The runner passes ``wrapper`` only if all four methods take it."""
+        self._bill(wrapper)
         limit = self._limit(limit)
         with ignore_missing():
             # The runner checks its own writes with a limit, and must then get the log.
@@ -75,11 +85,17 @@ class FastpacaSession:
             return (await self._items_of(await self._newest(limit)))[-(limit or 0) :]
         return []
 
-    async def add_items(self, items: list[TResponseInputItem]) -> None:
+    async def add_items(
+        self, items: list[TResponseInputItem], *, wrapper: RunContextWrapper[Any] | None = None
+    ) -> None:
+        bill = self._bill(wrapper)
         if items:
-            await save_rest([_from_item(cast("dict[str, Any]", item)) for item in items], self._context.append)
+            messages = [_from_item(cast("dict[str, Any]", item)) for item in items]
+            written = await save_rest(messages, self._context.append)
+            if bill is not None:
+                await bill.settle(written["version"])
 
-    async def pop_item(self) -> TResponseInputItem | None:
+    async def pop_item(self, *, wrapper: RunContextWrapper[Any] | None = None) -> TResponseInputItem | None:
         while messages := await self._newest():
             items = await self._items_of(messages)
             try:
@@ -92,7 +108,7 @@ class FastpacaSession:
                     raise
         return None
 
-    async def clear_session(self) -> None:
+    async def clear_session(self, *, wrapper: RunContextWrapper[Any] | None = None) -> None:
         if await self._newest():
             await self._context.rewind(0)
 
@@ -131,6 +147,9 @@ class FastpacaSession:
             f"Session {session_id} changed during its compaction. Compact it again.", code="conflict", status=409
         )
 
+    def _bill(self, wrapper: RunContextWrapper[Any] | None) -> RunBill | None:
+        return bill_of(self._context, wrapper) if self._reports_usage else None
+
     def _limit(self, limit: int | None) -> int | None:
         return self.session_settings.limit if limit is None and self.session_settings is not None else limit
 
@@ -149,9 +168,20 @@ class FastpacaSession:
         return any(segment["type"] == "summary" for segment in window["segments"])
 
     async def _window(self) -> list[TResponseInputItem]:
+        """A window with all of the session's own items, and no others, is read as stored. Any other needs the
+        server's repairs."""
+        explanation = await self._context._get("/context", {"explain": True, "fold": True})
+        if _is_whole(explanation):
+            log = await self._newest(None)
+            if all(map(_is_own, log)):
+                return cast("list[TResponseInputItem]", with_valid_ids([_to_item(message) for message in log]))
+        else:
+            limit = min(len(explanation["messages"]) + LOOK_BACK, TAIL_MAX)
+            log = await self._context.get_tail(limit=limit, attachments="links")
         window = await self._context.window(for_="openai-responses")
         system = [{"role": "system", "content": window["instructions"]}] if "instructions" in window else []
-        return cast("list[TResponseInputItem]", [*system, *_reopen_calls(window["input"])])
+        own = [_to_item(message) for message in log if _is_own(message)]
+        return cast("list[TResponseInputItem]", [*system, *with_valid_ids(reopened(window["input"], own))])
 
     async def _items_of(self, messages: list[Message]) -> list[TResponseInputItem]:
         """The server converts messages of other frameworks."""
@@ -185,20 +215,13 @@ def _session_settings(fields: Mapping[str, Any]) -> SessionSettings:
     return SessionSettings(**fields)
 
 
-def _reopen_calls(items: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """The next input may answer the calls of an interrupted run, so the outputs that the window made for them are
-    removed. Otherwise the runner drops these calls with their reasoning, without which OpenAI refuses the ids of
-    parallel calls."""
-    end = len(items)
-    while end > 0 and items[end - 1]["type"].endswith("_output"):
-        end -= 1
-    outputs = [item for item in items[end:] if item.get("output") != UNANSWERED]
-    if end + len(outputs) < len(items):
-        answered = {item.get("call_id") for item in outputs}
-        for item in items:
-            if item["type"] == "function_call" and item["call_id"] in answered:
-                item.pop("id", None)
-    return items[:end] + outputs
+def _is_whole(explanation: Mapping[str, Any]) -> bool:
+    """Whether the window leaves nothing out."""
+    return (
+        explanation["arithmetic"]["replacement"]["messages"] == 0
+        and not explanation.get("left_out")
+        and all(entry["state"] == "in" and "parts_shrunk" not in entry for entry in explanation["messages"])
+    )
 
 
 def _from_item(item: dict[str, Any]) -> NewMessage:
