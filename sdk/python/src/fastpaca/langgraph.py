@@ -6,6 +6,8 @@ A thread is one context. Its messages have ids, so that each is found by one rea
 checkpoint of a namespace, and is replaced in the same step in which that is appended; - writes of a task. Those of
 one checkpoint have no common id. They are near each other in the log: the first is found by its id, the others
 follow within ``REGION`` messages. A write further away begins another region, with the next id.
+
+Messages with the role ``call`` are receipts of reported model calls.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ import itertools
 import json
 import math
 import random
+import re
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -34,6 +37,7 @@ from langgraph.checkpoint.base import (
 )
 from langgraph.checkpoint.serde.base import SerializerProtocol
 
+from ._adapters.langgraph_usage import ThreadBill
 from ._blocking import Client, client_over
 from ._client import AsyncClient
 from ._context import AsyncContext
@@ -52,6 +56,8 @@ BODY_BYTES_MAX = 24 * 1024 * 1024
 PAGE = 100
 PASSED_MAX = 5 * PAGE
 """Messages that a listing keeps."""
+TASK_PATH = re.compile(r"__pregel_pu(ll|sh)")
+"""In the paths of nodes and tasks. Other writes are input or the application's updates."""
 # Messages of the window stay on the nodes. Others may be only in the archive, which is slower and can be down.
 SETTINGS: Mapping[str, Any] = {"policy": {"strategy": "manual"}}
 
@@ -59,7 +65,7 @@ SETTINGS: Mapping[str, Any] = {"policy": {"strategy": "manual"}}
 class FastpacaSaver(BaseCheckpointSaver[str]):
     """Works with ``invoke`` and ``ainvoke``. Without ``client``: that of ``FASTPACA_URL``. Contexts are named
     ``prefix`` + thread id, and created with ``settings``: those of ``client.context``, or a function of the thread id
-    that returns them."""
+    that returns them. With ``report_usage``, each answer of a model is added to the costs of its thread."""
 
     def __init__(
         self,
@@ -68,6 +74,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         prefix: str = "langgraph:",
         serde: SerializerProtocol | None = None,
         settings: Mapping[str, Any] | Callable[[str], Mapping[str, Any]] | None = None,
+        report_usage: bool = True,
     ) -> None:
         super().__init__(serde=serde)
         self._prefix = prefix
@@ -75,6 +82,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         self._blocking = client_over(BlockingNet(), client)
         self._asyncio = client_over(AsyncioNet(), client)
         self._regions: dict[str, tuple[int, int]] = {}
+        self._bill = ThreadBill(is_on=report_usage)
 
     def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
         return run(self._get(self._blocking, config))
@@ -171,17 +179,17 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         return f"{number + 1:032}.{random.random():016}"
 
     def _context(self, client: AsyncClient, thread_id: str) -> AsyncContext:
-        return client.context(self._prefix + thread_id)
+        return client.context(f"{self._prefix}{thread_id}")
 
     def _context_to_write(self, client: AsyncClient, thread_id: str) -> AsyncContext:
-        return client.context(self._prefix + thread_id, **self._settings_of(thread_id))
+        return client.context(f"{self._prefix}{thread_id}", **self._settings_of(thread_id))
 
     def _settings_of(self, thread_id: str) -> Mapping[str, Any]:
         return {**SETTINGS, **(self._settings(thread_id) if callable(self._settings) else self._settings)}
 
     async def _copy(self, client: AsyncClient, source: str, target: str) -> None:
         metadata = self._settings_of(target).get("metadata")
-        await self._context(client, source).fork(self._prefix + target, metadata=metadata)
+        await self._context(client, source).fork(f"{self._prefix}{target}", metadata=metadata)
 
     async def _prune(self, client: AsyncClient, thread_ids: Sequence[str], strategy: str) -> None:
         if strategy not in ("keep_latest", "delete"):
@@ -243,7 +251,12 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
     ) -> RunnableConfig:
         place = config["configurable"]
         namespace, checkpoint_id = place.get("checkpoint_ns", ""), checkpoint["id"]
-        values = checkpoint["channel_values"]
+        context = self._context_to_write(client, place["thread_id"])
+        values = dict(checkpoint["channel_values"])
+        answers = self._bill.take(context.id, [values.get(channel) for channel in new_versions])
+        for channel in new_versions:
+            if type(values.get(channel)).__name__ == "_TranscriptWrite":
+                values[channel] = await self._transcript(_Log(context), config, channel, values[channel])
         apart = [channel for channel, value in values.items() if not _is_small(value)]
         small = {channel: value for channel, value in values.items() if channel not in apart}
         facts = {
@@ -261,15 +274,30 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
             for channel in apart
             if channel in new_versions
         ]
-        context = self._context_to_write(client, place["thread_id"])
         if sum(len(message["parts"][0]["data"]) for message in messages) > BODY_BYTES_MAX:
             for message in messages:
                 await context.append([message], upsert=True)
             messages = []
         messages.append(_message("checkpoint", content, _id(namespace, checkpoint_id), facts))
         messages.append(_message("latest", [], _id(namespace), {"checkpoint": checkpoint_id}))
-        await context.append(messages, upsert=True)
+        written = await context.append(messages, upsert=True)
+        # The input of a subgraph may have an answer that its node has just got.
+        if metadata.get("source") == "loop" or (metadata.get("source") == "input" and namespace):
+            await self._bill.report(context, answers, written["version"])
         return _config(place["thread_id"], namespace, checkpoint_id)
+
+    async def _transcript(self, log: _Log, parent: RunnableConfig, channel: str, write: Any) -> Sequence[Any]:
+        """The whole list of a ``TranscriptChannel``, which writes only new messages until it has loaded a list."""
+        added = [entry.value for entry in write.entries]
+        if write.base == 0:
+            return added
+        namespace, parent_id = parent["configurable"].get("checkpoint_ns", ""), get_checkpoint_id(parent)
+        message = await log.find(_id(namespace, parent_id))
+        versions = self._unpack(message["parts"][0])["channel_versions"] if message else {}
+        stored = await log.find(_id(namespace, channel, versions.get(channel)))
+        if stored is None:
+            raise ValueError(f"Channel {channel} continues checkpoint {parent_id}, which is not stored. Run again.")
+        return [*self._unpack(stored["parts"][0])[: write.base], *added]
 
     async def _put_writes(
         self,
@@ -284,27 +312,39 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         place = config["configurable"]
         checkpoint = [place.get("checkpoint_ns", ""), place["checkpoint_id"]]
         context = self._context_to_write(client, place["thread_id"])
+        answers = self._bill.take(context.id, writes)
         parts = [
             {**self._pack(value), "channel": channel, "index": WRITES_IDX_MAP.get(channel, index)}
             for index, (channel, value) in enumerate(writes)
         ]
         facts = {"checkpoint": checkpoint, "task": task_id, "path": task_path}
-        name = _id(place["thread_id"], *checkpoint)
+        version = await self._append_writes(context, parts, facts)
+        if TASK_PATH.search(task_path) and (checkpoint[0] or not task_path.endswith(", __start__")):
+            await self._bill.report(context, answers, version)
+
+    async def _append_writes(
+        self, context: AsyncContext, parts: Sequence[Mapping[str, Any]], facts: Mapping[str, Any]
+    ) -> int:
+        """Returns the version of the context."""
+        checkpoint = facts["checkpoint"]
+        name = _id(context.id, *checkpoint)
         region, first = self._regions.get(name, (-1, -REGION))
         while True:
-            if region >= 0 and (await context.append(_message("writes", parts, None, facts)))["seq"] < first + REGION:
-                return
+            if region >= 0:
+                written = await context.append(_message("writes", parts, None, facts))
+                if written["seq"] < first + REGION:
+                    return written["version"]
             region += 1
             try:
-                first = (await context.append(_message("writes", parts, _id(*checkpoint, region), facts)))["seq"]
+                written = await context.append(_message("writes", parts, _id(*checkpoint, region), facts))
             except FastpacaError as error:
                 if error.code != "message_exists":
                     raise
                 first = error.details["seq"]
                 self._remember(name, region, first)
                 continue
-            self._remember(name, region, first)
-            return
+            self._remember(name, region, written["seq"])
+            return written["version"]
 
     def _remember(self, name: str, region: int, first: int) -> None:
         self._regions[name] = (region, first)
@@ -316,7 +356,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
     async def _delete(self, client: AsyncClient, thread_id: str) -> None:
         self._regions.clear()
         with ignore_missing():
-            await client.delete_context(self._prefix + thread_id, purge=True, keep_id=True)
+            await client.delete_context(f"{self._prefix}{thread_id}", purge=True, keep_id=True)
 
     async def _get(self, client: AsyncClient, config: RunnableConfig) -> CheckpointTuple | None:
         place = config["configurable"]
@@ -379,6 +419,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         writes, *values = await client.net.gather(reads)
         for found in values:
             checkpoint["channel_values"].update(found)
+        self._bill.take(self._context(client, thread_id).id, [checkpoint["channel_values"], writes])
         parent = facts["parent"]
         return CheckpointTuple(
             config=_config(thread_id, namespace, checkpoint_id),
