@@ -5,6 +5,7 @@
 import { createClient, type Client } from './client/client.ts';
 import type { Context } from './client/context.ts';
 import { collect, ifExists, LAYOUT, layoutOf } from './adapters/history.ts';
+import { CallFinder, type DueCall } from './adapters/claude-agent-sdk/claude-calls.ts';
 import { splitEntry, type EntryLayout } from './adapters/claude-agent-sdk/claude-entries.ts';
 import {
   erase,
@@ -16,6 +17,7 @@ import {
   upsert,
 } from './adapters/contexts.ts';
 import { fitsMessage, packRest, preview, unpack } from './adapters/packing.ts';
+import { UsageReporter, type UsageOptions } from './adapters/usage.ts';
 import type { ContextEntry, Message, NewMessage, Settings } from './client/types.ts';
 
 export interface SessionKey {
@@ -32,7 +34,7 @@ export interface SessionEntry {
   [field: string]: unknown;
 }
 
-export interface FastpacaSessionStoreOptions {
+export interface FastpacaSessionStoreOptions extends UsageOptions {
   readonly client?: Client;
   /** Start of all context ids. Default: `claude:`. */
   readonly prefix?: string;
@@ -46,24 +48,36 @@ export class FastpacaSessionStore {
   readonly #client: Client;
   readonly #prefix: string;
   readonly #settings: (key: SessionKey) => Settings;
+  readonly #usage: UsageOptions;
   readonly #writes = new KeyedQueue();
+  readonly #calls = new CallFinder();
+  /** A node refuses a report that comes after too many later ones. */
+  readonly #reports = new KeyedQueue();
 
   constructor(options: FastpacaSessionStoreOptions = {}) {
     const { client = createClient(), prefix = 'claude:', settings = {} } = options;
     this.#client = client;
     this.#prefix = prefix;
+    this.#usage = options;
     this.#settings = typeof settings === 'function' ? settings : () => settings;
   }
 
-  /** An entry with a `uuid` is stored once, however often it is appended. */
+  /** An entry with a `uuid` is stored once, and its model call reported once, however often it is appended. */
   async append(key: SessionKey, entries: readonly SessionEntry[]): Promise<void> {
     if (entries.length === 0) return;
     await this.#write(key, async (context) => {
       const messages = await gather(entries, toMessage);
       const settings = this.#settings(key);
       const claude = { projectKey: key.projectKey, sessionId: key.sessionId, subpath: key.subpath };
-      await prepare(context, { ...settings, metadata: { ...settings.metadata, claude } });
-      await upsert(context, messages);
+      const metadata = { ...settings.metadata, claude };
+      const { last_seq } = await prepare(context, () => ({ ...settings, metadata }));
+      const places = await upsert(context, messages);
+      const batch = messages.flatMap((message, i) => {
+        const [place, entry] = [places.get(message), entries[i]];
+        if (place === undefined || entry === undefined) return [];
+        return [{ entry, version: place.seq > last_seq ? place.version : null }];
+      });
+      this.#report(context, this.#calls.due(context.id, key.sessionId, batch));
     });
   }
 
@@ -93,9 +107,22 @@ export class FastpacaSessionStore {
     await this.#write(key, async (context) => {
       // The main transcript goes last, so that the session is still listed after a failure.
       const subs = key.subpath === undefined ? await this.#list(await this.#subPrefix(key)) : [];
+      for (const { id } of [...subs, context]) this.#calls.forget(id);
       await gather(subs, ({ id }) => erase(this.#client.context(id), ['claude']));
       await erase(context, ['claude']);
     });
+  }
+
+  #report(context: Context, calls: readonly DueCall[]): void {
+    if (calls.length === 0 || this.#usage.reportUsage === false) return;
+    const sending = this.#reports.run(context.id, async () => {
+      for (const call of calls) {
+        const reporter = new UsageReporter(context, { version: call.version });
+        reporter.add(call);
+        await reporter.settled();
+      }
+    });
+    this.#usage.waitUntil?.(sending);
   }
 
   #write(key: SessionKey, task: (context: Context) => Promise<void>): Promise<void> {

@@ -7,6 +7,7 @@ import * as claude from '@anthropic-ai/claude-agent-sdk';
 import { runSessionStoreConformance } from '@anthropic-ai/claude-agent-sdk/testing';
 import { createClient } from '@fastpaca/client';
 import { FastpacaSessionStore } from '@fastpaca/client/claude-agent-sdk';
+import './claude-oracle.ts';
 import { ask, sessionsOf } from './claude-sample.ts';
 import { eraseUser } from './erase-sample.ts';
 import { startModel } from './model.ts';

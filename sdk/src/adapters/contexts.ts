@@ -2,7 +2,7 @@
 import type { Context } from '../client/context.ts';
 import { FastpacaError } from '../client/errors.ts';
 import { ifExists } from './history.ts';
-import type { NewMessage, Settings } from '../client/types.ts';
+import type { AppendedList, ContextInfo, NewMessage, Settings } from '../client/types.ts';
 import { jsonBytes } from './packing.ts';
 
 /** Limits of one append, below those of the server. */
@@ -30,9 +30,12 @@ export async function messageIdOf(key: string): Promise<string> {
 }
 
 /** Applies the settings to a context that is new, or whose id is used again after `erase`. */
-export async function prepare(context: Context, settings: Settings): Promise<void> {
+export async function prepare(
+  context: Context,
+  settings: () => Settings | Promise<Settings>,
+): Promise<ContextInfo> {
   const info = await ifExists(() => context.info(), undefined);
-  if (info === undefined || info.message_count === 0) await context.update(settings);
+  return info !== undefined && info.message_count > 0 ? info : context.update(await settings());
 }
 
 /** Erases all messages, then removes all metadata but the `kept` fields. The id stays usable. */
@@ -48,7 +51,12 @@ export async function erase(context: Context, kept: readonly string[] = []): Pro
 }
 
 /** Writes any number of messages. An id that is repeated keeps its place and gets the new content. */
-export async function upsert(context: Context, messages: readonly NewMessage[]): Promise<void> {
+export async function upsert(context: Context, messages: readonly NewMessage[]) {
+  const places = new Map<NewMessage, AppendedList['messages'][number] | undefined>();
+  const write = async (list: NewMessage[]): Promise<void> => {
+    const answer = await context.append(list, { upsert: true });
+    for (const [i, message] of list.entries()) places.set(message, answer.messages[i]);
+  };
   let batch = { messages: [] as NewMessage[], parts: 0, bytes: 0 };
   for (const message of new Map(messages.map((each, i) => [each.id ?? i, each])).values()) {
     const [parts, bytes] = [message.parts?.length ?? 0, jsonBytes(message)];
@@ -57,14 +65,15 @@ export async function upsert(context: Context, messages: readonly NewMessage[]):
       batch.parts + parts <= BATCH.parts &&
       batch.bytes + bytes <= BATCH.bytes;
     if (!fits && batch.messages.length > 0) {
-      await context.append(batch.messages, { upsert: true });
+      await write(batch.messages);
       batch = { messages: [], parts: 0, bytes: 0 };
     }
     batch.messages.push(message);
     batch.parts += parts;
     batch.bytes += bytes;
   }
-  if (batch.messages.length > 0) await context.append(batch.messages, { upsert: true });
+  if (batch.messages.length > 0) await write(batch.messages);
+  return places;
 }
 
 /** Repeats a read and its write with `if_version`. The last attempt's conflict is thrown. */

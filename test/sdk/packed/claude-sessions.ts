@@ -62,6 +62,19 @@ describe('the session store of the Claude Agent SDK', () => {
     assert.deepEqual(await store.load(keyOf('shapes')), entries);
   });
 
+  test('reports no call with reportUsage: false', async () => {
+    const reports: Promise<unknown>[] = [];
+    const message = { id: 'm', content: [], usage: { input_tokens: 5 } };
+    for (const reportUsage of [true, false]) {
+      const waitUntil = (work: Promise<unknown>) => reports.push(work);
+      const writer = new FastpacaSessionStore({ client, reportUsage, waitUntil });
+      await writer.append(keyOf(`usage-${reportUsage}`), [{ type: 'assistant', message }]);
+      await Promise.all(reports);
+      const { total } = await client.context(`claude:p:main:usage-${reportUsage}`).costs();
+      assert.equal(total.input_tokens, reportUsage ? 5 : 0);
+    }
+  });
+
   test('takes long keys', async () => {
     const long = 'ü:/\n'.repeat(300);
     const key = { projectKey: long, sessionId: long };

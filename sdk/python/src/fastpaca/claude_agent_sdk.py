@@ -10,8 +10,10 @@ from weakref import WeakValueDictionary
 from claude_agent_sdk import SessionKey, SessionListSubkeysKey, SessionStore, SessionStoreEntry, SessionStoreListEntry
 
 from ._adapter import async_client
+from ._adapters.claude_calls import CallFinder
+from ._adapters.claude_entries import NAME, batches, decode, encode, name_of, unique
+from ._adapters.usage import report_usage
 from ._blocking import Client
-from ._claude_entries import NAME, batches, decode, encode, name_of
 from ._client import AsyncClient
 from ._frameworks import epoch_seconds, ignore_missing, read_log
 from ._types import ContextInfo
@@ -21,6 +23,7 @@ class FastpacaSessionStore(SessionStore):
     """Without ``client``: that of ``FASTPACA_URL``. ``prefix`` begins the id of each context.
 
     ``settings``, or a function of the ``SessionKey``, apply when a transcript gets its first entry.
+    With ``report_usage``, each model call of a transcript is added to the costs of its context.
     """
 
     def __init__(
@@ -29,26 +32,40 @@ class FastpacaSessionStore(SessionStore):
         *,
         settings: Mapping[str, Any] | Callable[[SessionKey], Mapping[str, Any]] | None = None,
         prefix: str = "claude:",
+        report_usage: bool = True,
     ) -> None:
         self._client = async_client(client)
         self._settings = settings or {}
         self._prefix = prefix
+        self._reports_usage = report_usage
+        self._calls = CallFinder()
         self._locks: WeakValueDictionary[object, asyncio.Lock] = WeakValueDictionary()
 
     async def append(self, key: SessionKey, entries: list[SessionStoreEntry]) -> None:
-        context_id, messages = self._id(key), encode(entries)
+        context_id, distinct = self._id(key), unique(entries)
+        messages = [encode(entry) for entry in distinct]
         if not messages:
             return
         settings = dict(self._settings(key) if callable(self._settings) else self._settings)
         settings["metadata"] = {**settings.get("metadata", {}), **_metadata(key)}
         context = self._client.context(context_id, **settings)
         async with self._lock(context_id):
+            last_seq = 0
             with ignore_missing():
+                info = await context.info()
+                last_seq = info["last_seq"]
                 # A deleted session may have had another owner.
-                if (await context.info())["message_count"] == 0:
+                if info["message_count"] == 0:
                     await context.update(**settings)
+            versions: list[int | None] = []
             for batch in batches(messages):
-                await context.append(batch, upsert=True)
+                places = (await context.append(batch, upsert=True))["messages"]
+                versions += [place["version"] if place["seq"] > last_seq else None for place in places]
+            if self._reports_usage:
+                stored = list(zip(distinct, versions, strict=True))
+                for report in self._calls.due(context_id, key["session_id"], stored):
+                    # The program chooses the prompt.
+                    await report_usage(context, **report, calibrate=False)
 
     async def load(self, key: SessionKey) -> list[SessionStoreEntry] | None:
         entries = map(decode, await read_log(self._client.context(self._id(key))))
@@ -77,6 +94,7 @@ class FastpacaSessionStore(SessionStore):
                 await self.delete({**key, "subpath": subpath})
         context = self._client.context(self._id(key))
         async with self._lock(context.id):
+            self._calls.forget(context.id)
             with ignore_missing():
                 await context.rewind(0, erase=True)
                 await context.update(metadata=_metadata(key))

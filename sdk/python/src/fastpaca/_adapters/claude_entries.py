@@ -11,8 +11,8 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from ._frameworks import LAYOUT, layout_of
-from ._oversize import chars_of, report, with_note
+from .._frameworks import LAYOUT, layout_of
+from .._oversize import chars_of, report, with_note
 
 NAME = "claude"
 Json = dict[str, Any]
@@ -34,15 +34,16 @@ def name_of(text: str) -> str:
     return text if re.fullmatch(r"[A-Za-z0-9_.-]{1,64}", text) else _hashed(text)
 
 
-def encode(entries: Sequence[Mapping[str, Any]]) -> list[Json]:
+def unique(entries: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     """A repeated uuid has its first place and its last content."""
-    messages: dict[str | int, Json] = {}
-    for index, entry in enumerate(entries):
-        message, uuid = _message_of(entry), entry.get("uuid")
-        if isinstance(uuid, str) and uuid:
-            message["id"] = _hashed(uuid) if uuid in (".", "..") else name_of(uuid)
-        messages[message.get("id", index)] = message
-    return list(messages.values())
+    return list({_uuid_of(entry) or index: entry for index, entry in enumerate(entries)}.values())
+
+
+def encode(entry: Mapping[str, Any]) -> Json:
+    message, uuid = _message_of(entry), _uuid_of(entry)
+    if uuid:
+        message["id"] = _hashed(uuid) if uuid in (".", "..") else name_of(uuid)
+    return message
 
 
 def decode(message: Mapping[str, Any]) -> Json | None:
@@ -71,6 +72,11 @@ def batches(messages: list[Json]) -> Iterator[list[Json]]:
         batch.append(message)
     if batch:
         yield batch
+
+
+def _uuid_of(entry: Mapping[str, Any]) -> str:
+    uuid = entry.get("uuid")
+    return uuid if isinstance(uuid, str) else ""
 
 
 def _message_of(entry: Mapping[str, Any]) -> Json:

@@ -1,0 +1,102 @@
+/**
+ * Finds the model calls in transcripts, each once. The Python client has the same rules.
+ *
+ * A call has one entry for each content block, possibly in several batches. Each repeats the usage,
+ * which is final once `stop_reason` is set. A fork copies entries, with their usage.
+ */
+import type { ModelCall } from '../usage.ts';
+
+type Fields = Readonly<Record<string, unknown>>;
+
+export interface StoredEntry {
+  readonly entry: Fields;
+  /** Of the write that added it. Null if an earlier write did. */
+  readonly version: number | null;
+}
+
+export interface Call extends ModelCall {
+  readonly id: unknown;
+  readonly isFinal: boolean;
+}
+
+export type DueCall = Call & { readonly version: number };
+
+/** Transcripts whose newest call is remembered. The least recently written is evicted. */
+const TRANSCRIPTS_MAX = 10_000;
+
+export class CallFinder {
+  readonly #newest = new Map<string, { readonly call: DueCall; isReported: boolean }>();
+
+  /** The calls to report after a batch was stored in this context. */
+  due(context: string, sessionId: string, batch: readonly StoredEntry[]): DueCall[] {
+    const calls = batch.map(({ entry }) => callOf(entry, sessionId));
+    const known = new Set(
+      calls.flatMap((call, i) => (call?.isFinal && batch[i]?.version === null ? [call.id] : [])),
+    );
+    const due: DueCall[] = [];
+    let newest = this.#newest.get(context);
+    const close = (): void => {
+      if (newest === undefined || newest.isReported) return;
+      newest.isReported = true;
+      due.push(newest.call);
+    };
+    for (const [i, { entry, version }] of batch.entries()) {
+      const call = calls[i];
+      if (version === null) continue;
+      if (call === undefined) {
+        if (endsTurn(entry)) close();
+        continue;
+      }
+      const isSame = newest !== undefined && newest.call.id === call.id;
+      if (!isSame) close();
+      const isReported = known.has(call.id) || (isSame && newest?.isReported === true);
+      newest = { call: { ...call, version }, isReported };
+    }
+    if (newest?.call.isFinal) close();
+    this.#newest.delete(context);
+    if (newest !== undefined) this.#newest.set(context, newest);
+    if (this.#newest.size > TRANSCRIPTS_MAX) this.#newest.delete(this.#newest.keys().next().value!);
+    return due;
+  }
+
+  forget(context: string): void {
+    this.#newest.delete(context);
+  }
+}
+
+function callOf(entry: Fields, sessionId: string): Call | undefined {
+  const isCopy = 'forkedFrom' in entry || (entry['requestSessionId'] ?? sessionId) !== sessionId;
+  if (entry['type'] !== 'assistant' || isCopy) return undefined;
+  const { id, model, stop_reason, usage } = fieldsOf(entry['message']);
+  const count = (name: string): number => {
+    const tokens = fieldsOf(usage)[name];
+    return Number.isSafeInteger(tokens) ? Math.max(0, Number(tokens)) : 0;
+  };
+  const cachedTokens = count('cache_read_input_tokens');
+  const cacheWriteTokens = count('cache_creation_input_tokens');
+  const inputTokens = count('input_tokens') + cachedTokens + cacheWriteTokens;
+  // The program's own notes, such as errors, have the form of answers.
+  if (inputTokens === 0) return undefined;
+  return {
+    id: id ?? entry['uuid'] ?? Symbol(),
+    isFinal: stop_reason !== null,
+    model: typeof model === 'string' ? model : undefined,
+    inputTokens,
+    cachedTokens,
+    cacheWriteTokens,
+    outputTokens: count('output_tokens'),
+    // The program chooses the prompt.
+    calibrate: false,
+  };
+}
+
+/** An interrupted call never gets a `stop_reason`. Results of tools can stand between its blocks. */
+function endsTurn({ type, isMeta, message }: Fields): boolean {
+  if (type !== 'user') return type === 'cost-state';
+  const blocks: unknown[] = [fieldsOf(message)['content']].flat();
+  return !isMeta && !blocks.some((block) => fieldsOf(block)['type'] === 'tool_result');
+}
+
+function fieldsOf(value: unknown): Fields {
+  return typeof value === 'object' && value !== null ? (value as Fields) : {};
+}
