@@ -11,6 +11,8 @@ import type { MastraDBMessage, StorageThreadType } from '@mastra/core/memory';
 import { InMemoryStore, type MemoryStorage } from '@mastra/core/storage';
 import { Memory } from '@mastra/memory';
 import { eraseUser } from './erase-sample.ts';
+import './mastra-agents.ts';
+import './mastra-oracle.ts';
 import { startModel } from './model.ts';
 
 const url = await startModel({ name: 'updateWorkingMemory', input: { memory: 'My name is Eve' } });

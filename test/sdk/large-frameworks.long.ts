@@ -1,7 +1,7 @@
 /** Runs the tests of test/frameworks with their packages and the packed client. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { cpSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -49,6 +49,9 @@ before(async () => {
   const packages = installed('Mastra', join(TOOLS, 'frameworks/node_modules'));
   symlinkSync(packages, join(parent, 'node_modules'));
   copy(join(app, 'node_modules/@fastpaca'), 'node_modules/@fastpaca');
+  const provider = 'node_modules/@ai-sdk/anthropic';
+  mkdirSync(join(dir, provider, '..'));
+  symlinkSync(join(ROOT, provider), join(dir, provider));
   for (const path of ['sdk/src', 'sdk/tsconfig.json']) copy(join(ROOT, path), path);
   for (const path of SUPPORT) copy(join(ROOT, 'test', path), join('..', path));
   writeFileSync(join(parent, 'package.json'), '{"type":"module"}');

@@ -111,7 +111,8 @@ describe('imports run one way', () => {
     /** The hook for `useChat` has the packages of both adapters that it imports. */
     const isCombined = (path: string, specifier: string): boolean => path === 'sdk/src/ai-sdk-react.ts' && /^\.\/(react\.ts|adapters\/ai-sdk\/)/.test(specifier);
     const mastra = /^@mastra\/core\//;
-    for (const name of ['mastra', 'adapters/mastra/mastra-memory', 'adapters/mastra/mastra-messages']) packages[`sdk/src/${name}.ts`] = mastra;
+    for (const name of ['contexts', 'memory', 'messages', 'runs', 'state', 'usage']) packages[`sdk/src/adapters/mastra/mastra-${name}.ts`] = mastra;
+    packages['sdk/src/mastra.ts'] = mastra;
     for (const { path, text } of await sources('sdk/src')) {
       for (const specifier of importsOf(text)) {
         assert.ok(target(path, specifier) === 'sdk' || packages[path]?.test(specifier) === true, `${path} imports ${specifier}: the client runs in browsers, and has no dependencies`);

@@ -1,5 +1,6 @@
 /** Mastra's memory domain. A thread is one context with its record and messages; a resource is another. */
 import type { MastraDBMessage, StorageThreadType as Thread } from '@mastra/core/memory';
+import type { InputProcessor } from '@mastra/core/processors';
 import {
   filterByDateRange,
   jsonValueEquals,
@@ -8,23 +9,15 @@ import {
   validateStorageMetadataFilter,
   type StorageResourceType as Resource,
 } from '@mastra/core/storage';
-import type { Client } from '../../client/client.ts';
 import type { Context } from '../../client/context.ts';
-import { collect, ifExists } from '../history.ts';
-import type { ContextEntry, NewMessage, Settings } from '../../client/types.ts';
-import {
-  erase,
-  gather,
-  KeyedQueue,
-  messageIdOf,
-  nameOf,
-  prepare,
-  retryConflicts,
-  upsert,
-} from '../contexts.ts';
+import { ifExists } from '../history.ts';
+import type { ContextEntry, NewMessage } from '../../client/types.ts';
+import { gather, KeyedQueue, messageIdOf, retryConflicts, upsert } from '../contexts.ts';
+import type { MastraContexts } from './mastra-contexts.ts';
 import { MessageIndex } from './mastra-index.ts';
 import { byCreation, encode, readMessage, readRows, type Row } from './mastra-messages.ts';
 import { changeRecord, readRecord } from './mastra-records.ts';
+import { usageProcessor, type WithUsageOptions } from './mastra-usage.ts';
 
 type Method = (...args: never[]) => unknown;
 type Input<Name extends keyof MemoryStorage> = Parameters<Extract<MemoryStorage[Name], Method>>[0];
@@ -32,7 +25,6 @@ type Output<Name extends keyof MemoryStorage> = Awaited<
   ReturnType<Extract<MemoryStorage[Name], Method>>
 >;
 type MessageQuery = Omit<Input<'listMessages'>, 'threadId'>;
-type SettingsOf = (key: { threadId?: string; resourceId: string }) => Settings;
 
 /** Mastra's defaults. */
 const THREADS_PER_PAGE = 100;
@@ -42,19 +34,19 @@ export class FastpacaMemory extends MemoryStorage {
   override readonly supportsPartialThreadUpdate = true;
   override readonly supportsAtomicWorkingMemoryMerge = true;
   override readonly listThreadsPaginatesInMemory = true;
-  readonly #client: Client;
-  readonly #prefix: string;
-  readonly #settings: SettingsOf;
+  readonly #contexts: MastraContexts;
   readonly #index: MessageIndex;
   /** Writers of one process take turns instead of conflicting. */
   readonly #writes = new KeyedQueue();
 
-  constructor(client: Client, prefix: string, settings: SettingsOf) {
+  constructor(contexts: MastraContexts) {
     super();
-    this.#client = client;
-    this.#prefix = prefix;
-    this.#settings = settings;
-    this.#index = new MessageIndex(client, `${prefix}index:`);
+    this.#contexts = contexts;
+    this.#index = new MessageIndex(contexts.client, contexts.prefixOf('index'));
+  }
+
+  usageProcessor(options: WithUsageOptions): InputProcessor {
+    return usageProcessor(this.#contexts, options);
   }
 
   async getThreadById({ threadId, resourceId }: Input<'getThreadById'>): Promise<Thread | null> {
@@ -82,7 +74,9 @@ export class FastpacaMemory extends MemoryStorage {
   }
 
   async deleteThread({ threadId }: Input<'deleteThread'>): Promise<void> {
-    await this.#writes.run(`thread:${threadId}`, async () => erase(await this.#thread(threadId)));
+    await this.#writes.run(`thread:${threadId}`, async () =>
+      this.#contexts.eraseTree(await this.#thread(threadId)),
+    );
   }
 
   async listThreads(input: Input<'listThreads'>): Promise<Output<'listThreads'>> {
@@ -92,7 +86,7 @@ export class FastpacaMemory extends MemoryStorage {
     const { field, direction } = this.parseOrderBy(input.orderBy);
     const contexts = await this.#threadsOf(filter?.resourceId);
     const all = await gather(contexts, (info) =>
-      readRecord<Thread>(this.#client.context(info.id), info),
+      readRecord<Thread>(this.#contexts.client.context(info.id), info),
     );
     const wanted = Object.entries(filter?.metadata ?? {});
     const matches = all
@@ -200,7 +194,7 @@ export class FastpacaMemory extends MemoryStorage {
     if (!query.resourceId) throw new TypeError('resourceId must be a non-empty string');
     const threads = await this.#threadsOf(query.resourceId);
     return this.#query(
-      threads.map(({ id }) => this.#client.context(id)),
+      threads.map(({ id }) => this.#contexts.client.context(id)),
       query,
     );
   }
@@ -208,7 +202,7 @@ export class FastpacaMemory extends MemoryStorage {
   override async getResourceById({
     resourceId,
   }: Input<'getResourceById'>): Promise<Resource | null> {
-    return readRecord(await this.#resource(resourceId));
+    return readRecord(await this.#contexts.of('resource', resourceId));
   }
 
   override saveResource({ resource }: Input<'saveResource'>): Promise<Resource> {
@@ -232,10 +226,7 @@ export class FastpacaMemory extends MemoryStorage {
   }
 
   async dangerouslyClearAll(): Promise<void> {
-    for (const kind of ['thread', 'resource', 'index']) {
-      const all = this.#client.contexts({ prefix: `${this.#prefix}${kind}:`, status: 'active' });
-      await gather(await collect(all), ({ id }) => erase(this.#client.context(id)));
-    }
+    for (const kind of ['thread', 'resource', 'index'] as const) await this.#contexts.clear(kind);
   }
 
   /** At every step the index leads to a copy of each stored message. */
@@ -250,7 +241,7 @@ export class FastpacaMemory extends MemoryStorage {
     }));
     const added = places.filter(({ old }) => old === null);
     const moved = places.filter(({ old }) => old !== null && old.id !== context.id);
-    await prepare(context, await this.#threadSettings(threadId, messages[0]?.resourceId ?? ''));
+    await this.#contexts.prepareThread(threadId, messages[0]?.resourceId ?? '');
     await this.#index.set(
       added.map(({ id }) => id),
       context,
@@ -327,7 +318,7 @@ export class FastpacaMemory extends MemoryStorage {
       return changeRecord<Thread, R>(context, async (old) => {
         const thread = change(old);
         if (thread !== null && thread.resourceId !== old?.resourceId) {
-          await context.update(await this.#threadSettings(id, thread.resourceId));
+          await context.update(await this.#contexts.threadSettings(id, thread.resourceId));
         }
         return thread;
       });
@@ -336,40 +327,21 @@ export class FastpacaMemory extends MemoryStorage {
 
   #changeResource(id: string, change: (old: Resource) => Resource): Promise<Resource> {
     return this.#writes.run(`resource:${id}`, async () => {
-      const context = await this.#resource(id);
+      const context = await this.#contexts.of('resource', id);
       return changeRecord<Resource, Resource>(context, async (old) => {
         if (old !== null) return change(old);
-        // Only metadata: after ttl_seconds, the id of the resource could never be used again.
-        await context.update({ metadata: this.#settings({ resourceId: id }).metadata });
+        await context.update(await this.#contexts.resourceSettings(id));
         return change({ id, createdAt: new Date(), updatedAt: new Date() });
       });
     });
   }
 
-  async #threadSettings(threadId: string, resourceId: string): Promise<Settings> {
-    const settings = this.#settings({ threadId, resourceId });
-    return {
-      ...settings,
-      metadata: { mastra_resource: await nameOf(resourceId), ...settings.metadata },
-    };
+  #threadsOf(resourceId: string | undefined): Promise<ContextEntry[]> {
+    return this.#contexts.list(this.#contexts.prefixOf('thread'), resourceId);
   }
 
-  async #threadsOf(resourceId: string | undefined): Promise<ContextEntry[]> {
-    const metadata = resourceId === undefined ? {} : { mastra_resource: await nameOf(resourceId) };
-    const all = this.#client.contexts({
-      prefix: `${this.#prefix}thread:`,
-      status: 'active',
-      metadata,
-    });
-    return (await collect(all)).filter(({ message_count }) => message_count > 0);
-  }
-
-  async #thread(id: string): Promise<Context> {
-    return this.#client.context(`${this.#prefix}thread:${await nameOf(id)}`);
-  }
-
-  async #resource(id: string): Promise<Context> {
-    return this.#client.context(`${this.#prefix}resource:${await nameOf(id)}`);
+  #thread(id: string): Promise<Context> {
+    return this.#contexts.of('thread', id);
   }
 }
 

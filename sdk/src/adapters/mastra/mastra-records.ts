@@ -1,7 +1,7 @@
-/** The record of a Mastra thread or resource: one message without parts, changed by compare-and-set. */
+/** The record of a Mastra thread, resource or run: one message without parts, changed by compare-and-set. */
 import type { Context } from '../../client/context.ts';
 import { ifExists, LAYOUT, layoutOf } from '../history.ts';
-import type { ContextInfo } from '../../client/types.ts';
+import type { ContextInfo, Message, NewMessage } from '../../client/types.ts';
 import { retryConflicts } from '../contexts.ts';
 import { fitsMessage, pack, unpack } from '../packing.ts';
 
@@ -23,10 +23,9 @@ export function readRecord<T extends Dated>(
 ): Promise<T | null> {
   return ifExists(async () => {
     const [info, message] = await Promise.all([known ?? context.info(), context.get(ID)]);
-    const layout = layoutOf(message)['mastra_record'] as Layout<T>;
-    const value = 'gzip' in layout ? await unpack<T>(layout.gzip) : layout.value;
+    const { value, version } = await decodeRecord<T>(message);
     // Messages update their thread without a write of its record, so their writers never conflict.
-    const updatedAt = new Date(info.version > layout.version ? info.updated_at : value.updatedAt);
+    const updatedAt = new Date(info.version > version ? info.updated_at : value.updatedAt);
     return { ...value, createdAt: new Date(value.createdAt), updatedAt };
   }, null);
 }
@@ -42,12 +41,24 @@ export async function changeRecord<T extends Dated, R extends T | null>(
     const value = await change(old);
     if (value === null || value === old) return value;
     const if_version = info?.version ?? 0;
-    const content = fitsMessage(value) ? { value } : { gzip: await pack(value) };
-    const metadata = { [LAYOUT]: { mastra_record: { version: if_version + 1, ...content } } };
-    await context.append(
-      { id: ID, role: 'record', parts: [], metadata },
-      { upsert: true, if_version },
-    );
+    const record = await encodeRecord(ID, value, if_version + 1);
+    await context.append(record, { upsert: true, if_version });
     return value;
   });
+}
+
+export async function encodeRecord(
+  id: string,
+  value: unknown,
+  version: number,
+): Promise<NewMessage> {
+  const content = fitsMessage(value) ? { value } : { gzip: await pack(value) };
+  const metadata = { [LAYOUT]: { mastra_record: { version, ...content } } };
+  return { id, role: 'record', parts: [], metadata };
+}
+
+export async function decodeRecord<T>(message: Message): Promise<{ value: T; version: number }> {
+  const layout = layoutOf(message)['mastra_record'] as Layout<T>;
+  const value = 'gzip' in layout ? await unpack<T>(layout.gzip) : layout.value;
+  return { value, version: layout.version };
 }

@@ -1,0 +1,215 @@
+/** Runs of Mastra's agents: approvals, erasure and usage. mastra.ts imports these tests. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { test } from 'node:test';
+import { promisify } from 'node:util';
+import { createClient } from '@fastpaca/client';
+import { FastpacaStore, withUsage, type FastpacaStoreOptions } from '@fastpaca/client/mastra';
+import { Agent } from '@mastra/core/agent';
+import { RequestContext } from '@mastra/core/request-context';
+import { InMemoryStore, type WorkflowsStorage } from '@mastra/core/storage';
+import type { WorkflowRunState } from '@mastra/core/workflows';
+import { Memory } from '@mastra/memory';
+import { assertSameBills, Dice } from '../support/oracle/index.ts';
+import { Provider, type Block } from './anthropic.ts';
+import { eraseUser } from './erase-sample.ts';
+import { startServer } from './mastra-app.ts';
+
+const client = createClient();
+const DONE = { type: 'text', text: 'Done.' };
+const settings = ({ resourceId }: { resourceId: string }) => ({
+  metadata: { user_id: resourceId },
+});
+
+function use(name: string, input: object = { text: 'secret' }): Block {
+  return { type: 'tool_use', id: `toolu_${name}`, name, input };
+}
+
+/** A server whose model gives these answers, then ends each turn. */
+function serverWith(answers: Block[], options: FastpacaStoreOptions = {}) {
+  const provider = new Provider(new Dice(1));
+  const storage = new FastpacaStore({ settings, ...options });
+  const agent = startServer({
+    storage,
+    model: (request) => provider.answer(request, [answers.shift() ?? DONE]),
+    memory: { workingMemory: { enabled: true } },
+    features: ['refund', 'doctor'],
+  });
+  return { agent, provider, storage };
+}
+
+/** The kinds of the contexts that have a text. Snapshots may be compressed, so any run counts. */
+async function holders(prefix: string, text: string): Promise<string[]> {
+  const kinds = [];
+  for await (const { id, message_count } of client.contexts({ prefix })) {
+    const kind = String(id.slice(prefix.length).split(':')[0]);
+    const has = JSON.stringify(await client.context(id).getTail()).includes(text);
+    if (has || (kind === 'run' && message_count > 0)) kinds.push(kind);
+  }
+  return kinds;
+}
+
+/** Two levels of sub-agents. The first writes its working memory, then waits for an approval. */
+async function delegate(prefix: string, user: string) {
+  const prompt = { prompt: 'secret' };
+  const remember = use('updateWorkingMemory', { memory: 'secret' });
+  const answers = [use('agent-doctor', prompt), use('agent-lab', prompt), DONE, remember];
+  const { agent, storage } = serverWith([...answers, use('refund')], { prefix });
+  await agent.generate('secret', { memory: { resource: user, thread: 't' } });
+  const runs = ['run', 'run', 'run', 'run'];
+  const threads = ['thread', 'thread', 'thread'];
+  assert.deepEqual(await holders(prefix, 'secret'), ['resource', ...runs, ...threads]);
+  return storage;
+}
+
+test("the erasure of a user takes the sub-agents' threads, working memory and runs", async () => {
+  await delegate('erased:', 'u-17');
+  await eraseUser('u-17');
+  assert.deepEqual(await holders('erased:', 'secret'), []);
+});
+
+test("deleting a thread erases its runs and the sub-agents' threads", async () => {
+  const storage = await delegate('deleted:', 'u-18');
+  await new Memory({ storage }).deleteThread('t');
+  assert.deepEqual(await holders('deleted:', 'secret'), ['resource']);
+});
+
+test("a thread whose id only looks like a sub-agent's stays with its user", async () => {
+  const memory = new Memory({ storage: new FastpacaStore({ prefix: '', settings }) });
+  const threadId = `chat-${crypto.randomUUID()}`;
+  await memory.createThread({ threadId: 'chat', resourceId: 'u-1' });
+  await memory.createThread({ threadId, resourceId: 'u-19' });
+  await memory.deleteThread('chat');
+  assert.equal((await client.context(`thread:${threadId}`).info()).metadata['user_id'], 'u-19');
+});
+
+test('another process lists a run that waits, and approves it', async () => {
+  const { agent } = serverWith([use('refund')]);
+  await agent.generate('Refund it.', { memory: { resource: 'ann', thread: 'elsewhere' } });
+  const approve = promisify(execFile)(process.execPath, ['mastra-approve.ts', 'elsewhere']);
+  assert.match((await approve).stdout, /^\[[^\n]*"tool_result"[^\n]*refunded/);
+  assert.deepEqual((await agent.listSuspendedRuns({ threadId: 'elsewhere' })).runs, []);
+});
+
+test('of concurrent approvals on several servers, one resumes the run', async () => {
+  const memory = { resource: 'ben', thread: 'twice' };
+  const { runId = '' } = await serverWith([use('refund')]).agent.generate('Refund.', { memory });
+  const servers = [serverWith([]), serverWith([]), serverWith([])];
+  await Promise.allSettled(servers.map(({ agent }) => agent.approveToolCallGenerate({ runId })));
+  assert.equal(servers.flatMap(({ provider }) => provider.requests).length, 1);
+});
+
+test('an answer that does not wait stores no run', async () => {
+  const { agent } = serverWith([use('agent-doctor', { prompt: 'Hi' })], { prefix: 'plain:' });
+  await agent.generate('Hi', { memory: { resource: 'r', thread: 't' } });
+  assert.equal((await client.contexts({ prefix: 'plain:run:' }).next()).done, true);
+});
+
+test('a run whose request context refers to the store gets no other run', async () => {
+  const { agent, storage } = serverWith([use('refund')]);
+  const runs = (await storage.getStore('workflows')) ?? assert.fail();
+  const snapshot = snapshotOf('other', 'running');
+  await runs.persistWorkflowSnapshot({ workflowName: 'w', runId: 'other', snapshot });
+  const requestContext = new RequestContext<unknown>([['runs', runs]]);
+  const memory = { resource: 'cy', thread: 'context' };
+  const { runId = '' } = await agent.generate('Refund.', { memory, requestContext });
+  const stored = await runs.loadWorkflowSnapshot({ workflowName: 'agentic-loop', runId });
+  assert.deepEqual([stored?.status, stored?.requestContext?.['runs']], ['suspended', {}]);
+});
+
+function snapshotOf(runId: string, status: WorkflowRunState['status']): WorkflowRunState {
+  const paths = { activePaths: [], activeStepsPath: {}, suspendedPaths: {}, waitingPaths: {} };
+  const rest = { value: {}, context: {}, serializedStepGraph: [], resumeLabels: {}, timestamp: 1 };
+  return { runId, status, ...paths, ...rest };
+}
+
+test("answers 200 random calls on runs and thread state as Mastra's own store does", async () => {
+  const [ours, theirs] = [new FastpacaStore({ prefix: 'runs:' }), new InMemoryStore()];
+  const dice = new Dice(17);
+  const varying = ['updatedAt', 'workflow_name', 'run_id'];
+  const plain = (value: unknown): unknown =>
+    JSON.parse(JSON.stringify([value], (key, each) => (varying.includes(key) ? undefined : each)));
+  for (let step = 0; step < 200; step++) {
+    const [workflowName, runId] = [dice.pick(['w', 'ü:']), dice.pick(['a', 'b:', 'c'.repeat(99)])];
+    const [key, resourceId] = [{ workflowName, runId }, `of ${runId}`];
+    const status = dice.pick(['running', 'suspended', 'success'] as const);
+    const guard = dice.pick([{}, { expectedStatus: 'suspended' }] as const);
+    const run = { ...key, resourceId, snapshot: snapshotOf(runId, status), ...guard };
+    const result = {
+      status: 'success',
+      output: step,
+      payload: 1,
+      startedAt: 1,
+      endedAt: 2,
+    } as const;
+    const filter = dice.pick([{}, { workflowName }, { resourceId }, { status }]);
+    const paging = dice.pick([{}, { page: 1, perPage: 2 }]);
+    const save = (runs: WorkflowsStorage) =>
+      runs.persistWorkflowSnapshot({ ...run, createdAt: new Date(step) });
+    const onRuns = dice.pick<(runs: WorkflowsStorage) => Promise<unknown>>([
+      save,
+      save,
+      (runs) => runs.updateWorkflowState({ ...key, opts: { status, ...guard } }),
+      (runs) => runs.updateWorkflowResults({ ...key, stepId: 's', result, requestContext: {} }),
+      (runs) => runs.loadWorkflowSnapshot(key),
+      (runs) => runs.loadWorkflowRunStatus(key),
+      (runs) => runs.getWorkflowRunById(step % 2 === 0 ? key : { runId }),
+      (runs) => runs.listWorkflowRuns({ ...filter, ...paging }),
+      (runs) => runs.deleteWorkflowRunById(key),
+    ]);
+    const slot = { threadId: runId, type: workflowName };
+    const change = dice.pick(['set', 'delete', 'none', 'none', 'none', 'none']);
+    const answer = async (store: FastpacaStore) => {
+      const state = (await store.getStore('threadState')) ?? assert.fail();
+      if (change === 'set') await state.setState({ ...slot, value: [step] });
+      if (change === 'delete') await state.deleteState(slot);
+      const runs = (await store.getStore('workflows')) ?? assert.fail();
+      return plain([step, await onRuns(runs), await state.getState(slot)]);
+    };
+    assert.deepEqual(await answer(ours), await answer(theirs));
+  }
+});
+
+test('a report that fails leaves the answer alone', async (t) => {
+  const logged = new Promise((resolve) => t.mock.method(console, 'error', resolve));
+  const refusing = createClient({
+    fetch: async (url, init) =>
+      String(url).endsWith('/usage') ? new Response('{}', { status: 403 }) : fetch(url, init),
+  });
+  const { agent } = serverWith([], { client: refusing });
+  const { text } = await agent.generate('Hi', { memory: { resource: 'r', thread: 'refused' } });
+  assert.deepEqual([text, ((await logged) as { status: number }).status], ['Done.', 403]);
+});
+
+test('equal calls that save nothing are each billed, with the cache of the AI SDK 5', async () => {
+  const model = {
+    specificationVersion: 'v2',
+    provider: 'anthropic.messages',
+    modelId: 'claude',
+    supportedUrls: {},
+    doGenerate: async () => ({
+      content: [DONE],
+      finishReason: 'stop',
+      usage: { inputTokens: 10, outputTokens: 2, cachedInputTokens: 300 },
+      providerMetadata: { anthropic: { cacheCreationInputTokens: 50 } },
+      warnings: [],
+    }),
+  } as never;
+  const reports: Promise<unknown>[] = [];
+  const own = new Memory({ storage: new FastpacaStore(), options: { readOnly: true } });
+  const memory = withUsage(withUsage(own), { waitUntil: (work) => reports.push(work) });
+  const agent = new Agent({ id: 'a', name: 'A', instructions: 'Answer.', model, memory });
+  const counts = { input_tokens: 360, cached_tokens: 300, cache_write_tokens: 50 };
+  const ledger = [];
+  while (ledger.length < 3) {
+    await agent.generate('Hi', { memory: { resource: 'r', thread: 'equal' } });
+    ledger.push({ model: 'claude', ...counts, output_tokens: 2 });
+    await Promise.all(reports);
+    await assertSameBills([client.context('mastra:thread:equal')], ledger, 0);
+  }
+});
+
+test('withUsage refuses a memory with another storage', async () => {
+  const memory = withUsage(new Memory({ storage: new InMemoryStore() }));
+  await assert.rejects(memory.getInputProcessors(), /Give it a FastpacaStore/);
+});
