@@ -36,6 +36,7 @@ const ENVIRONMENT = {
   ORACLE_RUNS: process.env['ORACLE_RUNS'],
   TEST_SEED: process.env['TEST_SEED'],
 };
+const TIMEOUT = ENVIRONMENT.ORACLE_RUNS === undefined ? ['--test-timeout=300000'] : [];
 
 async function run(...args: string[]): Promise<void> {
   const fail = (error: { stdout: string; stderr: string }): never =>
@@ -76,7 +77,7 @@ test('adapters, samples and tests have no type error', async () => {
 });
 
 for (const file of ['assistant-ui.ts', 'claude.ts', 'mastra.ts', 'commonjs.cts']) {
-  test(`test/frameworks/${file} passes`, () => run('--test', '--test-timeout=300000', file));
+  test(`test/frameworks/${file} passes`, () => run('--test', ...TIMEOUT, file));
 }
 
 for (const module of ['node16', 'commonjs']) {
