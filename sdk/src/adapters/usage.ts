@@ -4,7 +4,7 @@ import { FastpacaError } from '../client/errors.ts';
 
 const MODEL_CHARS_MAX = 256;
 /** Fields that older nodes refuse. */
-const NEWER_FIELDS = ['model', 'cache_write_tokens', 'calibrate', 'step'];
+const NEWER_FIELDS = ['model', 'cache_write_tokens', 'calibrate', 'step', 'at'];
 
 /** The provider's counts for one call. */
 export interface ModelCall {
@@ -14,6 +14,8 @@ export interface ModelCall {
   readonly cachedTokens?: number | null | undefined;
   readonly cacheWriteTokens?: number | null | undefined;
   readonly model?: string | null | undefined;
+  /** Time of the call, in RFC 3339. Default: now. */
+  readonly at?: string | undefined;
   /**
    * `false`: the input was not just the window, as with a whole history, a sub-agent's prompt or
    * tools that the provider runs. Later steps never calibrate.
@@ -85,6 +87,7 @@ export class UsageReporter {
         ...counts,
         ...(call.model && { model: call.model.slice(0, MODEL_CHARS_MAX) }),
         ...(written > 0 && { cache_write_tokens: written }),
+        ...(call.at && { at: call.at }),
         ...(step > 0 && { step }),
         ...(step === 0 && !calibrates && { calibrate: false }),
       });

@@ -62,16 +62,22 @@ describe('the session store of the Claude Agent SDK', () => {
     assert.deepEqual(await store.load(keyOf('shapes')), entries);
   });
 
-  test('reports no call with reportUsage: false', async () => {
+  test('bills a call at its own time, unless reportUsage is false', async () => {
     const reports: Promise<unknown>[] = [];
+    const timestamp = '2026-01-05T09:30:00.000Z';
     const message = { id: 'm', content: [], usage: { input_tokens: 5 } };
     for (const reportUsage of [true, false]) {
       const waitUntil = (work: Promise<unknown>) => reports.push(work);
       const writer = new FastpacaSessionStore({ client, reportUsage, waitUntil });
-      await writer.append(keyOf(`usage-${reportUsage}`), [{ type: 'assistant', message }]);
+      await writer.append(keyOf(`usage-${reportUsage}`), [
+        { type: 'assistant', timestamp, message },
+      ]);
       await Promise.all(reports);
-      const { total } = await client.context(`claude:p:main:usage-${reportUsage}`).costs();
-      assert.equal(total.input_tokens, reportUsage ? 5 : 0);
+      const { calls } = await client.context(`claude:p:main:usage-${reportUsage}`).costs();
+      assert.deepEqual(
+        calls.map(({ at }) => at),
+        reportUsage ? [timestamp] : [],
+      );
     }
   });
 

@@ -89,11 +89,12 @@ class SessionStoreTest(unittest.IsolatedAsyncioTestCase):
             await copy.append(key, ENTRIES[:-1])
             self.assertTrue(await copy.load(key) == ENTRIES)
 
-    async def test_reports_can_be_turned_off(self) -> None:
+    async def test_a_call_is_billed_at_its_own_time_unless_reports_are_off(self) -> None:
+        time = "2026-01-05T09:30:00.000Z"
+        entry = {"type": "assistant", "timestamp": time, "message": {"content": [], "usage": {"input_tokens": 5}}}
         for reports in (False, True):
-            entry = {"type": "assistant", "message": {"content": [], "usage": {"input_tokens": 5}}}
             await FastpacaSessionStore(self.client, prefix=self.prefix, report_usage=reports).append(KEY, [entry])
-            self.assertEqual((await self.context.costs())["total"]["input_tokens"], 5 * reports)
+            self.assertEqual([call["at"] for call in (await self.context.costs())["calls"]], [time] * reports)
 
     async def test_a_long_batch_can_be_repeated(self) -> None:
         entries = [said(str(number), "Hi") for number in range(1100)]

@@ -23,6 +23,7 @@ export type DueCall = Call & { readonly version: number };
 
 /** Transcripts whose newest call is remembered. The least recently written is evicted. */
 const TRANSCRIPTS_MAX = 10_000;
+const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z$/;
 
 export class CallFinder {
   readonly #newest = new Map<string, { readonly call: DueCall; isReported: boolean }>();
@@ -81,6 +82,7 @@ function callOf(entry: Fields, sessionId: string): Call | undefined {
     id: id ?? entry['uuid'] ?? Symbol(),
     isFinal: stop_reason !== null,
     model: typeof model === 'string' ? model : undefined,
+    at: TIME.exec(String(entry['timestamp']))?.[0],
     inputTokens,
     cachedTokens,
     cacheWriteTokens,

@@ -6,6 +6,7 @@ which is final once ``stop_reason`` is set. A fork copies entries, with their us
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -14,6 +15,7 @@ Entry = Mapping[str, Any]
 
 TRANSCRIPTS_MAX = 10_000
 """Transcripts whose newest call is remembered. The least recently written is evicted."""
+TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
 
 
 @dataclass
@@ -83,10 +85,11 @@ def _call_of(entry: Entry, session_id: str, version: int | None) -> _Call | None
     # The program's own notes, such as errors, have the form of answers.
     if total == 0:
         return None
-    model = message.get("model")
+    model, time = message.get("model"), str(entry.get("timestamp"))
     report = {
         "version": version,
         "model": model if isinstance(model, str) else None,
+        "at": time if TIME.fullmatch(time) else None,
         "input_tokens": total,
         "cached_tokens": cached,
         "cache_write_tokens": written,

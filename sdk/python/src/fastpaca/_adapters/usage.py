@@ -31,6 +31,7 @@ async def report_usage(
     cached_tokens: int | None = None,
     cache_write_tokens: int | None = None,
     model: str | None = None,
+    at: str | None = None,
     step: int = 0,
     calibrate: bool = True,
 ) -> None:
@@ -48,6 +49,7 @@ async def report_usage(
         "cached_tokens": cached_tokens,
         "cache_write_tokens": cache_write_tokens or None,
         "model": model or None,
+        "at": at,
         "step": step or None,
         "calibrate": None if calibrate and version is not None else False,
     }
