@@ -68,7 +68,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
   async addItemsWithCompactionOwnership(items: AgentInputItem[], _ownership?: object | null, runContext?: RunContext): Promise<void> {
     const bill = this.#bill(billOf, runContext);
     await this.addItems(items);
-    if (items.some(({ type }) => type?.endsWith('_call'))) await bill?.waitForFirstReport();
+    if (hasOpenCall(items)) await bill?.waitForFirstReport();
   }
 
   async popItem(): Promise<AgentInputItem | undefined> {
@@ -170,6 +170,18 @@ async function historyStart(context: Context): Promise<number | undefined> {
 }
 
 const isCompaction = ({ type }: AgentInputItem): boolean => type === 'compaction';
+
+/** Whether a run that wrote these items may have paused. */
+function hasOpenCall(items: readonly AgentInputItem[]): boolean {
+  const open = new Set<unknown>();
+  for (const item of items) {
+    if (item.type === 'hosted_tool_call' && item.name === 'mcp_approval_request') return true;
+    if (!('callId' in item)) continue;
+    if (/(result|output)$/.test(item.type ?? '')) open.delete(item.callId);
+    else open.add(item.callId);
+  }
+  return open.size > 0;
+}
 
 /** JSON that does not depend on the order of fields. */
 function canonical(items: readonly AgentInputItem[]): string {
