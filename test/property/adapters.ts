@@ -24,6 +24,9 @@ const python = globSync('sdk/python/tests/frameworks/test_*_oracle.py', { cwd: R
   },
 );
 const COMMANDS = new Map<string, readonly string[]>([
+  ['ai-sdk', nodeTest('test/chat/requests.long.ts', 'own route sends|with a small budget')],
+  ['mastra', nodeTest('test/sdk/large-frameworks.long.ts', 'frameworks/mastra')],
+  ['claude-agent-sdk', nodeTest('test/sdk/large-frameworks.long.ts', 'frameworks/claude')],
   ['openai-agents', nodeTest('test/sdk/sdk.long.ts', 'with MemorySession$')],
   ['langchain', nodeTest('test/sdk/sdk.long.ts', 'with InMemoryChatMessageHistory$')],
   ['langgraph', nodeTest('test/sdk/sdk.long.ts', 'with MemorySaver$')],
