@@ -99,6 +99,8 @@ export class SignedThinking {
           (item.part.value['providerExecuted'] === true || item.part.kind.endsWith('_tool_use')))
       )
         this.alter();
+      // The SDK sends the result of an approved call last, and in its place in later requests.
+      if (turn.step !== undefined && wasAsked(before) && !wasAsked(item)) this.alter();
       this.#isPortable &&= !item.isServed && toolName(item.name, 64) === item.name;
     } else if (item.type !== 'reasoning') {
       // Text moves before the calls.
@@ -187,6 +189,12 @@ export class SignedThinking {
       ['compaction', 'container_upload', 'connector_text', 'message'].includes(part.kind)
     );
   }
+}
+
+/** Whether the item is a call that waited for the user's decision. */
+function wasAsked(item: AssistantItem | undefined): boolean {
+  if (item === undefined || !isClientCall(item) || item.decision === null) return false;
+  return item.decision.request['isAutomatic'] !== true;
 }
 
 /** Plain text, calls, and results of one text. */

@@ -98,6 +98,11 @@ test("answer() and saveChat send what the AI SDK's own route sends", async (t) =
   });
 });
 
+test('thinking leaves where the SDK has sent the results before it in another order', async () => {
+  const route = answerRoute('reordered', serverWith(1_000_000));
+  assertAccepted(await new Conversation(27, route).play());
+});
+
 test('answer() goes on with a small budget, and with another provider', async () => {
   await forEachSeed(4, async (seed) => {
     const id = `small-${seed}`;

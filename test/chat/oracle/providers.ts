@@ -60,7 +60,10 @@ export class Providers {
   #answer(vendor: Vendor, init: RequestInit | undefined): Response {
     const [dice, hold] = [this.#dice, this.hold];
     this.hold = undefined;
-    const request = JSON.parse(String(init?.body));
+    // The SDK makes up a random id for the call that OpenAI asks about.
+    const request = JSON.parse(
+      String(init?.body).replace(/(?<="call_id":")[a-zA-Z0-9]{16}"/g, 'mcp"'),
+    );
     this.requests.push(request);
     const count = hold ? 0 : dice.pick([0, 0, 0, 1, 1, 2]);
     const plan = {

@@ -25,7 +25,7 @@ export interface Route {
 function asDocumented(messages: readonly UIMessage[]): UIMessage[] {
   return messages.map((message, i) => {
     const parts: UIMessage['parts'] = [];
-    let hasFailed = false;
+    let isChanged = false;
     const endStep = (): void => {
       while (parts.at(-1)?.type === 'reasoning') parts.pop();
     };
@@ -33,14 +33,19 @@ function asDocumented(messages: readonly UIMessage[]): UIMessage[] {
       const { state } = { state: '', ...part };
       if (part.type === 'step-start') endStep();
       if (state === 'approval-requested' && i < messages.length - 1) continue;
-      if (part.type === 'reasoning' && hasFailed && part.providerMetadata?.['anthropic']) continue;
-      hasFailed ||= state === 'output-error' || state === 'output-denied';
+      if (part.type === 'reasoning' && isChanged && part.providerMetadata?.['anthropic']) continue;
+      const isReordered = 'toolCallId' in part && !wasAsked(part) && wasAsked(parts.at(-1));
+      isChanged ||= state === 'output-error' || state === 'output-denied' || isReordered;
       const failed = { state: 'output-error', errorText: 'No result was recorded for this call.' };
       parts.push(state === 'input-available' ? ({ ...part, ...failed } as never) : part);
     }
     endStep();
     return { ...message, parts };
   });
+}
+
+function wasAsked(part: object | undefined): boolean {
+  return part !== undefined && 'approval' in part && part.approval !== undefined;
 }
 
 async function stream(messages: UIMessage[], call: Call, abortSignal: AbortSignal) {
