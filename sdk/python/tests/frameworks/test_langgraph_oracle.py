@@ -136,7 +136,7 @@ class Conversation:
 
     def _shown(self, state: Any) -> Any:
         inner = [self._shown(task.state) for task in state.tasks if hasattr(task.state, "tasks")]
-        step = [state.metadata[name] for name in ("source", "step")] if state.metadata else None
+        step = [state.metadata.get(name) for name in ("source", "step")] if state.metadata else None
         return [shown(state.values), list(state.next), [each.value for each in state.interrupts], step, inner]
 
     def _input(self, graph: Any) -> tuple[Any, Any]:
