@@ -175,7 +175,8 @@ test('a history is the window under any setting but the defaults', async () => {
   const configs = [{ limit: 9 }, { target_ratio: 0.1 }, { pin: false }, { cache: 'openai' }];
   const changes = [...configs, { max_result_tokens: 9 }].map((change) => policy(change));
   const info = { token_budget: 8000, trigger_ratio: 0.7, message_count: 1, ...policy() };
-  const explained = { messages: [], arithmetic: { replacement: { messages: 0 } } };
+  const messages = [{ state: 'cut' }];
+  const explained = { messages, arithmetic: { replacement: { messages: 0 } } };
   for (const [i, change] of [
     {},
     { trigger_ratio: 1 },
