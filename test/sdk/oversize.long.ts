@@ -63,7 +63,7 @@ for (const size of [2, 5, 33]) {
     );
     assert.deepEqual(
       errors.map(({ path }) => path),
-      size > 32 ? ['messages[0].parts[1]'] : [],
+      size > 32 ? ['messages[0].metadata'] : [],
     );
   });
 }
