@@ -220,6 +220,8 @@ export class Erasure {
       const ranges = erasures.get(context);
       // An unfinished fork was never archived, and the archive must not reserve its id.
       if (header === null || (ranges === undefined && header.forkedFrom !== null)) continue;
+      // Purged during this round: no flush will acknowledge it any more, and the next round erases it whole.
+      if (ranges !== undefined && header.status === 'purged') continue;
       if (ranges === undefined && !(await archive.erase(context)).ok) return false;
       for (const { fromSeq, endSeq, version, sinceVersion } of ranges ?? []) {
         if (sinceVersion === 0 && header.costKeys !== undefined && !(await archive.eraseCalls(context, version)).ok) return false;

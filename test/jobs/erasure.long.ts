@@ -110,6 +110,18 @@ describe('erasure', () => {
     for (const node of mesh.nodes.values()) assert.deepEqual([node.fatals, node.damage], [[], []]);
   });
 
+  it('completes a purge that comes while the erasure of a message waits for a flush', async () => {
+    const asked = new Set<string>();
+    const ask = (name: string) => async () => ({ ok: asked.add(name).size > 0 });
+    const leader = await start({ cleanIndex: async () => undefined, eraseCalls: ask('calls'), eraseMessages: ask('messages'), erase: ask('context') });
+    await converse(leader);
+    await leader.router.propose(GROUP, encodeCommand({ type: 'edit', context: 'c', seq: 3, idText: new Uint8Array(), message: null, ifVersion: -1, model: '', erase: true }), 'normal');
+    erasures.get(leader.name)?.check(GROUP);
+    await until('the round', async () => asked.has('messages'));
+    await until('the purge', isPurged);
+    assert.ok(asked.has('context'));
+  });
+
   it('removes the content of a message from storage at once, though a replica is down', async () => {
     const leader = await start();
     await converse(leader);
