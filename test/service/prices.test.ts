@@ -97,6 +97,8 @@ test("the manual's file adds and overrides prices", async () => {
   const expected = [
     ['Llama-3', {}, 0],
     ['llama-x1', {}, 1],
+    ['groq:llama-3.3-70b-versatile', {}, 0],
+    ['openai/our-model', {}, 1.603],
     ['gpt-4o-2024-08-06', {}, 1.908],
     ['gpt-4o-mini', {}, usdOf(bundled, 'gpt-4o-mini')],
     ['our-model', { at: '2026-06-30T23:59Z' }, 1.004],

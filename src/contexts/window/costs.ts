@@ -79,10 +79,13 @@ function placeOf(
   return later.length > LATER_CALLS_MAX ? null : { previous, later };
 }
 
-/** A report without a model may repeat one with it. */
+/** A report without a model or a time may repeat one that has it. */
 function isSameCall(a: Usage, b: Usage): boolean {
-  const [one, other] = [a.details?.model, b.details?.model];
-  return sameUsage(a, b) && (!one || !other || one === other);
+  const agree = (field: 'model' | 'atMs'): boolean => {
+    const [one, other] = [a.details?.[field], b.details?.[field]];
+    return !one || !other || one === other;
+  };
+  return sameUsage(a, b) && agree('model') && agree('atMs');
 }
 
 function callOf(usage: Usage, view: WindowView, stampMs: number): Omit<ModelCall, 'ttlSeconds'> {

@@ -32,7 +32,7 @@ export interface CallFilter extends TimeRange {
   readonly terms: readonly string[];
 }
 
-/** Successive calls of a context with one day and one model. */
+/** The calls of a context with one day and one model. */
 export interface Run extends Sum {
   readonly context: string;
   /** Days since the epoch. */
@@ -131,6 +131,7 @@ export class GroupCalls {
     };
     const calls = new CostRows(rows, context);
     let present: string | undefined;
+    const own = new Map<string, Run>();
     let run: Run | undefined;
     // The newest first and in the turn of the header, because a late report moves them.
     for (let key = calls.end - 1; key >= calls.first; key--) {
@@ -142,8 +143,10 @@ export class GroupCalls {
       if (stampMs < (since ?? 0) || stampMs >= (until ?? Infinity)) continue;
       const model = calls.modelOf(call) || (present ??= this.configOf(group, context)?.model ?? '');
       const day = Math.floor(stampMs / DAY_MS);
-      if (run?.day !== day || run.model !== model) {
+      if (run?.day !== day || run.model !== model) run = own.get(`${day} ${model}`);
+      if (run === undefined) {
         runs.push((run = { context, day, model, newestMs: 0, ...noCalls() }));
+        own.set(`${day} ${model}`, run);
       }
       const nanos = this.#prices.nanosOf(model, call);
       run.calls++;

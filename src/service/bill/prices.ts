@@ -8,6 +8,7 @@ import type { OwnPrices, Rate, Rates } from '../../config/prices-file.ts';
 import type { ModelCall } from '../../contexts/index.ts';
 
 const MODELS_MAX = 10_000;
+const WITH_PROVIDER = /^([^/:]+)[/:](.+)$/;
 const HOUR_SECONDS = 3600;
 export const DAY_MS = 86_400_000;
 /** Amounts are whole billionths of a dollar, so that no sum depends on the order of its parts. */
@@ -64,10 +65,11 @@ export class Prices {
   #find(model: string): Period[] {
     const name = model.trim().toLowerCase();
     const listed = this.#listed(name);
+    const names = [name, WITH_PROVIDER.exec(name)?.[2] ?? name];
     const patterns = [...this.#own.keys()]
-      .filter((own) => own.endsWith('*') && name.startsWith(own.slice(0, -1)))
+      .filter((own) => own.endsWith('*') && names.some((each) => each.startsWith(own.slice(0, -1))))
       .toSorted((a, b) => b.length - a.length);
-    const own = [name, listed?.id.toLowerCase() ?? '', ...patterns]
+    const own = [...names, listed?.id.toLowerCase() ?? '', ...patterns]
       .flatMap((key) => this.#own.get(key)?.toReversed() ?? [])
       .map(({ sinceMs, rates }) => ({ covers: (ms: number) => ms >= sinceMs, rates }));
     return [...own, ...(listed === undefined ? [] : periodsOf(listed))];
@@ -77,7 +79,7 @@ export class Prices {
   #listed(name: string): ModelInfo | undefined {
     const find = (id: string, providerId?: string): ModelInfo | undefined =>
       this.#calcPrice({}, id, providerId === undefined ? {} : { providerId })?.model;
-    const [, provider, rest = ''] = /^([^/:]+)[/:](.+)$/.exec(name) ?? [];
+    const [, provider, rest = ''] = WITH_PROVIDER.exec(name) ?? [];
     const named = provider === undefined ? undefined : find(rest, provider);
     const isBedrock = /^[a-z-]+\.[a-z]/.test(name);
     const hosted = isBedrock ? find(name, 'aws') : undefined;
