@@ -90,7 +90,7 @@ BEGIN
 END $$`;
 
 /** The index + 1 is the schema version. */
-const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, `${LISTED_TEXTS};${TYPELESS_VIEWS}`, `${NESTED_ERRORS};${CALLS_SCHEMA}`];
+const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, `${LISTED_TEXTS};${TYPELESS_VIEWS}`, NESTED_ERRORS, CALLS_SCHEMA];
 
 export const SCHEMA_VERSION = MIGRATIONS.length;
 

@@ -12,6 +12,10 @@ import { bytesArray, int8Array, textOfLiteral } from './parameters.ts';
 /** Calls of one context in a flush. They are read in one turn, because a late report moves them. */
 const CALLS_MAX = 1000;
 
+/** Anthropic, Gemini and Bedrock put tool results into messages of the user. */
+const IS_QUESTION = `role IN ('user', 'human')
+    AND parts @? '$[*] ? (@.type == "tool_result" || exists(@.functionResponse) || exists(@.toolResult))' IS NOT TRUE`;
+
 /** The view joins by equal keys only, so that it stays fast over the views of a tenant. */
 export const CALLS_SCHEMA = `
 CREATE TABLE model_calls (
@@ -42,10 +46,10 @@ SELECT k.context_id, k.version, k.ordinal, k.step, k.called_at, (k.called_at AT 
 FROM model_calls k
 JOIN contexts c ON c.id = k.context_id
 LEFT JOIN (
-  SELECT context_id, seq, max(seq) FILTER (WHERE role = 'user') OVER (PARTITION BY context_id ORDER BY seq) AS question_seq
+  SELECT context_id, seq, max(seq) FILTER (WHERE ${IS_QUESTION}) OVER (PARTITION BY context_id ORDER BY seq) AS question_seq
   FROM messages) AS asked ON asked.context_id = k.context_id AND asked.seq = k.last_seq
 LEFT JOIN messages q ON q.context_id = k.context_id AND q.seq = asked.question_seq
-LEFT JOIN messages a ON a.context_id = k.context_id AND a.seq = k.last_seq + 1 AND a.role <> 'user';
+LEFT JOIN messages a ON a.context_id = k.context_id AND a.seq = k.last_seq + 1 AND a.role NOT IN ('user', 'human');
 COMMENT ON VIEW model_call_messages IS 'Each call with the last question before it and the first message of its answer, removed or not'`;
 
 /** Part of the writer's statement, whose `touched` has the contexts that are not purged. */

@@ -114,16 +114,18 @@ export class ArchiveReader {
       await this.checkOwner?.(this.pool);
       await this.pool.query(MARK_PURGED, [context]);
       await this.pool.query('DELETE FROM compactions WHERE context_id = $1', [context]);
-      await this.pool.query('DELETE FROM model_calls WHERE context_id = $1', [context]);
       let erased = 0;
       for (let from = 0; ; ) {
         const { rows } = await this.pool.query<{ upto: number | null }>(NEXT_DELETE, [context, from]);
         const upto = rows[0]?.upto ?? null;
-        if (upto === null) return erased;
+        if (upto === null) break;
         const { rowCount } = await this.pool.query(DELETE_MESSAGES, [context, from, upto]);
         erased += rowCount ?? 0;
         from = upto;
       }
+      // Last, so that its failure keeps no text.
+      await this.pool.query('DELETE FROM model_calls WHERE context_id = $1', [context]);
+      return erased;
     });
   }
 

@@ -138,8 +138,24 @@ test('late calls of trimmed messages reach the archive, and a purge takes them',
   await archived(0);
 });
 
+test('a tool result in a message of the user is not the question of a call', async () => {
+  const messages = [
+    { role: 'human', content: 'Where is it?' },
+    { role: 'assistant', content: [{ type: 'tool_use', id: 'a', name: 'find', input: {} }] },
+    { role: 'user', content: [{ type: 'tool_result', tool_use_id: 'a', content: 'Here' }] },
+    { role: 'assistant', content: 'Here.' },
+  ];
+  await call(`${urlOf('loop')}/messages`, 'POST', { messages, create: {} });
+  await call(`${urlOf('loop')}/usage`, 'POST', { version: 3, input_tokens: 99 });
+  const joined = () =>
+    postgres.query(`SELECT question_seq::int, answer_seq::int FROM model_call_messages
+      WHERE context_id = 'loop' AND answer IS NOT NULL`);
+  await until('the call', async () => (await joined()).length > 0);
+  assert.deepEqual(await joined(), [{ question_seq: 1, answer_seq: 4 }]);
+});
+
 test("fastpaca costs prints a table, and CSV in which users' text stays text", async () => {
-  const names = ['=1+1', ' @a', '007', '17', 'a,"b"\n;=c'];
+  const names = ['=1+1', ' @a', '007', '17', 'a,"b"\n;=c', '3/4'];
   for (const [i, name] of names.entries()) {
     await call(urlOf(`csv${i}`), 'PUT', { model: i ? 'gpt-4o' : 'ours', metadata: { name } });
     await call(`${urlOf(`csv${i}`)}/usage`, 'POST', { version: 0, input_tokens: 1000 * (i + 1) });
@@ -154,6 +170,7 @@ test("fastpaca costs prints a table, and CSV in which users' text stays text", a
     ).out;
   };
   assert.deepEqual((await costs('--csv')).split('\n').slice(1), [
+    `"'3/4",1,6000,0,0,0,0.015,0.015,0`,
     '"a,""b""',
     ';=c",1,5000,0,0,0,0.0125,0.0125,0',
     '"17",1,4000,0,0,0,0.01,0.01,0',
@@ -163,8 +180,8 @@ test("fastpaca costs prints a table, and CSV in which users' text stays text", a
     '',
   ]);
   assert.match(
-    await costs('-n', '2'),
-    /^17 .* 0\.0100\nTotal +5 +15,000 .* ≥ 0\.0350\n\n.*more rows/m,
+    await costs('-n', '3'),
+    /^17 .* 0\.0100\nTotal +6 +21,000 .* ≥ 0\.0500\n\n.*more rows/m,
   );
 });
 

@@ -120,10 +120,12 @@ function csvLine(row: Row): string {
   return [row.key === null ? '' : csvText(row.key), ...numbers].join();
 }
 
-/** A spreadsheet would run a formula, and would change a number such as 007, 1e5 or a long id. */
+/** A spreadsheet would run a formula, and would change a number such as 007, 1e5, 3/4 or a long id. */
 function csvText(given: string): string {
   const text = process.stdout.isTTY ? plain(given) : given;
   const isFormula = /^[\s\p{C}]*[-=+@']|^[\t\r\n]/u.test(text.normalize('NFKC'));
-  const isChanged = /^\s*[\d.]+(e[-+]?\d+)?\s*$/i.test(text) && !/^(0|[1-9]\d{0,14})$/.test(text);
+  const isChanged =
+    /^[\s\d.,:/%$-]+(e[-+]?\d+)?\s*$/i.test(text) &&
+    !/^(0|[1-9]\d{0,14}|\d{4}-\d\d-\d\d)$/.test(text);
   return `"${isFormula || isChanged ? "'" : ''}${text.replaceAll('"', '""')}"`;
 }
