@@ -64,6 +64,7 @@ class FastpacaSessionService(BaseSessionService):
 
     ``settings``, or a function of the ``SessionKey``, apply when a session's context is created.
     ``history``: only the events of the ``"window"`` have their content, or ``"all"``.
+    With ``report_usage``, each model call is added to the costs of its session.
     """
 
     def __init__(
@@ -73,6 +74,7 @@ class FastpacaSessionService(BaseSessionService):
         settings: Mapping[str, Any] | Callable[[SessionKey], Mapping[str, Any]] | None = None,
         history: History = "window",
         prefix: str = "adk/",
+        report_usage: bool = True,
     ) -> None:
         if len(prefix.encode()) > PREFIX_BYTES_MAX:
             raise ValueError(f"prefix is {prefix!r}. Pass at most {PREFIX_BYTES_MAX} bytes.")
@@ -80,6 +82,7 @@ class FastpacaSessionService(BaseSessionService):
         self._settings = settings or {}
         self._history = checked_history(history)
         self._prefix = prefix
+        self._reports_usage = report_usage
         self._locks: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()
 
     async def create_session(
@@ -156,7 +159,7 @@ class FastpacaSessionService(BaseSessionService):
             session.last_update_time = event.timestamp
             await super().append_event(session, event)
             await self._share(key, delta_of(message))
-        if event.timestamp > time.time() - CALL_SECONDS_MAX:
+        if self._reports_usage and event.timestamp > time.time() - CALL_SECONDS_MAX:
             await _report(context, event, version=version)
         return event
 
@@ -225,7 +228,8 @@ class FastpacaUsage(BasePlugin):
         if isinstance(service, FastpacaSessionService):
             context = service._context((session.app_name, session.user_id, session.id))
             # Parallel tools share their steps, as equal reports count once.
-            _bill.set(self._bills.setdefault(tool_context.invocation_id, _Bill(context)))
+            bill = self._bills.setdefault(tool_context.invocation_id, _Bill(context))
+            _bill.set(bill if service._reports_usage else None)
 
     async def on_event_callback(self, *, invocation_context: InvocationContext, event: Event) -> None:
         bill = _bill.get()

@@ -25,7 +25,7 @@ from ._adapters.pydantic_messages import (
     set_dynamic_prompts,
     with_opening,
 )
-from ._adapters.pydantic_ui import last_requests, new_requests, question_id, take_back, ui_id_of
+from ._adapters.pydantic_ui import begin_turn, last_requests, new_requests, ui_id_of
 from ._adapters.pydantic_usage import Bill, Requests
 from ._blocking import Client, Context
 from ._client import AsyncClient
@@ -43,7 +43,8 @@ class FastpacaHistory(AbstractCapability[Any]):
 
     ``context`` is a ``client.context(…)``, or an id for ``client``, by default that of
     ``FASTPACA_URL``. ``settings`` apply when the context is created. ``history``: the model gets
-    the ``"window"`` that fits the token budget, or ``"all"`` messages.
+    the ``"window"`` that fits the token budget, or ``"all"`` messages. With ``report_usage``, each
+    model call is added to the costs of the context.
     """
 
     def __init__(
@@ -53,7 +54,9 @@ class FastpacaHistory(AbstractCapability[Any]):
         *,
         settings: Mapping[str, Any] | None = None,
         history: History = "window",
+        report_usage: bool = True,
     ) -> None:
+        self._reports_usage = report_usage
         self._history = checked_history(history)
         self._context = async_context(context, client, settings)
         self._window_version: int | None = None
@@ -65,7 +68,7 @@ class FastpacaHistory(AbstractCapability[Any]):
         self._request: ModelMessage | None = None
         # Id for the browser's question, until that is saved.
         self._question_id: str | None = None
-        self._requests = Requests(Bill(self._context))
+        self._requests = Requests(Bill(self._context, report_usage))
 
     async def messages(self) -> list[ModelMessage]:
         """All messages, also those outside the window."""
@@ -91,7 +94,7 @@ class FastpacaHistory(AbstractCapability[Any]):
 
     async def for_run(self, ctx: RunContext[Any]) -> FastpacaHistory:
         run = copy(self)
-        run._requests = Requests(Bill(self._context))
+        run._requests = Requests(Bill(self._context, self._reports_usage))
         return run
 
     async def wrap_run(self, ctx: RunContext[Any], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
@@ -101,9 +104,7 @@ class FastpacaHistory(AbstractCapability[Any]):
                 "or conversation; import earlier messages with add_messages()."
             )
         turn = last_requests(ctx.messages)
-        self._question_id = question_id(turn)
-        if self._question_id:
-            await take_back(self._context, self._question_id)
+        self._question_id = await begin_turn(self._context, turn)
         stored: list[ModelMessage] = []
         with ignore_missing():
             stored = await self._load(None)

@@ -10,6 +10,7 @@ from typing import Any
 from unittest.mock import patch
 
 from google.adk import Agent, Runner
+from google.adk.apps import App
 from google.adk.errors import StaleSessionError
 from google.adk.errors.already_exists_error import AlreadyExistsError
 from google.adk.errors.session_not_found_error import SessionNotFoundError
@@ -18,11 +19,11 @@ from google.adk.models import Gemini
 from google.adk.sessions import BaseSessionService, Session
 from google.adk.sessions.base_session_service import GetSessionConfig
 from google.adk.sessions.sqlite_session_service import SqliteSessionService
-from google.adk.tools import FunctionTool, LongRunningFunctionTool, ToolContext
+from google.adk.tools import AgentTool, FunctionTool, LongRunningFunctionTool, ToolContext
 from google.genai.types import Content, FunctionResponse, Part
 
 from fastpaca import AsyncClient, Client
-from fastpaca.google_adk import FastpacaSessionService
+from fastpaca.google_adk import FastpacaSessionService, FastpacaUsage
 from oracle import Call, assert_billed
 from run import until
 
@@ -172,6 +173,22 @@ class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
                 session, change({}, usage_metadata={"prompt_token_count": tokens}, **fields)
             )
         await assert_billed(0, [Call(None, 7, 0)], self.client, self.context.id)
+
+    async def test_reports_can_be_turned_off(self) -> None:
+        model = Gemini(model="gemini-flash-latest", base_url=self.model.url)
+        answer = self.model.answer
+        self.model.answer = lambda request: answer(request) | {"usageMetadata": {"promptTokenCount": 5}}
+        expert = Agent(name="expert", model=model)
+
+        async def weather(tool_context: ToolContext) -> str:
+            return await AgentTool(expert).run_async(args={"request": "Hi"}, tool_context=tool_context)
+
+        app = App(name="shop", root_agent=Agent(name="clerk", model=model, tools=[weather]), plugins=[FastpacaUsage()])
+        for reports in (False, True):
+            service = FastpacaSessionService(self.client, prefix=self.prefix, report_usage=reports)
+            self.runner = Runner(app=app, session_service=service, auto_create_session=True)
+            await self.ask("Weather?")
+            await assert_billed(0, [Call(None, 5, 0)] * 3 * reports, self.client, self.context.id)
 
     async def test_only_the_model_gets_shrunk_results(self) -> None:
         def weather() -> str:

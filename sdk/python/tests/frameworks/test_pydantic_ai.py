@@ -25,8 +25,9 @@ from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.providers.anthropic import AnthropicProvider
 from pydantic_ai.ui.vercel_ai import VercelAIAdapter
 
-from fastpaca import AsyncClient, Client
-from fastpaca.pydantic_ai import FastpacaHistory
+from fastpaca import AsyncClient, AsyncContext, Client
+from fastpaca._adapters.pydantic_usage import Bill, Requests
+from fastpaca.pydantic_ai import FastpacaHistory, FastpacaUsage
 from oracle import Call, assert_billed
 from run import until
 
@@ -212,10 +213,10 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual((await self.kinds())[:3], TOOL_TURN[:3])
         self.assertEqual((await self.ask(self.agent(), "My name is Ada")).output, "Hello Ada!")
 
-    async def submit(self, *texts: tuple[str, str], trigger: str = "submit-message") -> list[str]:
+    async def submit(self, *texts: tuple[str, str], trigger: str = "submit-message", tab: str = "a") -> list[str]:
         """Sends messages as useChat does, each with its role. Returns the errors."""
         messages = [
-            {"id": f"m{index}", "role": role, "parts": [{"type": "text", "text": text}]}
+            {"id": f"{tab}{index}", "role": role, "parts": [{"type": "text", "text": text}]}
             for index, (role, text) in enumerate(texts)
         ]
         body = json.dumps({"trigger": trigger, "id": "chat", "messages": messages}).encode()
@@ -232,6 +233,59 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(await self.kinds(), TURN * 2)
         self.assertEqual((await self.history.messages())[-1].text, "Your name is Ada.")
         self.assertNotIn("Made up", self.model.last)
+
+    async def questions(self) -> list[str]:
+        parts = [part for message in await self.history.messages() for part in message.parts]
+        return [part.content for part in parts if part.part_kind == "user-prompt"]
+
+    async def fail_and_go_on_in_another_tab(self) -> None:
+        with patch.object(self.model, "on_request", side_effect=AssertionError("refused")):
+            self.assertEqual(len(await self.submit(("user", "q1"))), 1)
+        self.assertEqual(await self.submit(("user", "q2"), tab="b"), [])
+
+    async def test_a_failed_question_before_a_new_one_takes_nothing_back(self) -> None:
+        await self.fail_and_go_on_in_another_tab()
+        for trigger, text in (("submit-message", "q3"), ("regenerate-message", "q3"), ("submit-message", "edited")):
+            self.assertEqual(await self.submit(("user", "q1"), ("user", text), trigger=trigger), [])
+            self.assertEqual(await self.questions(), ["q1", "q2", "q1", text])
+
+    async def test_a_late_retry_takes_nothing_back_but_an_edit_does(self) -> None:
+        await self.fail_and_go_on_in_another_tab()
+        for _ in range(2):
+            self.assertEqual(await self.submit(("user", "q1")), [])
+            self.assertEqual(await self.questions(), ["q1", "q2", "q1"])
+        self.assertEqual(await self.submit(("user", "edited")), [])
+        self.assertEqual(await self.questions(), ["edited"])
+
+    async def test_a_turn_that_overtakes_a_retry_stays(self) -> None:
+        await self.fail_and_go_on_in_another_tab()
+        await self.context.rewind(1)
+        rewind = AsyncContext.rewind
+
+        async def overtaken(*arguments: Any, **options: Any) -> Any:
+            await self.ask(self.agent(), "q2")
+            return await rewind(*arguments, **options)
+
+        with patch.object(AsyncContext, "rewind", overtaken):
+            self.assertEqual(await self.submit(("user", "q1")), [])
+        self.assertEqual(await self.questions(), ["q1", "q2", "q1"])
+
+    async def test_reports_can_be_turned_off(self) -> None:
+        async def expert() -> str:
+            return (await self.agent(capabilities=[FastpacaUsage()]).run("Hi")).output
+
+        self.history = FastpacaHistory(self.context, report_usage=False)
+        await self.ask(self.agent(expert), "Weather?")
+        self.assertEqual(len(self.model.requests), 3)
+        await assert_billed(0, [], self.client, self.context.id)
+
+    async def test_a_version_without_the_ledger_is_logged_once(self) -> None:
+        requests = Requests(Bill(self.context))
+        with self.assertLogs("fastpaca") as logs:
+            for _ in range(2):
+                requests.add(object(), 1, is_window=True)
+                await requests.report()
+        self.assertEqual(len(logs.output), 1)
 
     async def test_a_rejected_response_is_billed(self) -> None:
         verdicts = iter([True, False])

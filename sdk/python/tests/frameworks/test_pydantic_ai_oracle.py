@@ -172,7 +172,11 @@ class Chat(Conversation):
             elif questions and choice < 0.3:
                 index = self.dice.choice(questions)
                 # Regenerated or edited.
-                shown[index:] = [self.dice.choice([shown[index], question | {"id": shown[index]["id"]}])]
+                again = self.dice.choice([shown[index], question | {"id": shown[index]["id"]}])
+                # The intended difference: only an edit of a failed question replaces later ones.
+                if index + 1 in questions:
+                    again = again | {"parts": [{"type": "text", "text": f"Edit {turn}"}]}
+                shown[index:] = [again]
             else:
                 shown.append(question)
             await self.submit(self.agent(turn), shown, shown if sends_all else shown[-1:])

@@ -4,7 +4,7 @@ message. Only its new turn counts, as with ``manage_message_history="server"``."
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import takewhile
 from typing import Any
@@ -13,6 +13,11 @@ from pydantic_ai.messages import ModelMessage, ModelRequest, ModelResponse, Tool
 
 from .._context import AsyncContext
 from .._errors import FastpacaError
+from .._types import Message
+from .pydantic_messages import encode
+
+REWIND_ATTEMPTS = 5
+"""Attempts that another writer may overtake; then the conflict is raised."""
 
 
 def ui_id_of(message: ModelMessage) -> str | None:
@@ -24,26 +29,67 @@ def last_requests(messages: Sequence[ModelMessage]) -> list[Any]:
     return list(takewhile(lambda message: isinstance(message, ModelRequest), reversed(messages)))[::-1]
 
 
-def question_id(turn: list[ModelRequest]) -> str | None:
-    """Id of the stored message that has the turn's question. The browser's id may be any text."""
+async def begin_turn(context: AsyncContext, turn: list[ModelRequest]) -> str | None:
+    """Takes back what the turn's question replaces. Returns the id under which to save the question."""
     for request in turn:
         if (ui_id := ui_id_of(request)) and any(isinstance(part, UserPromptPart) for part in request.parts):
-            return "ui-" + hashlib.sha256(ui_id.encode()).hexdigest()[:32]
+            # Questions in a row share a request, which has the id of the last one.
+            parts = [part for message in encode([request], None) for part in message["parts"]]
+            return await _take_back(context, _stored_id(ui_id), _last_prompt(parts))
     return None
 
 
-async def take_back(context: AsyncContext, message_id: str) -> None:
-    """Takes back a question that is sent again, and all behind it: the user regenerates or edits."""
+async def _take_back(context: AsyncContext, message_id: str, prompt: Any) -> str:
+    """Takes back a question that the user regenerates or edits, and all behind it. Returns a free id."""
+    conflicts = 0
+    while await _find(context, message_id):
+        # The decision must hold for the version that is rewound.
+        version = (await context.info())["version"]
+        if not (message := await _find(context, message_id)):
+            break
+        if _last_prompt(message["parts"]) == prompt and await _is_overtaken(context, message):
+            # A late retry has no answer to replace. It is a new question, whose id its own repeats find.
+            message_id = _stored_id(message_id)
+            continue
+        # Results of the turn before may share the message.
+        parts = list(takewhile(lambda part: part["part_kind"] != "user-prompt", message["parts"]))
+        kept = [{"role": message["role"], "parts": parts, "metadata": message["metadata"]}] if parts else []
+        try:
+            await context.rewind(message["seq"] - 1, kept, if_version=version)
+            break
+        except FastpacaError as error:
+            conflicts += 1
+            if error.code != "conflict" or conflicts == REWIND_ATTEMPTS:
+                raise
+    return message_id
+
+
+async def _is_overtaken(context: AsyncContext, question: Message) -> bool:
+    """Whether another question follows before any answer."""
+    async for message in context.messages(from_seq=question["seq"] + 1):
+        if message["role"] == "assistant" and message["parts"]:
+            return False
+        if _last_prompt(message["parts"]) is not None:
+            return True
+    return False
+
+
+async def _find(context: AsyncContext, message_id: str) -> Message | None:
     try:
-        message = await context.get(message_id)
+        return await context.get(message_id)
     except FastpacaError as error:
         if error.code in ("context_not_found", "message_not_found"):
-            return
+            return None
         raise
-    # Results of the turn before may share the message.
-    parts = list(takewhile(lambda part: part["part_kind"] != "user-prompt", message["parts"]))
-    kept = [{"role": message["role"], "parts": parts, "metadata": message["metadata"]}] if parts else []
-    await context.rewind(message["seq"] - 1, kept)
+
+
+def _last_prompt(parts: Sequence[Mapping[str, Any]]) -> Any:
+    return next((part["content"] for part in reversed(parts) if part.get("part_kind") == "user-prompt"), None)
+
+
+def _stored_id(ui_id: str) -> str:
+    """The browser's id may be any text."""
+    return "ui-" + hashlib.sha256(ui_id.encode()).hexdigest()[:32]
 
 
 def new_requests(stored: list[ModelMessage], turn: list[ModelRequest]) -> list[ModelMessage]:

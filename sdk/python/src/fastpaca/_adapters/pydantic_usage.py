@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import logging
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from functools import cache
+from typing import Any, NamedTuple
 
 from pydantic_ai.models import ModelRequestContext
 from pydantic_ai.usage import RequestUsage
@@ -17,6 +19,7 @@ class Bill:
     """Shared by a run and the agents in its tools. Equal reports count once, so further calls take a step."""
 
     context: AsyncContext
+    is_on: bool = True
     steps: int = 0
 
 
@@ -33,7 +36,8 @@ class Requests:
 
     def add(self, request: ModelRequestContext, version: int | None, *, is_window: bool) -> None:
         """``version``: of the window that was read. ``is_window``: it is sent unchanged."""
-        self._unreported.append((request, version, is_window))
+        if self.bill.is_on:
+            self._unreported.append((request, version, is_window))
 
     async def report(self) -> None:
         """Call it while no request is under way."""
@@ -59,11 +63,25 @@ class Requests:
 
 def _calls_of(request: ModelRequestContext) -> list[Call]:
     # Only this private ledger has every billed response: no hook sees one that another hook rejects.
-    responses = getattr(request, "_usage_responses", ())
-    attempts = [*getattr(request, "_usage_attempts", ())]
+    responses = _ledger(request, "_usage_responses")
+    attempts = [*_ledger(request, "_usage_attempts")]
     attempts += [attempt for response in responses for attempt in response.failed_attempts or ()]
     calls = [Call(attempt.model_name, attempt.usage, False) for attempt in attempts if attempt.usage]
     for response in responses:
         has_passes = any(part.part_kind in ("builtin-tool-call", "compaction") for part in response.parts)
         calls.append(Call(response.model_name, response.usage, not has_passes))
     return calls
+
+
+def _ledger(request: ModelRequestContext, name: str) -> Any:
+    if not hasattr(request, name):
+        _log_absent_ledger()
+    return getattr(request, name, ())
+
+
+@cache
+def _log_absent_ledger() -> None:
+    logging.getLogger("fastpaca").warning(
+        "Model calls are missing from the costs: this version of Pydantic AI does not list them where expected. "
+        "Upgrade fastpaca, or pass report_usage=False."
+    )
