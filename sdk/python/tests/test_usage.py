@@ -1,6 +1,9 @@
 """The adapters' usage reporter, with nodes that fail or are older."""
 
 import json
+import re
+import subprocess
+import sys
 import unittest
 import uuid
 from collections.abc import Callable
@@ -14,6 +17,35 @@ from fastpaca._net import run as run_blocking
 from oracle import Call, assert_billed, assert_same_requests
 
 CALL = Call("claude", 20, 3, 5, 7)
+#: Ends while reports wait for a node that never answers.
+SCRIPT = """
+import asyncio, threading, httpx
+from fastpaca import AsyncClient, Client
+from fastpaca._adapters.usage import report_usage
+from fastpaca._net import run
+
+def refuse_then_hang(request):
+    if threading.current_thread() is not threading.main_thread():
+        threading.Event().wait()
+    return httpx.Response(503)
+
+async def main():
+    async def answer(request):
+        if "cancelled" in request.url.path:
+            asyncio.current_task().cancel()
+            await asyncio.Event().wait()
+        return httpx.Response(503)
+
+    client = AsyncClient(http_client=httpx.AsyncClient(transport=httpx.MockTransport(answer)))
+    for name in ("task", "cancelled"):
+        await report_usage(client.context(name), version=1, input_tokens=5)
+
+try:
+    asyncio.run(main())
+except asyncio.CancelledError:
+    client = Client(http_client=httpx.Client(transport=httpx.MockTransport(refuse_then_hang)))
+    run(report_usage(client.context("thread")._inner, version=1, input_tokens=5))
+"""
 
 
 class Reports(unittest.IsolatedAsyncioTestCase):
@@ -43,13 +75,28 @@ class Reports(unittest.IsolatedAsyncioTestCase):
         await assert_billed(0, [CALL], self.client, self.id)
 
     async def test_an_older_node_gets_the_basic_fields_and_no_mere_bill(self) -> None:
-        refusal = {"error": "invalid_request", "message": "model is unknown."}
+        refusal = {"error": "invalid_request", "message": "model is unknown.", "path": "model"}
         older = self.behind(lambda body: httpx.Response(400, json=refusal) if "model" in body else None)
         context = older.context(self.id)._inner
-        with self.assertLogs("fastpaca", "WARNING"):
+        with self.assertNoLogs("fastpaca"):
             run_blocking(report_usage(context, version=1, input_tokens=900, model="claude", calibrate=False))
         run_blocking(report_usage(context, version=1, **CALL._asdict()))
         await assert_billed(0, [Call(None, 20, 3, 5)], self.client, self.id)
+
+    async def test_another_refusal_is_logged(self) -> None:
+        with self.assertLogs("fastpaca", "WARNING"):
+            await report_usage(self.client.context(self.id), version=1, input_tokens=10**10, calibrate=False)
+
+    async def test_counts_and_the_model_are_cut_to_what_a_node_takes(self) -> None:
+        context = self.client.context(self.id)
+        await report_usage(context, version=1, **Call("m" * 300, 20, -1, 15, 15)._asdict())
+        await report_usage(context, version=1, step=1, **Call("m", 20, 3, 25, 1)._asdict())
+        await assert_billed(0, [Call("m" * 256, 20, 0, 15, 5), Call("m", 20, 3, 20, 0)], self.client, self.id)
+
+    def test_a_report_that_the_end_of_a_script_cuts_off_is_logged(self) -> None:
+        ended = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, check=True)
+        lost = re.findall(r"A model call of '(\w+)' is missing", ended.stderr)
+        self.assertCountEqual(lost, ["task", "cancelled", "thread"])
 
     def test_the_oracle_names_the_seed_and_the_first_difference(self) -> None:
         with self.assertRaisesRegex(AssertionError, r"seed 7: requests\[1\]\.tools\[0\] differs\n.*\(absent\)"):

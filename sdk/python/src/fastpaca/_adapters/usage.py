@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
 import logging
 import threading
 from typing import Any
@@ -17,9 +18,12 @@ WAIT_MAX = 1.0
 REPEATS_MAX = 100
 """Reports that are repeated in the background; further failed ones are dropped."""
 BASIC_FIELDS = ("version", "input_tokens", "output_tokens", "cached_tokens")
+NEWER_FIELDS = ("model", "cache_write_tokens", "calibrate", "step", "at")
+"""Fields that older nodes refuse."""
+MODEL_CHARS_MAX = 256
 
-# The event loop keeps only weak references to its tasks.
-_repeats: set[asyncio.Task[None] | threading.Thread] = set()
+# Each with its context. The event loop keeps only weak references to its tasks.
+_repeats: dict[asyncio.Task[None] | threading.Thread, AsyncContext] = {}
 
 
 async def report_usage(
@@ -40,21 +44,26 @@ async def report_usage(
     ``context`` may be the inner one of a blocking client. Equal reports count once: give each call
     its own ``version`` or ``step``. ``version=None``: a bill for the newest version.
     """
-    if not input_tokens:
+    if not input_tokens or input_tokens < 0:
         return
+    cached_tokens = cached_tokens and min(max(0, cached_tokens), input_tokens)
+    written = min(max(0, cache_write_tokens or 0), input_tokens - (cached_tokens or 0))
     report = {
         "version": version,
         "input_tokens": input_tokens,
-        "output_tokens": output_tokens,
+        "output_tokens": output_tokens and max(0, output_tokens),
         "cached_tokens": cached_tokens,
-        "cache_write_tokens": cache_write_tokens or None,
-        "model": model or None,
+        "cache_write_tokens": written or None,
+        "model": model[:MODEL_CHARS_MAX] if model else None,
         "at": at,
         "step": step or None,
         "calibrate": None if calibrate and version is not None else False,
     }
     try:
         await _send(AsyncContext(context._transport.without_retries(WAIT_MAX), context.id, {}), report)
+    except asyncio.CancelledError:
+        _log_loss(context, "its report was cancelled")
+        raise
     except Exception as error:
         is_transient = isinstance(error, FastpacaError) and (error.code == "unreachable" or error.status in TRANSIENT)
         if is_transient and len(_repeats) < REPEATS_MAX:
@@ -69,10 +78,12 @@ async def _send(context: AsyncContext, report: dict[str, Any]) -> None:
     try:
         await context.usage(**report)
     except FastpacaError as error:
-        if error.code != "invalid_request" or report["step"] or report["calibrate"] is False:
+        # A cluster that still has an older node refuses the same fields, and names none.
+        if error.path not in NEWER_FIELDS and "Finish the upgrade" not in str(error):
             raise
-        # Older nodes refuse the other fields. They calibrate with every report, so they get no mere bill.
-        await context.usage(**{name: report[name] for name in BASIC_FIELDS})
+        # Older nodes calibrate with every report, so they get no mere bill.
+        if not report["step"] and report["calibrate"] is not False:
+            await context.usage(**{name: report[name] for name in BASIC_FIELDS})
 
 
 def _repeat_in_background(context: AsyncContext, report: dict[str, Any]) -> None:
@@ -84,17 +95,28 @@ def _repeat_in_background(context: AsyncContext, report: dict[str, Any]) -> None
 
     def repeat_blocking() -> None:
         run(repeat())
-        _repeats.discard(thread)
+        _repeats.pop(thread, None)
+
+    def finish(task: asyncio.Task[None]) -> None:
+        if _repeats.pop(task, None) and task.cancelled():
+            _log_loss(context, "its report was cancelled")
 
     if context._transport.net.is_async:
         task = asyncio.create_task(repeat())
-        _repeats.add(task)
-        task.add_done_callback(_repeats.discard)
+        _repeats[task] = context
+        task.add_done_callback(finish)
     else:
         thread = threading.Thread(target=repeat_blocking, daemon=True)
-        _repeats.add(thread)
+        _repeats[thread] = context
         thread.start()
 
 
-def _log_loss(context: AsyncContext, error: Exception) -> None:
-    logging.getLogger("fastpaca").warning("A model call of %r is missing from its costs: %s", context.id, error)
+@atexit.register
+def _log_unfinished() -> None:
+    """Threads, and tasks of a loop that was never closed, end without a cancellation."""
+    for context in _repeats.copy().values():
+        _log_loss(context, "the program ended before a node took its report")
+
+
+def _log_loss(context: AsyncContext, cause: Exception | str) -> None:
+    logging.getLogger("fastpaca").warning("A model call of %r is missing from its costs: %s", context.id, cause)
