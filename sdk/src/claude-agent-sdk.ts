@@ -70,12 +70,13 @@ export class FastpacaSessionStore {
       const settings = this.#settings(key);
       const claude = { projectKey: key.projectKey, sessionId: key.sessionId, subpath: key.subpath };
       const metadata = { ...settings.metadata, claude };
-      const { last_seq } = await prepare(context, () => ({ ...settings, metadata }));
+      const { last_seq, version } = await prepare(context, () => ({ ...settings, metadata }));
+      const versionOf = this.#calls.begin(context.id, { seq: last_seq, version });
       const places = await upsert(context, messages);
       const batch = messages.flatMap((message, i) => {
         const [place, entry] = [places.get(message), entries[i]];
         if (place === undefined || entry === undefined) return [];
-        return [{ entry, version: place.seq > last_seq ? place.version : null }];
+        return [{ entry, version: versionOf(place) }];
       });
       this.#report(context, this.#calls.due(context.id, key.sessionId, batch));
     });

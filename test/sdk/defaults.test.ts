@@ -206,6 +206,34 @@ test('stores write 500 messages or 8 MiB a call, pack above 512 KiB and hash odd
   assert.match(decodeURIComponent(sent[0]?.url ?? ''), /\/my-p:main:s\//);
 });
 
+test('the Claude store bills calls once if their append was applied but failed', async () => {
+  let stored = 0;
+  const { client, sent } = scripted(
+    (url) => {
+      if (!url.includes('/messages'))
+        return { last_seq: stored, version: stored, message_count: 1 };
+      const isFirst = stored === 0;
+      stored = 2;
+      return isFirst ? lost() : { messages: [1, 2].map((seq) => ({ seq, version: 2 })) };
+    },
+    { retries: 0 },
+  );
+  const reports: Promise<unknown>[] = [];
+  const store = new FastpacaSessionStore({ client, waitUntil: (work) => reports.push(work) });
+  const message = { content: [], usage: { input_tokens: 5 } };
+  const entries = ['a', 'b'].map((uuid) => ({ type: 'assistant', uuid, message }));
+  const append = () => store.append({ projectKey: 'p', sessionId: 's' }, entries);
+  await assert.rejects(append());
+  await append();
+  await append();
+  await Promise.all(reports);
+  const bills = sent.filter(({ url }) => url.endsWith('/usage'));
+  assert.deepEqual(
+    bills.map(({ body }) => JSON.parse(String(body)).version),
+    [1, 2],
+  );
+});
+
 test('a tab sends a lost question again ten times, then hands it back', async (t) => {
   const pass = clockOf(t);
   const [sendMessage, onRefused] = [t.mock.fn(), t.mock.fn()];

@@ -50,22 +50,21 @@ class FastpacaSessionStore(SessionStore):
         settings["metadata"] = {**settings.get("metadata", {}), **_metadata(key)}
         context = self._client.context(context_id, **settings)
         async with self._lock(context_id):
-            last_seq = 0
+            last_seq = version = 0
             with ignore_missing():
                 info = await context.info()
-                last_seq = info["last_seq"]
+                last_seq, version = info["last_seq"], info["version"]
                 # A deleted session may have had another owner.
                 if info["message_count"] == 0:
                     await context.update(**settings)
+            version_of = self._calls.begin(context_id, last_seq, version)
             versions: list[int | None] = []
             for batch in batches(messages):
-                places = (await context.append(batch, upsert=True))["messages"]
-                versions += [place["version"] if place["seq"] > last_seq else None for place in places]
-            if self._reports_usage:
-                stored = list(zip(distinct, versions, strict=True))
-                for report in self._calls.due(context_id, key["session_id"], stored):
-                    # The program chooses the prompt.
-                    await report_usage(context, **report, calibrate=False)
+                versions += map(version_of, (await context.append(batch, upsert=True))["messages"])
+            due = self._calls.due(context_id, key["session_id"], list(zip(distinct, versions, strict=True)))
+            for report in due if self._reports_usage else ():
+                # The program chooses the prompt.
+                await report_usage(context, **report, calibrate=False)
 
     async def load(self, key: SessionKey) -> list[SessionStoreEntry] | None:
         entries = map(decode, await read_log(self._client.context(self._id(key))))

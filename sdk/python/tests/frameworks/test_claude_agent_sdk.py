@@ -8,12 +8,14 @@ import subprocess
 import unittest
 import uuid
 from typing import Any
+from unittest.mock import patch
 
 from claude_agent_sdk import list_sessions_from_store, project_key_for_directory
 from claude_agent_sdk.testing import run_session_store_conformance
 
-from fastpaca import AsyncClient, Client
+from fastpaca import AsyncClient, AsyncContext, Client
 from fastpaca.claude_agent_sdk import FastpacaSessionStore
+from oracle import Call, assert_billed
 from run import ROOT, until
 
 KEY = {"project_key": "p", "session_id": "s"}
@@ -95,6 +97,23 @@ class SessionStoreTest(unittest.IsolatedAsyncioTestCase):
         for reports in (False, True):
             await FastpacaSessionStore(self.client, prefix=self.prefix, report_usage=reports).append(KEY, [entry])
             self.assertEqual([call["at"] for call in (await self.context.costs())["calls"]], [time] * reports)
+
+    async def test_calls_are_billed_once_if_their_append_was_applied_but_failed(self) -> None:
+        append = AsyncContext.append
+
+        async def lose_answer(*arguments: Any, **options: Any) -> None:
+            await append(*arguments, **options)
+            raise TimeoutError
+
+        message = {"content": [], "usage": {"input_tokens": 5}}
+        entries = [{"type": "assistant", "uuid": name, "message": message} for name in "abcd"]
+        await self.store.append(KEY, entries[:1])
+        for _ in range(2):
+            with patch.object(AsyncContext, "append", lose_answer), self.assertRaises(TimeoutError):
+                await self.store.append(KEY, entries[:3])
+        for _ in range(2):
+            await self.store.append(KEY, entries)
+            await assert_billed(0, [Call(None, 5, 0)] * 4, self.client, self.context.id)
 
     async def test_a_long_batch_can_be_repeated(self) -> None:
         entries = [said(str(number), "Hi") for number in range(1100)]

@@ -8,6 +8,11 @@ import type { ModelCall } from '../usage.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 
+interface Place {
+  readonly seq: number;
+  readonly version: number;
+}
+
 export interface StoredEntry {
   readonly entry: Fields;
   /** Of the write that added it. Null if an earlier write did. */
@@ -27,9 +32,27 @@ const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z$/;
 
 export class CallFinder {
   readonly #newest = new Map<string, { readonly call: DueCall; isReported: boolean }>();
+  /** The last seq before each batch whose append has not succeeded yet. */
+  readonly #starts = new Map<string, number>();
+
+  /**
+   * Takes the context's state before an append. The result gives each place its version for `due`.
+   * A failed append may have been applied, so its entries are still new when it is repeated.
+   */
+  begin(context: string, last: Place): (place: Place) => number | null {
+    const start = this.#starts.get(context) ?? last.seq;
+    this.#starts.set(context, start);
+    if (this.#starts.size > TRANSCRIPTS_MAX) this.#starts.delete(this.#starts.keys().next().value!);
+    return ({ seq, version }) => {
+      if (seq > last.seq) return version;
+      // An unchanged entry has the newest version as its place. Each message added one.
+      return seq > start ? last.version - (last.seq - seq) : null;
+    };
+  }
 
   /** The calls to report after a batch was stored in this context. */
   due(context: string, sessionId: string, batch: readonly StoredEntry[]): DueCall[] {
+    this.#starts.delete(context);
     const calls = batch.map(({ entry }) => callOf(entry, sessionId));
     const known = new Set(
       calls.flatMap((call, i) => (call?.isFinal && batch[i]?.version === null ? [call.id] : [])),
@@ -62,6 +85,7 @@ export class CallFinder {
 
   forget(context: string): void {
     this.#newest.delete(context);
+    this.#starts.delete(context);
   }
 }
 

@@ -7,7 +7,7 @@ which is final once ``stop_reason`` is set. A fork copies entries, with their us
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -29,12 +29,33 @@ class _Call:
 class CallFinder:
     def __init__(self) -> None:
         self._newest: dict[str, _Call] = {}
+        # The last seq before each batch whose append has not succeeded yet.
+        self._starts: dict[str, int] = {}
+
+    def begin(self, context: str, last_seq: int, version: int) -> Callable[[Mapping[str, Any]], int | None]:
+        """Takes the context's state before an append. The result gives each place its version for ``due``.
+
+        A failed append may have been applied, so its entries are still new when it is repeated.
+        """
+        start = self._starts.setdefault(context, last_seq)
+        if len(self._starts) > TRANSCRIPTS_MAX:
+            del self._starts[next(iter(self._starts))]
+
+        def version_of(place: Mapping[str, Any]) -> int | None:
+            seq: int = place["seq"]
+            if seq > last_seq:
+                return int(place["version"])
+            # An unchanged entry has the newest version as its place. Each message added one.
+            return version - (last_seq - seq) if seq > start else None
+
+        return version_of
 
     def due(self, context: str, session_id: str, batch: Sequence[tuple[Entry, int | None]]) -> list[dict[str, Any]]:
         """The reports to send after a batch was stored in this context.
 
         Each entry comes with the version of the write that added it, or None if an earlier write did.
         """
+        self._starts.pop(context, None)
         found = [(entry, version, _call_of(entry, session_id, version)) for entry, version in batch]
         known = {call.id for _, version, call in found if call and call.is_final and version is None}
         due: list[dict[str, Any]] = []
@@ -68,6 +89,7 @@ class CallFinder:
 
     def forget(self, context: str) -> None:
         self._newest.pop(context, None)
+        self._starts.pop(context, None)
 
 
 def _call_of(entry: Entry, session_id: str, version: int | None) -> _Call | None:
