@@ -6,6 +6,7 @@ import type { MastraMemory } from '@mastra/core/memory';
 import { MastraCompositeStore } from '@mastra/core/storage';
 import { createClient, type Client } from './client/client.ts';
 import { MastraContexts } from './adapters/mastra/mastra-contexts.ts';
+import { subAgentNames } from './adapters/mastra/mastra-delegation.ts';
 import { FastpacaMemory } from './adapters/mastra/mastra-memory.ts';
 import { FastpacaRuns } from './adapters/mastra/mastra-runs.ts';
 import { FastpacaThreadState } from './adapters/mastra/mastra-state.ts';
@@ -28,8 +29,11 @@ export interface FastpacaStoreOptions {
 export class FastpacaStore extends MastraCompositeStore {
   constructor(options: FastpacaStoreOptions = {}) {
     const { client = createClient(), id = 'fastpaca', prefix = 'mastra:', settings = {} } = options;
-    const settingsOf = typeof settings === 'function' ? settings : () => settings;
-    const contexts = new MastraContexts(client, prefix, settingsOf);
+    const contexts = new MastraContexts(client, {
+      prefix,
+      settings: typeof settings === 'function' ? settings : () => settings,
+      subAgents: () => subAgentNames(this.mastra?.listAgents?.()),
+    });
     const domains = {
       memory: new FastpacaMemory(contexts),
       workflows: new FastpacaRuns(contexts),

@@ -74,13 +74,30 @@ test("deleting a thread erases its runs and the sub-agents' threads", async () =
   assert.deepEqual(await holders('deleted:', 'secret'), ['resource']);
 });
 
-test("a thread whose id only looks like a sub-agent's stays with its user", async () => {
-  const memory = new Memory({ storage: new FastpacaStore({ prefix: '', settings }) });
-  const threadId = `chat-${crypto.randomUUID()}`;
-  await memory.createThread({ threadId: 'chat', resourceId: 'u-1' });
-  await memory.createThread({ threadId, resourceId: 'u-19' });
-  await memory.deleteThread('chat');
-  assert.equal((await client.context(`thread:${threadId}`).info()).metadata['user_id'], 'u-19');
+test("a thread whose ids only look like a sub-agent's stays with its user", async () => {
+  const { storage } = serverWith([], { prefix: 'alike:' });
+  const memory = new Memory({ storage, options: { workingMemory: { enabled: true } } });
+  const own = { threadId: `support-${crypto.randomUUID()}`, resourceId: 'anna-maria' };
+  await memory.createThread({ threadId: 'support', resourceId: 'anna' });
+  await memory.createThread({ ...own, title: 'secret' });
+  await memory.updateWorkingMemory({ ...own, workingMemory: 'secret' });
+  await memory.deleteThread('support');
+  await eraseUser('anna');
+  assert.deepEqual(await holders('alike:', 'secret'), ['resource', 'thread']);
+  await eraseUser('anna-maria');
+  assert.deepEqual(await holders('alike:', 'secret'), []);
+});
+
+test("without an instance of Mastra, the caller's answer tells its sub-agents' threads", async () => {
+  const prompt = { prompt: 'secret' };
+  const remember = use('updateWorkingMemory', { memory: 'secret' });
+  const answers = [use('agent-doctor', prompt), use('agent-lab', prompt), remember];
+  const { agent, storage } = serverWith(answers, { prefix: 'bare:' });
+  storage.__registerMastra({});
+  await agent.generate('secret', { memory: { resource: 'u-20', thread: 't' } });
+  assert.deepEqual(await holders('bare:', 'secret'), ['resource', 'thread', 'thread', 'thread']);
+  await eraseUser('u-20');
+  assert.deepEqual(await holders('bare:', 'secret'), []);
 });
 
 test('another process lists a run that waits, and approves it', async () => {

@@ -3,18 +3,27 @@
  *
  * Mastra gives a sub-agent the thread `THREAD-UUID` and the resource `RESOURCE-AGENT`. Both hold
  * the words of the user who began the conversation, so they get that user's settings.
+ * Another user's ids can have the same form. So `AGENT` must be a sub-agent of the application,
+ * or the caller's answer must name the thread.
  */
 import type { StorageThreadType as Thread } from '@mastra/core/memory';
 import type { Client } from '../../client/client.ts';
 import type { Context } from '../../client/context.ts';
 import type { ContextEntry, ContextInfo, Settings } from '../../client/types.ts';
 import { erase, gather, nameOf, prepare } from '../contexts.ts';
-import { collect } from '../history.ts';
+import { collect, ifExists } from '../history.ts';
 import { readRecord } from './mastra-records.ts';
 
 export interface Owner {
   threadId?: string;
   resourceId: string;
+}
+
+interface MastraContextsOptions {
+  readonly prefix: string;
+  readonly settings: (owner: Owner) => Settings;
+  /** Names of the application's sub-agents, as far as they are known. */
+  readonly subAgents: () => ReadonlySet<string>;
 }
 
 type Kind = 'thread' | 'resource' | 'run' | 'index';
@@ -25,8 +34,10 @@ export class MastraContexts {
   readonly client: Client;
   readonly #prefix: string;
   readonly #settings: (owner: Owner) => Settings;
+  readonly #subAgents: () => ReadonlySet<string>;
 
-  constructor(client: Client, prefix: string, settings: (owner: Owner) => Settings) {
+  constructor(client: Client, { prefix, settings, subAgents }: MastraContextsOptions) {
+    this.#subAgents = subAgents;
     this.client = client;
     this.#prefix = prefix;
     this.#settings = settings;
@@ -67,6 +78,31 @@ export class MastraContexts {
     return this.#withLinks(settings, resourceId, parent?.threadId);
   }
 
+  /** Gives the caller's user a thread that the caller's answer names as a sub-agent's. */
+  async adopt(threadId: string, callerId: string): Promise<void> {
+    const context = await this.of('thread', threadId);
+    const thread = await readRecord<Thread>(context);
+    const caller = thread && (await this.#possibleCaller(threadId, thread.resourceId));
+    if (caller?.id !== callerId || (await this.#isLinked(threadId, callerId))) return;
+    const above = await this.#ancestors(callerId, caller.resourceId);
+    const user = above.at(-1) ?? { threadId: callerId, resourceId: caller.resourceId };
+    await this.#handOver(context, callerId, user);
+  }
+
+  /** The link goes last, for a retry. */
+  async #handOver(context: Context, parentId: string, user: Owner): Promise<void> {
+    const thread = await readRecord<Thread>(context);
+    if (thread === null) return;
+    const link = { mastra_parent: context.id };
+    const children = await this.list(this.prefixOf('thread'), undefined, link);
+    await gather(children, ({ id }) => this.#handOver(this.client.context(id), thread.id, user));
+    const resource = await this.of('resource', thread.resourceId);
+    if ((await readRecord(resource)) !== null) {
+      await resource.update({ metadata: this.#settings({ resourceId: user.resourceId }).metadata });
+    }
+    await context.update(await this.#withLinks(this.#settings(user), thread.resourceId, parentId));
+  }
+
   async prepareThread(threadId: string, resourceId: string): Promise<ContextInfo> {
     const context = await this.of('thread', threadId);
     return prepare(context, () => this.threadSettings(threadId, resourceId));
@@ -95,11 +131,24 @@ export class MastraContexts {
 
   /** The threads that delegated to this one, the nearest first. */
   async #ancestors(threadId: string, resourceId: string): Promise<Required<Owner>[]> {
-    const id = DELEGATED_ID.exec(threadId)?.[1];
-    const parent = id === undefined ? null : await readRecord<Thread>(await this.of('thread', id));
-    if (parent === null || !resourceId.startsWith(`${parent.resourceId}-`)) return [];
+    const parent = await this.#possibleCaller(threadId, resourceId);
+    if (parent === null) return [];
+    const isSubAgent = this.#subAgents().has(resourceId.slice(parent.resourceId.length + 1));
+    if (!isSubAgent && !(await this.#isLinked(threadId, parent.id))) return [];
     const above = await this.#ancestors(parent.id, parent.resourceId);
     return [{ threadId: parent.id, resourceId: parent.resourceId }, ...above];
+  }
+
+  /** The thread from whose ids Mastra would make these. */
+  async #possibleCaller(threadId: string, resourceId: string): Promise<Thread | null> {
+    const id = DELEGATED_ID.exec(threadId)?.[1];
+    const caller = id === undefined ? null : await readRecord<Thread>(await this.of('thread', id));
+    return caller !== null && resourceId.startsWith(`${caller.resourceId}-`) ? caller : null;
+  }
+
+  async #isLinked(threadId: string, parentId: string): Promise<boolean> {
+    const info = await ifExists(async () => (await this.of('thread', threadId)).info(), null);
+    return info?.metadata['mastra_parent'] === (await this.of('thread', parentId)).id;
   }
 
   /** A resource does not name its user, but its newest thread does. */

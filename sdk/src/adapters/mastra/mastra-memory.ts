@@ -14,6 +14,7 @@ import { ifExists } from '../history.ts';
 import type { ContextEntry, NewMessage } from '../../client/types.ts';
 import { gather, KeyedQueue, messageIdOf, retryConflicts, upsert } from '../contexts.ts';
 import type { MastraContexts } from './mastra-contexts.ts';
+import { delegatedThreads } from './mastra-delegation.ts';
 import { MessageIndex } from './mastra-index.ts';
 import { byCreation, encode, readMessage, readRows, type Row } from './mastra-messages.ts';
 import { changeRecord, readRecord } from './mastra-records.ts';
@@ -255,6 +256,7 @@ export class FastpacaMemory extends MemoryStorage {
       context,
     );
     await gather(moved, ({ id, old }) => eraseMessage(old, id));
+    for (const id of messages.flatMap(delegatedThreads)) await this.#contexts.adopt(id, threadId);
   }
 
   async #update(
