@@ -156,6 +156,18 @@ describe('answer', { concurrency: true }, () => {
     }
   });
 
+  test('reports the call of a step that is stopped while its tool runs', async () => {
+    const stop = new AbortController();
+    const execute = (): Promise<void> => (stop.abort(), NEVER);
+    const ended: unknown[] = [];
+    const { bills } = await reportOf('stopped-bill', [...calls('slow'), billed()], fetch, {
+      tools: { slow: tool({ inputSchema, execute }) },
+      abortSignal: stop.signal,
+      onLanguageModelCallEnd: (call: unknown) => ended.push(call),
+    });
+    assert.deepEqual([bills.map((bill) => bill.input_tokens), ended.length], [[900], 1]);
+  });
+
   test('reports to an older node what it takes, and no sum that it would learn from', async () => {
     const older = olderNode('calibrate', 'model', 'cache_write_tokens');
     const one = await reportOf('older-one', [billed()], older);
@@ -528,6 +540,9 @@ describe('saveChat', () => {
       String(mock.calls[0]?.arguments[0]),
       /questions \["q2"\] from "stale".*Pass "seen"/,
     );
+    await save('q1 a6 q7 a7');
+    await save('q7 a7 q8');
+    assert.match(String(mock.calls[1]?.arguments[0]), /questions \["q1"\] from "stale"/);
   });
 
   test('removes from a loaded list only what was loaded', async () => {

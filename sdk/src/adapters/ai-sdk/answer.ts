@@ -13,7 +13,7 @@ import { callsOf } from './messages.ts';
 import { saveRequest, type ChatRequest, type Turn } from './question.ts';
 import { respond, toChunks, type Send } from './response.ts';
 import { placementOf, saveAnswer, type Placement } from './save-answer.ts';
-import { reportSteps } from './step-usage.ts';
+import { callOf } from './step-usage.ts';
 import { messagesOf, nameOf, readWindow } from './window.ts';
 
 export interface AnswerSettings<M extends UIMessage = UIMessage> extends ChatRequest {
@@ -205,14 +205,23 @@ async function generate(
   const key = window.prompt_cache_key;
   const prompt =
     cache === 'off' ? plain : withMarks(plain, { model: nameOf(call.model), ttl: cache, key });
-  const { stream } = ai.streamText({ ...call, ...prompt, abortSignal });
   // An approved tool runs first, and the first call is sent its result too.
   const isWindow = !callsOf(turn.anchor).some(({ state }) => state === 'approval-responded');
+  const { stream } = ai.streamText({
+    ...call,
+    ...prompt,
+    abortSignal,
+    // A step ends only after its tools, and a stop may come first.
+    onLanguageModelCallEnd(end) {
+      if (reportUsage !== false) usage.add(callOf(end, isWindow));
+      return (call.onLanguageModelCallEnd ?? call.experimental_onLanguageModelCallEnd)?.(end);
+    },
+  });
   const reader = ai
     .toUIMessageStream({
       generateMessageId: ai.generateId,
       ...ui,
-      stream: reportUsage === false ? stream : reportSteps(stream, usage, isWindow),
+      stream,
       tools: call.tools ?? {},
       originalMessages: [turn.anchor],
     })

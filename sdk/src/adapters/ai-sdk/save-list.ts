@@ -34,10 +34,10 @@ export async function saveList(
       log.entries.map(({ message }) => message),
     );
     // Decided once: messages that arrive during the save are never removed.
-    removable ??= leftOutBy(list, stored, log) ?? idsOf((guessed = removedBy(list, stored)));
+    removable ??= idsOf((guessed = leftOutBy(list, stored, log) ?? removedBy(list, stored)));
     await write(chat, log, { list, merged: merge(list, stored, new Set(removable)), tools });
   });
-  // An edit of an earlier turn and a stale tab send the same list, so neither can be refused.
+  // An edited or shortened chat and a stale tab send the same list, so neither can be refused.
   const questions = idsOf(guessed.filter(isQuestion));
   if (questions.length === 0) return;
   console.warn(
@@ -73,18 +73,18 @@ function identify(given: List, log: List): { readonly list: List; readonly store
 }
 
 /**
- * Ids of the stored messages that an up-to-date list leaves out; null if it lacks the newest one.
+ * Stored messages that an up-to-date list leaves out; null if it lacks the newest one.
  * A tab that wrote the newest message still lacks those that it had not seen then.
  */
-function leftOutBy(list: List, stored: List, log: ChatLog): string[] | null {
+function leftOutBy(list: List, stored: List, log: ChatLog): List | null {
   const given = byId(list);
   if (!given.has(stored.at(-1)?.id ?? '')) return null;
   const unseen = new Set(unseenByNewest(log));
   let isUnseen = false;
-  return stored.flatMap(({ id, role }) => {
+  return stored.filter(({ id, role }) => {
     // The answer to such a question may have come later, or under another id.
     isUnseen = unseen.has(id) || (isUnseen && role === 'assistant');
-    return given.has(id) || isUnseen ? [] : [id];
+    return !given.has(id) && !isUnseen;
   });
 }
 

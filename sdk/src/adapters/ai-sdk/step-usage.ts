@@ -1,43 +1,27 @@
-/** Finds the token counts of each model call in the stream of an answer. */
-import type { TextStreamPart, ToolSet } from 'ai';
-import type { UsageReporter } from '../usage.ts';
+/** Finds the token counts of each model call of an answer. */
+import type { LanguageModelCallEndEvent as CallEnd } from 'ai';
+import type { ModelCall } from '../usage.ts';
 
-type Part = TextStreamPart<ToolSet>;
-
-/** Passes the parts on, and reports each step that ends. `isWindow`: the first one is sent only the window. */
-export function reportSteps(
-  parts: ReadableStream<Part>,
-  usage: UsageReporter,
-  isWindow: boolean,
-): ReadableStream<Part> {
-  let isWindowOnly = isWindow;
-  return parts.pipeThrough(
-    new TransformStream({
-      transform(part, controller) {
-        isWindowOnly &&= !showsMoreInput(part);
-        if (part.type === 'finish-step') {
-          const { inputTokens, outputTokens, inputTokenDetails } = part.usage;
-          usage.add({
-            inputTokens,
-            outputTokens,
-            cachedTokens: inputTokenDetails?.cacheReadTokens,
-            cacheWriteTokens: inputTokenDetails?.cacheWriteTokens,
-            model: part.response.modelId,
-            calibrate: isWindowOnly,
-          });
-        }
-        controller.enqueue(part);
-      },
-    }),
-  );
+/** `isWindow`: the first call of the answer is sent only the window. */
+export function callOf(end: CallEnd, isWindow: boolean): ModelCall {
+  const { inputTokens, outputTokens, inputTokenDetails } = end.usage;
+  return {
+    inputTokens,
+    outputTokens,
+    cachedTokens: inputTokenDetails?.cacheReadTokens,
+    cacheWriteTokens: inputTokenDetails?.cacheWriteTokens,
+    model: end.modelId,
+    calibrate: isWindow && !hasSeveralPasses(end),
+  };
 }
 
 /** Whether the provider made several passes in one call, whose counts are then their sum. */
-function showsMoreInput(part: Part): boolean {
-  // Some providers show their search only by its sources.
-  if (part.type === 'source') return true;
-  if (part.type !== 'finish-step') return 'providerExecuted' in part && !!part.providerExecuted;
+function hasSeveralPasses({ content, usage }: CallEnd): boolean {
   // Anthropic lists its passes, such as a compaction of its own.
-  const iterations = part.usage.raw?.['iterations'];
-  return Array.isArray(iterations) && iterations.length > 1;
+  const iterations = usage.raw?.['iterations'];
+  if (Array.isArray(iterations) && iterations.length > 1) return true;
+  // Some providers show their search only by its sources.
+  return content.some(
+    (part) => part.type === 'source' || ('providerExecuted' in part && part.providerExecuted),
+  );
 }
