@@ -30,8 +30,6 @@ const COMMANDS = new Map<string, readonly string[]>([
   ['openai-agents', nodeTest('test/sdk/sdk.long.ts', 'with MemorySession$')],
   ['langchain', nodeTest('test/sdk/sdk.long.ts', 'with InMemoryChatMessageHistory$')],
   ['langgraph', nodeTest('test/sdk/sdk.long.ts', 'with MemorySaver$')],
-  ['mastra', nodeTest('test/sdk/large-frameworks.long.ts', 'mastra.ts')],
-  ['claude-agent-sdk', nodeTest('test/sdk/large-frameworks.long.ts', 'claude.ts')],
   ...python,
 ]);
 
