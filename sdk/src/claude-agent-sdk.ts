@@ -7,16 +7,10 @@ import type { Context } from './client/context.ts';
 import { collect, ifExists, LAYOUT, layoutOf } from './adapters/history.ts';
 import { CallFinder, type DueCall } from './adapters/claude-agent-sdk/claude-calls.ts';
 import { splitEntry, type EntryLayout } from './adapters/claude-agent-sdk/claude-entries.ts';
-import {
-  erase,
-  gather,
-  KeyedQueue,
-  messageIdOf,
-  nameOf,
-  prepare,
-  upsert,
-} from './adapters/contexts.ts';
+import { erase, gather, messageIdOf, nameOf, prepare, upsert } from './adapters/contexts.ts';
+import { KeyedQueue } from './adapters/keyed-queue.ts';
 import { fitsMessage, packRest, preview, unpack } from './adapters/packing.ts';
+import { ReportQueue } from './adapters/reports.ts';
 import { UsageReporter, type UsageOptions } from './adapters/usage.ts';
 import type { ContextEntry, Message, NewMessage, Settings } from './client/types.ts';
 
@@ -52,7 +46,7 @@ export class FastpacaSessionStore {
   readonly #writes = new KeyedQueue();
   readonly #calls = new CallFinder();
   /** A node refuses a report that comes after too many later ones. */
-  readonly #reports = new KeyedQueue();
+  readonly #reports = new ReportQueue();
 
   constructor(options: FastpacaSessionStoreOptions = {}) {
     const { client = createClient(), prefix = 'claude:', settings = {} } = options;
@@ -116,13 +110,14 @@ export class FastpacaSessionStore {
 
   #report(context: Context, calls: readonly DueCall[]): void {
     if (calls.length === 0 || this.#usage.reportUsage === false) return;
-    const sending = this.#reports.run(context.id, async () => {
-      for (const call of calls) {
-        const reporter = new UsageReporter(context, { version: call.version });
-        reporter.add(call);
-        await reporter.settled();
-      }
-    });
+    const send = (call: DueCall): Promise<void> => {
+      const reporter = new UsageReporter(context, { version: call.version });
+      reporter.add(call);
+      return reporter.settled();
+    };
+    const sending = Promise.all(
+      calls.map((call) => this.#reports.send(context, () => send(call)).catch(console.error)),
+    );
     this.#usage.waitUntil?.(sending);
   }
 

@@ -5,7 +5,7 @@ import type { Context } from './client/context.ts';
 import { contextOf, usesWindow, type ConversationByContext, type ConversationById, type HistoryOptions } from './adapters/conversation.ts';
 import { ifExists, readHistory, textOf, type ItemPart } from './adapters/history.ts';
 import { fromStored, isFromLangChain, toStored } from './adapters/langchain/langchain-messages.ts';
-import { callOf, isAnswer } from './adapters/langchain/model-calls.ts';
+import { callOf, isAnswer, KnownAnswers } from './adapters/langchain/model-calls.ts';
 import { UsageReporter, type UsageOptions } from './adapters/usage.ts';
 import { readWindowHistory, type WindowEntry } from './adapters/window-history.ts';
 import { saveRest } from './adapters/oversize.ts';
@@ -17,6 +17,8 @@ export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   lc_namespace = ['fastpaca', 'client'];
   readonly #context: Context;
   readonly #options: HistoryOptions & UsageOptions;
+  /** An application shortens a history with `clear`, then adds the messages that it keeps. */
+  readonly #known = new KnownAnswers();
 
   constructor(options: (ConversationById | ConversationByContext) & UsageOptions) {
     super();
@@ -27,7 +29,9 @@ export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   /** The history for the model: see the option `history`. */
   async getMessages(): Promise<BaseMessage[]> {
     const read = (await usesWindow(this.#context, this.#options.history)) ? readWindowHistory : readHistory;
-    return toMessages(await read(this.#context, isFromLangChain));
+    const messages = toMessages(await read(this.#context, isFromLangChain));
+    this.#newAnswers(messages);
+    return messages;
   }
 
   async addMessage(message: BaseMessage): Promise<void> {
@@ -37,18 +41,23 @@ export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   override async addMessages(messages: BaseMessage[]): Promise<void> {
     if (messages.length === 0) return;
     const appended = await saveRest(messages.map((message) => fromStored(storedOf(message))), (stored) => this.#context.append(stored));
+    const answers = this.#newAnswers(messages);
     const first = messages.findIndex(isAnswer);
     const version = appended.messages[first]?.version;
     // Several turns at once are a copy of a history, whose calls were made elsewhere.
     const isCopy = messages.slice(first).some(({ type }) => type === 'human');
     if (version === undefined || isCopy || this.#options.reportUsage === false) return;
     const reporter = new UsageReporter(this.#context, { version: version - 1 });
-    for (const answer of messages.filter(isAnswer)) reporter.add(callOf(answer));
+    for (const answer of answers) reporter.add(callOf(answer));
     this.#options.waitUntil?.(reporter.settled());
   }
 
   override async clear(): Promise<void> {
     await ifExists(async () => void (await this.#context.rewind(0)), undefined);
+  }
+
+  #newAnswers(messages: readonly BaseMessage[]) {
+    return messages.filter(isAnswer).filter((answer) => this.#known.add(this.#context.id, answer));
   }
 }
 

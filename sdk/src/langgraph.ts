@@ -113,7 +113,7 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     const { thread_id, checkpoint_ns: ns = '', checkpoint_id: parent } = config.configurable ?? {};
     const context = this.#context(thread_id, config);
     const { channel_values: values, ...rest } = checkpoint;
-    const answers = this.#bill.take(Object.keys(newVersions).map((channel) => values[channel]));
+    const answers = this.#bill.take(context, Object.keys(newVersions).map((channel) => values[channel]));
     const changed = Object.entries(newVersions).filter(([channel]) => channel in values).map(async ([channel, version]) => ({
       id: idOf('value', ns, channel, version),
       role: 'value',
@@ -141,7 +141,7 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     if (checkpoint_id === undefined) throw new Error('putWrites needs the checkpoint_id of the checkpoint that the task ran on, in config.configurable.');
     const path = taskPath ?? '';
     // Without the path of the task, the next checkpoint tells whether these are input.
-    const answers = taskPath === undefined ? [] : this.#bill.take(writes);
+    const answers = taskPath === undefined ? [] : this.#bill.take(context, writes);
     const parts = await Promise.all(writes.map(async ([channel, value]) => ({ ...(await this.#dump(value)), channel })));
     const isSpecial = writes.every(([channel]) => channel in WRITES_IDX_MAP);
     const add = (kind: string, list: readonly NewPart[]): Promise<void> =>
@@ -177,11 +177,11 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     const context = this.#context(thread_id);
     const message = await find(context, idOf('checkpoint', ns, id));
     if (message === undefined) return undefined;
-    const { checkpoint: rest, channels, metadata, parent } = (await this.#load(message.parts[0])) as Stored;
+    const { checkpoint: rest, channels, metadata, parent } = (await this.#load(context, message.parts[0])) as Stored;
     const configOf = (checkpoint_id: string): Config => ({ configurable: { thread_id, checkpoint_ns: ns, checkpoint_id } });
     const value = async (channel: string): Promise<[string, unknown][]> => {
       const found = await find(context, idOf('value', ns, channel, rest.channel_versions[channel]));
-      return found === undefined ? [] : [[channel, await this.#load(found.parts[0])]];
+      return found === undefined ? [] : [[channel, await this.#load(context, found.parts[0])]];
     };
     const [values, pendingWrites] = await Promise.all([Promise.all(channels.map(value)), this.#writes(context, ns, rest.id)]);
     const checkpoint: Checkpoint = { ...rest, channel_values: Object.fromEntries(values.flat()) };
@@ -203,7 +203,7 @@ export class FastpacaSaver extends BaseCheckpointSaver {
       return parts.map((part, i) => ({ task, part, key: writesSortKey(path, task, WRITES_IDX_MAP[String(part['channel'])] ?? i) }));
     });
     writes.sort((a, b) => compareWritesSortKeys(a.key, b.key));
-    return Promise.all(writes.map(async ({ task, part }): Promise<CheckpointPendingWrite> => [task, String(part['channel']), await this.#load(part)]));
+    return Promise.all(writes.map(async ({ task, part }): Promise<CheckpointPendingWrite> => [task, String(part['channel']), await this.#load(context, part)]));
   }
 
   /** Long values are compressed: the JSON of LangChain's objects shrinks to a fraction. The server keeps the longest as files. */
@@ -214,11 +214,11 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     return { type: 'file', encoding, gzip, data: toBase64(packed) };
   }
 
-  async #load(part: Message['parts'][number] | undefined): Promise<unknown> {
+  async #load(context: Context, part: Message['parts'][number] | undefined): Promise<unknown> {
     const { encoding, gzip, data } = part as unknown as Packed;
     const packed = Uint8Array.from(atob(data), (char) => char.charCodeAt(0));
     const value: unknown = await this.serde.loadsTyped(encoding, gzip ? await through(new DecompressionStream('gzip'), packed) : packed);
-    this.#bill.take(value);
+    this.#bill.take(context, value);
     return value;
   }
 }

@@ -67,6 +67,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
   /** The runner calls the method above only if this one exists too. */
   async addItemsWithCompactionOwnership(items: AgentInputItem[], _ownership?: object | null, runContext?: RunContext): Promise<void> {
     const bill = this.#bill(billOf, runContext);
+    bill?.endAfterCalls();
     await this.addItems(items);
     if (hasOpenCall(items)) await bill?.waitForFirstReport();
   }

@@ -1,7 +1,10 @@
 /** Reports the model calls of one answer, in order and in the background. */
 import type { Context } from '../client/context.ts';
 import { FastpacaError } from '../client/errors.ts';
+import type { CallOptions } from '../client/types.ts';
 
+/** For one report with its retries. It outlasts the election of a leader. */
+const REPORT_MS_MAX = 10_000;
 const MODEL_CHARS_MAX = 256;
 /** Fields that older nodes refuse. */
 const NEWER_FIELDS = ['model', 'cache_write_tokens', 'calibrate', 'step', 'at'];
@@ -39,11 +42,16 @@ export interface UsageReporterOptions {
   readonly onError?: ((error: unknown) => unknown) | undefined;
 }
 
+export function reportLimit(): { readonly signal: AbortSignal } {
+  return { signal: AbortSignal.timeout(REPORT_MS_MAX) };
+}
+
 export class UsageReporter {
   readonly #context: Context;
   readonly #options: UsageReporterOptions;
   #version: number | undefined;
   #step: number;
+  #limit: CallOptions = {};
   #sending: Promise<unknown> = Promise.resolve();
 
   constructor(context: Context, options: UsageReporterOptions = {}) {
@@ -57,8 +65,13 @@ export class UsageReporter {
   add(call: ModelCall): void {
     const step = this.#step++;
     if (countOf(call.inputTokens) === 0) return;
+    const addedAfterExpiry = this.#limit.signal?.aborted ? this.#limit : undefined;
     this.#sending = this.#sending
-      .then(() => this.#send(call, step))
+      .then(() => {
+        // A report that runs out of time fails those that wait behind it.
+        if (this.#limit !== addedAfterExpiry) this.#limit.signal?.throwIfAborted();
+        return this.#send(call, step, (this.#limit = reportLimit()));
+      })
       .catch(this.#options.onError ?? console.error)
       // The handler is the application's, and may throw.
       .catch(console.error);
@@ -69,8 +82,8 @@ export class UsageReporter {
     await this.#sending;
   }
 
-  async #send(call: ModelCall, step: number): Promise<void> {
-    this.#version ??= (await this.#context.info()).version;
+  async #send(call: ModelCall, step: number, limit: CallOptions): Promise<void> {
+    this.#version ??= (await this.#context.info(limit)).version;
     const calibrates =
       step === 0 && call.calibrate !== false && this.#options.version !== undefined;
     const input = countOf(call.inputTokens);
@@ -83,18 +96,19 @@ export class UsageReporter {
       output_tokens: countOf(call.outputTokens),
     };
     try {
-      await this.#context.usage({
+      const report = {
         ...counts,
         ...(call.model && { model: call.model.slice(0, MODEL_CHARS_MAX) }),
         ...(written > 0 && { cache_write_tokens: written }),
         ...(call.at && { at: call.at }),
         ...(step > 0 && { step }),
         ...(step === 0 && !calibrates && { calibrate: false }),
-      });
+      };
+      await this.#context.usage(report, limit);
     } catch (error) {
       if (!isOfOlderNode(error)) throw error;
       // An older node learns from every report, so a bill would change the size of its windows.
-      if (calibrates) await this.#context.usage(counts);
+      if (calibrates) await this.#context.usage(counts, limit);
     }
   }
 }

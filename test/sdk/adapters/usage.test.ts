@@ -72,3 +72,22 @@ test('passes on the error of each report, and sends the next', async () => {
   await reportsOf([{ inputTokens: 1 }, { inputTokens: 2 }], options, ['version']);
   assert.equal(errors.length, 2);
 });
+
+test('gives up the waiting reports with one that times out, and sends later ones', async (t) => {
+  let timeout = new AbortController();
+  t.mock.method(AbortSignal, 'timeout', () => (timeout = new AbortController()).signal);
+  const sent: number[] = [];
+  const fetch: typeof globalThis.fetch = async (_url, init) => {
+    if (sent.push(JSON.parse(String(init?.body)).input_tokens) > 1) return Response.json({});
+    timeout.abort('late');
+    throw new TypeError('fetch failed');
+  };
+  const context = createClient({ baseUrl: 'http://127.0.0.1:1', fetch }).context('c');
+  const errors: unknown[] = [];
+  const reporter = new UsageReporter(context, { version: 3, onError: (e) => errors.push(e) });
+  for (const inputTokens of [1, 2]) reporter.add({ inputTokens });
+  await reporter.settled();
+  reporter.add({ inputTokens: 3 });
+  await reporter.settled();
+  assert.deepEqual({ sent, errors }, { sent: [1, 3], errors: ['late', 'late'] });
+});

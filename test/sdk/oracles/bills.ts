@@ -1,5 +1,6 @@
 /** Usage reports of the Agents SDK, LangChain and LangGraph, in cases that the oracles do not play. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { describe, test } from 'node:test';
 import { AIMessage, HumanMessage } from '@langchain/core/messages';
 import { entrypoint, MessagesAnnotation, START, StateGraph, task } from '@langchain/langgraph';
@@ -116,6 +117,76 @@ describe('usage reports', () => {
     assert.deepEqual(await billed(), [100]);
     const { metadata } = await options.client.context(options.sessionId).info();
     assert.deepEqual(metadata, { user_id: 'ada' });
+  });
+
+  test('a session bills the equal calls of a failed run and of its retry', async () => {
+    const { options, billed } = start();
+    const session = new FastpacaSession(options);
+    await session.addItems([{ role: 'user', content: 'Hi' }]);
+    await assert.rejects(runner.run(shop().clone({ tools: [] }), 'Pay', { session }), /not found/);
+    await billed();
+    const agent = shop();
+    const paused = await runner.run(agent, 'Pay', { session });
+    assert.deepEqual(await billed(), [100, 100]);
+    const state = await RunState.fromString(agent, paused.state.toString());
+    for (const interruption of state.getInterruptions()) state.approve(interruption);
+    await runner.run(agent, state, { session });
+    assert.deepEqual(await billed(), [100, 100, 200]);
+  });
+
+  test('a sub-agent with a session of its own is billed only its calls', async () => {
+    const [outer, inner] = [start(), start()];
+    const runOptions = { session: new FastpacaSession(inner.options) };
+    const inputBuilder = (): string => 'Hi';
+    const parameters = z.object({});
+    const pay = shop().asTool({ toolName: 'pay', parameters, inputBuilder, runOptions });
+    const session = new FastpacaSession(outer.options);
+    await runner.run(shop().clone({ tools: [pay] }), 'Pay', { session });
+    assert.deepEqual([await outer.billed(), await inner.billed()], [[100, 200], [100]]);
+  });
+
+  test('a history bills no answer again that it keeps after clear', async () => {
+    const { options, billed } = start();
+    await new FastpacaChatMessageHistory(options).addMessages([new HumanMessage('Hi'), answer(1)]);
+    const history = new FastpacaChatMessageHistory(options);
+    const added = answer(2);
+    await history.addMessage(added);
+    const kept = (await history.getMessages()).slice(0, 2);
+    await history.clear();
+    await history.addMessages([...kept, added, answer(3)]);
+    assert.deepEqual((await billed()).sort(), [1, 2, 3]);
+  });
+
+  test('a checkpointer bills no deep copy of an answer that the application gave it', async () => {
+    const { options, billed, thread } = start();
+    const graph = new StateGraph(MessagesAnnotation)
+      .addNode('model', () => ({ messages: [answer(1), answer(100)] }))
+      .addEdge(START, 'model')
+      .compile({ checkpointer: new FastpacaSaver(options) });
+    await graph.invoke({ messages: [answer(1), new HumanMessage('Hi')] }, thread);
+    assert.deepEqual(await billed(), [100]);
+  });
+
+  test('a checkpointer gives up all waiting reports with the first that times out', async (t) => {
+    const logged = t.mock.method(console, 'error', () => undefined);
+    const timeout = new AbortController();
+    const { mock } = t.mock.method(AbortSignal, 'timeout', () => timeout.signal);
+    const hanging: typeof fetch = async (to, init) => {
+      if (String(init?.body).includes('"role":"call"'))
+        await once(init?.signal ?? assert.fail(), 'abort');
+      return fetch(to, init);
+    };
+    const { options, billed, thread } = start(createClient({ baseUrl, fetch: hanging }));
+    const checkpointer = new FastpacaSaver(options);
+    await new StateGraph(MessagesAnnotation)
+      .addNode('model', () => ({ messages: [answer(1), answer(2)] }))
+      .addEdge(START, 'model')
+      .compile({ checkpointer })
+      .invoke({ messages: 'Hi' }, thread);
+    mock.restore();
+    timeout.abort();
+    await checkpointer.deleteThread(options.sessionId);
+    assert.deepEqual([await billed(), logged.mock.callCount()], [[], 2]);
   });
 
   test('a history bills no copy of a conversation', async () => {

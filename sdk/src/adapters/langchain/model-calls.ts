@@ -16,6 +16,28 @@ export interface Answer {
 
 /** Fields of `response_metadata`: each provider's package has its own. */
 const MODEL_FIELDS = ['model_name', 'model', 'model_id', 'modelVersion'];
+/** Answers that one history or checkpointer remembers by name. The oldest are evicted. */
+const NAMES_MAX = 100_000;
+
+/** Set of the answers that were billed, stored or given as input, which knows their copies too. */
+export class KnownAnswers {
+  /** A shallow copy has the same `usage_metadata`, and needs no id. */
+  readonly #usages = new WeakSet<object>();
+  readonly #names = new Set<string>();
+
+  /** Returns whether the answer is new to the conversation. */
+  add(conversation: string, { id, usage_metadata: usage }: Answer): boolean {
+    const isNew = !this.#usages.has(usage);
+    this.#usages.add(usage);
+    if (!id) return isNew;
+    // Some providers repeat their ids.
+    const name = `${conversation} ${id} ${usage.input_tokens} ${usage.output_tokens}`;
+    const wasNamed = this.#names.delete(name);
+    this.#names.add(name);
+    if (this.#names.size > NAMES_MAX) this.#names.delete(this.#names.values().next().value ?? '');
+    return isNew && !wasNamed;
+  }
+}
 
 export function isAnswer<T extends object>(value: T): value is T & Answer {
   return Number((value as Partial<Answer>).usage_metadata?.input_tokens) > 0;

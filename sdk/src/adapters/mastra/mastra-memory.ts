@@ -12,7 +12,8 @@ import {
 import type { Context } from '../../client/context.ts';
 import { ifExists } from '../history.ts';
 import type { ContextEntry, NewMessage } from '../../client/types.ts';
-import { gather, KeyedQueue, messageIdOf, retryConflicts, upsert } from '../contexts.ts';
+import { gather, messageIdOf, retryConflicts, upsert } from '../contexts.ts';
+import { KeyedQueue } from '../keyed-queue.ts';
 import type { MastraContexts } from './mastra-contexts.ts';
 import { delegatedThreads } from './mastra-delegation.ts';
 import { MessageIndex } from './mastra-index.ts';

@@ -2,6 +2,7 @@
 import type { StorageThreadType as Thread } from '@mastra/core/memory';
 import type { InputProcessor, ProcessLLMResponseArgs } from '@mastra/core/processors';
 import type { LanguageModelUsage } from '@mastra/core/stream';
+import { firstFreeStep } from '../reports.ts';
 import { UsageReporter, type ModelCall, type UsageOptions } from '../usage.ts';
 import type { MastraContexts } from './mastra-contexts.ts';
 
@@ -43,11 +44,9 @@ export function usageProcessor(
 
 async function reporterOf(contexts: MastraContexts, thread: Thread): Promise<UsageReporter> {
   const context = await contexts.of('thread', thread.id);
-  const { version, last_usage } = await contexts.prepareThread(thread.id, thread.resourceId);
-  // A run that saved nothing, as with `readOnly`, had the same version. Equal reports count once.
-  const isTaken = last_usage?.version === version;
-  const step = isTaken ? (await context.costs({ limit: 1 })).total.calls : 0;
-  return new UsageReporter(context, { version, step });
+  const info = await contexts.prepareThread(thread.id, thread.resourceId);
+  const step = await firstFreeStep(context, info);
+  return new UsageReporter(context, { version: info.version, step });
 }
 
 function callOf({ chunks, model }: ProcessLLMResponseArgs): ModelCall {

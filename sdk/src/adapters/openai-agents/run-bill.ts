@@ -4,16 +4,17 @@
  */
 import type { RequestUsage, Usage } from '@openai/agents';
 import type { Context } from '../../client/context.ts';
-import type { ContextInfo, Costs } from '../../client/types.ts';
+import type { CallOptions, ContextInfo, Costs } from '../../client/types.ts';
 import { ifExists } from '../history.ts';
-import { UsageReporter, type UsageOptions } from '../usage.ts';
+import { firstFreeStep, ReportQueue } from '../reports.ts';
+import { reportLimit, UsageReporter, type UsageOptions } from '../usage.ts';
 
-/** Property of a run's `Usage`, which its sub-agents share. */
-const BILL = Symbol.for('fastpaca.bill');
+/** Property of a run's `Usage`, which its sub-agents share: the bills of their sessions. */
+const BILLS = Symbol.for('fastpaca.bills');
 /** Longest wait for the first report of a run that may have paused. */
 const WAIT_MS = 1000;
 
-type Billed = Usage & { readonly [BILL]?: RunBill };
+type Billed = Usage & { readonly [BILLS]?: Map<string, RunBill> };
 type StoredCall = Costs['calls'][number];
 
 export interface BillOptions extends UsageOptions {
@@ -24,39 +25,56 @@ export interface BillOptions extends UsageOptions {
 export function beginBill(context: Context, usage: Billed, options: BillOptions): RunBill {
   const bill = new RunBill(context, options, usage.requestUsageEntries?.length ?? 0);
   bill.readVersion();
-  return watch(usage, bill);
+  return activate(usage, context, bill);
 }
 
 /** The bill of a run, also of one that another process paused. */
 export function billOf(context: Context, usage: Billed, options: BillOptions): RunBill {
-  if (usage[BILL] !== undefined) return usage[BILL];
-  const bill = watch(usage, new RunBill(context, options, undefined));
+  const known = usage[BILLS]?.get(context.id);
+  if (known !== undefined) return activate(usage, context, known);
+  // The calls so far belong to the sessions that came first.
+  if (usage[BILLS] !== undefined) return beginBill(context, usage, options);
+  const bill = activate(usage, context, new RunBill(context, options, undefined));
   bill.report(usage.requestUsageEntries);
   return bill;
 }
 
-/** Follows `usage.add`, because the runner tells a session nothing of a run that fails. */
-function watch(usage: Billed, bill: RunBill): RunBill {
-  if (usage[BILL] === undefined) {
-    const add = usage.add.bind(usage);
-    const value = (more: Usage): void => {
-      add(more);
-      usage[BILL]?.report(usage.requestUsageEntries);
-    };
-    Object.defineProperty(usage, 'add', { value, configurable: true, writable: true });
-  }
-  Object.defineProperty(usage, BILL, { value: bill, configurable: true });
+/** The last bill of the map is that of the session which was used last. */
+function activate(usage: Billed, { id }: Context, bill: RunBill): RunBill {
+  const bills = usage[BILLS] ?? watch(usage);
+  bills.delete(id);
+  bills.set(id, bill);
   return bill;
 }
 
+/**
+ * Follows `usage.add`, because the runner tells a session nothing of a run that fails. Nor does it
+ * tell whose call it adds: that is the innermost run which has not written its answer.
+ */
+function watch(usage: Billed): Map<string, RunBill> {
+  const bills = new Map<string, RunBill>();
+  const add = usage.add.bind(usage);
+  const value = (more: Usage): void => {
+    const start = usage.requestUsageEntries?.length ?? 0;
+    add(more);
+    const all = [...bills.values()];
+    (all.findLast(({ isOpen }) => isOpen) ?? all.at(-1))?.report(usage.requestUsageEntries, start);
+  };
+  Object.defineProperty(usage, 'add', { value, configurable: true, writable: true });
+  Object.defineProperty(usage, BILLS, { value: bills });
+  return bills;
+}
+
 export class RunBill {
+  /** Whether the run has yet to write its answer. */
+  isOpen = true;
+  readonly #queue = new ReportQueue();
   readonly #context: Context;
   readonly #options: BillOptions;
   /** Index of the first entry that is not reported. Undefined: the store's calls tell. */
   #next: number | undefined;
   #info: Promise<ContextInfo | null> | undefined;
   #reporter: UsageReporter | undefined;
-  #sending: Promise<unknown> = Promise.resolve();
   #first: Promise<unknown> | undefined;
 
   constructor(context: Context, options: BillOptions, next: number | undefined) {
@@ -67,16 +85,23 @@ export class RunBill {
 
   /** The calls belong to the version before the run's first write. */
   readVersion(): void {
-    this.#info = this.#context.info().catch(() => null);
+    this.#info = this.#context.info(reportLimit()).catch(() => null);
   }
 
-  /** `entries`: all of the run so far. */
-  report(entries: readonly RequestUsage[] = []): void {
-    const end = entries.length;
-    if (end === 0) return;
-    this.#sending = this.#sending.then(() => this.#send(entries, end)).catch(console.error);
-    this.#first ??= this.#sending;
-    this.#options.waitUntil?.(this.#sending);
+  /** Follows a write of the run. One before its first call has only the input. */
+  endAfterCalls(): void {
+    this.isOpen = this.#first === undefined;
+  }
+
+  /** `entries`: all of the run so far. Before `start`, those not yet reported are another bill's. */
+  report(entries: readonly RequestUsage[] = [], start = 0): void {
+    const own = { start, end: entries.length };
+    if (own.end === start) return;
+    const sending = this.#queue
+      .send(this.#context, (limit) => this.#send(entries, own, limit))
+      .catch(console.error);
+    this.#first ??= sending;
+    this.#options.waitUntil?.(sending);
   }
 
   /** The process that resumes a run finds its calls by the first report. */
@@ -86,9 +111,15 @@ export class RunBill {
     clearTimeout(timer);
   }
 
-  async #send(entries: readonly RequestUsage[], end: number): Promise<void> {
-    this.#reporter ??= await this.#open(entries);
-    for (const entry of entries.slice(this.#next, end)) {
+  async #send(
+    entries: readonly RequestUsage[],
+    { start, end }: { readonly start: number; readonly end: number },
+    limit: CallOptions,
+  ): Promise<void> {
+    this.#reporter ??= await this.#open(entries, limit);
+    // Each entry takes a step, so that `findRun` can match them.
+    for (let index = this.#next ?? 0; index < start; index++) this.#reporter.add({});
+    for (const entry of entries.slice(Math.max(start, this.#next ?? 0), end)) {
       const isCompaction = entry.endpoint === 'responses.compact';
       this.#reporter.add({
         inputTokens: entry.inputTokens,
@@ -104,28 +135,34 @@ export class RunBill {
     await this.#reporter.settled();
   }
 
-  async #open(entries: readonly RequestUsage[]): Promise<UsageReporter> {
+  async #open(entries: readonly RequestUsage[], limit: CallOptions): Promise<UsageReporter> {
     const context = this.#context;
-    const info = (await this.#info) ?? (await infoOrCreate(context));
-    const earlier = this.#next === undefined ? findRun(await callsOf(context), entries) : undefined;
+    // Read again, as the reports of a failed run may have been on their way when this one began.
+    const { last_usage, ...now } = await infoOrCreate(context, limit);
+    const { version } = (await this.#info) ?? now;
+    const isResumed = this.#next === undefined;
+    const earlier = isResumed ? findRun(await callsOf(context, limit), entries) : undefined;
     this.#next ??= earlier?.next ?? 0;
-    return new UsageReporter(context, earlier ?? { version: info.version });
+    return new UsageReporter(
+      context,
+      earlier ?? { version, step: await firstFreeStep(context, { version, last_usage }) },
+    );
   }
 }
 
 /** A first run that fails writes nothing, and its calls need a context too. */
-async function infoOrCreate(context: Context): Promise<ContextInfo> {
+async function infoOrCreate(context: Context, limit: CallOptions): Promise<ContextInfo> {
   return (
-    (await ifExists(() => context.info(), null)) ??
+    (await ifExists(() => context.info(limit), null)) ??
     // A key that may only append is refused if the run's write came first.
-    context.update(context.settings ?? {}).catch(() => context.info())
+    context.update(context.settings ?? {}, limit).catch(() => context.info(limit))
   );
 }
 
-async function callsOf(context: Context): Promise<StoredCall[]> {
+async function callsOf(context: Context, limit: CallOptions): Promise<StoredCall[]> {
   const calls: StoredCall[] = [];
   for (let cursor: string | null | undefined; cursor !== null;) {
-    const page: Costs = await context.costs({ limit: 1000, ...(cursor && { cursor }) });
+    const page: Costs = await context.costs({ ...limit, limit: 1000, ...(cursor && { cursor }) });
     calls.push(...page.calls);
     cursor = page.next_cursor;
   }
@@ -134,20 +171,18 @@ async function callsOf(context: Context): Promise<StoredCall[]> {
 
 /** Finds the last report of a paused run. Those still on their way are repeated, and count once. */
 function findRun(calls: readonly StoredCall[], entries: readonly RequestUsage[]) {
-  const keyOf = (input: number, output: number): string => `${input} ${output}`;
-  const keys = entries.map((entry) => keyOf(entry.inputTokens, entry.outputTokens));
-  const isEntry = (call: StoredCall, index: number): boolean =>
-    keys[index] === keyOf(call.input_tokens, call.output_tokens);
+  const keys = entries.map((entry) => `${entry.inputTokens} ${entry.outputTokens}`);
+  const keyOf = (call: StoredCall): string => `${call.input_tokens} ${call.output_tokens}`;
   const known = new Set(keys);
-  const first = calls.findLast(
-    (call) => !call.step && known.has(keyOf(call.input_tokens, call.output_tokens)),
+  const last = calls.findLast((call) => known.has(keyOf(call)));
+  if (last === undefined) return undefined;
+  const { version, step = 0 } = last;
+  const run = calls.filter((call) => call.version === version);
+  // Of entries with equal counts, it is the first with which the most other reports line up.
+  const scores = keys.map((key, index) =>
+    key === keyOf(last)
+      ? run.filter((call) => keys[index + (call.step ?? 0) - step] === keyOf(call)).length
+      : 0,
   );
-  if (first === undefined) return undefined;
-  const start = keys.findIndex((_, index) => isEntry(first, index));
-  const { version } = first;
-  const last = calls.findLast(
-    (call) => call.version === version && isEntry(call, start + (call.step ?? 0)),
-  );
-  const step = (last?.step ?? 0) + 1;
-  return { version, step, next: start + step };
+  return { version, step: step + 1, next: scores.indexOf(Math.max(...scores)) + 1 };
 }
