@@ -111,7 +111,7 @@ describe('imports run one way', () => {
     /** The hook for `useChat` has the packages of both adapters that it imports. */
     const isCombined = (path: string, specifier: string): boolean => path === 'sdk/src/ai-sdk-react.ts' && /^\.\/(react\.ts|adapters\/ai-sdk\/)/.test(specifier);
     const mastra = /^@mastra\/core\//;
-    for (const name of ['contexts', 'memory', 'messages', 'runs', 'state', 'usage']) packages[`sdk/src/adapters/mastra/mastra-${name}.ts`] = mastra;
+    for (const name of ['contexts', 'delegation', 'memory', 'messages', 'runs', 'state', 'usage']) packages[`sdk/src/adapters/mastra/mastra-${name}.ts`] = mastra;
     packages['sdk/src/mastra.ts'] = mastra;
     for (const { path, text } of await sources('sdk/src')) {
       for (const specifier of importsOf(text)) {
