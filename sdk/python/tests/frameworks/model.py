@@ -15,6 +15,9 @@ Json = dict[str, Any]
 
 
 class Model(ThreadingHTTPServer):
+    # The default of 5 is below the runs that tests start at once.
+    request_queue_size = 128
+
     def __init__(self, test: unittest.TestCase, *, thinks: bool = False) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
