@@ -41,10 +41,12 @@ const CACHE_ENTRIES = 32_768;
 /** Completes drafts. Parts are counted even if the client sent a `token_count`, because skip_parts scales that by them. */
 export function estimate(drafts: readonly MessageDraft[], count: (text: string) => number, format = COMMAND_FORMAT, model = ''): NewMessage[] {
   const isLegacy = format < FLOOR_FORMAT;
+  const hasCalls = drafts.some(({ parts }) => parts.some(({ callId }) => callId !== ''));
+  const hasTemplate = !isLegacy && hasCalls && dialectOf(model).hasTemplate === true;
   return drafts.map(({ roleText, roleKind, idText, partsText, metadataText, parts, tokenCount, givenMs }) => {
     let sum = 0;
     const counted = parts.map((part) => {
-      const tokens = !isLegacy && part.callId !== '' && dialectOf(model).hasTemplate === true ? templateTokens(part, count) : partTokens(asCounted(part), count, isLegacy);
+      const tokens = hasTemplate && part.callId !== '' ? templateTokens(part, count) : partTokens(asCounted(part), count, isLegacy);
       sum += tokens;
       return { start: part.start, end: part.end, kind: part.kind, role: part.role, callId: part.callId, tokens };
     });
