@@ -55,8 +55,8 @@ WITH touched AS (
   INSERT INTO messages AS old (context_id, seq, version, inserted_at, ${CONTENT_COLUMNS.join(', ')})
   SELECT m.context_id, m.seq, m.version, to_timestamp(m.stamp_ms / 1000.0), to_timestamp(nullif(m.edited_ms, 0) / 1000.0), nullif(m.edited_version, 0), nullif(m.removed_version, 0),
     m.token_count, m.role, m.id, m.parts::jsonb, m.metadata::jsonb, m.body, m.row_head
-  FROM unnest($24::text[], $25::int8[], $26::int8[], $27::bytea[], $28::int8[], $29::int8[], $30::int8[], $31::int8[], $32::int8[], $33::text[], $34::text[], $35::text[], $36::text[], $37::bytea[])
-    AS m(context_id, seq, edited_version, body, version, stamp_ms, edited_ms, removed_version, token_count, role, id, parts, metadata, row_head)
+  FROM unnest($24::text[], $25::int8[], $26::int8[], $27::bytea[], $28::int8[], $29::text[], $30::int8[], $31::int8[], $32::int8[], $33::int8[], $34::text[], $35::text[], $36::text[], $37::bytea[])
+    AS m(context_id, seq, edited_version, body, stamp_ms, role, version, edited_ms, removed_version, token_count, id, parts, metadata, row_head)
   JOIN touched ON touched.id = m.context_id
   ON CONFLICT (context_id, seq) DO UPDATE SET ${CONTENT_COLUMNS.map((column) => `${column} = excluded.${column}`).join(', ')}
   -- A removed message has its final content. A late flush must not take back an edit or a removal.
@@ -68,11 +68,17 @@ WITH touched AS (
 SELECT (SELECT count(*) FROM touched)::int AS contexts, (SELECT count(*) FROM inserted)::int AS rows, (SELECT coalesce(sum(bytes), 0) FROM inserted)::float8 AS bytes,
   ${DURABLE}`;
 
-/** Compares rows that were there already with those sent. A row with a later edit is right. */
+/**
+ * Compares rows that were there already with those sent. A row with a later edit is right. So is one that only one side has erased
+ * so far, which its empty role shows: an erasure reaches the replicas and the archive at different times.
+ */
 const VERIFY = `
-SELECT i.context_id, min(i.seq)::float8 AS seq FROM unnest($1::text[], $2::int8[], $3::int8[], $4::bytea[]) AS i(context_id, seq, edited_version, body)
+SELECT i.context_id, min(i.seq)::float8 AS seq
+FROM unnest($1::text[], $2::int8[], $3::int8[], $4::bytea[], $5::int8[], $6::text[]) AS i(context_id, seq, edited_version, body, stamp_ms, role)
 LEFT JOIN messages m ON m.context_id = i.context_id AND m.seq = i.seq
-WHERE m.body IS DISTINCT FROM i.body AND coalesce(m.edited_at_version, 0) <= i.edited_version GROUP BY i.context_id`;
+WHERE m.body IS DISTINCT FROM i.body AND coalesce(m.edited_at_version, 0) <= i.edited_version
+  AND ('' IN (m.role, i.role) AND m.inserted_at = to_timestamp(i.stamp_ms / 1000.0)) IS NOT TRUE
+GROUP BY i.context_id`;
 
 /** Rows that one statement marks as removed: far below its time limit, also with indexes that operators add. */
 const REMOVE_ROWS = 2000;
@@ -172,7 +178,7 @@ async function insert(client: Client, slices: readonly ContextSlice[], json: Jso
   }
   if (done.rows === messages.count) return;
   // A repeated flush finds its own rows. Rows with other bytes must not count as archived.
-  const different = await client.query<{ context_id: string; seq: number }>(VERIFY, messages.columns.slice(0, 4));
+  const different = await client.query<{ context_id: string; seq: number }>(VERIFY, messages.columns.slice(0, 6));
   for (const { context_id: context, seq } of different.rows) {
     if (!result.rejected.has(context)) result.rejected.set(context, `message ${seq} is missing or has other bytes in the archive`);
   }
@@ -206,17 +212,17 @@ function messageColumns(slices: readonly ContextSlice[], withJson: boolean) {
   });
   const rows = new Columns(all);
   const columns = [
-    // VERIFY takes the first four.
+    // VERIFY takes the first six.
     rows.texts(({ id }) => id),
     rows.integers(({ message }) => message.seq),
     rows.integers(({ message }) => message.editedVersion),
     rows.bytes(({ message }) => message.body),
-    rows.integers(({ message }) => message.version),
     rows.integers(({ message }) => message.stampMs),
+    rows.texts(({ message }) => textOfLiteral(message.roleText)),
+    rows.integers(({ message }) => message.version),
     rows.integers(({ message }) => message.editedMs),
     rows.integers(({ message }) => message.removedVersion),
     rows.integers(({ message }) => message.tokens),
-    rows.texts(({ message }) => textOfLiteral(message.roleText)),
     rows.texts(({ message }) => textOfLiteral(message.idText)),
     rows.texts(({ parts }) => parts),
     rows.texts(({ metadata }) => metadata),

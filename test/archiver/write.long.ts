@@ -306,8 +306,14 @@ describe('erasure', () => {
     stored.run(append([user(), user(), user(), user()]));
     const rowOf = (seq: number): Uint8Array => stored.get('message', 'c', seq) ?? assert.fail();
     const entry = { ...conversation('in-part', [{}, {}, {}, {}]).entry, messages: [1, 2, 3, 4].map((seq) => splitRow(seq, rowOf(seq), renderMessage)) };
+    const messages = [1, 2, 3, 4].map((seq) => splitRow(seq, seq === 2 || seq === 3 ? erasedRow(decodeMessageRow(rowOf(seq)) ?? assert.fail()) : rowOf(seq), renderMessage));
+    const rejectedOf = async (slice: ContextSlice) => [...(await writeBatch(client, [slice])).rejected];
     await writeBatch(client, [entry]);
+    assert.deepEqual(await rejectedOf({ ...entry, messages }), [], 'a repeated flush, erased only on the replicas');
     const erased = await reader.eraseMessages('in-part', { from: 2, to: 3 }, renderMessage);
+    assert.deepEqual(await rejectedOf(entry), [], 'a late flush, erased only in the archive');
+    const others = entry.messages.map((message) => ({ ...message, stampMs: message.stampMs + 1 }));
+    assert.equal((await rejectedOf({ ...entry, messages: others })).length, 1, 'other messages, as after a restore');
     assert.equal(erased.ok && erased.value, 2);
     const again = await reader.eraseMessages('in-part', { from: 2, to: 3 }, renderMessage);
     assert.equal(again.ok && again.value, 0);
@@ -316,9 +322,7 @@ describe('erasure', () => {
     const page = await reader.readRange('in-part', { from: 1, to: 4, bytesMax: 1e9 });
     const found = page.ok ? page.value.map((message) => decodeMessageRow(joinRow(message)) ?? assert.fail()) : assert.fail();
     assert.deepEqual(found.map(({ isErased = false }) => isErased), [false, true, true, false]);
-    // A flush that is repeated after the replicas have erased them too.
-    const messages = [1, 2, 3, 4].map((seq) => splitRow(seq, seq === 2 || seq === 3 ? erasedRow(decodeMessageRow(rowOf(seq)) ?? assert.fail()) : rowOf(seq), renderMessage));
-    assert.equal((await writeBatch(client, [{ ...entry, messages }])).rejected.size, 0);
+    assert.deepEqual(await rejectedOf({ ...entry, messages }), [], 'a repeated flush, erased on both sides');
   });
 
   test('waits for a flush under way and takes its rows too', async (t) => {
