@@ -227,6 +227,13 @@ async function compare(seed: number, play: typeof playEntries): Promise<void> {
   const contexts = [];
   for await (const { id } of client.contexts({ prefix })) contexts.push(client.context(id));
   await assertSameBills(contexts, ours.ledger, 0);
+  // The archive takes the message after a call's version for its answer.
+  for (const context of contexts) {
+    const roles = new Map<number, string>();
+    for await (const { version, role } of context.messages()) roles.set(version, role);
+    const { calls } = await context.costs();
+    for (const { version } of calls) assert.equal(roles.get(version + 1), 'assistant');
+  }
 }
 
 test("sessions resume as from the SDK's own store, and each call is billed once", () =>

@@ -147,6 +147,11 @@ class OracleTest(unittest.IsolatedAsyncioTestCase):
         assert_same(seed, "sent", plain(theirs), plain(ours))
         contexts = [info["id"] async for info in self.client.contexts(prefix=prefix)]
         await assert_billed(seed, ledger, self.client, *contexts)
+        # The archive takes the message after a call's version for its answer.
+        for context in map(self.client.context, contexts):
+            roles = {message["version"]: message["role"] async for message in context.messages()}
+            for call in (await context.costs())["calls"]:
+                self.assertEqual(roles.get(call["version"] + 1), "assistant")
 
     async def play_program(self, seed: int, new_store: NewStore) -> tuple[list[Call], list[Any]]:
         """Each turn has a new process and home. Returns the ledger, and the requests."""

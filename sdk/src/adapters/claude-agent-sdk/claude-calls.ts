@@ -74,7 +74,8 @@ export class CallFinder {
       const isSame = newest !== undefined && newest.call.id === call.id;
       if (!isSame) close();
       const isReported = known.has(call.id) || (isSame && newest?.isReported === true);
-      newest = { call: { ...call, version }, isReported };
+      // A call belongs to the version before its answer.
+      newest = { call: { ...call, version: version - 1 }, isReported };
     }
     if (newest?.call.isFinal) close();
     this.#newest.delete(context);

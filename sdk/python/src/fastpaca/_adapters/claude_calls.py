@@ -109,7 +109,8 @@ def _call_of(entry: Entry, session_id: str, version: int | None) -> _Call | None
         return None
     model, time = message.get("model"), str(entry.get("timestamp"))
     report = {
-        "version": version,
+        # A call belongs to the version before its answer.
+        "version": version and version - 1,
         "model": model if isinstance(model, str) else None,
         "at": time if TIME.fullmatch(time) else None,
         "input_tokens": total,
