@@ -1,7 +1,6 @@
 /** Periods of the section "Costs" by their names in the URL. Days are UTC, as in the API. */
-import { parseTime } from '../../src/base/time.ts';
+import { DAY_MS, parseTime } from '../../src/base/time.ts';
 
-const DAY_MS = 86_400_000;
 const MONTHS_OFFERED = 12;
 const MONTH = new Intl.DateTimeFormat('en', { month: 'long', year: 'numeric', timeZone: 'UTC' });
 const RECENT = new Map([

@@ -1,5 +1,6 @@
 /** Advice for operators: whether a node can be restarted now, and when its disk will be full. */
 import type { GroupId, NodeId, RaftStatus, ReplicaId } from '../../raft/types.ts';
+import { DAY_MS } from '../base/time.ts';
 import type { NodeReport, NodeStatus } from './peer-status.ts';
 
 /** A follower that lacks at most so many committed entries catches up at once. */
@@ -9,7 +10,6 @@ export const DISK_SAMPLE_MS = 3_600_000;
 export const DISK_SAMPLES_MAX = 168;
 const DISK_SAMPLES_MIN = 6;
 const FORECAST_DAYS_MAX = 365;
-const DAY_MS = 86_400_000;
 
 export type ReportedStatus = Pick<NodeStatus, 'space' | 'slow' | 'leads' | 'up' | 'damaged'> & {
   /** An older version sends none. */

@@ -2,6 +2,7 @@
 import { hash } from 'node:crypto';
 import { ApiError } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
+import { DAY_MS } from '../../base/time.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
 import { FLOOR_FORMAT, indexedFields, plainId } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../ingest/index.ts';
@@ -10,7 +11,7 @@ import { readAllGroups, readHostedGroups, type GroupRouter } from '../all-groups
 import { readCursor, writeCursor } from '../cursor.ts';
 import type { Consistency } from '../queries.ts';
 import { GroupCalls, type CallFilter, type GroupCallsOptions, type Run } from './group-calls.ts';
-import { DAY_MS, NANOS_PER_USD, Prices } from './prices.ts';
+import { NANOS_PER_USD, Prices } from './prices.ts';
 import { Sums, type Part, type RowPosition, type RowsQuery, type Sum } from './sums.ts';
 
 /** The four groupings of one client run together, so that they share their reads. */

@@ -5,6 +5,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { groupOf } from '../../base/constants.ts';
 import { LruCache } from '../../base/lru-cache.ts';
+import { DAY_MS } from '../../base/time.ts';
 import {
   CostRows,
   decodeConfig,
@@ -16,7 +17,7 @@ import {
 } from '../../contexts/index.ts';
 import { decoded, GroupTerms, type ListedRows } from '../context-scan.ts';
 import type { TimeRange } from '../queries.ts';
-import { DAY_MS, type Prices } from './prices.ts';
+import type { Prices } from './prices.ts';
 import { noCalls, type Sum } from './sums.ts';
 
 const READ_IDS = 256;

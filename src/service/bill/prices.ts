@@ -4,13 +4,13 @@
  */
 import type { calcPrice, ConditionalPrice, ModelInfo } from '@pydantic/genai-prices';
 import { LruCache } from '../../base/lru-cache.ts';
+import { DAY_MS } from '../../base/time.ts';
 import type { OwnPrices, Rate, Rates } from '../../config/prices-file.ts';
 import type { ModelCall } from '../../contexts/index.ts';
 
 const MODELS_MAX = 10_000;
 const WITH_PROVIDER = /^([^/:]+)[/:](.+)$/;
 const HOUR_SECONDS = 3600;
-export const DAY_MS = 86_400_000;
 /** Amounts are whole billionths of a dollar, so that no sum depends on the order of its parts. */
 export const NANOS_PER_USD = 1e9;
 
