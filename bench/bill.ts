@@ -1,37 +1,59 @@
 /**
- * Replays conversations on real nodes with Postgres, times GET /v1/costs, and compares the API, the
- * command line and SQL with the replay's ledger: `npm run bench -- bill [--conversations 10000] [--nodes 1]`.
+ * Replays conversations on real nodes with Postgres, times the page "Costs", and compares it, the API,
+ * the command line and SQL with the replay's ledger:
+ *
+ *   npm run bench -- bill [--conversations 10000] [--nodes 1]
  */
-import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
+import type { Page } from 'playwright-core';
 import * as replays from '../test/service/bill-replay.ts';
+import { launchChromium } from '../test/support/chromium.ts';
 import { PostgresServer } from '../test/support/postgres.ts';
 import { call, ClusterProcesses, type NodeProcess } from '../test/support/processes.ts';
 
 const WAIT_MS = 300_000;
-const ROUNDS = 3;
+const ROUNDS = 5;
+const TABLES = [
+  ['Conversations', 'By conversation', 'context'],
+  ['Models', 'By model', 'model'],
+  ['Days', 'By day', 'day'],
+  ['Metadata', 'By value', 'metadata.user'],
+] as const;
 
-/** CPU time of the node's main thread, which other programs on the machine do not inflate. */
-function cpuMs({ pid }: NodeProcess): number {
-  return Number(readFileSync(`/proc/${pid}/schedstat`, 'utf8').split(' ')[0]) / 1e6;
-}
-
-/** A new `since` makes the node read all calls again. */
-async function timeSums(node: NodeProcess, groupings: readonly string[], since: string) {
-  const [start, cpu] = [performance.now(), cpuMs(node)];
-  const url = `${node.url}/v1/costs?since=${since}&by=`;
-  const answers = Promise.all(groupings.map((by) => call(url + by)));
-  let [isDone, pingMs] = [false, 0];
-  void answers.finally(() => (isDone = true));
-  for (; !isDone; await new Promise((resolve) => setTimeout(resolve, 10))) {
+/** Until the first table has rows. */
+async function timePage(page: Page, { url }: NodeProcess): Promise<string> {
+  await page.goto('about:blank');
+  const start = performance.now();
+  const row = page.locator('.cost-table tbody tr').first();
+  const loaded = page.goto(`${url}/console/#/costs`).then(() => row.waitFor());
+  const end = loaded.then(() => performance.now());
+  let pingMs = 0;
+  while ((await Promise.race([end, delay(20, null)])) === null) {
     const sent = performance.now();
-    await call(`${node.url}/health/live`);
+    await call(`${url}/health/live`);
     pingMs = Math.max(pingMs, performance.now() - sent);
   }
-  for (const { status, text } of await answers) assert.equal(status, 200, text);
-  const [ms, used, ping] = [performance.now() - start, cpuMs(node) - cpu, pingMs].map(Math.round);
-  return `${ms} ms (CPU ${used} ms, slowest other request ${ping} ms)`;
+  const requests = await page.evaluate(
+    `performance.getEntriesByType('resource').filter(({ name }) => name.includes('/v1/')).length`,
+  );
+  const [ms, ping] = [(await end) - start, pingMs].map(Math.round);
+  return `${ms} ms, ${requests} requests; slowest other request ${ping} ms`;
+}
+
+async function assertPage(page: Page, ledger: readonly replays.Entry[]): Promise<void> {
+  const [cost = '', ...tokens] = await page.locator('.cost-totals strong').allTextContents();
+  replays.assertShown([cost, ledger.length.toLocaleString('en'), ...tokens], ledger);
+  for (const [tab, name, by] of TABLES) {
+    await page.getByRole('main').getByRole('link', { name: tab }).click();
+    const rows = page.getByRole('table', { name }).locator('tbody tr');
+    await rows.first().waitFor();
+    const groups = Map.groupBy(ledger, (entry) => entry[by]);
+    for (const row of await rows.allInnerTexts()) {
+      const [key = '', ...cells] = row.split(/\s*\t\s*/);
+      replays.assertShown(cells, groups.get(key) ?? []);
+    }
+  }
 }
 
 const { values } = parseArgs({
@@ -40,6 +62,7 @@ const { values } = parseArgs({
     nodes: { type: 'string', default: '1' },
   },
 });
+const browser = await launchChromium();
 const postgres = await PostgresServer.start();
 let cluster: ClusterProcesses | undefined;
 try {
@@ -54,15 +77,20 @@ try {
   const ledger = await replays.replay(urls, Number(values.conversations));
   console.log(`${values.conversations} conversations, ${ledger.length} calls`);
   await replays.assertSql(postgres.url, ledger, WAIT_MS);
+  const page = await browser.newPage();
   for (let round = 1; round <= ROUNDS; round++) {
-    console.log(`four groupings: ${await timeSums(first, replays.GROUPINGS, `202${round}-01-01`)}`);
-    console.log(`the same again: ${await timeSums(first, replays.GROUPINGS, `202${round}-01-01`)}`);
-    console.log(`one grouping:   ${await timeSums(first, ['day'], `202${round}-01-02`)}`);
+    await first.kill('SIGTERM');
+    first.start();
+    await first.ready(WAIT_MS);
+    console.log(`the page after a restart: ${await timePage(page, first)}`);
+    console.log(`the page again:           ${await timePage(page, first)}`);
   }
+  await assertPage(page, ledger);
   await replays.assertApi(urls, ledger, 4000);
   await replays.assertCommandLine(first.url, ledger);
-  console.log('API, command line and SQL equal the ledger');
+  console.log('Console, API, command line and SQL equal the ledger');
 } finally {
+  await browser.close();
   await cluster?.stop();
   await postgres.remove();
 }

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Page } from 'playwright-core';
 import type { Client } from '../../sdk/src/index.ts';
+import { assertShown, sumOf } from '../service/bill-replay.ts';
 import { ConsoleBrowser, KEY } from './setup.ts';
 
 /** Dollars for a million tokens, from the providers' price lists. */
@@ -27,43 +28,30 @@ const LEDGER = Array.from({ length: 3 * CONVERSATIONS }, (_, i) => {
     user: USERS[chat % USERS.length] ?? null,
     model,
     day: new Date(Date.UTC(2026, 0, 27 + (i % 9))).toISOString().slice(0, 10),
-    tokens: [fresh + read + write, read, write, output] as const,
+    calls: 1,
+    input_tokens: fresh + read + write,
+    cached_tokens: read,
+    cache_write_tokens: write,
+    output_tokens: output,
     usd: perMillion === null ? null : perMillion / 1e6,
   };
 });
 type Call = (typeof LEDGER)[number];
 
 async function report(client: Client): Promise<void> {
-  for (const [step, { id, user, model, day, tokens }] of LEDGER.entries()) {
+  for (const [step, { id, user, model, day, ...call }] of LEDGER.entries()) {
     if (step % 3 === 0)
       await client.context(id).update({ metadata: user ? { user_id: user } : {} });
-    const [input_tokens, cached_tokens, cache_write_tokens, output_tokens] = tokens;
+    const { input_tokens, cached_tokens, cache_write_tokens, output_tokens } = call;
     const counts = { input_tokens, cached_tokens, cache_write_tokens, output_tokens };
     await client.context(id).usage({ version: 0, step, model, at: `${day}T23:30:00Z`, ...counts });
   }
 }
 
-const usdOf = (calls: readonly Call[]): number =>
-  calls.reduce((sum, { usd }) => sum + (usd ?? 0), 0);
-
-/** `cells`: cost, calls and the four counts of tokens, as shown. */
-function assertSums([cost = '', ...counts]: readonly string[], calls: readonly Call[]): void {
-  const tokens = [0, 1, 2, 3].map((i) => calls.reduce((sum, one) => sum + (one.tokens[i] ?? 0), 0));
-  const expected = [calls.length, ...tokens].map((count) => count.toLocaleString('en'));
-  assert.deepEqual(counts, expected);
-  if (calls.every(({ usd }) => usd === null)) return assert.equal(cost, 'no price');
-  assert.equal(
-    cost.startsWith('at least '),
-    calls.some(({ usd }) => usd === null),
-  );
-  const shown = Number(cost.replace(/^.*\$/, ''));
-  assert.ok(Math.abs(shown - usdOf(calls)) < 0.005_001, `${cost} is not ${usdOf(calls)}`);
-}
-
 async function assertTotals(page: Page, calls: readonly Call[]): Promise<void> {
   await page.locator('.cost-totals').getByText(`${calls.length} model calls`).waitFor();
   const [cost = '', ...tokens] = await page.locator('.cost-totals strong').allTextContents();
-  assertSums([cost, String(calls.length), ...tokens], calls);
+  assertShown([cost, String(calls.length), ...tokens], calls);
 }
 
 async function assertTable(
@@ -77,12 +65,12 @@ async function assertTable(
   const order =
     name === 'By day'
       ? [...groups].toSorted(([a], [b]) => b.localeCompare(a))
-      : [...groups].toSorted(([, a], [, b]) => usdOf(b) - usdOf(a));
+      : [...groups].toSorted(([, a], [, b]) => sumOf(b, 'usd') - sumOf(a, 'usd'));
   assert.deepEqual(
     shown.map(([key]) => key),
     order.map(([key]) => key),
   );
-  for (const [key = '', ...cells] of shown) assertSums(cells, groups.get(key) ?? []);
+  for (const [key = '', ...cells] of shown) assertShown(cells, groups.get(key) ?? []);
 }
 
 const byId = (calls: readonly Call[]): Map<string, Call[]> => Map.groupBy(calls, ({ id }) => id);
@@ -162,7 +150,7 @@ test('the section "Costs"', async (t) => {
       await assertTable(page, 'By conversation', byId(own));
       // Its id is the start of others.
       await page.getByRole('link', { name: 'chat-2', exact: true }).click();
-      const usd = usdOf(byId(own).get('chat-2') ?? []).toPrecision(3);
+      const usd = sumOf(byId(own).get('chat-2') ?? [], 'usd').toPrecision(3);
       await page.getByText(`Cost of 3 model calls: $${Number(usd)}`).waitFor();
     });
   });

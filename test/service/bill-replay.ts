@@ -7,6 +7,7 @@ import { calcPrice } from '@pydantic/genai-prices';
 import fc from 'fast-check';
 import { createClient, type Bill, type Client, type Context } from '../../sdk/src/index.ts';
 import { inTurns } from '../../src/base/in-turns.ts';
+import { DAY_MS } from '../../src/base/time.ts';
 import { queryOnce } from '../support/postgres.ts';
 import { until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
@@ -31,13 +32,12 @@ const COUNTS = [
   'output_tokens',
 ] as const;
 const FIRST_MS = Date.parse('2025-11-01T00:00:00Z');
-const DAY_MS = 86_400_000;
 const TURNS = 4;
 const DRAWS = 256;
 const AT_ONCE = 64;
 
 type Counts = Record<(typeof COUNTS)[number], number>;
-type Entry = Counts & Record<Grouping, string> & { readonly usd: number | null };
+export type Entry = Counts & Record<Grouping, string> & { readonly usd: number | null };
 type Draw = (below: number) => number;
 
 /** Ten calls a conversation on average, with steps, repeats, late reports and changes of all kinds. */
@@ -125,8 +125,7 @@ export function assertRows(rows: readonly object[], ledger: readonly Entry[], by
   assert.deepEqual(found.map(({ key }) => key).toSorted(), [...expected.keys()].toSorted(), by);
   for (const row of found) {
     const entries = expected.get(String(row['key'])) ?? [];
-    const sum = (name: keyof Counts | 'usd') =>
-      entries.reduce((all, one) => all + (one[name] ?? 0), 0);
+    const sum = (name: keyof Counts | 'usd') => sumOf(entries, name);
     const where = `${by} ${JSON.stringify(row)}`;
     assert.deepEqual(
       COUNTS.map((name) => Number(row[name])),
@@ -138,6 +137,31 @@ export function assertRows(rows: readonly object[], ledger: readonly Entry[], by
     const isPriced = entries.every(({ usd }) => usd !== null);
     assert.equal(row['usd'] ?? '', isPriced ? row['priced_usd'] : '', where);
   }
+}
+
+/** `cells`: cost, calls and the four counts of tokens, as the console shows them. */
+export function assertShown(
+  [cost = '', ...counts]: readonly string[],
+  entries: readonly (Counts & Pick<Entry, 'usd'>)[],
+): void {
+  assert.deepEqual(
+    counts,
+    COUNTS.map((name) => sumOf(entries, name).toLocaleString('en')),
+  );
+  if (entries.every(({ usd }) => usd === null)) return assert.equal(cost, 'no price');
+  assert.equal(
+    cost.startsWith('at least '),
+    entries.some(({ usd }) => usd === null),
+  );
+  const [shown, usd] = [Number(cost.replace(/^.*\$|,/g, '')), sumOf(entries, 'usd')];
+  assert.ok(Math.abs(shown - usd) < 0.005_001, `${cost} is not ${usd}`);
+}
+
+export function sumOf<Name extends string>(
+  entries: readonly Record<Name, number | null>[],
+  name: Name,
+): number {
+  return entries.reduce((sum, entry) => sum + (entry[name] ?? 0), 0);
 }
 
 /** Each page comes from another node. */
@@ -190,7 +214,7 @@ export async function assertCommandLine(url: string, ledger: readonly Entry[]): 
 /** Waits for the archive, whose erasures come last. */
 export async function assertSql(url: string, ledger: readonly Entry[], waitMs?: number) {
   const mine = `WHERE context_id LIKE '${PREFIX}%'`;
-  const input = ledger.reduce((sum, entry) => sum + entry.input_tokens, 0);
+  const input = sumOf(ledger, 'input_tokens');
   const archived = () => queryOnce(url, `SELECT sum(input_tokens) FROM model_calls ${mine}`);
   const state = async () => `${JSON.stringify(await archived())} in place of ${input}`;
   await until(
