@@ -93,11 +93,11 @@ test("the manual's file adds and overrides prices", async () => {
   const page = await readFile(join(import.meta.dirname, '../../docs/costs.md'), 'utf8');
   const file = JSON.parse(/```json\n([^`]+)```/.exec(page)?.[1] ?? '');
   const later = { start_date: '2026-11-01', input_mtok: 1, output_mtok: 0 };
-  const own = await Prices.load(parsePrices({ ...file, 'claude-*': later, 'Llama-X*': later }));
+  const own = await Prices.load(parsePrices({ ...file, 'claude-*': later, 'Ollama/X*': later }));
   const expected = [
-    ['Llama-3', {}, 0],
-    ['llama-x1', {}, 1],
-    ['groq:llama-3.3-70b-versatile', {}, 0],
+    ['Ollama/llama3', {}, 0],
+    ['ollama/x1', {}, 1],
+    ['anthropic:claude-sonnet-5-5', {}, 1],
     ['openai/our-model', {}, 1.603],
     ['gpt-4o-2024-08-06', {}, 1.908],
     ['gpt-4o-mini', {}, usdOf(bundled, 'gpt-4o-mini')],
