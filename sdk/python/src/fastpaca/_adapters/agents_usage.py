@@ -44,7 +44,8 @@ class RunBill:
             return
         call.output_tokens_details = call.output_tokens_details.model_copy(update={MARK: True})
         task = asyncio.create_task(
-            self._send(
+            report_usage(
+                self.context,
                 version=self._version,
                 step=step,
                 model=model,
@@ -52,18 +53,13 @@ class RunBill:
                 output_tokens=call.output_tokens,
                 cached_tokens=call.input_tokens_details.cached_tokens,
                 cache_write_tokens=getattr(call.input_tokens_details, "cache_write_tokens", None),
+                calibrate=False,
+                # A failed run ends ``asyncio.run``, which cancels all tasks and waits for them.
+                outlives_cancel=True,
             )
         )
         self._sending.add(task)
         task.add_done_callback(self._sending.discard)
-
-    async def _send(self, **report: Any) -> None:
-        try:
-            await report_usage(self.context, **report, calibrate=False)
-        except asyncio.CancelledError:
-            # A failed run ends ``asyncio.run``, which cancels all tasks and waits for them.
-            await report_usage(self.context, **report, calibrate=False)
-            raise
 
 
 class _Calls(list[Any]):

@@ -38,11 +38,13 @@ async def report_usage(
     at: str | None = None,
     step: int = 0,
     calibrate: bool = True,
+    outlives_cancel: bool = False,
 ) -> None:
     """Takes the fields of ``usage``: ``input_tokens`` include cache reads and writes. Without them nothing is sent.
 
     ``context`` may be the inner one of a blocking client. Equal reports count once: give each call
     its own ``version`` or ``step``. ``version=None``: a bill for the newest version.
+    ``outlives_cancel``: a cancellation waits for one more attempt.
     """
     if not input_tokens or input_tokens < 0:
         return
@@ -62,7 +64,10 @@ async def report_usage(
     try:
         await _send(AsyncContext(context._transport.without_retries(WAIT_MAX), context.id, {}), report)
     except asyncio.CancelledError:
-        _log_loss(context, "its report was cancelled")
+        if outlives_cancel:
+            await report_usage(context, **{**report, "step": step, "calibrate": calibrate})
+        else:
+            _log_loss(context, "its report was cancelled")
         raise
     except Exception as error:
         is_transient = isinstance(error, FastpacaError) and (error.code == "unreachable" or error.status in TRANSIENT)
