@@ -229,10 +229,13 @@ async function compare(seed: number, play: typeof playEntries): Promise<void> {
   await assertSameBills(contexts, ours.ledger, 0);
   // The archive takes the message after a call's version for its answer.
   for (const context of contexts) {
-    const roles = new Map<number, string>();
-    for await (const { version, role } of context.messages()) roles.set(version, role);
+    const starts = new Map<unknown, number>();
+    for await (const { version, role, metadata } of context.messages()) {
+      const id = /"msg[\w-]+"/.exec(JSON.stringify(metadata))?.[0];
+      if (role === 'assistant' && !starts.has(id)) starts.set(id, version);
+    }
     const { calls } = await context.costs();
-    for (const { version } of calls) assert.equal(roles.get(version + 1), 'assistant');
+    for (const { version } of calls) assert.ok([...starts.values()].includes(version + 1));
   }
 }
 

@@ -230,7 +230,7 @@ test('the Claude store bills calls once if their append was applied but failed',
   const bills = sent.filter(({ url }) => url.endsWith('/usage'));
   assert.deepEqual(
     bills.map(({ body }) => JSON.parse(String(body)).version),
-    [1, 2],
+    [0, 1],
   );
 });
 

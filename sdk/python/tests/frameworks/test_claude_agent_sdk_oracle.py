@@ -149,9 +149,12 @@ class OracleTest(unittest.IsolatedAsyncioTestCase):
         await assert_billed(seed, ledger, self.client, *contexts)
         # The archive takes the message after a call's version for its answer.
         for context in map(self.client.context, contexts):
-            roles = {message["version"]: message["role"] async for message in context.messages()}
+            starts: dict[str, int] = {}
+            async for message in context.messages():
+                if message["role"] == "assistant":
+                    starts.setdefault(str(re.findall(r"'id': '.*?'", str(message["metadata"]))), message["version"])
             for call in (await context.costs())["calls"]:
-                self.assertEqual(roles.get(call["version"] + 1), "assistant")
+                self.assertIn(call["version"] + 1, starts.values())
 
     async def play_program(self, seed: int, new_store: NewStore) -> tuple[list[Call], list[Any]]:
         """Each turn has a new process and home. Returns the ledger, and the requests."""

@@ -74,8 +74,9 @@ export class CallFinder {
       const isSame = newest !== undefined && newest.call.id === call.id;
       if (!isSame) close();
       const isReported = known.has(call.id) || (isSame && newest?.isReported === true);
-      // A call belongs to the version before its answer.
-      newest = { call: { ...call, version: version - 1 }, isReported };
+      // A call belongs to the version before its first block.
+      const before = (isSame ? newest?.call.version : undefined) ?? version - 1;
+      newest = { call: { ...call, version: before }, isReported };
     }
     if (newest?.call.isFinal) close();
     this.#newest.delete(context);

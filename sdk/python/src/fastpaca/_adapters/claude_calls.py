@@ -75,6 +75,7 @@ class CallFinder:
                 continue
             if newest and newest.id == call.id:
                 call.is_reported = newest.is_reported
+                call.report["version"] = newest.report["version"]
             else:
                 close()
             call.is_reported |= call.id in known
@@ -109,7 +110,7 @@ def _call_of(entry: Entry, session_id: str, version: int | None) -> _Call | None
         return None
     model, time = message.get("model"), str(entry.get("timestamp"))
     report = {
-        # A call belongs to the version before its answer.
+        # A call belongs to the version before its first block.
         "version": version and version - 1,
         "model": model if isinstance(model, str) else None,
         "at": time if TIME.fullmatch(time) else None,
