@@ -11,7 +11,7 @@ import { erase, gather, messageIdOf, nameOf, prepare, upsert } from './adapters/
 import { KeyedQueue } from './adapters/keyed-queue.ts';
 import { fitsMessage, packRest, preview, unpack } from './adapters/packing.ts';
 import { ReportQueue } from './adapters/reports.ts';
-import { UsageReporter, type UsageOptions } from './adapters/usage.ts';
+import { reportCall, type UsageOptions } from './adapters/usage.ts';
 import type { ContextEntry, Message, NewMessage, Settings } from './client/types.ts';
 
 export interface SessionKey {
@@ -110,14 +110,9 @@ export class FastpacaSessionStore {
 
   #report(context: Context, calls: readonly DueCall[]): void {
     if (calls.length === 0 || this.#usage.reportUsage === false) return;
-    const send = (call: DueCall): Promise<void> => {
-      const reporter = new UsageReporter(context, { version: call.version });
-      reporter.add(call);
-      return reporter.settled();
-    };
-    const sending = Promise.all(
-      calls.map((call) => this.#reports.send(context, () => send(call)).catch(console.error)),
-    );
+    const send = (call: DueCall): Promise<void> =>
+      this.#reports.send(context, (limit) => reportCall(context, call, limit)).catch(console.error);
+    const sending = Promise.all(calls.map(send));
     this.#usage.waitUntil?.(sending);
   }
 

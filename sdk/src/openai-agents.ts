@@ -66,10 +66,8 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
 
   /** The runner calls the method above only if this one exists too. */
   async addItemsWithCompactionOwnership(items: AgentInputItem[], _ownership?: object | null, runContext?: RunContext): Promise<void> {
-    const bill = this.#bill(billOf, runContext);
-    bill?.endAfterCalls();
+    this.#bill(billOf, runContext)?.endAfterCalls();
     await this.addItems(items);
-    if (hasOpenCall(items)) await bill?.waitForFirstReport();
   }
 
   async popItem(): Promise<AgentInputItem | undefined> {
@@ -112,7 +110,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     const copy = new MemorySession({ initialItems: items.slice(Math.max(0, items.findLastIndex(isCompaction))) });
     const result = await new OpenAIResponsesCompactionSession({ ...compaction, underlyingSession: copy }).runCompaction({ ...args, compactionMode: 'input' });
     // The runner adds the call to the usage of its run.
-    if (result !== null && runContext === undefined && reportUsage !== false) new RunBill(this.#context, this.#options, 0).report([result.usage]);
+    if (result !== null && runContext === undefined && reportUsage !== false) new RunBill(this.#context, this.#options).report([result.usage]);
     const compacted = result === null ? undefined : (await copy.getItems()).findLast(isCompaction);
     try {
       if (compacted !== undefined) await this.#context.append(fromItem(compacted), { if_version: info?.version });
@@ -171,18 +169,6 @@ async function historyStart(context: Context): Promise<number | undefined> {
 }
 
 const isCompaction = ({ type }: AgentInputItem): boolean => type === 'compaction';
-
-/** Whether a run that wrote these items may have paused. */
-function hasOpenCall(items: readonly AgentInputItem[]): boolean {
-  const open = new Set<unknown>();
-  for (const item of items) {
-    if (item.type === 'hosted_tool_call' && item.name === 'mcp_approval_request') return true;
-    if (!('callId' in item)) continue;
-    if (/(result|output)$/.test(item.type ?? '')) open.delete(item.callId);
-    else open.add(item.callId);
-  }
-  return open.size > 0;
-}
 
 /** JSON that does not depend on the order of fields. */
 function canonical(items: readonly AgentInputItem[]): string {

@@ -1,27 +1,32 @@
-/** Order and steps of usage reports, for adapters whose reports need further requests. */
+/** Order, time limit and steps of usage reports. */
 import type { Context } from '../client/context.ts';
 import type { CallOptions, ContextInfo } from '../client/types.ts';
 import { KeyedQueue } from './keyed-queue.ts';
-import { reportLimit } from './usage.ts';
+
+/** For one report with its retries. It outlasts the election of a leader. */
+const REPORT_MS_MAX = 10_000;
+
+export function reportLimit(): { readonly signal: AbortSignal } {
+  return { signal: AbortSignal.timeout(REPORT_MS_MAX) };
+}
 
 /**
- * Sends the reports of each context in order. A report that runs out of time fails all that wait,
- * so that a dead store delays a process once, not once for each call.
+ * Sends the reports of each context in order. A report that runs out of time fails those that wait
+ * behind it, so that a dead store delays a process once, not once for each call.
  */
 export class ReportQueue {
   readonly #queue = new KeyedQueue();
-  #lastExpired: AbortSignal | undefined;
+  readonly #expired = new Map<string, AbortSignal>();
 
   send(context: Context, report: (limit: CallOptions) => Promise<void>): Promise<void> {
-    const expiredBefore = this.#lastExpired;
     return this.after(context, async () => {
-      if (this.#lastExpired !== expiredBefore) this.#lastExpired?.throwIfAborted();
+      this.#expired.get(context.id)?.throwIfAborted();
       const limit = reportLimit();
-      try {
-        await report(limit);
-      } finally {
-        if (limit.signal.aborted) this.#lastExpired = limit.signal;
-      }
+      await report(limit).finally(() => {
+        if (!limit.signal.aborted) return;
+        this.#expired.set(context.id, limit.signal);
+        void this.after(context, async () => this.#expired.delete(context.id));
+      });
     });
   }
 

@@ -2,9 +2,8 @@
 import type { Context } from '../client/context.ts';
 import { FastpacaError } from '../client/errors.ts';
 import type { CallOptions } from '../client/types.ts';
+import { ReportQueue } from './reports.ts';
 
-/** For one report with its retries. It outlasts the election of a leader. */
-const REPORT_MS_MAX = 10_000;
 const MODEL_CHARS_MAX = 256;
 /** Fields that older nodes refuse. */
 const NEWER_FIELDS = ['model', 'cache_write_tokens', 'calibrate', 'step', 'at'];
@@ -42,16 +41,12 @@ export interface UsageReporterOptions {
   readonly onError?: ((error: unknown) => unknown) | undefined;
 }
 
-export function reportLimit(): { readonly signal: AbortSignal } {
-  return { signal: AbortSignal.timeout(REPORT_MS_MAX) };
-}
-
 export class UsageReporter {
   readonly #context: Context;
   readonly #options: UsageReporterOptions;
+  readonly #queue = new ReportQueue();
   #version: number | undefined;
   #step: number;
-  #limit: CallOptions = {};
   #sending: Promise<unknown> = Promise.resolve();
 
   constructor(context: Context, options: UsageReporterOptions = {}) {
@@ -65,12 +60,12 @@ export class UsageReporter {
   add(call: ModelCall): void {
     const step = this.#step++;
     if (countOf(call.inputTokens) === 0) return;
-    const addedAfterExpiry = this.#limit.signal?.aborted ? this.#limit : undefined;
-    this.#sending = this.#sending
-      .then(() => {
-        // A report that runs out of time fails those that wait behind it.
-        if (this.#limit !== addedAfterExpiry) this.#limit.signal?.throwIfAborted();
-        return this.#send(call, step, (this.#limit = reportLimit()));
+    const context = this.#context;
+    const told = this.#options.version === undefined ? { ...call, calibrate: false } : call;
+    this.#sending = this.#queue
+      .send(context, async (limit) => {
+        this.#version ??= (await context.info(limit)).version;
+        await reportCall(context, { ...told, version: this.#version, step }, limit);
       })
       .catch(this.#options.onError ?? console.error)
       // The handler is the application's, and may throw.
@@ -81,35 +76,39 @@ export class UsageReporter {
   async settled(): Promise<void> {
     await this.#sending;
   }
+}
 
-  async #send(call: ModelCall, step: number, limit: CallOptions): Promise<void> {
-    this.#version ??= (await this.#context.info(limit)).version;
-    const calibrates =
-      step === 0 && call.calibrate !== false && this.#options.version !== undefined;
-    const input = countOf(call.inputTokens);
-    const cached = Math.min(input, countOf(call.cachedTokens));
-    const written = Math.min(input - cached, countOf(call.cacheWriteTokens));
-    const counts = {
-      version: this.#version,
-      input_tokens: input,
-      cached_tokens: cached,
-      output_tokens: countOf(call.outputTokens),
+/** Sends one report. Equal ones count once, so each call needs its own version or step. */
+export async function reportCall(
+  context: Context,
+  { version, step = 0, ...call }: ModelCall & { readonly version: number; readonly step?: number },
+  limit: CallOptions,
+): Promise<void> {
+  const input = countOf(call.inputTokens);
+  if (input === 0) return;
+  const calibrates = step === 0 && call.calibrate !== false;
+  const cached = Math.min(input, countOf(call.cachedTokens));
+  const written = Math.min(input - cached, countOf(call.cacheWriteTokens));
+  const counts = {
+    version,
+    input_tokens: input,
+    cached_tokens: cached,
+    output_tokens: countOf(call.outputTokens),
+  };
+  try {
+    const report = {
+      ...counts,
+      ...(call.model && { model: call.model.slice(0, MODEL_CHARS_MAX) }),
+      ...(written > 0 && { cache_write_tokens: written }),
+      ...(call.at && { at: call.at }),
+      ...(step > 0 && { step }),
+      ...(step === 0 && !calibrates && { calibrate: false }),
     };
-    try {
-      const report = {
-        ...counts,
-        ...(call.model && { model: call.model.slice(0, MODEL_CHARS_MAX) }),
-        ...(written > 0 && { cache_write_tokens: written }),
-        ...(call.at && { at: call.at }),
-        ...(step > 0 && { step }),
-        ...(step === 0 && !calibrates && { calibrate: false }),
-      };
-      await this.#context.usage(report, limit);
-    } catch (error) {
-      if (!isOfOlderNode(error)) throw error;
-      // An older node learns from every report, so a bill would change the size of its windows.
-      if (calibrates) await this.#context.usage(counts, limit);
-    }
+    await context.usage(report, limit);
+  } catch (error) {
+    if (!isOfOlderNode(error)) throw error;
+    // An older node learns from every report, so a bill would change the size of its windows.
+    if (calibrates) await context.usage(counts, limit);
   }
 }
 

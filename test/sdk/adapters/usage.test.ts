@@ -1,6 +1,7 @@
 /** The usage reporter of the adapters: what it sends, also to older nodes and when reports fail. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { ReportQueue } from '../../../sdk/src/adapters/reports.ts';
 import {
   UsageReporter,
   type ModelCall,
@@ -90,4 +91,12 @@ test('gives up the waiting reports with one that times out, and sends later ones
   reporter.add({ inputTokens: 3 });
   await reporter.settled();
   assert.deepEqual({ sent, errors }, { sent: [1, 3], errors: ['late', 'late'] });
+});
+
+test('a report that times out fails none of another context', async (t) => {
+  t.mock.method(AbortSignal, 'timeout').mock.mockImplementationOnce(() => AbortSignal.abort());
+  const [queue, client] = [new ReportQueue(), createClient({ baseUrl: 'http://127.0.0.1:1' })];
+  const late = queue.send(client.context('late'), async () => undefined);
+  const others = [1, 2].map(() => queue.send(client.context('sound'), () => late));
+  await assert.doesNotReject(Promise.all(others));
 });

@@ -4,7 +4,16 @@ import { once } from 'node:events';
 import { describe, test } from 'node:test';
 import { AIMessage, HumanMessage } from '@langchain/core/messages';
 import { entrypoint, MessagesAnnotation, START, StateGraph, task } from '@langchain/langgraph';
-import { Agent, RunContext, Runner, RunState, tool, Usage, type Model } from '@openai/agents';
+import {
+  Agent,
+  RunContext,
+  Runner,
+  RunState,
+  tool,
+  Usage,
+  type Model,
+  type Session,
+} from '@openai/agents';
 import { z } from 'zod';
 import { createClient, type Client } from '../../../sdk/src/index.ts';
 import { FastpacaChatMessageHistory } from '../../../sdk/src/langchain.ts';
@@ -21,23 +30,31 @@ function answer(input_tokens: number): AIMessage {
   return Object.assign(message, { usage_metadata });
 }
 
-/** Its calls cost 100, 200, … tokens. It calls a tool that needs an approval if asked to pay. */
-function shop(): Agent {
-  let inputTokens = 0;
+/** Its calls cost 100, 200, … tokens. Asked to pay, it calls its tools; `pay` needs an approval. */
+function shop(inputTokens = 0): Agent {
   const model: Model = {
-    getResponse: async ({ input }) => {
+    getResponse: async ({ input, tools }) => {
       inputTokens += 100;
       const status = 'completed';
       const content = [{ type: 'output_text' as const, text: 'Hi' }];
+      const names = new Set(['pay', ...tools.map(({ name }) => name)]);
+      const call = { type: 'function_call', arguments: '{}', status } as const;
       const output = JSON.stringify(input.at(-1)).includes('Pay')
-        ? ({ type: 'function_call', callId: 'c', name: 'pay', arguments: '{}', status } as const)
-        : ({ type: 'message', role: 'assistant', status, content } as const);
-      return { usage: new Usage({ inputTokens, outputTokens: 1 }), output: [output] };
+        ? [...names].map((name) => ({ ...call, callId: name, name }))
+        : [{ type: 'message', role: 'assistant', status, content } as const];
+      return { usage: new Usage({ inputTokens, outputTokens: 1 }), output };
     },
     getStreamedResponse: () => assert.fail('not used'),
   };
   const pay = { name: 'pay', description: 'Pays', parameters: z.object({}), needsApproval: true };
   return new Agent({ name: 'shop', model, tools: [tool({ ...pay, execute: () => 'paid' })] });
+}
+
+/** Approves and resumes a run, as another process would. */
+async function resume(agent: Agent, paused: { state: object }, options: { session: Session }) {
+  const state = await RunState.fromString(agent, paused.state.toString());
+  for (const interruption of state.getInterruptions()) state.approve(interruption);
+  await runner.run(agent, state, options);
 }
 
 /** Options for an adapter with a new conversation, and the input tokens that it has billed. */
@@ -104,9 +121,7 @@ describe('usage reports', () => {
     await runner.run(agent, 'Hi', open());
     const paused = await runner.run(agent, 'Pay', open());
     await billed();
-    const state = await RunState.fromString(agent, paused.state.toString());
-    for (const interruption of state.getInterruptions()) state.approve(interruption);
-    await runner.run(agent, state, { session: new FastpacaSession(options) });
+    await resume(agent, paused, { session: new FastpacaSession(options) });
     assert.deepEqual(await billed(), [100, 200, 300]);
   });
 
@@ -128,21 +143,21 @@ describe('usage reports', () => {
     const agent = shop();
     const paused = await runner.run(agent, 'Pay', { session });
     assert.deepEqual(await billed(), [100, 100]);
-    const state = await RunState.fromString(agent, paused.state.toString());
-    for (const interruption of state.getInterruptions()) state.approve(interruption);
-    await runner.run(agent, state, { session });
+    await resume(agent, paused, { session });
     assert.deepEqual(await billed(), [100, 100, 200]);
   });
 
-  test('a sub-agent with a session of its own is billed only its calls', async () => {
+  test('a sub-agent with a session of its own is billed only its calls, in a run that pauses', async () => {
     const [outer, inner] = [start(), start()];
     const runOptions = { session: new FastpacaSession(inner.options) };
     const inputBuilder = (): string => 'Hi';
     const parameters = z.object({});
-    const pay = shop().asTool({ toolName: 'pay', parameters, inputBuilder, runOptions });
-    const session = new FastpacaSession(outer.options);
-    await runner.run(shop().clone({ tools: [pay] }), 'Pay', { session });
-    assert.deepEqual([await outer.billed(), await inner.billed()], [[100, 200], [100]]);
+    const ask = shop(7).asTool({ toolName: 'ask', parameters, inputBuilder, runOptions });
+    const agent = shop();
+    agent.tools.push(ask);
+    const open = () => ({ session: new FastpacaSession(outer.options) });
+    await resume(agent, await runner.run(agent, 'Pay', open()), open());
+    assert.deepEqual([await outer.billed(), await inner.billed()], [[100, 200], [107]]);
   });
 
   test('a history bills no answer again that it keeps after clear', async () => {

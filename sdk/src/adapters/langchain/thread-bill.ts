@@ -7,7 +7,7 @@ import { hasCode } from '../../client/errors.ts';
 import type { CallOptions } from '../../client/types.ts';
 import { hashOf } from '../contexts.ts';
 import { ReportQueue } from '../reports.ts';
-import { UsageReporter, type UsageOptions } from '../usage.ts';
+import { reportCall, type UsageOptions } from '../usage.ts';
 import { answersIn, callOf, KnownAnswers, type Answer } from './model-calls.ts';
 
 export class ThreadBill {
@@ -48,9 +48,7 @@ async function send(context: Context, answer: Answer, limit: CallOptions): Promi
   try {
     const receipt = { id, role: 'call', content: '', token_count: 0 };
     const { version } = await context.append(receipt, limit);
-    const reporter = new UsageReporter(context, { version });
-    reporter.add(call);
-    await reporter.settled();
+    await reportCall(context, { ...call, version }, limit);
   } catch (error) {
     if (!hasCode(error, 'message_exists')) throw error;
   }
