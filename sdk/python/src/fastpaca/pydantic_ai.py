@@ -125,7 +125,7 @@ class FastpacaHistory(AbstractCapability[Any]):
     async def before_node_run(self, ctx: RunContext[Any], *, node: AgentNode[Any]) -> AgentNode[Any]:
         # The first node replaces the run's list.
         self._run_messages = ctx.messages
-        await self._requests.report()
+        await self._requests.report(is_last=False)
         if (
             isinstance(node, UserPromptNode)
             and node.deferred_tool_results is None

@@ -109,7 +109,7 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         await self.ask(self.agent(), "Hi")
         self.assertIn("word " * 900, self.model.last)
 
-    async def test_every_way_to_run_saves(self) -> None:
+    async def test_every_way_to_run_saves_and_is_billed(self) -> None:
         agent = self.agent(capabilities=[self.history])
         async with agent.run_stream("Weather?") as stream:
             await stream.get_output()
@@ -120,6 +120,7 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         blocking = FastpacaHistory(Client().context(self.id()))
         await asyncio.to_thread(self.agent().run_sync, "Weather?", capabilities=[blocking])
         self.assertEqual(await self.kinds(), TOOL_TURN * 4)
+        self.assertEqual(Client().context(self.id()).costs()["total"]["calls"], 8)
 
     async def test_the_question_is_durable_before_the_model_is_called(self) -> None:
         seen = []

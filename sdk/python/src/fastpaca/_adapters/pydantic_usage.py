@@ -39,9 +39,11 @@ class Requests:
         if self.bill.is_on:
             self._unreported.append((request, version, is_window))
 
-    async def report(self) -> None:
-        """Call it while no request is under way."""
+    async def report(self, *, is_last: bool = True) -> None:
+        """``is_last``: the run has ended. Before that, ``run_stream`` may still read the newest request's response."""
         while self._unreported:
+            if not is_last and len(self._unreported) == 1 and not _ledger(self._unreported[0][0], "_usage_responses"):
+                return
             request, version, is_window = self._unreported.pop(0)
             calls = _calls_of(request)
             for index, (model, usage, is_one_pass) in enumerate(calls):
