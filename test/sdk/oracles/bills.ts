@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { describe, test } from 'node:test';
 import { AIMessage, HumanMessage } from '@langchain/core/messages';
 import { entrypoint, MessagesAnnotation, START, StateGraph, task } from '@langchain/langgraph';
+import { InMemoryCache } from '@langchain/langgraph-checkpoint';
 import {
   Agent,
   RunContext,
@@ -24,9 +25,9 @@ import { url as baseUrl } from '../setup.ts';
 
 const runner = new Runner({ tracingDisabled: true });
 
-function answer(input_tokens: number): AIMessage {
+function answer(input_tokens: number, id = `answer-${input_tokens}`): AIMessage {
   const usage_metadata = { input_tokens, output_tokens: 1, total_tokens: input_tokens + 1 };
-  const message = new AIMessage({ id: `answer-${input_tokens}`, content: 'Hi' });
+  const message = new AIMessage({ id, content: 'Hi' });
   return Object.assign(message, { usage_metadata });
 }
 
@@ -219,6 +220,17 @@ describe('usage reports', () => {
     await graph.updateState(thread, { messages: [answer(2)] }, START);
     await graph.invoke(null, thread);
     assert.deepEqual(await billed(), [100]);
+  });
+
+  test("a checkpointer bills no hit of a node's cache in another thread", async () => {
+    const [first, second] = [start(), start()];
+    const ask = () => ({ messages: answer(100, crypto.randomUUID()) });
+    const graph = new StateGraph(MessagesAnnotation)
+      .addNode('model', ask, { cachePolicy: { keyFunc: () => 'same' } })
+      .addEdge(START, 'model')
+      .compile({ checkpointer: new FastpacaSaver(first.options), cache: new InMemoryCache() });
+    for (const { thread } of [first, second]) await graph.invoke({ messages: 'Hi' }, thread);
+    assert.deepEqual([await first.billed(), await second.billed()], [[100], []]);
   });
 
   test("a checkpointer bills the answers of a workflow's tasks", async () => {

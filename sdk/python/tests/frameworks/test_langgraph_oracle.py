@@ -14,12 +14,13 @@ import httpx
 from langchain_core.messages import AIMessage, BaseMessage, RemoveMessage, ToolMessage
 from langchain_core.tools import tool
 from langchain_openai import ChatOpenAI
+from langgraph.cache.memory import InMemoryCache
 from langgraph.channels.delta import DeltaChannel
 from langgraph.channels.transcript import TranscriptChannel
 from langgraph.checkpoint.memory import InMemorySaver
-from langgraph.graph import END, START, StateGraph, add_messages
+from langgraph.graph import END, START, MessagesState, StateGraph, add_messages
 from langgraph.prebuilt import ToolNode
-from langgraph.types import Command, Send, interrupt
+from langgraph.types import CachePolicy, Command, Send, interrupt
 from openai import BadRequestError
 
 from fastpaca import AsyncClient, Client
@@ -182,6 +183,17 @@ class Oracle(unittest.IsolatedAsyncioTestCase):
                 assert_same(seed, "state", *states)
             assert_same(seed, "history", theirs.history(), ours.history())
             await assert_billed(seed, ours.script.ledger, self.client, f"langgraph:{thread_id}")
+
+    async def test_a_hit_of_the_cache_of_a_node_is_not_billed_in_another_thread(self) -> None:
+        answer = AIMessage("", id=uuid.uuid4().hex, usage_metadata=IMPORTED)
+        builder = StateGraph(MessagesState).add_edge(START, "model")
+        builder.add_node("model", lambda _: {"messages": answer}, cache_policy=CachePolicy(key_func=lambda _: "same"))
+        graph = builder.compile(FastpacaSaver(self.client), cache=InMemoryCache())
+        billed = []
+        for name in uuid.uuid4().hex, uuid.uuid4().hex:
+            await graph.ainvoke({"messages": []}, {"configurable": {"thread_id": name}})
+            billed.append(len(await stored_calls(self.client, f"langgraph:{name}")))
+        self.assertEqual(billed, [1, 0])
 
     async def test_cache_tokens_of_other_names_count_and_answers_from_a_cache_do_not(self) -> None:
         def answer(details: dict[str, int], **usage: int) -> AIMessage:

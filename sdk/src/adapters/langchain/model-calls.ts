@@ -18,6 +18,8 @@ export interface Answer {
 const MODEL_FIELDS = ['model_name', 'model', 'model_id', 'modelVersion'];
 /** Answers that one history or checkpointer remembers by name. The oldest are evicted. */
 const NAMES_MAX = 100_000;
+/** Some providers repeat their ids, such as Ollama its `chatcmpl-123`. */
+const UNIQUE_ID_CHARS = 20;
 
 /** Set of the answers that were billed, stored or given as input, which knows their copies too. */
 export class KnownAnswers {
@@ -25,13 +27,13 @@ export class KnownAnswers {
   readonly #usages = new WeakSet<object>();
   readonly #names = new Set<string>();
 
-  /** Returns whether the answer is new to the conversation. */
+  /** Returns whether the answer is new. A node's cache gives one answer to many conversations. */
   add(conversation: string, { id, usage_metadata: usage }: Answer): boolean {
     const isNew = !this.#usages.has(usage);
     this.#usages.add(usage);
     if (!id) return isNew;
-    // Some providers repeat their ids.
-    const name = `${conversation} ${id} ${usage.input_tokens} ${usage.output_tokens}`;
+    const scope = id.length < UNIQUE_ID_CHARS ? conversation : '';
+    const name = `${scope} ${id} ${usage.input_tokens} ${usage.output_tokens}`;
     const wasNamed = this.#names.delete(name);
     this.#names.add(name);
     if (this.#names.size > NAMES_MAX) this.#names.delete(this.#names.values().next().value ?? '');

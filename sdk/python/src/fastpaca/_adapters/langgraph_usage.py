@@ -22,6 +22,8 @@ from .usage import WAIT_MAX, report_usage
 
 KNOWN_MAX = 100_000
 """Answers that a saver remembers. Others cost an attempt to store their receipt."""
+UNIQUE_ID_CHARS = 20
+"""Some providers repeat their ids, such as Ollama its ``chatcmpl-123``."""
 MODEL_FIELDS = ("model_name", "model", "model_id")
 """Fields of ``response_metadata``: each provider's package has its own."""
 
@@ -35,7 +37,9 @@ class ThreadBill:
         """The answers in a value that were in none before. For input and stored values, drop them."""
         new = []
         for answer in _answers_in(value) if self._is_on else ():
-            key = hash((thread_id, _name_of(answer)))
+            # A node's cache gives one answer to many threads.
+            scope = thread_id if len(answer.id or "") < UNIQUE_ID_CHARS else ""
+            key = hash((scope, _name_of(answer)))
             try:
                 self._known.move_to_end(key)
             except KeyError:
