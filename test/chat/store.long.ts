@@ -168,6 +168,44 @@ describe('answer', { concurrency: true }, () => {
     assert.deepEqual([bills.map((bill) => bill.input_tokens), ended.length], [[900], 1]);
   });
 
+  test('reports the input of a call of Claude that is stopped, and of a finished one once', async () => {
+    const start = (id: string) => {
+      const usage = {
+        input_tokens: 5,
+        cache_read_input_tokens: 20,
+        cache_creation_input_tokens: 100,
+      };
+      const providerMetadata = { anthropic: { id, model: 'claude', usage } };
+      return [
+        { type: 'response-metadata', id },
+        { type: 'custom', kind: 'anthropic.message_start', providerMetadata },
+      ];
+    };
+    const stop = new AbortController();
+    const { bills } = await reportOf('stopped-claude', [], fetch, {
+      model: scripted(
+        [...start('a'), ...calls('add'), billed()],
+        [...start('b'), ...says('a1'), NEVER],
+      ),
+      tools: { add: tool({ inputSchema, execute: () => 2 }) },
+      stopWhen: stepCountIs(2),
+      abortSignal: stop.signal,
+      ui: {
+        messageMetadata: ({ part }: { part: { type: string } }) =>
+          void (part.type === 'text-end' && stop.abort()),
+      },
+    });
+    assert.deepEqual(
+      bills.map((one) => [one.input_tokens, one.cached_tokens, one.cache_write_tokens, one.model]),
+      [
+        [900, 30, 50, 'mock-model-id'],
+        [125, 20, 100, 'claude'],
+      ],
+    );
+    const { bills: whole } = await reportOf('whole-claude', [...start('a'), billed()]);
+    assert.equal(whole.length, 1);
+  });
+
   test('reports to an older node what it takes, and no sum that it would learn from', async () => {
     const older = olderNode('calibrate', 'model', 'cache_write_tokens');
     const one = await reportOf('older-one', [billed()], older);

@@ -13,7 +13,7 @@ import { callsOf } from './messages.ts';
 import { saveRequest, type ChatRequest, type Turn } from './question.ts';
 import { respond, toChunks, type Send } from './response.ts';
 import { placementOf, saveAnswer, type Placement } from './save-answer.ts';
-import { callOf } from './step-usage.ts';
+import { callOf, startedCallOf } from './step-usage.ts';
 import { messagesOf, nameOf, readWindow } from './window.ts';
 
 export interface AnswerSettings<M extends UIMessage = UIMessage> extends ChatRequest {
@@ -207,12 +207,15 @@ async function generate(
     cache === 'off' ? plain : withMarks(plain, { model: nameOf(call.model), ttl: cache, key });
   // An approved tool runs first, and the first call is sent its result too.
   const isWindow = !callsOf(turn.anchor).some(({ state }) => state === 'approval-responded');
+  const billed = new Set<string>();
+  let started: ReturnType<typeof startedCallOf>;
   const { stream } = ai.streamText({
     ...call,
     ...prompt,
     abortSignal,
     // A step ends only after its tools, and a stop may come first.
     onLanguageModelCallEnd(end) {
+      if (end.usage.inputTokens) billed.add(end.responseId);
       if (reportUsage !== false) usage.add(callOf(end, isWindow));
       return (call.onLanguageModelCallEnd ?? call.experimental_onLanguageModelCallEnd)?.(end);
     },
@@ -232,11 +235,13 @@ async function generate(
   let end: UIMessageChunk | null = null;
   try {
     for (let read = await reader.read(); !read.done; read = await reader.read()) {
+      started = startedCallOf(read.value) ?? started;
       if (['finish', 'abort', 'error'].includes(read.value.type)) end ??= read.value;
       else await emit(read.value);
     }
   } finally {
     abortSignal.removeEventListener('abort', cancel);
+    if (started && !billed.has(started.id) && reportUsage !== false) usage.add(started);
   }
   return end ?? (abortSignal.aborted ? { type: 'abort' } : BROKE_OFF);
 }

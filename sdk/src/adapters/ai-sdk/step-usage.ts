@@ -1,5 +1,5 @@
 /** Finds the token counts of each model call of an answer. */
-import type { LanguageModelCallEndEvent as CallEnd } from 'ai';
+import type { LanguageModelCallEndEvent as CallEnd, UIMessageChunk } from 'ai';
 import type { ModelCall } from '../usage.ts';
 
 /** `isWindow`: the first call of the answer is sent only the window. */
@@ -12,6 +12,26 @@ export function callOf(end: CallEnd, isWindow: boolean): ModelCall {
     cacheWriteTokens: inputTokenDetails?.cacheWriteTokens,
     model: end.modelId,
     calibrate: isWindow && !hasSeveralPasses(end),
+  };
+}
+
+/** The call that a chunk begins, if it tells the input. Claude's does, so a stop loses no bill. */
+export function startedCallOf(chunk: UIMessageChunk): (ModelCall & { id: string }) | undefined {
+  if (chunk.type !== 'custom' || chunk.kind !== 'anthropic.message_start') return undefined;
+  const { id, model, usage } = { ...chunk.providerMetadata?.['anthropic'] };
+  const count = (name: string): number => Number(Object(usage)[`${name}_tokens`] ?? 0);
+  const [cachedTokens, cacheWriteTokens] = [
+    count('cache_read_input'),
+    count('cache_creation_input'),
+  ];
+  return {
+    id: String(id),
+    inputTokens: count('input') + cachedTokens + cacheWriteTokens,
+    outputTokens: count('output'),
+    cachedTokens,
+    cacheWriteTokens,
+    model: typeof model === 'string' ? model : undefined,
+    calibrate: false,
   };
 }
 
