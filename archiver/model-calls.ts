@@ -7,16 +7,25 @@ import {
   type ModelCall,
   type Rows,
 } from '../src/contexts/records/index.ts';
+import { ROLES, type Speaker } from '../src/base/roles.ts';
 import { bytesArray, int8Array, textOfLiteral } from './parameters.ts';
 
 /** Calls of one context in a flush. They are read in one turn, because a late report moves them. */
 const CALLS_MAX = 1000;
 
-/** Anthropic, Gemini and Bedrock put tool results into messages of the user. */
-const IS_QUESTION = `role IN ('user', 'human')
-    AND parts @? '$[*] ? (@.type == "tool_result" || exists(@.functionResponse) || exists(@.toolResult))' IS NOT TRUE`;
+/** Anthropic, Gemini, Bedrock and Pydantic AI put tool results into messages of the user. */
+const isQuestion = (table: string): string => `${table}.role IN (${rolesOf('user')})
+    AND ${table}.parts @? '$[*] ? (@.type == "tool_result" || exists(@.functionResponse) || exists(@.toolResult)
+      || @.part_kind == "tool-return" || @.part_kind == "retry-prompt")' IS NOT TRUE`;
 
-/** The view joins by equal keys only, so that it stays fast over the views of a tenant. */
+function rolesOf(speaker: Speaker): string {
+  return [...ROLES].flatMap(([role, its]) => (its === speaker ? `'${role}'` : [])).join(', ');
+}
+
+/**
+ * The view joins by equal keys only, so that it stays fast over the views of a tenant. `late` is a
+ * question that was saved after its call, together with the answer.
+ */
 export const CALLS_SCHEMA = `
 CREATE TABLE model_calls (
   version bigint NOT NULL,
@@ -46,11 +55,14 @@ SELECT k.context_id, k.version, k.ordinal, k.step, k.called_at, (k.called_at AT 
 FROM model_calls k
 JOIN contexts c ON c.id = k.context_id
 LEFT JOIN (
-  SELECT context_id, seq, max(seq) FILTER (WHERE ${IS_QUESTION}) OVER (PARTITION BY context_id ORDER BY seq) AS question_seq
+  SELECT context_id, seq, max(seq) FILTER (WHERE ${isQuestion('messages')}) OVER (PARTITION BY context_id ORDER BY seq) AS question_seq
   FROM messages) AS asked ON asked.context_id = k.context_id AND asked.seq = k.last_seq
-LEFT JOIN messages q ON q.context_id = k.context_id AND q.seq = asked.question_seq
-LEFT JOIN messages a ON a.context_id = k.context_id AND a.seq = k.last_seq + 1 AND a.role NOT IN ('user', 'human');
-COMMENT ON VIEW model_call_messages IS 'Each call with the last question before it and the first message of its answer, removed or not'`;
+LEFT JOIN messages late ON late.context_id = k.context_id AND late.seq = k.last_seq + 1
+  AND asked.question_seq IS DISTINCT FROM k.last_seq AND ${isQuestion('late')}
+LEFT JOIN messages q ON q.context_id = k.context_id AND q.seq = coalesce(late.seq, asked.question_seq)
+LEFT JOIN messages a ON a.context_id = k.context_id AND a.seq = coalesce(late.seq, k.last_seq) + 1
+  AND a.role IN (${rolesOf('assistant')});
+COMMENT ON VIEW model_call_messages IS 'Each call with its question and the first message of its answer, removed or not'`;
 
 /** Part of the writer's statement, whose `touched` has the contexts that are not purged. */
 export const INSERT_CALLS = `

@@ -138,20 +138,37 @@ test('late calls of trimmed messages reach the archive, and a purge takes them',
   await archived(0);
 });
 
-test('a tool result in a message of the user is not the question of a call', async () => {
+test("a call's question is no tool result, and may be saved after the call", async () => {
+  const returned = {
+    part_kind: 'tool-return',
+    tool_call_id: 'b',
+    tool_name: 'find',
+    content: 'Here',
+  };
   const messages = [
     { role: 'human', content: 'Where is it?' },
     { role: 'assistant', content: [{ type: 'tool_use', id: 'a', name: 'find', input: {} }] },
     { role: 'user', content: [{ type: 'tool_result', tool_use_id: 'a', content: 'Here' }] },
     { role: 'assistant', content: 'Here.' },
+    { role: 'user', content: 'And now?' },
+    {
+      role: 'assistant',
+      parts: [{ part_kind: 'tool-call', tool_call_id: 'b', tool_name: 'find' }],
+    },
+    { role: 'user', parts: [returned] },
+    { role: 'checkpoint', content: 'No answer' },
   ];
   await call(`${urlOf('loop')}/messages`, 'POST', { messages, create: {} });
-  await call(`${urlOf('loop')}/usage`, 'POST', { version: 3, input_tokens: 99 });
+  for (const version of [0, 3, 4, 7])
+    await call(`${urlOf('loop')}/usage`, 'POST', { version, input_tokens: 99 });
   const joined = () =>
-    postgres.query(`SELECT question_seq::int, answer_seq::int FROM model_call_messages
-      WHERE context_id = 'loop' AND answer IS NOT NULL`);
-  await until('the call', async () => (await joined()).length > 0);
-  assert.deepEqual(await joined(), [{ question_seq: 1, answer_seq: 4 }]);
+    postgres.query<{ seqs: string }>(`SELECT concat(question_seq, '-', answer_seq) AS seqs
+      FROM model_call_messages WHERE context_id = 'loop' ORDER BY version`);
+  await until('the calls', async () => (await joined()).length === 4);
+  assert.deepEqual(
+    (await joined()).map(({ seqs }) => seqs),
+    ['1-2', '1-4', '5-6', '5-'],
+  );
 });
 
 test("fastpaca costs prints a table, and CSV in which users' text stays text", async () => {
