@@ -3,7 +3,7 @@
  * know is shown as data. src/providers/ reads the same layouts exactly, for models.
  */
 import { isObject, type JsonObject as Fields } from '../../src/base/json.ts';
-import { parseExactly, textsOf } from '../../src/base/message-texts.ts';
+import { isStartNote, parseExactly, textsOf } from '../../src/base/message-texts.ts';
 import { asTyped } from '../../src/base/native-parts.ts';
 
 export interface FileBlock {
@@ -76,6 +76,7 @@ function blocksOfPart(part: Fields): readonly Block[] {
   const nested = NESTING.includes(type) ? part[type] : part['toolInvocation'];
   const fields = isObject(nested) ? { ...part, ...nested } : part;
   const text = textIn(fields, 'text');
+  if (isStartNote(part)) return [];
   if (SOURCE.test(type)) return sourceBlocks(isObject(fields['source']) ? fields['source'] : fields);
   // The text of a chat tool message names its call.
   if (RESULT.test(type) || (/text$/.test(type) && textIn(fields, 'tool_call_id', 'toolCallId') !== '')) return [resultOf(fields)];
@@ -154,6 +155,7 @@ function idIn(fields: Fields): string {
 /** A text, a list of parts, or any other JSON. */
 function blocksOfValue(value: unknown): readonly Block[] {
   if (Array.isArray(value) && value.length > 0 && value.every((one) => isObject(one) && typeof one['type'] === 'string')) return blocksOf(value as object[]);
+  if (isObject(value) && value['type'] === 'text' && typeof value['text'] === 'string') return blocksOfValue(value['text']);
   if (isObject(value) && typeof value['type'] === 'string' && (MEDIA.test(value['type']) || typeof value['text'] === 'string')) return blocksOf([value]);
   const json = parsed(value);
   return typeof json === 'string' ? (json === '' ? [] : [{ type: 'text', text: json }]) : [{ type: 'json', value: json }];

@@ -1,4 +1,5 @@
 /** Extracts the searchable texts from parts of any layout: prose, and the values of tool data. */
+import type { JsonObject } from './json.ts';
 import { asTyped } from './native-parts.ts';
 
 export interface Text {
@@ -189,4 +190,9 @@ function withoutFiles(text: string): string {
 /** Unicode NFC, except with very long runs of combining marks, which take quadratic time. */
 export function composed(text: string): string {
   return /\p{M}{32}/u.test(text) ? text : text.normalize();
+}
+
+/** Whether it is the AI SDK's note of the id and usage of Claude's answer. No model gets it. */
+export function isStartNote(part: JsonObject): boolean {
+  return part['type'] === 'custom' && part['kind'] === 'anthropic.message_start';
 }

@@ -36,6 +36,8 @@ describe('messages', () => {
     ['OpenAI chat', { type: 'image_url', image_url: { url: 'https://example.com/a.png' } }, 'image https://example.com/a.png'],
     ['OpenAI items', { type: 'function_call', id: 'fc_1', call_id: 'c1', name: 'add', arguments: '{"a":1}' }, 'call c1 add {"a":1}'],
     ['OpenAI items', { type: 'function_call_output', call_id: 'c1', output: '{"sum":2}' }, 'result c1 json {"sum":2}'],
+    ['OpenAI Agents', { type: 'function_call_result', callId: 'c1', output: { type: 'text', text: '{"sum":2}' } }, 'result c1 json {"sum":2}'],
+    ['AI SDK', { type: 'custom', kind: 'anthropic.message_start', providerMetadata: {} }, ''],
     ['OpenAI items', { type: 'web_search_call', id: 'ws_1', action: { query: 'llamas' } }, 'call  web_search {"query":"llamas"}'],
     ['OpenAI items', { type: 'reasoning', summary: [{ type: 'summary_text', text: 'I add.' }] }, 'reasoning I add.'],
     ['OpenAI items', { type: 'message', role: 'assistant', content: [{ type: 'output_text', text: 'Hi' }] }, 'text Hi'],
@@ -82,7 +84,7 @@ describe('messages', () => {
     ['Google ADK', { type: 'executableCode', executableCode: { code: 'f()', language: 'PYTHON' } }, 'text ```\nf()\n```'],
     ['another', { type: 'score', value: 3 }, 'json {"type":"score","value":3}'],
   ];
-  for (const [layout, part, expected] of cases) test(`${layout}: ${JSON.stringify(part).slice(0, 60)}`, () => assert.deepEqual(blocksOf([part]).map(line), [expected]));
+  for (const [layout, part, expected] of cases) test(`${layout}: ${JSON.stringify(part).slice(0, 60)}`, () => assert.deepEqual(blocksOf([part]).map(line), expected === '' ? [] : [expected]));
 
   test('previews name calls and show results without JSON, in every layout', () => {
     for (const [layout, partsOf] of Object.entries(RESULT_LAYOUTS)) {

@@ -158,3 +158,9 @@ test("a dump of Python's google-genai is stored as the API writes it", () => {
     [PartRole.none, PartRole.call, PartRole.result],
   );
 });
+
+test("the AI SDK's note of the start of Claude's answer counts nothing", () => {
+  const note = (kind: string) => ({ type: 'custom', kind, providerMetadata: { a: { id: 'msg' } } });
+  assert.equal(ingest(note('anthropic.message_start')).tokens, 0);
+  assert.ok(ingest(note('openai.compaction')).tokens > 0);
+});

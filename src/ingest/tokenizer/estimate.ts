@@ -20,6 +20,7 @@ import { RankTable, buildRankTable } from './tokens-table.ts';
 import type { MessageDraft, PartDraft } from '../messages.ts';
 import type { EncodingName } from './models.ts';
 import { dialectOf } from '../../base/dialects.ts';
+import { isStartNote } from '../../base/message-texts.ts';
 import { asTyped } from '../../base/native-parts.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
 
@@ -75,6 +76,7 @@ function partTokens(part: PartDraft, count: (text: string) => number, isLegacy: 
     const document = isLegacy ? null : documentText(part.value);
     return document === null ? FILE_TOKENS : count(document);
   }
+  if (!isLegacy && isStartNote(part.value)) return 0;
   const text = plainText(part);
   if (text !== null) return count(text);
   const value = !isLegacy && ITEM.test(part.kind) ? withoutBookkeeping(part.value) : part.value;
