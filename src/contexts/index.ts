@@ -3,7 +3,6 @@
  */
 export * from './records/index.ts';
 export { apply } from './commands/apply.ts';
-export { followsHourMarks } from './window/cache-cuts.ts';
 export { KEPT_MAX } from './commands/compact.ts';
 export { listCosts } from './window/costs.ts';
 export type { CostPosition, CostsQuery } from './window/costs.ts';

@@ -52,7 +52,7 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
       return plain(slice(log, verb.query));
     case 'window': {
       const answer = windowAnswer(new TieredRows(rows, fetched), id, header, verb.query, cache);
-      return hasNewMarks(header, config, verb.query) ? { ...answer, hasNewMarks: true } : answer;
+      return hasNewMarks(header, verb.query) ? { ...answer, hasNewMarks: true } : answer;
     }
     case 'explain':
       return plain(explainAnswer(new TieredRows(rows, fetched), id, header, verb.query));

@@ -1,5 +1,5 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
-import { ANSWER_BYTES_MAX, explain, followsHourMarks, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextConfig, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
+import { ANSWER_BYTES_MAX, explain, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { dialectOf, NO_DIALECT, type Dialect } from '../base/dialects.ts';
 import { omittedFor, promptCacheKey, Prompts } from '../providers/index.ts';
@@ -100,10 +100,10 @@ function selected(rows: Rows, id: string, header: ContextHeader, query: WindowSe
   throw new ApiError('invalid_request', `config_revision is ${query.revision}, but version ${atVersion} had ${revisions}.`, { path: 'config_revision' });
 }
 
-/** Whether a read marks the window for another lifetime than the policy counts on. */
-export function hasNewMarks({ rules, status }: ContextHeader, config: ContextConfig, { cacheTtl, provider, atVersion }: WindowQuery): boolean {
+/** Whether a read marks the window for another lifetime than the context has recorded. */
+export function hasNewMarks({ rules, status }: ContextHeader, { cacheTtl, provider, atVersion }: WindowQuery): boolean {
   if (cacheTtl === undefined || atVersion !== null || (provider !== 'anthropic' && provider !== 'ai-sdk' && provider !== 'bedrock')) return false;
-  return status === 'active' && rules?.hasHourMarks === (cacheTtl !== '1h') && followsHourMarks(config);
+  return status === 'active' && rules?.hasHourMarks === (cacheTtl !== '1h');
 }
 
 /** Covers all that the answer depends on. A version read by at_version has the tag that it had when it was made. */

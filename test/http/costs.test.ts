@@ -7,7 +7,8 @@ import { HI, play, startApi, talk } from './tables.ts';
 const SECRET = 'a-secret-of-the-tests-of-costs-that-is-long';
 const KEY = 'the-key-of-the-operator';
 const dollar = { input_mtok: 1000, output_mtok: 0 };
-const prices = parsePrices({ one: dollar, two: { ...dollar, input_mtok: 2000 } });
+const two = { ...dollar, input_mtok: 2000, cache_write_1h_mtok: 4000 };
+const prices = parsePrices({ one: dollar, two });
 const env = { FASTPACA_JWT_SECRET: SECRET, FASTPACA_API_KEY: KEY };
 const { app } = await startApi({ env, prices });
 
@@ -97,6 +98,18 @@ table(
   GET /costs?prefix=users&by=context&limit=1&cursor=$next_cursor => 200 rows.key: [users-d], next_cursor: null
   GET /costs?prefix=users&by=context&limit=1 => 200
   GET /costs?prefix=users&by=day&cursor=$next_cursor => 400 path: cursor
+`);
+
+table(
+  'marked',
+  'cache writes have the price of the marks that the window was read with, under any policy',
+)(`
+  POST ~/messages {${talk(1)}, create: {model: two}, window: {for: anthropic, cache: "1h"}} => 201
+  ${call('version: 1, cache_write_tokens: 1000')}
+  GET /costs?prefix=marked => 200 total.usd: 4
+  GET ~/context?for=anthropic&cache=5m => 200
+  ${call('version: 1, step: 1, cache_write_tokens: 1000')}
+  GET /costs?prefix=marked => 200 total.usd: 6
 `);
 
 test('a caller gets the sum of its own contexts and tenant', async () => {

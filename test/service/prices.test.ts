@@ -61,7 +61,13 @@ test('names are read as frameworks and gateways report them', () => {
     const usd = usdOf(bundled, model, { size: 1000 }) ?? assert.fail(model);
     for (const name of others) assert.equal(usdOf(bundled, name, { size: 1000 }), usd, name);
   }
-  for (const name of ['', 'Qwen/Qwen3.5-4B', 'llama3.1:8b', 'constructor', '/', '(*']) {
+  const tagged = [
+    'llama3.1:8b',
+    'deepseek-r1:7b',
+    'deepseek-r1:latest',
+    'deepseek/deepseek-r1:free',
+  ];
+  for (const name of ['', 'Qwen/Qwen3.5-4B', ...tagged, 'constructor', '/', '(*']) {
     assert.equal(usdOf(bundled, name), null, name);
   }
 });

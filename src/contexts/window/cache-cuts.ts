@@ -23,10 +23,10 @@ import type { UnitSet } from './unit-set.ts';
 /** Above it both sums are halved, so that their ratio follows the conversation. */
 const CALLS_MAX = 64;
 /** Anthropic's cache for marks of one hour. */
-const HOUR_CACHE = { write: 2, ttlSeconds: 3600 };
+export const HOUR_CACHE = { write: 2, ttlSeconds: 3600 };
 
 /** Whether marks for one hour outlive the cache that the policy assumes. */
-export function followsHourMarks({ policy }: Limits): boolean {
+function followsHourMarks({ policy }: Limits): boolean {
   const prices = policy.savings?.cache;
   if (prices == null || prices.ttlSeconds >= HOUR_CACHE.ttlSeconds) return false;
   return prices.name === '' || prices.name === 'anthropic';

@@ -1,6 +1,6 @@
 /** Stores reported model calls with their misses of the prompt cache, and lists them. */
 import { countedBudget, sameUsage, type Usage } from '../records/budget.ts';
-import { pricesOf } from './cache-cuts.ts';
+import { HOUR_CACHE, pricesOf } from './cache-cuts.ts';
 import { missOf } from './cache-misses.ts';
 import {
   CALL_ROW,
@@ -31,10 +31,11 @@ export function withCall(
   // A call that is reported late was still made before the next one.
   const madeMs = Math.min(stampMs, usage.details?.atMs ?? next?.call.stampMs ?? stampMs);
   const isCurrent = header.rules !== undefined;
+  const markedSeconds = header.rules?.hasHourMarks ? HOUR_CACHE.ttlSeconds : TTL_SECONDS_DEFAULT;
   const call: ModelCall = {
     ...callOf(usage, view, madeMs),
     ...(isCurrent && !usage.details?.model ? { contextModel: view.settings.model } : {}),
-    ttlSeconds: pricesOf(view.settings, header.rules)?.ttlSeconds ?? TTL_SECONDS_DEFAULT,
+    ttlSeconds: pricesOf(view.settings, header.rules)?.ttlSeconds ?? markedSeconds,
   };
   const cuts = new Cuts(rows, context);
   const changed = [{ call, miss: missOf(cuts, place.previous, call) }];

@@ -10,6 +10,8 @@ import type { ModelCall } from '../../contexts/index.ts';
 
 const MODELS_MAX = 10_000;
 const WITH_PROVIDER = /^([^/:]+)[/:](.+)$/;
+/** Ollama's tags, and OpenRouter's free variants: the table would take them for the maker's API. */
+const TAG = /:(?:free|latest|[\d.]+[bm]\b.*)$/;
 const HOUR_SECONDS = 3600;
 /** Amounts are whole billionths of a dollar, so that no sum depends on the order of its parts. */
 export const NANOS_PER_USD = 1e9;
@@ -83,7 +85,8 @@ export class Prices {
     const named = provider === undefined ? undefined : find(rest, provider);
     const isBedrock = /^[a-z-]+\.[a-z]/.test(name);
     const hosted = isBedrock ? find(name, 'aws') : undefined;
-    return named ?? hosted ?? find(name.replace(/^models\//, ''));
+    const found = named ?? hosted ?? find(name.replace(/^models\//, ''));
+    return found?.id.endsWith(TAG.exec(name)?.[0] ?? '') ? found : undefined;
   }
 }
 
