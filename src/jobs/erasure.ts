@@ -58,10 +58,18 @@ interface ErasedArchive {
   cleanIndex(): Promise<void>;
 }
 
+/** By context, the ranges of one that goes on; undefined for a purged one. */
+type Erasures = Map<string, readonly ErasedRange[] | undefined>;
+
 interface Round {
   readonly trace: Trace;
-  /** Of contexts that go on. */
-  readonly erasures: ReadonlyMap<string, readonly ErasedRange[]>;
+  readonly erasures: Erasures;
+  /** Those of them that the archive still has. */
+  readonly archived: Erasures;
+  /** The same of erasures that came since the round began. The next round repeats and completes them. */
+  readonly later: Erasures;
+  /** Results of `stateOf` whose erasure has begun. */
+  readonly seen: Set<string>;
   readonly startedAt: number;
   isArchiveErased: boolean;
   isIndexClean: boolean;
@@ -147,10 +155,10 @@ export class Erasure {
       return true;
     }
     this.rounds.set(group, round);
-    // A round may wait for a node for long. The content of further messages must not stay readable until then.
-    if (this.fresh.delete(group)) for (const context of await this.listed(group)) await this.eraseMessages(group, context);
+    if (this.fresh.delete(group)) await this.takeLater(group, round);
+    await this.eraseArchive(group, round.later);
     const { contexts } = round.trace;
-    if (!round.isArchiveErased && (await this.eraseArchive(round))) {
+    if (!round.isArchiveErased && (await this.eraseArchive(group, round.archived))) {
       round.isArchiveErased = true;
       // Not awaited, so that many groups share one rebuild.
       void this.options.archive?.cleanIndex().then(() => (round.isIndexClean = true));
@@ -177,12 +185,31 @@ export class Erasure {
     if (!(await router.barrier(group))) throw new ApiError('raft_unavailable', 'the group has no leader');
     const contexts = (await this.listed(group)).slice(0, ROUND_CONTEXTS_MAX);
     if (contexts.length === 0) return null;
-    const erasures = new Map<string, readonly ErasedRange[]>();
+    const erasures: Erasures = new Map();
+    const seen = new Set(contexts.map((context) => this.stateOf(group, context)));
     for (const context of contexts) {
-      if (headerOf(storage, group, context)?.status === 'purged') for (const table of ERASED_TABLES) await this.deleteRows(group, context, table);
-      else erasures.set(context, await this.eraseMessages(group, context));
+      const isPurged = headerOf(storage, group, context)?.status === 'purged';
+      if (isPurged) for (const table of ERASED_TABLES) await this.deleteRows(group, context, table);
+      erasures.set(context, isPurged ? undefined : await this.eraseMessages(group, context));
     }
-    return { trace: { group, upTo: host.status(group)?.applied ?? 0, contexts }, erasures, startedAt: performance.now(), isArchiveErased: false, isIndexClean: this.options.archive === null };
+    return { trace: { group, upTo: host.status(group)?.applied ?? 0, contexts }, erasures, archived: new Map(erasures), later: new Map(), seen, startedAt: performance.now(), isArchiveErased: false, isIndexClean: this.options.archive === null };
+  }
+
+  /** A round may wait for nodes and disks for long. Further content must not stay readable until then. */
+  private async takeLater(group: GroupId, { later, seen }: Round): Promise<void> {
+    for (const context of await this.listed(group)) {
+      const state = this.stateOf(group, context);
+      if (seen.has(state)) continue;
+      const isPurged = headerOf(this.options.storage, group, context)?.status === 'purged';
+      later.set(context, isPurged ? undefined : await this.eraseMessages(group, context));
+      seen.add(state);
+    }
+  }
+
+  /** Changes with each purge or erasure: during a round, the list of a context's erasures only grows. */
+  private stateOf(group: GroupId, context: string): string {
+    const { storage } = this.options;
+    return `${headerOf(storage, group, context)?.status} ${storage.get(group, 'purging', context, '')?.length} ${context}`;
   }
 
   private listed(group: GroupId): Promise<readonly string[]> {
@@ -211,26 +238,31 @@ export class Erasure {
     await router.propose(group, command, 'essential');
   }
 
-  private async eraseArchive({ trace: { group, contexts }, erasures }: Round): Promise<boolean> {
+  /** Takes the contexts that are done out of `erasures`, and returns whether all are. */
+  private async eraseArchive(group: GroupId, erasures: Erasures): Promise<boolean> {
     const { archive, storage } = this.options;
     if (archive === null) return true;
-    let isDone = true;
-    for (const context of contexts) {
+    for (const [context, ranges] of erasures) {
       const header = headerOf(storage, group, context);
-      const ranges = erasures.get(context);
       // An unfinished fork was never archived, and the archive must not reserve its id.
-      if (header === null || (ranges === undefined && header.forkedFrom !== null)) continue;
-      // Purged during this round: no flush will acknowledge it any more, and the next round erases it whole.
-      if (ranges !== undefined && header.status === 'purged') continue;
+      const isFork = ranges === undefined && header?.forkedFrom !== null;
+      // Purged since: no flush will acknowledge it any more, and it is erased whole.
+      const isOvertaken = ranges !== undefined && header?.status === 'purged';
+      if (header === null || isFork || isOvertaken) {
+        erasures.delete(context);
+        continue;
+      }
       if (ranges === undefined && !(await archive.erase(context)).ok) return false;
+      let isDone = true;
       for (const { fromSeq, endSeq, version, sinceVersion } of ranges ?? []) {
         if (sinceVersion === 0 && header.costKeys !== undefined && !(await archive.eraseCalls(context, version)).ok) return false;
         if (fromSeq < endSeq && !(await archive.eraseMessages(context, { from: fromSeq, to: endSeq - 1 }, renderMessage)).ok) return false;
         // A flush under way may still write what it has read before.
         if (header.archivedSeq < endSeq - 1 || header.archivedVersion < version) isDone = false;
       }
+      if (isDone) erasures.delete(context);
     }
-    return isDone;
+    return erasures.size === 0;
   }
 
   /** Whether all replicas are clean, and the nodes that hold it up. None starts to clean before all have applied. */

@@ -122,19 +122,26 @@ describe('erasure', () => {
     assert.ok(asked.has('context'));
   });
 
-  it('removes the content of a message from storage at once, though a replica is down', async () => {
-    const leader = await start();
+  it('erases storage and archive at once, while an earlier erasure waits for a replica that is down', async () => {
+    const asked: string[] = [];
+    let failures = 2;
+    const leader = await start({
+      cleanIndex: async () => undefined,
+      eraseCalls: async () => ({ ok: true }),
+      eraseMessages: async (_, { from }) => ({ ok: asked.push(`message ${from}`) > 0 }),
+      erase: async () => ({ ok: failures-- <= 0 && asked.push('context') > 0 }),
+    });
     await converse(leader);
     await stopFollower(leader);
-    // The second comes while the first waits for the replica.
-    for (const seq of [3, 5]) {
+    for (const seq of [3, 4]) {
       await leader.router.propose(GROUP, encodeCommand({ type: 'edit', context: 'c', seq, idText: new Uint8Array(), message: null, ifVersion: -1, model: '', erase: true }), 'normal');
-      await until(`message ${seq} to be erased`, async () => {
-        erasures.get(leader.name)?.check(GROUP);
-        return decodeMessageRow(leader.machine.rowsOf('c').get('message', 'c', seq) ?? assert.fail())?.isErased === true;
-      });
+      erasures.get(leader.name)?.check(GROUP);
+      await until(`message ${seq}`, () => asked.includes(`message ${seq}`));
+      assert.equal(decodeMessageRow(leader.machine.rowsOf('c').get('message', 'c', seq) ?? assert.fail())?.isErased, true);
     }
-    assert.equal(leader.machine.rowsOf('c').header('c')?.erasing, true);
+    assert.ok(!asked.includes('context'));
+    assert.equal(await isPurged(), false);
+    await until('the context', () => asked.includes('context'));
   });
 
   it('frees the id of an unfinished fork, which the archive never had', async () => {
