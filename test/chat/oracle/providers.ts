@@ -91,7 +91,9 @@ export class Providers {
       if (hold) {
         yield Buffer.from(lines.splice(0, at).join(''));
         await Promise.race([hold, aborted]);
-        // The provider tells no counts of a call that broke off.
+        // Of a call that broke off, only Claude has told the input.
+        if (init?.signal?.aborted && vendor === 'anthropic')
+          ledger.push({ ...bill, output_tokens: 0 });
         init?.signal?.throwIfAborted();
       }
       ledger.push(bill);
