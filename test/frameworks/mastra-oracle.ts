@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import { createClient } from '@fastpaca/client';
 import { FastpacaStore } from '@fastpaca/client/mastra';
 import { InMemoryStore, type MastraCompositeStore } from '@mastra/core/storage';
+import { safeStringify } from '@mastra/core/utils';
 import { assertSameBills, assertSameRequests, Dice, forEachSeed } from '../support/oracle/index.ts';
 import { Provider, withoutUuids, type Block, type ModelRequest } from './anthropic.ts';
 import { FEATURES, png, startServer } from './mastra-app.ts';
@@ -105,10 +106,23 @@ async function play(seed: number, user: string, storage: () => MastraCompositeSt
   return { provider, seen };
 }
 
+/** Copies a run that waits, as Mastra's SQL stores do. Its stream would still change the snapshot. */
+async function ownStore(): Promise<InMemoryStore> {
+  const store = new InMemoryStore();
+  const runs = (await store.getStore('workflows')) ?? assert.fail();
+  const persist = runs.persistWorkflowSnapshot.bind(runs);
+  runs.persistWorkflowSnapshot = ({ snapshot, ...run }) => {
+    const isWaiting = snapshot.status === 'suspended';
+    const context = isWaiting ? JSON.parse(safeStringify(snapshot.context)) : snapshot.context;
+    return persist({ ...run, snapshot: { ...snapshot, context } });
+  };
+  return store;
+}
+
 test("the provider gets what it gets with Mastra's own store, and bills what we report", () =>
   forEachSeed(8, async (seed) => {
     const user = `user${seed}x${Date.now()}`;
-    const own = new InMemoryStore();
+    const own = await ownStore();
     const oracle = await play(seed, user, () => own);
     // Mastra chooses the prompt, so a small budget changes nothing.
     const budget = seed % 2 === 0 ? 50 : 1_000_000;
