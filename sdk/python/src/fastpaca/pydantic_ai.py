@@ -64,6 +64,8 @@ class FastpacaHistory(AbstractCapability[Any]):
         # Parts that need no saving, by identity: the framework rebuilds messages, but keeps parts.
         self._known: dict[int, object] = {}
         self._known_empty: list[ModelMessage] = []
+        # The browser's unsaved parts. The framework may sort its results before known parts.
+        self._given: list[Any] = []
         # Set while other capabilities process the history.
         self._request: ModelMessage | None = None
         # Id for the browser's question, until that is saved.
@@ -110,6 +112,7 @@ class FastpacaHistory(AbstractCapability[Any]):
             stored = await self._load(None)
         self._remember(stored)
         ctx.messages[:] = [*stored, *new_requests(stored, turn)]
+        self._given = [part for request in ctx.messages[len(stored) :] for part in request.parts]
         self._run_messages = ctx.messages
         enclosing = _bill.get()
         _bill.set(self._requests.bill)
@@ -190,7 +193,9 @@ class FastpacaHistory(AbstractCapability[Any]):
             if not message.parts and message in self._known_empty:
                 break
             known = [index for index, part in enumerate(message.parts) if id(part) in self._known]
-            parts: Any = message.parts[max(known, default=-1) + 1 :]
+            start = max(known, default=-1) + 1
+            parts: Any = [part for part in message.parts[:start] if any(part is given for given in self._given)]
+            parts += message.parts[start:]
             if parts or not message.parts:
                 unsaved.insert(0, replace(message, parts=parts))
             if known:
@@ -198,6 +203,7 @@ class FastpacaHistory(AbstractCapability[Any]):
         return unsaved
 
     def _remember(self, messages: list[ModelMessage]) -> None:
+        self._given = []
         self._known = {id(part): part for message in messages for part in message.parts}
         self._known_empty = [message for message in messages if not message.parts]
 

@@ -273,6 +273,7 @@ class OracleTest(unittest.IsolatedAsyncioTestCase):
             )
 
     async def test_the_provider_gets_the_requests_of_the_own_history(self) -> None:
-        for seed in seeds(6):
+        # Rare: a result beside a tool's own content, a regenerated question behind results, a prompt after a failure.
+        for seed in (108, 340, 457, *seeds(4)):
             with self.subTest(seed):
                 await self.compare(seed)

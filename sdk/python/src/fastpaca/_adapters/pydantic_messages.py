@@ -14,7 +14,7 @@ from .._frameworks import LAYOUT, OPENING, layout_of, plain_text, standard_base6
 
 NAME = "pydantic-ai"
 PROMPTS = "pydantic-ai-prompts"
-"""Layout of the dynamic system prompts with which a run paused."""
+"""Layout of the dynamic system prompts with which a run paused or failed."""
 Json = dict[str, Any]
 
 
@@ -69,15 +69,15 @@ def set_dynamic_prompts(messages: list[ModelMessage], texts: Mapping[str, str]) 
 
 
 def note_prompts(stored: list[Json], texts: Mapping[str, str]) -> None:
-    """A run that resumes calls does not evaluate the prompts, so it needs those of the run before."""
+    """A run that resumes calls or an empty answer does not evaluate the prompts, so it needs those of the run before."""
     for message in stored if texts else ():
-        if any(part["part_kind"] == "tool-call" for part in message["parts"]):
+        if not message["parts"] or any(part["part_kind"] == "tool-call" for part in message["parts"]):
             message["metadata"][LAYOUT][PROMPTS] = texts
 
 
 def decode_for_run(stored: Sequence[Mapping[str, Any]]) -> list[ModelMessage]:
     messages = decode(stored)
-    answers = (message for message in reversed(stored) if message["role"] == "assistant" and message["parts"])
+    answers = (m for m in reversed(stored) if m["role"] == "assistant" and (m["parts"] or layout_of(m, PROMPTS)))
     set_dynamic_prompts(messages, layout_of(next(answers, {}), PROMPTS) or {})
     return messages
 

@@ -53,7 +53,7 @@ async def _take_back(context: AsyncContext, message_id: str, prompt: Any) -> str
             continue
         # Results of the turn before may share the message.
         parts = list(takewhile(lambda part: part["part_kind"] != "user-prompt", message["parts"]))
-        kept = [{"role": message["role"], "parts": parts, "metadata": message["metadata"]}] if parts else []
+        kept = [{"role": message["role"], "parts": parts}] if parts else []
         try:
             await context.rewind(message["seq"] - 1, kept, if_version=version)
             break
