@@ -4,7 +4,6 @@ import { test } from 'node:test';
 import { createClient } from '@fastpaca/client';
 import { FastpacaStore } from '@fastpaca/client/mastra';
 import { InMemoryStore, type MastraCompositeStore } from '@mastra/core/storage';
-import { safeStringify } from '@mastra/core/utils';
 import { assertSameBills, assertSameRequests, Dice, forEachSeed } from '../support/oracle/index.ts';
 import { Provider, withoutUuids, type Block, type ModelRequest } from './anthropic.ts';
 import { FEATURES, png, startServer } from './mastra-app.ts';
@@ -83,11 +82,12 @@ async function play(seed: number, user: string, storage: () => MastraCompositeSt
     const memory = { resource: user, thread, options: { readOnly: dice.chance(0.05) } };
     const options = { memory, savePerStep: dice.chance(0.3), maxSteps: 4 };
     const isStream = dice.chance(0.5);
-    const outcomeOf = async (run: Promise<object>) => {
+    const outcomeOf = async (run: Promise<object>, isResumed = false) => {
       type Output = Awaited<ReturnType<ReturnType<typeof server>['stream']>>;
       const output = (await run) as Output;
       const { text, finishReason, runId } = await (isStream ? output.getFullOutput() : output);
-      seen.push({ text, finishReason });
+      // Mastra may suspend while it saves the step before, and then forgets text that it has shown.
+      seen.push({ text: isResumed && options.savePerStep ? '' : text, finishReason });
       return finishReason === 'suspended' ? runId : undefined;
     };
     const failed = (error: Error): undefined => void seen.push(error.message);
@@ -100,45 +100,33 @@ async function play(seed: number, user: string, storage: () => MastraCompositeSt
         ...options,
         runId,
       });
-      runId = await outcomeOf(next).catch(failed);
+      runId = await outcomeOf(next, true).catch(failed);
     }
   }
   return { provider, seen };
 }
 
-/** Copies a run that waits, as Mastra's SQL stores do. Its stream would still change the snapshot. */
-async function ownStore(): Promise<InMemoryStore> {
-  const store = new InMemoryStore();
-  const runs = (await store.getStore('workflows')) ?? assert.fail();
-  const persist = runs.persistWorkflowSnapshot.bind(runs);
-  runs.persistWorkflowSnapshot = ({ snapshot, ...run }) => {
-    const isWaiting = snapshot.status === 'suspended';
-    const context = isWaiting ? JSON.parse(safeStringify(snapshot.context)) : snapshot.context;
-    return persist({ ...run, snapshot: { ...snapshot, context } });
+async function compare(seed: number): Promise<void> {
+  const user = `user${seed}x${Date.now()}`;
+  const own = new InMemoryStore();
+  const oracle = await play(seed, user, () => own);
+  // Mastra chooses the prompt, so a small budget changes nothing.
+  const budget = seed % 2 === 0 ? 50 : 1_000_000;
+  const settings = ({ resourceId }: { resourceId: string }) => {
+    return { budget, metadata: { user_id: resourceId, conversation: user } };
   };
-  return store;
+  const ours = await play(seed, user, () => new FastpacaStore({ client, settings }));
+  assertSameRequests(withoutUuids(ours.provider.requests), withoutUuids(oracle.provider.requests));
+  assert.deepEqual(withoutUuids(ours.seen), withoutUuids(oracle.seen));
+  const contexts = [];
+  for await (const { id, metadata } of client.contexts({ metadata: { conversation: user } })) {
+    assert.equal(metadata['user_id'], user, `an erasure of the user would leave ${id}`);
+    contexts.push(client.context(id));
+  }
+  await assertSameBills(contexts, ours.provider.ledger);
 }
 
 test("the provider gets what it gets with Mastra's own store, and bills what we report", () =>
-  forEachSeed(8, async (seed) => {
-    const user = `user${seed}x${Date.now()}`;
-    const own = await ownStore();
-    const oracle = await play(seed, user, () => own);
-    // Mastra chooses the prompt, so a small budget changes nothing.
-    const budget = seed % 2 === 0 ? 50 : 1_000_000;
-    const settings = ({ resourceId }: { resourceId: string }) => {
-      return { budget, metadata: { user_id: resourceId, conversation: user } };
-    };
-    const ours = await play(seed, user, () => new FastpacaStore({ client, settings }));
-    assertSameRequests(
-      withoutUuids(ours.provider.requests),
-      withoutUuids(oracle.provider.requests),
-    );
-    assert.deepEqual(withoutUuids(ours.seen), withoutUuids(oracle.seen));
-    const contexts = [];
-    for await (const { id, metadata } of client.contexts({ metadata: { conversation: user } })) {
-      assert.equal(metadata['user_id'], user, `an erasure of the user would leave ${id}`);
-      contexts.push(client.context(id));
-    }
-    await assertSameBills(contexts, ours.provider.ledger);
-  }));
+  forEachSeed(8, compare));
+
+test('a thread keeps the working memory of its first step, with `savePerStep`', () => compare(790));

@@ -56,8 +56,13 @@ export class FastpacaMemory extends MemoryStorage {
     return thread !== null && belongsTo(resourceId, thread) ? thread : null;
   }
 
+  /** With `savePerStep`, Mastra saves a new thread again as it was before its tools ran. */
   saveThread({ thread }: Input<'saveThread'>): Promise<Thread> {
-    return this.#changeThread(thread.id, () => thread);
+    return this.#changeThread(thread.id, (old) => {
+      const workingMemory = old?.metadata?.['workingMemory'];
+      const isKept = workingMemory !== undefined && old?.resourceId === thread.resourceId;
+      return isKept ? { ...thread, metadata: { workingMemory, ...thread.metadata } } : thread;
+    });
   }
 
   updateThread({ id, title, metadata }: Input<'updateThread'>): Promise<Thread> {
