@@ -56,7 +56,8 @@ class OpenAIScript:
         self._repeats[key] += 1
         name = hashlib.sha256(f"{self._seed} {key} {self._repeats[key]}".encode()).hexdigest()[:12]
         dice = random.Random(name)
-        if dice.random() < 0.03:
+        # If one of parallel nodes fails, LangGraph's threads decide whether the other is kept.
+        if dice.random() < 0.03 and not request["model"].startswith("judge"):
             return httpx.Response(400, json={"error": {"message": "The provider fails."}})
         tokens = dice.randrange(2000, 9000), dice.randrange(1, 900), dice.choice([0, 1024]), dice.choice([0, 512])
         self.ledger.append(call := Call(request["model"], *tokens))
