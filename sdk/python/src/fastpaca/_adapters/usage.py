@@ -50,7 +50,7 @@ async def report_usage(
         return
     cached_tokens = cached_tokens and min(max(0, cached_tokens), input_tokens)
     written = min(max(0, cache_write_tokens or 0), input_tokens - (cached_tokens or 0))
-    report = {
+    report: dict[str, Any] = {
         "version": version,
         "input_tokens": input_tokens,
         "output_tokens": output_tokens and max(0, output_tokens),
