@@ -24,7 +24,7 @@ async function measure(isTurns: boolean, count: number, root: string): Promise<v
   try {
     if (servers === null) throw new Error(`${root} has no server`);
     const connection = { urls: servers.urls, workers: WORKERS, root, messageBytes: MESSAGE_BYTES };
-    const application = await (isTurns ? turns(connection, false) : appends(connection, true));
+    const application = await (isTurns ? turns(connection) : appends(connection, true));
     const ids = Array.from({ length: CONTEXTS }, (_, i) => `footprint-${i}`);
     for (const id of ids) await application.fill(id, 4, 0);
     const before = sampleProcesses(servers.pids())?.writtenBytes ?? 0;

@@ -33,7 +33,7 @@ export const USAGE = `npm run bench -- [options]
 
   --scenario a,b      ${SCENARIOS.map(({ name }) => name).join(', ')}; default: all
   --against a,b       beside the product, in the same runs: etcd, a path of another checkout, or none
-                      for turns: drafts, postgres, redis, mastra, langgraph, agents-redis, agents-postgres, six-nodes
+                      for turns: postgres, redis, mastra, langgraph, agents-redis, agents-postgres, six-nodes
                       for client: unrouted, etcd, six-nodes
   --runs N            passes over everything, interleaved (3); medians are reported
   --seconds S         of each measuring window (8); --warmup S before it (2)

@@ -82,7 +82,7 @@ export const SCENARIOS: readonly Scenario[] = [
     title: 'Turns: the window, a question, an answer with a tool call',
     nodes: 3,
     axes: { ...BASE, operation: ['mixed'], clients: [32], contexts: [200], messagesEach: [20, 200, 2000] },
-    against: ['drafts', 'postgres', 'redis', 'mastra', 'langgraph', 'agents-redis', 'agents-postgres'],
+    against: ['postgres', 'redis', 'mastra', 'langgraph', 'agents-redis', 'agents-postgres'],
   },
   {
     kind: 'application',

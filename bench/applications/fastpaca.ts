@@ -10,9 +10,8 @@ const SETTINGS = {
   trigger_ratio: 1,
   policy: { strategy: 'last_n', config: { limit: 2000, target_ratio: 0.5 } },
 } as const;
-const DRAFT_CHUNKS = 3;
 
-function loadSdk(root: string): Promise<typeof Sdk> {
+export function loadSdk(root: string): Promise<typeof Sdk> {
   return import(pathToFileURL(join(root, 'sdk/src/index.ts')).href);
 }
 
@@ -37,19 +36,7 @@ async function appendsWithWindow(chat: Sdk.Context, message: Sdk.MessageInput): 
   }
 }
 
-async function writeDraft(chat: Sdk.Context, answer: readonly ChatMessage[]): Promise<void> {
-  const draft = chat.draft();
-  const text = answer.at(-1)?.content ?? '';
-  const size = Math.ceil(text.length / DRAFT_CHUNKS);
-  for (let at = 0; at < text.length; at += size) {
-    await draft.add({ type: 'text-delta', delta: text.slice(at, at + size) });
-    // Waits until the chunk is stored. Without a model's pauses, all would share one call.
-    await draft.open();
-  }
-  await draft.finish(answer.map(toParts));
-}
-
-export async function turns(connection: Connection, hasDrafts: boolean): Promise<Application> {
+export async function turns(connection: Connection): Promise<Application> {
   const client = (await loadSdk(connection.root)).createClient({ baseUrl: connection.urls });
   const workload = new Workload(connection.messageBytes);
   const question = (): Sdk.MessageInput => toParts(workload.question());
@@ -71,8 +58,7 @@ export async function turns(connection: Connection, hasDrafts: boolean): Promise
     async perform(id) {
       const chat = client.context(id);
       const { messages } = await ask(chat);
-      if (hasDrafts) await writeDraft(chat, workload.answer());
-      else await chat.append(workload.answer().map(toParts));
+      await chat.append(workload.answer().map(toParts));
       return messages.length;
     },
   };

@@ -6,9 +6,9 @@ import type { Readable } from 'node:stream';
 import { PYTHON } from '../packages/index.ts';
 import type { Commands, Program, Replies } from './types.ts';
 
-export interface ApplicationProcess {
+export interface ApplicationProcess<C = Commands, R = Replies> {
   /** One command at a time. Throws if the process ends. */
-  send<K extends keyof Commands>(kind: K, command: Commands[K]): Promise<Replies[K]>;
+  send<K extends keyof C & keyof R & string>(kind: K, command: C[K]): Promise<R[K]>;
   stop(): Promise<void>;
 }
 
@@ -31,7 +31,14 @@ export function startApplication(
   program: Program | 'agents',
   profileDirectory: string | null,
 ): ApplicationProcess {
-  const [file, args] = commandLine(program, profileDirectory);
+  return startProcess(program, commandLine(program, profileDirectory));
+}
+
+/** Commands are JSON lines on standard input; replies are JSON lines on descriptor 3. */
+export function startProcess<C, R>(
+  program: string,
+  [file, args]: [string, string[]],
+): ApplicationProcess<C, R> {
   const child = spawn(file, args, {
     stdio: ['pipe', 2, 2, 'pipe'],
     env: { ...process.env, ...ENV },

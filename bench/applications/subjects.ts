@@ -29,17 +29,10 @@ const RAFT = 'Synced on a majority of the replicas (two of three). Failover is a
 const POSTGRES = 'Synced on the primary and one of two standbys. No automatic failover.';
 const MAY_LOSE = 'A failover can lose acknowledged messages.';
 
-function turnSubjects(product: Servers): ApplicationSubject[] {
+function turnSubjects(): ApplicationSubject[] {
   // Servers of their own: hand-written applications must not pay for the packages' cleanup.
   const [packagePostgres, packageRedis] = [{ ...postgresDatabase }, { ...redis }];
   return [
-    {
-      name: 'drafts',
-      program: 'drafts',
-      servers: product,
-      conversationsOf: 'fastpaca',
-      guarantee: 'As fastpaca. The answer is first stored as a draft: three chunks, a call each.',
-    },
     {
       name: 'postgres',
       program: 'postgres',
@@ -118,7 +111,7 @@ export function applicationSubjects(
     guarantee: RAFT,
   });
   const start: Servers['start'] = (options) => fastpaca().start({ ...options, nodes: 6 });
-  const all = { turns: turnSubjects(product), client: clientSubjects(product) };
+  const all = { turns: turnSubjects(), client: clientSubjects(product) };
   const known = [...all[scenario], store('six-nodes', { name: 'fastpaca', start })];
   const elsewhere = [
     ...otherNames,

@@ -21,7 +21,6 @@ export interface Connection {
 
 export type Program =
   | 'turns'
-  | 'drafts'
   | 'appends'
   | 'unrouted'
   | 'etcd'

@@ -14,8 +14,7 @@ const PAUSE_MS = 100;
 type Command = { [K in keyof Commands]: Commands[K] & { kind: K } }[keyof Commands];
 
 const PROGRAMS: Record<Program, (connection: Connection) => Promise<Application>> = {
-  turns: async (connection) => (await import('./fastpaca.ts')).turns(connection, false),
-  drafts: async (connection) => (await import('./fastpaca.ts')).turns(connection, true),
+  turns: async (connection) => (await import('./fastpaca.ts')).turns(connection),
   appends: async (connection) => (await import('./fastpaca.ts')).appends(connection, true),
   unrouted: async (connection) => (await import('./fastpaca.ts')).appends(connection, false),
   etcd: async (connection) => (await import('./etcd.ts')).open(connection),

@@ -3,7 +3,7 @@ import { figure } from './markdown.ts';
 import type { Row } from './summary.ts';
 
 const LAYOUT = { margin: 16, names: 130, column: 240, bar: 180, line: 22, head: 52 } as const;
-const PRODUCT = ['fastpaca', 'drafts', 'unrouted', 'six-nodes'];
+const PRODUCT = ['fastpaca', 'unrouted', 'six-nodes'];
 
 /** `unit`: plural of the operation, such as "Turns". All columns have one scale. */
 export function applicationChart(rows: readonly Row[], unit: string): string {

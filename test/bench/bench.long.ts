@@ -62,8 +62,8 @@ test('a fixed rate and streams are measured', async () => {
 });
 
 test('turns read a window that is cut to the budget', async () => {
-  const { printed, measurements } = await bench('--scenario', 'turns', '--nodes', '1', '--against', 'drafts', '--contexts', '4', '--messages-each', '20,200', '--warmup', '0.05');
-  assert.deepEqual(measurements.slice(0, 2).map(({ subject }) => subject), ['fastpaca', 'drafts']);
+  const { printed, measurements } = await bench('--scenario', 'turns', '--nodes', '1', '--against', 'none', '--contexts', '4', '--messages-each', '20,200', '--warmup', '0.05');
+  assert.deepEqual(measurements.map(({ subject }) => subject), ['fastpaca', 'fastpaca']);
   for (const { subject, point, result } of measurements) {
     assertSound(subject, result);
     const read = (result.messagesRead ?? 0) / result.units;
@@ -71,6 +71,13 @@ test('turns read a window that is cut to the budget', async () => {
   }
   assert.match(printed, /\| fastpaca \| Synced on a majority/);
   assert.doesNotMatch(printed, /reads the window in a call of its own/);
+});
+
+test('live answers reach their readers through the client and through answer()', async () => {
+  const args = ['--nodes', '1', '--subjects', 'client,answer', '--answers', '2', '--tokens', '5', '--runs', '1'];
+  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'live', ...args]);
+  assert.match(stdout, /^\| 2 \| client( \| [\d.,]+){5} \|$/m);
+  assert.match(stdout, /^\| 2 \| answer( \| [\d.,]+){6} \|$/m);
 });
 
 test('unknown options are refused with the usage text', async () => {
