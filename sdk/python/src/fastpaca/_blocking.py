@@ -78,6 +78,7 @@ class Draft:
         return self._inner.stopped
 
     open = blocking(AsyncDraft.open)
+    write = blocking(AsyncDraft.write)
     add = blocking(AsyncDraft.add)
     finish = blocking(AsyncDraft.finish)
     stop = blocking(AsyncDraft.stop)

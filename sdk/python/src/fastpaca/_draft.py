@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+import contextvars
 import inspect
 import json
+import os
 import weakref
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
 from typing import Any, overload
+from urllib.parse import unquote
 
 from ._append import append
 from ._errors import FastpacaError
 from ._keep_alive import KeepAlive
+from ._nodes import group_of
+from ._sender import CHUNKS_MAX, Batch, Caller, Outbox, sender_of
 from ._stream import AsyncStream
-from ._transport import Transport, segment
+from ._transport import Encoded, Transport, encode, segment
 from ._types import Appended, AppendedList, NewMessage, NewMessages, WindowRequest
 
-CHUNKS_MAX = 1000
-"""Chunks of one call."""
 LATEST = "latest"
 """Names the newest open draft of a context."""
 
@@ -41,6 +45,8 @@ class AsyncDraft:
         self._settings = settings
         self._path = f"{drafts}/{segment(draft_id)}"
         self._offset: int | None = None
+        """Offset of the next chunk, less the chunks of ``write``. None until the draft is open."""
+        self._outbox = Outbox()
         self._is_ended = False
         self._on_stop = [on_stop] if on_stop else []
         self._keep_alive: KeepAlive | None = None
@@ -48,27 +54,42 @@ class AsyncDraft:
     def __getstate__(self) -> dict[str, Any]:
         return {**vars(self), "_keep_alive": None}
 
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        # Older clients pickle no outbox.
+        vars(self).update({"_outbox": Outbox(), **state})
+
+    @cached_property
+    def _address(self) -> tuple[int | None, bytes]:
+        """The group of the context, and the JSON members that name the draft in a shared call."""
+        names = {"context": unquote(self._drafts.split("/")[2]), "draft": self.id}
+        return group_of(self._drafts), encode(names)[1:-1] + b","
+
     async def open(self) -> None:
         """Opens the draft before its first chunk, so that readers find it while the model thinks. From then on
-        it is kept alive, for up to 15 minutes without a chunk."""
-        if self._offset is None:
-            self._offset = (await self._transport.send("POST", self._drafts, body={"id": self.id, **self._settings}))[
-                "offset"
-            ]
-        if not self._is_ended and not (self._keep_alive and self._keep_alive.is_running()):
-            self._keep_alive = KeepAlive(self._transport, self._drafts, {"id": self.id, **self._settings})
-            self._keep_alive.start(weakref.WeakMethod(self._note_stop))
+        it is kept alive, for up to 15 minutes without a chunk. Returns when all chunks of ``write`` are stored."""
+        await self._flush()
+        self._raise_failure()
+        await self._open(self._transport)
+
+    async def write(self, *chunks: Any) -> None:
+        """Adds chunks, any JSON, and returns at once: use it for tokens. They are stored in the background, the first
+        at once, later ones every 80 ms. It waits only while more than 1000 chunks do. A chunk that could not be stored
+        fails the next call, and ``finish`` unless it was too large."""
+        self._raise_failure()
+        if self._is_ended:
+            return await self.add(*chunks)
+        await self._queue([encode(chunk) for chunk in chunks], left=CHUNKS_MAX)
+        self._raise_failure()
 
     async def add(self, *chunks: Any) -> None:
-        """Adds chunks, any JSON. Returns when they are stored."""
+        """Adds chunks, any JSON, with a call of their own. Returns when they are stored."""
         await self.open()
         for first in range(0, len(chunks), CHUNKS_MAX):
-            answer = await self._transport.send(
-                "POST", self._path, body={"offset": self._offset, "chunks": chunks[first : first + CHUNKS_MAX]}
-            )
-            self._offset = answer["offset"]
-            if self._keep_alive:
-                self._keep_alive.note_chunk()
+            written = self._outbox.written
+            body = {"offset": (self._offset or 0) + written, "chunks": chunks[first : first + CHUNKS_MAX]}
+            answer = await self._transport.send("POST", self._path, body=body)
+            self._offset = answer["offset"] - written
+            self._note_stored(answer)
             if answer["stop"]:
                 self._note_stop()
 
@@ -101,7 +122,11 @@ class AsyncDraft:
         """Appends the final messages and ends the draft, both or neither."""
         # A late stop must not cancel the call that saves the answer.
         self._on_stop.clear()
-        await self.open()
+        await self._flush()
+        # The final messages do not depend on the chunks.
+        if getattr(self._outbox.failure, "code", None) != "payload_too_large":
+            self._raise_failure()
+        await self._open(self._transport)
         appended = await append(
             self._transport, f"{self._path}/finish", message, idempotency_key, if_version=if_version, window=window
         )
@@ -122,6 +147,8 @@ class AsyncDraft:
     async def delete(self) -> None:
         """Ends the draft without a message."""
         self._end()
+        # An opening call that is under way would open the draft after its deletion.
+        await self._flush()
         await self._transport.send("DELETE", self._path)
 
     def stream(self, *, offset: int = 0) -> AsyncStream[Any]:
@@ -137,6 +164,60 @@ class AsyncDraft:
         """Deletes a draft that was not finished."""
         if not self._is_ended:
             await self.delete()
+
+    async def _open(self, transport: Transport) -> None:
+        if self._offset is None:
+            opened = await transport.send("POST", self._drafts, body={"id": self.id, **self._settings})
+            # The original of this copy may have stored the same chunks by now. A wrong guess is a conflict.
+            is_copy = self._outbox.written and self._outbox.first_pid != os.getpid()
+            if self._offset is None:
+                self._offset = 0 if is_copy else opened["offset"]
+        self._watch()
+
+    def _watch(self) -> None:
+        if self._offset is None or self._is_ended or (self._keep_alive and self._keep_alive.is_running()):
+            return
+        self._keep_alive = KeepAlive(self._transport, self._drafts, {"id": self.id, **self._settings})
+        self._keep_alive.start(weakref.WeakMethod(self._note_stop))
+
+    async def _queue(self, chunks: Sequence[bytes], *, left: int) -> None:
+        """Returns when at most ``left`` chunks wait."""
+        sender, outbox = sender_of(self._transport), self._outbox
+        if outbox.sender is sender and outbox.is_collecting and (last := outbox.batches[-1:]):
+            caller = last[0].caller
+        else:
+            caller = Caller(self, self._transport.with_current_key(), self._address[0], contextvars.copy_context())
+            self._watch()
+        with sender.lock:
+            if self._outbox.sender is not sender:
+                self._outbox = self._outbox.moved(sender, caller)
+            outbox = self._outbox
+            sender.put(outbox, caller, chunks)
+        await sender.wait(outbox, left=left)
+
+    async def _flush(self) -> None:
+        if self._outbox.batches:
+            await self._queue([], left=0)
+
+    def _raise_failure(self) -> None:
+        if self._outbox.failure is not None:
+            raise self._outbox.failure
+
+    def _encode(self, batch: Batch, *, is_shared: bool) -> Encoded:
+        names, offset = self._address[1] if is_shared else b"", (self._offset or 0) + batch.first
+        return Encoded(b'{%b"offset":%d,"chunks":[%b]}' % (names, offset, b",".join(batch.chunks)))
+
+    async def _store(self, batch: Batch) -> Any:
+        await self._open(batch.caller.transport)
+        return await batch.caller.transport.send("POST", self._path, body=self._encode(batch, is_shared=False))
+
+    def _note_stored(self, answer: Any) -> bool:
+        if self._keep_alive:
+            self._keep_alive.note_chunk()
+        is_new = answer["stop"] and not self.stopped
+        if is_new:
+            self.stopped = True
+        return is_new
 
     def _end(self) -> None:
         self._is_ended = True

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import os
 import threading
 import time
@@ -38,7 +39,8 @@ class KeepAlive:
         if self._transport.net.is_async:
             self._task = asyncio.create_task(ticks)
         else:
-            threading.Thread(target=run, args=(ticks,), name="fastpaca-draft", daemon=True).start()
+            variables = contextvars.copy_context()
+            threading.Thread(target=variables.run, args=(run, ticks), name="fastpaca-draft", daemon=True).start()
 
     def is_running(self) -> bool:
         if self._task and self._task.get_loop().is_closed():

@@ -95,6 +95,8 @@ class Pools:
         self._ssl_context = ssl_context
         self._default_tls: dict[bool, ssl.SSLContext] = {}
         self._pools: dict[Owner, Pool] = {}
+        self.senders: dict[Owner, Any] = {}
+        """Background senders of drafts. They have the owners of pools, and are not pickled either."""
         self._pid = os.getpid()
         self._first_owner: Owner | None = None
 
@@ -105,6 +107,10 @@ class Pools:
                 "Pass a module-level function that creates the httpx client as http_client."
             )
         return Pools, (self._kind, self._custom, None)
+
+    @property
+    def is_custom(self) -> bool:
+        return self._custom is not None
 
     def current(self, is_async: bool) -> Pool:
         if self._custom is not None:

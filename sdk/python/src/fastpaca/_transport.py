@@ -23,7 +23,7 @@ from ._errors import FastpacaError, refusal
 from ._http import NETWORK_ERRORS, NOT_SENT, Answer, exchange
 from ._net import Net
 from ._nodes import Nodes, group_of
-from ._pools import Pools
+from ._pools import Owner, Pools, current_owner
 
 T = TypeVar("T")
 Key = str | Callable[[], str]
@@ -44,6 +44,10 @@ ANSWERS = ("application/json", "text/event-stream")
 NODE_FAILED = (0, 502, 503, 504)
 TRANSIENT = (429, 502, 503, 504)
 TENANT = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@|-]{0,63}")
+
+
+class Encoded(bytes):
+    """A body that is JSON already."""
 
 
 @dataclass(frozen=True)
@@ -124,6 +128,25 @@ class Transport:
         transport._borrows_pools = True
         return transport
 
+    def with_current_key(self) -> Transport:
+        """For calls that another thread or task makes for this caller."""
+        if not callable(self._key):
+            return self
+        transport = copy.copy(self)
+        transport._key = self._key()
+        return transport
+
+    def credential(self) -> tuple[Key, str | None] | None:
+        """Key and tenant. None if they are not certain: an httpx client of the application may set them."""
+        return None if callable(self._key) or self._pools.is_custom else (self._key, self._tenant)
+
+    def node_of(self, group: int | None) -> int:
+        return self._nodes.first(group, may_probe=False)
+
+    @property
+    def senders(self) -> dict[Owner, Any]:
+        return self._pools.senders
+
     async def send(
         self,
         method: str,
@@ -143,6 +166,19 @@ class Transport:
             text = await self._repeat(request, Answer.body, repeat, self._retries)
         return json.loads(text) if text else None
 
+    async def send_once(self, path: str, body: Any, *, group: int | None, timeout: float) -> Any:
+        """One attempt of a POST, at the node of ``group``."""
+        index, request = self.node_of(group), Request("POST", _target(path, None), {}, encode(body))
+        try:
+            async with self._pools.current(self.net.is_async).slot:
+                return json.loads(
+                    await self.without_retries(timeout)._attempt(index, request, Answer.body, is_new=False)
+                )
+        except AttemptFailed as failure:
+            if failure.error.status in NODE_FAILED:
+                self._nodes.failed(index)
+            raise failure.error from failure.__cause__
+
     async def open(self, path: str, query: Mapping[str, Any], *, is_patient: bool) -> Answer:
         """A stream of events, whose connection belongs to the caller. ``is_patient``: ask the nodes until one
         answers."""
@@ -154,8 +190,13 @@ class Transport:
         return await self._repeat(request, take, "always", None if is_patient else self._retries)
 
     async def close(self) -> None:
-        """Closes idle connections."""
-        if not self._borrows_pools:
+        """Stores the chunks that wait, and closes idle connections."""
+        if self._borrows_pools:
+            return
+        try:
+            if sender := self.senders.get(current_owner(self.net.is_async)):
+                await sender.close()
+        finally:
             await self._pools.close(self.net.is_async)
 
     async def _repeat(self, request: Request, read: Read[T], repeat: Repeat, retries: int | None) -> T:
@@ -272,9 +313,14 @@ def _json_of(value: Any) -> Any:
     raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
 
 
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_json_of)
+
+
 def encode(body: Any) -> bytes:
+    if isinstance(body, Encoded):
+        return body
     try:
-        return json.dumps(body, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_json_of).encode()
+        return _ENCODER.encode(body).encode()
     except UnicodeEncodeError:
         # Half a surrogate pair, as models cut them off, has no UTF-8.
         return json.dumps(body, allow_nan=False, separators=(",", ":"), default=_json_of).encode()
