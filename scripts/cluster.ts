@@ -1,0 +1,2 @@
+/** `npm run cluster`, for programs that start it without npm, so that it gets their signals. */
+await import('../src/admin/local-cluster.ts');
