@@ -2,6 +2,7 @@
  * Ends contexts and drafts whose ttl has passed, in the groups this node leads. The command itself decides, so an earlier
  * write keeps them alive. There are no timers per context; an unchanged group is not read again before its next expiry.
  */
+import { inTurns } from '../base/in-turns.ts';
 import { pause } from '../base/pause.ts';
 import { messageOf } from '../base/errors.ts';
 import type { GroupId } from '../../raft/types.ts';
@@ -10,9 +11,11 @@ import { decodeConfig, decodeHeader, draftDueAt, encodeCommand, FINGERPRINT_FORM
 import type { Logger } from '../telemetry/log.ts';
 
 const SCAN_INTERVAL_MS = 5000;
-/** Contexts read at once, and the pause after them: some 10,000 a second. */
+/** Their commands share a sync. Each answer leaves a draft to delete. */
+const GROUPS_AT_ONCE = 8;
+/** Contexts read at once, and the pause after them: some 10,000 a second in all groups. */
 const PAGE = 100;
-const PAGE_PAUSE_MS = 10;
+const PAGE_PAUSE_MS = 80;
 /** Renewals that are remembered. A draft whose renewal was evicted expires by its last chunk. */
 const RENEWALS_MAX = 50_000;
 
@@ -81,16 +84,15 @@ export class Expiry {
 
   private async run(): Promise<void> {
     while (!this.isClosed) {
-      for (const group of this.options.host.groups()) {
-        if (this.isClosed) return;
-        if (group >= GROUP_COUNT || !this.options.host.isLeader(group)) continue;
+      await inTurns(this.options.host.groups(), GROUPS_AT_ONCE, async (group) => {
+        if (this.isClosed || group >= GROUP_COUNT || !this.options.host.isLeader(group)) return;
         try {
           await this.scan(group);
         } catch (error) {
           // No leader, a full disk, or a removed replica: the next scan tries again.
           this.options.logger.warn({ type: 'expiry_waits', group, reason: messageOf(error) }, 'could not end expired contexts, will retry');
         }
-      }
+      });
       await pause(this.options.scanIntervalMs ?? SCAN_INTERVAL_MS, this.closing.signal);
     }
   }
