@@ -20,13 +20,17 @@ export class Writer {
   static #slabAt = 0;
   static readonly #number = new DataView(new ArrayBuffer(8));
 
-  #bytes: Uint8Array;
-  #start: number;
-  #at: number;
+  #bytes = EMPTY;
+  #start = 0;
+  #at = 0;
   /** End of the space reserved for this writer. */
-  #end: number;
+  #end = 0;
 
   constructor(capacity: number) {
+    this.#allocate(capacity);
+  }
+
+  #allocate(capacity: number): void {
     if (capacity > SHARED_BYTES_MAX) {
       this.#bytes = new Uint8Array(capacity);
       this.#start = 0;
@@ -49,12 +53,9 @@ export class Writer {
   }
 
   #grow(length: number): void {
-    const grown = new Uint8Array(Math.max(length, 2 * (this.#end - this.#start)));
-    grown.set(this.#bytes.subarray(this.#start, this.#at));
-    this.#bytes = grown;
-    this.#at -= this.#start;
-    this.#start = 0;
-    this.#end = grown.length;
+    const written = this.#bytes.subarray(this.#start, this.#at);
+    this.#allocate(Math.max(length, 2 * (this.#end - this.#start)));
+    this.raw(written);
   }
 
   byte(value: number): void {
