@@ -13,7 +13,6 @@ export const LATEST_DRAFT = 'latest';
 const LF = 0x0a;
 const CR = 0x0d;
 const SPACE = 0x20;
-const LINE_END = Buffer.of(LF);
 const EMPTY_OBJECT = Buffer.from('{}');
 
 export interface DraftRequest {
@@ -65,9 +64,19 @@ export function parseDraft(body: Buffer, limits: { readonly depthMax: number }):
 /** Validates the body of POST …/drafts/:draft. Throws ApiError: invalid_json, invalid_request, payload_too_large (nesting). */
 export function parseChunks(body: Buffer, { depthMax }: { readonly depthMax: number }): ChunksRequest {
   const { fields, texts } = parseFields(body, CHUNKS_BODY, depthMax);
-  const text = onOneLine(texts.get('chunks') ?? EMPTY_OBJECT);
-  const lines = elementsOf(text).flatMap(({ start, end }) => [LINE_END, text.subarray(start, end)]).slice(1);
-  return { offset: fields.offset, lines: lines.length === 1 ? (lines[0] as Buffer) : Buffer.concat(lines) };
+  return { offset: fields.offset, lines: linesOf(texts.get('chunks') ?? EMPTY_OBJECT) };
+}
+
+/** The elements of a JSON array, one a line. */
+export function linesOf(array: Buffer): Buffer {
+  const text = onOneLine(array);
+  const lines = Buffer.allocUnsafe(text.length);
+  let length = 0;
+  for (const { start, end } of elementsOf(text)) {
+    length += text.copy(lines, length, start, end);
+    lines[length++] = LF;
+  }
+  return lines.subarray(0, length - 1);
 }
 
 /** JSON strings contain no line breaks, so they only stand between tokens. */

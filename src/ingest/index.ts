@@ -9,6 +9,7 @@ export { CLAIM_BODY, CLAIM_PATTERN, encodeClaimToken, parseClaim, parseUsage, US
 export type { ClaimRequest } from './claims-and-usage.ts';
 export { FORK_BODY, parseFork } from './fork.ts';
 export type { ForkRequest } from './fork.ts';
+export { ADDS_BODY, ADDS_BODY_BYTES_MAX, parseAdds } from './draft-adds.ts';
 export { checkDraftId, CHUNKS_BODY, DRAFT_BODY, LATEST_DRAFT, parseChunks, parseDraft } from './drafts.ts';
 export type { ChunksRequest, DraftRequest } from './drafts.ts';
 export { FairQueue } from './fair-queue.ts';

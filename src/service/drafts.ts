@@ -37,9 +37,9 @@ export class DraftService {
   }
 
   /** Adds chunks. `stop` in the answer: somebody asked for the end. */
-  async add(id: string, draft: string, { offset, lines }: ChunksRequest, client: ClientName): Promise<{ body: string }> {
+  async add(id: string, draft: string, { offset, lines }: ChunksRequest, client: ClientName): Promise<{ offset: number; stop: boolean }> {
     const { offset: next, isStopped } = accepted(id, 'draft', await this.options.proposeInTurn({ type: 'draft_add', context: id, draft, offset, lines }, client));
-    return { body: `{"offset":${next},"stop":${isStopped}}\n` };
+    return { offset: next, stop: isStopped };
   }
 
   /** `body`: as of an append. */

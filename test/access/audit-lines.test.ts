@@ -36,12 +36,14 @@ for (const [level, reads] of ['off', 'operators', 'all'].entries()) {
       store.failure = new ApiError(code, 'It fails.');
       return ask(key, line).finally(() => (store.failure = null));
     };
+    const adds = [{ context: 'c', draft: 'd', offset: 0, chunks: ['x'] }];
     const chunk = (offset: number) =>
       ask(APP, 'POST /contexts/c/drafts/d', {}, { offset, chunks: ['x'] });
     const cases: [fromLevel: number, call: () => Promise<unknown>][] = [
       [0, () => ask(APP, 'POST /contexts/c/drafts', {}, { id: 'd' })],
       [Infinity, () => chunk(0)],
       [0, () => chunk(-1)],
+      [Infinity, () => ask(APP, 'POST /drafts', {}, { adds })],
       [0, () => ask(APP, 'POST /contexts/c/drafts/d/finish', {}, { message: said('a') })],
       [0, () => ask(OPERATOR, 'DELETE /cluster/nodes/node-2/drain')],
       [0, () => failing('context_not_found', DELETE)],

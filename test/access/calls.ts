@@ -25,6 +25,7 @@ export interface Example {
 const FILE = Buffer.alloc(50_000, '%PDF-1.4 a file\0');
 const FILE_SHA = hash('sha256', FILE);
 const message = said('new');
+const add = { context: '{id}', draft: 'd', offset: 0, chunks: ['a'] };
 const upsert = { message: said('changed', { id: 'msg_1' }), upsert: true };
 
 /** Makes a context with a message `msg_1`, a file and an open draft `d`. `text` is in all. */
@@ -81,6 +82,7 @@ export const CALLS: readonly Example[] = [
       ['reportUsage', 'POST ~/usage', 200, { version: 1, input_tokens: 9 }],
       ['openDraft', 'POST ~/drafts', 201, { id: 'e' }],
       ['addToDraft', 'POST ~/drafts/d', 200, { offset: 0, chunks: ['a'] }],
+      ['addToDrafts', 'POST /drafts', 200, { adds: [add] }],
       ['finishDraft', 'POST ~/drafts/d/finish', 201, { message }],
       ['stopDraft', 'POST ~/drafts/d/stop', 202],
       ['deleteDraft', 'DELETE ~/drafts/d', 204],
@@ -128,9 +130,12 @@ export const CALLS: readonly Example[] = [
   ...needing(['operator', 'read'], [['backupGroup', 'GET /cluster/groups/1/backup', 200]]),
 ];
 
+export const namesContext = (example: Example): boolean => JSON.stringify(example).includes('{id}');
+
 /** `id` goes into the path as it is. */
 export function send(ask: Ask, { method, path, body }: Example, id: string, headers = {}) {
-  const text = JSON.stringify(body)?.replace('{id}', () => JSON.stringify(id).slice(1, -1));
+  const inBody = path.includes('{id}') ? id : decodeURIComponent(id);
+  const text = JSON.stringify(body)?.replace('{id}', () => JSON.stringify(inBody).slice(1, -1));
   return ask(
     method,
     path.replace('{id}', () => id),

@@ -8,7 +8,7 @@ import { createHash } from 'node:crypto';
 import { until } from '../support/processes.ts';
 import { SseClient, StreamClient } from '../support/stream-client.ts';
 import { seeded, type Pick } from '../property/texts.ts';
-import { CALLS, fill, send } from './calls.ts';
+import { CALLS, fill, namesContext, send } from './calls.ts';
 import { bearer, keyOf, said, type Ask, type GuardedCluster } from './setup.ts';
 
 export const VICTIMS = ['shop', 'shop.eu'];
@@ -119,7 +119,7 @@ async function probe(cluster: GuardedCluster, pick: Pick): Promise<string> {
     return streamed(pick, url, { ...bearer(keyOf(name)), ...headers });
   }
   const own = name === 'plain' ? '' : `\x1f${name}\x1f`;
-  const calls = CALLS.filter((one) => one.path.includes('{id}') && !one.path.includes('purge'));
+  const calls = CALLS.filter((one) => namesContext(one) && !one.path.includes('purge'));
   const special: (() => ReturnType<Ask>)[] = [
     () => ask('GET', listing(pick, own), undefined, headers),
     () => ask('GET', search(pick), undefined, headers),

@@ -147,6 +147,7 @@ function expected({ has, foreign }: Caller, { name, path, status, needs }: Examp
   if (name === 'eraseTenant') return has.includes('operator') ? status : 403;
   // It creates a context of the caller's own tenant.
   if (name === 'putContext' && foreign === 404) return 201;
+  if (name === 'addToDrafts' && foreign === 403) return 403;
   return path.includes('{id}') ? foreign : status;
 }
 

@@ -4,7 +4,7 @@ import { after, test } from 'node:test';
 import OpenAI from 'openai';
 import { SseClient } from '../support/stream-client.ts';
 import { startApp } from '../support/http-double.ts';
-import { CALLS, fill, send } from './calls.ts';
+import { CALLS, fill, namesContext, send } from './calls.ts';
 import { startProvider, STORE } from './openid-provider.ts';
 import { bearer, GuardedCluster, said } from './setup.ts';
 
@@ -36,7 +36,7 @@ for (const [owner, visitor] of [
     for (const [i, example] of CALLS.entries()) {
       const there = await send(visitor.ask, example, encodeURIComponent(used));
       assert.ok(!there.text.includes(owner.secret), example.name);
-      if (!example.path.includes('{id}')) {
+      if (!namesContext(example)) {
         assert.ok(!there.text.includes(`${owner.name}/`), example.name);
         continue;
       }

@@ -44,7 +44,7 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
   const ids = operations.map(({ operation }) => operation.operationId);
   assert.equal(new Set(ids).size, ids.length);
   assert.deepEqual([...ids].sort(), [
-    'addToDraft', 'appendMessages', 'backupGroup', 'claimCompaction', 'compact', 'createConversation', 'createItems', 'createToken', 'deleteContext',
+    'addToDraft', 'addToDrafts', 'appendMessages', 'backupGroup', 'claimCompaction', 'compact', 'createConversation', 'createItems', 'createToken', 'deleteContext',
     'deleteConversation', 'deleteDraft', 'deleteItem', 'drainNode', 'eraseContexts', 'eraseTenant', 'findMessages', 'finishDraft', 'forkContext', 'getAccess', 'getAttachment', 'getCluster',
     'getClusterEvents',
     'getClusterHistory', 'getContext', 'getConversation', 'getItem', 'getMessage', 'getMessageById', 'getMessages', 'getTail', 'getWindow', 'listCompactions',

@@ -63,7 +63,7 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
   readonly removeMessage = this.#writer('removeMessage', () => this.#written());
   readonly drafts: DraftApi = {
     open: this.#writer('draft_open', () => this.#written()),
-    add: this.#writer('draft_add', () => this.#written()),
+    add: this.#writer('draft_add', () => ({ offset: 1, stop: false })),
     finish: async (id, _draft, body) => this.#parsed({ verb: 'draft_finish', id, body }, parseAppend),
     stop: this.#writer('draft_stop', () => undefined),
     remove: this.#writer('draft_delete', () => undefined),

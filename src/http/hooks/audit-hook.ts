@@ -53,7 +53,7 @@ export function auditCalls(api: FastifyInstance, audit: AuditLog, deps: AuditDep
 function isCovered(request: FastifyRequest, status: number, reads: Config['auditReads']): boolean {
   const { call, method, byOperator } = request;
   // The lines that open and end a draft stand for its chunks.
-  if (!isReading(method)) return status >= 400 || call.name !== 'addToDraft';
+  if (!isReading(method)) return status >= 400 || !/^addToDrafts?$/.test(call.name);
   if (status >= 400 && status < 500 && status !== 404) return true;
   if (isExport(request)) return true;
   if (reads === 'off') return false;

@@ -139,6 +139,12 @@ export function actingIn(grant: Grant, tenant: string, path: string): Grant {
   return acting;
 }
 
+/** The stored id of a context. Throws ApiError invalid_context_id, forbidden. */
+export function grantedId(grant: Grant, id: string): string {
+  assertContext(grant, checkContextId(id));
+  return storedId(grant.tenant, id);
+}
+
 /** Refuses what the caller may not do. */
 export function authorizeCallers(api: FastifyInstance, deps: CallerDeps): void {
   const authorize = (request: FastifyRequest, reply: FastifyReply): void => {
@@ -149,8 +155,7 @@ export function authorizeCallers(api: FastifyInstance, deps: CallerDeps): void {
     if (grant.tenant !== '') deps.tenants.assertSupported();
     if (call.on === 'context') {
       const params = request.params as { id: string };
-      assertContext(grant, checkContextId(params.id));
-      params.id = storedId(grant.tenant, params.id);
+      params.id = grantedId(grant, params.id);
     }
     if (grant.via === 'open' || lastingOf(request) === undefined) return;
     const { socket } = request.raw;

@@ -41,6 +41,7 @@ const SPECIAL: Readonly<Record<string, Partial<Call>>> = {
   createItems: APPEND,
   openDraft: APPEND,
   addToDraft: APPEND,
+  addToDrafts: { ...APPEND, on: 'prefix' },
   stopDraft: APPEND,
   deleteDraft: APPEND,
   reportUsage: APPEND,

@@ -7,8 +7,8 @@ import { isReading, lastingOf } from './rights.ts';
 import { announcedBytes, leaveUnread, SMALL_BYTES } from './memory-limits.ts';
 import { bodyOf } from '../operation.ts';
 
-/** About the CPU time of a short call, of a byte in its body, and of sending a byte from disk. */
-const PRICE_MS = { call: 0.3, bodyByte: 0.0001, sentByte: 0.00002 } as const;
+/** About the CPU time of a short call, of a shared add, of a body's byte, and of a byte from disk. */
+export const PRICE_MS = { call: 0.3, add: 0.05, bodyByte: 0.0001, sentByte: 0.00002 } as const;
 /** A long call pays its duration at its end, and until then this, so that few start at once. */
 const DEPOSIT_MS = 10;
 const LARGE_KINDS_MAX = 10_000;
@@ -30,7 +30,8 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
   api.addHook('onRequest', (request, reply, done) => {
     const { tenant } = request.grant;
     hasTenants ||= tenant !== '';
-    if (tenant !== '' || (hasTenants && request.call.on === 'context')) shares.touch(tenant);
+    const isShort = request.call.on === 'context' || request.call.name === 'addToDrafts';
+    if (tenant !== '' || (hasTenants && isShort)) shares.touch(tenant);
     if (tenant === '') return done();
     const bytes = announcedBytes(request);
     const lane = laneOf(request, bytes);

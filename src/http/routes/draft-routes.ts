@@ -1,18 +1,22 @@
 /** Calls for drafts: answers that are stored while they are written. Their streams are in src/streams. */
-import { checkDraftId, CHUNKS_BODY, closed, DRAFT_BODY, parseChunks, parseDraft } from '../../ingest/index.ts';
+import { ApiError } from '../../base/errors.ts';
+import { ADDS_BODY, ADDS_BODY_BYTES_MAX, checkDraftId, CHUNKS_BODY, closed, DRAFT_BODY, parseAdds, parseChunks, parseDraft } from '../../ingest/index.ts';
+import { grantedId } from '../hooks/callers.ts';
 import { isAppendOnly } from '../hooks/rights.ts';
+import { PRICE_MS } from '../hooks/tenant-shares.ts';
 import { APPEND_BODY, APPENDED, idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
-import { anyObject, CONSISTENCY, CONTEXT, count, instant, listOf, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
+import { anyObject, CONSISTENCY, CONTEXT, count, instant, listOf, READ_ERRORS, ref, text, WRITE_ERRORS } from './schemas.ts';
 import { sendWritten } from './write-answers.ts';
 
 const DRAFT = { ...CONTEXT, draft: { type: 'string', minLength: 1, description: 'Draft id.' } } as const;
 const ENDED = ['draft_not_found', 'draft_ended'] as const;
 const CHANGE_ERRORS = [...WRITE_ERRORS, ...ENDED] as const;
 const stop = { type: 'boolean', description: 'Somebody asked the writer to stop.' } as const;
+const ADDED = closed({ offset: { ...count, description: 'Offset of the next chunk.' }, stop });
 
 export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
-  const { store: { drafts }, answers, sender, config, clientOf } = deps;
+  const { store: { drafts }, answers, sender, config, clientOf, shares } = deps;
 
   const openDraft = operation({
     id: 'openDraft',
@@ -47,13 +51,30 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
     description: 'The same chunks sent again at the same offset change nothing. Another offset answers 409 with the right one, so only one writer can go on.',
     params: DRAFT,
     body: CHUNKS_BODY,
-    success: { 200: closed({ offset: { ...count, description: 'Offset of the next chunk.' }, stop }) },
+    success: { 200: ADDED },
     errors: [...CHANGE_ERRORS, 'conflict'],
   });
   api.post('/contexts/:id/drafts/:draft', { schema: addToDraft }, async (request, reply) => {
     const { id, draft } = request.params;
-    const { body } = await drafts.add(id, checkDraftId(draft, 'draft'), parseChunks(bodyOf(request), config), () => clientOf(request));
-    return sender.send(reply, 200, body);
+    const added = await drafts.add(id, checkDraftId(draft, 'draft'), parseChunks(bodyOf(request), config), () => clientOf(request));
+    return sender.send(reply, 200, `${JSON.stringify(added)}\n`);
+  });
+
+  const addToDrafts = operation({
+    id: 'addToDrafts',
+    summary: 'Add chunks to several drafts',
+    description: 'Each add succeeds or fails as a call of its own would, and has its result at the same place.',
+    body: ADDS_BODY,
+    success: { 200: closed({ results: listOf({ oneOf: [ADDED, ref('Error')] }) }) },
+    errors: ['invalid_context_id', 'invalid_json'],
+  });
+  api.post('/drafts', { schema: addToDrafts, bodyLimit: Math.min(ADDS_BODY_BYTES_MAX, config.bodyBytesMax) }, async (request, reply) => {
+    const { grant } = request;
+    const adds = parseAdds(bodyOf(request), config).map((add) => ({ id: grantedId(grant, add.context), add }));
+    if (grant.tenant !== '') shares.pay(grant.tenant, 'short', adds.length * PRICE_MS.add);
+    const client = (): string => clientOf(request);
+    const results = await Promise.all(adds.map(({ id, add }) => drafts.add(id, add.draft, add, client).catch(asResult)));
+    return sender.send(reply, 200, `${JSON.stringify({ results })}\n`);
   });
 
   const finishDraft = operation({
@@ -101,4 +122,9 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
     await drafts.remove(id, checkDraftId(draft, 'draft'));
     return sender.sendEmpty(reply, 204);
   });
+}
+
+function asResult(error: unknown): object {
+  if (error instanceof ApiError) return error.toBody();
+  throw error;
 }
