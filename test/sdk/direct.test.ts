@@ -1,7 +1,7 @@
 /** The client's transport: calls straight to Node's dispatcher, and the waits between attempts. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { createServer, type IncomingMessage } from 'node:http';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { after, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
@@ -11,7 +11,7 @@ import { createClient, type ClientOptions } from '../../sdk/src/index.ts';
 const JSON_TYPE = { 'content-type': 'application/json' };
 const LONG = '€'.repeat(100_000);
 const server = createServer(({ url, headers }, response) => {
-  if (url === '/v1/silent') return;
+  if (url === '/v1/silent' || url?.includes('/stream')) return;
   if (url === '/v1/moved') response.writeHead(308, { location: '/v1/echo' }).end();
   else if (url === '/v1/torn')
     response.writeHead(200, JSON_TYPE).write('1', () => response.destroy());
@@ -67,6 +67,26 @@ test('an abort closes the connection', async () => {
 test('half an answer and no answer are failures', async () => {
   await assert.rejects(get('/torn'), { code: 'unreachable' });
   await assert.rejects(get('/silent', { timeoutMs: 20 }), /no answer for 20 ms/);
+});
+
+test('a stream skips fetch, pauses its connection while unread, and closes it', async () => {
+  const chunks = createClient({ baseUrl }).context('c').draft('d').stream();
+  const first = chunks.next();
+  const [request, response] = (await once(server, 'request')) as [IncomingMessage, ServerResponse];
+  assert.equal(request.headers['sec-fetch-mode'], undefined);
+  response.writeHead(200, { 'content-type': 'text/event-stream' });
+  let sent = 0;
+  const send = () => response.write(`id: ${sent}\ndata: [${sent++}, "${LONG}"]\n\n`);
+  send();
+  await first;
+  // A reader without a bound would take each event within these turns.
+  for (let turn = 0; turn < 5000 && sent < 200; turn++) {
+    await setImmediate();
+    if (response.writableLength === 0) send();
+  }
+  assert.ok(sent < 200, 'the connection never paused');
+  for (let i = 1; i < sent; i++) assert.deepEqual((await chunks.next()).value, [i, LONG]);
+  await Promise.all([chunks.return(), once(request.socket, 'close')]);
 });
 
 test('a stream outlasts the retries of its client, except at its first connection', async () => {

@@ -178,7 +178,7 @@ export class Context {
 
   /** A draft: an answer that is stored while it is written. Without an id a new one; `latest` is the newest open one, to read. */
   draft(id: string = randomId(), options: DraftOptions = {}): Draft {
-    return new Draft(this.#transport, this.#append, `${this.#path}/drafts`, id, options);
+    return new Draft(this.#transport, this.#append, { context: String(this.id), drafts: `${this.#path}/drafts` }, id, options);
   }
 
   /** Every change, once and in order, also across restarts of the nodes. */

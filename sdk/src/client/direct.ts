@@ -4,9 +4,16 @@
  * `setGlobalDispatcher` still apply. A `fetch` that was passed or replaced is always called.
  */
 
-/** The part of `Response` that calls read. */
+/** The part of `Response` that calls and streams read. */
 export interface Answer extends Pick<Response, 'status' | 'url' | 'text'> {
   readonly headers: Pick<Headers, 'get'>;
+  readonly body: { getReader(): BodyReader } | null;
+}
+
+export interface BodyReader {
+  /** No value: the body has ended. */
+  read(): Promise<{ readonly value?: Uint8Array | undefined }>;
+  cancel(): Promise<void>;
 }
 
 export interface Request {
@@ -29,6 +36,14 @@ interface NodeGlobals {
   readonly [dispatcher: symbol]: Dispatcher | undefined;
 }
 
+interface Controller {
+  abort(reason: unknown): void;
+  pause(): void;
+  resume(): void;
+}
+
+/** Unread pieces of a stream at which its connection pauses. */
+const UNREAD_MAX = 16;
 const node = globalThis as unknown as NodeGlobals;
 
 /** Finds the current dispatcher of `fetch`. There is none before its first call, and in other runtimes. */
@@ -40,7 +55,7 @@ export function dispatcherOf(fetch: unknown): () => Dispatcher | undefined {
   return () => node[key];
 }
 
-/** Resolves once the answer is complete. Follows no redirects. */
+/** Resolves once the answer is complete, or a stream of events has begun. Follows no redirects. */
 export function dispatch(
   dispatcher: Dispatcher,
   url: URL,
@@ -60,66 +75,94 @@ export function dispatch(
 }
 
 /** Handler of one request, in the interfaces of undici before and since version 7. */
-class Exchange implements Answer {
+class Exchange implements Answer, BodyReader {
   status = 0;
   readonly url: string;
   readonly headers = {
     get: (name: string): string | null => this.#fields[name]?.toString() ?? null,
   };
-  readonly onError: (error: unknown) => void;
+  readonly body = { getReader: (): BodyReader => this };
   readonly #resolve: (answer: Answer) => void;
+  readonly #reject: (error: unknown) => void;
   readonly #chunks: Uint8Array[] = [];
   #fields: Record<string, unknown> = {};
   #abort: ((reason: unknown) => void) | null = null;
-  #isAborted = false;
+  /** Null unless the answer is a stream. */
+  #resume: (() => void) | null = null;
+  #wakeReader: (() => void) | null = null;
+  #end: { readonly error: unknown } | 'complete' | null = null;
 
   constructor(url: string, resolve: (answer: Answer) => void, reject: (error: unknown) => void) {
     this.url = url;
     this.#resolve = resolve;
-    this.onError = reject;
+    this.#reject = reject;
   }
 
   async text(): Promise<string> {
-    return String(this.#chunks.length === 1 ? this.#chunks[0] : node.Buffer.concat(this.#chunks));
+    return String(this.#take());
+  }
+
+  async read(): Promise<{ readonly value?: Uint8Array }> {
+    while (this.#chunks.length === 0) {
+      if (this.#end === 'complete') return {};
+      if (this.#end !== null) throw this.#end.error;
+      await new Promise<void>((wake) => (this.#wakeReader = wake));
+    }
+    const isPaused = this.#chunks.length >= UNREAD_MAX;
+    const value = this.#take();
+    if (isPaused) this.#resume?.();
+    return { value };
+  }
+
+  async cancel(): Promise<void> {
+    this.abort(undefined);
   }
 
   abort(reason: unknown): void {
-    this.#isAborted = true;
+    if (this.#end !== null) return;
     this.onError(reason);
     this.#abort?.(undefined);
   }
 
   onConnect(abort: (reason: unknown) => void): void {
     this.#abort = abort;
-    if (this.#isAborted) abort(undefined);
+    if (this.#end !== null) abort(undefined);
   }
 
-  onHeaders(status: number, raw: readonly unknown[]): boolean {
-    this.status = status;
+  onHeaders(status: number, raw: readonly unknown[], resume: () => void): boolean {
     for (let i = 0; i < raw.length; i += 2) this.#fields[String(raw[i]).toLowerCase()] = raw[i + 1];
+    this.#begin(status, resume);
     return true;
   }
 
   onData(chunk: Uint8Array): boolean {
-    this.#chunks.push(chunk);
-    return true;
+    this.#wakeReader?.();
+    return this.#chunks.push(chunk) < UNREAD_MAX || this.#resume === null;
   }
 
   onComplete(): void {
+    this.#end ??= 'complete';
     this.#resolve(this);
+    this.#wakeReader?.();
   }
 
-  onRequestStart(controller: { abort(reason: unknown): void }): void {
+  onError(error: unknown): void {
+    this.#end ??= { error };
+    this.#reject(error);
+    this.#wakeReader?.();
+  }
+
+  onRequestStart(controller: Controller): void {
     this.onConnect((reason) => controller.abort(reason));
   }
 
-  onResponseStart(_controller: unknown, status: number, fields: Record<string, unknown>): void {
-    this.status = status;
+  onResponseStart(controller: Controller, status: number, fields: Record<string, unknown>): void {
     this.#fields = fields;
+    this.#begin(status, () => controller.resume());
   }
 
-  onResponseData(_controller: unknown, chunk: Uint8Array): void {
-    this.onData(chunk);
+  onResponseData(controller: Controller, chunk: Uint8Array): void {
+    if (!this.onData(chunk)) controller.pause();
   }
 
   onResponseEnd(): void {
@@ -128,5 +171,18 @@ class Exchange implements Answer {
 
   onResponseError(_controller: unknown, error: unknown): void {
     this.onError(error);
+  }
+
+  #begin(status: number, resume: () => void): void {
+    this.status = status;
+    if (status !== 200 || !this.headers.get('content-type')?.startsWith('text/event-stream'))
+      return;
+    this.#resume = resume;
+    this.#resolve(this);
+  }
+
+  #take(): Uint8Array {
+    const chunks = this.#chunks.splice(0);
+    return chunks.length === 1 ? (chunks[0] as Uint8Array) : node.Buffer.concat(chunks);
   }
 }

@@ -1,4 +1,5 @@
 /** Drafts: answers that are stored while they are written, and read from any offset. */
+import { collectorOf, type Added, type Collector } from './collector.ts';
 import { FastpacaError, hasCode } from './errors.ts';
 import { Subscription, type Feed, type ServerEvent } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
@@ -21,28 +22,36 @@ export type Append = (path: string, messages: object, options: AppendOptions, mo
 export class Draft {
   readonly id: string;
   /**
-   * For adapters: may send other chunks in place of those that the draft has no room for.
+   * For adapters: may send other chunks, as JSON texts, in place of those that the draft has no room for.
    * @hidden
    */
-  deliver = <T>(chunks: readonly unknown[], send: (chunks: readonly unknown[]) => Promise<T>): Promise<T> => send(chunks);
+  deliver = <T>(chunks: readonly string[], send: (chunks: readonly string[]) => Promise<T>): Promise<T> => send(chunks);
   readonly #transport: Transport;
+  readonly #collector: Collector;
   readonly #append: Append;
+  readonly #context: string;
   /** Path of the context's drafts. */
   readonly #drafts: string;
   readonly #options: DraftOptions;
   readonly #stop = new AbortController();
   /** Offset of the next chunk; null until the draft is open. */
   #offset: number | null = null;
-  #waiting: unknown[] = [];
+  /** JSON texts. */
+  #waiting: string[] = [];
   #writing: Promise<void> | null = null;
+  /** A caller waits for the chunks, so they are not collected. */
+  #isUrgent = false;
+  #endCollecting: (() => void) | null = null;
   #failure: unknown = null;
   #isEnded = false;
   #isWatched = false;
 
-  constructor(transport: Transport, append: Append, drafts: string, id: string, options: DraftOptions) {
+  constructor(transport: Transport, append: Append, { context, drafts }: { readonly context: string; readonly drafts: string }, id: string, options: DraftOptions) {
     this.id = id;
     this.#transport = transport;
+    this.#collector = collectorOf(transport);
     this.#append = append;
+    this.#context = context;
     this.#drafts = drafts;
     this.#options = options;
   }
@@ -52,21 +61,20 @@ export class Draft {
     return this.#stop.signal;
   }
 
-  /** Opens the draft before its first chunk, so that readers find it while the model thinks. */
+  /** Opens the draft before its first chunk, so that readers find it while the model thinks. Later it waits until all chunks are stored. */
   async open(): Promise<this> {
     await this.#flush();
     return this;
   }
 
   /**
-   * Adds chunks, any JSON. They are sent in the background, those that come during a call together. A chunk that could not be
-   * stored fails the next `add`, and `finish` unless it was too large.
+   * Adds chunks, any JSON. They are sent in the background: the first at once, later ones collected for up to 100 ms. A chunk
+   * that could not be stored fails the next `add`, and `finish` unless it was too large.
    */
   async add(...chunks: readonly unknown[]): Promise<void> {
-    this.#waiting.push(...chunks);
-    const sent = this.#flush();
-    if (this.#waiting.length > CHUNKS_MAX) await sent;
-    else sent.catch(() => undefined);
+    this.#waiting.push(...chunks.map((chunk) => JSON.stringify(chunk) ?? 'null'));
+    this.#writing ??= this.#write();
+    if (this.#waiting.length > CHUNKS_MAX) await this.#flush();
     if (this.#failure !== null) throw this.#failure;
   }
 
@@ -99,6 +107,8 @@ export class Draft {
   /** Ends the draft without a message. */
   async delete({ signal }: CallOptions = {}): Promise<void> {
     this.#isEnded = true;
+    // Readers still get the collected chunks.
+    if (this.#waiting.length > 0) await this.#flush().catch(() => undefined);
     await this.#transport.send({ method: 'DELETE', path: this.#path, signal });
   }
 
@@ -109,7 +119,7 @@ export class Draft {
 
   /** Deletes a draft that was opened here and not finished. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#writing;
+    if (this.#writing !== null) await this.#flush().catch(() => undefined);
     if (this.#offset !== null && !this.#isEnded) await this.delete();
   }
 
@@ -119,8 +129,9 @@ export class Draft {
 
   /** Resolves when everything is stored. Throws the first failure. */
   async #flush(): Promise<void> {
-    this.#writing ??= this.#write();
-    await this.#writing;
+    this.#isUrgent = true;
+    this.#endCollecting?.();
+    await (this.#writing ??= this.#write());
     if (this.#failure !== null) throw this.#failure;
   }
 
@@ -132,8 +143,11 @@ export class Draft {
       this.#offset ??= (await this.#transport.send<{ offset: number }>({ method: 'POST', path: this.#drafts, body: { id: this.id, ...settings }, signal })).offset;
       if (!this.#isWatched) void this.#watch();
       while (this.#waiting.length > 0) {
-        const chunks = this.#waiting.splice(0, CHUNKS_MAX);
-        const answer: { readonly offset: number; readonly stop: boolean } = await this.deliver(chunks, (sent) => this.#transport.send({ method: 'POST', path: this.#path, body: { offset: this.#offset, chunks: sent }, signal }));
+        if (this.#offset > 0 && !this.#isUrgent) {
+          await new Promise<void>((resolve) => void this.#collector.turn().then((this.#endCollecting = resolve)));
+          this.#endCollecting = null;
+        }
+        const answer: Added = await this.deliver(this.#waiting.splice(0, CHUNKS_MAX), (chunks) => this.#send(chunks));
         this.#offset = answer.offset;
         if (answer.stop) this.#stop.abort();
       }
@@ -141,7 +155,16 @@ export class Draft {
       this.#failure = error;
     } finally {
       this.#writing = null;
+      this.#isUrgent = false;
     }
+  }
+
+  async #send(chunks: readonly string[]): Promise<Added> {
+    const { signal } = this.#options;
+    signal?.throwIfAborted();
+    const fields = `"offset":${this.#offset},"chunks":[${chunks.join()}]`;
+    const shared = await this.#collector.add(this.#drafts, `{"context":${JSON.stringify(this.#context)},"draft":${JSON.stringify(String(this.id))},${fields}}`);
+    return shared ?? this.#transport.send({ method: 'POST', path: this.#path, signal }, { json: `{${fields}}` });
   }
 
   /** While no chunks are written, asks for a stop and renews the draft. Never throws. */

@@ -1,4 +1,5 @@
-/** Streams that resume by themselves: server-sent events over fetch, from any node, for `for await`. */
+/** Streams that resume by themselves: server-sent events, from any node, for `for await`. */
+import type { BodyReader } from './direct.ts';
 import { backoff, pause, type Call, type Deadline, type Transport } from './transport.ts';
 
 /** A node sends a comment every 30 s. */
@@ -78,10 +79,13 @@ async function* follow<T>(transport: Transport, feed: Feed<T>, signal: AbortSign
     const { response, deadline } = await transport.open({ ...position, signal, ...(isFirst ? {} : { retries: Infinity }) });
     try {
       if (response.status === 204 || response.body === null) return;
-      for await (const event of events(response.body, deadline)) {
-        failures = 0;
-        yield* feed.take(event);
-        if (feed.isOver) return;
+      // Not every browser can iterate over a stream.
+      for await (const arrived of events(response.body.getReader(), deadline)) {
+        for (const event of arrived) {
+          failures = 0;
+          for (const item of feed.take(event)) yield item;
+          if (feed.isOver) return;
+        }
       }
     } catch (error) {
       // The connection broke: the next one continues after the last event.
@@ -95,10 +99,8 @@ async function* follow<T>(transport: Transport, feed: Feed<T>, signal: AbortSign
 
 class ConnectionLost extends Error {}
 
-/** Parses server-sent events (WHATWG HTML §9.2), with line feeds as the only line ends. Throws ConnectionLost. */
-async function* events(body: ReadableStream<Uint8Array>, deadline: Deadline): AsyncGenerator<ServerEvent, void> {
-  // Not every browser can iterate over a stream.
-  const reader = body.getReader();
+/** Parses server-sent events (WHATWG HTML §9.2), with line feeds as the only line ends. Yields those of one read together. Throws ConnectionLost. */
+async function* events(reader: BodyReader, deadline: Deadline): AsyncGenerator<ServerEvent[], void> {
   const decoder = new TextDecoder();
   let rest = '';
   let id: string | null = null;
@@ -106,23 +108,25 @@ async function* events(body: ReadableStream<Uint8Array>, deadline: Deadline): As
   try {
     for (;;) {
       deadline.renew(SILENCE_MS);
-      const { done, value } = await reader.read().catch((cause: unknown) => {
+      const { value } = await reader.read().catch((cause: unknown) => {
         throw new ConnectionLost('the connection broke', { cause });
       });
       deadline.stop();
-      if (done) return;
+      if (value === undefined) return;
       const lines = decoder.decode(value, { stream: true }).split('\n');
       lines[0] = rest + lines[0];
       rest = lines.pop() ?? '';
+      const arrived: ServerEvent[] = [];
       for (const line of lines) {
         if (line.startsWith('data: ')) data.push(line.slice(6));
         else if (line.startsWith('id: ')) id = line.slice(4);
         else if (line === '' && data.length > 0) {
-          yield { id, data: data.join('\n') };
+          arrived.push({ id, data: data.join('\n') });
           data = [];
           id = null;
         }
       }
+      yield arrived;
     }
   } finally {
     reader.cancel().catch(() => undefined);

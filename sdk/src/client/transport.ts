@@ -50,17 +50,21 @@ const TRANSIENT = [...NODE_FAILED, 429];
 /** Codes of Node.js and Bun for a connection that was never made. */
 const NOT_CONNECTED = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'UND_ERR_CONNECT_TIMEOUT', 'ConnectionRefused'];
 
-/** One way to make an attempt, and to read its successful answer. */
-interface Way<A, T> {
-  request(url: string, request: Request, deadline: Deadline): Promise<A>;
-  read(answer: A, deadline: Deadline): Promise<T>;
+/** Options of the client's own calls. */
+interface Sending {
+  /** In place of `body`. */
+  readonly json?: string;
+  /** One attempt, at the address with this index. */
+  readonly only?: { readonly node: number; readonly timeoutMs: number };
 }
 
 export class Transport {
   readonly urls: readonly string[];
+  /** Whether one call may carry the work of several callers. A function, as key or as `fetch`, may depend on its caller. */
+  readonly canShareCalls: boolean;
   readonly #key: () => string | Promise<string>;
   readonly #headers: Readonly<Record<string, string>>;
-  readonly #fetch: Way<Response, unknown>['request'];
+  readonly #fetch: (url: string, request: Request, deadline: Deadline) => Promise<Answer>;
   #dispatcher: ReturnType<typeof dispatcherOf>;
   readonly #timeoutMs: number;
   readonly #retries: number;
@@ -78,6 +82,7 @@ export class Transport {
     // Browsers refuse a fetch that is called as a method.
     this.#fetch = (url, request, { signal }) => fetch(url, { ...request, signal });
     this.#dispatcher = dispatcherOf(fetch);
+    this.canShareCalls = typeof apiKey !== 'function' && fetch === globalThis.fetch && isLastingProcess();
     this.#timeoutMs = timeoutMs;
     this.#retries = retries;
     this.#routes = routes ?? new Routes(this.urls.length);
@@ -90,47 +95,50 @@ export class Transport {
   }
 
   /** The parsed answer; null without a body. Throws FastpacaError, or the reason of the signal. */
-  async send<T>(call: Call): Promise<T> {
-    const text = await this.#repeat(call, this.urls.length > 1 ? groupIn(call.path) : null, this.#whole);
+  async send<T>(call: Call, sending?: Sending): Promise<T> {
+    const text = await this.#repeat(call, readWhole, sending);
     return (text === '' ? null : JSON.parse(text, call.reviver)) as T;
   }
 
-  readonly #whole: Way<Answer, string> = {
-    request: async (url, request, deadline) => {
-      const dispatcher = this.#dispatcher();
-      if (dispatcher !== undefined) {
-        const answer = await dispatch(dispatcher, new URL(url), request, deadline);
-        if (!REDIRECTS.includes(answer.status)) return answer;
-        this.#dispatcher = () => undefined;
-      }
-      return this.#fetch(url, request, deadline);
-    },
-    read: async (answer, deadline) => {
-      const body = await answer.text();
-      deadline.end();
-      return body;
-    },
-  };
-
-  /** The answer with its unread body. `deadline` goes on: the reader renews it, and ends it. */
-  async open(call: Call): Promise<{ readonly response: Response; readonly deadline: Deadline }> {
-    return this.#repeat({ ...call, headers: { accept: 'text/event-stream' } }, null, { request: this.#fetch, read: async (response, deadline) => ({ response, deadline }) });
+  /** Index of the address that a call at this path would try first. */
+  nodeOf(path: string): number {
+    return this.#routes.first(this.#groupIn(path), false);
   }
 
-  /** `group`: begins with its leader. Streams have none, as any replica serves them. */
-  async #repeat<A extends Answer, T>(call: Call, group: number | null, { request, read }: Way<A, T>): Promise<T> {
+  #groupIn(path: string): number | null {
+    return this.urls.length > 1 ? groupIn(path) : null;
+  }
+
+  async #request(url: string, request: Request, deadline: Deadline): Promise<Answer> {
+    const dispatcher = this.#dispatcher();
+    if (dispatcher !== undefined) {
+      const answer = await dispatch(dispatcher, new URL(url), request, deadline);
+      if (!REDIRECTS.includes(answer.status)) return answer;
+      this.#dispatcher = () => undefined;
+    }
+    return this.#fetch(url, request, deadline);
+  }
+
+  /** The answer with its unread body. `deadline` goes on: the reader renews it, and ends it. */
+  async open(call: Call): Promise<{ readonly response: Answer; readonly deadline: Deadline }> {
+    return this.#repeat({ ...call, headers: { accept: 'text/event-stream' } }, async (response, deadline) => ({ response, deadline }));
+  }
+
+  /** Begins with the leader of the call's context. `read` takes a successful answer. */
+  async #repeat<T>(call: Call, read: (answer: Answer, deadline: Deadline) => Promise<T>, { json, only }: Sending = {}): Promise<T> {
+    const group = this.#groupIn(call.path);
     const { signal, repeat = 'always', retries = this.#retries } = call;
     const { urls } = this;
     // fetch resolves such segments, so the call would reach another context.
     if (/\/\.\.?(\/|$)/.test(call.path)) throw new FastpacaError(`An id in ${call.path} is "." or "..", which a URL cannot hold. Use another id.`, { code: 'invalid_request', status: 400 });
     // The caller may change its objects meanwhile, and a repeated call must be the same.
-    const body = call.body === undefined ? null : JSON.stringify(withBase64(call.body));
+    const body = json ?? (call.body === undefined ? null : JSON.stringify(withBase64(call.body)));
     /** When each node may be asked again. */
     const readyAt = new Map<string, number>();
     let isUnknown = false;
     let renewedAt = -1;
     let key = '';
-    for (let attempt = 0, first = this.#routes.first(group, repeat === 'always'); ; attempt++) {
+    for (let attempt = 0, first = only?.node ?? this.#routes.first(group, repeat === 'always'); ; attempt++) {
       const index = (first + attempt) % urls.length;
       const url = urls[index] ?? '';
       if (attempt > 0) await pause((readyAt.get(url) ?? 0) - performance.now(), signal);
@@ -138,10 +146,10 @@ export class Transport {
       if (attempt !== renewedAt) key = await this.#key();
       if (key !== '') headers['authorization'] = `Bearer ${key}`;
       if (body !== null) headers['content-type'] = 'application/json';
-      const deadline = new Deadline(this.#timeoutMs, signal);
+      const deadline = new Deadline(Math.min(this.#timeoutMs, only?.timeoutMs ?? Infinity), signal);
       let waitMs = 0;
       try {
-        const response = await request(urlOf(url, call), { method: call.method ?? 'GET', headers, body }, deadline);
+        const response = await this.#request(urlOf(url, call), { method: call.method ?? 'GET', headers, body }, deadline);
         if (!TRANSIENT.includes(response.status)) this.#routes.answered(index, group, response.headers);
         if (response.status >= 200 && response.status < 300 && (response.status === 204 || ANSWERS.test(response.headers.get('content-type') ?? ''))) return await read(response, deadline);
         waitMs = 1000 * (Number(response.headers.get('retry-after')) || 0);
@@ -163,13 +171,19 @@ export class Transport {
         // Only a purge makes room for contexts. A short wait means that the node is still counting.
         const isFull = failure.details['limit'] === 'contexts' && (waitMs > 1000 || attempt > 1);
         const isTransient = TRANSIENT.includes(failure.status) && !isFull;
-        const isFinal = !isTransient || attempt + 1 >= urls.length * (retries + 1) || waitMs > RETRY_AFTER_MS_MAX || (repeat === 'never' && isUnknown);
+        const isFinal = !isTransient || only !== undefined || attempt + 1 >= urls.length * (retries + 1) || waitMs > RETRY_AFTER_MS_MAX || (repeat === 'never' && isUnknown);
         // The last answer counts only if it is one, and if it is about all attempts.
         if (isFinal) throw isUnknown && (isTransient || repeat !== 'always') ? withUnknownOutcome(failure) : failure;
         readyAt.set(url, performance.now() + waitMs + backoff(Math.floor(attempt / urls.length)));
       }
     }
   }
+}
+
+async function readWhole(answer: Answer, deadline: Deadline): Promise<string> {
+  const body = await answer.text();
+  deadline.end();
+  return body;
 }
 
 /** Aborts a request when its caller does, or when time is up. */
@@ -253,6 +267,12 @@ function unreachable(url: string, error: unknown, isWrite: boolean): FastpacaErr
 function withUnknownOutcome(error: FastpacaError): FastpacaError {
   const { message, code, status, requestId, details, cause, outcome } = error;
   return outcome === 'unknown' ? error : new FastpacaError(`${message} An earlier attempt may have been applied.`, { code, status, requestId, details, outcome: 'unknown', cause });
+}
+
+/** Edge runtimes end the timers and calls of a request with it, so no other request may wait for them. */
+function isLastingProcess(): boolean {
+  const { process, navigator } = globalThis as { readonly process?: { readonly versions?: { readonly node?: string } }; readonly navigator?: { readonly userAgent?: string } };
+  return process?.versions?.node !== undefined && navigator?.userAgent !== 'Cloudflare-Workers';
 }
 
 function environment(name: string): string | undefined {

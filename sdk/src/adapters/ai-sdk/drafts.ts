@@ -8,7 +8,7 @@ import { contextPath, type Context } from '../../client/context.ts';
 import type { Draft } from '../../client/draft.ts';
 import { FastpacaError, hasCode } from '../../client/errors.ts';
 import { ifExists } from '../history.ts';
-import { charsOf, isTooLarge, REQUEST_CHARS_MAX, withNote } from '../oversize.ts';
+import { isTooLarge, REQUEST_CHARS_MAX, withNote } from '../oversize.ts';
 import { pause } from '../../client/transport.ts';
 import { indexOf, readLog } from './log.ts';
 import { NO_WINDOW } from './messages.ts';
@@ -49,7 +49,8 @@ export function unfinished(reason: 'stopped' | 'failed' | 'interrupted'): UIMess
 export function withShortChunks(draft: Draft): Draft {
   draft.deliver = async (chunks, send) => {
     try {
-      if (charsOf(chunks) <= REQUEST_CHARS_MAX) return await send(chunks);
+      const chars = chunks.reduce((sum, { length }) => sum + length, 0);
+      if (chars <= REQUEST_CHARS_MAX) return await send(chunks);
     } catch (error) {
       if (!isTooLarge(error)) throw error;
     }
@@ -58,10 +59,10 @@ export function withShortChunks(draft: Draft): Draft {
   return draft;
 }
 
-function shortChunk(chunk: unknown): unknown {
-  if (charsOf(chunk) <= CHUNK_CHARS_MAX) return chunk;
-  const { type, ...fields } = chunk as UIMessageChunk;
-  return type.endsWith('file') ? HEARTBEAT : { type, ...withNote(fields) };
+function shortChunk(chunk: string): string {
+  if (chunk.length <= CHUNK_CHARS_MAX) return chunk;
+  const { type, ...fields } = JSON.parse(chunk) as UIMessageChunk;
+  return JSON.stringify(type.endsWith('file') ? HEARTBEAT : { type, ...withNote(fields) });
 }
 
 export class AnswerDrafts {
