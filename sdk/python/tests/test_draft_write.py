@@ -311,3 +311,100 @@ class TasksTest(Watched):
         await draft.delete()
         await self.client.aclose()
         self.assertEqual(await self.chat._get("/drafts", {}), {"drafts": []})
+
+
+class SharedCallsTest(Watched):
+    async def write_together(self, drafts, chunks) -> list[Any]:
+        """The calls that store one chunk of each draft."""
+        self.adds.clear()
+        for draft, chunk in zip(drafts, chunks, strict=True):
+            await draft.write(chunk)
+        await until(lambda: not any(draft._outbox.batches for draft in drafts))
+        return self.sent()
+
+    async def test_drafts_share_a_call_unless_a_batch_is_large(self) -> None:
+        drafts, large = [await self.begun() for _ in range(3)], "x" * 17_000
+        await self.chat.draft(drafts[1].id).stop()
+        self.assertCountEqual(await self.write_together(drafts, ["a", "b", large]), [[["a"], ["b"]], [large]])
+        self.assertEqual([draft.stopped for draft in drafts], [False, True, False])
+        self.assertEqual([self.stored(draft) for draft in drafts], [["first", each] for each in ("a", "b", large)])
+
+    async def test_a_call_has_at_most_256_adds_and_1_mib(self) -> None:
+        chats = [self.client.context(new_id()) for _ in range(257)]
+        await asyncio.gather(*(chat.update() for chat in chats))
+        drafts = await asyncio.gather(*map(self.begun, chats))
+        self.assertCountEqual(map(len, await self.write_together(drafts, range(257))), [256, 1])
+        await self.write_together(drafts[:80], ["x" * 15_000] * 80)
+        self.assertEqual([(add.path, len(add.request.content) <= 1 << 20) for add in self.adds], [(SHARED, True)] * 2)
+
+    async def test_a_refused_add_gets_its_error_by_its_own_route(self) -> None:
+        kept, ended = await self.begun(), await self.begun()
+        await self.chat.draft(ended.id).delete()
+        self.assertEqual(await self.write_together([kept, ended], "ab"), [[["a"], ["b"]], ["b"]])
+        with self.assertRaises(FastpacaError) as raised:
+            await ended.write("c")
+        self.assertEqual((raised.exception.code, raised.exception.status), ("draft_ended", 409))
+        self.assertEqual(self.stored(kept), ["first", "a"])
+
+    async def test_a_shared_call_is_tried_once_and_a_lost_answer_repeats_nothing(self) -> None:
+        drafts = [await self.begun(), await self.begun()]
+
+        def lose(add):
+            if add.path == SHARED:
+                with httpx.Client(trust_env=False) as http:
+                    self.answer = lambda add: None
+                    http.post(add.request.url, headers=add.request.headers, content=add.request.content).json()[
+                        "results"
+                    ]
+                raise httpx.ReadTimeout("lost")
+
+        self.answer = lose
+        await self.write_together(drafts, "ab")
+        self.assertEqual(self.adds[0].request.extensions["timeout"]["read"], 2)
+        self.answer = lambda add: refusal(503, "unavailable") if add.path == SHARED else None
+        self.assertCountEqual(await self.write_together(drafts, "cd"), [[["c"], ["d"]], ["c"], ["d"]])
+        self.assertEqual([self.stored(draft) for draft in drafts], [["first", "a", "c"], ["first", "b", "d"]])
+
+    async def test_an_older_node_is_not_asked_again_for_a_minute(self) -> None:
+        drafts = [await self.begun(), await self.begun()]
+        self.answer = lambda add: refusal(404, "not_found") if add.path == SHARED else None
+        self.assertCountEqual(await self.write_together(drafts, "ab"), [[["a"], ["b"]], ["a"], ["b"]])
+        self.assertCountEqual(await self.write_together(drafts, "cd"), [["c"], ["d"]])
+        later = _sender.time.monotonic() + 60
+        with mock.patch.object(_sender, "time", mock.Mock(monotonic=lambda: later)):
+            self.assertIn([["e"], ["f"]], await self.write_together(drafts, "ef"))
+
+    async def test_only_equal_keys_tenants_and_leaders_share(self) -> None:
+        key = contextvars.ContextVar("key", default=run.KEY)
+        client = AsyncClient([run.server.url, f"http://localhost:{run.server.port}"], key.get)
+        writers = {}
+        for name in ("plain", "tenant", "key", "leader"):
+            for twin in "12":
+                # The second leader's context is in a group of its own.
+                context_id = "leader" if name == "leader" else "writers"
+                chat = (client.for_tenant("acme") if name == "tenant" else client).context(context_id)
+                await chat.update()
+                writers[name + twin] = await self.begun(chat)
+        token = (await client.create_token("writers", rights=["write"]))["token"]
+        nodes = client._transport._nodes
+        leader = writers["leader1"]._address[0]
+        self.enterContext(mock.patch.object(nodes, "first", lambda group, may_probe: int(group == leader)))
+        self.answer = lambda add: httpx.Response(200, json={"results": [{"offset": 2, "stop": False}] * 2})
+        self.adds.clear()
+        for name, draft in writers.items():
+            key.set(token if name.startswith("key") else run.KEY)
+            await draft.write(name)
+        await until(lambda: len(self.adds) >= 4)
+        found = [
+            (chunks, headers["authorization"][7:], headers.get("fastpaca-tenant"), add.request.url.host)
+            for add, chunks in zip(self.adds, self.sent(), strict=True)
+            for headers in [add.request.headers]
+        ]
+        expected = [
+            ([["plain1"], ["plain2"]], run.KEY, None, "127.0.0.1"),
+            ([["tenant1"], ["tenant2"]], run.KEY, "acme", "127.0.0.1"),
+            ([["key1"], ["key2"]], token, None, "127.0.0.1"),
+            ([["leader1"], ["leader2"]], run.KEY, None, "localhost"),
+        ]
+        self.assertCountEqual(found, expected)
+        await client.aclose()
