@@ -24,6 +24,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'memory',
       'recovery',
       'rolling',
+      'scale',
       'stall',
       'streams',
       'tenants',

@@ -1,7 +1,7 @@
 /** `npm run bench` from end to end, at a small size: every figure is present and every request succeeds. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -89,4 +89,11 @@ test('unknown options are refused with the usage text', async () => {
 test('a name runs its benchmark, and an unknown one lists the names', async () => {
   await assert.rejects(run(process.execPath, [MAIN, 'bench', 'cost', '--bugdet', '1']), { stderr: /--bugdet[^]*npm run bench -- cost/ });
   await assert.rejects(run(process.execPath, [MAIN, 'bench', 'cots']), { code: 2, stderr: /Unknown name: cots[^]* cost, / });
+});
+
+test('scale fills a folder, measures a copy of it, and keeps only the folder', async () => {
+  const dir = join(directory, 'scale');
+  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'scale', '--dir', dir, '--contexts', '20', '--turns', '10', '--runs', '1']);
+  assert.match(stdout, /^\| this \| 20( \| [\d.]+){5} \|$/m);
+  assert.deepEqual(await readdir(dir), ['20']);
 });
