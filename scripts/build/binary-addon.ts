@@ -63,7 +63,7 @@ function open(path: string): unknown {
   const addon = Object.assign(new Module(NAME), { filename: path });
   process.dlopen(addon, path);
   setEnvironmentData(NAME, path);
-  // src/storage/native-memory.ts looks for it there.
+  // src/storage/native-tuning.ts looks for it there.
   createRequire(import.meta.url).cache[NAME] = addon;
   return addon.exports;
 }

@@ -1,6 +1,6 @@
 /**
  * Filter over the row keys of one context in one table. It saves negative lookups: nearly every
- * idempotency key and call id is new, and LevelDB compacts a file after a few hundred misses in it.
+ * idempotency key and call id is new, and a miss searches every level of LevelDB.
  *
  * Invariant: a complete filter has the hash of every stored key. Writes are added from its
  * creation on, and a scan adds the older keys. Deleted keys stay, which costs only a lookup.
