@@ -9,7 +9,7 @@ import { isFiltered, KeyFilter } from './key-filter.ts';
 /** A slot holds the lengths of id, header and settings, a byte each, then the three. Longer ones are not cached. */
 const SLOT_BYTES = 128;
 const LENGTHS_BYTES = 3;
-const SET_BYTES = 8 * SLOT_BYTES;
+const SET_SLOTS = 8;
 const NO_SLOTS = Buffer.alloc(0);
 
 export interface PackedContext {
@@ -25,11 +25,14 @@ export class PackedContexts {
   private readonly sets: number;
   /** Empty until the first context comes. */
   private slots = NO_SLOTS;
+  /** Start of each slot of each set; 0: it has none yet. Slots are given out in order, so only the used ones take memory. */
+  private starts = new Uint32Array(0);
+  private lastStart = 0;
   private nextReplaced = 0;
 
   /** `bytesMax`: one set at least. */
   constructor(bytesMax: number) {
-    this.sets = Math.max(1, Math.floor(bytesMax / SET_BYTES));
+    this.sets = Math.max(1, Math.floor(bytesMax / (SET_SLOTS * SLOT_BYTES)));
   }
 
   get(context: string): PackedContext | null {
@@ -50,7 +53,11 @@ export class PackedContexts {
     if (old >= 0) this.slots[old] = 0;
     const rows = packed === null ? [] : [id, encodeHeader(packed.header), encodeConfig(packed.config)];
     if (rows.length === 0 || rows.reduce((sum, { length }) => sum + length, LENGTHS_BYTES) > SLOT_BYTES) return;
-    if (this.slots === NO_SLOTS) this.slots = Buffer.from(new ArrayBuffer(this.sets * SET_BYTES));
+    if (this.slots === NO_SLOTS) {
+      this.starts = new Uint32Array(this.sets * SET_SLOTS);
+      this.slots = Buffer.from(new ArrayBuffer((this.starts.length + 1) * SLOT_BYTES));
+      this.lastStart = 0;
+    }
     let slot = this.freeSlot(this.setOf(id));
     this.slots.set(rows.map(({ length }) => length), slot);
     slot += LENGTHS_BYTES;
@@ -65,32 +72,37 @@ export class PackedContexts {
   }
 
   private freeSlot(set: number): number {
-    for (let at = set; at < set + SET_BYTES; at += SLOT_BYTES) if (this.slots[at] === 0) return at;
-    this.nextReplaced = (this.nextReplaced + SLOT_BYTES) % SET_BYTES;
-    return set + this.nextReplaced;
+    for (let i = set; i < set + SET_SLOTS; i++) {
+      const at = (this.starts[i] ||= this.lastStart += SLOT_BYTES);
+      if (this.slots[at] === 0) return at;
+    }
+    this.nextReplaced = (this.nextReplaced + 1) % SET_SLOTS;
+    return this.starts[set + this.nextReplaced] ?? 0;
   }
 
   /** Start of the slot of an id; -1: it has none. */
   private find(id: Buffer): number {
     if (this.slots === NO_SLOTS) return -1;
     const set = this.setOf(id);
-    for (let at = set; at < set + SET_BYTES; at += SLOT_BYTES) {
+    for (let i = set; i < set + SET_SLOTS; i++) {
+      const at = this.starts[i] ?? 0;
+      if (at === 0) break;
       const start = at + LENGTHS_BYTES;
       if (this.slots[at] === id.length && this.slots.compare(id, 0, id.length, start, start + id.length) === 0) return at;
     }
     return -1;
   }
 
-  /** Start of the set of an id, by FNV-1a. */
+  /** Index in `starts` of the set of an id, by FNV-1a. */
   private setOf(id: Uint8Array): number {
     let hash = 0x811c9dc5;
     for (const byte of id) hash = Math.imul(hash ^ byte, 0x01000193);
-    return (((hash ^ (hash >>> 15)) >>> 0) % this.sets) * SET_BYTES;
+    return (((hash ^ (hash >>> 15)) >>> 0) % this.sets) * SET_SLOTS;
   }
 }
 
 const CACHE_BYTES_MAX = 96 * 1024 * 1024;
-/** A million contexts with ids of up to 40 characters. */
+/** A million contexts. */
 const PACKED_BYTES_MAX = 128 * 1024 * 1024;
 /** An entry with its decoded header and settings, lists and texts aside. */
 const ENTRY_BYTES = 1536;

@@ -6,7 +6,7 @@ import fc from 'fast-check';
 import { EntryType } from '../../raft/types.ts';
 import { groupOf } from '../../src/base/constants.ts';
 import { COMMAND_FORMAT, encodeCommand, setStamp, type Command, type RowKey, type Table, type Write } from '../../src/contexts/index.ts';
-import { ContextCache } from '../../src/replication/context-cache.ts';
+import { ContextCache, PackedContexts } from '../../src/replication/context-cache.ts';
 import { Machine } from '../../src/replication/machine.ts';
 import { MemoryRows, append, call, compact, message, policy, put, result, text, user } from '../support/contexts-fixture.ts';
 
@@ -132,6 +132,19 @@ it('looks up no new call id or idempotency key, also after an eviction', async (
   machine.cache.clear();
   await readsOf(5);
   assert.equal(await readsOf(20), 0);
+});
+
+it('takes memory for the evicted contexts that it has, not for all that would fit', () => {
+  const rows = new MemoryRows();
+  rows.run(put());
+  const context = { header: rows.header('c') ?? assert.fail(), config: rows.config('c') ?? assert.fail() };
+  const packed = new PackedContexts(1024 * 1024 * 1024);
+  const before = process.memoryUsage.rss();
+  // A page for each of them would be 190 MiB.
+  for (let i = 0; i < 50_000; i++) packed.set(`c${i}`, context);
+  const grown = process.memoryUsage.rss() - before;
+  assert.ok(grown < 120 * 1024 * 1024, `${grown} bytes`);
+  for (let i = 0; i < 50_000; i += 1000) assert.deepEqual(packed.get(`c${i}`)?.header, context.header);
 });
 
 it('keeps header and settings of evicted contexts', () => {
