@@ -14,7 +14,7 @@ import { inTurns } from '../base/in-turns.ts';
 const KEPT = 100;
 const KEPT_MIN = 80;
 /** Headers of one read of one group, and groups read at a time. */
-const READ_ROWS = 500;
+const READ_ROWS = 1000;
 const GROUPS_AT_ONCE = 4;
 /** Tenants and prefixes with lists, the most recent ones. Others read their headers again. */
 const PREFIXES_MAX = 32;
@@ -145,7 +145,7 @@ export class RecentContexts {
       for (const { context, header } of rows) {
         const listed = decoded(decodeListedHeader(header));
         // A context that changed during the read has a newer header.
-        if (hasStatus(listed, null) && !newest.headers.has(context)) newest.set(context, listed);
+        if (listed.updatedAt > newest.floor && hasStatus(listed, null) && !newest.headers.has(context)) newest.set(context, listed);
       }
       after = rows.at(-1)?.context;
       if (rows.length < READ_ROWS) return;

@@ -35,12 +35,12 @@ export class DamageError extends Error {
 }
 
 /** CRC-32 of `bytes`, continuing from `seed`, the checksum of the bytes before them. */
-export function checksum(bytes: Uint8Array, seed = 0): number {
+export function checksum(bytes: Uint8Array | string, seed = 0): number {
   return crc32(bytes, seed);
 }
 
 /** True if `value` ends in the checksum of `key` and the rest of `value`. */
-export function isIntact(key: Uint8Array, value: Uint8Array, seed = 0): boolean {
+export function isIntact(key: Uint8Array | string, value: Uint8Array, seed = 0): boolean {
   const end = value.length - CHECKSUM_BYTES;
   if (end < 0) return false;
   return checksum(value.subarray(0, end), checksum(key, seed)) === readU32(value, end);

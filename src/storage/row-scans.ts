@@ -1,7 +1,8 @@
 /** Range reads of state rows: a consistent view of LevelDB merged with the write buffer. */
+import { firstWhere } from '../base/binary-search.ts';
 import type { RowKey, Table } from '../contexts/index.ts';
 import type { Database } from './database.ts';
-import { afterContext, DamageError, hasNumericKeys, isRowIntact, readContext, readU64, stateKey, stripChecksum, tableRange } from './disk-format.ts';
+import { afterContext, DamageError, hasNumericKeys, isIntact, isRowIntact, readContext, readU64, stateKey, stripChecksum, tableRange } from './disk-format.ts';
 import type { GroupStore } from './group-store.ts';
 
 export interface StateRow {
@@ -37,11 +38,22 @@ interface Range {
   readonly descending?: boolean;
 }
 
-type Pair = [key: Uint8Array, value: Uint8Array];
+type Pair<K = Uint8Array> = [key: K, value: Uint8Array];
 type OnDamage = (reason: string) => void;
+type ReadOptions = Pick<Range, 'gte' | 'lt' | 'limit'> & { readonly reverse: boolean };
+
+/** Reader of LevelDB's rows, with keys of type K. */
+interface StoredRows<K> {
+  readonly read: (options: ReadOptions) => Promise<Pair<K>[]>;
+  readonly keyOf: (stateKey: Uint8Array) => K;
+  /** Bytes that sort as the stored keys do. */
+  readonly bytesOf: (key: K) => Uint8Array;
+}
 
 const READ_AHEAD_BYTES = 1024 * 1024;
 const NO_VALUE = new Uint8Array(0);
+/** Keys come as strings, which cost far less than buffers. Bounds go as bytes. */
+const TEXT_KEYS = { name: 'text-keys', format: 'utf8', encode: (bound: unknown) => bound as string, decode: (key: string) => key } as const;
 
 export async function scanRows(db: Database, group: GroupStore, range: { table: Table; context: string; gte?: number; lt?: number; limit: number }, onDamage: OnDamage): Promise<StateRow[]> {
   const { table, context, limit } = range;
@@ -52,9 +64,16 @@ export async function scanRows(db: Database, group: GroupStore, range: { table: 
 
 export async function scanContexts(db: Database, group: GroupStore, range: IdRange, onDamage: OnDamage): Promise<ContextRow[]> {
   const table = 'header';
-  const bounds = idBounds(tableRange(group.id, group.record.slot, table).gte, range);
-  const pairs = await scan(db, group, { table, context: null, ...bounds }, onDamage);
-  return pairs.map(([key, value]) => ({ context: readContext(key), header: value }));
+  const start = tableRange(group.id, group.record.slot, table).gte;
+  const bounds = { table, context: null, ...idBounds(start, range) } as const;
+  // Group and slot are no text, but decode alike in all keys. The table and the id after them are UTF-8.
+  const idAt = start.toString().length;
+  const read = async (options: ReadOptions): Promise<Pair<string>[]> => {
+    const rows = (await db.iterator<unknown, Uint8Array>({ ...options, keyEncoding: TEXT_KEYS, highWaterMarkBytes: READ_AHEAD_BYTES }).all()) as Pair<string>[];
+    return rows.map(([key, value]) => [key.slice(idAt, -1), isIntact(key.slice(idAt - 1), value, group.seed) ? stripChecksum(value) : damaged(group, JSON.stringify(key.slice(idAt)), onDamage)]);
+  };
+  const pairs = await merged(group, bounds, { read, keyOf: readContext, bytesOf: (id) => Buffer.from(id) });
+  return pairs.map(([context, header]) => ({ context, header }));
 }
 
 /** Contexts that have a metadata term with a row for each of them. */
@@ -98,7 +117,17 @@ export async function scanKeys(db: Database, group: GroupStore, range: { table: 
 }
 
 /** Rows in key order. `onDamage` null: keys only. Throws DamageError after calling `onDamage`. */
-async function scan(db: Database, group: GroupStore, { table, context, gte, lt, limit, descending = false }: Range, onDamage: OnDamage | null): Promise<Pair[]> {
+function scan(db: Database, group: GroupStore, range: Range, onDamage: OnDamage | null): Promise<Pair[]> {
+  const read = async (options: ReadOptions): Promise<Pair[]> => {
+    if (onDamage === null) return (await db.keys(options).all()).map((key) => [key, NO_VALUE]);
+    const rows = await db.iterator({ ...options, highWaterMarkBytes: READ_AHEAD_BYTES }).all();
+    return rows.map(([key, value]) => [key, isRowIntact(key, value, group.seed) ? stripChecksum(value) : damaged(group, Buffer.from(key).toString('hex'), onDamage)]);
+  };
+  return merged(group, range, { read, keyOf: (key) => key, bytesOf: (key) => key });
+}
+
+/** Stored rows of a range with the unwritten ones in their places. */
+async function merged<K>(group: GroupStore, { table, context, gte, lt, limit, descending = false }: Range, { read, keyOf, bytesOf }: StoredRows<K>): Promise<Pair<K>[]> {
   if (Buffer.compare(gte, lt) >= 0) return [];
   const compare = (a: Uint8Array, b: Uint8Array): number => (descending ? Buffer.compare(b, a) : Buffer.compare(a, b));
   // Both views are taken in this turn: a write that completes meanwhile can neither hide nor repeat a row.
@@ -109,32 +138,24 @@ async function scan(db: Database, group: GroupStore, { table, context, gte, lt, 
     .sort((a, b) => compare(a.key, b.key));
   // Each unwritten deletion may hide a stored row.
   const options = { gte, lt, reverse: descending, limit: limit + unwritten.filter(({ value }) => value === null).length };
-  const stored: Pair[] = onDamage === null ? (await db.keys(options).all()).map((key) => [key, NO_VALUE]) : await db.iterator({ ...options, highWaterMarkBytes: READ_AHEAD_BYTES }).all();
-  const merged: Pair[] = [];
-  let position = 0;
-  const takeUnwritten = (before: Uint8Array | null): void => {
-    for (let row = unwritten[position]; row !== undefined && (before === null || compare(row.key, before) < 0); row = unwritten[++position]) {
-      if (row.value !== null) merged.push([row.key, row.value]);
-    }
-  };
-  for (const [key, value] of stored) {
-    takeUnwritten(key);
-    const fresh = unwritten[position];
-    if (fresh !== undefined && Buffer.compare(fresh.key, key) === 0) {
-      position++;
-      if (fresh.value !== null) merged.push([key, fresh.value]);
-      continue;
-    }
-    merged.push([key, onDamage === null ? value : checkedValue(group, key, value, onDamage)]);
+  const stored = await read(options);
+  const parts: Pair<K>[][] = [];
+  let next = 0;
+  for (const { key, value } of unwritten) {
+    const own = keyOf(key);
+    const bytes = bytesOf(own);
+    const orderAt = (i: number): number => (stored[i] === undefined ? 1 : compare(bytesOf(stored[i][0]), bytes));
+    const at = firstWhere(next, stored.length, (i) => orderAt(i) >= 0);
+    // Rows after the part that was read belong to the next scan.
+    if (at === options.limit) break;
+    parts.push(stored.slice(next, at), value === null ? [] : [[own, value]]);
+    next = orderAt(at) === 0 ? at + 1 : at;
   }
-  // Rows after the part that was read belong to the next scan.
-  if (stored.length < options.limit) takeUnwritten(null);
-  return merged.slice(0, limit);
+  return [...parts.flat(), ...stored.slice(next)].slice(0, limit);
 }
 
-function checkedValue(group: GroupStore, key: Uint8Array, value: Uint8Array, onDamage: OnDamage): Uint8Array {
-  if (isRowIntact(key, value, group.seed)) return stripChecksum(value);
-  const reason = `row ${Buffer.from(key).toString('hex')} of group ${group.id} is damaged`;
+function damaged(group: GroupStore, row: string, onDamage: OnDamage): never {
+  const reason = `row ${row} of group ${group.id} is damaged`;
   onDamage(reason);
   throw new DamageError(group.id, reason);
 }
