@@ -367,27 +367,16 @@ type Fields = Readonly<Record<string, Codec<unknown>>>;
 type Values = Record<string, unknown>;
 type ValuesOf<F> = { readonly [K in keyof F]: ValueOf<F[K]> };
 
-/** An object with the given fields, in that order. */
+/**
+ * An object with the given fields, in that order. Its code is compiled for it: in a loop that all records share, V8 can inline
+ * neither the access to a field nor its codec.
+ */
 export function record<F extends Fields>(fields: F): Codec<ValuesOf<F>> {
-  const entries = Object.entries(fields);
-  // Copies of an object that has all fields are as fast as literals; one that is filled field by field is not.
-  const blank: Values = JSON.parse(`{${entries.map(([name]) => `"${name}":null`).join()}}`);
-  const [names, codecs] = [Object.keys(fields), Object.values(fields)];
-  return {
-    write(writer, value: Values) {
-      for (let i = 0; i < names.length; i++) {
-        const [codec, field] = [codecs[i], value[names[i] ?? '']];
-        // Most fields are integers, and a call through the codec cannot be inlined.
-        if (codec === UINT) writer.uint(field as number);
-        else codec?.write(writer, field);
-      }
-    },
-    read(reader) {
-      const value = { ...blank };
-      for (const [name, codec] of entries) value[name] = codec.read(reader);
-      return value as ValuesOf<F>;
-    },
-  };
+  const names = Object.keys(fields).map((name) => JSON.stringify(name));
+  const writes = names.map((name, i) => `codec${i}.write(writer, value[${name}]);`).join('');
+  const reads = names.map((name, i) => `${name}: codec${i}.read(reader)`).join();
+  const code = `return { write(writer, value) { ${writes} }, read: (reader) => ({ ${reads} }) };`;
+  return new Function(...names.map((_, i) => `codec${i}`), code)(...Object.values(fields));
 }
 
 /** The same with any of the fields missing; at most 31 fields. */
