@@ -65,7 +65,7 @@ interface Round {
   readonly trace: Trace;
   readonly erasures: Erasures;
   /** Those of them that the archive still has. */
-  readonly archived: Erasures;
+  readonly inArchive: Erasures;
   /** The same of erasures that came since the round began. The next round repeats and completes them. */
   readonly later: Erasures;
   /** Results of `stateOf` whose erasure has begun. */
@@ -158,7 +158,7 @@ export class Erasure {
     if (this.fresh.delete(group)) await this.takeLater(group, round);
     await this.eraseArchive(group, round.later);
     const { contexts } = round.trace;
-    if (!round.isArchiveErased && (await this.eraseArchive(group, round.archived))) {
+    if (!round.isArchiveErased && (await this.eraseArchive(group, round.inArchive))) {
       round.isArchiveErased = true;
       // Not awaited, so that many groups share one rebuild.
       void this.options.archive?.cleanIndex().then(() => (round.isIndexClean = true));
@@ -192,7 +192,7 @@ export class Erasure {
       if (isPurged) for (const table of ERASED_TABLES) await this.deleteRows(group, context, table);
       erasures.set(context, isPurged ? undefined : await this.eraseMessages(group, context));
     }
-    return { trace: { group, upTo: host.status(group)?.applied ?? 0, contexts }, erasures, archived: new Map(erasures), later: new Map(), seen, startedAt: performance.now(), isArchiveErased: false, isIndexClean: this.options.archive === null };
+    return { trace: { group, upTo: host.status(group)?.applied ?? 0, contexts }, erasures, inArchive: new Map(erasures), later: new Map(), seen, startedAt: performance.now(), isArchiveErased: false, isIndexClean: this.options.archive === null };
   }
 
   /** A round may wait for nodes and disks for long. Further content must not stay readable until then. */
