@@ -14,6 +14,8 @@ import { call, ClusterProcesses, type NodeProcess } from '../test/support/proces
 
 const WAIT_MS = 300_000;
 const ROUNDS = 5;
+/** Conversations that come between two loads of the page. */
+const NEW = 200;
 const TABLES = [
   ['Conversations', 'By conversation', 'context'],
   ['Models', 'By model', 'model'],
@@ -83,7 +85,8 @@ try {
     first.start();
     await first.ready(WAIT_MS);
     console.log(`the page after a restart: ${await timePage(page, first)}`);
-    console.log(`the page again:           ${await timePage(page, first)}`);
+    ledger.push(...(await replays.replay(urls, NEW, Number(values.conversations) + round * NEW)));
+    console.log(`the page after new calls: ${await timePage(page, first)}`);
   }
   await assertPage(page, ledger);
   await replays.assertApi(urls, ledger, 4000);

@@ -72,6 +72,8 @@ table(
   ${call('version: 2, step: 1, at: "2026-01-01T23:30:00-01:00", model: ours')}
   ${call('version: 2, step: 1, at: "2026-01-02T09:00:00Z", model: ours')}
   GET /costs?prefix=days&until=2026-01-03 => 200 total.calls: 2
+  GET /costs?prefix=days&until=2026-01-02T09:00:00Z => 200 total.calls: 1
+  GET /costs?prefix=days&since=2026-01-02T09:00:00Z&until=2026-01-03 => 200 total.calls: 1
   POST ~/usage {version: 1, input_tokens: 1, at: yesterday} => 400 path: at
   GET /costs?by=week => 400 path: by
   GET /costs?by=metadata. => 400 path: by

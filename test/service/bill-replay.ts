@@ -41,10 +41,14 @@ export type Entry = Counts & Record<Grouping, string> & { readonly usd: number |
 type Draw = (below: number) => number;
 
 /** Ten calls a conversation on average, with steps, repeats, late reports and changes of all kinds. */
-export async function replay(urls: readonly string[], conversations: number): Promise<Entry[]> {
+export async function replay(
+  urls: readonly string[],
+  conversations: number,
+  first = 0,
+): Promise<Entry[]> {
   const client = createClient({ baseUrl: [...urls] });
   const ledger: Entry[] = [];
-  const numbers = Array.from({ length: conversations }, (_, i) => i);
+  const numbers = Array.from({ length: conversations }, (_, i) => first + i);
   await inTurns(numbers, AT_ONCE, async (i) => {
     const seeded = { seed: SEED * 1_000_003 + i, numRuns: DRAWS, unbiased: true };
     const draws = fc.sample(fc.nat(), seeded);

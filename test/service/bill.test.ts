@@ -7,8 +7,7 @@ import { ALONE, OneGroup } from './listed-rows.ts';
 
 function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}) {
   const rows = new OneGroup();
-  let index = 0;
-  const node = { rows, commandFormat: () => COMMAND_FORMAT, appliedIndex: () => index };
+  const node = { rows, commandFormat: () => COMMAND_FORMAT };
   const bill = new Bill({ ...ALONE, ...node, prices: new Map(), ...changes });
   const filter = { prefixes: [''], ids: [], terms: [], since: null, until: null };
   const query = { by: 'context', filter, limit: 1, consistency: 'linearizable' } as const;
@@ -18,7 +17,6 @@ function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}) {
     const counts = { inputTokens, outputTokens: 0, cachedTokens: 0, toolTokens: 0 };
     rows.create(context);
     rows.run({ type: 'model_call', context, version: 0, ...counts });
-    index++;
   };
   return { rows, page, report };
 }
@@ -32,12 +30,28 @@ test('a group without a leader or a host, and an older node, are errors', async 
   await assert.rejects(open({ commandFormat: () => 4 }).page(), /Finish the upgrade/);
 });
 
-test('requests share a read, and a later page leaves out newer calls', async () => {
+test('a sum reads calls only where there are new ones', async (t) => {
   const { rows, page, report } = open();
   report('a', 20);
   report('b', 10);
-  const [first, same] = await Promise.all([page(), page()]);
-  assert.deepEqual([first.rows[0].key, same, rows.scanned], ['a', first, ['a', 'b']]);
+  const { mock } = t.mock.method(rows, 'get');
+  const contextsRead = async (): Promise<string[]> => {
+    mock.resetCalls();
+    await Promise.all([page(), page()]);
+    return mock.calls.flatMap(({ arguments: [, table, id] }) => (table === 'cost' ? [id] : []));
+  };
+  assert.deepEqual(await contextsRead(), ['a', 'b']);
+  assert.deepEqual(await contextsRead(), []);
+  report('b', 30);
+  assert.deepEqual(await contextsRead(), ['b', 'b']);
+});
+
+test('a later page leaves out newer calls', async () => {
+  const { page, report } = open();
+  report('a', 20);
+  report('b', 10);
+  const first = await page();
+  assert.equal(first.rows[0].key, 'a');
   report('b', 30);
   const second = await page(first.next_cursor);
   assert.deepEqual([second.rows[0].key, second.total], ['b', first.total]);

@@ -1,5 +1,4 @@
 /** GET /v1/costs: sums of model calls over all groups, wherever their replicas are. */
-import { hash } from 'node:crypto';
 import { ApiError } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { DAY_MS } from '../../base/time.ts';
@@ -8,9 +7,10 @@ import { FLOOR_FORMAT, indexedFields, plainId } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../ingest/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from '../all-groups.ts';
+import type { ListedRows } from '../context-scan.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
 import type { Consistency } from '../queries.ts';
-import { GroupCalls, type CallFilter, type GroupCallsOptions, type Run } from './group-calls.ts';
+import { GroupCalls, type CallFilter, type Run } from './group-calls.ts';
 import { NANOS_PER_USD, Prices } from './prices.ts';
 import { Sums, type Part, type RowPosition, type RowsQuery, type Sum } from './sums.ts';
 
@@ -22,7 +22,8 @@ const GROUPS_AT_ONCE = 4;
 const TIMEOUTS_MAX = 12;
 const METADATA = 'metadata.';
 
-interface BillOptions extends GroupCallsOptions {
+interface BillOptions {
+  readonly rows: ListedRows;
   readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly commandFormat: (deadline: number) => number | Promise<number>;
@@ -103,16 +104,14 @@ export class Bill {
   }
 
   async #sumGroups(query: PartQuery, deadline: number): Promise<Part> {
-    const { appliedIndex, prices } = this.#options;
+    const { rows, prices } = this.#options;
     const { groups, filter, by } = query;
-    const indexes = groups.map((group) => appliedIndex(group));
-    this.#calls ??= Prices.load(prices).then((loaded) => new GroupCalls(this.#options, loaded));
+    this.#calls ??= Prices.load(prices).then((loaded) => new GroupCalls(rows, loaded));
     const calls = await this.#calls;
-    const filterKey = hash('sha256', JSON.stringify(filter), 'base64');
     const sums = new Sums(query);
-    await inTurns(groups, GROUPS_AT_ONCE, async (group, i) => {
+    await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
       if (performance.now() > deadline) throw tooLong();
-      const runs = await calls.runs(group, { filter, filterKey, minIndex: indexes[i] ?? 0 });
+      const runs = await calls.runs(group, filter);
       const keyOf = keyReader(by, (id) => calls.configOf(group, id)?.metadataText ?? null);
       let context = '';
       for (const run of runs) {

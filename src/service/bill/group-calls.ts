@@ -1,6 +1,6 @@
 /**
- * Reads and prices the model calls of one group. Requests with the same filters share a read that
- * began after their barrier, so several groupings cost little more than one.
+ * Reads and prices the model calls of one group. Those of a context are cached by day and model, so
+ * a sum reads the calls only of contexts that have new ones.
  */
 import { setImmediate } from 'node:timers/promises';
 import { groupOf } from '../../base/constants.ts';
@@ -13,6 +13,7 @@ import {
   isVisible,
   LATER_CALLS_MAX,
   type ContextConfig,
+  type ContextHeader,
   type Rows,
 } from '../../contexts/index.ts';
 import { decoded, GroupTerms, type ListedRows } from '../context-scan.ts';
@@ -23,7 +24,7 @@ import { noCalls, type Sum } from './sums.ts';
 const READ_IDS = 256;
 /** Work between two turns of the event loop. */
 const SLICE_MS = 3;
-/** Cached runs, of about 150 bytes each. */
+/** Cached runs, of about 150 bytes each. A context counts as one more. */
 const RUNS_MAX = 150_000;
 
 /** Prefixes, ids and terms are in their stored forms. No context is in two prefixes or ids. */
@@ -40,55 +41,57 @@ export interface Run extends Sum {
   readonly day: number;
   /** '': unknown. */
   readonly model: string;
+  oldestMs: number;
   newestMs: number;
 }
 
-interface Read {
-  /** Applied index of the group when the read began. */
-  readonly index: number;
-  readonly runs: Promise<readonly Run[]>;
-  size: number;
+interface Place {
+  readonly group: number;
+  readonly context: string;
 }
 
-export interface GroupCallsOptions {
-  readonly rows: ListedRows;
-  readonly appliedIndex: (group: number) => number;
+/** All calls of a context, as of the header that has this `stateOf`. */
+interface Cached {
+  readonly state: string;
+  readonly runs: readonly Run[];
 }
+
+const ALL_TIME = { since: null, until: null };
 
 export class GroupCalls {
-  readonly #options: GroupCallsOptions;
+  readonly #rows: ListedRows;
   readonly #prices: Prices;
-  readonly #reads = new LruCache<Read>(RUNS_MAX, ({ size }) => size);
+  readonly #cache = new LruCache<Cached>(RUNS_MAX, ({ runs }) => runs.length + 1);
   #sliceEnd = 0;
   #turn: Promise<void> | null = null;
 
-  constructor(options: GroupCallsOptions, prices: Prices) {
-    this.#options = options;
+  constructor(rows: ListedRows, prices: Prices) {
+    this.#rows = rows;
     this.#prices = prices;
   }
 
-  /** The calls as of `minIndex` or later. `filterKey` is equal for equal filters. */
-  async runs(group: number, query: { filter: CallFilter; filterKey: string; minIndex: number }) {
-    const key = `${group} ${query.filterKey}`;
-    const known = this.#reads.get(key);
-    if (known !== undefined && known.index >= query.minIndex) return known.runs;
-    const index = this.#options.appliedIndex(group);
-    const read = { index, runs: this.#readGroup(group, query.filter), size: 4 };
-    this.#reads.keep(key, read);
-    try {
-      const runs = await read.runs;
-      read.size += runs.length;
-      if (this.#reads.get(key) === read) this.#reads.keep(key, read);
-      return runs;
-    } catch (error) {
-      this.#reads.delete(key);
-      throw error;
+  /** The runs of one context follow each other. */
+  async runs(group: number, filter: CallFilter): Promise<Run[]> {
+    const found: Run[] = [];
+    for await (const contexts of contextsOf(this.#rows, group, filter)) {
+      for (const { context, header: row } of contexts) {
+        while (this.isSliceOver) await this.nextSlice();
+        const header = this.#headerOf({ group, context }, row);
+        if (header?.costKeys === undefined) continue;
+        if ((header.callMarks?.reportedAt ?? Infinity) < (filter.since ?? 0)) continue;
+        const cached = this.#cache.get(context);
+        const isCurrent = cached?.state === stateOf(header);
+        const all = isCurrent ? cached.runs : await this.#read({ group, context }, ALL_TIME);
+        const runs = within(all, filter) ?? (await this.#read({ group, context }, filter));
+        for (const run of runs) found.push(run);
+      }
     }
+    return found;
   }
 
   /** Null if the context was purged. */
   configOf(group: number, context: string): ContextConfig | null {
-    const row = this.#options.rows.get(group, 'config', context, '');
+    const row = this.#rows.get(group, 'config', context, '');
     return row === undefined ? null : decoded(decodeConfig(row));
   }
 
@@ -104,31 +107,23 @@ export class GroupCalls {
     }));
   }
 
-  async #readGroup(group: number, filter: CallFilter): Promise<Run[]> {
-    const runs: Run[] = [];
-    for await (const contexts of contextsOf(this.#options.rows, group, filter)) {
-      for (const context of contexts) {
-        while (this.isSliceOver) await this.nextSlice();
-        await this.#readContext({ group, context }, filter, runs);
-      }
-    }
-    return runs;
+  #headerOf(
+    { group, context }: Place,
+    row = this.#rows.get(group, 'header', context, ''),
+  ): ContextHeader | undefined {
+    const header = row === undefined ? undefined : decoded(decodeHeader(row));
+    return isVisible(header) ? header : undefined;
   }
 
-  async #readContext(
-    { group, context }: { group: number; context: string },
-    { since, until }: TimeRange,
-    runs: Run[],
-  ): Promise<void> {
-    const stored = this.#options.rows;
+  /** Caches the result for ALL_TIME. */
+  async #read({ group, context }: Place, range: TimeRange): Promise<readonly Run[]> {
     // The header of the scan is older than the rows.
-    const row = stored.get(group, 'header', context, '');
-    const header = row === undefined ? undefined : decoded(decodeHeader(row));
-    if (!isVisible(header) || (header.callMarks?.reportedAt ?? Infinity) < (since ?? 0)) return;
+    const header = this.#headerOf({ group, context });
+    if (header === undefined) return [];
     const rows: Rows = {
       header: () => header,
       config: () => undefined,
-      get: (table, id, key) => stored.get(group, table, id, key),
+      get: (table, id, key) => this.#rows.get(group, table, id, key),
     };
     const calls = new CostRows(rows, context);
     let present: string | undefined;
@@ -139,14 +134,14 @@ export class GroupCalls {
       if (key < calls.end - LATER_CALLS_MAX && this.isSliceOver) await this.nextSlice();
       const call = calls.at(key)?.call;
       // Erased meanwhile.
-      if (call === undefined) return;
+      if (call === undefined) return [];
       const { stampMs, usage } = call;
-      if (stampMs < (since ?? 0) || stampMs >= (until ?? Infinity)) continue;
+      if (!isWithin(stampMs, range)) continue;
       const model = calls.modelOf(call) || (present ??= this.configOf(group, context)?.model ?? '');
       const day = Math.floor(stampMs / DAY_MS);
       if (run?.day !== day || run.model !== model) run = own.get(`${day} ${model}`);
       if (run === undefined) {
-        runs.push((run = { context, day, model, newestMs: 0, ...noCalls() }));
+        run = { context, day, model, oldestMs: stampMs, newestMs: stampMs, ...noCalls() };
         own.set(`${day} ${model}`, run);
       }
       const nanos = this.#prices.nanosOf(model, call);
@@ -157,28 +152,53 @@ export class GroupCalls {
       run.output += usage.outputTokens;
       run.nanos += nanos ?? 0;
       run.unpriced += nanos === null ? 1 : 0;
+      run.oldestMs = Math.min(run.oldestMs, stampMs);
       run.newestMs = Math.max(run.newestMs, stampMs);
     }
+    const runs = [...own.values()];
+    if (range === ALL_TIME) this.#cache.keep(context, { state: stateOf(header), runs });
+    return runs;
   }
 }
 
-/** Ids of the group that match, some at a time. Purged and missing contexts may be among them. */
-async function* contextsOf(rows: ListedRows, group: number, filter: CallFilter) {
-  const { prefixes, ids, terms } = filter;
+/** Calls are only added, or all erased. Those without a model have the one of the settings. */
+function stateOf({ createdAt, costKeys, configRevision }: ContextHeader): string {
+  return [createdAt, costKeys?.from, costKeys?.end, configRevision].join();
+}
+
+function isWithin(ms: number, { since, until }: TimeRange): boolean {
+  return ms >= (since ?? 0) && ms < (until ?? Infinity);
+}
+
+/** Null if the range has only a part of a run. */
+function within(runs: readonly Run[], range: TimeRange): readonly Run[] | null {
+  const { since, until } = range;
+  const met = runs.filter(
+    (run) => run.newestMs >= (since ?? 0) && run.oldestMs < (until ?? Infinity),
+  );
+  const isWhole = (run: Run) => isWithin(run.oldestMs, range) && isWithin(run.newestMs, range);
+  return met.every(isWhole) ? met : null;
+}
+
+/** Contexts of the group that match, some at a time. Purged and missing ones may be among them. */
+async function* contextsOf(
+  rows: ListedRows,
+  group: number,
+  { prefixes, ids, terms }: CallFilter,
+): AsyncGenerator<readonly { readonly context: string; readonly header?: Uint8Array }[]> {
   const index = GroupTerms.read(rows, group, terms);
   if (index === null && terms.length > 0) return;
-  yield ids.filter((id) => groupOf(id) === group && index?.has(id) !== false);
+  const named = (some: readonly string[]) => some.map((context) => ({ context }));
+  yield named(ids.filter((id) => groupOf(id) === group && index?.has(id) !== false));
   for (const prefix of prefixes) {
     for (let from: { after?: string } = {}; ;) {
       const range = { ...from, prefix, descending: false, limit: READ_IDS };
       const read =
-        index === null
-          ? (await rows.contexts(group, range)).map(({ context }) => context)
-          : await index.contexts(range);
-      yield read.filter((id) => index?.hasOthers(id) !== false);
+        index === null ? await rows.contexts(group, range) : named(await index.contexts(range));
+      yield read.filter(({ context }) => index?.hasOthers(context) !== false);
       const last = read[READ_IDS - 1];
       if (last === undefined) break;
-      from = { after: last };
+      from = { after: last.context };
     }
   }
 }
