@@ -38,12 +38,28 @@ export async function toMessage(
   return new Promise((resolve, reject) => {
     createUIMessageStream({
       originalMessages: [anchor],
-      execute: ({ writer }) => chunks.forEach((chunk) => writer.write(chunk)),
+      execute: ({ writer }) => joined(chunks).forEach((chunk) => writer.write(chunk)),
       onEnd: ({ responseMessage }) => resolve(responseMessage),
     })
       .pipeTo(new WritableStream())
       .catch(reject);
   });
+}
+
+/** With each run of deltas as one chunk: the AI SDK passes a chunk through several web streams. */
+function joined(chunks: readonly UIMessageChunk[]): UIMessageChunk[] {
+  const result: UIMessageChunk[] = [];
+  for (const chunk of chunks) {
+    const last = result.at(-1);
+    const isRun = isDelta(chunk) && isDelta(last) && last.type === chunk.type && last.id === chunk.id;
+    if (isRun) result[result.length - 1] = { ...last, delta: last.delta + chunk.delta };
+    else result.push(chunk);
+  }
+  return result;
+}
+
+function isDelta(chunk?: UIMessageChunk): chunk is Extract<UIMessageChunk, { delta: string }> {
+  return chunk !== undefined && 'delta' in chunk && chunk.providerMetadata === undefined;
 }
 
 /** Chunks from which a page builds the message again. */
