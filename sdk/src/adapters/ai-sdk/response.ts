@@ -51,7 +51,8 @@ function joined(chunks: readonly UIMessageChunk[]): UIMessageChunk[] {
   const result: UIMessageChunk[] = [];
   for (const chunk of chunks) {
     const last = result.at(-1);
-    const isRun = isDelta(chunk) && isDelta(last) && last.type === chunk.type && last.id === chunk.id;
+    const isRun =
+      isDelta(chunk) && isDelta(last) && last.type === chunk.type && last.id === chunk.id;
     if (isRun) result[result.length - 1] = { ...last, delta: last.delta + chunk.delta };
     else result.push(chunk);
   }
