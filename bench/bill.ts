@@ -80,11 +80,8 @@ try {
   console.log(`${values.conversations} conversations, ${ledger.length} calls`);
   await replays.assertSql(postgres.url, ledger, WAIT_MS);
   const page = await browser.newPage();
+  console.log(`the page at first:        ${await timePage(page, first)}`);
   for (let round = 1; round <= ROUNDS; round++) {
-    await first.kill('SIGTERM');
-    first.start();
-    await first.ready(WAIT_MS);
-    console.log(`the page after a restart: ${await timePage(page, first)}`);
     ledger.push(...(await replays.replay(urls, NEW, Number(values.conversations) + round * NEW)));
     console.log(`the page after new calls: ${await timePage(page, first)}`);
   }
