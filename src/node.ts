@@ -195,7 +195,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const store = new ContextService({ commandFormat, machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex });
   const recent = new RecentContexts(storage);
   const listing = new Listing({ rows: storage, recent, router, network, timeoutMs });
-  const bill = new Bill({ rows: storage, router, network, commandFormat, prices, timeoutMs });
+  const bill = new Bill({ rows: storage, router, network, commandFormat, appliedIndex, prices, timeoutMs });
   const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), timeoutMs });
   const search = new Search(archive?.search ?? null);
   const shares = new Shares(config.tenantLimits);

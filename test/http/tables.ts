@@ -115,6 +115,7 @@ export async function startApi({ env = {}, prices = new Map() as OwnPrices } = {
         timeoutMs,
         prices,
         commandFormat: () => COMMAND_FORMAT,
+        appliedIndex: (group) => node.host.status(group)?.applied ?? 0,
       }),
       tenants: new Tenants({ rows, router, network, timeoutMs, purge: (id) => store.purge(id) }),
       exports: new MessageExporter((...query) => store.slice(...query), store.attachments),

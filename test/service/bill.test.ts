@@ -7,7 +7,8 @@ import { ALONE, OneGroup } from './listed-rows.ts';
 
 function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}) {
   const rows = new OneGroup();
-  const node = { rows, commandFormat: () => COMMAND_FORMAT };
+  let index = 0;
+  const node = { rows, commandFormat: () => COMMAND_FORMAT, appliedIndex: () => index };
   const bill = new Bill({ ...ALONE, ...node, prices: new Map(), ...changes });
   const filter = { prefixes: [''], ids: [], terms: [], since: null, until: null };
   const query = { by: 'context', filter, limit: 1, consistency: 'linearizable' } as const;
@@ -17,6 +18,7 @@ function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}) {
     const counts = { inputTokens, outputTokens: 0, cachedTokens: 0, toolTokens: 0 };
     rows.create(context);
     rows.run({ type: 'model_call', context, version: 0, ...counts });
+    index++;
   };
   return { rows, page, report };
 }
@@ -30,7 +32,7 @@ test('a group without a leader or a host, and an older node, are errors', async 
   await assert.rejects(open({ commandFormat: () => 4 }).page(), /Finish the upgrade/);
 });
 
-test('a sum reads calls only where there are new ones', async (t) => {
+test('sums share a scan, and read calls only where there are new ones', async (t) => {
   const { rows, page, report } = open();
   report('a', 20);
   report('b', 10);
@@ -41,6 +43,7 @@ test('a sum reads calls only where there are new ones', async (t) => {
     return mock.calls.flatMap(({ arguments: [, table, id] }) => (table === 'cost' ? [id] : []));
   };
   assert.deepEqual(await contextsRead(), ['a', 'b']);
+  assert.deepEqual(rows.scanned, ['a', 'b']);
   assert.deepEqual(await contextsRead(), []);
   report('b', 30);
   assert.deepEqual(await contextsRead(), ['b', 'b']);

@@ -7,10 +7,9 @@ import { FLOOR_FORMAT, indexedFields, plainId } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../ingest/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from '../all-groups.ts';
-import type { ListedRows } from '../context-scan.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
 import type { Consistency } from '../queries.ts';
-import { GroupCalls, type CallFilter, type Run } from './group-calls.ts';
+import { GroupCalls, type CallFilter, type GroupCallsOptions, type Run } from './group-calls.ts';
 import { NANOS_PER_USD, Prices } from './prices.ts';
 import { Sums, type Part, type RowPosition, type RowsQuery, type Sum } from './sums.ts';
 
@@ -22,8 +21,7 @@ const GROUPS_AT_ONCE = 4;
 const TIMEOUTS_MAX = 12;
 const METADATA = 'metadata.';
 
-interface BillOptions {
-  readonly rows: ListedRows;
+interface BillOptions extends GroupCallsOptions {
   readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly commandFormat: (deadline: number) => number | Promise<number>;
@@ -104,14 +102,15 @@ export class Bill {
   }
 
   async #sumGroups(query: PartQuery, deadline: number): Promise<Part> {
-    const { rows, prices } = this.#options;
+    const { appliedIndex, prices } = this.#options;
     const { groups, filter, by } = query;
-    this.#calls ??= Prices.load(prices).then((loaded) => new GroupCalls(rows, loaded));
+    const indexes = groups.map((group) => appliedIndex(group));
+    this.#calls ??= Prices.load(prices).then((loaded) => new GroupCalls(this.#options, loaded));
     const calls = await this.#calls;
     const sums = new Sums(query);
-    await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
+    await inTurns(groups, GROUPS_AT_ONCE, async (group, i) => {
       if (performance.now() > deadline) throw tooLong();
-      const runs = await calls.runs(group, filter);
+      const runs = await calls.runs(group, filter, indexes[i] ?? 0);
       const keyOf = keyReader(by, (id) => calls.configOf(group, id)?.metadataText ?? null);
       let context = '';
       for (const run of runs) {

@@ -1,6 +1,7 @@
 /**
  * Reads and prices the model calls of one group. Those of a context are cached by day and model, so
- * a sum reads the calls only of contexts that have new ones.
+ * a sum reads the calls only of contexts that have new ones. Concurrent requests with the same
+ * filters share a scan of the headers, if it began after their barrier.
  */
 import { setImmediate } from 'node:timers/promises';
 import { groupOf } from '../../base/constants.ts';
@@ -56,22 +57,47 @@ interface Cached {
   readonly runs: readonly Run[];
 }
 
+interface Scan {
+  /** Applied index of the group when the scan began. */
+  readonly index: number;
+  readonly runs: Promise<readonly Run[]>;
+}
+
+export interface GroupCallsOptions {
+  readonly rows: ListedRows;
+  readonly appliedIndex: (group: number) => number;
+}
+
 const ALL_TIME = { since: null, until: null };
 
 export class GroupCalls {
   readonly #rows: ListedRows;
+  readonly #appliedIndex: GroupCallsOptions['appliedIndex'];
   readonly #prices: Prices;
+  /** Running scans, by group and filter. */
+  readonly #scans = new Map<string, Scan>();
   readonly #cache = new LruCache<Cached>(RUNS_MAX, ({ runs }) => runs.length + 1);
   #sliceEnd = 0;
   #turn: Promise<void> | null = null;
 
-  constructor(rows: ListedRows, prices: Prices) {
+  constructor({ rows, appliedIndex }: GroupCallsOptions, prices: Prices) {
     this.#rows = rows;
+    this.#appliedIndex = appliedIndex;
     this.#prices = prices;
   }
 
-  /** The runs of one context follow each other. */
-  async runs(group: number, filter: CallFilter): Promise<Run[]> {
+  /** The calls as of `minIndex` or later. The runs of one context follow each other. */
+  runs(group: number, filter: CallFilter, minIndex: number): Promise<readonly Run[]> {
+    const key = `${group} ${JSON.stringify(filter)}`;
+    const running = this.#scans.get(key);
+    if (running !== undefined && running.index >= minIndex) return running.runs;
+    const index = this.#appliedIndex(group);
+    const runs = this.#scan(group, filter).finally(() => this.#scans.delete(key));
+    this.#scans.set(key, { index, runs });
+    return runs;
+  }
+
+  async #scan(group: number, filter: CallFilter): Promise<Run[]> {
     const found: Run[] = [];
     for await (const contexts of contextsOf(this.#rows, group, filter)) {
       for (const { context, header: row } of contexts) {
@@ -161,7 +187,7 @@ export class GroupCalls {
   }
 }
 
-/** Calls are only added, or all erased. Those without a model have the one of the settings. */
+/** Changes with each new call, with an erasure, and with the model that calls without one get. */
 function stateOf({ createdAt, costKeys, configRevision }: ContextHeader): string {
   return [createdAt, costKeys?.from, costKeys?.end, configRevision].join();
 }
