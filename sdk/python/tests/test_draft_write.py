@@ -5,6 +5,7 @@ import contextvars
 import gc
 import inspect
 import json
+import os
 import pickle
 import threading
 import unittest
@@ -191,6 +192,26 @@ class AsyncWriteTest(Watched):
         await done(draft.write("x" * 5_000_000, "dropped"))
         self.assertEqual((await done(draft.finish(ANSWER)))["seq"], 1)
         self.assertNotIn(["dropped"], self.sent())
+
+    async def test_a_refused_key_is_renewed_once(self) -> None:
+        keys = [os.environ.get("FASTPACA_API_KEY", "")]
+        client = self.kind(api_key=lambda: keys[-1])
+        draft = await self.begun(client.context(self.chat.id))
+        self.answer = lambda add: (
+            "ended" in add.request.headers.get("authorization", "") and refusal(401, "unauthorized")
+        )
+        self.hold()
+        keys.append("ended")
+        await done(draft.write("a"))
+        keys.pop()
+        await done(draft.write("b"))
+        await done(draft.open())
+        self.assertEqual(self.stored(draft), ["first", "a", "b"])
+        draft = await self.begun(client.context(self.chat.id))
+        keys.append("ended")
+        with self.assertRaisesRegex(FastpacaError, "unauthorized"):
+            await done(draft.add("c"))
+        await self.close(client)
 
     async def test_a_stop_is_heard_and_a_failing_on_stop_costs_no_answer(self) -> None:
         on_stop = mock.Mock(side_effect=KeyError)

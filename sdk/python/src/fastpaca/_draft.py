@@ -73,7 +73,7 @@ class AsyncDraft:
 
     async def write(self, *chunks: Any) -> None:
         """Adds chunks, any JSON, and returns at once: use it for tokens. They are stored in the background, the first
-        at once, later ones every 80 ms. It waits only while more than 1000 chunks do. A chunk that could not be stored
+        at once, later ones every 100 ms. It waits only while more than 1000 chunks do. A chunk that could not be stored
         fails the next call, and ``finish`` unless it was too large."""
         self._raise_failure()
         if self._is_ended:
@@ -189,11 +189,13 @@ class AsyncDraft:
             caller = Caller(self, self._transport.with_current_key(), self._address[0], contextvars.copy_context())
             self._watch()
         with sender.lock:
-            if self._outbox.sender is not sender:
+            if self._outbox.sender is not sender or self._outbox.needs_key:
                 self._outbox = self._outbox.moved(sender, caller)
             outbox = self._outbox
             sender.put(outbox, caller, chunks)
         await sender.wait(outbox, left=left)
+        if outbox.needs_key:
+            await self._queue([], left=left)
 
     async def _flush(self) -> None:
         if self._outbox.batches:

@@ -21,7 +21,7 @@ from ._net import run
 from ._pools import current_owner
 from ._transport import Encoded, Transport
 
-INTERVAL = 0.08
+INTERVAL = 0.1
 CHUNKS_MAX = 1000
 """Chunks of one call, and chunks of one draft that may wait."""
 BATCH_BYTES_MAX = 64 * 1024
@@ -85,6 +85,9 @@ class Outbox:
         self.failure: Exception | None = None
         self.is_collecting = False
         self.is_sending = False
+        self.needs_key = False
+        """The key of the first batch was refused. The writer's next call brings the current one."""
+        self.was_refused = False
         self.waiters: list[asyncio.Event | threading.Event] = []
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -94,7 +97,7 @@ class Outbox:
         """A copy for this process and event loop. The former sender may go on or not."""
         outbox = Outbox(sender)
         outbox.batches = [Batch(caller, each.first, each.chunks.copy(), each.size) for each in self.batches.copy()]
-        outbox.written, outbox.failure = self.written, self.failure
+        outbox.written, outbox.failure, outbox.was_refused = self.written, self.failure, self.was_refused
         outbox.first_pid = self.first_pid if self.written else os.getpid()
         return outbox
 
@@ -132,11 +135,11 @@ class Sender:
         self._schedule(outbox, is_urgent=is_first)
 
     async def wait(self, outbox: Outbox, *, left: int = 0) -> None:
-        """Sends without delay, until all but the last ``left`` chunks are stored, or one has failed."""
+        """Sends without delay, until all but the last ``left`` chunks are stored, or one was refused."""
         end = outbox.written - left
         while True:
             with self.lock:
-                if not outbox.batches or outbox.batches[0].first >= end:
+                if not outbox.batches or outbox.needs_key or outbox.batches[0].first >= end:
                     return
                 settled = asyncio.Event() if self._is_async else threading.Event()
                 outbox.waiters.append(settled)
@@ -163,7 +166,7 @@ class Sender:
                 job.join()
 
     def _schedule(self, outbox: Outbox, *, is_urgent: bool) -> None:
-        if outbox.is_sending or not outbox.batches:
+        if outbox.is_sending or outbox.needs_key or not outbox.batches:
             return
         self._busy[outbox] = None
         if is_urgent or len(outbox.batches) > 1:
@@ -231,7 +234,10 @@ class Sender:
         try:
             self._accept(outbox, await batch.caller.draft._store(batch))
         except Exception as error:
-            self._release(outbox, error)
+            with self.lock:
+                outbox.needs_key = isinstance(error, FastpacaError) and error.status == 401 and not outbox.was_refused
+                outbox.was_refused = True
+                self._release(outbox, None if outbox.needs_key else error)
 
     async def _share(self, adds: dict[Outbox, bytes]) -> None:
         """Only saves calls. Retries and errors are those of each draft's own route."""
@@ -242,7 +248,7 @@ class Sender:
             stored = {outbox: result for outbox, result in zip(adds, results, strict=True) if "stop" in result}
         except Exception as error:
             stored = {}
-            if isinstance(error, FastpacaError) and error.status == 404:
+            if isinstance(error, FastpacaError) and error.code in ("not_found", "invalid_request"):
                 self._shares_at = time.monotonic() + SHARED_PAUSE
         with self.lock:
             for outbox in adds:
@@ -253,7 +259,7 @@ class Sender:
 
     def _accept(self, outbox: Outbox, answer: Any) -> None:
         with self.lock:
-            caller = outbox.batches.pop(0).caller
+            caller, outbox.was_refused = outbox.batches.pop(0).caller, False
             if caller.draft._note_stored(answer):
                 # A job of its own: ``on_stop`` may block, or finish the draft.
                 self._start(_notify(caller.draft), caller.variables)
@@ -265,10 +271,11 @@ class Sender:
         """Ends an attempt. Chunks after a failure are dropped, as they would leave a gap."""
         with self.lock:
             outbox.is_sending = False
+            outbox.is_collecting &= failure is None and not outbox.needs_key
             if failure is not None:
-                outbox.failure, outbox.is_collecting = failure, False
+                outbox.failure = failure
                 outbox.batches.clear()
-            if not outbox.batches:
+            if not outbox.batches or outbox.needs_key:
                 self._busy.pop(outbox, None)
             if not self._busy:
                 self._idle.set()

@@ -175,8 +175,6 @@ class Transport:
                     await self.without_retries(timeout)._attempt(index, request, Answer.body, is_new=False)
                 )
         except AttemptFailed as failure:
-            if failure.error.status in NODE_FAILED:
-                self._nodes.failed(index)
             raise failure.error from failure.__cause__
 
     async def open(self, path: str, query: Mapping[str, Any], *, is_patient: bool) -> Answer:
