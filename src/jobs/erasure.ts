@@ -66,7 +66,7 @@ interface Round {
   readonly erasures: Erasures;
   /** Those of them that the archive still has. */
   readonly inArchive: Erasures;
-  /** The same of erasures that came since the round began. The next round repeats and completes them. */
+  /** Erasures since the round began that the archive still has. The next round repeats and completes them. */
   readonly later: Erasures;
   /** Results of `stateOf` whose erasure has begun. */
   readonly seen: Set<string>;

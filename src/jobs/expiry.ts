@@ -11,7 +11,7 @@ import { decodeConfig, decodeHeader, draftDueAt, encodeCommand, FINGERPRINT_FORM
 import type { Logger } from '../telemetry/log.ts';
 
 const SCAN_INTERVAL_MS = 5000;
-/** Their commands share a sync. Each answer leaves a draft to delete. */
+/** Groups scanned at a time, so that their deletions of drafts share a sync. */
 const GROUPS_AT_ONCE = 8;
 /** Contexts read at once, and the pause after them: some 10,000 a second in all groups. */
 const PAGE = 100;

@@ -72,7 +72,7 @@ export async function scanContexts(db: Database, group: GroupStore, range: IdRan
     const rows = (await db.iterator<unknown, Uint8Array>({ ...options, keyEncoding: TEXT_KEYS, highWaterMarkBytes: READ_AHEAD_BYTES }).all()) as Pair<string>[];
     return rows.map(([key, value]) => [key.slice(idAt, -1), isIntact(key.slice(idAt - 1), value, group.seed) ? stripChecksum(value) : damaged(group, JSON.stringify(key.slice(idAt)), onDamage)]);
   };
-  const pairs = await merged(group, bounds, { read, keyOf: readContext, bytesOf: (id) => Buffer.from(id) });
+  const pairs = await mergeUnwritten(group, bounds, { read, keyOf: readContext, bytesOf: (id) => Buffer.from(id) });
   return pairs.map(([context, header]) => ({ context, header }));
 }
 
@@ -123,11 +123,11 @@ function scan(db: Database, group: GroupStore, range: Range, onDamage: OnDamage 
     const rows = await db.iterator({ ...options, highWaterMarkBytes: READ_AHEAD_BYTES }).all();
     return rows.map(([key, value]) => [key, isRowIntact(key, value, group.seed) ? stripChecksum(value) : damaged(group, Buffer.from(key).toString('hex'), onDamage)]);
   };
-  return merged(group, range, { read, keyOf: (key) => key, bytesOf: (key) => key });
+  return mergeUnwritten(group, range, { read, keyOf: (key) => key, bytesOf: (key) => key });
 }
 
 /** Stored rows of a range with the unwritten ones in their places. */
-async function merged<K>(group: GroupStore, { table, context, gte, lt, limit, descending = false }: Range, { read, keyOf, bytesOf }: StoredRows<K>): Promise<Pair<K>[]> {
+async function mergeUnwritten<K>(group: GroupStore, { table, context, gte, lt, limit, descending = false }: Range, { read, keyOf, bytesOf }: StoredRows<K>): Promise<Pair<K>[]> {
   if (Buffer.compare(gte, lt) >= 0) return [];
   const compare = (a: Uint8Array, b: Uint8Array): number => (descending ? Buffer.compare(b, a) : Buffer.compare(a, b));
   // Both views are taken in this turn: a write that completes meanwhile can neither hide nor repeat a row.

@@ -1,8 +1,10 @@
 /** How the client collects chunks and shares calls between drafts, against a scripted node. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { createClient, type ClientOptions } from '../../sdk/src/index.ts';
+import { Transport } from '../../sdk/src/client/transport.ts';
+import { createClient } from '../../sdk/src/index.ts';
 
 interface Add {
   readonly draft?: string;
@@ -10,6 +12,7 @@ interface Add {
   readonly chunks: readonly unknown[];
 }
 
+const baseUrl = 'http://127.0.0.1';
 const added = ({ offset, chunks }: Add) => ({ offset: offset + chunks.length, stop: false });
 const allAdded = (adds: readonly Add[]): unknown => ({ results: adds.map(added) });
 const refusal = (error: string, status: number) =>
@@ -20,6 +23,7 @@ async function writing(t: TestContext, { count = 2, answer = allAdded, options =
   t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });
   t.mock.method(performance, 'now', Date.now);
   const calls: string[] = [];
+  const own = { answer: (adds: readonly Add[]): unknown => adds.map(added)[0] };
   t.mock.method(globalThis, 'fetch', async (url: string, init: RequestInit) => {
     const path = url.replace(/.*\/v1(\/contexts\/c\/drafts)?/, '');
     if (path === '') return Response.json({ offset: 0, drafts: [] });
@@ -27,20 +31,25 @@ async function writing(t: TestContext, { count = 2, answer = allAdded, options =
     const adds: Add[] = body.adds ?? (body.chunks === undefined ? [] : [body]);
     const shown = adds.map(({ draft = '', offset, chunks }) => `${draft}${offset}:${chunks}`);
     calls.push([Date.now(), path, ...shown].join(' '));
-    const result = await (path === '/drafts' ? answer(adds) : adds.map(added)[0]);
+    const aborted = once(init.signal ?? assert.fail(), 'abort').then(() => assert.fail('aborted'));
+    const result = await Promise.race([
+      path === '/drafts' ? answer(adds) : own.answer(adds),
+      aborted,
+    ]);
     return result instanceof Response ? result : Response.json(result ?? {});
   });
   const pass = async (ms: number): Promise<void> => {
     for (let left = ms; left > 0; left -= 10) t.mock.timers.tick(await setImmediate(10));
     for (let turn = 0; turn < 3; turn++) await setImmediate();
   };
-  const chat = createClient({ baseUrl: 'http://127.0.0.1', ...options }).context('c');
+  const client = createClient({ baseUrl, shareCalls: true, ...options });
+  const chat = client.context('c');
   const drafts = Array.from({ length: count }, (_, i) => chat.draft('ab'[i] ?? `d${i}-`));
   for (const draft of drafts) await draft.add('first').then(() => draft.open());
   calls.length = 0;
   const add = (chunk: unknown) => Promise.all(drafts.map((draft) => draft.add(chunk)));
   const [draft = assert.fail()] = drafts;
-  return { calls, pass, add, chat, draft, drafts };
+  return { calls, pass, add, own, client, chat, draft, drafts };
 }
 
 test('drafts share one call every 100 ms; after a silence it is made at once', async (t) => {
@@ -128,17 +137,51 @@ test('a shared call has at most 256 adds, and no large one', async (t) => {
   assert.ok(calls.every((call) => Buffer.byteLength(call) < 1_000_000));
 });
 
-const UNSHARED: Record<string, ClientOptions> = {
-  'a key that is a function': { apiKey: () => 'key-of-the-current-user' },
-  'a fetch of the application': { fetch: (url, init) => fetch(url, init) },
-  'an edge runtime': {},
-};
-for (const [name, options] of Object.entries(UNSHARED)) {
-  test(`with ${name}, each draft collects and sends for itself`, async (t) => {
-    if (name.includes('edge'))
-      t.mock.getter(Navigator.prototype, 'userAgent', () => 'Cloudflare-Workers');
-    const { calls, pass, add } = await writing(t, { options });
-    for (const token of ['x', 'y', 'z']) await add(token).then(() => pass(40));
-    assert.deepEqual(calls, ['0 /a 1:x', '0 /b 1:x', '100 /a 2:y,z', '100 /b 2:y,z']);
-  });
-}
+test('a shared call without an answer is given up after 2 s', async (t) => {
+  const { calls, pass, add } = await writing(t, { answer: () => new Promise(() => undefined) });
+  await add('x').then(() => pass(2000));
+  assert.deepEqual(calls, ['0 /drafts a1:x b1:x', '2000 /a 1:x', '2000 /b 1:x']);
+});
+
+test('chunks that met an outage are sent again before later ones', async (t) => {
+  const { calls, pass, own, draft } = await writing(t, { count: 1, options: { retries: 0 } });
+  t.mock.method(own, 'answer', () => refusal('timeout', 503), { times: 1 });
+  await draft.add('x').then(() => pass(100));
+  await assert.rejects(draft.add('y'), { code: 'timeout' });
+  await pass(100);
+  assert.deepEqual(calls, ['0 /a 1:x', '100 /a 1:x', '200 /a 2:y']);
+});
+
+test('delete waits a second for chunks under way, unless it is aborted', async (t) => {
+  const { calls, pass, own, draft } = await writing(t, { count: 1 });
+  t.mock.method(own, 'answer', () => new Promise(() => undefined), { times: 1 });
+  await draft.add('x').then(() => pass(0));
+  await assert.rejects(draft.delete({ signal: AbortSignal.abort() }), { name: 'AbortError' });
+  await Promise.all([draft.delete(), pass(1000)]);
+  assert.deepEqual(calls, ['0 /a 1:x', '1000 /a']);
+});
+
+test('the drafts of a tenant share calls with each other only', async (t) => {
+  const { calls, pass, client } = await writing(t, { count: 1 });
+  for (const [i, name] of ['acme', 'other', 'acme'].entries()) {
+    void client.forTenant(name).context('c').draft(`${name}${i}-`).add('x');
+  }
+  await pass(0);
+  assert.deepEqual(calls.toSorted(), ['0 /drafts acme0-0:x acme2-0:x', '0 /other1- 0:x']);
+});
+
+test('by default, calls are shared only if key and fetch cannot depend on the caller', (t) => {
+  const shares = (options = {}): boolean =>
+    new Transport({ baseUrl, ...options }).forTenant('acme').canShareCalls;
+  assert.equal(shares({ apiKey: 'key' }), true);
+  assert.equal(shares({ apiKey: () => 'key' }), false);
+  assert.equal(shares({ fetch: (url: string) => fetch(url) }), false);
+  t.mock.method(globalThis, 'fetch');
+  assert.equal(shares(), false);
+});
+
+test('without shared calls, each draft collects for itself', async (t) => {
+  const { calls, pass, add } = await writing(t, { options: { shareCalls: false } });
+  for (const token of ['x', 'y', 'z']) await add(token).then(() => pass(40));
+  assert.deepEqual(calls, ['0 /a 1:x', '0 /b 1:x', '100 /a 2:y,z', '100 /b 2:y,z']);
+});

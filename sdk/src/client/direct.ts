@@ -46,10 +46,13 @@ interface Controller {
 const UNREAD_MAX = 16;
 const node = globalThis as unknown as NodeGlobals;
 
+export function isNodesOwn(fetch: unknown): boolean {
+  return Function.prototype.toString.call(fetch).includes('internal/deps/undici');
+}
+
 /** Finds the current dispatcher of `fetch`. There is none before its first call, and in other runtimes. */
 export function dispatcherOf(fetch: unknown): () => Dispatcher | undefined {
-  const isNodes = Function.prototype.toString.call(fetch).includes('internal/deps/undici');
-  const major = isNodes ? Number.parseInt(node.process?.versions?.undici ?? '') : 0;
+  const major = isNodesOwn(fetch) ? Number.parseInt(node.process?.versions?.undici ?? '') : 0;
   if (!(major >= 6 && major <= 8)) return () => undefined;
   const key = Symbol.for(`undici.globalDispatcher.${major === 8 ? 2 : 1}`);
   return () => node[key];

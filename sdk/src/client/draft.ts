@@ -2,7 +2,7 @@
 import { collectorOf, type Added, type Collector } from './collector.ts';
 import { FastpacaError, hasCode } from './errors.ts';
 import { Subscription, type Feed, type ServerEvent } from './subscription.ts';
-import type { Call, Transport } from './transport.ts';
+import { pause, TRANSIENT, type Call, type Transport } from './transport.ts';
 import type { AppendOptions, AskWindow, Appended, AppendedList, CallOptions, DraftOptions, MessageInput, ReturnedMessage, WindowRequest, WithWindow } from './types.ts';
 
 /** Chunks of one call. */
@@ -13,6 +13,8 @@ const LATEST = 'latest';
 const WATCH_MS = 1000;
 /** After so long without a chunk the writer counts as gone, so that a forgotten draft expires. */
 const SILENCE_MS_MAX = 15 * 60_000;
+/** `delete` waits so long for chunks that readers lack. */
+const LAST_CHUNKS_MS = 1000;
 const TTL_SECONDS_DEFAULT = 60;
 
 /** Appends messages at a path, as the context does. */
@@ -38,6 +40,8 @@ export class Draft {
   #offset: number | null = null;
   /** JSON texts. */
   #waiting: string[] = [];
+  /** Chunks under way. After an outage they are sent again, unchanged, so that readers get no gap. */
+  #sending: string[] | null = null;
   #writing: Promise<void> | null = null;
   /** A caller waits for the chunks, so they are not collected. */
   #isUrgent = false;
@@ -107,8 +111,7 @@ export class Draft {
   /** Ends the draft without a message. */
   async delete({ signal }: CallOptions = {}): Promise<void> {
     this.#isEnded = true;
-    // Readers still get the collected chunks.
-    if (this.#waiting.length > 0) await this.#flush().catch(() => undefined);
+    if (this.#writing !== null) await Promise.race([this.#flush().catch(() => undefined), pause(LAST_CHUNKS_MS, signal)]);
     await this.#transport.send({ method: 'DELETE', path: this.#path, signal });
   }
 
@@ -142,17 +145,20 @@ export class Draft {
     try {
       this.#offset ??= (await this.#transport.send<{ offset: number }>({ method: 'POST', path: this.#drafts, body: { id: this.id, ...settings }, signal })).offset;
       if (!this.#isWatched) void this.#watch();
-      while (this.#waiting.length > 0) {
+      while (this.#sending !== null || this.#waiting.length > 0) {
         if (this.#offset > 0 && !this.#isUrgent) {
           await new Promise<void>((resolve) => void this.#collector.turn().then((this.#endCollecting = resolve)));
           this.#endCollecting = null;
         }
-        const answer: Added = await this.deliver(this.#waiting.splice(0, CHUNKS_MAX), (chunks) => this.#send(chunks));
+        this.#sending ??= this.#waiting.splice(0, CHUNKS_MAX);
+        const answer: Added = await this.deliver(this.#sending, (chunks) => this.#send(chunks));
+        this.#sending = null;
         this.#offset = answer.offset;
         if (answer.stop) this.#stop.abort();
       }
     } catch (error) {
       this.#failure = error;
+      if (!(error instanceof FastpacaError && TRANSIENT.includes(error.status))) this.#sending = null;
     } finally {
       this.#writing = null;
       this.#isUrgent = false;

@@ -1,6 +1,6 @@
 /** Sends requests to the nodes, and repeats those that may be repeated. The rest of the package knows calls, not attempts. */
 import { withBase64 } from './blobs.ts';
-import { dispatch, dispatcherOf, type Answer, type Request } from './direct.ts';
+import { dispatch, dispatcherOf, isNodesOwn, type Answer, type Request } from './direct.ts';
 import { FastpacaError, refusal } from './errors.ts';
 import { groupIn, Routes } from './routes.ts';
 
@@ -17,6 +17,11 @@ export interface ClientOptions {
   readonly timeoutMs?: number | undefined;
   /** How often each node is asked again. Default: 20, which takes about 17 seconds. */
   readonly retries?: number | undefined;
+  /**
+   * Whether one call may carry the chunks of several drafts. Default: with Node's own `fetch`, unless `apiKey` is a function.
+   * Set it only if neither depends on the current request, and never in an edge runtime.
+   */
+  readonly shareCalls?: boolean | undefined;
 }
 
 export interface Call {
@@ -37,6 +42,7 @@ export interface Call {
   readonly reviver?: (key: string, value: unknown) => unknown;
 }
 
+const TENANTS_MAX = 1000;
 const BACKOFF_MS = 100;
 const BACKOFF_MS_MAX = 2000;
 /** A node that asks for a longer wait has refused the call. */
@@ -46,7 +52,7 @@ const ANSWERS = /^(application\/json|text\/event-stream)\b/;
 /** Only `fetch` follows them. */
 const REDIRECTS = [301, 302, 303, 307, 308];
 const NODE_FAILED = [0, 502, 503, 504];
-const TRANSIENT = [...NODE_FAILED, 429];
+export const TRANSIENT = [...NODE_FAILED, 429];
 /** Codes of Node.js and Bun for a connection that was never made. */
 const NOT_CONNECTED = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'UND_ERR_CONNECT_TIMEOUT', 'ConnectionRefused'];
 
@@ -54,13 +60,12 @@ const NOT_CONNECTED = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'UND_ERR_CONNEC
 interface Sending {
   /** In place of `body`. */
   readonly json?: string;
-  /** One attempt, at the address with this index. */
+  /** One attempt, at the address with this index. Its failure does not count against the node. */
   readonly only?: { readonly node: number; readonly timeoutMs: number };
 }
 
 export class Transport {
   readonly urls: readonly string[];
-  /** Whether one call may carry the work of several callers. A function, as key or as `fetch`, may depend on its caller. */
   readonly canShareCalls: boolean;
   readonly #key: () => string | Promise<string>;
   readonly #headers: Readonly<Record<string, string>>;
@@ -70,9 +75,11 @@ export class Transport {
   readonly #retries: number;
   readonly #routes: Routes;
   readonly #options: ClientOptions;
+  /** Kept, so that the drafts of a tenant share their calls. */
+  readonly #tenants = new Map<string, Transport>();
 
   /** `routes`: those of a transport to the same addresses. */
-  constructor({ baseUrl = environment('FASTPACA_URL')?.split(','), apiKey = environment('FASTPACA_API_KEY')?.split(',')[0] ?? '', tenant, fetch = globalThis.fetch, timeoutMs = 30_000, retries = 20 }: ClientOptions, routes?: Routes) {
+  constructor({ baseUrl = environment('FASTPACA_URL')?.split(','), apiKey = environment('FASTPACA_API_KEY')?.split(',')[0] ?? '', tenant, fetch = globalThis.fetch, timeoutMs = 30_000, retries = 20, shareCalls = typeof apiKey !== 'function' && isNodesOwn(fetch) }: ClientOptions, routes?: Routes) {
     if (tenant === null || tenant === '') throw new TypeError(`tenant is ${JSON.stringify(tenant)}. Pass the name of a tenant, or leave the option out.`);
     this.urls = [baseUrl ?? []].flat().map((url) => url.trim().replace(/\/+(v1\/*)?$/, ''));
     for (const url of this.urls) if (!URL.canParse(url)) throw new TypeError(`baseUrl must be the address of a node, such as http://localhost:4000, not ${JSON.stringify(url)}.`);
@@ -82,16 +89,19 @@ export class Transport {
     // Browsers refuse a fetch that is called as a method.
     this.#fetch = (url, request, { signal }) => fetch(url, { ...request, signal });
     this.#dispatcher = dispatcherOf(fetch);
-    this.canShareCalls = typeof apiKey !== 'function' && fetch === globalThis.fetch && isLastingProcess();
+    this.canShareCalls = shareCalls;
     this.#timeoutMs = timeoutMs;
     this.#retries = retries;
     this.#routes = routes ?? new Routes(this.urls.length);
-    this.#options = { baseUrl: this.urls, apiKey, fetch, timeoutMs, retries };
+    this.#options = { baseUrl: this.urls, apiKey, fetch, timeoutMs, retries, shareCalls };
   }
 
   /** The same nodes, key and known leaders in another tenant. Connections belong to `fetch`, so they are shared too. */
   forTenant(tenant: string): Transport {
-    return new Transport({ ...this.#options, tenant }, this.#routes);
+    const transport = this.#tenants.get(tenant) ?? new Transport({ ...this.#options, tenant }, this.#routes);
+    if (this.#tenants.size >= TENANTS_MAX) this.#tenants.clear();
+    this.#tenants.set(tenant, transport);
+    return transport;
   }
 
   /** The parsed answer; null without a body. Throws FastpacaError, or the reason of the signal. */
@@ -159,7 +169,7 @@ export class Transport {
         signal?.throwIfAborted();
         const failure = error instanceof FastpacaError ? error : unreachable(url, error, call.method !== undefined);
         // New calls begin with another node.
-        if (NODE_FAILED.includes(failure.status)) this.#routes.failed(index);
+        if (NODE_FAILED.includes(failure.status) && only === undefined) this.#routes.failed(index);
         isUnknown ||= failure.outcome === 'unknown';
         // A token may have ended on its way. The refusal of a second one is final.
         const next = failure.status === 401 && renewedAt === -1 ? await this.#key() : key;
@@ -267,12 +277,6 @@ function unreachable(url: string, error: unknown, isWrite: boolean): FastpacaErr
 function withUnknownOutcome(error: FastpacaError): FastpacaError {
   const { message, code, status, requestId, details, cause, outcome } = error;
   return outcome === 'unknown' ? error : new FastpacaError(`${message} An earlier attempt may have been applied.`, { code, status, requestId, details, outcome: 'unknown', cause });
-}
-
-/** Edge runtimes end the timers and calls of a request with it, so no other request may wait for them. */
-function isLastingProcess(): boolean {
-  const { process, navigator } = globalThis as { readonly process?: { readonly versions?: { readonly node?: string } }; readonly navigator?: { readonly userAgent?: string } };
-  return process?.versions?.node !== undefined && navigator?.userAgent !== 'Cloudflare-Workers';
 }
 
 function environment(name: string): string | undefined {

@@ -63,7 +63,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   const addToDrafts = operation({
     id: 'addToDrafts',
     summary: 'Add chunks to several drafts',
-    description: 'Each add succeeds or fails as a call of its own would, and has its result at the same place.',
+    description: 'Results are in the order of the adds. An invalid or forbidden add refuses the whole call.',
     body: ADDS_BODY,
     success: { 200: closed({ results: listOf({ oneOf: [ADDED, ref('Error')] }) }) },
     errors: ['invalid_context_id', 'invalid_json'],

@@ -38,7 +38,7 @@ export async function toMessage(
   return new Promise((resolve, reject) => {
     createUIMessageStream({
       originalMessages: [anchor],
-      execute: ({ writer }) => joined(chunks).forEach((chunk) => writer.write(chunk)),
+      execute: ({ writer }) => joinDeltas(chunks).forEach((chunk) => writer.write(chunk)),
       onEnd: ({ responseMessage }) => resolve(responseMessage),
     })
       .pipeTo(new WritableStream())
@@ -46,8 +46,8 @@ export async function toMessage(
   });
 }
 
-/** With each run of deltas as one chunk: the AI SDK passes a chunk through several web streams. */
-function joined(chunks: readonly UIMessageChunk[]): UIMessageChunk[] {
+/** Makes each run of deltas one chunk, as the AI SDK passes a chunk through several web streams. */
+function joinDeltas(chunks: readonly UIMessageChunk[]): UIMessageChunk[] {
   const result: UIMessageChunk[] = [];
   for (const chunk of chunks) {
     const last = result.at(-1);
