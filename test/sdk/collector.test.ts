@@ -152,6 +152,23 @@ test('chunks that met an outage are sent again before later ones', async (t) => 
   assert.deepEqual(calls, ['0 /a 1:x', '100 /a 1:x', '200 /a 2:y']);
 });
 
+test('after refused chunks no later ones are sent, and the draft can be finished', async (t) => {
+  const { calls, pass, own, draft } = await writing(t, { count: 1 });
+  t.mock.method(own, 'answer', () => refusal('payload_too_large', 413), { times: 1 });
+  await draft.add('x').then(() => pass(100));
+  await assert.rejects(draft.add('y'), { code: 'payload_too_large' });
+  await draft.finish({ role: 'assistant', content: 'xy' });
+  assert.deepEqual(calls, ['0 /a 1:x', '100 /a/finish']);
+});
+
+test('a writer leaves a node that hangs after 6 s', async (t) => {
+  const options = { baseUrl: [baseUrl, `${baseUrl}/other`] };
+  const { calls, pass, own, draft } = await writing(t, { count: 1, options });
+  t.mock.method(own, 'answer', () => new Promise(() => undefined), { times: 1 });
+  await draft.add('x').then(() => pass(6000));
+  assert.deepEqual(calls, ['0 /a 1:x', '6000 /a 1:x']);
+});
+
 test('delete waits a second for chunks under way, unless it is aborted', async (t) => {
   const { calls, pass, own, draft } = await writing(t, { count: 1 });
   t.mock.method(own, 'answer', () => new Promise(() => undefined), { times: 1 });

@@ -104,6 +104,22 @@ test('a stream outlasts the retries of its client, except at its first connectio
   await assert.rejects(frames('down', 'purged'), { code: 'unreachable' });
 });
 
+test('a reader leaves a node that hangs while the rest of an ended draft is kept', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });
+  t.mock.method(performance, 'now', Date.now);
+  const headers = { 'content-type': 'text/event-stream' };
+  let calls = 0;
+  const fetch = async (_url: unknown, { signal }: RequestInit = {}): Promise<Response> => {
+    const hang = () => once(signal ?? assert.fail(), 'abort').then(() => assert.fail('aborted'));
+    if (++calls === 1) return new Response(new ReadableStream({ pull: hang }), { headers });
+    return calls === 2 ? hang() : new Response('id: 0\ndata: 1\n\ndata: [DONE]\n\n', { headers });
+  };
+  const chunks = Array.fromAsync(createClient({ baseUrl, fetch }).context('c').draft('d').stream());
+  for (let seconds = 0; seconds < 55; seconds++) t.mock.timers.tick(await setImmediate(1000));
+  assert.equal(calls, 3);
+  assert.deepEqual(await chunks, [1]);
+});
+
 for (const status of [429, 503]) {
   test(`after ${status} another node is asked at once, and the same after Retry-After`, async (t) => {
     t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });

@@ -213,6 +213,11 @@ class AsyncWriteTest(Watched):
             await done(draft.add("c"))
         await self.close(client)
 
+    async def test_a_node_that_hangs_is_left_soon_unless_a_chunk_is_large(self) -> None:
+        draft = await self.begun()
+        await done(draft.add("x" * 70_000))
+        self.assertEqual([add.request.extensions["timeout"]["read"] for add in self.adds], [6, 30])
+
     async def test_a_stop_is_heard_and_a_failing_on_stop_costs_no_answer(self) -> None:
         on_stop = mock.Mock(side_effect=KeyError)
         draft = await self.begun(on_stop=on_stop)

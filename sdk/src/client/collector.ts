@@ -82,7 +82,7 @@ export class Collector {
     await Promise.resolve();
     this.#batches.delete(node);
     if (adds.length === 1) return [];
-    const sending = { json: `{"adds":[${adds.join()}]}`, only: { node, timeoutMs: SHARED_MS_MAX } };
+    const sending = { json: `{"adds":[${adds.join()}]}`, only: node, timeoutMs: SHARED_MS_MAX };
     try {
       const call = { method: 'POST', path: '/drafts' } as const;
       return (await this.#transport.send<{ results?: Added[] }>(call, sending)).results ?? [];

@@ -2,11 +2,13 @@
 import { collectorOf, type Added, type Collector } from './collector.ts';
 import { FastpacaError, hasCode } from './errors.ts';
 import { Subscription, type Feed, type ServerEvent } from './subscription.ts';
-import { pause, TRANSIENT, type Call, type Transport } from './transport.ts';
+import { IMPATIENT, pause, TRANSIENT, type Call, type Transport } from './transport.ts';
 import type { AppendOptions, AskWindow, Appended, AppendedList, CallOptions, DraftOptions, MessageInput, ReturnedMessage, WindowRequest, WithWindow } from './types.ts';
 
 /** Chunks of one call. */
 const CHUNKS_MAX = 1000;
+/** A larger call may take long to upload. */
+const SMALL_CHARS = 64 * 1024;
 /** Names the newest open draft of a context. */
 const LATEST = 'latest';
 /** A silent writer asks so often whether it was stopped. */
@@ -47,6 +49,8 @@ export class Draft {
   #isUrgent = false;
   #endCollecting: (() => void) | null = null;
   #failure: unknown = null;
+  /** Chunks were refused for good. Later ones are dropped, as they would leave a gap. */
+  #isRefused = false;
   #isEnded = false;
   #isWatched = false;
 
@@ -76,6 +80,7 @@ export class Draft {
    * that could not be stored fails the next `add`, and `finish` unless it was too large.
    */
   async add(...chunks: readonly unknown[]): Promise<void> {
+    if (this.#isRefused) throw this.#failure;
     this.#waiting.push(...chunks.map((chunk) => JSON.stringify(chunk) ?? 'null'));
     this.#writing ??= this.#write();
     if (this.#waiting.length > CHUNKS_MAX) await this.#flush();
@@ -158,7 +163,8 @@ export class Draft {
       }
     } catch (error) {
       this.#failure = error;
-      if (!(error instanceof FastpacaError && TRANSIENT.includes(error.status))) this.#sending = null;
+      this.#isRefused ||= !(error instanceof FastpacaError && TRANSIENT.includes(error.status));
+      if (this.#isRefused) [this.#sending, this.#waiting] = [null, []];
     } finally {
       this.#writing = null;
       this.#isUrgent = false;
@@ -170,7 +176,7 @@ export class Draft {
     signal?.throwIfAborted();
     const fields = `"offset":${this.#offset},"chunks":[${chunks.join()}]`;
     const shared = await this.#collector.add(this.#drafts, `{"context":${JSON.stringify(this.#context)},"draft":${JSON.stringify(String(this.id))},${fields}}`);
-    return shared ?? this.#transport.send({ method: 'POST', path: this.#path, signal }, { json: `{${fields}}` });
+    return shared ?? this.#transport.send({ method: 'POST', path: this.#path, signal }, { json: `{${fields}}`, ...(fields.length > SMALL_CHARS ? {} : IMPATIENT) });
   }
 
   /** While no chunks are written, asks for a stop and renews the draft. Never throws. */

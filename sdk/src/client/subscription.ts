@@ -1,9 +1,9 @@
 /** Streams that resume by themselves: server-sent events, from any node, for `for await`. */
 import type { BodyReader } from './direct.ts';
-import { backoff, pause, type Call, type Deadline, type Transport } from './transport.ts';
+import { backoff, IMPATIENT, pause, type Call, type Deadline, type Transport } from './transport.ts';
 
-/** A node sends a comment every 30 s. */
-const SILENCE_MS = 75_000;
+/** A node sends a comment every 30 s. The rest of a draft can be read for 60 s after its end. */
+const SILENCE_MS = 40_000;
 
 export interface ServerEvent {
   readonly id: string | null;
@@ -76,7 +76,7 @@ async function* follow<T>(transport: Transport, feed: Feed<T>, signal: AbortSign
     const position = await feed.position(signal);
     if (position === null) return;
     // The first connection fails like any call. Later ones wait for as long as it takes.
-    const { response, deadline } = await transport.open({ ...position, signal, ...(isFirst ? {} : { retries: Infinity }) });
+    const { response, deadline } = await transport.open({ ...position, signal, ...(isFirst ? {} : { retries: Infinity }) }, isFirst ? {} : IMPATIENT);
     try {
       if (response.status === 204 || response.body === null) return;
       // Not every browser can iterate over a stream.

@@ -42,6 +42,8 @@ export interface Call {
   readonly reviver?: (key: string, value: unknown) => unknown;
 }
 
+/** For calls that readers of a draft wait for: a node that hangs is left soon. Above a node's own wait for a leader. */
+export const IMPATIENT = { timeoutMs: 6000 } as const;
 const TENANTS_MAX = 1000;
 const BACKOFF_MS = 100;
 const BACKOFF_MS_MAX = 2000;
@@ -60,8 +62,10 @@ const NOT_CONNECTED = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'UND_ERR_CONNEC
 interface Sending {
   /** In place of `body`. */
   readonly json?: string;
+  /** Shortens each attempt. */
+  readonly timeoutMs?: number;
   /** One attempt, at the address with this index. Its failure does not count against the node. */
-  readonly only?: { readonly node: number; readonly timeoutMs: number };
+  readonly only?: number;
 }
 
 export class Transport {
@@ -130,12 +134,12 @@ export class Transport {
   }
 
   /** The answer with its unread body. `deadline` goes on: the reader renews it, and ends it. */
-  async open(call: Call): Promise<{ readonly response: Answer; readonly deadline: Deadline }> {
-    return this.#repeat({ ...call, headers: { accept: 'text/event-stream' } }, async (response, deadline) => ({ response, deadline }));
+  async open(call: Call, sending?: Sending): Promise<{ readonly response: Answer; readonly deadline: Deadline }> {
+    return this.#repeat({ ...call, headers: { accept: 'text/event-stream' } }, async (response, deadline) => ({ response, deadline }), sending);
   }
 
   /** Begins with the leader of the call's context. `read` takes a successful answer. */
-  async #repeat<T>(call: Call, read: (answer: Answer, deadline: Deadline) => Promise<T>, { json, only }: Sending = {}): Promise<T> {
+  async #repeat<T>(call: Call, read: (answer: Answer, deadline: Deadline) => Promise<T>, { json, timeoutMs = Infinity, only }: Sending = {}): Promise<T> {
     const group = this.#groupIn(call.path);
     const { signal, repeat = 'always', retries = this.#retries } = call;
     const { urls } = this;
@@ -148,7 +152,7 @@ export class Transport {
     let isUnknown = false;
     let renewedAt = -1;
     let key = '';
-    for (let attempt = 0, first = only?.node ?? this.#routes.first(group, repeat === 'always'); ; attempt++) {
+    for (let attempt = 0, first = only ?? this.#routes.first(group, repeat === 'always'); ; attempt++) {
       const index = (first + attempt) % urls.length;
       const url = urls[index] ?? '';
       if (attempt > 0) await pause((readyAt.get(url) ?? 0) - performance.now(), signal);
@@ -156,7 +160,7 @@ export class Transport {
       if (attempt !== renewedAt) key = await this.#key();
       if (key !== '') headers['authorization'] = `Bearer ${key}`;
       if (body !== null) headers['content-type'] = 'application/json';
-      const deadline = new Deadline(Math.min(this.#timeoutMs, only?.timeoutMs ?? Infinity), signal);
+      const deadline = new Deadline(Math.min(this.#timeoutMs, timeoutMs), signal);
       let waitMs = 0;
       try {
         const response = await this.#request(urlOf(url, call), { method: call.method ?? 'GET', headers, body }, deadline);

@@ -16,7 +16,7 @@ from ._append import append
 from ._errors import FastpacaError
 from ._keep_alive import KeepAlive
 from ._nodes import group_of
-from ._sender import CHUNKS_MAX, Batch, Caller, Outbox, sender_of
+from ._sender import BATCH_BYTES_MAX, CHUNKS_MAX, Batch, Caller, Outbox, sender_of
 from ._stream import AsyncStream
 from ._transport import Encoded, Transport, encode, segment
 from ._types import Appended, AppendedList, NewMessage, NewMessages, WindowRequest
@@ -211,7 +211,10 @@ class AsyncDraft:
 
     async def _store(self, batch: Batch) -> Any:
         await self._open(batch.caller.transport)
-        return await batch.caller.transport.send("POST", self._path, body=self._encode(batch, is_shared=False))
+        transport = batch.caller.transport
+        if batch.size <= BATCH_BYTES_MAX:
+            transport = transport.impatient()
+        return await transport.send("POST", self._path, body=self._encode(batch, is_shared=False))
 
     def _note_stored(self, answer: Any) -> bool:
         if self._keep_alive:

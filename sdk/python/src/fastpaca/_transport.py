@@ -37,7 +37,9 @@ BACKOFF = 0.1
 BACKOFF_MAX = 2.0
 RETRY_AFTER_MAX = 60.0
 """A node that asks for a longer wait has refused the call."""
-SILENCE_MAX = 75.0
+IMPATIENT_TIMEOUT = 6.0
+"""Above a node's own wait for a leader."""
+SILENCE_MAX = 40.0
 """A node sends a comment on each stream every 30 s."""
 ANSWERS = ("application/json", "text/event-stream")
 """Other types come from something that is not a node."""
@@ -121,6 +123,12 @@ class Transport:
         transport._retries = 0
         return transport
 
+    def impatient(self) -> Transport:
+        """For calls that readers of a draft wait for: a node that hangs is left soon."""
+        transport = copy.copy(self)
+        transport._timeout = min(IMPATIENT_TIMEOUT, self._timeout)
+        return transport
+
     def for_tenant(self, name: str) -> Transport:
         """The same nodes, key and pools in another tenant."""
         transport = copy.copy(self)
@@ -185,7 +193,9 @@ class Transport:
             return answer
 
         request = Request("GET", _target(path, query), {"accept": "text/event-stream"}, is_stream=True)
-        return await self._repeat(request, take, "always", None if is_patient else self._retries)
+        if is_patient:
+            return await self.impatient()._repeat(request, take, "always", None)
+        return await self._repeat(request, take, "always", self._retries)
 
     async def close(self) -> None:
         """Stores the chunks that wait, and closes idle connections."""

@@ -54,7 +54,11 @@ export function withShortChunks(draft: Draft): Draft {
     } catch (error) {
       if (!isTooLarge(error)) throw error;
     }
-    return send(chunks.map(shortChunk));
+    return send(chunks.map(shortChunk)).catch((error: unknown) => {
+      // Nested too deeply, or the draft is nearly full.
+      if (!isTooLarge(error)) throw error;
+      return send([JSON.stringify(HEARTBEAT)]);
+    });
   };
   return draft;
 }
