@@ -23,12 +23,18 @@ const TABLES = [
   ['Metadata', 'By value', 'metadata.user'],
 ] as const;
 
+/** Looks in each frame. A locator would look only twice a second. */
+const FIRST_ROW = `(async () => {
+  const isShown = () => document.querySelector('.cost-table tbody tr')?.checkVisibility();
+  while (!isShown() && performance.now() < ${WAIT_MS}) await new Promise(requestAnimationFrame);
+  if (!isShown()) throw new Error('the page shows no rows');
+})()`;
+
 /** Until the first table has rows. */
 async function timePage(page: Page, { url }: NodeProcess): Promise<string> {
   await page.goto('about:blank');
   const start = performance.now();
-  const row = page.locator('.cost-table tbody tr').first();
-  const loaded = page.goto(`${url}/console/#/costs`).then(() => row.waitFor());
+  const loaded = page.goto(`${url}/console/#/costs`).then(() => page.evaluate(FIRST_ROW));
   const end = loaded.then(() => performance.now());
   let pingMs = 0;
   while ((await Promise.race([end, delay(20, null)])) === null) {
