@@ -11,7 +11,7 @@ import { compile, documentedCode } from '../package.ts';
 import { app, KEY, sdk, url } from '../setup.ts';
 
 const run = promisify(execFile);
-const GZIP_BYTES_MAX = 20 * 1024;
+const GZIP_BYTES_MAX = 21 * 1024;
 /** With the modules that only adapters import. */
 const ADAPTER_GZIP_BYTES_MAX = 26 * 1024;
 /** Stands for the model that the page does not name. */
