@@ -23,7 +23,25 @@ export interface Position {
   readonly edge?: 'first' | 'last' | undefined;
 }
 
+/** The tokens that a provider counted for one model call, as in `POST /usage`. */
+export interface RecordedUsage {
+  /** With those that were read from a cache or written to it. */
+  readonly input_tokens: number;
+  /** With those of reasoning. */
+  readonly output_tokens?: number | undefined;
+  readonly cached_tokens?: number | undefined;
+  readonly cache_write_tokens?: number | undefined;
+  readonly model?: string | undefined;
+  /**
+   * The provider's id of the call or its answer. Entries of a conversation that have the same
+   * are one call, with the numbers of the last.
+   */
+  readonly call?: string | undefined;
+}
+
 export interface Entry extends Position {
+  /** Of the call that wrote the message. Without a message: of the answer before the entry. */
+  readonly usage?: RecordedUsage | undefined;
   /** Null: a node that only connects others. */
   readonly message: ForeignMessage | null;
   /** Its parts have the layout of this store, so calls and results get no ids. */
@@ -49,6 +67,9 @@ export interface Piece {
   /** Other records with the same id continue it. */
   readonly isPartial?: boolean;
   readonly settings?: Settings | undefined;
+  /** Milliseconds since 1970. Default: the times of the first and the last message. */
+  readonly createdAt?: number | undefined;
+  readonly updatedAt?: number | undefined;
   /** The node that ends the current branch. Default: the newest. */
   readonly current?: string | undefined;
 }
