@@ -7,7 +7,7 @@ import { Ingest } from './ingest/index.ts';
 import { Storage, type StorageOptions } from './storage/index.ts';
 import { IdentityError, LINK_PATH, NodeTls, PEER_PATH, TlsError, openIdentity, ownAddress } from './transport/index.ts';
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
-import { ClusterNode, openStore, stopServing, type NodeParts } from './cluster/index.ts';
+import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
 import { Bill, ContextService, Listing, LongReads, MessageExporter, RecentContexts, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
@@ -319,6 +319,7 @@ function sample({ config, storage, tls }: Base, { host, sender, links, membershi
   const statuses = groups.map((group) => host.status(group));
   const { stats } = host;
   const { level0Files, sizeBytes, freeBytes } = storage.stats();
+  const { finished, failed } = lastBackups(view.table?.backups);
   return {
     raftGroups: groups.length,
     raftLeaders: statuses.filter((status) => status?.role === 'leader').length,
@@ -341,5 +342,7 @@ function sample({ config, storage, tls }: Base, { host, sender, links, membershi
     levelZeroFiles: level0Files,
     storageBytes: sizeBytes,
     diskFreeBytes: freeBytes,
+    backupFinishedAt: (finished?.at ?? 0) / 1000,
+    backupFailedAt: (failed?.at ?? 0) / 1000,
   };
 }

@@ -25,6 +25,8 @@ export const EVENT_LEVELS = {
   election: 'quiet',
   move: 'quiet',
   membership: 'quiet',
+  backup: 'quiet',
+  backup_failed: 'warn',
 } as const satisfies Record<StoryEvent['kind'], Finding['level']>;
 
 /** Nodes with the same advice share a sentence. */

@@ -226,3 +226,26 @@ groups:
         annotations:
           summary: "{{ $value }} messages wait for the archive"
           description: Postgres accepts fewer messages than arrive. Watch the disks of the nodes.
+
+      # Backups, as `fastpaca backup` records them. 93600 s are a day and two hours: change it with your schedule.
+      - alert: FastpacaBackupOld
+        expr: time() - max by (job, cluster, namespace, service) (fastpaca_backup_finished_seconds{job="fastpaca"} > 0) > 93600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup finished {{ $value | humanizeDuration }} ago"
+          description: The scheduled backup does not run, fails, or cannot reach the cluster.
+      - alert: FastpacaBackupFailed
+        expr: max by (job, cluster, namespace, service) (fastpaca_backup_failed_seconds{job="fastpaca"}) > max by (job, cluster, namespace, service) (fastpaca_backup_finished_seconds{job="fastpaca"})
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: The last backup failed
+          description: The output of the backup has the cause. The next finished backup ends this alert.
+      - alert: FastpacaNoBackup
+        expr: max by (job, cluster, namespace, service) (fastpaca_backup_finished_seconds{job="fastpaca"}) == 0
+        for: 26h
+        labels: {severity: info}
+        annotations:
+          summary: No backup of this cluster is on record
+          description: Schedule `fastpaca backup`, or report backups of another kind with POST /v1/cluster/backups.

@@ -1,10 +1,11 @@
-/** Calls of operators about the cluster: GET /v1/cluster, drain, remove and transfer. */
+/** Calls of operators about the cluster: GET /v1/cluster, drain, remove, transfer and the record of a backup. */
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Router } from '../replication/index.ts';
 import type { PeerNetwork } from '../transport/index.ts';
+import { BACKUP_RECORD_FORMAT } from './backup-records.ts';
 import type { ClusterEvent, ClusterEvents } from './cluster-events.ts';
 import type { Formats } from './formats.ts';
 import type { History } from './history.ts';
@@ -74,7 +75,7 @@ interface ClusterApiOptions {
   readonly self: NodeId;
   readonly host: RaftHost;
   readonly network: PeerNetwork;
-  readonly router: Pick<Router, 'barrier'>;
+  readonly router: Pick<Router, 'barrier' | 'hasFormat'>;
   readonly view: TopologyView;
   readonly membership: Membership;
   readonly statuses: PeerStatuses;
@@ -83,6 +84,8 @@ interface ClusterApiOptions {
   readonly history: History;
   /** Status of this node. */
   readonly status: () => NodeStatus;
+  /** Time of the cluster in milliseconds. */
+  readonly now: () => number;
 }
 
 export class ClusterApi {
@@ -167,6 +170,19 @@ export class ClusterApi {
       throw new ApiError('conflict', `Node '${to}' cannot lead group ${group}: only an active node with a voting replica of it can.`);
     }
     await this.propose({ type: 'place', ifEpoch: null, moves: [], roles: [], preferred: [{ group, node: to }] }, to);
+  }
+
+  /** `error`: null for a backup that finished. Resolves to the time of the record. */
+  async recordBackup(error: string | null): Promise<number> {
+    const { router, membership, now } = this.options;
+    if (!router.hasFormat(BACKUP_RECORD_FORMAT)) {
+      throw new ApiError('raft_unavailable', 'Records of backups need a cluster that this node has joined, and this version on every node. Retry; during an upgrade, finish it first.', { outcome: 'not_applied' });
+    }
+    const at = Math.round(now());
+    await membership.propose({ type: 'backup', at, error });
+    // So that this node shows the record at once. It is committed either way.
+    await router.barrier(TOPOLOGY_GROUP).catch(() => false);
+    return at;
   }
 
   private stateOf(topology: Topology, { name, state }: TopologyNode, peers: ReadonlyMap<NodeId, NodeStatus>): Pick<NodeDescription, 'state' | 'reason'> {

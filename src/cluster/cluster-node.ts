@@ -163,7 +163,7 @@ export class ClusterNode {
       now: () => this.clock.now(),
     });
     this.recorder = new Recorder({ self: identity.name, config, host, network, view, statuses, status: () => this.status(), isReady: () => this.health.ready().ready, now: () => this.clock.now(), logger });
-    this.api = new ClusterApi({ self: identity.name, host, network, router: this.router, view, membership, statuses, events: this.events, recorder: this.recorder, history: this.history, status: () => this.status() });
+    this.api = new ClusterApi({ self: identity.name, host, network, router: this.router, view, membership, statuses, events: this.events, recorder: this.recorder, history: this.history, status: () => this.status(), now: () => this.clock.now() });
     this.health = new Health({ host, router: this.router, starting: () => this.startingReason(), hasSettledFormats: () => membership.hasSettledFormats(), logger });
     this.founding = new Founding({
       facts: storage.facts,

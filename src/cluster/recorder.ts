@@ -16,6 +16,7 @@ import {
   restartAdvice,
   type DiskSample,
 } from './advice.ts';
+import { backupEvents } from './backup-records.ts';
 import type { NodeStatus, PeerStatuses } from './peer-status.ts';
 import { loadTimeline, saveTimeline, validEntries } from './timeline-file.ts';
 import { eventsOf, withPeers } from './timeline-text.ts';
@@ -155,9 +156,9 @@ export class Recorder {
       statuses,
     };
     return {
-      events: eventsOf(entries, now()).filter(
-        ({ until }) => until === null || Date.parse(until) >= since,
-      ),
+      events: [...eventsOf(entries, now()), ...backupEvents(table.backups)]
+        .filter(({ until }) => until === null || Date.parse(until) >= since)
+        .toSorted((a, b) => Date.parse(b.at) - Date.parse(a.at)),
       nodes: members.map(({ name }) => {
         const days = statuses.get(name)?.report?.diskFullInDays ?? null;
         return {

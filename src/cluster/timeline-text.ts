@@ -23,7 +23,7 @@ const EVENT_KINDS = {
 } as const satisfies Record<EntryKind, string>;
 
 export interface TimelineEvent {
-  readonly kind: (typeof EVENT_KINDS)[EntryKind];
+  readonly kind: (typeof EVENT_KINDS)[EntryKind] | 'backup' | 'backup_failed';
   readonly at: string;
   /** Null while it lasts. */
   readonly until: string | null;

@@ -112,6 +112,7 @@ const COMMAND_FIELDS: { readonly [T in TopologyCommand['type']]: Decoder<Fields<
     roles: asRoles,
     preferred: asList(asObject({ group: asCount, node: asText })),
   }),
+  backup: asObject<Fields<'backup'>>({ at: asCount, error: asNullable(asText) }),
   settled: asObject<Fields<'settled'>>({ groups: asList(asObject<SettledGroup>({ group: asCount, members: asRoles, gone: asList(asCount) })) }),
 };
 

@@ -6,6 +6,7 @@
 import type { ConfState, GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { GROUP_COUNT, TOPOLOGY_GROUP } from '../base/constants.ts';
 import { compareNames, type FoundingRecord, type Member } from '../transport/index.ts';
+import { withBackup, type BackupRecord } from './backup-records.ts';
 import { FOUNDING_FORMATS, mayRaise, type Formats } from './formats.ts';
 import { REPLICATION_FACTOR, Rendezvous, spreadLeaders, topologyVoterCount, type PreferredLeader } from './placement.ts';
 
@@ -57,6 +58,7 @@ export interface Topology {
   readonly groups: readonly Placement[];
   /** Formats in use. */
   readonly formats: Formats;
+  readonly backups?: readonly BackupRecord[];
 }
 
 /** Removes a replica of a group, adds one on a node, or both. A node that still has a leaving replica keeps that one. */
@@ -97,6 +99,7 @@ export type TopologyCommand =
   /** `lost`: the node is down, so its replicas cannot be moved first. */
   | { readonly type: 'remove'; readonly name: NodeId; readonly lost: boolean }
   | PlaceCommand
+  | ({ readonly type: 'backup' } & BackupRecord)
   | { readonly type: 'settled'; readonly groups: readonly SettledGroup[] };
 
 export type TopologyRefusal = 'stale_epoch' | 'unknown_node' | 'invalid_command' | 'retired' | 'would_lose_quorum' | 'not_drained';
@@ -160,6 +163,8 @@ function applyCommand(topology: Topology, command: TopologyCommand): Topology | 
       return remove(topology, command);
     case 'place':
       return place(topology, command);
+    case 'backup':
+      return update(topology, { backups: withBackup(topology.backups, { at: command.at, error: command.error }) });
     case 'settled':
       return settle(topology, command.groups);
   }

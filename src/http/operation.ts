@@ -196,6 +196,8 @@ interface ClusterApi {
   remove(node: string): Promise<void>;
   /** Makes a node the preferred leader of a group. Throws not_found, conflict. */
   transfer(group: number, to: string): Promise<void>;
+  /** `error`: null for a backup that finished. Resolves to the time of the record, in milliseconds. */
+  recordBackup(error: string | null): Promise<number>;
 }
 
 interface BackupApi {

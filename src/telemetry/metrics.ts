@@ -172,6 +172,8 @@ const SAMPLED = {
   levelZeroFiles: { name: 'fastpaca_storage_level0_files', help: 'LevelDB files at level 0. Writes slow down from 8 files on.', type: 'gauge' },
   storageBytes: { name: 'fastpaca_storage_bytes', help: 'Bytes in LevelDB.', type: 'gauge' },
   diskFreeBytes: { name: 'fastpaca_disk_free_bytes', help: 'Free bytes on the disk of the data directory.', type: 'gauge' },
+  backupFinishedAt: { name: 'fastpaca_backup_finished_seconds', help: 'Time of the last finished backup of the cluster, in seconds since 1970; 0 without one.', type: 'gauge' },
+  backupFailedAt: { name: 'fastpaca_backup_failed_seconds', help: 'Time of the last failed backup among the last 30, in seconds since 1970; 0 without one.', type: 'gauge' },
 } as const satisfies Readonly<Record<string, { readonly name: string; readonly help: string; readonly type: 'gauge' | 'total' }>>;
 export type NodeSample = Readonly<Record<keyof typeof SAMPLED, number>>;
 

@@ -125,6 +125,7 @@ export const CALLS: readonly Example[] = [
       ['undrainNode', 'DELETE /cluster/nodes/node-1/drain', 200],
       ['removeNode', 'DELETE /cluster/nodes/node-9', 404],
       ['transferGroup', 'POST /cluster/groups/1/transfer', 202, { to: 'node-1' }],
+      ['recordBackup', 'POST /cluster/backups', 201, { state: 'finished' }],
     ],
   ),
   ...needing(['operator', 'read'], [['backupGroup', 'GET /cluster/groups/1/backup', 200]]),

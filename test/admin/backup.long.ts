@@ -87,6 +87,25 @@ test('an answer that is cut off is asked for again, and a folder of other files 
   assert.equal(asked, 2);
 });
 
+test('a backup counts if the command of --then succeeds, and every node keeps the record', async () => {
+  const run = (name: string, then: string) => execute('cli/fastpaca.js', ['backup', name, '--then', then, '--json', '--url', cluster.node(0).url], { cwd: cluster.dir, env: {} });
+  const uploaded = await run('a "$(b)"; c', 'cd / && ls "$BACKUP_FOLDER" | grep manifest.json');
+  assert.deepEqual([uploaded.code, uploaded.err, JSON.parse(uploaded.out).folder], [0, 'manifest.json\n', 'a "$(b)"; c']);
+  const failed = await run('not-uploaded', 'PASSWORD=secret; exit 7');
+  assert.deepEqual([failed.code, failed.err], [1, 'fastpaca: the backup failed: the command of --then exited with 7. not-uploaded is complete.\n']);
+  assert.equal((await run('never-begun', ' ')).code, 2);
+  await cluster.node(0).kill('SIGKILL');
+  cluster.node(0).start();
+  await cluster.node(0).ready();
+  const recorded = async ({ url }: NodeProcess) => (await (await fetch(`${url}/metrics`)).text()).match(/^fastpaca_backup_\w+ [1-9].*/gm) ?? [];
+  await until('all nodes to agree', async () => {
+    const all = await Promise.all([0, 1, 2, 3].map((i) => recorded(cluster.node(i))));
+    return all.every((lines) => lines.length === 2 && lines.join() === all[0]?.join());
+  });
+  const { out } = await execute('cli/fastpaca.js', ['cluster', 'events', '--url', cluster.node(0).url], { cwd: cluster.dir, env: {} });
+  assert.deepEqual(out.match(/A backup .*/g)?.slice(-2), ['A backup finished.', 'A backup failed: the command of --then exited with 7']);
+});
+
 test('a damaged backup, or a data directory in use, is refused before anything is written', async () => {
   const damaged = join(cluster.dir, 'damaged');
   await cp(folder, damaged, { recursive: true });

@@ -116,6 +116,31 @@ test('the cluster knows the zone and the formats of the node', async () => {
   assert.match((await send('GET /v1/cluster/events')).text, /"safe":false.*no other node serves/);
 });
 
+test('a backup is an event and a metric, and failures never displace the last finished one', async () => {
+  const report = (body: object) => send('POST /v1/cluster/backups', body);
+  const times = () => scrape('backup_finished_seconds', 'backup_failed_seconds');
+  for (const body of [
+    {},
+    { state: 'done' },
+    { state: 'finished', reason: 'x' },
+    { state: 'failed', reason: 'x'.repeat(201) },
+  ])
+    assert.equal((await report(body)).status, 400);
+  assert.deepEqual(await times(), [0, 0]);
+  const finished = await report({ state: 'finished' });
+  await Promise.all(Array.from({ length: 30 }, () => report({ state: 'failed' })));
+  const failed = await report({ state: 'failed', reason: 'no space' });
+  assert.deepEqual(
+    await times(),
+    [finished, failed].map(({ json }) => Date.parse(String(json['at'])) / 1000),
+  );
+  const { events } = JSON.parse((await send('GET /v1/cluster/events')).text);
+  assert.deepEqual(
+    [events.length, events[0].text, events[29].kind],
+    [30, 'A backup failed: no space', 'backup'],
+  );
+});
+
 test('on a low disk, appends and settings are refused and deletes continue', async (t) => {
   const context = '/v1/contexts/low';
   await send(`POST ${context}/messages`, said('one'));
@@ -160,6 +185,7 @@ test('each feature waits for the command format that docs/upgrade.md names', asy
     [3, 400, 'POST /v1/contexts/new/messages', { ...said('a'), create: policies[0] }],
     [3, 400, `GET ${context}/costs`],
     [4, 503, `PUT ${context}`, {}, { 'fastpaca-tenant': 'acme' }],
+    [5, 503, 'POST /v1/cluster/backups', { state: 'finished' }],
     [5, 503, 'DELETE /v1/contexts?purge=true&prefix=none'],
     [5, 503, 'DELETE /v1/contexts?purge=true&metadata.user=none'],
     ...details.map((more): Row => [5, 400, `POST ${context}/usage`, { ...bill, ...more }]),

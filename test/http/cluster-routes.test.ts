@@ -25,6 +25,7 @@ beforeEach(async () => {
     drain: (node: string, drain: boolean) => took('drain', node, drain),
     remove: (node: string) => took('remove', node),
     transfer: (group: number, to: string) => took('transfer', group, to),
+    recordBackup: async () => 0,
   };
   ({ app } = await startApp({}, { cluster }));
 });

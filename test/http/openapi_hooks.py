@@ -51,6 +51,7 @@ BODIES = {
     "createConversation": ITEMS,
     "createItems": ITEMS,
     "createToken": {"contexts": ["a*"]},
+    "recordBackup": {"state": "finished"},
     "reportUsage": {"version": 2, "input_tokens": 100},
     "transferGroup": {"to": "node-1"},
     "updateConversation": {"metadata": {}},

@@ -210,6 +210,7 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
     drain: async () => undefined,
     remove: async () => undefined,
     transfer: async () => undefined,
+    recordBackup: async () => 0,
   };
   const authenticator = await Authenticator.open({ config, logger, clusterKeys: () => [Buffer.from('the key of the cluster')] });
   const tenants = { assertSupported: () => undefined, count: async () => 0, erase: async () => ({ complete: true, contexts: 0, purged: 0 }) };

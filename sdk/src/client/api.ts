@@ -541,7 +541,7 @@ export interface components {
         ClusterEvents: {
             events: {
                 /** @enum {string} */
-                kind: "outage" | "unreachable" | "restart" | "election" | "move" | "membership";
+                kind: "outage" | "unreachable" | "restart" | "election" | "move" | "membership" | "backup" | "backup_failed";
                 /**
                  * RFC 3339, UTC, milliseconds.
                  */

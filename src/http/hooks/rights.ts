@@ -56,6 +56,7 @@ const SPECIAL: Readonly<Record<string, Partial<Call>>> = {
   undrainNode: CLUSTER,
   removeNode: CLUSTER,
   transferGroup: CLUSTER,
+  recordBackup: CLUSTER,
   backupGroup: { on: 'cluster', rights: ['admin', 'read'], lasting: 'export' },
 };
 

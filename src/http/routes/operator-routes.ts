@@ -5,13 +5,18 @@ import type { ErrorCode } from '../../base/errors.ts';
 import { JSON_TYPE } from '../error-answers.ts';
 import { limitStalls } from '../hooks/memory-limits.ts';
 import { bodyOf, operation, toJson, type Api, type RouteDeps, type ApiRouteDeps } from '../operation.ts';
-import { ref, text } from './schemas.ts';
+import { instant, ref, text } from './schemas.ts';
 import { timeOf } from './time-range.ts';
 
 const CHANGE_ERRORS: readonly ErrorCode[] = ['not_found', 'conflict', 'would_lose_quorum', 'timeout'];
 const NODE = { node: { type: 'string', minLength: 1 } } as const;
 const NODE_STATE = closed({ node: text, state: text });
 const TRANSFER_BODY = { ...closed({ to: { type: 'string', minLength: 1, description: 'An active node with a voting replica of the group.' } }), examples: [{ to: 'node-2' }] } as const;
+const BACKUP_STATE = { type: 'string', enum: ['finished', 'failed'] } as const;
+const BACKUP_BODY = {
+  ...closed({ state: BACKUP_STATE, reason: { type: 'string', minLength: 1, maxLength: 200, description: 'Why it failed. Every operator can read it.' } }, ['state']),
+  examples: [{ state: 'finished' }],
+} as const;
 
 export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics, clientOf, config }: ApiRouteDeps): void {
   const getCluster = operation({
@@ -90,6 +95,23 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
     request.audited = { to };
     await cluster.transfer(group, to);
     return sender.sendValue(reply, 202, { group, to });
+  });
+
+  const recordBackup = operation({
+    id: 'recordBackup',
+    tag: 'cluster',
+    summary: 'Record that a backup finished or failed',
+    description: 'The record becomes an event and a metric on every node. `fastpaca backup` makes this call.',
+    body: BACKUP_BODY,
+    success: { 201: closed({ state: BACKUP_STATE, at: instant }) },
+    errors: ['timeout', 'invalid_json'],
+  });
+  api.post('/cluster/backups', { schema: recordBackup }, async (request, reply) => {
+    const { state, reason } = parseFields(bodyOf(request), BACKUP_BODY, config.depthMax).fields;
+    if (state === 'finished' && reason !== undefined) throw invalid('reason', 'Only a failed backup has a reason. Leave it out, or send "state":"failed".');
+    request.audited = { state };
+    const at = await cluster.recordBackup(state === 'finished' ? null : (reason ?? 'no reason was given'));
+    return sender.sendValue(reply, 201, { state, at: new Date(at).toISOString() });
   });
 
   const backupGroup = operation({

@@ -331,7 +331,7 @@ export const COMPONENTS: readonly Component[] = [
     $id: 'ClusterEvents',
     ...closed({
       events: listOf(closed({
-        kind: { type: 'string', enum: ['outage', 'unreachable', 'restart', 'election', 'move', 'membership'] },
+        kind: { type: 'string', enum: ['outage', 'unreachable', 'restart', 'election', 'move', 'membership', 'backup', 'backup_failed'] },
         at: instant,
         until: { ...instant, type: ['string', 'null'], description: 'Null while it lasts.' },
         node: textOrNull,

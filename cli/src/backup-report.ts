@@ -1,0 +1,74 @@
+/** The end of `fastpaca backup`: runs the command of --then, and records the result in the cluster. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { resolve } from 'node:path';
+import { InvalidArgumentError, Option, type Command } from 'commander';
+import { FastpacaError } from '../../sdk/src/index.ts';
+import { messageOf } from '../../src/base/errors.ts';
+import { connect, isJson } from './connection.ts';
+import { CliError, ExitCode, failureOf } from './errors.ts';
+import { note } from './terminal.ts';
+
+/** Not FASTPACA_…: a node that the command starts would refuse an unknown setting. */
+const FOLDER_VARIABLE = 'BACKUP_FOLDER';
+const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
+
+export function thenOption(): Option {
+  const meaning = `then run this in a shell, with the folder in $${FOLDER_VARIABLE}; the backup fails if it does`;
+  return new Option('--then <command>', meaning).argParser((text) => {
+    // As of an unset variable: it would count as an upload.
+    if (text.trim() === '') throw new InvalidArgumentError('The command is empty.');
+    return text;
+  });
+}
+
+/** The action of the command. Reasons are fixed texts, because a command may hold a password. */
+export function reported(copy: (folder: string) => Promise<void>) {
+  return async (folder: string, options: { readonly then?: string }, command: Command) => {
+    try {
+      await copy(folder);
+    } catch (error) {
+      // A mistyped command line began no backup.
+      if (failureOf(error)?.exitCode !== ExitCode.usage) {
+        await record(command, 'the cluster could not be copied').catch(() => undefined);
+      }
+      throw error;
+    }
+    const ending = options.then === undefined ? null : await run(options.then, folder, command);
+    const reason = ending === null ? null : `the command of --then ${ending}`;
+    await record(command, reason).catch((error: unknown) => {
+      // Nodes of earlier versions keep no record.
+      if (error instanceof FastpacaError && error.status === 404) return;
+      note(`the cluster has no record of this backup: ${failureOf(error)?.message ?? error}`);
+    });
+    if (reason === null) return;
+    throw new CliError(ExitCode.refused, `the backup failed: ${reason}. ${folder} is complete.`);
+  };
+}
+
+async function record(command: Command, reason: string | null): Promise<void> {
+  const body = reason === null ? { state: 'finished' } : { state: 'failed', reason };
+  await (await connect(command)).request({ method: 'POST', path: '/cluster/backups', body });
+}
+
+/** Null if the shell exited with 0, else how it ended. */
+async function run(line: string, folder: string, command: Command): Promise<string | null> {
+  const child = spawn(line, {
+    shell: true,
+    env: { ...process.env, [FOLDER_VARIABLE]: resolve(folder) },
+    stdio: ['inherit', isJson(command) ? process.stderr : 'inherit', 'inherit'],
+  });
+  const forward = (signal: NodeJS.Signals): void => void child.kill(signal);
+  // The copy's listener would exit before the failure is recorded.
+  for (const signal of SIGNALS) process.removeAllListeners(signal).on(signal, forward);
+  try {
+    const [code, signal] = await once(child, 'exit');
+    if (code === 0) return null;
+    return signal === null ? `exited with ${code}` : `was ended by ${signal}`;
+  } catch (error) {
+    note(messageOf(error));
+    return 'could not be started';
+  } finally {
+    for (const signal of SIGNALS) process.off(signal, forward);
+  }
+}

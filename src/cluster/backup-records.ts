@@ -1,0 +1,44 @@
+/**
+ * The latest backups, as operators reported them. They are part of the topology table, so every
+ * node has the same list. Pure functions.
+ */
+import type { TimelineEvent } from './timeline-text.ts';
+
+/** Command format from which all nodes apply a record. */
+export const BACKUP_RECORD_FORMAT = 5;
+const RECORDS_MAX = 30;
+
+export interface BackupRecord {
+  /** Time of the cluster in milliseconds. */
+  readonly at: number;
+  /** Null: the backup finished. */
+  readonly error: string | null;
+}
+
+/** The oldest first. Absent in a table without records. */
+type Records = readonly BackupRecord[] | undefined;
+
+/** At the bound the oldest record is dropped, but never the last finished backup. */
+export function withBackup(records: Records, record: BackupRecord): BackupRecord[] {
+  const all = [...(records ?? []), record];
+  const { finished } = lastBackups(all);
+  return all.length > RECORDS_MAX ? all.toSpliced(all[0] === finished ? 1 : 0, 1) : all;
+}
+
+export function lastBackups(records: Records) {
+  return {
+    finished: records?.findLast(({ error }) => error === null),
+    failed: records?.findLast(({ error }) => error !== null),
+  };
+}
+
+/** The latest first. */
+export function backupEvents(records: Records): TimelineEvent[] {
+  return (records ?? []).toReversed().map(({ at, error }) => ({
+    kind: error === null ? 'backup' : 'backup_failed',
+    at: new Date(at).toISOString(),
+    until: new Date(at).toISOString(),
+    node: null,
+    text: error === null ? 'A backup finished.' : `A backup failed: ${error}`,
+  }));
+}
