@@ -87,7 +87,7 @@ export async function checkCommand(environment: Environment): Promise<CommandRes
 
 /** `from`: a backup, or a data directory. Only a backup needs the configuration of a node. */
 export async function restoreCommand(from: string, env: Readonly<Record<string, string | undefined>>): Promise<CommandResult> {
-  const [{ restoreDirectory, RestoreError }, { isBackup, restoreBackup }, { report, reportBackup }] = await Promise.all([import('./restore.ts'), import('./restore-backup.ts'), import('./report.ts')]);
+  const [{ restoreDirectory, RestoreError }, { isBackup }, { restoreBackup }, { report, reportBackup }] = await Promise.all([import('./restore.ts'), import('./backup-folder.ts'), import('./restore-backup.ts'), import('./report.ts')]);
   try {
     return { out: (await isBackup(from)) ? reportBackup(await restoreBackup(from, loadConfig(env))) : report(await restoreDirectory(from)), err: '', code: 0 };
   } catch (error) {

@@ -2,6 +2,7 @@
  * From command to applied state: router, replicated state machine, snapshots and the context cache. Knows nothing of
  * the API.
  */
+export { archivedRows, TrimmedContexts } from './archived-copy.ts';
 export { GroupBackups } from './backups.ts';
 export { StateComparison } from './comparison.ts';
 export { Machine } from './machine.ts';

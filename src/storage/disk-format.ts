@@ -248,6 +248,16 @@ export function readContext(key: Uint8Array): string {
   return Buffer.from(key.buffer, key.byteOffset + start, key.indexOf(0, start) - start).toString('utf8');
 }
 
+const TABLE_OF_CODE = new Map(TABLES.map((table) => [TABLE[table].code, table]));
+
+/** Throws Error for a table of a later version. */
+export function readRowName(key: Uint8Array): RowName {
+  const table = TABLE_OF_CODE.get(byte(key, STATE_PREFIX_BYTES));
+  if (table === undefined) throw new Error(`a row belongs to table ${key[STATE_PREFIX_BYTES]}, which this program does not know`);
+  const start = key.indexOf(0, STATE_PREFIX_BYTES + 1) + 1;
+  return { table, context: readContext(key), key: hasNumericKeys(table) ? readU64(key, start) : Buffer.from(key.subarray(start)).toString('utf8') };
+}
+
 /** Seed of a state row's checksum: it covers the group and the key after the slot. */
 export function groupSeed(group: GroupId): number {
   const bytes = new Uint8Array(2);

@@ -7,7 +7,7 @@ export { tuneNativeCode } from './native-tuning.ts';
 export type { NodeFacts } from './node-facts.ts';
 export { OfflineStore } from './offline-store.ts';
 export type { FreshGroup, KeptGroup, SoundGroup, Survey } from './offline-store.ts';
-export { DamagedChunkError, SnapshotError } from './snapshot-chunks.ts';
+export { DamagedChunkError, rowsOfChunk, SnapshotError } from './snapshot-chunks.ts';
 export type { StagedSnapshot } from './snapshot-chunks.ts';
 export { Storage } from './storage.ts';
 export type { NewGroup, StorageOptions } from './storage.ts';

@@ -9,10 +9,10 @@
  *   cursor = crc32 u32 (over the rest), sequence u32, rows u64, key of the last row before; base64url
  */
 import { Buffer } from 'node:buffer';
-import type { ConfState, SnapshotMeta } from '../../raft/types.ts';
+import type { ConfState, GroupId, SnapshotMeta } from '../../raft/types.ts';
 import type { Database } from './database.ts';
-import { checksum, CHECKSUM_BYTES, confBytes, DamageError, isRowIntact, readConf, readRecord, readU16, readU32, readU64, slotKey, Space, STATE_PREFIX_BYTES, writeConf, writeU16, writeU32, writeU64 } from './disk-format.ts';
-import type { GroupRecord } from './disk-format.ts';
+import { checksum, CHECKSUM_BYTES, confBytes, DamageError, groupSeed, isRowIntact, readConf, readRecord, readRowName, readU16, readU32, readU64, slotKey, Space, STATE_PREFIX_BYTES, stripChecksum, writeConf, writeU16, writeU32, writeU64 } from './disk-format.ts';
+import type { GroupRecord, RowName } from './disk-format.ts';
 import type { DurableWriter } from './durable-writer.ts';
 import type { GarbageCollector } from './garbage-collector.ts';
 import type { GroupStore } from './group-store.ts';
@@ -158,7 +158,7 @@ export class StagedSnapshot {
   async write(chunk: Uint8Array): Promise<void> {
     if (this.isEnded || this.isComplete) throw new SnapshotError('the snapshot is complete: no further chunk belongs to it');
     if (!this.group.isOpen) throw new SnapshotError(`group ${this.group.id} left this node`);
-    const { rows, isLast, total, received } = this.decode(chunk);
+    const { rows, isLast, total, received } = decodeChunk(chunk, { group: this.group.id, slot: this.slot, sequence: this.sequence, lastKey: this.lastKey });
     for (let from = 0; from < rows.length; ) {
       let to = from;
       for (let bytes = 0; to < rows.length && bytes < JOB_BYTES; to++) bytes += rows[to]?.[1].length ?? 0;
@@ -169,7 +169,7 @@ export class StagedSnapshot {
     this.sequence++;
     this.rows += rows.length;
     this.lastKey = rows[rows.length - 1]?.[0] ?? this.lastKey;
-    this.received = received;
+    this.received ??= received;
     if (isLast && total !== this.rows) throw new SnapshotError(`the snapshot has ${total} rows, ${this.rows} were received`);
     this.isComplete = isLast;
   }
@@ -197,42 +197,56 @@ export class StagedSnapshot {
     this.isEnded = true;
     this.garbage.addSlot(this.group.id, this.slot);
   }
+}
 
-  private decode(chunk: Uint8Array): { rows: [Uint8Array, Uint8Array][]; isLast: boolean; total: number; received: { meta: SnapshotMeta; stateHash: number } | null } {
-    if (chunk.length < HEADER_BYTES || readU32(chunk, 0) !== checksum(chunk.subarray(CHECKSUM_BYTES))) throw new DamagedChunkError('a snapshot chunk is damaged');
-    if (chunk[4] !== SNAPSHOT_FORMAT) throw new SnapshotError(`a snapshot chunk has format ${chunk[4]}, this program reads ${SNAPSHOT_FORMAT}`);
-    if (readU16(chunk, 5) !== this.group.id) throw new SnapshotError(`a snapshot chunk of group ${readU16(chunk, 5)} was sent for group ${this.group.id}`);
-    if (readU32(chunk, 7) !== this.sequence) throw new SnapshotError(`received snapshot chunk ${readU32(chunk, 7)} instead of ${this.sequence}`);
-    const isLast = ((chunk[11] ?? 0) & FLAG_LAST) !== 0;
-    const end = chunk.length - (isLast ? 8 : 0);
-    let at = HEADER_BYTES;
-    let { received } = this;
-    try {
-      if (this.sequence === 0) {
-        const conf: ConfState = readConf(chunk, at + META_FIXED_BYTES);
-        received = { meta: { index: readU64(chunk, at), term: readU64(chunk, at + 8), conf }, stateHash: readU64(chunk, at + 16) };
-        at += META_FIXED_BYTES + confBytes(conf);
-      }
-      const rows: [Uint8Array, Uint8Array][] = [];
-      const prefix = slotKey(Space.state, this.group.id, this.slot);
-      let last = this.lastKey;
-      while (at < end) {
-        const keyEnd = at + ROW_HEADER_BYTES + readU16(chunk, at);
-        const valueEnd = keyEnd + readU32(chunk, at + 2);
-        if (valueEnd > end) throw new SnapshotError('a snapshot chunk ends inside a row');
-        const key = Buffer.concat([prefix, chunk.subarray(at + ROW_HEADER_BYTES, keyEnd)]);
-        const value = chunk.subarray(keyEnd, valueEnd);
-        if (!isRowIntact(key, value, this.group.seed)) throw new SnapshotError('a snapshot chunk holds a damaged row');
-        if (last.length > 0 && Buffer.compare(last, key) >= 0) throw new SnapshotError('rows of a snapshot are out of order');
-        rows.push([key, value]);
-        last = key;
-        at = valueEnd;
-      }
-      return { rows, isLast, total: isLast ? readU64(chunk, end) : 0, received };
-    } catch (error) {
-      if (error instanceof RangeError) throw new SnapshotError('a snapshot chunk ends early');
-      throw error;
+interface ChunkPlace {
+  readonly group: GroupId;
+  readonly slot: number;
+  readonly sequence: number;
+  /** Key of the last row before. */
+  readonly lastKey: Uint8Array;
+}
+
+/** The rows of a group's chunk number `sequence`, as views of it. Throws SnapshotError. */
+export function rowsOfChunk(chunk: Uint8Array, group: GroupId, sequence: number): (RowName & { readonly value: Uint8Array })[] {
+  return decodeChunk(chunk, { group, slot: 0, sequence, lastKey: new Uint8Array(0) }).rows.map(([key, value]) => ({ ...readRowName(key), value: stripChecksum(value) }));
+}
+
+function decodeChunk(chunk: Uint8Array, { group, slot, sequence, lastKey }: ChunkPlace): { rows: [Uint8Array, Uint8Array][]; isLast: boolean; total: number; received: { meta: SnapshotMeta; stateHash: number } | null } {
+  if (chunk.length < HEADER_BYTES || readU32(chunk, 0) !== checksum(chunk.subarray(CHECKSUM_BYTES))) throw new DamagedChunkError('a snapshot chunk is damaged');
+  if (chunk[4] !== SNAPSHOT_FORMAT) throw new SnapshotError(`a snapshot chunk has format ${chunk[4]}, this program reads ${SNAPSHOT_FORMAT}`);
+  if (readU16(chunk, 5) !== group) throw new SnapshotError(`a snapshot chunk of group ${readU16(chunk, 5)} was sent for group ${group}`);
+  if (readU32(chunk, 7) !== sequence) throw new SnapshotError(`received snapshot chunk ${readU32(chunk, 7)} instead of ${sequence}`);
+  const isLast = ((chunk[11] ?? 0) & FLAG_LAST) !== 0;
+  const end = chunk.length - (isLast ? 8 : 0);
+  let at = HEADER_BYTES;
+  let received: { meta: SnapshotMeta; stateHash: number } | null = null;
+  const seed = groupSeed(group);
+  try {
+    if (sequence === 0) {
+      const conf: ConfState = readConf(chunk, at + META_FIXED_BYTES);
+      received = { meta: { index: readU64(chunk, at), term: readU64(chunk, at + 8), conf }, stateHash: readU64(chunk, at + 16) };
+      at += META_FIXED_BYTES + confBytes(conf);
     }
+    const rows: [Uint8Array, Uint8Array][] = [];
+    const prefix = slotKey(Space.state, group, slot);
+    let last = lastKey;
+    while (at < end) {
+      const keyEnd = at + ROW_HEADER_BYTES + readU16(chunk, at);
+      const valueEnd = keyEnd + readU32(chunk, at + 2);
+      if (valueEnd > end) throw new SnapshotError('a snapshot chunk ends inside a row');
+      const key = Buffer.concat([prefix, chunk.subarray(at + ROW_HEADER_BYTES, keyEnd)]);
+      const value = chunk.subarray(keyEnd, valueEnd);
+      if (!isRowIntact(key, value, seed)) throw new SnapshotError('a snapshot chunk holds a damaged row');
+      if (last.length > 0 && Buffer.compare(last, key) >= 0) throw new SnapshotError('rows of a snapshot are out of order');
+      rows.push([key, value]);
+      last = key;
+      at = valueEnd;
+    }
+    return { rows, isLast, total: isLast ? readU64(chunk, end) : 0, received };
+  } catch (error) {
+    if (error instanceof RangeError) throw new SnapshotError('a snapshot chunk ends early');
+    throw error;
   }
 }
 

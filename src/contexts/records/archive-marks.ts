@@ -36,6 +36,18 @@ export function isTrimmed({ trimmedSeq, untrimmed }: Pick<ContextHeader, 'trimme
   return seq <= trimmedSeq && !holds(untrimmed, seq);
 }
 
+/** The messages that only the archive has. */
+export function trimmedRanges({ trimmedSeq, untrimmed }: Pick<ContextHeader, 'trimmedSeq' | 'untrimmed'>): SeqRanges {
+  return gaps(untrimmed, 1, trimmedSeq + 1);
+}
+
+/** The header of a context whose messages are all in hot storage, and of which the archive has nothing. List it in `unarchived`. */
+export function unarchivedHeader(header: ContextHeader): ContextHeader {
+  const { callMarks } = header;
+  const marks = { archivedSeq: 0, archivedVersion: 0, archivedRevision: -1, trimmedSeq: 0, untrimmed: [], restoredAt: 0 };
+  return { ...header, ...marks, ...(callMarks && { callMarks: { ...callMarks, archivedKey: 0 } }) };
+}
+
 /** The newest message that may be trimmed; at most trimmedSeq when there is nothing to trim. */
 function trimmableTo(header: ContextHeader, tailKeep: number): number {
   // Hot storage may have contents that the archive lacks.

@@ -1,6 +1,12 @@
 /** Stored forms of contexts: rows, commands and their codecs. The archiver knows only these. */
 export { MessageHeads } from './apply-caches.ts';
-export { ACKS_MAX, isTrimmed, trimmedBy } from './archive-marks.ts';
+export {
+  ACKS_MAX,
+  isTrimmed,
+  trimmedBy,
+  trimmedRanges,
+  unarchivedHeader,
+} from './archive-marks.ts';
 export * from './attachments.ts';
 export * from './embedded-files.ts';
 export * from './large-texts.ts';

@@ -1,0 +1,200 @@
+/**
+ * Reader of the folder that cli/src/backup.ts writes. A group has a file with its snapshot, and
+ * another with the messages that the snapshot has trimmed, if there are any.
+ */
+import { createHash } from 'node:crypto';
+import { createReadStream } from 'node:fs';
+import { access, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { pipeline as connect } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
+import { createGunzip } from 'node:zlib';
+import type { GroupId } from '../../raft/types.ts';
+import { FrameReader } from '../base/backup-stream.ts';
+import { GROUP_COUNT } from '../base/constants.ts';
+import { messageOf } from '../base/errors.ts';
+import { tooOldFor } from '../cluster/index.ts';
+import type { RowKey, Table } from '../contexts/index.ts';
+import { archivedRows, TrimmedContexts } from '../replication/index.ts';
+import { rowsOfChunk } from '../storage/index.ts';
+import {
+  asCount,
+  asList,
+  asObject,
+  asText,
+  decodeDocument,
+  DocumentError,
+} from '../transport/index.ts';
+import { RestoreError } from './restore.ts';
+
+const MANIFEST = 'manifest.json';
+const UNFINISHED = 'unfinished.json';
+/** Format 2 has files with archived messages. */
+const MANIFEST_FORMAT = 2;
+const READ_BYTES = 256 * 1024;
+
+const FILE = { name: asText, bytes: asCount, sha256: asText };
+const asArchived = asList(asObject({ group: asCount, ...FILE }));
+const asManifest = asObject({
+  format: asCount,
+  cluster_id: asText,
+  started_at: asText,
+  formats: asObject({ disk: asCount, wire: asCount, command: asCount }),
+  files: asList(asObject(FILE)),
+  archived: (...given: Parameters<typeof asArchived>) =>
+    given[0] === undefined ? null : asArchived(...given),
+});
+type Manifest = ReturnType<typeof asManifest>;
+type File = Manifest['files'][number];
+
+export interface BackupRow {
+  readonly table: Table;
+  readonly context: string;
+  readonly key: RowKey;
+  /** May be a view of a larger buffer. */
+  readonly value: Uint8Array;
+}
+
+/** Also true for an unfinished one. */
+export async function isBackup(folder: string): Promise<boolean> {
+  const has = (name: string): Promise<boolean> =>
+    access(join(folder, name)).then(
+      () => true,
+      () => false,
+    );
+  return (await has(MANIFEST)) || (await has(UNFINISHED));
+}
+
+/** All methods throw RestoreError. */
+export class BackupFolder {
+  readonly path: string;
+  readonly manifest: Manifest;
+
+  private constructor(path: string, manifest: Manifest) {
+    this.path = path;
+    this.manifest = manifest;
+  }
+
+  /** Reads only the manifest. */
+  static async open(path: string): Promise<BackupFolder> {
+    if (!(await isBackup(path)))
+      throw new RestoreError(`${path} is no backup: it has no ${MANIFEST}`);
+    const bytes = await readFile(join(path, MANIFEST)).catch((error: NodeJS.ErrnoException) => {
+      if (error.code !== 'ENOENT')
+        throw new RestoreError(`${path} cannot be read: ${error.message}`);
+      throw new RestoreError(
+        `the backup in ${path} is incomplete: run it again with this folder to continue it, or restore another one`,
+      );
+    });
+    try {
+      const manifest = decodeDocument(bytes, MANIFEST, asManifest);
+      const problem = problemOf(manifest);
+      if (problem !== null) throw new RestoreError(`${path}: ${problem}`);
+      return new BackupFolder(path, manifest);
+    } catch (error) {
+      if (!(error instanceof DocumentError)) throw error;
+      throw new RestoreError(`${path} is damaged: ${error.message}`);
+    }
+  }
+
+  /** False: the messages that its headers mark as trimmed are only in Postgres. */
+  get hasArchivedMessages(): boolean {
+    return this.manifest.archived !== null;
+  }
+
+  /** Compares the files of a group with their checksums. */
+  async verify(group: GroupId): Promise<void> {
+    for (const file of [this.#snapshotFile(group), this.#archivedFile(group)]) {
+      if (file === undefined) continue;
+      const path = join(this.path, file.name);
+      const hash = createHash('sha256');
+      await pipeline(createReadStream(path), hash).catch((error: unknown) => {
+        throw new RestoreError(
+          `${path} cannot be read, and nothing was restored: ${messageOf(error)}`,
+        );
+      });
+      if (hash.digest('hex') === file.sha256) continue;
+      throw new RestoreError(
+        `${path} is damaged, and nothing was restored: its ${file.bytes} bytes had another SHA-256. Use another copy of the backup`,
+      );
+    }
+  }
+
+  /**
+   * All rows of a group: its snapshot by table, context and key, with the settings first and then
+   * the headers; then its archived messages. Headers keep their marks: see `unarchivedHeader`.
+   */
+  async *rows(group: GroupId): AsyncGenerator<BackupRow> {
+    for await (const rows of this.#snapshotRows(group)) yield* rows;
+    yield* this.archivedRows(group);
+  }
+
+  /** The chunks of a group's snapshot. */
+  chunks(group: GroupId): AsyncGenerator<Uint8Array> {
+    return this.#read(this.#snapshotFile(group), (frames) => frames.chunks());
+  }
+
+  /** The messages that the group's snapshot has trimmed, context by context and ascending. */
+  async *archivedRows(group: GroupId): AsyncGenerator<BackupRow & { readonly key: number }> {
+    if (!this.hasArchivedMessages) return;
+    const trimmed = new TrimmedContexts();
+    for await (const rows of this.#snapshotRows(group)) {
+      trimmed.add(rows);
+      if (trimmed.isComplete) break;
+    }
+    if (trimmed.runs.size === 0) return;
+    const file = this.#archivedFile(group);
+    if (file === undefined) {
+      throw new RestoreError(
+        `${this.path} is damaged: it lacks the archived messages of group ${group}`,
+      );
+    }
+    yield* this.#read(file, (frames) => archivedRows(frames, trimmed));
+  }
+
+  #snapshotRows(group: GroupId): AsyncGenerator<readonly BackupRow[]> {
+    return this.#read(this.#snapshotFile(group), async function* (frames) {
+      let sequence = 0;
+      for await (const chunk of frames.chunks()) yield rowsOfChunk(chunk, group, sequence++);
+    });
+  }
+
+  async *#read<T>(
+    { name }: File,
+    decode: (frames: FrameReader) => AsyncIterable<T>,
+  ): AsyncGenerator<T> {
+    const path = join(this.path, name);
+    const unpacked = createGunzip({ chunkSize: READ_BYTES });
+    // Errors reach the reader of the last stream.
+    connect(createReadStream(path), unpacked, () => undefined);
+    try {
+      yield* decode(new FrameReader(unpacked));
+    } catch (error) {
+      throw new RestoreError(`${path} cannot be read: ${messageOf(error)}`);
+    } finally {
+      unpacked.destroy();
+    }
+  }
+
+  #snapshotFile(group: GroupId): File {
+    const file = this.manifest.files[group];
+    if (file === undefined) throw new RangeError(`there is no group ${group}`);
+    return file;
+  }
+
+  #archivedFile(group: GroupId): File | undefined {
+    return this.manifest.archived?.find((file) => file.group === group);
+  }
+}
+
+function problemOf({ format, formats, files, archived }: Manifest): string | null {
+  if (format < 1 || format > MANIFEST_FORMAT) {
+    return `it has backup format ${format}, this program reads up to ${MANIFEST_FORMAT}: run a later version`;
+  }
+  if (files.length !== GROUP_COUNT) {
+    return `${MANIFEST} lists ${files.length} files instead of ${GROUP_COUNT}: it was changed`;
+  }
+  if (format > 1 && archived === null)
+    return `${MANIFEST} lists no archived messages: it was changed`;
+  return tooOldFor(formats);
+}
