@@ -41,7 +41,7 @@ WITH touched AS (
     AS s(id, status, version, config_revision, last_seq, token_budget, trigger_ratio, policy, model, metadata, window_tokens, created_ms, updated_ms)
   ON CONFLICT (id) DO UPDATE SET
     ${STATE_COLUMNS.map((column) => `${column} = CASE WHEN ${IS_NEWER} THEN excluded.${column} ELSE c.${column} END`).join(',\n    ')},
-    tombstoned_at = coalesce(c.tombstoned_at, excluded.tombstoned_at)
+    tombstoned_at = CASE WHEN ${IS_NEWER} THEN excluded.tombstoned_at ELSE c.tombstoned_at END
   WHERE c.status <> 'purged'
   RETURNING c.id
 ), compacted AS (

@@ -22,7 +22,8 @@ const REMEDIES: Partial<Record<ErrorCode, string>> = {
   unauthorized: 'Set FASTPACA_API_KEY or --api-key to one of the keys of the node.',
   forbidden: FORBIDDEN_REMEDY,
   context_not_found: "'fastpaca ls' lists the conversations.",
-  context_tombstoned: "'fastpaca export' and 'fastpaca import' copy it to a new one.",
+  context_tombstoned: "'fastpaca undelete ID' makes it active again.",
+  context_purged: "'fastpaca restore FOLDER --context ID' brings it back from a backup; else use another id.",
 };
 
 /** null for a bug, which should show its stack. */
@@ -34,6 +35,6 @@ export function failureOf(error: unknown): { readonly message: string; readonly 
   if (code === 'unreachable') return { message, exitCode: ExitCode.unreachable };
   const remedy = REMEDIES[code];
   const unknown = outcome === 'unknown' ? ' The change may have been applied.' : '';
-  const said = code === 'unauthorized' || code === 'context_not_found' ? (message.split(/(?<=\.) /)[0] ?? '') : message;
+  const said = code !== 'forbidden' ? (message.split(/(?<=\.) /)[0] ?? '') : message;
   return { message: `${code}: ${remedy === undefined ? message : `${said} ${remedy}`}${unknown}`, exitCode: ExitCode.refused };
 }

@@ -24,6 +24,7 @@ import { show } from './commands/show.ts';
 import { start } from './commands/start.ts';
 import { tail } from './commands/tail.ts';
 import { token } from './commands/token.ts';
+import { undelete } from './commands/undelete.ts';
 import { whoami } from './commands/whoami.ts';
 import { why } from './commands/why.ts';
 import { window } from './commands/window.ts';
@@ -31,7 +32,7 @@ import { window } from './commands/window.ts';
 /** As in the help. Each function adds the command of its file. */
 const COMMANDS: Readonly<Record<string, readonly ((program: Command) => void)[]>> = {
   'Read conversations:': [ls, show, tail, window, why, search, costs],
-  'Change conversations:': [append, compact, rm, erase, doctor],
+  'Change conversations:': [append, compact, rm, undelete, erase, doctor],
   'Move conversations:': [exportCommand, importCommand],
   'Keys and tenants:': [whoami, key, token, eraseTenant],
   'Operate:': [start, cluster, backupCommand, restore, audit, addCompletion],

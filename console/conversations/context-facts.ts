@@ -4,7 +4,7 @@ import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { covers, may, scopeOf } from '../access.ts';
-import { client, contextPath } from '../api.ts';
+import { client, contextPath, explain } from '../api.ts';
 import { Copy, curlOf } from '../copy.ts';
 import { linkTo } from '../route.ts';
 import { Confirm, numberOf, Time, type Html } from '../ui.ts';
@@ -28,6 +28,11 @@ export function ContextFacts({ info, reload, toggleRemoved }: FactsProps): Html 
   const { id, status, metadata, policy, model, forked_from: source } = info;
   const [isAsked, ask] = useState(false);
   const [isOpen] = useState(() => matchMedia(WIDE).matches);
+  const [error, setError] = useState<string | null>(null);
+  const undelete = (): void => {
+    setError(null);
+    client.value.undeleteContext(id).then(reload, (reason: unknown) => setError(explain(reason)));
+  };
   const url = new URL(`../v1${contextPath(id)}/messages?limit=1000`, document.baseURI).href;
   return html`<aside aria-label="Facts"><details open=${isOpen}>
     <summary>${numberOf(info.message_count)} messages, changed <${Time} at=${info.updated_at} /></summary>
@@ -51,9 +56,11 @@ export function ContextFacts({ info, reload, toggleRemoved }: FactsProps): Html 
       <${Copy} text=${() => id}>Copy id<//>
       <${Copy} text=${() => curlOf(url)}>Copy curl<//>
       ${status === 'active' && may('write') ? html`<button onClick=${() => ask(true)}>Delete …</button>` : null}
-    </p></details>
+      ${status === 'tombstoned' && may('write') ? html`<button onClick=${undelete}>Undelete</button>` : null}
+    </p>
+    ${error === null ? null : html`<p class="notice bad" role="alert">${error}</p>`}</details>
     ${isAsked ? html`<${Confirm} title="Delete this conversation?" action="Delete" close=${() => ask(false)} run=${async () => { await client.value.deleteContext(id); reload(); }}>
-      <p>It can still be read, but takes no more messages. This cannot be undone.</p>
+      <p>It can still be read, but takes no more messages until it is undeleted.</p>
     <//>` : null}
   </aside>`;
 }

@@ -32,8 +32,8 @@ function Conversation({ info, query, reload }: { readonly info: ContextInfo; rea
   const [log] = useState(() => new MessageLog(id, info.last_seq));
   useEffect(() => () => log.close(), []);
   const cuts = useLoaded((signal) => loadCompactions(client.value, id, signal), [id]);
-  const [isLive, setLive] = useState(info.status === 'active');
-  const streamError = useStream(log, info, isLive, (isCut) => {
+  const [isLive, setLive] = useState(true);
+  const streamError = useStream(log, info, isLive && info.status === 'active', (isCut) => {
     reload();
     if (isCut) cuts.reload();
   });

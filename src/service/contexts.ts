@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { encodeCommand, encodeConfig, FLOOR_FORMAT, SAVINGS_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
+import { encodeCommand, encodeConfig, FLOOR_FORMAT, SAVINGS_FORMAT, UNDO_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, FairQueue, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type ClientName, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import type { Urgency } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
@@ -106,6 +106,12 @@ export class ContextService {
   /** Deletes a context; idempotent. It remains readable. */
   async remove(id: string): Promise<void> {
     accepted(id, 'tombstone', await this.propose({ type: 'tombstone', context: id }, 'essential'));
+  }
+
+  /** Makes a deleted context active again; idempotent. `body`: the context. */
+  async undelete(id: string): Promise<{ body: Buffer }> {
+    accepted(id, 'undelete', await this.proposeUndo({ type: 'undelete', context: id }, 'essential'));
+    return { body: await this.readBack(id) };
   }
 
   /** Erases a context; idempotent. `complete`: nothing of it is left on any replica. */
@@ -343,6 +349,13 @@ export class ContextService {
 
   private async propose(command: Command, urgency: Urgency = 'normal', deadline = this.newDeadline()): Promise<Reply> {
     return this.proposeEncoded(command.context, await this.encode(command, deadline), urgency, deadline);
+  }
+
+  /** An older node could not apply the command. */
+  private async proposeUndo(command: Command, urgency: Urgency): Promise<Reply> {
+    const deadline = this.newDeadline();
+    if ((await this.options.commandFormat(deadline)) >= UNDO_FORMAT) return this.propose(command, urgency, deadline);
+    throw new ApiError('raft_unavailable', 'This call needs a newer version on every node. Nothing was applied. Finish the upgrade first.', { outcome: 'not_applied' });
   }
 
   private async encode(command: Command, deadline: number): Promise<Uint8Array> {

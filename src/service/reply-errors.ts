@@ -45,9 +45,9 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
     case 'context_exists':
       return new ApiError('context_exists', `There is a context ${quotedId(id)} already. Use another id.`);
     case 'context_tombstoned':
-      return new ApiError('context_tombstoned', `Context ${quotedId(id)} was deleted. It can be read but not changed.`);
+      return new ApiError('context_tombstoned', `Context ${quotedId(id)} was deleted. It can be read but not changed. POST /v1/contexts/:id/undelete makes it active again.`);
     case 'context_purged':
-      return new ApiError('context_purged', `Context ${quotedId(id)} was erased, and its id cannot be used again. Use another id.`);
+      return new ApiError('context_purged', `Context ${quotedId(id)} was erased. Only an operator can bring it back, from a backup. Use another id.`);
     case 'erasures_pending':
       return new ApiError('overloaded', `${ERASURES_MAX} erasures in this context are under way. Nothing was applied; retry when they are complete.`, { outcome: 'not_applied' }, ERASURES_RETRY_SECONDS);
     case 'idempotency_conflict':

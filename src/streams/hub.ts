@@ -261,7 +261,9 @@ export class StreamHub {
       frames.push(frame);
       bytes += frame.json.length;
       const next = pending[i + 1];
-      if (next !== undefined && (bytes < BATCH_BYTES_MAX || next.version === event.version)) continue;
+      // The end closes its batch: an undelete may follow.
+      const isEnd = event.type === 'tombstoned' || event.type === 'purged';
+      if (next !== undefined && !isEnd && (bytes < BATCH_BYTES_MAX || next.version === event.version)) continue;
       topic.deliveries++;
       this.deliveries.push({ topic, batch: new Batch(frames), ordinal: this.ordinal++, streams: topic.streams.values() });
       this.schedule();

@@ -1,6 +1,6 @@
 /**
  * Reads a context's log from the local replica as frames, in chunks. Each version is exactly one message, one edit, one
- * compaction or the tombstone, so a missing version is noticed. Synchronous, so a chunk matches the header it was read with. For messages
+ * compaction or a change of status, so a missing version is noticed. Synchronous, so a chunk matches the header it was read with. For messages
  * that only the archive has, it returns the state `cold`, and continues once they are fetched.
  */
 import { decodeCompaction, editAt, isTrimmed, messageAt, needsCompaction, usedTokens, type ContextHeader, type MessageRow, type Rows } from '../contexts/index.ts';
@@ -127,6 +127,9 @@ export class LogReplay {
     switch (edit?.kind) {
       case undefined:
         return undefined;
+      // A tombstone that was taken back has no frame: clients would end their streams at it.
+      case 'status':
+        return null;
       case 'removed':
         return removedFrame(edit.fromSeq, version);
       case 'rewound':

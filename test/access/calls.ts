@@ -97,6 +97,7 @@ export const CALLS: readonly Example[] = [
       ['appendMessages', 'POST ~/messages', 201, upsert],
       ['finishDraft', 'POST ~/drafts/d/finish', 201, upsert],
       ['patchMetadata', 'PATCH ~/metadata', 200, { metadata: { a: 1 } }],
+      ['undeleteContext', 'POST ~/undelete', 200],
       ['deleteContext', 'DELETE ~', 204],
       ['deleteContext', 'DELETE ~?purge=true', 202],
       ['eraseContexts', 'DELETE /contexts?metadata.user=nobody&purge=true', 204],

@@ -91,6 +91,10 @@ describe('a batch', () => {
     await writeBatch(client, [stale]);
     const [row] = await database.query(`SELECT status, version, tombstoned_at FROM contexts WHERE id = 'stale'`);
     assert.deepEqual(row, { status: 'tombstoned', version: '2', tombstoned_at: new Date(1_770_000_005_000) });
+    const deleted = sliceOf(source, 'stale');
+    source.change('stale', { status: 'active', version: 3 });
+    for (const slice of [sliceOf(source, 'stale'), deleted]) await writeBatch(client, [slice]);
+    assert.deepEqual(await database.query(`SELECT status, tombstoned_at FROM contexts WHERE id = 'stale'`), [{ status: 'active', tombstoned_at: null }]);
   });
 
   test('rows that differ from what is there are reported, never taken for archived', async () => {

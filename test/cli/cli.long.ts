@@ -44,6 +44,11 @@ test('a conversation is begun, listed, read, compacted and deleted', async () =>
   assert.deepEqual([(await cli('rm', 'chat')).code, (await cli('rm', 'chat', '--yes')).code, (await cli('append', 'chat', 'x')).code], [2, 0, 1]);
   assert.match(await output('ls', '--deleted'), /^chat +2 /m, 'only --purge erases');
   assert.equal((await cli('export', '--all')).out, '');
+  assert.match((await cli('append', 'chat', 'x')).err, /"chat" was deleted\. 'fastpaca undelete ID'/);
+  const undeleted = await cli('undelete', 'none', 'chat');
+  assert.deepEqual([undeleted.code, undeleted.out], [1, 'chat is active, with 2 messages.\n']);
+  assert.match(undeleted.err, /no context "none"/);
+  await output('rm', 'chat', '--yes');
 });
 
 test('append and compact read standard input, and rm --purge erases', async () => {

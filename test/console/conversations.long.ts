@@ -123,6 +123,17 @@ describe('conversations', () => {
       assert.ok(top >= 0 && top < 120, `message 700 is at ${top} px`);
     });
   });
+
+  test('a deleted conversation is undeleted by a button, and its page is live again', async () => {
+    await browser.inAllViews('undelete', '#/conversations/shop', async (page) => {
+      await page.getByRole('button', { name: 'Delete …' }).click();
+      await page.getByRole('dialog').getByRole('button', { name: 'Delete', exact: true }).click();
+      await page.getByRole('button', { name: 'Undelete' }).click();
+      await page.getByRole('button', { name: 'Pause' }).waitFor();
+      await browser.client.context('shop').append({ role: 'user', content: 'Back again' });
+      await page.getByText('Back again').waitFor();
+    });
+  });
 });
 
 async function fill({ client }: ConsoleBrowser): Promise<void> {

@@ -69,7 +69,7 @@ const appendFields = {
   create: fc.option(config),
 };
 const command: fc.Arbitrary<Command> = fc.oneof(
-  fc.record({ type: fc.constantFrom('tombstone', 'purge', 'purge_done', 'expire'), context: words }),
+  fc.record({ type: fc.constantFrom('tombstone', 'undelete', 'purge', 'purge_done', 'expire'), context: words }),
   fc.record({
     type: fc.constant('ack_archived'),
     context: words,

@@ -56,7 +56,7 @@ describe('generated conversations', () => {
       fc.asyncProperty(conversations, fc.nat(300), (steps, budget) => converse(steps, budget, counts)),
       { numRuns: 8 },
     );
-    for (const type of ['append', 'edit', 'compact', 'put', 'usage', 'clear', 'clean', 'fork', 'draft_open', 'draft_add', 'draft_finish', 'draft_end', 'refused']) assert.ok(counts.has(type), type);
+    for (const type of ['append', 'edit', 'compact', 'put', 'usage', 'clear', 'clean', 'undo', 'fork', 'draft_open', 'draft_add', 'draft_finish', 'draft_end', 'refused']) assert.ok(counts.has(type), type);
   });
 });
 

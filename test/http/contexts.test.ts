@@ -139,6 +139,24 @@ table(
 `);
 
 table(
+  'undeleted',
+  'an undelete makes a deleted context active again, and no purged one',
+)(`
+  POST ~/undelete => 404 error: context_not_found
+  POST ~/messages {create: true, message: ${HI}} => 201
+  POST ~/undelete => 200 status: active, version: 1
+  DELETE ~ => 204
+  POST ~/undelete => 200 status: active, version: 3, message_count: 1
+  POST ~/undelete => 200 status: active, version: 3
+  GET /contexts?prefix=undeleted&status=active&order=updated_at => 200 contexts.id: [undeleted]
+  POST ~/messages {message: ${HI}} => 201 seq: 2, version: 4
+  GET ~/context?at_version=2 => 200 messages.seq: [1]
+  GET ~/compactions => 200 compactions: []
+  DELETE ~?purge=true => 202
+  POST ~/undelete => 409 error: context_purged
+`);
+
+table(
   'purged',
   'a purge ends a context, and with keep_id only its content',
 )(`

@@ -31,6 +31,8 @@ table('talk', 'a context answers as a conversation of OpenAI')(`
   DELETE /conversations/talk => 200 deleted: true
   GET ~ => 200 status: tombstoned, message_count: 23
   GET ${ITEMS} => 404 error.code: context_not_found
+  POST ~/undelete => 200
+  GET ${ITEMS} => 200
 `);
 
 const REQUEST = '{type: mcp_approval_request, id: mcpr_1}';

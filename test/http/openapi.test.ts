@@ -50,7 +50,7 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
     'getClusterHistory', 'getContext', 'getConversation', 'getItem', 'getMessage', 'getMessageById', 'getMessages', 'getTail', 'getWindow', 'listCompactions',
     'listContexts', 'listCosts', 'listDrafts', 'listItems', 'live', 'metrics', 'openDraft', 'patchMetadata', 'ping', 'putContext', 'ready', 'recordBackup',
     'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'rewindMessages',
-    'searchMessages', 'searchRecent', 'stopDraft', 'sumCosts', 'transferGroup', 'undrainNode', 'updateConversation',
+    'searchMessages', 'searchRecent', 'stopDraft', 'sumCosts', 'transferGroup', 'undeleteContext', 'undrainNode', 'updateConversation',
   ]);
 });
 
@@ -62,8 +62,8 @@ test('every operation is described: summary, tag, path parameters, responses, er
     const declared = (operation.parameters ?? []).filter((parameter) => parameter.in === 'path');
     assert.deepEqual(declared.map((parameter) => parameter.name), inPath, name);
     assert.ok(declared.every((parameter) => parameter.required), name);
-    // A request to drain or to stop has nothing to add.
-    assert.equal(operation.requestBody !== undefined, ['put', 'post', 'patch'].includes(method) && !['drainNode', 'stopDraft'].includes(operation.operationId), name);
+    // A request to drain, to stop or to undelete has nothing to add.
+    assert.equal(operation.requestBody !== undefined, ['put', 'post', 'patch'].includes(method) && !['drainNode', 'stopDraft', 'undeleteContext'].includes(operation.operationId), name);
     for (const [status, response] of Object.entries(operation.responses)) {
       assert.match(status, /^[2345]\d\d$/, name);
       assert.ok(response.description !== '', `${name} ${status}`);

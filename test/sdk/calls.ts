@@ -52,6 +52,7 @@ export const calls: Cases = {
     matches(newest.map(({ id, last_message: last }) => [id, last?.seq]), [[context('l3').id, 1], [context('l2').id, 1]]);
     matches(await client.deleteContext(context('l1').id), { status: 'done' });
     await rejects(context('l1').append(user('more')), { code: 'context_tombstoned' });
+    matches(await client.undeleteContext(context('l1').id), { status: 'active' });
     matches(await client.deleteContext(context('l2').id, { purge: true }), { status: 'purging' });
     await rejects(context('l2').window(), { code: 'context_not_found' });
     await rejects(all(client.search('brakes')), { code: 'archive_off' });

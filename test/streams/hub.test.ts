@@ -298,6 +298,20 @@ describe('holes and ends', () => {
     for (const sink of [late, live]) assert.deepEqual(sink.frames.map(({ type }) => type), ['tombstoned']);
   });
 
+  test('an undelete keeps ended streams ended, and others pass the tombstone without a frame', async (t) => {
+    const world = new World(t);
+    world.run(say());
+    const live = world.open(null);
+    for (const command of [TOMBSTONE, { type: 'undelete', context: 'c' } as const, say()]) world.run(command);
+    const sinks = [0, 1, 2, 3].map((cursor) => world.open(cursor));
+    await settled(world, sinks);
+    world.run(say());
+    await settled(world, sinks);
+    assert.deepEqual([live.closed, live.frames.map(({ type }) => type)], [1000, ['tombstoned']]);
+    assert.deepEqual(sinks.map(({ changes }) => changes), [[1, 4, 5], [4, 5], [4, 5], [4, 5]]);
+    assert.deepEqual(sinks.flatMap(({ frames }) => frames.filter(({ type }) => type === 'gap')), []);
+  });
+
   test('a purge ends every stream; those that were behind get nothing more of what there was', async (t) => {
     const world = new World(t);
     for (let i = 0; i < 500; i++) world.run(say());

@@ -8,7 +8,7 @@ import { counted, print, printJson } from '../terminal.ts';
 import { assertConfirmed } from './rm.ts';
 
 const HELP = `
-Remove the keys with which the tenant writes first. The ids cannot be used again in this tenant.
+Remove the keys with which the tenant writes first. Only a restore from a backup can use the ids again.
 Run it again after an interruption: it continues.`;
 
 export function eraseTenant(program: Command): void {

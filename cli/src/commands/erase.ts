@@ -10,7 +10,7 @@ import { metadataField } from './ls.ts';
 import { assertConfirmed } from './rm.ts';
 
 const HELP = `
-Deleted conversations are erased too. Their ids cannot be used again.
+Deleted conversations are erased too. Only a restore from a backup can use their ids again.
 Run it again after an interruption: it continues.
 
 Examples:

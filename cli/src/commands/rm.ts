@@ -8,9 +8,9 @@ export function rm(program: Command): void {
   const command = program
     .command('rm')
     .summary('delete conversations')
-    .description('Delete conversations: they can still be read, but not changed.')
+    .description("Delete conversations: they can still be read, but not changed. 'fastpaca undelete' takes it back.")
     .argument('<id...>', 'conversations')
-    .option('--purge', 'erase them from all disks instead; their ids are never used again')
+    .option('--purge', 'erase them from all disks instead; only a backup brings them back')
     .option('-y, --yes', 'do not ask')
     .action(async (ids: readonly string[], { purge = false, yes }: { readonly purge?: boolean; readonly yes?: true }) => {
       const { client, access } = await authorize(command, { rights: ['write'], ids });
@@ -24,7 +24,7 @@ export function rm(program: Command): void {
       for (const id of ids) {
         const { status } = await client.deleteContext(id, { purge });
         if (isJson(command)) printJson({ id, status });
-        else print(purge ? `${id} is erased: it cannot be read, and its content leaves all disks within seconds.` : `${id} is deleted. rm --purge would also erase its content.`);
+        else print(purge ? `${id} is erased: it cannot be read, and its content leaves all disks within seconds.` : `${id} is deleted. 'fastpaca undelete' takes that back; rm --purge would also erase its content.`);
       }
     });
 }

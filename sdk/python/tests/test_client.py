@@ -92,6 +92,7 @@ class CallsTest(unittest.TestCase):
         self.assertEqual([text(context["last_message"]) for context in found], ["hi"] * 3)
         self.assertEqual(len(list(self.client.contexts(metadata={"user": user}, limit=2))), 2)
         self.assertTrue(self.client.delete_context(found[0]["id"]))
+        self.assertEqual(self.client.undelete_context(found[0]["id"])["status"], "active")
         self.assertFalse(self.client.delete_context(found[1]["id"], purge=True))
         with self.assertRaises(FastpacaError) as raised:
             list(self.client.search("hi"))

@@ -2,7 +2,7 @@
 import { Context, contextPath } from './context.ts';
 import { metadataFilters, pages } from './pages.ts';
 import { pause, Transport, type Call, type ClientOptions } from './transport.ts';
-import type { Access, Bill, BillQuery, CallOptions, ContextEntry, ContextsQuery, EraseQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
+import type { Access, Bill, BillQuery, CallOptions, ContextEntry, ContextInfo, ContextsQuery, EraseQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
 
 /** The address and the key come from the options, or from FASTPACA_URL and FASTPACA_API_KEY. */
 export function createClient(options: ClientOptions = {}): Client {
@@ -50,6 +50,11 @@ export class Client {
     // Repeated, keep_id would also erase what came since.
     const repeat = query.keep_id === true ? 'never' : 'always';
     return (await this.#transport.send<{ status: 'purging' } | null>({ method: 'DELETE', path: contextPath(id), query, signal, repeat })) ?? { status: 'done' };
+  }
+
+  /** Makes a deleted context active again, unless it was purged. */
+  undeleteContext(id: string, { signal }: CallOptions = {}): Promise<ContextInfo> {
+    return this.#transport.send({ method: 'POST', path: `${contextPath(id)}/undelete`, signal, repeat: 'always' });
   }
 
   /** Erases all contexts that match, for example those of a user: `{ metadata: { user_id } }`. Returns when nothing of them is left. */

@@ -23,6 +23,7 @@ import { restoreMessages } from './restore-messages.ts';
 import { listing } from '../records/tables.ts';
 import type { Rows } from '../records/tables.ts';
 import { plainId } from '../records/tenants.ts';
+import { tombstone, undelete } from './tombstone.ts';
 import { reportUsage } from './usage-reports.ts';
 import { withWrites } from '../window/window-items.ts';
 
@@ -101,6 +102,7 @@ function decide(rows: Rows, stampMs: number, command: Command, { header, format 
   if (command.type === 'draft_finish') return finishDraft(target, command);
   if (command.type === 'draft_end') return endDraft(target, command);
   if (command.type === 'tombstone') return tombstone(target);
+  if (command.type === 'undelete') return undelete(target);
   if (command.type === 'model_call' && header.rules !== undefined) return reportUsage(target, command);
   if (header.status !== 'active') return refuse('context_tombstoned');
   switch (command.type) {
@@ -140,14 +142,6 @@ function createAndAppend(rows: Rows, stampMs: number, command: CommandOf<'append
   const after: Rows = { header: () => header, config: () => config, get: withWrites(rows, writes).get };
   const outcome = append({ rows: after, context, header, config, stampMs }, command);
   return outcome.reply.ok ? { ...outcome, writes: [...writes, ...outcome.writes], config } : outcome;
-}
-
-/** Ends the context: reads go on, writes are refused. */
-function tombstone({ context, header, stampMs }: Target): Outcome {
-  const outcome = answer({ ok: true, type: 'tombstone' });
-  if (header.status === 'tombstoned') return outcome;
-  const version = header.version + 1;
-  return { ...outcome, events: [{ type: 'tombstoned', context, version }], header: { ...header, status: 'tombstoned', version, updatedAt: stampMs } };
 }
 
 function claim({ header, stampMs }: Target, command: CommandOf<'claim'>): Outcome {

@@ -161,6 +161,8 @@ const COMMANDS = {
   model_call: USAGE,
   /** Records the lifetime of the cache marks that windows are read with. Needs FLOOR_FORMAT. */
   cache_marks: record({ isHour: BOOL }),
+  /** Takes back the tombstone. Needs UNDO_FORMAT. */
+  undelete: record({}),
 } as const;
 
 type CommandType = keyof typeof COMMANDS;

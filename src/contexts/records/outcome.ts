@@ -18,7 +18,7 @@ export type Reply =
   | { readonly ok: true; readonly type: 'edit'; readonly seq: number; readonly version: number; readonly tokens: number }
   | { readonly ok: true; readonly type: 'copy'; readonly forkedFrom: ForkedFrom; /** Messages copied so far. */ readonly lastSeq: number; /** Readers see the fork. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'compact'; readonly version: number }
-  | { readonly ok: true; readonly type: 'tombstone' | 'ack_archived' | 'purge_step' | 'purge_done' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' }
+  | { readonly ok: true; readonly type: 'tombstone' | 'undelete' | 'ack_archived' | 'purge_step' | 'purge_done' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' }
   | { readonly ok: true; readonly type: 'purge'; /** No row is left. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'expire'; readonly purged: boolean }
   | { readonly ok: true; readonly type: 'claim'; /** 0: given back. */ readonly expiresAt: number }

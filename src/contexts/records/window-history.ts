@@ -68,9 +68,9 @@ export function revisionAt(rows: Rows, context: string, version: number): Revisi
  * Cause of a cut: a client's `compact`; the policy, named by its strategy; a late result, which leaves with the messages it is
  * joined to; a bound of WindowState. `recount` took nothing out, but the sums had to be computed again. Changes to earlier
  * messages are cuts too, also of messages outside the window: replaced, removed, rewound. `cache_…`: see cache-cuts.ts.
- * `refill` brought messages back (refill.ts).
+ * `refill` brought messages back (refill.ts). `status` changed nothing: its version is a tombstone that was taken back, or the undelete.
  */
-export type CutKind = 'compact' | 'last_n' | 'skip_parts' | 'late_result' | 'bounds' | 'recount' | EditKind | 'cache_cost' | 'cache_expired' | 'refill';
+export type CutKind = 'compact' | 'last_n' | 'skip_parts' | 'late_result' | 'bounds' | 'recount' | EditKind | 'cache_cost' | 'cache_expired' | 'refill' | 'status';
 export type EditKind = 'replaced' | 'removed' | 'rewound';
 const EDIT_KINDS: readonly CutKind[] = ['replaced', 'removed', 'rewound'];
 
@@ -79,7 +79,7 @@ export function isEdit(kind: CutKind): kind is EditKind {
 }
 
 const CUT = record({
-  kind: oneOf<CutKind>('compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'recount', 'replaced', 'removed', 'rewound', 'cache_cost', 'cache_expired', 'refill'),
+  kind: oneOf<CutKind>('compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'recount', 'replaced', 'removed', 'rewound', 'cache_cost', 'cache_expired', 'refill', 'status'),
   /** Of the context after the command that cut. */
   version: UINT,
   stampMs: UINT,
@@ -155,11 +155,11 @@ export class Cuts {
   }
 }
 
-/** The edit that made `version`; null if it was none. */
-export function editAt(rows: Rows, context: string, version: number): (CutRecord & { readonly kind: EditKind }) | null {
+/** The edit or change of status that made `version`; null if it was neither. */
+export function editAt(rows: Rows, context: string, version: number): (CutRecord & { readonly kind: EditKind | 'status' }) | null {
   const cuts = new Cuts(rows, context);
   const cut = cuts.at(cuts.first((one) => one.version >= version));
-  return cut?.version === version && isEdit(cut.kind) ? { ...cut, kind: cut.kind } : null;
+  return cut?.version === version && (isEdit(cut.kind) || cut.kind === 'status') ? { ...cut, kind: cut.kind } : null;
 }
 
 export interface CutsPage {
@@ -176,7 +176,7 @@ export function listCuts(rows: Rows, context: string, query: { readonly fromVers
   const cuts: CutRecord[] = [];
   for (let number = all.first((cut) => cut.version >= query.fromVersion); number <= all.count; number++) {
     const cut = all.at(number);
-    if (cut === null || cut.kind === 'recount' || isEdit(cut.kind)) continue;
+    if (cut === null || cut.kind === 'recount' || cut.kind === 'status' || isEdit(cut.kind)) continue;
     if (cuts.length === query.limit) return { cuts, nextVersion: cut.version };
     cuts.push(cut);
   }
@@ -243,8 +243,8 @@ function windowBefore(cut: CutRecord | null, header: ContextHeader, version: num
 
 /** Version of the newest message when `cut` was made (null: now), if any was added since the cut before. */
 function newestBefore(cut: CutRecord | null, header: ContextHeader): number {
-  // Each version since the cut before is a message, except the last when that is the tombstone, a compact or an edit.
-  const isMessage = cut === null ? header.status !== 'tombstoned' : cut.kind !== 'compact' && !isEdit(cut.kind);
+  // Each version since the cut before is a message, except the last when that is a change of status, a compact or an edit.
+  const isMessage = cut === null ? header.status !== 'tombstoned' : cut.kind !== 'compact' && cut.kind !== 'status' && !isEdit(cut.kind);
   return (cut ?? header).version - (isMessage ? 0 : 1);
 }
 

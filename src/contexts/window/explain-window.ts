@@ -31,7 +31,7 @@ export interface ExplainQuery extends ProjectionQuery {
 export type MessageState = 'in' | 'stripped' | 'dropped' | 'summarised';
 
 /** Reason why a message is not shown, or not whole. `budget`: this answer left it out; the stored window still holds it. `steps`: its first steps have left. */
-export type MessageRule = Exclude<CutKind, 'recount' | 'refill'> | 'steps' | ShrunkResult['rule'];
+export type MessageRule = Exclude<CutKind, 'recount' | 'refill' | 'status'> | 'steps' | ShrunkResult['rule'];
 
 export interface PartTaken {
   readonly index: number;
@@ -309,7 +309,7 @@ function ruleOf(cut: CutRecord, seq: number): MessageRule {
   // A recount excludes only messages that skip_parts leaves nothing of.
   if (cut.kind === 'recount') return 'skip_parts';
   // skip_parts drops whole units as last_n does; messages that it empties stay in the window, hidden.
-  return cut.kind === 'skip_parts' || cut.kind === 'refill' ? 'last_n' : cut.kind;
+  return cut.kind === 'skip_parts' || cut.kind === 'refill' || cut.kind === 'status' ? 'last_n' : cut.kind;
 }
 
 function arithmeticOf(view: WindowView, { units, budget }: FittingUnits): Arithmetic {

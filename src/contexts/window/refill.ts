@@ -63,7 +63,7 @@ export type Refill =
 
 /** Whether a cut of this kind may have taken something that a refill brings back. */
 export function isByPolicy(kind: CutKind): boolean {
-  return kind !== 'compact' && kind !== 'recount' && !isEdit(kind);
+  return kind !== 'compact' && kind !== 'recount' && kind !== 'status' && !isEdit(kind);
 }
 
 /** False if the new settings only lower limits: such a change must not read the archive. */

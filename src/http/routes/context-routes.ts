@@ -1,4 +1,4 @@
-/** Calls for contexts: list, search, create, update, read, delete, erase by filter. */
+/** Calls for contexts: list, search, create, update, read, delete, undelete, erase by filter. */
 import type { Grant } from '../../access/index.ts';
 import { closed, FairQueue, invalid, parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
 import { metadataTerm, TERM_LENGTH_MAX, storedId } from '../../contexts/index.ts';
@@ -151,7 +151,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   const deleteContext = operation({
     id: 'deleteContext',
     summary: 'Tombstone or purge a context',
-    description: 'A tombstoned context can be read, but appends answer 409. Purge erases the content: 202 while that is in progress, 204 once it is complete. Both can be repeated.',
+    description: 'A tombstoned context can be read, but appends answer 409 until it is undeleted. Purge erases the content: 202 while that is in progress, 204 once it is complete. Both can be repeated.',
     params: CONTEXT,
     query: {
       purge: { type: 'boolean', default: false, description: 'Erase the content permanently.' },
@@ -168,6 +168,18 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     if (!purge) await store.remove(id);
     else if (!(await (keepId ? store.clear(id) : store.purge(id))).complete) return sender.sendValue(reply, 202, { status: 'purging' });
     return sender.sendEmpty(reply, 204);
+  });
+
+  const undeleteContext = operation({
+    id: 'undeleteContext',
+    summary: 'Make a tombstoned context active again',
+    description: 'An active context stays as it is. A purged one can only be restored from a backup.',
+    params: CONTEXT,
+    success: { 200: ref('Context') },
+    errors: [...READ_ERRORS, 'context_purged', 'read_only'],
+  });
+  api.post('/contexts/:id/undelete', { schema: undeleteContext }, async (request, reply) => {
+    return sender.send(reply, 200, (await store.undelete(request.params.id)).body);
   });
 
   const patchMetadata = operation({

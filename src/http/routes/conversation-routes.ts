@@ -61,7 +61,7 @@ async function readConversation({ store }: Pick<ApiRouteDeps, 'store'>, id: stri
 /** The conversation as answers have it. `context`: the answer of the store. A deleted context is none. */
 function conversationOf(id: string, context: Buffer): Buffer {
   const { status, created_at: createdAt, metadata } = JSON.parse(context.toString()) as { status: string; created_at: string; metadata: JsonObject };
-  if (status !== 'active') throw new ApiError('context_not_found', `Conversation ${quotedId(id)} was deleted. Create another one.`);
+  if (status !== 'active') throw new ApiError('context_not_found', `Conversation ${quotedId(id)} was deleted. Create another one, or bring it back with POST /v1/contexts/:id/undelete.`);
   return toJson({ id: plainId(id), object: 'conversation', created_at: Math.floor(Date.parse(createdAt) / 1000), metadata });
 }
 
@@ -110,7 +110,7 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
   const deleteConversation = operation({
     id: 'deleteConversation',
     summary: 'Delete a conversation (OpenAI)',
-    description: 'Its context is tombstoned. To erase the content, use DELETE /v1/contexts/:id?purge=true.',
+    description: 'Its context is tombstoned, until POST /v1/contexts/:id/undelete. To erase the content, use DELETE /v1/contexts/:id?purge=true.',
     params: CONTEXT,
     success: { 200: closed({ id: text, object: { type: 'string', enum: ['conversation.deleted'] }, deleted: { type: 'boolean' } }) },
     errors: WRITE_ERRORS,

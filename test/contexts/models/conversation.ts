@@ -16,8 +16,8 @@ import { codeOf, namesOf, policy, put, textOf, type MemoryRows } from '../../sup
 import { answered, anyUsage, CachingRows, manyMessages, reference } from './windows.ts';
 import { requestOf, RULES } from '../../providers/rules/index.ts';
 
-/** `fork`: the conversation goes on in a copy of its messages up to one of them. `clean`: the leader deletes what was erased. */
-export type Step = Command | { readonly type: 'fork'; readonly to: number } | { readonly type: 'clean' };
+/** `fork`: the conversation goes on in a copy of its messages up to one of them. `clean`: the leader deletes what was erased. `undo`: a tombstone and its undelete. */
+export type Step = Command | { readonly type: 'fork'; readonly to: number } | { readonly type: 'clean' } | { readonly type: 'undo' };
 
 export const conversations: fc.Arbitrary<Step[]> = fc.array(
   fc.oneof(
@@ -29,6 +29,7 @@ export const conversations: fc.Arbitrary<Step[]> = fc.array(
     { weight: 1, arbitrary: anyUsage },
     { weight: 1, arbitrary: fc.nat().map((to): Step => ({ type: 'fork', to })) },
     { weight: 2, arbitrary: fc.constant<Step>({ type: 'clean' }) },
+    { weight: 2, arbitrary: fc.constant<Step>({ type: 'undo' }) },
   ),
   { maxLength: 100, size: 'max' },
 );
@@ -73,6 +74,7 @@ class Conversation {
     this.#seconds += step.type === 'draft_end' ? EXPIRY_SECONDS : 1;
     if (step.type === 'fork') this.#fork(step.to);
     else if (step.type === 'clean') await this.#clean();
+    else if (step.type === 'undo') this.#undo(why);
     else if (!this.#run(step, why)) return;
     this.#check(why);
   }
@@ -118,6 +120,15 @@ class Conversation {
     this.#count(reply.ok ? command.type : 'refused');
     this.#drafts.check(this.#rows);
     return outcome.writes.some(({ table }) => table !== 'draft' && table !== 'draftChunk');
+  }
+
+  #undo(why: string): void {
+    for (const type of ['tombstone', 'undelete'] as const) {
+      for (const rows of this.#replicas) assert.ok(rows.run({ type, context: 'c' }, at(this.#seconds)).reply.ok);
+      this.#log.version++;
+      this.#check(why);
+    }
+    this.#count('undo');
   }
 
   #fork(to: number): void {

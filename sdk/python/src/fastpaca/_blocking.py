@@ -188,6 +188,7 @@ class Client:
     search = iterating(AsyncClient.search)
     costs = blocking(AsyncClient.costs)
     delete_context = blocking(AsyncClient.delete_context)
+    undelete_context = blocking(AsyncClient.undelete_context)
     erase_contexts = blocking(AsyncClient.erase_contexts)
     access = blocking(AsyncClient.access)
     create_token = blocking(AsyncClient.create_token)

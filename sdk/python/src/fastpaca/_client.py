@@ -148,6 +148,11 @@ class AsyncClient:
             is None
         )
 
+    async def undelete_context(self, context_id: str) -> ContextInfo:
+        """Makes a deleted context active again, unless it was purged."""
+        info: ContextInfo = await self._transport.send("POST", f"{context_path(context_id)}/undelete")
+        return info
+
     async def erase_contexts(
         self,
         *,
