@@ -212,7 +212,10 @@ test('a refusal has the place, what was found, and a remedy', async () => {
       [{ current_node: 'a', mapping: { a: { parent: 'b' }, b: { parent: 'a' } } }],
       /its own ancestor/,
     ],
-    ['role,content\nuser,a\nagent,b\n', /3: the role "agent" is unknown\. Pass --role/],
+    [
+      'role,content\nuser,a\nagent,b\n',
+      /3: the role "agent" is unknown\. Pass --role agent=assistant/,
+    ],
     [
       'role,content,date\nuser,a,01/02/2025\n',
       /2: the date "01\/02\/2025" is ambiguous\. Pass --dates/,

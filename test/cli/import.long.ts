@@ -1,5 +1,6 @@
 /** `fastpaca import` against a real node: the windows that files give, and what a fault leaves. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { test } from 'node:test';
@@ -18,6 +19,10 @@ import { outputOf, run, startNode } from './setup.ts';
 const { env, cli, output } = await startNode();
 const client = createClient({ baseUrl: env.FASTPACA_URL });
 const hello = { role: 'user', content: 'Hello' };
+const FOLDER = join(import.meta.dirname, 'imports');
+const SAVED = readdirSync(FOLDER)
+  .filter((name) => name !== 'windows.json')
+  .map((name) => join(FOLDER, name));
 
 function save(name: string, records: Sample['records']): string {
   return basename(saveFile(fileText(records), name));
@@ -69,6 +74,7 @@ test('each sample gives its windows and times, and a second import adds nothing'
 test('a dry run needs no node, names each format, and prints no control sequence', async () => {
   const files = [
     ...SAMPLES.map(({ id, records }) => save(id, records)),
+    ...SAVED,
     save('red', [{ role: 'user', content: '\u001b[31mred' }]),
   ];
   const shown = await output('import', '--dry-run', '--url', 'none', ...files);
@@ -79,8 +85,9 @@ test('a dry run needs no node, names each format, and prints no control sequence
     shown,
     /\n {2}user: red\n\nWould import \d+ conversations with \d+ messages\. Nothing was stored\.\n$/,
   );
-  const names = new Set(createFormats().map(({ name }) => name));
-  assert.deepEqual(names, new Set([...SAMPLES.map(({ format }) => format), 'wrapper']));
+  for (const { name } of createFormats()) {
+    assert.equal(shown.includes(`  ${name} in `), name !== 'wrapper', name);
+  }
 });
 
 test('the options for reading reach the readers, and a time without a zone is UTC', async () => {
@@ -94,14 +101,30 @@ test('the options for reading reach the readers, and a time without a zone is UT
 });
 
 test('saved files give the windows of imports/windows.json', async () => {
-  const folder = join(import.meta.dirname, 'imports');
-  const names = readdirSync(folder).filter((name) => name !== 'windows.json');
-  await output('import', ...names.map((name) => join(folder, name)));
+  await output('import', ...SAVED);
   const windows: Record<string, ChatMessage[]> = JSON.parse(
-    readFileSync(join(folder, 'windows.json'), 'utf8'),
+    readFileSync(join(FOLDER, 'windows.json'), 'utf8'),
   );
   for (const [id, messages] of Object.entries(windows)) {
     assert.deepEqual(await windowOf(id), messages.map(lineOf), id);
+  }
+});
+
+test('the --map of a refusal works when a shell gets it, and a bad one is a usage error', async () => {
+  const row = {
+    session_id: 'qa-1',
+    "what's $(asked), `now`": 'Where is it?',
+    reply_de: 'Es kommt.',
+  };
+  const file = save('columns.jsonl', [row]);
+  const { code, err } = await cli('import', file);
+  assert.equal(code, 1);
+  const advice = /pass (--map .*) to read it/.exec(err)?.[1] ?? err;
+  const words = execFileSync('sh', ['-c', `printf '%s\\n' ${advice}`], { encoding: 'utf8' });
+  await output('import', file, ...words.trim().split('\n'));
+  assert.deepEqual(await windowOf('qa-1'), ['user: Where is it?', 'assistant: Es kommt.']);
+  for (const map of ['anwser=reply_de', 'role=reply_de']) {
+    assert.equal((await cli('import', file, '--map', map)).code, 2, map);
   }
 });
 

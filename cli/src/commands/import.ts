@@ -6,6 +6,7 @@ import { messageOf } from '../../../src/base/errors.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
+import { checkMap, parseMap } from '../formats/map-option.ts';
 import type { ImportOptions } from '../import/index.ts';
 import { wholeNumber } from './ls.ts';
 import { isObject, parseOr } from '../../../src/base/json.ts';
@@ -23,9 +24,13 @@ Formats:
                   also LangChain's message_store and OpenAI threads
   messages of     OpenAI, Anthropic, Gemini, Bedrock, LangChain, the AI SDK, Pydantic AI
   chat products   ChatGPT, Claude.ai, Open WebUI, LibreChat
-  coding agents   Claude Code, Codex
-  model calls     Langfuse, LangSmith, Bedrock invocation log, batch or request log,
-                  preference pairs
+  coding agents   Claude Code, Codex, Gemini CLI
+  model calls     Langfuse, LangSmith, OpenTelemetry, Bedrock invocation log,
+                  batch or request log, preference pairs
+  any other rows  with --map, such as
+                    --map conversation=ticket,role=author.kind,text=body,time=sent
+                    --map question=instruction+input,answer=output
+                  messages=FIELD names a list of messages, rows=FIELD one of records
 
 --budget, --model and --policy replace those settings of an export, and of
 conversations that were imported before.
@@ -41,6 +46,7 @@ export function importCommand(program: Command): void {
     .argument('<file...>', 'JSON, JSON lines or CSV, also compressed; - is standard input')
     .option('--id <id>', 'name of the conversation, for a file with one; default: as in the file, else the name of the file')
     .option('--dry-run', 'show what would be stored; needs no node')
+    .option('--map <key=field,...>', 'the fields of rows in any layout; see below', parseMap)
     .option('--group-by <field>', 'the field that names the conversation of a row')
     .option('--role <name=role>', 'read a role as user, assistant, system or tool; repeatable', addRole)
     .addOption(new Option('--dates <reading>', 'how to read 01/02/2025').choices(['day-first', 'month-first', 'ignore']))
@@ -52,6 +58,7 @@ export function importCommand(program: Command): void {
     .addHelpText('after', HELP)
     .action(async (files: readonly string[], { budget, model, policy, ...options }: Options) => {
       if (options.id === '') throw new CliError(ExitCode.usage, '--id is empty: pass a name, or leave it out');
+      if (options.map !== undefined) checkMap(options.map);
       const session = options.dryRun === true ? null : await authorize(command, { rights: ['read', 'write'], patient: true });
       const bytes = (await Promise.all(files.map(sizeOf))).reduce((sum, size) => sum + size, 0);
       const { importFiles } = await import('../import/index.ts');

@@ -16,11 +16,12 @@ import {
   objectIn,
   plainName,
   quoted,
+  shellWord,
   unpacked,
   type Json,
 } from './fields.ts';
 import { Refusal, type Entry, type Position, type Reading } from './format.ts';
-import { callPart, filePart, readParts, textPart } from './parts.ts';
+import { callPart, filePart, isTracedTool, readParts, textPart } from './parts.ts';
 import { readTime } from './times.ts';
 
 /** Fields that name the conversation of a row, the most specific first. */
@@ -65,7 +66,7 @@ const CONTENT_FIELDS = [
   'messagecontent',
 ];
 const CALL_FIELDS = ['toolcalls', 'functioncall', 'toolinvocations', 'refusal'];
-const TIME_FIELDS = [
+export const TIME_FIELDS = [
   'insertedat',
   'createdat',
   'timestamp',
@@ -87,6 +88,9 @@ const SEQ_FIELDS = [
   'turnindex',
 ];
 const PARENT_FIELDS = ['parentid', 'parentmessageid'];
+/** Unknown roles that probably name the user. */
+const ASKER = /customer|client|visitor|guest|patient|student|caller|user|^in(bound|coming)?$/;
+const ROLE_SHOWN = 100;
 
 /** Names of data sets and products that the renderer does not know. */
 const FOREIGN_ROLES: ReadonlyMap<string, string> = new Map([
@@ -113,7 +117,7 @@ export function readChatMessage(record: Json, reading: Reading): Entry {
   const isVerbatim =
     fields.has('parts') &&
     Array.isArray(content) &&
-    content.every((part) => 'type' in objectIn(part));
+    content.every((part) => 'type' in objectIn(part) && !isTracedTool(objectIn(part)));
   const parts = withOtherParts(said, fields);
   if (reading.isCsv && content === '' && parts.length === 1) {
     reading.note('rows without content are stored as empty messages');
@@ -154,13 +158,14 @@ export function readRole(
   const name = given.trim().toLowerCase();
   const role = reading.options.role?.get(name) ?? knownRole(name);
   if (role !== undefined) return role;
-  const remedy = `--role ${quoted(`${name}=assistant`)}`;
+  const [likely, other] = ASKER.test(name) ? ['user', 'assistant'] : ['assistant', 'user'];
+  const remedy = `--role ${shellWord(`${name.slice(0, ROLE_SHOWN)}=${likely}`)}`;
   if (!isOpen)
     throw new Refusal(
-      `the role ${quoted(given)} is unknown. Pass ${remedy}, or =user, =system or =tool.`,
+      `the role ${quoted(given)} is unknown. Pass ${remedy}, or =${other}, =system or =tool.`,
     );
   reading.note(
-    `windows show the unknown role ${quoted(given)} as the user; ${remedy} changes that`,
+    `windows show the unknown role ${quoted(given)} as the user; ${remedy} names its role`,
   );
   return given;
 }
@@ -264,7 +269,10 @@ function withOtherParts(said: readonly Json[], fields: Fields): Json[] {
     ...(callId === undefined ? said : answer.map((part) => ({ ...part, tool_call_id: callId }))),
     ...takeFiles(fields),
     ...(isText(refusal) ? [{ type: 'refusal', refusal }] : []),
-    ...calls.filter(isJson).map((call) => ({ ...call, type: call['type'] ?? 'function' })),
+    ...calls.filter(isJson).map((call) => ({
+      ...call,
+      type: call['type'] ?? ('toolName' in call ? 'tool-call' : 'function'),
+    })),
     ...(older === undefined ? [] : [callPart(unpacked(older))]),
   ];
 }

@@ -27,7 +27,9 @@ import {
   type Result,
 } from './format.ts';
 import { isMessage, isPydantic, readMessage, readMessages } from './messages.ts';
-import { readParts } from './parts.ts';
+import { isBareCall, readParts } from './parts.ts';
+import { datesIn } from './times.ts';
+import { usageIn, withUsage } from './usage.ts';
 
 const ID_FIELDS = [
   'id',
@@ -139,6 +141,7 @@ export function readConversation(record: Json, reading: Reading): Piece {
     id,
     arrangement,
     entries: [...system, ...entries, ...answer],
+    ...datesIn(record, reading),
     settings: readSettings(fields, reading),
   };
 }
@@ -152,7 +155,8 @@ export function answerIn(value: unknown): readonly unknown[] | null {
     // Choices, candidates or generations.
     if (Array.isArray(value[0])) return answerIn(value[0]);
     const isBlocks =
-      message === undefined && value.every((block) => isText(objectIn(block)['type']));
+      message === undefined &&
+      value.map(objectIn).every((block) => isText(block['type']) || isBareCall(block));
     return isBlocks
       ? [{ role: 'assistant', content: value }]
       : answerIn(message ?? content ?? text);
@@ -167,7 +171,9 @@ export function answerIn(value: unknown): readonly unknown[] | null {
     'output',
     'body',
   );
-  return inner === undefined ? null : answerIn(inner);
+  // A single choice or candidate.
+  const single = [value['message'], value['content']].find(isMessage);
+  return (inner ?? single) === undefined ? null : answerIn(inner ?? single);
 }
 
 /** Other tools have no settings, but fields such as a title, by which `fastpaca ls` finds a conversation. */
@@ -222,7 +228,7 @@ function idField(record: Json, fields: Fields): string {
   return fields.find(ranked, isText) || fields.find(ranked, (value) => idOf(value) !== undefined);
 }
 
-function chatOf(record: Json, { options: { groupBy }, isCsv }: Reading): string | undefined {
+export function chatOf(record: Json, { options: { groupBy }, isCsv }: Reading): string | undefined {
   // One history of Pydantic AI may have runs with different conversation ids.
   if (groupBy === undefined && isPydantic(record)) return undefined;
   const fields = new Fields(record);
@@ -262,7 +268,11 @@ function takeAnswer(fields: Fields, entries: readonly Entry[], reading: Reading)
   if (name === '' || (isText(fields.get(name)) && entries.at(-1)?.message?.role === 'assistant')) {
     return [];
   }
-  return readAnswer(fields.take(name), reading);
+  const given = fields.take(name);
+  const answer = readAnswer(given, reading);
+  // The answer may be a whole response, or the record may be one.
+  const usage = usageIn(given) ?? usageIn(fields.rest());
+  return usage === undefined ? answer : withUsage(answer, usage);
 }
 
 /** Throws Refusal for a value that is no answer. */

@@ -4,7 +4,7 @@ import { ExactNumber } from '../files/index.ts';
 export type Json = Readonly<Record<string, unknown>>;
 
 const SHOWN_CHARACTERS = 60;
-const SHOWN_FIELDS = 8;
+const SHOWN_FIELDS = { usual: 8, max: 40 };
 
 /** Finds `chatId`, `chat_id` and `Chat ID` by the name `chatid`. Null counts as absent. */
 export class Fields {
@@ -122,14 +122,20 @@ export function quoted(value: unknown): string {
   );
 }
 
+/** An argument in advice, which a shell takes as it is. */
+export function shellWord(text: string): string {
+  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+}
+
 /** The shape of a value without its content, which may be private. */
-export function described(value: unknown): string {
+export function described(value: unknown, fields = SHOWN_FIELDS.usual): string {
   if (Array.isArray(value)) return 'a list';
   if (typeof value === 'string') return 'a text';
   if (!isJson(value))
     return isScalar(value) && typeof value !== 'boolean' ? 'a number' : String(value);
   const keys = Object.keys(value);
   if (keys.length === 0) return 'an empty object';
-  const more = keys.length > SHOWN_FIELDS ? ', …' : '';
-  return `a record with ${keys.slice(0, SHOWN_FIELDS).map(quoted).join(', ')}${more}`;
+  const shown = Math.min(fields, SHOWN_FIELDS.max);
+  const more = keys.length > shown ? ', …' : '';
+  return `a record with ${keys.slice(0, shown).map(quoted).join(', ')}${more}`;
 }

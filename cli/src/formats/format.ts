@@ -21,6 +21,8 @@ export interface Position {
   readonly parent?: string | null | undefined;
   /** It stood beside the list of messages, as a system prompt or an answer does. */
   readonly edge?: 'first' | 'last' | undefined;
+  /** It stays behind the entry before it in any order, as the answer of a row does. */
+  readonly follows?: boolean | undefined;
 }
 
 /** The tokens that a provider counted for one model call, as in `POST /usage`. */
@@ -74,7 +76,23 @@ export interface Piece {
   readonly current?: string | undefined;
 }
 
+/** Paths of fields by their meaning, from `--map`. */
+export interface FieldMap {
+  readonly rows?: string | undefined;
+  readonly conversation?: string | undefined;
+  readonly messages?: string | undefined;
+  readonly system?: string | undefined;
+  readonly role?: string | undefined;
+  readonly text?: string | undefined;
+  readonly question?: string | undefined;
+  readonly answer?: string | undefined;
+  readonly time?: string | undefined;
+}
+
 export interface ReadOptions {
+  /** Name of the only conversation. */
+  readonly id?: string;
+  readonly map?: FieldMap;
   readonly dates?: 'day-first' | 'month-first' | 'ignore';
   /** Replacements of roles, by their lower-case names. */
   readonly role?: ReadonlyMap<string, string>;
@@ -101,6 +119,8 @@ export interface Format {
   readonly recognises: (record: Json) => boolean;
   /** Throws Refusal. */
   readonly read: (record: Json, reading: Reading) => Result;
+  /** Called after the last record of a file. Throws Refusal. */
+  readonly end?: () => void;
 }
 
 /** A fault of a record, with its remedy. The caller adds the place. */

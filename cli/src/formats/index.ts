@@ -3,11 +3,17 @@
  * To add one, list it here and put a sample into test/cli/import-samples.ts.
  */
 import { CONVERSATION, ROW, THREAD, WRAPPER } from './conversations.ts';
-import { described, Fields, objectIn } from './fields.ts';
-import { Refusal, type Format } from './format.ts';
-import { BEDROCK_LOG, LANGFUSE, LANGSMITH, PREFERENCE, REQUEST } from './logs.ts';
+import { described, Fields, isJson, listIn, objectIn, unpacked, type Json } from './fields.ts';
+import { Refusal, type Format, type ReadOptions } from './format.ts';
+import { geminiCli } from './gemini-cli.ts';
+import { BEDROCK_LOG, PREFERENCE, REQUEST } from './logs.ts';
+import { suggestedMap } from './map-advice.ts';
+import { mappedRows } from './mapped.ts';
+import { isMessage } from './messages.ts';
 import { CHATGPT, CLAUDE_AI, LIBRECHAT, OPEN_WEBUI } from './products.ts';
 import { claudeCode, codex } from './sessions.ts';
+import { OPENTELEMETRY } from './spans.ts';
+import { LANGFUSE, LANGSMITH } from './traces.ts';
 
 export { knownRole } from './chat-messages.ts';
 export { isStreamable } from './conversations.ts';
@@ -18,7 +24,8 @@ export { isMessage, readMessages } from './messages.ts';
 export { readParts } from './parts.ts';
 
 /** Readers for one file. The first that recognises a record reads it, so the general ones are last. */
-export function createFormats(): readonly Format[] {
+export function createFormats({ map }: ReadOptions = {}): readonly Format[] {
+  if (map !== undefined) return [mappedRows(map)];
   return [
     CHATGPT,
     CLAUDE_AI,
@@ -26,19 +33,38 @@ export function createFormats(): readonly Format[] {
     LIBRECHAT,
     claudeCode(),
     codex(),
+    geminiCli(),
     LANGFUSE,
     LANGSMITH,
+    OPENTELEMETRY,
     BEDROCK_LOG,
     PREFERENCE,
     REQUEST,
     THREAD,
-    CONVERSATION,
+    {
+      ...CONVERSATION,
+      recognises: (record) => CONVERSATION.recognises(record) && !needsMap(record),
+    },
     ROW,
     WRAPPER,
   ];
 }
 
+/** Its list has messages of an unknown layout, for which there is advice. */
+function needsMap(record: Json): boolean {
+  const [first] = listIn(unpacked(record['messages']));
+  return isJson(first) && !isMessage(first) && suggestedMap(record) !== undefined;
+}
+
+/** Whether a list is one conversation, and not a list of records. */
+export function isMessageList(list: readonly unknown[], { map }: ReadOptions): boolean {
+  if (map === undefined) return list.length === 0 || isMessage(list[0]);
+  return list.length > 0 && map.role !== undefined && map.messages === undefined;
+}
+
 const AS_MESSAGES = 'Write each as {"messages": [{"role": …, "content": …}, …]}.';
+const NAME_FIELDS =
+  'If it has messages, name their fields: --map role=FIELD,text=FIELD or --map question=FIELD,answer=FIELD. A whole transcript in one field must be split into rows first.';
 const WITH_REQUEST = 'Import the input file, or add each request to its result as "request".';
 
 /** Files that people take for conversations, by the fields that they all have. */
@@ -59,7 +85,6 @@ const LOOKALIKES: readonly (readonly [fields: string, name: string, remedy: stri
     'Save GET /v1/threads/ID/messages.',
   ],
   ['header products', 'activity from Google Takeout, which has no chats of Gemini', AS_MESSAGES],
-  ['chunkedprompt', 'a prompt of Google AI Studio', 'Import the list in "chunkedPrompt.chunks".'],
   [
     'modelid operation',
     'a Bedrock log without its request',
@@ -77,8 +102,6 @@ const LOOKALIKES: readonly (readonly [fields: string, name: string, remedy: stri
     'the prompt history of Claude Code',
     'Import the files in ~/.claude/projects.',
   ],
-  ['instruction output', 'an Alpaca example', AS_MESSAGES],
-  ['prompt completion', 'a prompt with its completion', AS_MESSAGES],
   ['role content', 'a message with an empty role', 'Fill it in with text, such as "user".'],
   ['role', 'a message without content', 'Put its text into "content".'],
   ['content', 'a message without a role', 'Add "role".'],
@@ -91,12 +114,12 @@ export class UnknownFormat extends Refusal {
     const fields = new Fields(objectIn(value));
     const [, name, remedy] =
       LOOKALIKES.find(([names]) => names.split(' ').every((each) => fields.has(each))) ?? [];
-    const advice =
-      name === undefined
-        ? 'A conversation has "messages"; a message has "role" and "content".'
-        : `It looks like ${name}. ${remedy}`;
+    const isVague = name === undefined || name.startsWith('a message');
+    const map = isVague ? suggestedMap(objectIn(value)) : undefined;
+    const known = name === undefined ? NAME_FIELDS : `It looks like ${name}. ${remedy}`;
+    const advice = map === undefined ? known : `If these fields are right, pass ${map} to read it.`;
     super(
-      `found no conversation or message, but ${described(value)}. ${advice} 'fastpaca import --help' lists the formats.`,
+      `found no conversation or message, but ${described(value, Infinity)}. ${advice} 'fastpaca import --help' lists the formats.`,
     );
   }
 }

@@ -1,4 +1,4 @@
-/** Records of single model calls: traces, request logs, batch files and preference data. */
+/** Records of single model calls: request logs, batch files and preference data. */
 import { ROLES } from '../../../src/base/roles.ts';
 import { answerIn, CONVERSATION, readAnswer, readConversation } from './conversations.ts';
 import {
@@ -14,67 +14,29 @@ import {
   unpacked,
   type Json,
 } from './fields.ts';
-import { Refusal, type Entry, type Format, type Piece, type Reading } from './format.ts';
+import {
+  Refusal,
+  type Entry,
+  type Format,
+  type Piece,
+  type Reading,
+  type RecordedUsage,
+} from './format.ts';
 import { isMessage } from './messages.ts';
 import { readTime } from './times.ts';
+import { usageIn, withUsage } from './usage.ts';
 
-interface Call {
+export interface Call {
   readonly id: unknown;
   readonly request: Json;
   readonly response: unknown;
   /** Given to all messages that have none. */
   readonly time: unknown;
+  readonly usage: RecordedUsage | undefined;
   readonly metadata: Json;
 }
 
 const REQUEST_FIELDS = ['body', 'params', 'request', 'requestbody', 'modelinput'];
-const TRACE_METADATA = /^(name|model|(trace|session|user|thread|conversation)_?id)$/i;
-
-export const LANGFUSE: Format = {
-  name: 'Langfuse',
-  recognises(record) {
-    if (!('input' in record && 'output' in record) || 'role' in record || 'run_type' in record) {
-      return false;
-    }
-    const fields = new Fields(record);
-    return (fields.has('traceid') && fields.has('type')) || fields.has('htmlpath', 'bookmarked');
-  },
-  read(record, reading) {
-    const { id, type, input, output, observations } = record;
-    if (listIn(observations).some(isJson)) return { records: listIn(observations) };
-    const request = requestOf(decoded(input));
-    if (type !== undefined && String(type).toUpperCase() !== 'GENERATION') {
-      return skip('are no model calls', reading);
-    }
-    if (request === null) return skip('have no messages as input', reading);
-    const time = new Fields(record).first('endtime', 'starttime', 'timestamp');
-    return readTrace({ id, request, response: decoded(output), time, metadata: record }, reading);
-  },
-};
-
-export const LANGSMITH: Format = {
-  name: 'LangSmith',
-  recognises: (record) =>
-    'inputs' in record &&
-    ('run_type' in record ||
-      ('outputs' in record && requestOf(objectIn(unpacked(record['inputs']))) !== null)),
-  read(record, reading) {
-    const { id, run_type: type, inputs, outputs, extra } = record;
-    const isStep = type !== undefined && type !== 'llm' && isFilled(record['parent_run_id']);
-    const request = isStep ? null : requestOf(unpacked(inputs));
-    if (request === null && listIn(record['child_runs']).length > 0) {
-      return { records: listIn(record['child_runs']) };
-    }
-    if (request === null) {
-      return skip(isStep ? 'are no model calls' : 'have no messages as input', reading);
-    }
-    const metadata = { ...record, ...objectIn(objectIn(unpacked(extra))['metadata']) };
-    return readTrace(
-      { id, request, response: unpacked(outputs), time: record['end_time'], metadata },
-      reading,
-    );
-  },
-};
 
 export const BEDROCK_LOG: Format = {
   name: 'Bedrock invocation log',
@@ -88,7 +50,8 @@ export const BEDROCK_LOG: Format = {
         'this Bedrock log has its answer as stream events or in S3. Put the message into "outputBodyJson".',
       );
     }
-    return readCall({ id, request, response, time, metadata: { model } }, reading);
+    const usage = usageIn({ ...objectIn(response), model });
+    return readCall({ id, request, response, time, usage, metadata: { model } }, reading);
   },
 };
 
@@ -106,7 +69,8 @@ export const REQUEST: Format = {
     if (isFailed) reading.note('failed requests are stored without an answer');
     const time = fields.first('timestamp', 'createdat');
     const call = { id, request: requestOf(body) ?? body, time, metadata: fields.rest() };
-    return readCall({ ...call, response: isFailed ? null : given }, reading);
+    const usage = usageIn({ model: body['model'], ...objectIn(objectIn(given)['body'] ?? given) });
+    return readCall({ ...call, usage, response: isFailed ? null : given }, reading);
   },
 };
 
@@ -166,15 +130,8 @@ function requestField(record: Json): string {
   });
 }
 
-/** Langfuse writes text as a JSON string in some exports. */
-function decoded(value: unknown): unknown {
-  const [text = value] =
-    isText(value) && value.startsWith('"') ? listIn(unpacked(`[${value}]`)) : [];
-  return unpacked(text);
-}
-
 /** The input of a call as an object with messages; null if it has none. */
-function requestOf(input: unknown): Json | null {
+export function requestOf(input: unknown): Json | null {
   if (isText(input)) return { messages: [{ role: 'user', content: input }] };
   if (Array.isArray(input)) return input.some(isMessage) ? { messages: input } : null;
   if (!isJson(input)) return null;
@@ -184,33 +141,36 @@ function requestOf(input: unknown): Json | null {
   const spread = (each: unknown): unknown =>
     Array.isArray(each) && isText(each[0]) ? { role: each[0], content: each[1] } : each;
   if (Array.isArray(messages)) return { ...input, messages: messages.flatMap(spread) };
-  if (!isText(text)) return CONVERSATION.recognises(input) ? input : null;
+  if (!isText(text)) return CONVERSATION.recognises(input) ? input : plainPrompt(input);
   const { chat_history: history, ...others } = rest;
   return { ...others, messages: [...listIn(history), { role: 'user', content: text }] };
 }
 
-/** An output of a trace that is no message is the model's structured answer. */
-function readTrace({ response, metadata, ...call }: Call, reading: Reading): Piece {
-  const isData = isFilled(response) && answerIn(response) === null;
-  if (isData) reading.note('outputs that are no messages are stored as JSON text');
-  const named = filtered(metadata, (value, key) => isFilled(value) && TRACE_METADATA.test(key));
-  return readCall(
-    { ...call, response: isData ? JSON.stringify(response) : response, metadata: named },
-    reading,
-  );
+/** A prompt that is text, under its name in Gemini's SDK, the AI SDK, LangChain or a traced function. */
+function plainPrompt(input: Json): Json | null {
+  const name = ['contents', 'prompt', 'prompts', 'args'].find((each) => isFilled(input[each]));
+  const { [name ?? '']: given, ...rest } = input;
+  const content = [given].flat();
+  // The arguments of a function and a batch of prompts are no parts of one message.
+  if (content.length > 1 && name !== 'contents') return null;
+  if (content.every(isText)) return { ...rest, messages: [{ role: 'user', content }] };
+  return name === 'args' && Array.isArray(content[0]) ? requestOf(content[0]) : null;
 }
 
-function readCall({ id, request, response, time, metadata }: Call, reading: Reading): Piece {
-  const piece = readConversation(request, reading);
+export function readCall(
+  { id, request, response, time, usage, metadata }: Call,
+  reading: Reading,
+): Piece {
+  // The Responses API repeats the system prompt, which traces omit from the input.
+  const { instructions } = objectIn(response);
+  const piece = readConversation({ instructions, ...request }, reading);
   const answer = isFilled(response) ? readAnswer(response, reading) : [];
   const logged = readTime(time, reading);
+  const entries = withUsage(joined(piece.entries, answer), answer.length > 0 ? usage : undefined);
   return {
     id: idOf(id) ?? piece.id,
     arrangement: 'list',
-    entries: joined(piece.entries, answer).map((entry) => ({
-      ...entry,
-      time: entry.time ?? logged,
-    })),
+    entries: entries.map((entry) => ({ ...entry, time: entry.time ?? logged })),
     settings: { metadata: { ...filtered(metadata, isScalar), ...piece.settings?.metadata } },
   };
 }
@@ -227,7 +187,7 @@ function joined(asked: readonly Entry[], answer: readonly Entry[]): Entry[] {
   return [...asked.filter(({ message }) => !hasSystem && message?.role === 'system'), ...answer];
 }
 
-function skip(reason: string, { note }: Reading): null {
+export function skip(reason: string, { note }: Reading): null {
   note(`records that ${reason} are not stored`);
   return null;
 }

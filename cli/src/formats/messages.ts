@@ -2,6 +2,7 @@
  * Layouts of single messages. Those of frameworks are stored as their adapters store them, so
  * that the adapters can continue an imported conversation.
  */
+import { speakerNamed } from '../../../src/base/roles.ts';
 import { isPydanticFile, isPydanticPart } from '../../../src/contexts/index.ts';
 import { isItem, messageOfItem } from '../../../src/providers/index.ts';
 import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
@@ -23,6 +24,7 @@ import {
 import { at, Refusal, type Entry, type ForeignMessage, type Reading } from './format.ts';
 import { readParts, standardBase64 } from './parts.ts';
 import { readTime } from './times.ts';
+import { usageIn } from './usage.ts';
 
 interface Layout {
   readonly recognises: (record: Json) => boolean;
@@ -51,8 +53,15 @@ export function isMessage(value: unknown): boolean {
 /** Several entries only for a request of Pydantic AI. Throws Refusal. */
 export function readMessage(value: unknown, reading: Reading): readonly Entry[] {
   const layout = isJson(value) ? LAYOUTS.find(({ recognises }) => recognises(value)) : undefined;
-  if (layout !== undefined) return layout.read(objectIn(value), reading);
-  throw new Refusal(`${described(value)} is no message. Give it "role" and "content".`);
+  if (layout === undefined) {
+    throw new Refusal(`${described(value)} is no message. Give it "role" and "content".`);
+  }
+  const record = objectIn(value);
+  return layout.read(record, reading).map((entry) => {
+    const isAnswer = speakerNamed(entry.message?.role ?? '') === 'assistant';
+    const usage = isAnswer ? usageIn(langChainOf(record)?.data ?? record) : undefined;
+    return usage === undefined ? entry : { ...entry, usage };
+  });
 }
 
 export function readMessages(list: readonly unknown[], reading: Reading): Entry[] {

@@ -8,6 +8,7 @@ import { fromVersion4, isOfVersion4 } from '../../../sdk/src/adapters/mastra/ai-
 import {
   described,
   Fields,
+  idOf,
   isJson,
   isScalar,
   isText,
@@ -87,22 +88,55 @@ function typedPart(part: Json): Json {
     const call = { ...inner, ...objectIn(inner['function']) };
     return toolPart({ args: call['arguments'], ...call });
   }
-  // OpenTelemetry.
-  if (
-    type === 'text' &&
-    text === undefined &&
-    typeof part['content'] === 'string' &&
-    !('part_kind' in part)
-  ) {
-    return textPart(part['content']);
-  }
+  const renamed = isTracedTool(part) ? tracedTool(part) : renamedPart(part);
+  if (renamed !== null) return renamed;
   return type !== 'text' && /^\s*text\s*$/i.test(String(type))
     ? typedPart({ ...part, type: 'text' })
     : part;
 }
 
+/** OpenTelemetry has the substance of a part in `content`, and LLaMA-Factory in `value`. */
+function renamedPart(part: Json): Json | null {
+  if ('text' in part || 'part_kind' in part) return null;
+  const { type, content, value, uri, mime_type: mediaType } = part;
+  const given = content ?? value;
+  if (type === 'text') {
+    if (typeof given === 'string') return textPart(given);
+    if (Object.keys(part).every((key) => /^(type|id|index)$/.test(key))) return null;
+    throw new Refusal(`a text part is ${described(part)}. Put its text into "text".`);
+  }
+  if (/^(reasoning|thinking)$|\.TextReasoningContent$/.test(String(type))) {
+    const text = objectIn(given)['text'] ?? given;
+    return typeof text === 'string' ? { type: 'reasoning', text } : null;
+  }
+  if (type === 'tool_call' && isText(value)) return callPart(unpacked(value));
+  if (type === 'blob' && isText(content)) return inlineFile(content, mediaType);
+  if (type === 'uri' && isText(uri))
+    return filePart(uri, mediaType ?? `${String(part['modality'])}/*`);
+  const kind = /^(image|video|audio)_url$/.exec(String(type))?.[1];
+  return kind !== undefined && isText(value) ? filePart(value, `${kind}/*`) : null;
+}
+
+/** A result of OpenTelemetry, or a call whose id is absent or a list. */
+export function isTracedTool({ type, id, arguments: args }: Json): boolean {
+  return (
+    type === 'tool_call_response' || (type === 'tool_call' && args !== undefined && !isText(id))
+  );
+}
+
+function tracedTool({ type, id: given, name, arguments: args, response, result }: Json): Json {
+  const id = idOf(Array.isArray(given) ? given.at(-1) : given);
+  if (type === 'tool_call') return { ...callPart({ name, arguments: args }), id };
+  const output = response ?? result ?? '';
+  const content = typeof output === 'string' ? output : JSON.stringify(output);
+  return { type: 'tool_result', tool_use_id: id, content };
+}
+
 /** Parts of Gemini, Bedrock and LlamaIndex are known by their members. */
 function untypedPart(part: Json): Json | null {
+  // Traces of the AI SDK list the calls of an answer without their type.
+  if (isBareCall(part))
+    return { type: 'tool-call', ...part, input: unpacked(part['input'] ?? part['args']) };
   const { toolResult: result } = part;
   if (isJson(result) && Array.isArray(result['content'])) {
     const blocks = result['content'].map((block) =>
@@ -122,6 +156,14 @@ function untypedPart(part: Json): Json | null {
   fields.take('type');
   fields.take('blocktype');
   return { type: fields.take('thought') === true ? 'reasoning' : 'text', text, ...fields.rest() };
+}
+
+export function isBareCall(part: Json): boolean {
+  return (
+    isText(part['toolCallId']) &&
+    isText(part['toolName']) &&
+    !('output' in part || 'result' in part)
+  );
 }
 
 function geminiPart(fields: Fields): Json | null {

@@ -15,7 +15,8 @@ import {
 } from './fields.ts';
 import { at, type Entry, type ForeignMessage, type Format, type Reading } from './format.ts';
 import { callPart, filePart, missingFile, readParts, textPart } from './parts.ts';
-import { readTime } from './times.ts';
+import { datesIn, readTime } from './times.ts';
+import { usageIn } from './usage.ts';
 
 export const CHATGPT: Format = {
   name: 'ChatGPT',
@@ -39,6 +40,7 @@ export const CHATGPT: Format = {
       arrangement: 'tree',
       entries,
       current: idOf(current),
+      ...datesIn(rest, reading),
       settings: scalarsOf(rest),
     };
   },
@@ -55,6 +57,7 @@ export const CLAUDE_AI: Format = {
       arrangement,
       entries,
       current: idOf(current),
+      ...datesIn(rest, reading),
       settings: scalarsOf(rest),
     };
   },
@@ -71,12 +74,16 @@ export const OPEN_WEBUI: Format = {
       ...objectIn(message),
       id: key,
     }));
-    const entries = readEach(list, (message) => webUiEntry(message, reading));
+    const entries = readEach(list, (message) => ({
+      ...webUiEntry(message, reading),
+      usage: usageIn(message),
+    }));
     return {
       id: idOf(id) ?? idOf(chat['id']),
       arrangement: 'tree',
       entries: [...systemEntry(objectIn(chat['params'])['system'] ?? chat['system']), ...entries],
       current: idOf(currentId),
+      ...datesIn(rest, reading),
       settings: scalarsOf({ title: chat['title'], ...rest }),
     };
   },

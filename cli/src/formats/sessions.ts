@@ -8,14 +8,21 @@ import { Refusal, type Entry, type Format, type Piece } from './format.ts';
 import { isMessage } from './messages.ts';
 import { textPart } from './parts.ts';
 import { readTime } from './times.ts';
+import { usageIn } from './usage.ts';
 
 /** Records that may stand before the first message. */
 const CLAUDE_OPENING =
   /^(summary|file-history-snapshot|queue-operation|(permission-)?mode|(custom|ai)-title|last-prompt|agent-\w+)$/;
+/** Commands that run without the model, and their output. */
+const LOCAL_COMMAND = /^\s*<(bash-(input|stdout|stderr)|command-name|local-command-\w+)>/;
 
 export function claudeCode(): Format {
   let hasBegun = false;
   let hasParents = true;
+  const notices = new Set<unknown>();
+  /** By entry, its subagent. Older versions write all of them into the session's file, unnamed. */
+  const agents = new Map<unknown, string | undefined>();
+  let agent: string | undefined;
   return {
     name: 'Claude Code',
     recognises(record) {
@@ -41,8 +48,21 @@ export function claudeCode(): Format {
       }
       if (!isSaid) reading.note(`records of the type ${quoted(type)} are not stored`);
       if (!('parentUuid' in record)) return null;
-      // Results of parallel calls fork the chain too, but only a prompt begins a branch.
-      const isPrompt = role === 'user' && !parts.some((part) => part.type === 'tool_result');
+      // The notice before local commands is listed again each time, with its old place.
+      if (notices.has(uuid)) return null;
+      const isNotice = record['isMeta'] === true;
+      if (isNotice && isText(uuid)) notices.add(uuid);
+      // Parallel results and local commands fork the chain too, but only a prompt begins a branch.
+      const isPrompt =
+        role === 'user' &&
+        !isNotice &&
+        !parts.some((part) => part.type === 'tool_result') &&
+        !LOCAL_COMMAND.test(String(objectIn(parts[0])['text']));
+      if (isSidechain === true) {
+        const isFirst = agent === undefined || (isPrompt && hasParents && parentUuid === null);
+        agent = idOf(agentId) ?? agents.get(parentUuid) ?? (isFirst ? idOf(uuid) : agent);
+        if (!isText(agentId) && isText(uuid)) agents.set(uuid, agent);
+      }
       const message = {
         id: idOf(uuid),
         role,
@@ -52,13 +72,13 @@ export function claudeCode(): Format {
       // Tools that rewrite a session may leave all parents empty.
       if (role === 'assistant') hasParents = parentUuid !== null;
       const parent = isPrompt && hasParents ? (idOf(parentUuid) ?? null) : undefined;
-      const id =
-        isSidechain === true ? `${idOf(sessionId)}~agent-${idOf(agentId) ?? 1}` : idOf(sessionId);
+      const id = isSidechain === true ? `${idOf(sessionId)}~agent-${agent ?? 1}` : idOf(sessionId);
       return logPiece(id, {
         node: idOf(uuid),
         parent,
         time: readTime(timestamp, reading),
         message: isSaid ? message : null,
+        usage: usageIn(record['message']),
       });
     },
   };
@@ -67,6 +87,8 @@ export function claudeCode(): Format {
 export function codex(): Format {
   let session: string | undefined;
   let count = 0;
+  let model: unknown;
+  let counted = '';
   /** For each prompt of the current branch, the node before it. */
   let turns: string[] = [];
   const next = (entry: Entry): Piece => logPiece(session, { ...entry, node: String(++count) });
@@ -93,6 +115,16 @@ export function codex(): Format {
       }
       if (payload['type'] === 'thread_rolled_back' && Number(payload['num_turns']) > 0) {
         return next({ message: null, parent: turns.splice(-Number(payload['num_turns']))[0] });
+      }
+      if (record['type'] === 'turn_context') ({ model } = payload);
+      // The event is repeated with the same total until the next call.
+      const { last_token_usage: last, total_token_usage: total } = objectIn(payload['info']);
+      const id = `${session}-${idOf(objectIn(total)['total_tokens']) ?? count}`;
+      const usage = usageIn({ usage: last, model, id });
+      if (usage !== undefined) {
+        if (id === counted) return null;
+        counted = id;
+        return logPiece(session, { message: null, usage, node: `usage-${count}-${id}` });
       }
       reading.note(`records of the type ${quoted(typeOf(record))} are not stored`);
       return null;

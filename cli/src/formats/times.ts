@@ -1,7 +1,7 @@
 /** Times in imported files: those of src/base/time.ts, counts since 1970, and empty values. */
 import { scanTime } from '../../../src/base/time.ts';
-import { isFilled, isJson, quoted } from './fields.ts';
-import { Refusal, type Reading } from './format.ts';
+import { Fields, isFilled, isJson, quoted, type Json } from './fields.ts';
+import { Refusal, type Piece, type Reading } from './format.ts';
 
 const TEXT_CHARACTERS_MAX = 100;
 /** Seconds from 1973 to 2286. The same span in smaller units does not overlap it. */
@@ -22,6 +22,23 @@ export function readTime(value: unknown, reading: Reading): number | undefined {
     `cannot read the time ${quoted(value)}. ` +
       'Write it like 2025-03-14T09:30:00Z, or pass --dates ignore.',
   );
+}
+
+/** The dates of a conversation. One that cannot be read stays in its metadata. */
+export function datesIn(record: Json, reading: Reading): Pick<Piece, 'createdAt' | 'updatedAt'> {
+  const fields = new Fields(record);
+  const read = (...names: string[]): number | undefined => {
+    try {
+      return readTime(fields.first(...names), reading);
+    } catch (error) {
+      if (error instanceof Refusal) return undefined;
+      throw error;
+    }
+  };
+  return {
+    createdAt: read('createdat', 'createtime', 'created', 'starttime'),
+    updatedAt: read('updatedat', 'updatetime', 'updated', 'lastupdated'),
+  };
 }
 
 /** Unwraps the times of MongoDB and Firestore. */

@@ -41,12 +41,23 @@ export function* branchesOf(slots: readonly Slot[], ordering: Ordering): Generat
   const branches =
     arrangement === 'tree' || isTree(listed)
       ? treeBranches(listed, ordering)
-      : [{ slots: ordered(listed, ordering) }];
+      : [{ slots: orderedWithFollowers(listed, ordering) }];
   for (const branch of branches) yield { ...branch, slots: first.concat(branch.slots, last) };
 }
 
 export function isRows(arrangement: Arrangement): boolean {
   return arrangement === 'rows' || arrangement === 'thread';
+}
+
+function orderedWithFollowers(slots: readonly Slot[], ordering: Ordering): readonly Slot[] {
+  if (!slots.some(({ follows }) => follows)) return ordered(slots, ordering);
+  const groups = new Map<Slot, Slot[]>();
+  let group: Slot[] = [];
+  for (const slot of slots) {
+    if (slot.follows !== true || groups.size === 0) groups.set(slot, (group = []));
+    group.push(slot);
+  }
+  return ordered([...groups.keys()], ordering).flatMap((slot) => groups.get(slot) ?? []);
 }
 
 function ordered(slots: readonly Slot[], { arrangement, order, note }: Ordering): readonly Slot[] {

@@ -8,7 +8,7 @@ import {
   idOf,
   isFilled,
   isJson,
-  isMessage,
+  isMessageList,
   isStreamable,
   objectIn,
   quoted,
@@ -23,7 +23,6 @@ import { depthOf } from './limits.ts';
 import { UNNAMED, type Plan } from './plan.ts';
 
 export interface FileOptions extends ReadOptions {
-  readonly id?: string;
   readonly onProgress?: (bytes: number) => void;
 }
 
@@ -86,7 +85,7 @@ class SourceReader {
   readonly #source: Source;
   readonly #plan: Plan;
   readonly #options: FileOptions;
-  readonly #formats = createFormats();
+  readonly #formats: ReturnType<typeof createFormats>;
   #isCsv = false;
   #count = 0;
   #large: LargeObject | null = null;
@@ -102,11 +101,13 @@ class SourceReader {
   /** Place of the first row without a conversation. */
   #unnamedRow: string | undefined;
   #skippedFormat = '';
+  #lastNote = '';
 
   constructor(source: Source, plan: Plan, options: FileOptions) {
     this.#source = source;
     this.#plan = plan;
     this.#options = options;
+    this.#formats = createFormats(options);
   }
 
   async read(): Promise<void> {
@@ -116,14 +117,15 @@ class SourceReader {
     }
     this.#endLargeObject();
     const { label } = this.#source;
+    for (const format of this.#formats) at(label, () => format.end?.());
     if (this.#firstRow !== null && this.#firstRow.id === undefined) {
       this.#plan.nameRows(this.#name(undefined));
     }
     if (this.#count > 0) return;
     // Coding agents leave files with only a title beside their sessions.
-    if (!['', 'Claude Code'].includes(this.#skippedFormat)) {
+    if (!['', 'Claude Code', 'mapped rows'].includes(this.#skippedFormat)) {
       throw new Refusal(
-        `${label}: this export of ${this.#skippedFormat} has no messages. Export model calls with input and output.`,
+        `${label}: this export of ${this.#skippedFormat} has no messages (${this.#lastNote}). Export model calls with input and output, or name their fields with --map.`,
       );
     }
     this.#plan.note(label, 'the file has no conversation');
@@ -171,8 +173,7 @@ class SourceReader {
   #readValue(given: unknown, place: string, { large, settings }: Enclosure = {}): void {
     const value = unpacked(given);
     if (Array.isArray(value)) {
-      if (value.length === 0 || isMessage(value[0]))
-        return this.#readValue({ messages: value }, place);
+      if (isMessageList(value, this.#options)) return this.#readValue({ messages: value }, place);
       return this.#readEach(value, place);
     }
     if (isEmptyRow(value)) return;
@@ -184,7 +185,7 @@ class SourceReader {
     });
     const wasRecognised = this.isRecognised;
     this.isRecognised = true;
-    const note = (text: string): void => this.#plan.note(place, text);
+    const note = (text: string): void => this.#plan.note(place, (this.#lastNote = text));
     const result = at(place, () =>
       format.read(record, { options: this.#options, isCsv: this.#isCsv, note }),
     );

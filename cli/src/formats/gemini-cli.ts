@@ -1,0 +1,113 @@
+/**
+ * Sessions of the Gemini CLI: one object, or a log that lists a message again when it has grown.
+ * Each listing adds only what is new, so a session that continues can be imported again.
+ */
+import { readChatMessage } from './chat-messages.ts';
+import { scalarsOf } from './conversations.ts';
+import {
+  described,
+  idOf,
+  isFilled,
+  isText,
+  listIn,
+  objectIn,
+  quoted,
+  type Json,
+} from './fields.ts';
+import { at, type Entry, type Format, type Reading } from './format.ts';
+import { readParts, toolPart } from './parts.ts';
+import { datesIn } from './times.ts';
+import { usageIn } from './usage.ts';
+
+export function geminiCli(): Format {
+  let session: Session | undefined;
+  const isHeader = (record: Json): boolean => 'sessionId' in record && 'projectHash' in record;
+  return {
+    name: 'Gemini CLI',
+    recognises: (record) => isHeader(record) || session !== undefined,
+    read(record, reading) {
+      const id = isHeader(record) ? idOf(record['sessionId']) : session?.id;
+      const current = session !== undefined && session.id === id ? session : new Session(id);
+      session = current;
+      const piece = { id, arrangement: 'log', isPartial: true } as const;
+      const { $set: update, $rewindTo: target, messages, ...header } = record;
+      if (isText(target)) return { ...piece, entries: [current.rewind(target)] };
+      if (!isHeader(record) && update === undefined) {
+        return { ...piece, entries: current.add(record, reading) };
+      }
+      const entries = listIn(messages ?? objectIn(update)['messages']).flatMap((message, index) =>
+        at(`message ${index + 1}`, () => current.add(objectIn(message), reading)),
+      );
+      // A log keeps its first `lastUpdated` in the header.
+      const { createdAt } = datesIn(header, reading);
+      return { ...piece, createdAt, entries, settings: scalarsOf(header) };
+    },
+  };
+}
+
+class Session {
+  readonly id: string | undefined;
+  /** By message, the node before it. */
+  readonly #before = new Map<string, string | null>();
+  readonly #calls = new Set<string>();
+  #last: string | null = null;
+  #count = 0;
+
+  constructor(id: string | undefined) {
+    this.id = id;
+  }
+
+  /** Removes that message and all after it from the current branch. */
+  rewind(target: string): Entry {
+    const parent = this.#before.get(target) ?? null;
+    return this.#linked({ message: null, parent }, `rewind-${++this.#count}`);
+  }
+
+  add(record: Json, reading: Reading): Entry[] {
+    const { type, content, parts, thoughts, toolCalls, ...rest } = record;
+    if (type !== 'user' && type !== 'gemini' && type !== 'model') {
+      const kind = isText(type) ? `the type ${quoted(type)}` : `the layout of ${described(record)}`;
+      reading.note(`records of ${kind} are not stored`);
+      return [];
+    }
+    const id = idOf(record['id']) ?? String(++this.#count);
+    const isNew = !this.#before.has(id);
+    if (isNew) this.#before.set(id, this.#last);
+    const said = [
+      ...(isNew ? [...listIn(thoughts).map(thoughtPart), ...this.#text(content ?? parts)] : []),
+      ...listIn(toolCalls).flatMap((call) => this.#call(objectIn(call))),
+    ];
+    const usage = usageIn(record);
+    const node = isNew ? id : `${id}-${++this.#count}`;
+    if (said.length === 0) return [this.#linked({ message: null, usage }, node)];
+    const role = type === 'gemini' ? 'assistant' : type;
+    const message = { ...rest, id: isNew ? rest['id'] : undefined, role, content: said };
+    return [this.#linked({ ...readChatMessage(message, reading), usage }, node)];
+  }
+
+  #linked(entry: Entry, node: string): Entry {
+    this.#last = node;
+    return { ...entry, node };
+  }
+
+  /** Newer versions repeat the results of calls as a message of the user. */
+  #text(content: unknown): Json[] {
+    return readParts(isFilled(content) ? content : null).filter(
+      (part) => !this.#calls.has(String(objectIn(part['functionResponse'])['id'])),
+    );
+  }
+
+  #call({ id, name, args, result, status }: Json): Json[] {
+    const isRunning = /^(validating|scheduled|executing|awaiting_approval)$/.test(String(status));
+    if (isRunning || (isText(id) && this.#calls.has(id))) return [];
+    this.#calls.add(String(id));
+    const response = objectIn(objectIn(listIn(result)[0])['functionResponse'])['response'];
+    const output = objectIn(response)['output'] ?? response ?? result ?? undefined;
+    return [toolPart({ id, name, args, output })];
+  }
+}
+
+function thoughtPart(thought: unknown): Json {
+  const { subject, description } = objectIn(thought);
+  return { type: 'reasoning', text: [subject, description].filter(isText).join('\n') };
+}

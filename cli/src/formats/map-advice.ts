@@ -1,0 +1,164 @@
+/** Guesses the `--map` for a record of an unknown layout, by the names and values of its fields. */
+import { CHAT_FIELDS, knownRole, TIME_FIELDS } from './chat-messages.ts';
+import { answerIn } from './conversations.ts';
+import {
+  Fields,
+  idOf,
+  isJson,
+  isScalar,
+  isText,
+  listIn,
+  objectIn,
+  plainName,
+  shellWord,
+  unpacked,
+  type Json,
+} from './fields.ts';
+import type { FieldMap } from './format.ts';
+import { requestOf } from './logs.ts';
+import { isMessage } from './messages.ts';
+
+interface Field {
+  readonly path: string;
+  /** The last step of the path, as a plain name. */
+  readonly name: string;
+  readonly value: unknown;
+}
+
+const FIELDS_MAX = 500;
+/** Names that `--map` reads as they are, and that a terminal shows as they are. */
+const NAMEABLE = /^(?!\s*$)[^\p{C}\p{Zl}\p{Zp}=+]{1,100}$/u;
+const ROLE = /^(role|from|sender|speaker|author|who|direction|(is|from)(user|bot|human|ai))$/;
+const TEXT = /^(message|msg)?(text|content|body|message|msg|utterance|said)$/;
+/** The most certain first: a field `user` may also hold a name. */
+const QUESTIONS = [
+  /^instruction$/,
+  /^(user|human|customer)?(question|query|prompt|input|request)s?(text)?$/,
+  /^(user|human|customer)(message|msg|text)$/,
+  TEXT,
+  /^(user|human|customer|q)$/,
+];
+const ANSWERS = [
+  /^(assistant|bot|chatbot|ai|agent|model|llm|gpt)?(answer|response|reply|output|completion)s?(text)?$/,
+  /^(assistant|bot|chatbot|ai|agent)(message|msg|text)$/,
+  /^(assistant|bot|chatbot|ai|a)$/,
+];
+const LABEL = /(name|title|summary|description|agent|date|time|timestamp)$/;
+
+/** The option, quoted for a shell; undefined without a guess. */
+export function suggestedMap(record: Json): string | undefined {
+  const pairs = Object.entries(guess(record) ?? {}).filter(([, path]) => path !== undefined);
+  return pairs.length === 0
+    ? undefined
+    : `--map ${shellWord(pairs.map((pair) => pair.join('=')).join(','))}`;
+}
+
+function guess(record: Json): FieldMap | undefined {
+  const own = fieldsOf(record, { isThroughLists: false });
+  const conversation = conversationOf(own);
+  const keyed = guessKeyed(record);
+  if (keyed !== undefined) return keyed;
+  const map =
+    guessRow(own) ??
+    guessRow(fieldsOf(record, { isThroughLists: true }).filter(({ value }) => !isScalar(value))) ??
+    guessList(own, conversation ?? idOf(record['id'])) ??
+    guessByProse(own);
+  return map && { conversation, ...map };
+}
+
+function conversationOf(fields: readonly Field[]): string | undefined {
+  return fields.find(
+    ({ name, value }) => CHAT_FIELDS.includes(name) && /^\S+$/.test(idOf(value) ?? ''),
+  )?.path;
+}
+
+/** An object with ids as keys. */
+function guessKeyed(record: Json): FieldMap | undefined {
+  const entries = Object.entries(record);
+  if (!entries.every(([key, value]) => /\d/.test(key) && !isScalar(value))) return undefined;
+  const [id, first] = entries[0] ?? [];
+  const fields = fieldsOf(isJson(first) ? first : { messages: first }, { isThroughLists: false });
+  const map = guessRow(fields) ?? guessList(fields, id);
+  return (
+    map && { rows: '.', ...map, messages: map.messages === 'messages' ? undefined : map.messages }
+  );
+}
+
+/** The longest list of messages. Without an `id` around it, its rows may name their own. */
+function guessList(fields: readonly Field[], id: string | undefined): FieldMap | undefined {
+  const lists = fields
+    .map(({ path, value }) => ({ path, list: listIn(unpacked(value)) }))
+    .toSorted((a, b) => b.list.length - a.list.length);
+  for (const { path, list } of lists) {
+    const inner = fieldsOf(objectIn(list[0]), { isThroughLists: false });
+    const [map, conversation] = [guessRow(inner), conversationOf(inner)];
+    if (map && conversation && id === undefined) return { rows: path, conversation, ...map };
+    if (isMessage(list[0])) return { messages: path };
+    if (map !== undefined) return { messages: path, ...map };
+  }
+  return undefined;
+}
+
+function guessRow(fields: readonly Field[]): FieldMap | undefined {
+  const named = (patterns: readonly RegExp[], isWhole?: (value: unknown) => unknown) =>
+    patterns.flatMap((pattern) =>
+      fields.filter(
+        ({ name, value }) => pattern.test(name) && (typeof value === 'string' || isWhole?.(value)),
+      ),
+    )[0];
+  const [question, answer] = [named(QUESTIONS, requestOf), named(ANSWERS, answerIn)];
+  const time = timeOf(fields);
+  if (question && answer && !question.path.startsWith(`${answer.path}.`)) {
+    const isAlpaca = question.path === 'instruction' && named([/^input$/])?.path === 'input';
+    const system = named([/^system(prompt|message)?$/])?.path;
+    return {
+      system,
+      question: isAlpaca ? 'instruction+input' : question.path,
+      answer: answer.path,
+      time,
+    };
+  }
+  const role =
+    fields.find(({ value }) => knownRole(value) !== undefined) ??
+    fields.find(({ name, value }) => ROLE.test(name) && isScalar(value));
+  const text = named([TEXT]) ?? proseIn(fields).find((field) => field !== role);
+  return role && text && { role: role.path, text: text.path, time };
+}
+
+/** Names in another language: the first two fields with sentences. */
+function guessByProse(fields: readonly Field[]): FieldMap | undefined {
+  const [question, answer] = proseIn(fields);
+  if (!question || !answer || ANSWERS.some((name) => name.test(question.name))) return undefined;
+  return { question: question.path, answer: answer.path, time: timeOf(fields) };
+}
+
+function proseIn(fields: readonly Field[]): Field[] {
+  return fields.filter(
+    ({ name, value }) =>
+      isText(value) && /\p{L}.?\s\p{L}|\p{Lo}/u.test(value.slice(0, 200)) && !LABEL.test(name),
+  );
+}
+
+/** Only a time that the reader would not find by itself. */
+function timeOf(fields: readonly Field[]): string | undefined {
+  const outer = Object.fromEntries(fields.map(({ path, value }) => [path, value]));
+  if (new Fields(outer).has(...TIME_FIELDS)) return undefined;
+  return fields.find(({ value }) => isText(value) && /^\d{4}-\d\d-\d\d[T ]\d\d:/.test(value))?.path;
+}
+
+/** The outer ones first. A path leads through a list only if that has one element. */
+function fieldsOf(record: Json, { isThroughLists }: { readonly isThroughLists: boolean }): Field[] {
+  const fields: Field[] = [{ path: '', name: '', value: record }];
+  // The loop also visits the fields that it adds.
+  for (const { path, value } of fields) {
+    const isSingle = isThroughLists && Array.isArray(value) && value.length === 1;
+    const inner = isSingle ? { 0: value[0] as unknown } : objectIn(unpacked(value));
+    for (const [key, each] of Object.entries(inner)) {
+      if (fields.length > FIELDS_MAX) break;
+      if (!NAMEABLE.test(key)) continue;
+      const name = plainName(key).replace(/.*\./, '');
+      fields.push({ path: path === '' ? key : `${path}.${key}`, name, value: each });
+    }
+  }
+  return fields.slice(1);
+}

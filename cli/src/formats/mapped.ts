@@ -1,0 +1,272 @@
+/** Rows of any layout, whose fields `--map` names. */
+import { readPosition, readRole } from './chat-messages.ts';
+import {
+  answerIn,
+  chatOf,
+  CONVERSATION,
+  readAnswer,
+  readConversation,
+  WRAPPER,
+} from './conversations.ts';
+import {
+  described,
+  Fields,
+  filtered,
+  isFilled,
+  isJson,
+  isScalar,
+  objectIn,
+  plainName,
+  quoted,
+  unpacked,
+  type Json,
+} from './fields.ts';
+import { at, Refusal } from './format.ts';
+import type { Entry, FieldMap, Format, Piece, Reading, Result } from './format.ts';
+import { requestOf } from './logs.ts';
+import { readParts, textPart } from './parts.ts';
+import { readTime } from './times.ts';
+import { usageIn, withUsage } from './usage.ts';
+
+export function mappedRows(map: FieldMap): Format {
+  const reader = new MappedReader(map);
+  return {
+    name: 'mapped rows',
+    recognises: () => true,
+    read: (record, reading) => reader.read(record, reading),
+    end: () => reader.end(),
+  };
+}
+
+class MappedReader {
+  readonly #map: FieldMap;
+  /** Paths that no row has had so far, each with its refusal. A row may omit an empty field. */
+  readonly #missing = new Map<string, string | null>();
+  /** Conversations that have their system prompt. */
+  readonly #prompted = new Set<string | undefined>();
+
+  constructor(map: FieldMap) {
+    this.#map = map;
+  }
+
+  /** Descends from a record to its rows. */
+  read(record: Json, reading: Reading): Result {
+    const { messages, rows } = this.#map;
+    const records = recordsIn(this.#get(record, rows));
+    if (records !== null) return { records };
+    if (messages !== undefined && valueAt(record, messages) !== undefined) {
+      return this.#readList(record, messages, reading);
+    }
+    if (messages === undefined && this.#isRow(record)) return this.#readRow(record, reading);
+    const wanted = messages ?? this.#paths()[0];
+    if (wanted === undefined && CONVERSATION.recognises(record)) {
+      return readConversation(record, reading);
+    }
+    const list = unpacked(record['messages']);
+    if (messages === undefined && Array.isArray(list)) {
+      const isGrouped = !('id' in record) && this.#chatOf(objectIn(list[0]), reading) !== undefined;
+      return isGrouped ? { records: list } : this.#readList(record, 'messages', reading);
+    }
+    if (WRAPPER.recognises(record)) return WRAPPER.read(record, reading);
+    throw new Refusal(lacks(record, wanted ?? rows ?? ''));
+  }
+
+  end(): void {
+    for (const refusal of this.#missing.values()) if (refusal !== null) throw new Refusal(refusal);
+  }
+
+  #paths(): string[] {
+    const { text, role, question, answer } = this.#map;
+    return [text, role, question, answer].flatMap((path) => path ?? []);
+  }
+
+  #isRow(record: Json): boolean {
+    return this.#paths().some((path) =>
+      termsOf(record, path).some((term) => valueAt(record, term) !== undefined),
+    );
+  }
+
+  #get(record: Json, path: string | undefined): unknown {
+    if (path === undefined) return undefined;
+    const value = valueAt(record, path);
+    if (value !== undefined) this.#missing.set(path, null);
+    else if (!this.#missing.has(path)) this.#missing.set(path, lacks(record, path));
+    return value;
+  }
+
+  #chatOf(row: Json, reading: Reading): string | undefined {
+    const { conversation } = this.#map;
+    if (conversation === undefined) return chatOf(row, reading);
+    return chatOf({ chat: this.#get(row, conversation) }, { ...reading, options: {} });
+  }
+
+  #readList(record: Json, path: string, reading: Reading): Piece {
+    const list = unpacked(this.#get(record, path)) ?? [];
+    if (!Array.isArray(list)) {
+      throw new Refusal(`${quoted(path)} is ${described(list)}. Name a list with --map messages=.`);
+    }
+    const chats = new Set(list.map((row) => chatOf(objectIn(row), reading)).filter(isFilled));
+    if (chats.size > 1) {
+      throw new Refusal(
+        `the messages in ${quoted(path)} name several conversations. Name that list as rows= in --map.`,
+      );
+    }
+    const isMapped = this.#paths().length > 0;
+    const rest = without(record, [path, this.#map.system]);
+    const piece = readConversation({ ...rest, messages: isMapped ? [] : list }, reading);
+    const inner = { ...reading, isCsv: false };
+    const entries = (isMapped ? list : []).flatMap((row, index) =>
+      at(`message ${index + 1}`, () => this.#entries(objectIn(unpacked(row)), inner)),
+    );
+    const id = this.#map.conversation === undefined ? piece.id : this.#chatOf(record, reading);
+    return { ...piece, id, entries: [...this.#system(record), ...piece.entries, ...entries] };
+  }
+
+  #readRow(row: Json, reading: Reading): Piece | null {
+    const id = this.#chatOf(row, reading);
+    const entries = this.#entries(row, reading);
+    if (entries.length === 0) return null;
+    if (id === undefined && this.#map.role === undefined && reading.options.id === undefined) {
+      return { arrangement: 'list', entries: [...this.#system(row), ...entries] };
+    }
+    const system = this.#prompted.has(id) ? [] : this.#system(row);
+    if (system.length > 0) this.#prompted.add(id);
+    return { id, arrangement: 'rows', isPartial: true, entries: [...system, ...entries] };
+  }
+
+  #system(record: Json): Entry[] {
+    const parts = this.#parts(record, this.#map.system);
+    return parts.length === 0 ? [] : [{ message: { role: 'system', parts }, edge: 'first' }];
+  }
+
+  #entries(row: Json, reading: Reading): Entry[] {
+    const { role, text, question, answer, time } = this.#map;
+    if (!this.#isRow(row)) throw new Refusal(lacks(row, this.#paths()[0] ?? ''));
+    const said = role === undefined ? this.#pair(row, reading) : this.#single(row, role, reading);
+    if (said.length === 0) reading.note('rows without text are not stored');
+    const fields = new Fields(
+      without(
+        row,
+        [role, text, question, answer, time].flatMap((path) => termsOf(row, path)),
+      ),
+    );
+    const undated = { ...reading, options: { dates: 'ignore' } } as const;
+    const position = readPosition(fields, time === undefined ? reading : undated);
+    const when = readTime(this.#get(row, time), reading) ?? position.time;
+    const metadata = filtered(fields.rest(), isFilled);
+    const counts = { usage: filtered(metadata, (_, key) => /token/i.test(key)) };
+    const usage =
+      usageIn(answer && valueAt(row, answer)) ??
+      usageIn(metadata) ??
+      usageIn({ ...metadata, ...counts });
+    const isAnswered = said.at(-1)?.message?.role === 'assistant';
+    return withUsage(said, isAnswered ? usage : undefined).map(({ message, usage }, index) => ({
+      message:
+        message && index === said.length - 1
+          ? { ...message, metadata: { ...metadata, ...message.metadata } }
+          : message,
+      usage,
+      time: when,
+      seq: position.seq,
+      follows: index > 0,
+    }));
+  }
+
+  #single(row: Json, path: string, reading: Reading): Entry[] {
+    const given = this.#get(row, path);
+    if (given === undefined) throw new Refusal(lacks(row, path));
+    if (!isScalar(given) || given === '') {
+      throw new Refusal(`the role in ${quoted(path)} is empty or no text. Name another field.`);
+    }
+    const role = readRole(String(given), reading, { isOpen: false });
+    return said(role, this.#parts(row, this.#map.text));
+  }
+
+  /** The fields may also hold a whole request and its response. */
+  #pair(row: Json, reading: Reading): Entry[] {
+    const { question, answer } = this.#map;
+    const [asked, answered] = [question, answer].map((path) =>
+      termsOf(row, path).length === 1 ? this.#get(row, path) : undefined,
+    );
+    const request = isScalar(asked) ? null : requestOf(asked);
+    return [
+      ...(request === null
+        ? said('user', this.#parts(row, question))
+        : readConversation(request, reading).entries),
+      ...(isScalar(answered) || answerIn(answered) === null
+        ? said('assistant', this.#parts(row, answer))
+        : readAnswer(answered, reading)),
+    ];
+  }
+
+  #parts(row: Json, path: string | undefined): Json[] {
+    const parts = termsOf(row, path).flatMap((term) => {
+      const value = this.#get(row, term);
+      if (isJson(value) && !('type' in value || 'text' in value || 'parts' in value)) {
+        throw new Refusal(
+          `${quoted(term)} is ${described(value)}. Name its text, as A.B in --map.`,
+        );
+      }
+      return isFilled(value) ? at(quoted(term), () => readParts(value)) : [];
+    });
+    const isPlain = parts.length > 1 && parts.every(({ type }) => type === 'text');
+    return isPlain ? [textPart(parts.map(({ text }) => text).join('\n\n'))] : parts;
+  }
+}
+
+function said(role: string, parts: readonly Json[]): Entry[] {
+  return parts.length === 0 ? [] : [{ message: { role, parts } }];
+}
+
+function lacks(record: Json, path: string): string {
+  return `--map names the field ${quoted(path)}, but found ${described(record, Infinity)}. Correct the name.`;
+}
+
+/** The paths in `a+b`, unless a field has that name. */
+function termsOf(record: Json, path: string | undefined): string[] {
+  if (path === undefined) return [];
+  return path.includes('+') && valueAt(record, path) === undefined ? path.split('+') : [path];
+}
+
+/** The key that a path begins with, and the rest of it. A key may have dots itself. */
+function stepOf(record: Json, path: string): readonly [key: string, rest?: string] | undefined {
+  if (Object.hasOwn(record, path)) return [path];
+  const name = plainName(path);
+  const keys = Object.keys(record);
+  const whole = keys.find((key) => plainName(key) === name);
+  if (whole !== undefined) return [whole];
+  const key = keys.find((each) => name.startsWith(`${plainName(each)}.`));
+  return key === undefined ? undefined : [key, name.slice(plainName(key).length + 1)];
+}
+
+/** Null for a field that is empty, undefined for one that is absent. `.` is the record itself. */
+function valueAt(value: unknown, path: string): unknown {
+  if (path === '.') return value;
+  const inner = unpacked(value);
+  const record = Array.isArray(inner) ? Object.fromEntries(inner.entries()) : objectIn(inner);
+  const [key, rest] = stepOf(record, path) ?? [];
+  if (key === undefined) return undefined;
+  return rest === undefined ? record[key] : valueAt(record[key], rest);
+}
+
+function without(record: Json, paths: readonly (string | undefined)[]): Json {
+  return paths.reduce<Json>((all, path) => {
+    const [key, rest] = (path === undefined ? undefined : stepOf(all, path)) ?? [];
+    if (key === undefined) return all;
+    const { [key]: value, ...others } = all;
+    const inner = unpacked(value);
+    const left = rest !== undefined && isJson(inner) ? without(inner, [rest]) : {};
+    return Object.keys(left).length === 0 ? others : { ...others, [key]: left };
+  }, record);
+}
+
+/** The elements of a list, or the values of an object with their keys as ids. Null for others. */
+function recordsIn(given: unknown): readonly unknown[] | null {
+  const value = unpacked(given);
+  if (!isJson(value)) return Array.isArray(value) ? value : null;
+  const entries = Object.entries(value);
+  if (entries.length === 0 || !entries.every(([, each]) => isJson(each) || Array.isArray(each))) {
+    return null;
+  }
+  return entries.map(([id, each]) => (isJson(each) ? { id, ...each } : { id, messages: each }));
+}

@@ -1,0 +1,383 @@
+/** Readers of `fastpaca import`: traces, sessions of coding agents, recorded usage and `--map`. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { createFormats, objectIn, type Json } from '../../cli/src/formats/index.ts';
+import { checkMap, parseMap } from '../../cli/src/formats/map-option.ts';
+import type { ImportOptions } from '../../cli/src/import/index.ts';
+import { Plan } from '../../cli/src/import/plan.ts';
+import { readFile } from '../../cli/src/import/read-files.ts';
+import { Spool } from '../../cli/src/import/spool.ts';
+import { classifyPart, PartRole } from '../../src/contexts/index.ts';
+import { save } from './files-fixtures.ts';
+import { fileText, TIME, type Sample } from './import-samples.ts';
+
+type Records = Sample['records'];
+
+const [Q, A] = ['Where is it?', 'It was shipped.'];
+const [question, answer] = [
+  { role: 'user', content: Q },
+  { role: 'assistant', content: A },
+];
+const PLAIN = `user:${Q} assistant:${A}`;
+const WITH_TOOL = `user:${Q} assistant:call(c) tool:result(c) assistant:${A}`;
+const call = { id: 'c', type: 'function', function: { name: 'find', arguments: '{}' } };
+
+function shown(part: Json): string {
+  const { role, callId } = classifyPart(part);
+  if (role !== PartRole.none) return `${role === PartRole.call ? 'call' : 'result'}(${callId})`;
+  return part['type'] === 'text' ? String(part['text']) : `<${String(part['type'])}>`;
+}
+
+/** Each conversation as one line, and the notes with their places. */
+async function read(records: Records, options: ImportOptions = {}) {
+  const plan = new Plan(options, new Spool(16_384));
+  try {
+    await readFile(save(fileText(records), 'file'), plan, options);
+    const lines = [...plan.conversations()].map((each) => [
+      each.id,
+      [...plan.messages(each)]
+        .map(({ role, parts }) => `${role}:${parts.map(shown).join('+')}`)
+        .join(' '),
+    ]);
+    const notes = [...plan.notes].map(([text, place]) => `${place}: ${text}`).join('\n');
+    return { chats: Object.fromEntries(lines) as Record<string, string>, notes };
+  } finally {
+    plan.close();
+  }
+}
+
+function generation(input: unknown, output: unknown, more = {}): object {
+  return { id: 'g', traceId: 't', type: 'GENERATION', input, output, ...more };
+}
+
+test('calls in traces give what the model read and wrote', async () => {
+  const asked = { role: 'assistant', tool_calls: [call] };
+  const traced = (role: string, part: object) => ({ role, parts: [part] });
+  const cases: [input: unknown, output: unknown, expected: string, more?: object][] = [
+    [`system: Be brief.\nuser: ${Q}`, A, `system:Be brief. ${PLAIN}`],
+    [`user: ${Q}\nassistant: None`, 'None', `user:${Q}`],
+    [{ prompt: Q }, { index: 0, message: answer }, PLAIN],
+    [[question], { instructions: 'Be brief.', output: [answer] }, `system:Be brief. ${PLAIN}`],
+    [[question], [{ toolCallId: 'c', toolName: 'f', input: '{}' }], `user:${Q} assistant:call(c)`],
+    [[question, { role: 'tool', content: { name: 'f', input_schema: {} } }], A, PLAIN],
+    [[question, asked, { role: 'find', content: 'shipped' }], A, WITH_TOOL],
+    [
+      [question, ...[JSON.stringify([call]), 'ok'].map((content) => ({ role: 'tool', content }))],
+      A,
+      WITH_TOOL,
+    ],
+    [
+      [
+        question,
+        traced('assistant', { type: 'tool_call', id: ['run', 'c'], name: 'f', arguments: {} }),
+        traced('tool', { type: 'tool_call_response', result: { ok: true } }),
+      ],
+      A,
+      WITH_TOOL,
+    ],
+    [
+      Q,
+      [traced('assistant', { type: 'Own.Kind', content: {} })],
+      `user:${Q} assistant:<data-part>`,
+    ],
+    [Q, { status: 7 }, `user:${Q} assistant:<data-output>`],
+    [Q, { n: 7 }, `user:${Q} assistant:{"n":7}`, { modelParameters: { response_format: 'json' } }],
+  ];
+  for (const [input, output, expected, more] of cases) {
+    assert.deepEqual((await read([generation(input, output, more)])).chats, { g: expected });
+  }
+});
+
+test('each call that cannot be read is reported by place', async () => {
+  const odd = [generation({ messages: ['x'] }, A), generation({ x: 1 }, A, { id: 'h' })];
+  const { chats, notes } = await read([...odd, generation(Q, A, { id: 'good' })]);
+  assert.deepEqual(chats, { good: PLAIN });
+  assert.match(notes, /line 1: the call "g" is not stored.*\n.*line 2: the call "h" .* with "x"/);
+  await assert.rejects(read(odd), /has no messages \(the call "h".*--map/);
+  await assert.rejects(read([generation(Q, A, { endTime: '01/02/2025' })]), /Pass --dates/);
+});
+
+test('spans of OpenTelemetry are read in each convention and container', async () => {
+  const parts = (role: string, content: string) =>
+    JSON.stringify([{ role, parts: [{ type: 'text', content }] }]);
+  const conventions = [
+    { 'gen_ai.input.messages': parts('user', Q), 'gen_ai.output.messages': parts('assistant', A) },
+    { 'gen_ai.prompt': Q, 'gen_ai.completion': A },
+    {
+      'llm.input_messages.0.message.role': 'user',
+      'llm.input_messages.0.message.contents.0.message_content.type': 'text',
+      'llm.input_messages.0.message.contents.0.message_content.text': Q,
+      'llm.output_messages.0.message.role': 'assistant',
+      'llm.output_messages.0.message.content': A,
+    },
+  ];
+  for (const attributes of conventions) {
+    const tags = Object.entries(attributes).map(([key, value]) => ({ key, value }));
+    for (const record of [
+      { context: { span_id: 's' }, attributes },
+      { data: [{ traceID: 't', spans: [{ spanID: 's', tags }] }] },
+    ]) {
+      assert.deepEqual((await read([record])).chats, { s: PLAIN });
+    }
+  }
+});
+
+test('parts with their substance in "value" are read, and a text part without text is refused', async () => {
+  const content = [
+    { type: 'reasoning', value: 'Hm' },
+    { type: 'tool_call', value: '{"name":"f","arguments":{}}' },
+  ];
+  const { chats } = await read([{ role: 'assistant', content }]);
+  assert.deepEqual(chats, { file: 'assistant:<reasoning>+call(call_import_1)' });
+  const odd = { role: 'user', content: [{ type: 'text', body: Q }] };
+  await assert.rejects(read([odd]), /a text part is a record with "type", "body"/);
+});
+
+function claude(uuid: string, parentUuid: string | null, content: string, more = {}): object {
+  const type = uuid.startsWith('a') ? 'assistant' : 'user';
+  return { uuid, parentUuid, type, sessionId: 's', message: { content }, ...more };
+}
+
+test('local commands of Claude Code continue the session, and each subagent is its own', async () => {
+  const notice = claude('n', null, 'Notice', { isMeta: true });
+  const side = { isSidechain: true };
+  const { chats } = await read([
+    notice,
+    claude('q', 'n', Q),
+    claude('x', null, 'X', side),
+    claude('y', null, 'Y', side),
+    claude('ax', 'x', 'x', side),
+    claude('ay', 'y', 'y', side),
+    claude('a', 'q', A),
+    notice,
+    claude('c', 'n', '<command-name>/cost</command-name>'),
+  ]);
+  assert.deepEqual(chats, {
+    s: `user:Notice ${PLAIN} user:<command-name>/cost</command-name>`,
+    's~agent-x': 'user:X assistant:x',
+    's~agent-y': 'user:Y assistant:y',
+  });
+});
+
+test('a log of the Gemini CLI lists messages again, and may be rewound', async () => {
+  const first = { id: 'a', type: 'gemini', content: 'Wait.' };
+  const { chats, notes } = await read([
+    { sessionId: 's', projectHash: 'p' },
+    { id: 'oops', type: 'user', content: 'Oops' },
+    { $rewindTo: 'oops' },
+    { id: 'q', type: 'user', content: [{ text: Q }] },
+    first,
+    { ...first, toolCalls: [{ id: 'c', name: 'find', args: {}, status: 'cancelled' }] },
+    { $set: { lastUpdated: TIME } },
+    { id: 'i', type: 'info', content: 'Request cancelled.' },
+  ]);
+  assert.deepEqual(chats, {
+    s: `user:${Q} assistant:Wait. assistant:call(c)`,
+    's~oops': 'user:Oops',
+  });
+  assert.match(notes, /line 8: records of the type "info" are not stored/);
+});
+
+/** Model, input, output, cached and written tokens of each entry that has usage. */
+function usages(...records: object[]): string[] {
+  const formats = createFormats();
+  return records.map(objectIn).flatMap((record) => {
+    const result = formats
+      .find(({ recognises }) => recognises(record))
+      ?.read(record, { options: {}, isCsv: false, note: () => {} });
+    const entries = result && 'entries' in result ? result.entries : [];
+    return entries.flatMap(({ usage: each }) =>
+      each === undefined
+        ? []
+        : `${each.model} ${each.input_tokens} ${each.output_tokens} ${each.cached_tokens} ${each.cache_write_tokens ?? 0}`,
+    );
+  });
+}
+
+test('recorded usage has cached input and reasoning in its sums, and each call once', () => {
+  const model = 'm';
+  const openAi = {
+    prompt_tokens: 100,
+    completion_tokens: 9,
+    prompt_tokens_details: { cached_tokens: 60 },
+  };
+  const langChain = {
+    input_tokens: 100,
+    output_tokens: 9,
+    input_token_details: { cache_read: 60 },
+  };
+  const ai = { type: 'ai', content: A, usage_metadata: langChain };
+  const counted = { input_tokens: 100, cached_input_tokens: 60, output_tokens: 9 };
+  const count = {
+    type: 'event_msg',
+    payload: { info: { last_token_usage: counted, total_token_usage: { total_tokens: 109 } } },
+  };
+  const usageDetails = {
+    input: 40,
+    input_cache_read: 60,
+    output: 4,
+    output_reasoning: 5,
+    total: 109,
+  };
+  const files: object[][] = [
+    [
+      {
+        request: { messages: [question] },
+        response: { model, usage: openAi, choices: [{ message: answer }] },
+      },
+    ],
+    [{ messages: [question, { ...answer, model, usage: openAi }] }],
+    [
+      generation([question, ai, question], A, { model, usageDetails }),
+      generation(Q, A, { name: 'ai.generateText', usageDetails }),
+    ],
+    [
+      {
+        run_type: 'llm',
+        inputs: question,
+        outputs: ai,
+        extra: { metadata: { ls_model_name: model } },
+      },
+      { run_type: 'chain', inputs: question, outputs: { messages: [question, ai] } },
+    ],
+    [
+      {
+        sessionId: 's',
+        projectHash: 'p',
+        messages: [
+          {
+            type: 'gemini',
+            content: A,
+            model,
+            tokens: { input: 100, cached: 60, output: 4, thoughts: 5, total: 109 },
+          },
+        ],
+      },
+    ],
+    [
+      { type: 'session_meta', payload: { id: 's' } },
+      { type: 'turn_context', payload: { model } },
+      count,
+      count,
+    ],
+    [
+      {
+        spanId: 's',
+        attributes: {
+          'gen_ai.prompt': Q,
+          'gen_ai.completion': A,
+          'gen_ai.request.model': model,
+          'gen_ai.usage.input_tokens': '100',
+          'gen_ai.usage.output_tokens': 9,
+          'gen_ai.usage.cache_read_input_tokens': 60,
+        },
+      },
+    ],
+  ];
+  for (const records of files) {
+    assert.deepEqual(usages(...records), ['m 100 9 60 0'], JSON.stringify(records));
+  }
+  const usage = {
+    input_tokens: 10,
+    cache_read_input_tokens: 60,
+    cache_creation_input_tokens: 30,
+    output_tokens: 9,
+  };
+  const entry = claude('a', 'q', A, { message: { content: A, model, usage } });
+  assert.deepEqual(usages(entry), ['m 100 9 60 30']);
+});
+
+test('the refusal of unknown rows has a --map that reads them', async () => {
+  const said = [
+    { who: 'human', said: Q },
+    { who: 'bot', said: A },
+  ];
+  const SAID = `human:${Q} bot:${A}`;
+  const cases: [Records, Record<string, string>][] = [
+    [[{ session_id: 's', user_message: Q, bot_message: A }], { s: PLAIN }],
+    [`User Message,AI Response\n${Q},${A}\nb,\n`, { file: PLAIN, 'file-2': 'user:b' }],
+    [`pregunta;respuesta\n${Q};${A}\n`, { file: PLAIN }],
+    [[{ instruction: 'Add', input: '1 2', output: '3' }], { file: 'user:Add\n\n1 2 assistant:3' }],
+    [[{ system: 'S', prompt: Q, completion: A }], { file: `system:S ${PLAIN}` }],
+    [said.map(({ who, said }) => ({ chat: 7, by: { kind: who }, said })), { 7: SAID }],
+    [[{ id: 'c', messages: said }], { c: SAID }],
+    [[said, said], { file: SAID, 'file-2': SAID }],
+    [[{ draft: [question], prompt: { chunks: [question, answer] } }], { file: PLAIN }],
+    [
+      [{ log: said.map((row, chat_id) => ({ ...row, chat_id })) }],
+      { 0: `human:${Q}`, 1: `bot:${A}` },
+    ],
+    [
+      [
+        {
+          conversations: [
+            { chat: { chat_id: 'c' }, responses: said.map((response) => ({ response })) },
+          ],
+        },
+      ],
+      { c: SAID },
+    ],
+    [[{ c1: { messages: [question, answer] }, c2: [question] }], { c1: PLAIN, c2: `user:${Q}` }],
+    [[{ u1: [{ q: Q, a: A }] }], { u1: PLAIN }],
+    [
+      [{ post: [{ inputs: { messages: [question] } }], patch: [{ outputs: answer }] }],
+      { file: PLAIN },
+    ],
+  ];
+  for (const [records, expected] of cases) {
+    const refusal = await read(records).then(JSON.stringify, String);
+    const advice = /pass --map '?(.*?)'? to read it/.exec(refusal)?.[1];
+    assert.ok(advice !== undefined, refusal);
+    const map = parseMap(advice);
+    checkMap(map);
+    assert.deepEqual((await read(records, { map })).chats, expected, advice);
+  }
+});
+
+test('an answer stays behind its question in any order of the rows', async () => {
+  const map = parseMap('conversation=Ticket,question=q,answer=a,time=on,system=s');
+  const rows = (...days: number[]): string =>
+    `ticket,q,a,on,s\n${days.map((day, n) => `7,q${n},a${n},2025-03-0${day},S\n`).join('')}`;
+  const order = async (text: string, more = {}): Promise<string | undefined> =>
+    (await read(text, { map, ...more })).chats['7']?.replace(/\w+:/g, '');
+  assert.equal(await order(rows(3, 2, 1)), 'S q2 a2 q1 a1 q0 a0');
+  assert.equal(await order(rows(2, 1, 2)), 'S q1 a1 q0 a0 q2 a2');
+  assert.equal(await order(rows(1, 1), { order: 'newest-first' }), 'S q1 a1 q0 a0');
+});
+
+test('--role names the values of any field, and --id joins rows of questions', async () => {
+  const role = new Map([
+    ['false', 'user'],
+    ['true', 'assistant'],
+  ]);
+  const rows = [
+    { bot: false, 'a.b': Q },
+    { bot: true, 'a.b': A },
+  ];
+  const map = parseMap('text=a.b', parseMap('role=bot'));
+  assert.deepEqual((await read(rows, { map, role })).chats, { file: PLAIN });
+  await assert.rejects(read(rows, { map }), /the role "false" is unknown. Pass --role/);
+  const pairs = { map: parseMap('question=q,answer=a'), id: 'one' };
+  assert.deepEqual((await read([{ q: Q }, { a: A }], pairs)).chats, { one: PLAIN });
+});
+
+test('a misspelt field or key is refused', async () => {
+  const rows = [{ chat: 1, q: Q, a: A, on: TIME, more: { x: 1 } }];
+  const base = { question: 'q', answer: 'a' };
+  for (const key of ['conversation', 'question', 'answer', 'time', 'system', 'messages']) {
+    await assert.rejects(
+      read(rows, { map: { ...base, [key]: 'typo' } }),
+      /--map names the field "typo", but found a record with "chat", "q", "a", "on"/,
+      key,
+    );
+  }
+  await assert.rejects(read(rows, { map: { ...base, rows: 'typo' } }), /the field "typo"/);
+  await assert.rejects(read(rows, { map: { question: 'q+typo' } }), /the field "typo"/);
+  await assert.rejects(read(rows, { map: { answer: 'more' } }), /"more" is a record with "x"/);
+  for (const text of ['anwser=a', 'question=', 'q', 'text=a,text=b']) {
+    assert.throws(() => parseMap(text), /the keys are|twice/);
+  }
+  for (const text of ['role=a', 'role=a,text=b,answer=c', 'time=a']) {
+    assert.throws(() => checkMap(parseMap(text)), /--map (needs|takes)/);
+  }
+});
