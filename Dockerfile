@@ -43,10 +43,10 @@ RUN install --directory --owner=10001 --group=10001 .compile-cache /tmp/first-ru
   && rm -rf /tmp/first-run \
   && chmod --recursive a+rX .compile-cache
 
-# Only the node binary is taken along: no npm, no compiler, nothing to install more with.
+# Only the node binary is taken along: no npm, no compiler, nothing to install more with. restic is for backups.
 FROM ${BASE_IMAGE}
 RUN apt-get update \
-  && apt-get install --yes --no-install-recommends libatomic1 \
+  && apt-get install --yes --no-install-recommends ca-certificates libatomic1 restic \
   && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/apt /var/log/dpkg.log \
   && groupadd --system --gid 10001 fastpaca \
   && useradd --system --uid 10001 --gid 10001 --no-create-home --home-dir /data --shell /usr/sbin/nologin fastpaca \
@@ -54,6 +54,7 @@ RUN apt-get update \
   && ln --symbolic /app/cli/fastpaca.js /usr/local/bin/fastpaca
 COPY --from=build /usr/local/bin/node /usr/local/bin/node
 COPY --from=build /app /app
+COPY deploy/fastpaca-off-site /usr/local/bin/
 WORKDIR /app
 ENV NODE_ENV=production NODE_COMPILE_CACHE=/app/.compile-cache FASTPACA_RAFT_DATA_DIR=/data
 # Large imports need temporary files, and the root may be read-only.

@@ -3,7 +3,7 @@
 #   docker compose up --build --wait
 #   curl localhost:4000/health/ready      # the nodes: 4000, 4001, 4002; Prometheus: 9090
 #
-# The API is open. deploy/compose/access.yml adds keys and an audit trail.
+# The API is open. deploy/compose/access.yml adds keys and an audit trail, deploy/compose/backup.yml nightly backups.
 
 x-node: &node
   build: .

@@ -66,6 +66,34 @@ archiver:
   # Name of a Secret whose key ca.crt has the authority of the database's certificate. Sets PGSSLROOTCERT.
   caSecret: ""
 
+# Encrypted backups to a restic repository: docs/off-site.md.
+backup:
+  enabled: false
+  # Name of a Secret whose keys are variables: RESTIC_REPOSITORY, RESTIC_PASSWORD and the storage's credentials.
+  # If auth.enabled is false and the members ask for a key, also an operator's FASTPACA_API_KEY.
+  existingSecret: ""
+  # Name of a Secret that is mounted at /files, for variables that name a file, such as RESTIC_CACERT.
+  filesSecret: ""
+  # An existing account, for storage that trusts the pod's identity. Empty: that of the members.
+  serviceAccountName: ""
+  schedule: "0 3 * * *"
+  timeZone: Etc/UTC
+  # BACKUP_KEEP, such as "daily=7,monthly=6" or "all". Empty: every backup of 7 days, and one a week for 4 weeks.
+  keep: ""
+  # Room for one compressed copy of all conversations, the archived ones too.
+  storage:
+    size: 10Gi
+    # Empty: on the disk of the pod's machine. Otherwise each run gets a volume of this class.
+    className: ""
+  resources:
+    requests:
+      cpu: 500m
+      memory: 512Mi
+    limits:
+      memory: 2Gi
+  # With networkPolicy.egress.enabled: items of egress for the repository. Empty: port 443 at any address.
+  egress: []
+
 # Other variables of fastpaca.example.env, such as FASTPACA_RATE_LIMIT: 600
 config: {}
 # Names of existing Secrets whose keys are variables, such as FASTPACA_COMPACTION_WEBHOOK_SECRET.

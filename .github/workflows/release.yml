@@ -156,7 +156,7 @@ jobs:
         run: |
           mkdir build/release
           cp build/fastpaca-linux-{x64,arm64}{,.cdx.json} build/npm/* build/wheels/* \
-            deploy/systemd/fastpaca.service deploy/postgres/*.sql \
+            deploy/systemd/* deploy/fastpaca-off-site deploy/postgres/*.sql \
             fastpaca.example.env build/release
           cp build/chart/*.tgz "build/release/fastpaca-chart-${GITHUB_REF_NAME#v}.tgz"
           (cd build/release && sha256sum fastpaca* > SHA256SUMS)

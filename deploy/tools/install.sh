@@ -20,6 +20,7 @@ declare -A conda=(
   [bun]='bun=1.3.11'
   [deno]='deno=2.8.0'
   [llama]='llama.cpp=9222=cpu*'
+  [backup]='restic=0.18.1 seaweedfs=4.18 docker-compose=5.5.1'
 )
 tokenizer=HuggingFaceTB/SmolLM2-135M-Instruct
 # Its source package has llama.cpp's collection of chat templates.

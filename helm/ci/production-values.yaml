@@ -1,4 +1,4 @@
-# All features: archive, TLS, monitoring, rotated and named keys, JWTs, tenants, audit, custom scheduling and resources.
+# All features: archive, backups, TLS, monitoring, rotated and named keys, JWTs, tenants, audit, custom scheduling and resources.
 image:
   tag: 0.1.0@sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
   pullSecrets: [{name: registry}]
@@ -22,6 +22,16 @@ archiver:
   enabled: true
   databaseUrl: postgres://fastpaca:p%40ss@db.example:5432/fastpaca
   caSecret: postgres-ca
+backup:
+  enabled: true
+  existingSecret: fastpaca-backup
+  filesSecret: fastpaca-backup-files
+  serviceAccountName: backup
+  schedule: 30 1 * * *
+  timeZone: Europe/Stockholm
+  keep: daily=14,monthly=6
+  storage: {size: 500Gi, className: standard}
+  egress: [{ports: [{port: 9000}]}]
 tls:
   existingSecret: fastpaca-tls
 config:

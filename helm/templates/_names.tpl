@@ -16,6 +16,12 @@ app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{- /* Another name, so that the Services and the disruption budget do not select these pods. */ -}}
+{{- define "fastpaca.backupSelector" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}-backup
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end }}
+
 {{- define "fastpaca.labels" -}}
 {{ include "fastpaca.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}

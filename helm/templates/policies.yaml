@@ -39,12 +39,7 @@ spec:
         {{- with .Values.networkPolicy.from }}{{ toYaml . | nindent 8 }}{{ end }}
   {{- if $egress.enabled }}
   egress:
-    - ports: [{port: 4000, protocol: TCP}]
-      to:
-        - podSelector:
-            matchLabels: {{- include "fastpaca.selector" . | nindent 14 }}
-    # DNS, at any address: it may run on the machine.
-    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    {{- include "fastpaca.egress" . | nindent 4 }}
     {{- with (.Values.auth.jwt | default dict).jwksUrl }}
     - ports: [{port: {{ include "fastpaca.port" . }}, protocol: TCP}]
       {{- with $egress.jwksTo }}

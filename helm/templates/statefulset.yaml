@@ -29,21 +29,11 @@ spec:
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       serviceAccountName: {{ include "fastpaca.name" . }}
-      automountServiceAccountToken: false
-      enableServiceLinks: false
+      {{- include "fastpaca.pod" . | nindent 6 }}
       # preStop takes 5 s, the stop of a node at most 10 s.
       terminationGracePeriodSeconds: 30
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- if ne .Values.podAntiAffinity "off" }}
       affinity:
@@ -68,23 +58,9 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {{- include "fastpaca.selector" . | nindent 14 }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
       containers:
         - name: fastpaca
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
+          {{- include "fastpaca.container" . | nindent 10 }}
           ports:
             - name: http
               containerPort: 4000
@@ -136,12 +112,7 @@ spec:
               value: /database-ca/ca.crt
             {{- end }}
             {{- if .Values.tls.existingSecret }}
-            - name: FASTPACA_TLS_CERT
-              value: /tls/tls.crt
-            - name: FASTPACA_TLS_KEY
-              value: /tls/tls.key
-            - name: FASTPACA_TLS_CA
-              value: /tls/ca.crt
+            {{- include "fastpaca.tlsVariables" . | nindent 12 }}
             {{- end }}
             {{- range $name, $value := .Values.config }}
             - name: {{ $name }}

@@ -88,7 +88,7 @@ test('the notes call a release open exactly if its nodes are', async (t) => {
 
 test('limited egress includes the members, DNS and the key set', async () => {
   const egress = async (...set: string[]) =>
-    the(await render({ values: PRODUCTION, set }), 'NetworkPolicy').spec?.egress;
+    the(await render({ values: PRODUCTION, set }), 'NetworkPolicy', '-fastpaca').spec?.egress;
   const ports = (await egress())?.map((rule) => rule.ports.map(({ port }) => port).join());
   assert.deepEqual(ports, ['4000', '53,53', '443', '5432', '4318']);
   const narrowed = await egress(

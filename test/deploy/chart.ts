@@ -33,6 +33,7 @@ interface Probe {
 
 export interface Container {
   readonly image: string;
+  readonly command?: readonly string[];
   readonly env: readonly EnvVar[];
   readonly securityContext: Readonly<Record<string, unknown>>;
   readonly lifecycle: { readonly preStop: { readonly exec: { readonly command: readonly string[] } } };
@@ -78,13 +79,20 @@ export interface Manifest {
     readonly ports?: readonly { readonly name: string; readonly port: number; readonly targetPort: string }[];
     readonly endpoints?: readonly { readonly port: string; readonly path: string; readonly relabelings: readonly unknown[]; readonly tlsConfig?: ScrapeTls }[];
     readonly persistentVolumeClaimRetentionPolicy?: { readonly whenDeleted: string; readonly whenScaled: string };
-    readonly template?: { readonly metadata: { readonly labels: Readonly<Record<string, string>> }; readonly spec: PodSpec };
+    readonly template?: PodTemplate;
+    readonly concurrencyPolicy?: string;
+    readonly jobTemplate?: { readonly spec: { readonly template: PodTemplate } };
     readonly volumeClaimTemplates?: readonly {
       readonly metadata: { readonly name: string };
       readonly spec: { readonly storageClassName?: string; readonly resources: { readonly requests: { readonly storage: string } } };
     }[];
     readonly groups?: unknown;
   };
+}
+
+interface PodTemplate {
+  readonly metadata: { readonly labels: Readonly<Record<string, string>> };
+  readonly spec: PodSpec;
 }
 
 export interface PodSpec {
@@ -100,14 +108,15 @@ export interface PodSpec {
 
 export interface RenderOptions {
   readonly helm?: string;
+  readonly chart?: string;
   readonly values?: string;
   readonly set?: readonly string[];
   readonly flags?: readonly string[];
 }
 
 /** `helm template demo` in namespace chat. Rejects with Helm's own words. */
-export async function render({ helm = HELM, values, set = [], flags = ['--kube-version', KUBE_VERSION] }: RenderOptions = {}): Promise<Manifest[]> {
-  const args = ['template', 'demo', CHART, '--namespace', 'chat', ...(values === undefined ? [] : ['--values', values]), ...set.flatMap((pair) => ['--set', pair]), ...flags];
+export async function render({ helm = HELM, chart = CHART, values, set = [], flags = ['--kube-version', KUBE_VERSION] }: RenderOptions = {}): Promise<Manifest[]> {
+  const args = ['template', 'demo', chart, '--namespace', 'chat', ...(values === undefined ? [] : ['--values', values]), ...set.flatMap((pair) => ['--set', pair]), ...flags];
   const { stdout } = await run(helm, args, { env: { HOME: tmpdir(), KUBECONFIG: '/dev/null' }, maxBuffer: 1 << 24 });
   return parseAllDocuments(stdout).flatMap((document) => {
     if (document.errors.length > 0) throw document.errors[0];
@@ -135,10 +144,16 @@ export function podSpec(manifests: readonly Manifest[]): PodSpec {
   return spec;
 }
 
+export function backupPod(manifests: readonly Manifest[]): PodTemplate {
+  const template = the(manifests, 'CronJob').spec?.jobTemplate?.spec.template;
+  if (template === undefined) throw new Error('the CronJob has no pod template');
+  return template;
+}
+
 /** The environment of pod number `at`: its own fields, Secrets and `$(NAME)` filled in. `secrets`: those that are not in the chart. */
-export function podEnv(manifests: readonly Manifest[], at: number, secrets: Readonly<Record<string, Readonly<Record<string, string>>>> = {}): Record<string, string> {
+export function podEnv(manifests: readonly Manifest[], at: number, secrets: Readonly<Record<string, Readonly<Record<string, string>>>> = {}, container = podSpec(manifests).containers[0]): Record<string, string> {
   const env: Record<string, string> = {};
-  for (const { name, value, valueFrom } of podSpec(manifests).containers[0].env) {
+  for (const { name, value, valueFrom } of container.env) {
     if (valueFrom?.fieldRef?.fieldPath === 'metadata.name') env[name] = `${the(manifests, 'StatefulSet').metadata.name}-${at}`;
     else if (valueFrom?.secretKeyRef !== undefined) {
       const { name: secret, key } = valueFrom.secretKeyRef;

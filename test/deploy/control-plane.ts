@@ -23,6 +23,7 @@ const POLL_MS = 250;
 const DRIVER = 'disk.example.com';
 const CONTROLLERS = [
   'statefulset',
+  'job',
   'garbagecollector',
   'namespace',
   'serviceaccount',

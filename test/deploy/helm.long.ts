@@ -55,6 +55,8 @@ test('misspelt, missing and contradictory values are refused', async () => {
     ['archiver.enabled=true', /archiver\.enabled needs/],
     ['archiver.databaseUrl=mysql://x', /databaseUrl/],
     ['config.FASTPACA_NODE_NAME=x', /FASTPACA_NODE_NAME/],
+    ['backup.enabled=true', /needs backup\.existingSecret/],
+    ['backup.keep=7 days', /keep/],
     ['config.PATH=x', /PATH/],
     ['podAntiAffinity=no', /podAntiAffinity/],
     ['metrics.serviceMonitor.clientSecret=scraper', /needs tls\.existingSecret/],
@@ -110,7 +112,7 @@ test('each documented value and default reaches its object', async () => {
     'replicas=3': [
       '"storage":"20Gi"', '"updateStrategy":{"type":"RollingUpdate"}', '"from":[{"podSelector":{}}]', '"policyTypes":["Ingress"]', 'Execution":[{"topologyKey":"kubernetes.io/hostname"',
       `"FASTPACA_ZONE","valueFrom":{"fieldRef":{"fieldPath":"metadata.labels['topology.kubernetes.io/zone']"`, '"requests":{"cpu":"1","memory":"2Gi"}',
-      '!storageClassName', '!ServiceMonitor', '!PrometheusRule', '!ConfigMap', '!FASTPACA_AUDIT', '!FASTPACA_ARCHIVER', '!FASTPACA_CORS', '!FASTPACA_TENANT',
+      '!storageClassName', '!ServiceMonitor', '!PrometheusRule', '!ConfigMap', '!CronJob', '!FASTPACA_AUDIT', '!FASTPACA_ARCHIVER', '!FASTPACA_CORS', '!FASTPACA_TENANT',
     ],
     'replicas=5,podAntiAffinity=soft,image.repository=mine,image.tag=v2': ['"replicas":5', '"FASTPACA_CLUSTER_SIZE","value":"3"', 'preferredDuring', '!requiredDuring', '"image":"mine:v2"'],
     'podAntiAffinity=off,auth.existingSecret=mine': ['!podAntiAffinity', '!"kind":"Secret"', '{"name":"mine","key":"api-key"}', '{"name":"mine","key":"cluster-secret"}'],
@@ -153,7 +155,7 @@ test('references between objects resolve: labels, ports, volumes, Secrets', asyn
   assert.deepEqual(pod.volumes?.[0]?.secret, { secretName: 'fastpaca-tls', defaultMode: 0o440 }, 'the key is readable for the group that fsGroup puts the server in');
   assert.deepEqual(container.envFrom, [{ secretRef: { name: 'fastpaca-webhook' } }]);
 
-  const policy = the(manifests, 'NetworkPolicy').spec;
+  const policy = the(manifests, 'NetworkPolicy', '-fastpaca').spec;
   assert.ok(selects(policy?.podSelector?.matchLabels, podLabels));
   assert.deepEqual([policy?.policyTypes, policy?.ingress?.length, policy?.ingress?.[0]?.ports[0]?.port, policy?.ingress?.[0]?.from[0]], [['Ingress', 'Egress'], 1, 'http', { podSelector: {} }]);
   const monitor = the(manifests, 'ServiceMonitor').spec;

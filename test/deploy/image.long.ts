@@ -27,7 +27,7 @@ test('the Dockerfile passes its linter and shellcheck', async () => {
 });
 
 test('the scripts that install and release pass shellcheck', async () => {
-  const scripts = globSync(['.ci/run', '{.github,deploy/tools,scripts,test/install}/*.sh'], { cwd: ROOT });
+  const scripts = globSync(['.ci/run', 'deploy/fastpaca-off-site', '{.github,deploy/tools,scripts,test/install}/*.sh'], { cwd: ROOT });
   await run(tool('shellcheck'), ['--enable=quote-safe-variables', ...scripts], { cwd: ROOT }).catch((error: { stdout: string }) => assert.fail(error.stdout));
 });
 
@@ -45,7 +45,7 @@ test('the declared port and stop signal are those of the server', () => {
   assert.equal(said('EXPOSE'), VARIABLES.PORT.defaultText);
   assert.equal(said('STOPSIGNAL'), 'SIGTERM');
   // Debian slim lacks what the node binary is linked with; the machine that carries the file out has it.
-  assert.match(said('RUN') ?? '', /install .*\blibatomic1\b/);
+  assert.match(said('RUN') ?? '', /install .*\bca-certificates libatomic1\b/);
 });
 
 describe('a container', () => {
@@ -100,6 +100,9 @@ describe('a container', () => {
     await assert.rejects(container.exec(image.healthcheck, { ...env, PORT: '1' }), /ECONNREFUSED/, 'a health check that cannot fail');
 
     assert.equal((await fetch(`${url}/v1/contexts/kept`, { method: 'PUT', headers: JSON_TYPE, body: '{}' })).status, 201);
+    // The restic of this machine's Debian may be too old to create the repository by itself.
+    const backup = await container.exec(['sh', '-c', 'mkdir /data/room && restic init && fastpaca-off-site /data/room'], { ...env, RESTIC_REPOSITORY: '/data/restic', RESTIC_PASSWORD: 'password' });
+    assert.match(backup, /snapshot \w+ saved/);
     assert.equal((await fetch(`${url}/console/main.ts`)).status, 200);
     assert.equal(await container.stop('SIGTERM'), 0, container.output);
     assert.match(container.output, /"type":"stopped"/);

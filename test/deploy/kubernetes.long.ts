@@ -192,6 +192,23 @@ describe('Kubernetes', () => {
     assert.deepEqual(authorities.split(' ').map(atob), ['ca.crt', 'postgres-ca.pem']);
   });
 
+  test('the pods of a backup and of an undo are admitted, with Secrets that exist', async () => {
+    const page = 'docs/off-site.md';
+    writeFileSync(join(plane.dir, 'backup.env'), /```sh\n(.*?)```/s.exec(read(page))?.[1] ?? '');
+    await type(INSTALL, ...documented(page, 'Kubernetes'));
+    const undo = documented(page, 'Inside Kubernetes');
+    await type(...undo.slice(0, -1));
+    await until('the pods of both jobs', async () => (await podIds()).length === 5);
+    const show = (job: string, path: string) =>
+      type(`${KUBECTL} get pods --selector job-name=${job} --output 'jsonpath={..${path}}'`);
+    assert.equal(await show('undo', 'command'), '["sleep","4h"]');
+    for (const job of ['first-backup', 'undo']) {
+      const secret = await show(job, 'secretRef.name');
+      assert.match(await type(`${KUBECTL} describe secret ${secret}`), /RESTIC_PASSWORD/);
+    }
+    await type(undo.at(-1));
+  });
+
   test('the tests above ran every documented line that needs no kubelet', () => {
     const lines = globSync(['README.md', CHART_PAGE, 'docs/*.md'], { cwd: ROOT }).flatMap((page) =>
       commands(read(page)),

@@ -1,23 +1,22 @@
 /** The systemd unit: systemd accepts it, its sandbox is strict, and a running server fits in it. */
 import assert from 'node:assert/strict';
-import { execFile, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { hash } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { once } from 'node:events';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { promisify } from 'node:util';
 import { VARIABLES } from '../../src/config/config.ts';
 import { STOP_MS } from '../../src/lifecycle.ts';
 import { freePort } from '../support/ports.ts';
 import { until } from '../support/processes.ts';
 import { commandOf, execute, ROOT } from '../support/programs.ts';
 import { tool } from '../support/tools.ts';
+import { allowedCalls, privilegesOf, settingOf, unitText, verifyUnits } from './systemd.ts';
 
-const run = promisify(execFile);
-const UNIT = join(ROOT, 'deploy/systemd/fastpaca.service');
-const text = readFileSync(UNIT, 'utf8');
+const UNIT = 'fastpaca.service';
+const text = unitText(UNIT);
 /**
  * Findings of `systemd-analyze security` that the server needs: network sockets, read-only files of the machine,
  * /proc/meminfo, executable memory for V8, and `setpriority` for worker threads.
@@ -30,24 +29,11 @@ const SAID: Readonly<Record<string, string>> = {
   LoadCredential: 'fastpaca.env:/etc/fastpaca/fastpaca.env',
 };
 
-/** Values of a setting, in order. */
-function said(name: string): string[] {
-  return [...text.matchAll(new RegExp(`^${name}=(.*)$`, 'gm'))].map(([, value = '']) => value);
-}
+const said = (name: string): string[] => settingOf(UNIT, name);
 
-test('systemd finds neither errors nor needless privileges in the unit', async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), 'fastpaca-unit-'));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
-  symlinkSync(process.execPath, join(dir, 'fastpaca'));
-  const unit = join(dir, 'fastpaca.service');
-  writeFileSync(unit, text.replaceAll('/usr/local/bin', dir));
-  // Unknown settings are only warned of.
-  const { stderr } = await run(tool('systemd-analyze'), ['verify', unit]);
-  assert.equal(stderr, '');
-  const { stdout } = await run(tool('systemd-analyze'), ['security', '--offline=true', '--json=short', unit]);
-  const findings: { json_field: string; set: boolean | null }[] = JSON.parse(stdout);
-  assert.ok(findings.length > 70);
-  assert.deepEqual(findings.filter(({ set }) => set === false).map(({ json_field }) => json_field).filter((name) => !OPEN.includes(name)), []);
+test('systemd finds neither errors nor needless privileges in the units', async () => {
+  assert.equal(await verifyUnits(), '');
+  for (const unit of [UNIT, 'fastpaca-backup.service']) assert.deepEqual((await privilegesOf(unit)).filter((name) => !OPEN.includes(name)), [], unit);
 });
 
 test('redundant and optional settings are explicit', () => {
@@ -72,17 +58,7 @@ test('it fits the server: stop timeout, exit codes, variables, files', async () 
 });
 
 test('a working server makes no system call that the filter blocks', async (t) => {
-  const allowed = new Set<string>();
-  for (const line of said('SystemCallFilter')) {
-    for (const group of line.replace(/^~/, '').split(' ')) {
-      for (const call of group.startsWith('@') ? await callsOf(tool('systemd-analyze'), group) : [group]) {
-        if (line.startsWith('~')) allowed.delete(call);
-        else allowed.add(call);
-      }
-    }
-  }
-  assert.ok(allowed.size > 200 && !allowed.has('mount'), `${allowed.size} system calls`);
-
+  const allowed = await allowedCalls(UNIT);
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-calls-'));
   t.after(() => rmSync(dir, { recursive: true, force: true }));
   const port = await freePort();
@@ -107,10 +83,3 @@ test('a working server makes no system call that the filter blocks', async (t) =
   assert.ok(made.has('fdatasync') && made.size > 40, `${made.size} system calls seen`);
   assert.deepEqual([...made].filter((call) => !allowed.has(call)), []);
 });
-
-/** System calls of a group, those of the groups inside it included. */
-async function callsOf(analyze: string, group: string): Promise<string[]> {
-  const { stdout } = await run(analyze, ['syscall-filter', group]);
-  const lines = stdout.split('\n').slice(1).map((line) => line.trim()).filter((line) => line !== '' && !line.startsWith('#'));
-  return (await Promise.all(lines.map((line) => (line.startsWith('@') ? callsOf(analyze, line) : [line])))).flat();
-}
