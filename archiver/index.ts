@@ -1,7 +1,8 @@
 /**
  * Postgres archive: flushes messages of the groups this node leads, and serves reads below hot storage. Of src/ it imports
- * only the state machine. Postgres code is loaded by openArchive alone, because that takes 60 ms.
+ * only the state machine. Postgres code is loaded only when it is opened, because that takes 60 ms.
  */
+import type { ArchiveFiller } from './filler.ts';
 import type { FlushLoop } from './flush-loop.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { ArchiveReader } from './reader.ts';
@@ -9,14 +10,15 @@ import type { ArchiveSearch } from './search.ts';
 import { connectionWarnings, ownerCheck } from './setup-checks.ts';
 
 export { Backlog } from './backlog.ts';
-export { joinRow } from './archived-rows.ts';
+export type { ContextSlice } from './backlog.ts';
+export { joinRow, splitRow } from './archived-rows.ts';
 export type { ArchivedMessage } from './archived-rows.ts';
 export { ColdMiss, ColdPages, ColdReads, TieredRows } from './cold-reads.ts';
 export type { ColdNeed, ColdSource } from './cold-reads.ts';
 export { parseDatabase, postgresVariables } from './database-url.ts';
-export { ArchiveSetupError } from './postgres.ts';
+export { ArchiveSetupError, errorText } from './postgres.ts';
 export type { SearchAnswer, SearchHit, SearchQuery } from './search.ts';
-export { connectionWarnings, type ArchiveOptions };
+export { connectionWarnings, type ArchiveFiller, type ArchiveOptions };
 
 /** An open archive. */
 export interface Archive {
@@ -43,4 +45,9 @@ export async function openArchive(options: ArchiveOptions): Promise<Archive> {
       await Promise.all([reader.close(), search.close()]);
     },
   };
+}
+
+/** Opens an empty archive for a restore. */
+export async function openFiller(config: ArchiveOptions['config']): Promise<ArchiveFiller> {
+  return (await import('./filler.ts')).ArchiveFiller.open(config);
 }

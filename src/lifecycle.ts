@@ -2,7 +2,7 @@
  * Process lifecycle: command line, signals, start, restart and exit. Exit codes: 0 after a clean stop; 1 after a failure, also
  * of --check or --restore; 2 if the command line, the configuration or the data prevent the start.
  */
-import { checkCommand, readArguments, restoreCommand, type CommandResult } from './admin/index.ts';
+import { checkCommand, readArguments, restoreCommand, trialCommand, type CommandResult } from './admin/index.ts';
 import { createTerminalLogger, localUrl } from './telemetry/terminal-log.ts';
 import { loadEnvironment, placedMessage, type Environment } from './config/environment.ts';
 import type { Settings } from './config/setting-options.ts';
@@ -26,6 +26,8 @@ export async function main(): Promise<void> {
       return end(await checkCommand(environmentOf(invocation)));
     case 'restore':
       return end(await restoreCommand(invocation.from, exitOnProblems(environmentOf(invocation), 1).variables));
+    case 'trial':
+      return end(await trialCommand(invocation.from));
     case 'help':
       process.stdout.write(invocation.text);
       return;

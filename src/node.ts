@@ -223,6 +223,8 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     appliedIndex,
     addresses: (group) => cluster.hostAddresses(group),
     dialer: cluster.dialer,
+    cold,
+    rowsOf: (context) => machine.rowsOf(context),
     timeoutMs,
   });
   const webhook = config.webhook === null ? null : new CompactionWebhook({ ...config.webhook, rows: storage, leads, counters: metrics.notices, logger, now, random: Math.random });

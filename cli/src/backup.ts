@@ -1,16 +1,17 @@
 /**
- * Backup of a running cluster to a folder: one compressed file for each group, and manifest.json, which is written last. A
- * folder without it is incomplete; running the backup again continues. src/admin/restore-backup.ts reads the folder.
+ * Backup of a running cluster to a folder: compressed files for each group, and manifest.json, which is written last. A
+ * folder without it is incomplete; running the backup again continues. src/admin/backup-folder.ts reads the folder.
  */
 import { createHash } from 'node:crypto';
-import { createReadStream, createWriteStream } from 'node:fs';
+import { setMaxListeners } from 'node:events';
+import { createReadStream, existsSync } from 'node:fs';
 import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { Readable, Transform } from 'node:stream';
-import { pipeline } from 'node:stream/promises';
+import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { createGzip } from 'node:zlib';
 import { createClient } from '../../sdk/src/index.ts';
+import { ARCHIVED_HEADER } from '../../src/base/backup-stream.ts';
+import { PermanentError, saveGroup, type GroupPaths } from './backup-group.ts';
 import type { Connection } from './connection.ts';
 import { CliError, ExitCode } from './errors.ts';
 
@@ -21,10 +22,16 @@ const ATTEMPTS_MAX = 10;
 const RETRY_MS = 500;
 /** Of the first call, so that a wrong address or key fails at once. */
 const RETRIES = 2;
-/** Last bytes of a complete answer. A proxy may hide that a connection broke. */
-const END = 'complete';
+/** Earlier attempts are repeated within two seconds, without a note. */
+const NOTED_ATTEMPT = 3;
+/** Time without data after which the backup says what it waits for. */
+const SILENCE_MS = 10_000;
+/** Errors of the folder's disk. */
+const DISK_ERRORS: readonly unknown[] = ['ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 'EFBIG', 'ENOENT'];
 const MANIFEST = 'manifest.json';
 const UNFINISHED = 'unfinished.json';
+/** Ends the name of a file that a group has while it is copied. */
+const PART = '.part';
 
 interface File {
   readonly name: string;
@@ -41,12 +48,15 @@ interface Begun {
 
 /** Content of manifest.json. */
 interface Manifest extends Begun {
-  readonly format: 1;
+  /** 2 only with files of archived messages, so that earlier programs refuse just those backups. */
+  readonly format: 1 | 2;
   readonly completed_at: string;
   /** Versions of the formats that the cluster uses. */
   readonly formats: unknown;
   /** One for each group, in order. */
   readonly files: readonly File[];
+  /** For the groups that have archived messages. Absent if the backup may lack some. */
+  readonly archived?: readonly (File & { readonly group: number })[];
 }
 
 interface BackupOptions extends Connection {
@@ -54,36 +64,42 @@ interface BackupOptions extends Connection {
   readonly folder: string;
   /** Called GROUP_COUNT times. */
   readonly onCopied?: () => void;
+  /** Gets the reason of a delay. */
+  readonly onWaiting?: (reason: string) => void;
+  /** Leaves out the messages that only the archive has. */
+  readonly withoutArchive?: boolean;
 }
 
 /** Throws CliError and FastpacaError. */
-export async function backup({ folder, onCopied, ...connection }: BackupOptions): Promise<Manifest> {
-  const { cluster_id } = await clusterOf(connection);
-  const begun = await openFolder(folder, { cluster_id, started_at: new Date().toISOString() });
-  const present = new Set(await readdir(folder));
+export async function backup(options: BackupOptions): Promise<Manifest> {
+  const { folder } = options;
+  const { cluster_id } = await clusterOf(options);
+  const { started_at } = await openFolder(folder, { cluster_id, started_at: new Date().toISOString() });
+  await new GroupCopier(options).copyAll();
+  const groups = Array.from({ length: GROUP_COUNT }, (_, group) => ({ group, ...namesOf(group) }));
+  const names = new Set(await readdir(folder));
+  const hasArchived = groups.every(({ archived }) => names.has(archived));
   const files: File[] = [];
-  const groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
-  const copyNext = async (): Promise<void> => {
-    for (let group = groups.shift(); group !== undefined; group = groups.shift()) {
-      const name = `group-${String(group).padStart(3, '0')}.gz`;
-      const path = join(folder, name);
-      files.push({ name, ...(present.has(name) ? await summed(path) : await copyGroup(connection, group, path)) });
-      onCopied?.();
-    }
-  };
-  try {
-    await Promise.all(Array.from({ length: PARALLEL }, copyNext));
-  } finally {
-    // After a failure the others stop too.
-    groups.length = 0;
+  const archived: (File & { group: number })[] = [];
+  for (const { group, snapshot, archived: name } of groups) {
+    files.push(await summed(folder, snapshot));
+    const file = hasArchived ? await summed(folder, name) : null;
+    if (file !== null && file.bytes > 0) archived.push({ group, ...file });
   }
   // Read last: formats are never lowered, so these are at least those of every group.
-  const { cluster_id: now, formats } = await clusterOf(connection);
+  const { cluster_id: now, formats } = await clusterOf(options);
   if (now !== cluster_id) throw new CliError(ExitCode.refused, `the nodes changed from cluster ${cluster_id} to ${now} during the backup`);
-  const manifest: Manifest = { format: 1, ...begun, completed_at: new Date().toISOString(), formats, files: files.sort((a, b) => (a.name < b.name ? -1 : 1)) };
+  const manifest: Manifest = { format: archived.length > 0 ? 2 : 1, cluster_id, started_at, completed_at: new Date().toISOString(), formats, files, ...(hasArchived && { archived }) };
   await writeDurably(join(folder, MANIFEST), manifest);
-  await rm(join(folder, UNFINISHED));
+  const unused = groups.filter(({ group }) => !archived.some((file) => file.group === group)).map((group) => group.archived);
+  for (const name of [...unused, UNFINISHED]) await rm(join(folder, name), { force: true });
   return manifest;
+}
+
+/** While a backup is unfinished, an empty file of archived messages means that the group has none. */
+function namesOf(group: number): GroupPaths {
+  const number = String(group).padStart(3, '0');
+  return { snapshot: `group-${number}.gz`, archived: `archived-${number}.gz` };
 }
 
 /** Returns how the unfinished backup in the folder began, or begins one with `fresh`. */
@@ -110,53 +126,100 @@ async function clusterOf({ urls, apiKey, fetch }: Connection): Promise<{ cluster
   return { cluster_id, formats };
 }
 
-/** Begins again after a failure, with the next node. */
-async function copyGroup(connection: Connection, group: number, path: string): Promise<Omit<File, 'name'>> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      const body = await read(connection, group, group + attempt);
-      await pipeline(body, assertComplete(), createGzip(), createWriteStream(`${path}.part`, { mode: 0o600, flush: true }));
-      const sums = await summed(`${path}.part`);
-      await rename(`${path}.part`, path);
-      return sums;
-    } catch (error) {
-      if (attempt === ATTEMPTS_MAX) throw new CliError(ExitCode.refused, `group ${group} cannot be copied: ${reasonOf(error)}. Run the backup again to continue it.`);
-      await sleep(RETRY_MS * attempt);
+class GroupCopier {
+  readonly #options: BackupOptions;
+  /** After a failure the other groups stop too. */
+  readonly #failed = new AbortController();
+  #notedAttempt = NOTED_ATTEMPT - 1;
+  #lastRefusal = '';
+  #hasProgress = false;
+
+  constructor(options: BackupOptions) {
+    this.#options = options;
+    setMaxListeners(0, this.#failed.signal);
+  }
+
+  /** Copies the groups that the folder lacks. */
+  async copyAll(): Promise<void> {
+    const { folder, onCopied, onWaiting } = this.#options;
+    const { signal } = this.#failed;
+    const groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
+    const copyNext = async (): Promise<void> => {
+      for (let group = groups.shift(); group !== undefined && !signal.aborted; group = groups.shift()) {
+        if (!existsSync(join(folder, namesOf(group).snapshot))) await this.#copy(group);
+        onCopied?.();
+      }
+    };
+    const watch = setInterval(() => {
+      if (!this.#hasProgress) onWaiting?.(`waiting for the nodes: ${this.#lastRefusal || 'they send nothing'}`);
+      this.#hasProgress = false;
+    }, SILENCE_MS);
+    await Promise.all(Array.from({ length: PARALLEL }, () => copyNext().catch((error: unknown) => this.#failed.abort(error))));
+    clearInterval(watch);
+    signal.throwIfAborted();
+  }
+
+  /** Begins again after a failure, with the next node. */
+  async #copy(group: number): Promise<void> {
+    const { signal } = this.#failed;
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.#save(group, this.#read(group, group + attempt));
+      } catch (error) {
+        signal.throwIfAborted();
+        const failure = `group ${group} cannot be copied: ${reasonOf(error).replace(/\.? *(Retry|Try again( later)?)?\.$/, '')}.`;
+        const isPermanent = error instanceof PermanentError || DISK_ERRORS.includes((error as { code?: unknown }).code);
+        if (isPermanent || attempt === ATTEMPTS_MAX) throw new CliError(ExitCode.refused, `${failure} The backup is incomplete. When that is repaired, run it again to continue it.`);
+        if (attempt > this.#notedAttempt) this.#options.onWaiting?.(`${failure} Attempt ${attempt + 1} of ${ATTEMPTS_MAX} follows.`);
+        this.#notedAttempt = Math.max(this.#notedAttempt, attempt);
+        this.#lastRefusal = failure;
+        await sleep(RETRY_MS * attempt, undefined, { signal });
+      }
+    }
+  }
+
+  /** The snapshot gets its name last: it marks the group as copied. */
+  async #save(group: number, body: AsyncIterable<Uint8Array>): Promise<void> {
+    const names = namesOf(group);
+    const [snapshot, archived] = [join(this.#options.folder, names.snapshot), join(this.#options.folder, names.archived)];
+    await rm(archived, { force: true });
+    if (await saveGroup(body, { snapshot: snapshot + PART, archived: archived + PART })) await rename(archived + PART, archived);
+    await rename(snapshot + PART, snapshot);
+  }
+
+  /** `turn` selects the node. */
+  async *#read(group: number, turn: number): AsyncGenerator<Uint8Array> {
+    const { urls, apiKey, fetch = globalThis.fetch, withoutArchive = false } = this.#options;
+    const { signal } = this.#failed;
+    const headers = { ...(apiKey !== '' && { authorization: `Bearer ${apiKey}` }), ...(!withoutArchive && { [ARCHIVED_HEADER]: 'true' }) };
+    for (;;) {
+      const response = await fetch(new URL(`/v1/cluster/groups/${group}/backup`, urls[turn % urls.length]).href, { headers, signal });
+      const { status, body } = response;
+      if (response.ok && body !== null) {
+        for await (const part of Readable.fromWeb(body as Parameters<typeof Readable.fromWeb>[0]) as AsyncIterable<Uint8Array>) {
+          this.#hasProgress = true;
+          this.#lastRefusal = '';
+          yield part;
+        }
+        return;
+      }
+      const { message = `HTTP ${status}` } = (await response.json().catch(() => ({}))) as { readonly message?: string };
+      if (status !== 429) throw new (status >= 500 || status === 408 ? Error : PermanentError)(message);
+      // The node sends other groups first, however long they take.
+      this.#lastRefusal = message;
+      await sleep(1000 * (Number(response.headers.get('retry-after')) || 1), undefined, { signal });
     }
   }
 }
 
-/** `turn` selects the node. */
-async function read({ urls, apiKey, fetch = globalThis.fetch }: Connection, group: number, turn: number): Promise<Readable> {
-  for (;;) {
-    const response = await fetch(new URL(`/v1/cluster/groups/${group}/backup`, urls[turn % urls.length]).href, { headers: apiKey === '' ? {} : { authorization: `Bearer ${apiKey}` } });
-    if (response.ok && response.body !== null) return Readable.fromWeb(response.body as Parameters<typeof Readable.fromWeb>[0]);
-    const { message = `HTTP ${response.status}` } = (await response.json().catch(() => ({}))) as { readonly message?: string };
-    if (response.status !== 429) throw new Error(message);
-    // The node sends other groups first, however long they take.
-    await sleep(1000 * Number(response.headers.get('retry-after') ?? 1));
-  }
-}
-
-function assertComplete(): Transform {
-  let tail = Buffer.alloc(0);
-  return new Transform({
-    transform(chunk: Buffer, _encoding, done) {
-      tail = Buffer.concat([tail, chunk.subarray(-END.length)]).subarray(-END.length);
-      done(null, chunk);
-    },
-    flush: (done) => done(tail.toString('latin1') === END ? null : new Error('the answer was cut off')),
-  });
-}
-
-async function summed(path: string): Promise<Omit<File, 'name'>> {
+async function summed(folder: string, name: string): Promise<File> {
   const hash = createHash('sha256');
   let bytes = 0;
-  for await (const chunk of createReadStream(path) as AsyncIterable<Buffer>) {
+  for await (const chunk of createReadStream(join(folder, name)) as AsyncIterable<Buffer>) {
     hash.update(chunk);
     bytes += chunk.length;
   }
-  return { bytes, sha256: hash.digest('hex') };
+  return { name, bytes, sha256: hash.digest('hex') };
 }
 
 /** The cause says more than the "fetch failed" of fetch. */

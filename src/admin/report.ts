@@ -16,21 +16,54 @@ export function report(restored: Restored): string {
     '',
     ...missing(kept),
     '',
-    ...next(restored),
+    ...next(restored, ['If you use the archive and it has the same conversations, assign it to the new cluster:', assignment(restored)]),
     '',
   ].join('\n');
 }
 
-export function reportBackup({ folder, startedAt, ...restored }: RestoredBackup): string {
+export function reportBackup(restored: RestoredBackup): string {
   return [
-    `${restored.directory} is restored from ${folder}: node '${restored.node}' is the only member of the new cluster ${restored.clusterId}.`,
-    `The backup is of cluster ${restored.former.clusterId}. It has every message that was acknowledged before ${startedAt}.`,
+    `${restored.directory} is restored from ${restored.folder}: node '${restored.node}' is the only member of the new cluster ${restored.clusterId}.`,
+    ...contents(restored, { disk: 'are on this disk', archive: 'are in the new archive' }),
     '',
-    ...totals(keptOf(restored), 0),
-    '',
-    ...next(restored),
+    ...next(restored, archiveStep(restored)),
     '',
   ].join('\n');
+}
+
+export function reportTrial(restored: RestoredBackup): string {
+  const outcome = isComplete(restored) ? 'can be restored: every message was read back' : 'can be restored only together with a dump of Postgres';
+  return [`${restored.folder} ${outcome}. The trial has left nothing behind.`, ...contents(restored, { disk: 'are in the backup', archive: 'are in the backup' }), ''].join('\n');
+}
+
+export function isComplete({ archivedIn, archivedCount }: RestoredBackup): boolean {
+  return archivedIn !== 'former' || archivedCount === 0;
+}
+
+function contents(restored: RestoredBackup, places: Record<'disk' | 'archive', string>): string[] {
+  const { former, startedAt, archivedIn, archivedCount } = restored;
+  const place = { ...places, former: 'are not in the backup' }[archivedIn];
+  return [
+    `The backup is of cluster ${former.clusterId}. It has every message that was acknowledged before ${startedAt}${isComplete(restored) ? '' : ', except archived ones'}.`,
+    '',
+    ...totals(keptOf(restored), 0),
+    ...(archivedCount === 0 ? [] : [`archived  ${archivedCount} of these messages were only in the archive, and ${place}`]),
+  ];
+}
+
+function archiveStep(restored: RestoredBackup): string[] {
+  switch (restored.archivedIn) {
+    case 'archive':
+      return ['Give all nodes this DATABASE_URL. They complete the archive and its search index.'];
+    case 'disk':
+      return ['To use an archive, give all nodes a new, empty database or schema. They fill it.'];
+    case 'former':
+      return ['If you use the archive, load the dump that was made with this backup into a new database, and assign it:', assignment(restored)];
+  }
+}
+
+function assignment({ clusterId, former }: Restored): string {
+  return `UPDATE fastpaca_archive SET cluster_id = '${clusterId}' WHERE cluster_id = '${former.clusterId}';`;
 }
 
 function keptOf({ groups }: Restored): Kept[] {
@@ -73,13 +106,12 @@ function missing(kept: readonly Kept[]): string[] {
   ];
 }
 
-function next({ directory, node, clusterId, former }: Restored): string[] {
+function next({ directory, node }: Restored, archive: readonly string[]): string[] {
   return [
     'Next:',
     `  1. Start node '${node}' with FASTPACA_RAFT_DATA_DIR=${directory}, and check its data.`,
     '  2. Start the other nodes with empty data directories, the same FASTPACA_CLUSTER_SECRET and this node as seed.',
-    '  3. If you use the archive and it has the same conversations, assign it to the new cluster:',
-    `     UPDATE fastpaca_archive SET cluster_id = '${clusterId}' WHERE cluster_id = '${former.clusterId}';`,
+    `  3. ${archive.join('\n     ')}`,
   ];
 }
 

@@ -3,52 +3,89 @@
  * verified first. The store is built beside its place, as that of a former member, and then restored like one (restore.ts), so
  * a crash leaves the data directory without a store.
  */
-import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import { mkdir, readdir, rename, rm, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
+import { ArchiveSetupError, errorText, openFiller, type ArchiveFiller } from '../../archiver/index.ts';
 import { NO_CONF, type GroupId } from '../../raft/types.ts';
 import { foundingTopology, syncDirectory, writeTableCopy } from '../cluster/index.ts';
 import type { Config } from '../config/config.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { messageOf } from '../base/errors.ts';
+import { countOf } from '../base/seq-ranges.ts';
+import { trimmedRanges } from '../contexts/index.ts';
 import { Storage } from '../storage/index.ts';
 import { openIdentity, ownAddress, writeFounded } from '../transport/index.ts';
 import { BackupFolder } from './backup-folder.ts';
+import { ArchivedRestore, visibleContexts, type ArchiveTarget } from './restore-archived.ts';
 import { restoreDirectory, RestoreError, type Restored } from './restore.ts';
 
 /** The store while it is built. */
 const BUILDING = 'db.restoring';
 /** Names that an empty volume may have. */
 const IGNORED: ReadonlySet<string> = new Set([BUILDING, 'lost+found']);
+/** Archived messages take at least this many times the size of their files in a store. */
+const STORED_FACTOR = 1.5;
+const MB = 1_000_000;
 
 export interface RestoredBackup extends Restored {
   readonly folder: string;
   /** Every message that was acknowledged before is restored. */
   readonly startedAt: string;
+  /** Messages that only the archive had. */
+  readonly archivedCount: number;
+  /** Their place now. `former`: the backup lacks them, and the cluster needs its former archive. */
+  readonly archivedIn: 'disk' | 'archive' | 'former';
 }
 
-/** Fills the data directory of `config`. Throws RestoreError. */
-export async function restoreBackup(folder: string, config: Config): Promise<RestoredBackup> {
+type Filler = Pick<ArchiveFiller, keyof ArchiveFiller>;
+
+/** Fills the data directory of `config`, and its archive. Throws RestoreError. */
+export async function restoreBackup(folder: string, config: Config, openArchive: (config: Config) => Promise<Filler | null> = openConfigured): Promise<RestoredBackup> {
   const { dataDir } = config;
   const backup = await BackupFolder.open(folder);
-  const { manifest } = backup;
   const names = await namesIn(dataDir);
   if (names.length > 0) throw new RestoreError(`the data directory ${dataDir} is not empty: it holds ${names.slice(0, 3).join(', ')}. Set FASTPACA_RAFT_DATA_DIR to an empty one`);
-  for (let group = 0; group < GROUP_COUNT; group++) await backup.verify(group);
+  const archive = backup.hasArchivedMessages ? await openArchive(config) : null;
   const building = join(dataDir, BUILDING);
-  await rm(building, { recursive: true, force: true });
   try {
-    await build(building, backup, config);
+    await rm(building, { recursive: true, force: true });
+    await checkRoom(backup, dataDir, archive !== null);
+    for (let group = 0; group < GROUP_COUNT; group++) await backup.verify(group);
+    await archive?.begin();
+    const archivedCount = await build(building, { backup, config, archive });
     const restored = await restoreDirectory(building);
     const lost = restored.groups.find(({ kept }) => kept === null);
     if (lost !== undefined) throw new RestoreError(`group ${lost.group} of ${folder} cannot be read`);
+    await archive?.assign(restored.clusterId);
     await rename(join(building, 'db'), join(dataDir, 'db'));
     await syncDirectory(dataDir);
-    return { ...restored, directory: dataDir, folder, startedAt: manifest.started_at };
+    const place = archive === null ? 'disk' : 'archive';
+    return { ...restored, directory: dataDir, folder, startedAt: backup.manifest.started_at, archivedCount, archivedIn: backup.hasArchivedMessages ? place : 'former' };
   } catch (error) {
-    throw error instanceof RestoreError ? error : new RestoreError(`${folder} cannot be restored to ${dataDir}, which stays empty: ${messageOf(error)}`);
+    throw new RestoreError(`${folder} cannot be restored to ${dataDir}, which stays empty: ${errorText(error)}`);
   } finally {
+    await archive?.close();
     await rm(building, { recursive: true, force: true });
   }
+}
+
+async function openConfigured({ archiver }: Config): Promise<Filler | null> {
+  if (archiver === null) return null;
+  return openFiller(archiver).catch((error: unknown) => {
+    const remedy = error instanceof ArchiveSetupError ? '' : '. Repair Postgres, or set FASTPACA_ARCHIVER_ENABLED=false to restore all messages to the disk';
+    throw new RestoreError(`nothing was restored, because the database cannot be used: ${errorText(error)}${remedy}`);
+  });
+}
+
+/** Refuses only what cannot fit. */
+async function checkRoom({ manifest }: BackupFolder, dataDir: string, hasArchive: boolean): Promise<void> {
+  const bytesOf = (files: readonly { readonly bytes: number }[]): number => files.reduce((sum, { bytes }) => sum + bytes, 0);
+  const archived = hasArchive ? 0 : STORED_FACTOR * bytesOf(manifest.archived ?? []);
+  const needed = bytesOf(manifest.files) + archived;
+  const { bavail, bsize } = await statfs(dataDir);
+  if (needed <= bavail * bsize) return;
+  const remedy = archived === 0 ? '' : ', or set FASTPACA_ARCHIVER_ENABLED and DATABASE_URL, so that archived messages go to Postgres';
+  throw new RestoreError(`it needs more than ${Math.ceil(needed / MB)} MB, and ${Math.floor((bavail * bsize) / MB)} MB are free. Use a larger disk${remedy}`);
 }
 
 /** Creates the data directory if there is none. */
@@ -61,8 +98,8 @@ async function namesIn(dataDir: string): Promise<string[]> {
   }
 }
 
-/** Builds the store of a member of the former cluster, with one replica of each group. */
-async function build(directory: string, backup: BackupFolder, config: Config): Promise<void> {
+/** Builds the store of a member of the former cluster, with one replica of each group. Returns the number of archived messages. */
+async function build(directory: string, { backup, config, archive }: { backup: BackupFolder; config: Config; archive: ArchiveTarget | null }): Promise<number> {
   const { manifest } = backup;
   const storage = await Storage.open(directory);
   try {
@@ -71,7 +108,13 @@ async function build(directory: string, backup: BackupFolder, config: Config): P
     await writeFounded(storage.facts, record);
     await writeTableCopy(storage.facts, { ...foundingTopology(record), formats: manifest.formats });
     await storage.createGroups(manifest.files.map((_, group) => ({ group, replica: 1, conf: NO_CONF, index: 0, term: 0 })));
-    for (let group = 0; group < GROUP_COUNT; group++) await load(storage, group, backup);
+    let archived = 0;
+    for (let group = 0; group < GROUP_COUNT; group++) {
+      await load(storage, group, backup);
+      if (backup.hasArchivedMessages) archived += await new ArchivedRestore(storage, group, archive).run(backup);
+      else for await (const { header } of visibleContexts(storage, group)) archived += countOf(trimmedRanges(header));
+    }
+    return archived;
   } finally {
     await storage.close();
   }

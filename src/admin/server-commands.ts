@@ -1,5 +1,6 @@
 /** Command line of the server, and its commands that run without a node. */
 import { parseArgs } from 'node:util';
+import { remoteProblem } from '../base/local-paths.ts';
 import { ConfigError, loadConfig } from '../config/config.ts';
 import type { Environment } from '../config/environment.ts';
 import { describeSettings, takeSettings, type Settings } from '../config/setting-options.ts';
@@ -9,6 +10,7 @@ type Invocation =
   | { readonly do: 'version' }
   | { readonly do: 'start' | 'check'; readonly dotenv: boolean; readonly settings: Settings; readonly pretty: boolean }
   | { readonly do: 'restore'; readonly from: string; readonly dotenv: boolean; readonly settings: Settings }
+  | { readonly do: 'trial'; readonly from: string }
   | { readonly do: 'refuse'; readonly reason: string };
 
 const USAGE = `Usage: node src/main.ts [--dotenv] [settings] [--check | --restore FROM | --help | --version]
@@ -24,6 +26,7 @@ fastpaca.example.env lists them all.
              make a new cluster with this node as its only member; other nodes join with
              empty directories. FROM is a backup, which fills the data directory, or the
              data directory of a lost cluster, which is changed: docs/backup.md
+  --trial    with --restore: only try a backup, in a temporary folder and without settings
   --help     print this
   --version  print the version
 `;
@@ -50,6 +53,7 @@ export function readArguments(argv: readonly string[]): Invocation {
         pretty: { type: 'boolean' },
         check: { type: 'boolean' },
         restore: { type: 'string' },
+        trial: { type: 'boolean' },
         help: { type: 'boolean', short: 'h' },
         'help-start': { type: 'boolean' },
         version: { type: 'boolean' },
@@ -61,8 +65,12 @@ export function readArguments(argv: readonly string[]): Invocation {
     const dotenv = values.dotenv === true;
     if (values.restore !== undefined) {
       if (values.check === true || values.restore === '') return { do: 'refuse', reason: '--restore takes one directory and no other option; --help lists the options' };
-      return { do: 'restore', from: values.restore, dotenv, settings };
+      const remote = remoteProblem('the folder to restore', values.restore);
+      if (remote !== null) return { do: 'refuse', reason: remote };
+      if (values.trial !== true) return { do: 'restore', from: values.restore, dotenv, settings };
+      return Object.keys(settings).length === 0 ? { do: 'trial', from: values.restore } : { do: 'refuse', reason: '--trial takes no settings; TMPDIR chooses its disk' };
     }
+    if (values.trial === true) return { do: 'refuse', reason: '--trial needs --restore FOLDER' };
     return { do: values.check === true ? 'check' : 'start', dotenv, settings, pretty: values.pretty === true };
   } catch (error) {
     // The first sentence of parseArgs says what is wrong.
@@ -92,6 +100,18 @@ export async function restoreCommand(from: string, env: Readonly<Record<string, 
     return { out: (await isBackup(from)) ? reportBackup(await restoreBackup(from, loadConfig(env))) : report(await restoreDirectory(from)), err: '', code: 0 };
   } catch (error) {
     if (!(error instanceof RestoreError || error instanceof ConfigError)) throw error;
+    return { out: '', err: `fastpaca: ${error.message}\n`, code: 1 };
+  }
+}
+
+/** Fails for a backup that lacks messages. */
+export async function trialCommand(from: string): Promise<CommandResult> {
+  const [{ RestoreError }, { tryBackup }, { isComplete, reportTrial }] = await Promise.all([import('./restore.ts'), import('./restore-trial.ts'), import('./report.ts')]);
+  try {
+    const restored = await tryBackup(from);
+    return { out: reportTrial(restored), err: '', code: isComplete(restored) ? 0 : 1 };
+  } catch (error) {
+    if (!(error instanceof RestoreError)) throw error;
     return { out: '', err: `fastpaca: ${error.message}\n`, code: 1 };
   }
 }

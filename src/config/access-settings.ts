@@ -52,5 +52,5 @@ export function parseAuditTarget(text: string, dataDir: string): AuditTarget | n
   if (word === 'off' || word === 'stdout') return word;
   if (word === 'file') return { path: join(dataDir, 'audit.jsonl') };
   // A bare word, such as `true`, is not meant as a file name.
-  return /[./]/.test(text) ? { path: text } : null;
+  return /[./]/.test(text) && !text.includes('://') ? { path: text } : null;
 }

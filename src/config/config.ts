@@ -3,6 +3,7 @@
  * the start, so that a misspelt one is noticed. Constants of the stored data are in constants.ts.
  */
 import { ArchiveSetupError, parseDatabase, postgresVariables, type ArchiveOptions } from '../../archiver/index.ts';
+import { remoteProblem } from '../base/local-paths.ts';
 import { KNOWN_MODELS, tokenizerOf } from '../ingest/index.ts';
 import { AUDIT_ALLOWED, parseAuditTarget, parseTenantLimits, TENANT_LIMITS_ALLOWED } from './access-settings.ts';
 import { readTraceSettings } from './trace-settings.ts';
@@ -326,6 +327,8 @@ class Reader {
   path(name: VariableName): string {
     const value = this.text(name);
     if (QUOTED.test(value) || COMMENTED.test(value)) throw this.bad(name, 'a plain path. If a node has run with this value, move its directory to that path');
+    const remote = remoteProblem(name, value);
+    if (remote !== null) throw new ConfigError(name, remote);
     return value;
   }
 

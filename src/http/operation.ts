@@ -202,7 +202,7 @@ interface ClusterApi {
 
 interface BackupApi {
   /** The state of a group. Throws ApiError. */
-  open(group: number, client: () => string): Promise<Readable>;
+  open(group: number, client: () => string, withArchived: boolean): Promise<Readable>;
 }
 
 /** Options of routes with a small body. */

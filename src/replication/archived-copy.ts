@@ -86,8 +86,8 @@ export class CopyError extends Error {
 
 interface CopySource {
   readonly cold: Pick<ColdReads, 'page'>;
-  /** The group's rows on this node, with every write that was acknowledged before the call. */
-  readonly currentRows: () => Promise<Rows>;
+  /** The context's rows on this node, with every write that was acknowledged before the call. */
+  readonly currentRows: (context: string) => Promise<Rows>;
 }
 
 /** The archived messages of one stream. */
@@ -148,7 +148,7 @@ export class ArchivedCopy {
         const range = { from, to: Math.min(end, from + PAGE_MESSAGES) - 1, bytesMax: PAGE_BYTES };
         const page = await this.#source.cold.page(context, range, PAGE_MS);
         if (!page.ok) {
-          if (isGone(run, await this.#source.currentRows())) return;
+          if (isGone(run, await this.#source.currentRows(context))) return;
           const what = `messages ${from} to ${range.to} of ${quotedId(context)} cannot be read`;
           throw new CopyError(
             `${what}. ${page.message}`,
@@ -156,7 +156,7 @@ export class ArchivedCopy {
           );
         }
         const mayDiffer = page.value.some((message) => mayHaveChanged(run, message));
-        const rows = mayDiffer ? await this.#source.currentRows() : null;
+        const rows = mayDiffer ? await this.#source.currentRows(context) : null;
         for (const message of page.value) {
           const isSame = rows === null || !mayHaveChanged(run, message);
           const row = isSame ? joinRow(message) : formerRow(run, message, rows);

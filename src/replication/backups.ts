@@ -1,24 +1,24 @@
 /**
  * Backups of a running cluster: streams of one group's state, with everything that was acknowledged before the request. The
  * chunks are those that rebuild replicas (storage/snapshot-chunks.ts). A node without a replica relays the stream of
- * another node.
- *
- *   stream = for each chunk: length u32, chunk; then length 0 and END
+ * another node. base/backup-stream.ts describes a stream, and archived-copy.ts its archived messages.
  */
 import { Readable } from 'node:stream';
 import type { FastifyInstance } from 'fastify';
 import { Agent, request } from 'undici';
+import type { ColdReads } from '../../archiver/index.ts';
 import type { GroupId } from '../../raft/types.ts';
+import { ARCHIVED_HEADER, END, frame, WITH_ARCHIVED, type RoundEnd } from '../base/backup-stream.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { ApiError, messageOf } from '../base/errors.ts';
+import type { Rows } from '../contexts/index.ts';
 import { FairQueue, type ClientName } from '../ingest/index.ts';
-import type { Storage } from '../storage/index.ts';
+import { rowsOfChunk, type Storage } from '../storage/index.ts';
 import type { PeerDialer } from '../transport/index.ts';
+import { ArchivedCopy, CopyError, TrimmedContexts } from './archived-copy.ts';
 import type { Router } from './router.ts';
 import type { SnapshotSender } from './snapshots.ts';
 
-/** Ends a complete stream. A proxy may hide that a connection broke. */
-const END = 'complete';
 /** Streams of this node at once; half of SnapshotSender's sessions remain for replicas. */
 const RUNNING_MAX = 4;
 const WAITING_MAX = 64;
@@ -26,6 +26,10 @@ const CONNECT_MS = 2000;
 /** A node that reads nothing for this long is disconnected. */
 const STALLED_MS = 60_000;
 const PATH = '/backup';
+/** Snapshots of one stream. Each after the first needs only the archived messages of contexts that changed. */
+const ROUNDS_MAX = 8;
+
+type Chunk = Awaited<ReturnType<SnapshotSender['answer']>>;
 
 interface GroupBackupsOptions {
   readonly storage: Pick<Storage, 'isPurgeHeldUp'>;
@@ -35,6 +39,8 @@ interface GroupBackupsOptions {
   /** host:port of the other nodes with a replica of the group, best first. */
   readonly addresses: (group: GroupId) => readonly string[];
   readonly dialer: Pick<PeerDialer, 'connector'>;
+  readonly cold: Pick<ColdReads, 'page'>;
+  readonly rowsOf: (context: string) => Rows;
   readonly timeoutMs: number;
 }
 
@@ -49,9 +55,9 @@ export class GroupBackups {
   }
 
   /** Throws ApiError. A stream that fails later ends without END. */
-  async open(group: GroupId, client: ClientName): Promise<Readable> {
+  async open(group: GroupId, client: ClientName, withArchived = false): Promise<Readable> {
     if (group >= GROUP_COUNT) throw new ApiError('not_found', `There is no group ${group} with contexts: their numbers are 0 to ${GROUP_COUNT - 1}.`);
-    return (await this.#openHere(group, client)) ?? this.#relay(group);
+    return (await this.#openHere(group, client, withArchived)) ?? this.#relay(group, withArchived);
   }
 
   close(): Promise<void> {
@@ -60,9 +66,9 @@ export class GroupBackups {
 
   /** Serves the groups of this node to other nodes. */
   mount(app: FastifyInstance): void {
-    app.get<{ Querystring: { group?: string } }>(PATH, async ({ query, ip }, reply) => {
+    app.get<{ Querystring: { group?: string } }>(PATH, async ({ query, ip, headers }, reply) => {
       try {
-        const body = await this.#openHere(Number(query.group), () => ip);
+        const body = await this.#openHere(Number(query.group), () => ip, ARCHIVED_HEADER in headers);
         if (body === null) throw gone();
         reply.raw.setTimeout(STALLED_MS, () => reply.raw.destroy());
         return await reply.type('application/octet-stream').send(body);
@@ -74,21 +80,17 @@ export class GroupBackups {
   }
 
   /** Null if this node has no intact replica of the group. */
-  async #openHere(group: GroupId, client: ClientName): Promise<Readable | null> {
-    const { storage, sender, router, appliedIndex, timeoutMs } = this.#options;
-    if (!router.hosts(group) || !(await router.barrier(group))) return null;
+  async #openHere(group: GroupId, client: ClientName, withArchived: boolean): Promise<Readable | null> {
+    const { storage, sender, timeoutMs } = this.#options;
     // Before the queue: waiting for the disk holds no snapshot open.
-    const index = appliedIndex(group);
-    if (!(await sender.reachDurable(group, index, timeoutMs))) throw new ApiError('raft_unavailable', 'The disk of this node is too slow for a backup now. Retry.');
+    const index = await this.#durableIndex(group);
+    if (index === null) return null;
     const leave = await this.#queue.enterWithin(timeoutMs, client);
     try {
       // A long backup always has a snapshot open, and erasures need a moment without one.
       if (storage.isPurgeHeldUp) throw new ApiError('overloaded', 'An erasure on this node goes first. Retry.');
-      const first = await sender.answer(group, '', '');
-      if (first.status === 429) throw new ApiError('overloaded', 'This node sends too many snapshots now. Retry.');
-      // The replica may have been replaced by a new one, which is empty.
-      if (first.status !== 200 || first.index < index) throw gone();
-      const body = Readable.from(this.#frames(group, first), { objectMode: false });
+      const first = await this.#firstChunk(group, index);
+      const body = Readable.from(withArchived ? this.#rounds(group, first) : this.#snapshot(group, first, null), { objectMode: false });
       // Also if nothing was ever read.
       body.once('close', () => {
         leave();
@@ -101,34 +103,82 @@ export class GroupBackups {
     }
   }
 
-  async *#frames(group: GroupId, first: Awaited<ReturnType<SnapshotSender['answer']>>): AsyncGenerator<Uint8Array> {
-    for (let answer = first; ; ) {
-      yield length(answer.body.length);
-      yield answer.body;
-      const next = answer.headers['x-next'];
-      if (next === undefined) break;
-      answer = await this.#options.sender.answer(group, first.headers['x-session'] ?? '', next);
-      if (answer.status !== 200) throw new Error(`the snapshot of group ${group} was closed`);
+  /** An index on this disk that covers all acknowledged writes; null without an intact replica. */
+  async #durableIndex(group: GroupId): Promise<number | null> {
+    const { sender, router, appliedIndex, timeoutMs } = this.#options;
+    if (!router.hosts(group) || !(await router.barrier(group))) return null;
+    const index = appliedIndex(group);
+    if (!(await sender.reachDurable(group, index, timeoutMs))) throw new ApiError('raft_unavailable', 'The disk of this node is too slow for a backup now. Retry.');
+    return index;
+  }
+
+  async #firstChunk(group: GroupId, index: number | null): Promise<Chunk> {
+    if (index === null) throw gone();
+    const first = await this.#options.sender.answer(group, '', '');
+    if (first.status === 429) throw new ApiError('overloaded', 'This node sends too many snapshots now. Retry.');
+    // The replica may have been replaced by a new one, which is empty.
+    if (first.status !== 200 || first.index < index) throw gone();
+    return first;
+  }
+
+  /** Closes the snapshot at its end, so that reading the archive holds up no erasure. */
+  async *#snapshot(group: GroupId, first: Chunk, trimmed: TrimmedContexts | null): AsyncGenerator<Uint8Array> {
+    const { sender } = this.#options;
+    const session = first.headers['x-session'] ?? '';
+    try {
+      for (let answer = first, sequence = 0; ; sequence++) {
+        if (trimmed?.isComplete === false) trimmed.add(rowsOfChunk(answer.body, group, sequence));
+        yield frame(answer.body);
+        const next = answer.headers['x-next'];
+        if (next === undefined) break;
+        answer = await sender.answer(group, session, next);
+        if (answer.status !== 200) throw new Error(`the snapshot of group ${group} was closed`);
+      }
+    } finally {
+      await sender.end(session);
     }
-    yield length(0);
+    yield frame();
     yield Buffer.from(END);
   }
 
-  async #relay(group: GroupId): Promise<Readable> {
+  async *#rounds(group: GroupId, first: Chunk): AsyncGenerator<Uint8Array> {
+    const { sender, router, cold, rowsOf } = this.#options;
+    const currentRows = async (context: string): Promise<Rows> => {
+      if (!router.hosts(group) || !(await router.barrier(group))) throw gone();
+      return rowsOf(context);
+    };
+    const copy = new ArchivedCopy({ cold, currentRows });
+    yield frame(Buffer.from(WITH_ARCHIVED));
+    for (let round = 1, chunk = first; ; round++) {
+      const trimmed = new TrimmedContexts();
+      yield* this.#snapshot(group, chunk, trimmed);
+      let end: RoundEnd = { next: 'end' };
+      try {
+        for await (const block of copy.blocks(trimmed)) {
+          await sender.pace(block.length);
+          yield frame(block);
+        }
+        if (!copy.covers(trimmed)) end = { next: 'round' };
+        if (end.next === 'round' && round === ROUNDS_MAX) throw new CopyError('its archived messages are erased faster than they are copied', false);
+      } catch (error) {
+        end = { next: 'failure', message: messageOf(error), isPermanent: error instanceof CopyError && error.isPermanent };
+      }
+      yield frame();
+      yield frame(Buffer.from(JSON.stringify(end)));
+      if (end.next !== 'round') return;
+      chunk = await this.#firstChunk(group, await this.#durableIndex(group));
+    }
+  }
+
+  async #relay(group: GroupId, withArchived: boolean): Promise<Readable> {
     const [address] = this.#options.addresses(group);
     if (address === undefined) throw gone();
-    const response = await request(`http://${address}${PATH}?group=${group}`, { dispatcher: this.#agent }).catch((error: unknown) => {
+    const response = await request(`http://${address}${PATH}?group=${group}`, { dispatcher: this.#agent, headers: withArchived ? { [ARCHIVED_HEADER]: 'true' } : {} }).catch((error: unknown) => {
       throw new ApiError('raft_unavailable', `The node at ${address}, which has group ${group}, cannot be reached (${messageOf(error)}). Retry.`);
     });
     if (response.statusCode === 200) return response.body;
     throw ApiError.fromBody(await response.body.json().catch(() => null)) ?? gone();
   }
-}
-
-function length(bytes: number): Buffer {
-  const frame = Buffer.alloc(4);
-  frame.writeUInt32BE(bytes);
-  return frame;
 }
 
 function gone(): ApiError {

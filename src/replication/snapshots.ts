@@ -134,7 +134,8 @@ export class SnapshotSender {
     return session;
   }
 
-  private async pace(bytes: number): Promise<void> {
+  /** Waits until `bytes` more are within the rate. */
+  async pace(bytes: number): Promise<void> {
     const now = this.now();
     const waitMs = this.paidAt - now;
     this.paidAt = Math.max(now, this.paidAt) + (bytes * 1000) / SEND_BYTES_PER_SECOND;

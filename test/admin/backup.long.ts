@@ -56,7 +56,7 @@ test('a killed backup is incomplete, and goes on when it runs again', async (t) 
   await until('appends to flow', () => writers.count > 100);
   acknowledged = structuredClone(writers.acked);
   const child = spawn(process.execPath, [join(ROOT, 'cli/fastpaca.js'), 'backup', folder, '--url', url], { stdio: 'inherit' });
-  const copied = async (): Promise<string[]> => (await readdir(folder).catch(() => [])).filter((name) => name.endsWith('.gz'));
+  const copied = async (): Promise<string[]> => (await readdir(folder).catch(() => [])).filter((name) => /^group.*gz$/.test(name));
   await until('some groups to be copied', async () => (await copied()).length > 5);
   child.kill('SIGKILL');
   await once(child, 'exit');
@@ -85,6 +85,10 @@ test('an answer that is cut off is asked for again, and a folder of other files 
   let asked = 0;
   await backup({ ...options, fetch: async (url, init) => (String(url).endsWith('/7/backup') && ++asked === 1 ? new Response('cut off') : fetch(url, init)) });
   assert.equal(asked, 2);
+  asked = 0;
+  const refusing: typeof fetch = async (url, init) => (String(url).endsWith('/7/backup') && ++asked > 0 ? Response.json({ message: 'The key is unknown.' }, { status: 401 }) : fetch(url, init));
+  await assert.rejects(backup({ ...options, folder: join(cluster.dir, 'refused'), fetch: refusing }), /group 7 cannot be copied: The key is unknown\. The backup is incomplete/);
+  assert.equal(asked, 1, 'a permanent error was retried');
 });
 
 test('a backup counts if the command of --then succeeds, and every node keeps the record', async () => {
@@ -137,7 +141,7 @@ test('the backup becomes a new cluster with equal answers', async () => {
   assert.deepEqual([code, err], [0, '']);
   assert.match(out, /node 'restored' is the only member of the new cluster .*\n.* has every message that was acknowledged before .*\n\ngroups +256 restored, 0 begun empty\ncontexts +25, /);
   assert.ok((/^newest +(.+)/m.exec(out)?.[1] ?? '') > loadedAt && out.includes(startedAt), out);
-  assert.match(out, /UPDATE fastpaca_archive SET/);
+  assert.match(out, /To use an archive, give all nodes a new, empty database/);
   restored.start();
   await restored.ready();
   assert.deepEqual(await answersAbout(restored.url, ids), answers);

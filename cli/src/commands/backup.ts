@@ -4,17 +4,20 @@ import { forbidden } from '../access.ts';
 import { backup, GROUP_COUNT } from '../backup.ts';
 import { reported, thenOption } from '../backup-report.ts';
 import { authorize, connectionOf, isJson } from '../connection.ts';
+import { localPath } from '../local-path.ts';
 import { Progress } from '../progress.ts';
-import { print, printJson } from '../terminal.ts';
+import { note, print, printJson } from '../terminal.ts';
 
 const MB = 1_000_000;
+const OLD_NODES = 'a node of an earlier version, or an earlier run, sent no archived messages';
 
 export function backupCommand(program: Command): void {
   const command = program
     .command('backup')
     .summary('copy the cluster to a folder')
     .description('Copy every conversation to a folder while the cluster serves.')
-    .argument('<folder>', 'a new one')
+    .argument('<folder>', 'a new one', localPath('the folder'))
+    .option('--without-archive', 'leave out the messages that only Postgres has')
     .addOption(thenOption())
     .addHelpText('after', '\nRun it again after an interruption: it continues.\n\nExample:\n  fastpaca backup /backup/2026-12-23\n\ndocs/backup.md explains how to restore it.')
     .action(reported(async (folder) => {
@@ -22,9 +25,15 @@ export function backupCommand(program: Command): void {
       if (!access.operator) throw forbidden(access, "has a tenant or only some conversations: save them with 'fastpaca export --all'");
       const connection = await connectionOf(command);
       const progress = new Progress('Copying', GROUP_COUNT);
-      const { started_at, files } = await backup({ ...connection, folder, onCopied: () => progress.add(1) }).finally(() => progress.clear());
-      const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
-      if (isJson(command)) printJson({ folder, started_at, bytes });
-      else print(`Saved the cluster to ${folder} (${(bytes / MB).toFixed(1)} MB), with every message acknowledged before ${started_at}.`);
+      const { withoutArchive = false } = command.opts<{ readonly withoutArchive?: boolean }>();
+      const onWaiting = (reason: string): void => {
+        progress.clear();
+        note(reason);
+      };
+      const { started_at, files, archived } = await backup({ ...connection, folder, withoutArchive, onWaiting, onCopied: () => progress.add(1) }).finally(() => progress.clear());
+      const bytes = [...files, ...(archived ?? [])].reduce((sum, file) => sum + file.bytes, 0);
+      if (isJson(command)) printJson({ folder, started_at, bytes, has_archived_messages: archived !== undefined });
+      else print(`Saved the cluster to ${folder} (${(bytes / MB).toFixed(1)} MB), with every message acknowledged before ${started_at}${archived === undefined ? ', except those that only an archive has' : ''}.`);
+      if (archived === undefined && !withoutArchive) note(`${OLD_NODES}. If the cluster has an archive, dump Postgres now: docs/backup.md#backups-without-the-archive`);
     }));
 }

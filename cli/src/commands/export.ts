@@ -12,6 +12,7 @@ import type { Format } from '../export-formats.ts';
 import { keepDigits as reviver } from '../files/exact-number.ts';
 import { inOrder } from '../in-order.ts';
 import { eachContext } from '../listing.ts';
+import { localPath } from '../local-path.ts';
 import { Progress } from '../progress.ts';
 import { counted, note, print, printJson } from '../terminal.ts';
 import { addMetadataOption } from './ls.ts';
@@ -49,7 +50,7 @@ export function exportCommand(program: Command): void {
     .argument('[id...]', 'conversations')
     .option('-a, --all', 'every conversation of the tenant, or all without a tenant')
     .addOption(new Option('--format <name>', 'messages as stored, or as another tool takes them').choices(FORMAT_NAMES).default('fastpaca'))
-    .option('-o, --output <file>', 'default: standard output');
+    .option('-o, --output <file>', 'default: standard output', localPath('--output'));
   addMetadataOption(command)
     .addHelpText('after', "\nRun it again after an interruption: with --output, it continues.\n\nExamples:\n  fastpaca export support-17 --format openai\n  fastpaca export --all --output chats.jsonl\n  fastpaca export --metadata user_id=u-17 --output u-17.jsonl")
     .action(async (ids: readonly string[], { all, metadata, format, output }: Options) => {

@@ -22,7 +22,7 @@ export { currentMessage, formerMessages, isNewest, messageAt, Removals } from '.
 export { isReasoning, marked, marksOf } from './part-marks.ts';
 export * from './metadata-index.ts';
 export * from './model-calls.ts';
-export { ERASED_TABLES } from './tables.ts';
+export { listing, ERASED_TABLES } from './tables.ts';
 export type { RowKey, Rows, Table, Write } from './tables.ts';
 export { plainId, quotedId, storedId, TENANT_FORMAT, tenantOf, tenantTerm } from './tenants.ts';
 export * from './part-types.ts';

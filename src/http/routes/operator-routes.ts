@@ -1,5 +1,6 @@
 /** Calls for operators: cluster changes under /v1; probes and metrics of this node outside it. */
 import type { FastifyRequest } from 'fastify';
+import { ARCHIVED_HEADER } from '../../base/backup-stream.ts';
 import { closed, invalid, parseFields } from '../../ingest/index.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { JSON_TYPE } from '../error-answers.ts';
@@ -125,7 +126,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
     errors: ['not_found'],
   });
   api.get('/cluster/groups/:group/backup', { schema: backupGroup, exposeHeadRoute: false }, async (request, reply) => {
-    const body = await backups.open(groupIn(request.params), () => clientOf(request));
+    const body = await backups.open(groupIn(request.params), () => clientOf(request), ARCHIVED_HEADER in request.headers);
     metrics.requestAnswered(200);
     limitStalls(reply);
     return reply.code(200).headers({ 'content-type': 'application/octet-stream', 'cache-control': 'no-store' }).send(body);

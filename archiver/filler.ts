@@ -1,0 +1,83 @@
+/**
+ * Fills an empty archive with the messages of a backup, before its cluster runs. Until it is
+ * complete, the archive has a claim that no cluster matches, and a later restore begins again.
+ */
+import { randomUUID } from 'node:crypto';
+import type pg from 'pg';
+import type { ContextSlice } from './backlog.ts';
+import { Connector } from './connection.ts';
+import { prepareArchive } from './migrations.ts';
+import type { ArchiveOptions } from './options.ts';
+import { ArchiveSetupError } from './postgres.ts';
+import { checkSearchPath } from './setup-checks.ts';
+import { writeBatch } from './writer.ts';
+
+const STATEMENT_MS = 300_000;
+const UNFINISHED = 'of an unfinished restore, ';
+const SILENT = { info: () => undefined, warn: () => undefined, error: () => undefined };
+const EMPTY = `TRUNCATE fastpaca_archive, contexts, messages, message_words, fastpaca_unindexed`;
+const ASSIGN = `UPDATE fastpaca_archive SET cluster_id = $1 WHERE cluster_id = $2
+RETURNING set_config('synchronous_commit', 'on', true)`;
+
+export class ArchiveFiller {
+  readonly #client: pg.Client;
+  readonly #migrate: boolean;
+  readonly #claim = `${UNFINISHED}${randomUUID()}`;
+
+  private constructor(client: pg.Client, migrate: boolean) {
+    this.#client = client;
+    this.#migrate = migrate;
+  }
+
+  /** Changes nothing. Throws ArchiveSetupError if the archive is in use. */
+  static async open(config: ArchiveOptions['config']): Promise<ArchiveFiller> {
+    const connector = new Connector(config, { role: 'writer', statementMs: STATEMENT_MS });
+    const filler = new ArchiveFiller(await connector.connect(), config.migrateOnBoot);
+    try {
+      const { searchPath } = connector.settings;
+      if (searchPath !== undefined) await checkSearchPath(filler.#client, searchPath, SILENT);
+      await filler.#hasRemains();
+      return filler;
+    } catch (error) {
+      await filler.close();
+      throw error;
+    }
+  }
+
+  async begin(): Promise<void> {
+    if (await this.#hasRemains()) await this.#client.query(EMPTY);
+    await prepareArchive(this.#client, { migrate: this.#migrate, clusterId: this.#claim });
+  }
+
+  async write(slices: readonly ContextSlice[]): Promise<void> {
+    const [rejected] = (await writeBatch(this.#client, slices)).rejected;
+    if (rejected === undefined) return;
+    throw new Error(`the archive rejects ${JSON.stringify(rejected[0])}: ${rejected[1]}`);
+  }
+
+  async assign(clusterId: string): Promise<void> {
+    const { rowCount } = await this.#client.query(ASSIGN, [clusterId, this.#claim]);
+    if (rowCount !== 1) throw new Error('another restore has taken over the archive');
+  }
+
+  close(): Promise<void> {
+    return this.#client.end().catch(() => undefined);
+  }
+
+  /** Whether an earlier restore failed here. Throws ArchiveSetupError if a cluster has the archive. */
+  async #hasRemains(): Promise<boolean> {
+    const tables = await this.#client.query(
+      `SELECT WHERE to_regclass('fastpaca_archive') IS NOT NULL`,
+    );
+    if (tables.rowCount === 0) return false;
+    const { rows } = await this.#client.query<{ owner: string | null; isUsed: boolean }>(
+      'SELECT (SELECT cluster_id FROM fastpaca_archive) AS owner, EXISTS (SELECT FROM contexts) AS "isUsed"',
+    );
+    const { owner = null, isUsed = false } = rows[0] ?? {};
+    if (owner === null && !isUsed) return false;
+    if (owner?.startsWith(UNFINISHED) === true) return true;
+    throw new ArchiveSetupError(
+      `it holds the archive of ${owner === null ? 'another cluster' : `cluster ${owner}`}. Set DATABASE_URL on all nodes to a new, empty database or schema: the restore fills it. The old one stays as it is, for look-up`,
+    );
+  }
+}

@@ -1,0 +1,59 @@
+/**
+ * Trial of a backup: restores it to a temporary folder and reads every message back. It takes no
+ * settings and starts no node, so it cannot reach an archive, a webhook or a peer.
+ */
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { GroupId } from '../../raft/types.ts';
+import { GROUP_COUNT } from '../base/constants.ts';
+import { messageOf } from '../base/errors.ts';
+import { countOf } from '../base/seq-ranges.ts';
+import { loadConfig } from '../config/config.ts';
+import { decodeMessageRow, quotedId, trimmedRanges } from '../contexts/index.ts';
+import { Storage } from '../storage/index.ts';
+import { visibleContexts } from './restore-archived.ts';
+import { restoreBackup, type RestoredBackup } from './restore-backup.ts';
+import { RestoreError } from './restore.ts';
+
+const PAGE = 64;
+/** Archived messages are decoded as for Postgres, and need no room. */
+const NO_ARCHIVE = {
+  begin: async () => undefined,
+  write: async () => undefined,
+  assign: async () => undefined,
+  close: async () => undefined,
+};
+
+/** Throws RestoreError. */
+export async function tryBackup(folder: string): Promise<RestoredBackup> {
+  const directory = await mkdtemp(join(tmpdir(), 'fastpaca-trial-')).catch((error: unknown) => {
+    throw new RestoreError(`a trial needs a temporary folder; set TMPDIR: ${messageOf(error)}`);
+  });
+  try {
+    const config = loadConfig({ FASTPACA_RAFT_DATA_DIR: directory, FASTPACA_HOST: '127.0.0.1' });
+    const restored = await restoreBackup(folder, config, async () => NO_ARCHIVE);
+    const storage = await Storage.open(directory);
+    try {
+      for (let group = 0; group < GROUP_COUNT; group++) await readGroup(storage, group);
+    } finally {
+      await storage.close();
+    }
+    return restored;
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+async function readGroup(storage: Storage, group: GroupId): Promise<void> {
+  for await (const { context, header } of visibleContexts(storage, group)) {
+    let missing = header.lastSeq - countOf(trimmedRanges(header));
+    for (let gte = 1; gte <= header.lastSeq;) {
+      const rows = await storage.rows(group, 'message', context, { gte, limit: PAGE });
+      missing -= rows.filter(({ value }) => decodeMessageRow(value) !== null).length;
+      gte = (rows.at(-1)?.key ?? header.lastSeq) + 1;
+    }
+    if (missing > 0)
+      throw new RestoreError(`${missing} messages of ${quotedId(context)} cannot be read`);
+  }
+}

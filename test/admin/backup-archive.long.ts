@@ -1,0 +1,366 @@
+/** Backups of a cluster with an archive in a real Postgres, under writes, and every way to restore them. */
+import assert from 'node:assert/strict';
+import { cp, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { join, relative } from 'node:path';
+import { after, before, test } from 'node:test';
+import { isDeepStrictEqual } from 'node:util';
+import { backup } from '../../cli/src/backup.ts';
+import { BackupFolder } from '../../src/admin/backup-folder.ts';
+import { restoreCommand } from '../../src/admin/index.ts';
+import { groupOf } from '../../src/base/constants.ts';
+import { answersAbout, createKinds } from '../service/conversation-kinds.ts';
+import { PostgresServer, queryOnce } from '../support/postgres.ts';
+import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
+import { execute, ROOT } from '../support/programs.ts';
+import { checkOutRelease } from '../support/released.ts';
+import { textsOf, Writers } from '../support/retrying.ts';
+
+const SHORT = { policy: { strategy: 'last_n', config: { limit: 4 } } };
+const BUSY = ['busy-1', 'busy-2', 'busy-3'];
+/** Each of these groups begins with more archived bytes than sockets hold, so its stream can be held up. */
+const [EDITED, ERASED] = [11, 12];
+const idIn = (group: number, name: string): string => {
+  for (let i = 0; ; i++) if (groupOf(`${name}-${i}`) === group) return `${name}-${i}`;
+};
+const edited = idIn(EDITED, 'late-edit');
+const erased = idIn(ERASED, 'late-erasure');
+const purged = idIn(ERASED, 'late-purge');
+
+let postgres: PostgresServer;
+let cluster: ClusterProcesses;
+let source: NodeProcess;
+let folder = '';
+/** Contexts that do not change after the backup. */
+let quiet: string[] = [];
+let expected: Record<string, string> = {};
+let acknowledged = new Map<string, string[]>();
+
+async function send(method: string, path: string, body?: unknown): Promise<void> {
+  const { status, text } = await call(`${source.url}/v1/contexts/${path}`, method, body);
+  assert.ok(status < 300, `${method} ${path}: ${text}`);
+}
+
+const said = (content: string) => ({ role: 'user', content, token_count: 5 });
+
+async function talk(id: string, count: number, filler = ''): Promise<void> {
+  await send('PUT', id, SHORT);
+  const messages = Array.from({ length: count }, (_, i) => said(`${id} heron ${i + 1}${filler}`));
+  for (const some of filler === '' ? [messages] : messages.map((message) => [message])) {
+    await send('POST', `${id}/messages`, { messages: some });
+  }
+}
+
+function trimmed({ url }: NodeProcess, id: string, seq: number): Promise<void> {
+  const isTrimmed = async () =>
+    Number((await call(`${url}/v1/contexts/${id}`)).json['trimmed_seq']) >= seq;
+  return until(`${id} to be trimmed`, isTrimmed);
+}
+
+/** Without the marks of the archive, which a restore resets, and of an erasure, which goes on. */
+async function answers(
+  { url }: NodeProcess,
+  ids: readonly string[],
+): Promise<Record<string, string>> {
+  const all = Object.entries(await answersAbout(url, ids));
+  const marks = /"archived_seq":\d+,"trimmed_seq":\d+|,"erasing":true/g;
+  return Object.fromEntries(all.map(([path, text]) => [path, text.replace(marks, '')]));
+}
+
+/** The rows of the quiet contexts. Erased parts are NULL or empty, by the way they came. */
+function tables(url: string): Promise<unknown[]> {
+  const queries = [
+    `SELECT to_jsonb(m) - 'parts' - 'metadata' AS row, nullif(parts, '[]') FROM messages m WHERE context_id = ANY($1) ORDER BY context_id, seq`,
+    `SELECT * FROM contexts WHERE id = ANY($1) AND status <> 'purged' ORDER BY id`,
+    'SELECT * FROM compactions WHERE context_id = ANY($1) ORDER BY context_id, version',
+    'SELECT * FROM model_calls WHERE context_id = ANY($1) ORDER BY context_id, version, ordinal',
+    'SELECT * FROM message_words WHERE context_id = ANY($1) ORDER BY context_id, seq',
+  ];
+  return Promise.all(queries.map((text) => queryOnce(url, text, [quiet])));
+}
+
+async function newDatabase(name: string): Promise<string> {
+  await postgres.query(`CREATE DATABASE ${name}`);
+  return postgres.url.replace(/postgres$/, name);
+}
+
+async function assertRestored(node: NodeProcess): Promise<void> {
+  assert.deepEqual(await answers(node, [...quiet, edited]), expected);
+  for (const [id, texts] of acknowledged) {
+    assert.deepEqual((await textsOf(node.url, id)).slice(0, texts.length), texts);
+  }
+}
+
+async function assertArchiveFilled(node: NodeProcess, url: string): Promise<void> {
+  const former = await tables(postgres.url);
+  assert.ok(former.every((rows) => Array.isArray(rows) && rows.length > 0));
+  const isEqual = async () => isDeepStrictEqual(await tables(url).catch(() => null), former);
+  await until('the archive to be filled', isEqual).catch(async () =>
+    assert.deepEqual(await tables(url), former),
+  );
+  await trimmed(node, 'long', 2400);
+  await assertRestored(node);
+  const hits = async (words: string) => (await call(`${node.url}/v1/search?q=${words}`)).text;
+  await until('the index', async () => (await hits('late+edit+heron+2')).includes(edited));
+  assert.doesNotMatch(await hits('afterwards'), /late-edit/);
+}
+
+const fastpaca = (args: string[], env: Record<string, string> = {}, cwd = cluster.dir) =>
+  execute('cli/fastpaca.js', args, { cwd, env });
+
+before(async () => {
+  postgres = await PostgresServer.start();
+  cluster = await ClusterProcesses.start(1, {
+    FASTPACA_ARCHIVER_ENABLED: 'true',
+    DATABASE_URL: postgres.url,
+    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+    FASTPACA_TAIL_KEEP: '2',
+  });
+  source = cluster.node(0);
+  folder = join(cluster.dir, 'backup');
+  quiet = [...(await createKinds(source.url)), 'long', erased, purged];
+  await send('PUT', 'long', SHORT);
+  await send('POST', 'long/messages', {
+    message: { role: 'system', content: 'Stays in the window.' },
+  });
+  for (let i = 0; i < 5; i++) await talk('long', 500);
+  await send('PUT', 'long/messages/7', { message: said('edited before the backup') });
+  await send('DELETE', 'long/messages/8');
+  await send('DELETE', 'long/messages/9?erase=true');
+  for (const group of [EDITED, ERASED])
+    await talk(idIn(group, 'ballast'), 40, ' ballast'.repeat(50_000));
+  for (const id of [edited, erased, purged]) await talk(id, 30);
+  for (const id of BUSY) await send('PUT', id, SHORT);
+  await trimmed(source, 'long', 2400);
+  for (const id of [edited, erased, purged, idIn(EDITED, 'ballast'), idIn(ERASED, 'ballast')]) {
+    await trimmed(source, id, 26);
+  }
+});
+after(async () => {
+  await cluster?.stop();
+  await postgres?.remove();
+});
+
+test('a backup has each context as of one moment, while archived messages are edited, erased and purged', async (t) => {
+  const writers = new Writers([source.url], BUSY, 5);
+  t.after(() => writers.stop());
+  for (const id of BUSY) await trimmed(source, id, 10);
+  acknowledged = structuredClone(writers.acked);
+  const beforeEdits = await answers(source, [edited]);
+  const archived = (what: string, condition: string) =>
+    until(what, async () => (await postgres.query(`SELECT WHERE ${condition}`)).length > 0);
+  const meanwhile: Record<number, () => Promise<void>> = {
+    [EDITED]: async () => {
+      for (const text of ['once', 'afterwards'])
+        await send('PUT', `${edited}/messages/2`, { message: said(text) });
+      await send('POST', `${edited}/rewind`, { to_seq: 10 });
+      await archived(
+        'the edits',
+        `EXISTS (SELECT FROM messages WHERE context_id = '${edited}' AND replaced_at_version > 0)`,
+      );
+    },
+    [ERASED]: async () => {
+      await send('DELETE', `${erased}/messages/3?erase=true`);
+      await send('DELETE', `${purged}?purge=true`);
+      await archived(
+        'the erasure',
+        `EXISTS (SELECT FROM messages WHERE context_id = '${erased}' AND role = '')`,
+      );
+      await archived(
+        'the purge',
+        `NOT EXISTS (SELECT FROM messages WHERE context_id = '${purged}')`,
+      );
+    },
+  };
+  const asked: number[] = [];
+  const held: typeof fetch = async (url, init) => {
+    const response = await fetch(url, init);
+    const group = Number(/groups\/(\d+)/.exec(String(url))?.[1] ?? -1);
+    if (group >= 0 && response.ok) asked.push(group);
+    if (response.ok) await meanwhile[group]?.();
+    return response;
+  };
+  const manifest = await backup({ urls: [source.url], apiKey: '', folder, fetch: held });
+  assert.deepEqual([manifest.format, asked.length], [2, 256]);
+  assert.equal((await readdir(folder)).length, 257 + (manifest.archived?.length ?? 0));
+  expected = { ...beforeEdits, ...(await answers(source, quiet)) };
+
+  const seqs: unknown[] = [];
+  for await (const { table, context, key } of (await BackupFolder.open(folder)).rows(ERASED)) {
+    if (table === 'message' && context === erased) seqs.push(key);
+  }
+  assert.equal(new Set(seqs).size, 30);
+  assert.equal(seqs.length, 30);
+});
+
+test('the next backup repeats the bytes of unchanged messages', async () => {
+  const name = `archived-${String(groupOf('long')).padStart(3, '0')}.gz`;
+  const { code, err } = await fastpaca(['backup', 'next', '--url', source.url]);
+  assert.deepEqual([code, err], [0, '']);
+  assert.deepEqual(
+    await readFile(join(cluster.dir, 'next', name)),
+    await readFile(join(folder, name)),
+  );
+});
+
+test('a trial reads every message back, whatever the settings name, and leaves nothing', async () => {
+  const [cwd, TMPDIR] = [join(cluster.dir, 'trial'), join(cluster.dir, 'tmp')];
+  for (const path of [cwd, TMPDIR]) await mkdir(path);
+  const unused = await newDatabase('unused');
+  await writeFile(join(cwd, '.env'), `FASTPACA_ARCHIVER_ENABLED=true\nDATABASE_URL=${unused}\n`);
+  const env = { ...source.env, DATABASE_URL: unused, TMPDIR };
+  const { code, out, err } = await fastpaca(['restore', folder, '--trial'], env, cwd);
+  assert.deepEqual([code, err], [0, '']);
+  assert.match(out, /every message was read back.*contexts +16, .*archived +2\d{3} /s);
+  assert.deepEqual([await readdir(cwd), await readdir(TMPDIR)], [['.env'], []]);
+  assert.deepEqual(
+    await queryOnce(unused, `SELECT FROM pg_tables WHERE schemaname = 'public'`),
+    [],
+  );
+});
+
+test('without an archive all messages are restored to the disk, and fill a later one', async () => {
+  const node = await cluster.add('plain');
+  const off = { FASTPACA_ARCHIVER_ENABLED: 'false', DATABASE_URL: '' };
+  const { code, out, err } = await restoreCommand(folder, { ...node.env, ...off });
+  assert.deepEqual([code, err], [0, '']);
+  assert.match(out, /are on this disk/);
+  node.start(off);
+  await node.ready();
+  await assertRestored(node);
+  await node.kill('SIGTERM');
+  const DATABASE_URL = await newDatabase('later');
+  node.start({ DATABASE_URL });
+  await node.ready();
+  await assertArchiveFilled(node, DATABASE_URL);
+  await node.kill('SIGKILL');
+});
+
+test('a restore refuses the old database, and fills an empty one, also after a failure', async () => {
+  const node = await cluster.add('archived');
+  const owner = await postgres.query('SELECT * FROM fastpaca_archive');
+  const refused = await restoreCommand(folder, node.env);
+  assert.equal(refused.code, 1);
+  assert.match(
+    refused.err,
+    /nothing was restored.* holds the archive of cluster .* new, empty database or schema/,
+  );
+  assert.deepEqual(
+    [await readdir(node.dir), await postgres.query('SELECT * FROM fastpaca_archive')],
+    [[], owner],
+  );
+
+  const DATABASE_URL = await newDatabase('filled');
+  const damaged = join(cluster.dir, 'damaged');
+  await cp(folder, damaged, { recursive: true });
+  const manifest = JSON.parse(await readFile(join(folder, 'manifest.json'), 'utf8'));
+  const [first, ...rest] = manifest.archived;
+  const restoreWith = async (archived: object[], env: Record<string, string>): Promise<string> => {
+    await writeFile(join(damaged, 'manifest.json'), JSON.stringify({ ...manifest, archived }));
+    return (await restoreCommand(damaged, { ...node.env, ...env })).err;
+  };
+  const huge = [{ ...first, bytes: 1e15 }, ...rest];
+  assert.match(
+    await restoreWith(huge, { FASTPACA_ARCHIVER_ENABLED: 'false' }),
+    /needs more than \d+ MB.* go to Postgres/,
+  );
+  const swapped = [first, { ...first, group: rest[0].group }];
+  assert.match(
+    await restoreWith(swapped, { DATABASE_URL }),
+    /stays empty: .* archived messages of .* are missing/,
+  );
+
+  const { code, out, err } = await restoreCommand(folder, { ...node.env, DATABASE_URL });
+  assert.deepEqual([code, err], [0, '']);
+  assert.match(out, /are in the new archive/);
+  node.start({ DATABASE_URL });
+  await node.ready();
+  await assertRestored(node);
+  await assertArchiveFilled(node, DATABASE_URL);
+  assert.doesNotMatch(await node.log(), /archive_(rejected|incomplete|unusable)/);
+  await node.kill('SIGKILL');
+});
+
+test('a released program refuses a backup with archived messages; its own one needs the archive', async () => {
+  const released = checkOutRelease(['src', 'raft', 'archiver', 'console', 'cli', 'sdk'], 'f4b8af1');
+  const node = await cluster.add('released');
+  const run = (file: string, args: string[]) =>
+    execute(relative(ROOT, join(released, file)), args, { cwd: cluster.dir, env: node.env });
+  assert.match((await run('src/main.ts', ['--restore', folder])).err, /has backup format 2/);
+  assert.equal((await run('cli/fastpaca.js', ['backup', 'old', '--url', source.url])).code, 0);
+  const trial = await fastpaca(['restore', 'old', '--trial']);
+  assert.equal(trial.code, 1);
+  assert.match(trial.out, /only together with a dump of Postgres.* are not in the backup/s);
+
+  const { out } = await restoreCommand(join(cluster.dir, 'old'), node.env);
+  const [owner] = await postgres.query<{ cluster_id: string }>('SELECT * FROM fastpaca_archive');
+  await postgres.query(/UPDATE .*/.exec(out)?.[0] ?? '');
+  node.start();
+  await node.ready();
+  assert.deepEqual(await answers(node, quiet), await answers(source, quiet));
+  await node.kill('SIGKILL');
+  await postgres.query('UPDATE fastpaca_archive SET cluster_id = $1', [owner?.cluster_id]);
+});
+
+test('a backup says what it lacks if one node sends no archived messages', async () => {
+  const mixed = join(cluster.dir, 'mixed');
+  const withOldNode: typeof fetch = (url, init) =>
+    fetch(url, String(url).includes('/200/') ? {} : init);
+  const manifest = await backup({
+    urls: [source.url],
+    apiKey: '',
+    folder: mixed,
+    fetch: withOldNode,
+  });
+  assert.deepEqual([manifest.format, manifest.archived], [1, undefined]);
+  assert.equal((await readdir(mixed)).length, 257);
+});
+
+test('a backup says that it waits for a stopped Postgres, and goes on when it is back', async () => {
+  await postgres.stop('fast');
+  const reasons: string[] = [];
+  const options = { urls: [source.url], apiKey: '', folder: join(cluster.dir, 'waited') };
+  const running = backup({ ...options, onWaiting: (reason) => reasons.push(reason) });
+  await Promise.race([running, until('a note', () => reasons.length > 0)]);
+  assert.match(reasons[0] ?? '', /The archive \(Postgres\) .* Attempt 4 of 10 follows/);
+  await postgres.run();
+  assert.equal((await running).format, 2);
+});
+
+test('a backup fails at once if the archive lacks a message, unless it leaves the archive out', async () => {
+  await postgres.query(`DELETE FROM messages WHERE context_id = 'long' AND seq = 2100`);
+  const failed = await fastpaca(['backup', 'lacking', '--url', source.url]);
+  assert.deepEqual([failed.code, failed.out], [1, '']);
+  assert.match(
+    failed.err,
+    /^fastpaca: group \d+ cannot be copied: .* of "long" .* does not hold all messages[^\n]*\n$/,
+  );
+  assert.ok(!(await readdir(join(cluster.dir, 'lacking'))).includes('manifest.json'));
+  const { code, out } = await fastpaca([
+    'backup',
+    'lacking',
+    '--without-archive',
+    '--url',
+    source.url,
+  ]);
+  assert.equal(code, 0);
+  assert.match(out, /except those that only an archive has/);
+});
+
+test('a URL is refused wherever a folder or file is expected', async () => {
+  const cwd = join(cluster.dir, 'urls');
+  await mkdir(cwd);
+  const url = 'store://user:secret@bucket/night';
+  for (const args of [
+    ['backup', url, '--url', source.url],
+    ['export', 'long', '--output', url, '--url', source.url],
+    ['restore', url],
+    ['restore', folder, '--data-dir', url],
+    ['start', '--restore', url],
+  ]) {
+    const { code, err } = await fastpaca(args, {}, cwd);
+    assert.notEqual(code, 0);
+    assert.match(err, /^fastpaca: .*must be a local path, not a URL\. docs\/off-site\.md/);
+    assert.doesNotMatch(err, /secret/);
+  }
+  assert.deepEqual(await readdir(cwd), []);
+});
