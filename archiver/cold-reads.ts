@@ -3,6 +3,7 @@
  * the caller fetches the messages and repeats the read. Messages that were edited since they were fetched are fetched again.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { PERMANENT_SECONDS } from '../src/base/errors.ts';
 import { decodeMessageHead, isNewest, isTrimmed, type ContextHeader, type RowKey, type Rows, type Table } from '../src/contexts/records/index.ts';
 import { joinRow, type ArchivedMessage } from './archived-rows.ts';
 import type { ArchiveRead, ArchiveReader, ArchiveUnavailable, RangeQuery } from './reader.ts';
@@ -13,7 +14,6 @@ const BLOCK_MESSAGES_MAX = 2048;
 const BLOCK_BYTES = 8 * 1024 * 1024;
 /** Bound of all messages fetched for one read. */
 const READ_BYTES_MAX = 64 * 1024 * 1024;
-const OFF_RETRY_SECONDS = 60;
 
 export type ColdNeed =
   | { readonly what: 'messages'; readonly from: number; readonly to: number; readonly bytesMax: number }
@@ -177,7 +177,7 @@ export class ColdReads {
   }
 }
 
-const OFF: ArchiveUnavailable = { ok: false, code: 'archive_unavailable', message: 'The archive is off on this node (FASTPACA_ARCHIVER_ENABLED), and older messages are only there.', retryAfterSeconds: OFF_RETRY_SECONDS };
+const OFF: ArchiveUnavailable = { ok: false, code: 'archive_unavailable', message: 'The archive is off on this node, and older messages are only there. A retry does not help. Start the node with FASTPACA_ARCHIVER_ENABLED=true and the DATABASE_URL of its archive.', retryAfterSeconds: PERMANENT_SECONDS };
 const TIMEOUT: ArchiveUnavailable = { ok: false, code: 'archive_unavailable', message: 'The archive (Postgres) did not answer in time, and older messages are only there. Try again later.', retryAfterSeconds: 1 };
 
 /** The request's deadline may be earlier than the reader's own; the read then ends in the background. */

@@ -5,12 +5,13 @@
  * At most two batches are in memory: Postgres writes one while the next is read.
  */
 import type pg from 'pg';
+import { Job } from '../src/base/job.ts';
 import { plainId, tenantOf } from '../src/contexts/records/index.ts';
 import { Connector } from './connection.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { ContextSlice, PendingContext, SliceStart } from './backlog.ts';
 import { prepareArchive } from './migrations.ts';
-import { ArchiveSetupError, Breaker, errorText, isTimeout } from './postgres.ts';
+import { ArchiveSetupError, Breaker, errorText, isTimeout, publicText } from './postgres.ts';
 import { checkSearchPath } from './setup-checks.ts';
 import { stopSampling } from './statistics.ts';
 import { writeBatch } from './writer.ts';
@@ -30,6 +31,8 @@ const REJECTED_MAX = 100_000;
 const STATISTICS_RETRY_MS = 600_000;
 /** close() lets a flush finish for this long. */
 const CLOSE_MS = 2000;
+/** The job counts as failing while Postgres is silent for longer, although the statement may still succeed. */
+const SILENCE_MS = 10_000;
 /** Contexts with gauges of their own: those with the most unarchived messages. */
 const LAGGING_MAX = 20;
 
@@ -41,8 +44,12 @@ interface Batch {
 }
 
 export class FlushLoop {
+  /** Its backlog are the messages that are not archived. */
+  readonly job: Job;
+  /** The last flush failed for a reason that only an operator can remove. */
+  isUnusable = false;
   private readonly options: ArchiveOptions;
-  private readonly flushed: () => void;
+  private readonly flushed: () => string | null;
   private readonly breaker: Breaker;
   private readonly connector: Connector;
   private readonly cancel = new AbortController();
@@ -57,12 +64,13 @@ export class FlushLoop {
   clusterId: string | null = null;
   private appended = 0;
   private statisticsDueAt = 0;
-  private isClosed = false;
-  private running: Promise<void> | null = null;
+  /** Contexts that the current flush left out, because Postgres rejects them. */
+  private rejections = 0;
   private wake: () => void = () => undefined;
 
-  /** `flushed` is called when all pending contexts are flushed. */
-  constructor(options: ArchiveOptions, flushed: () => void = () => undefined) {
+  /** `flushed` is called when all pending contexts are flushed. It returns why the work that follows a flush fails, or null. */
+  constructor(options: ArchiveOptions, flushed: () => string | null = () => null) {
+    this.job = new Job('archive', options.log);
     this.options = options;
     this.flushed = flushed;
     this.connector = new Connector(options.config, { role: 'writer', statementMs: STATEMENT_MS });
@@ -73,7 +81,7 @@ export class FlushLoop {
   /** Starts flushing; Postgres may be down. An archive that another cluster has claimed is never written. */
   start(clusterId: string): void {
     this.clusterId = clusterId;
-    this.running ??= this.run(clusterId);
+    this.job.start(() => this.run(clusterId));
   }
 
   /** Reports messages committed in groups led here: a full batch does not wait for the interval. */
@@ -84,13 +92,13 @@ export class FlushLoop {
 
   /** Stops after the current flush, or cancels it after CLOSE_MS. */
   async close(): Promise<void> {
-    this.isClosed = true;
+    const ended = this.job.close();
     this.wake();
     const timer = setTimeout(() => {
       this.cancel.abort();
       this.disconnect();
     }, CLOSE_MS);
-    await this.running;
+    await ended;
     clearTimeout(timer);
     this.disconnect();
   }
@@ -100,7 +108,7 @@ export class FlushLoop {
   }
 
   private async run(clusterId: string): Promise<void> {
-    while (!this.isClosed) {
+    while (!this.job.isClosed) {
       try {
         if (this.breaker.enter()) await this.drain(clusterId);
         // Keeps the gauges current while Postgres is down.
@@ -119,34 +127,51 @@ export class FlushLoop {
   private async drain(clusterId: string): Promise<void> {
     this.appended = 0;
     // Connects even with nothing to flush: this creates the tables and detects recovery.
-    await this.checkStatistics(await this.connect(clusterId));
+    await this.watched(async () => this.checkStatistics(await this.connect(clusterId)));
+    this.isUnusable = false;
+    this.rejections = 0;
     if (this.breaker.isOpen) this.options.log.info({ type: 'archive_recovered', failures: this.breaker.failures }, 'archive is reachable again');
     this.breaker.succeeded();
     const batches = this.batches();
     let next = batches.next();
-    let acked: Promise<void> = Promise.resolve();
+    let acked: Promise<void> | null = null;
     try {
-      for (let batch = await next; batch.done !== true && !this.isClosed; batch = await next) {
+      for (let batch = await next; batch.done !== true && !this.job.isClosed; batch = await next) {
         next = batches.next();
         // A failed read counts when its batch is due.
         next.catch(() => undefined);
-        await this.write(await this.connect(clusterId), batch.value);
+        const { value } = batch;
+        await this.watched(async () => this.write(await this.connect(clusterId), value));
+        if (this.rejected.size === 0) this.job.resumed();
         // A context's marks are proposed in the order of its messages.
         await acked;
         acked = this.acknowledge(batch.value.slices.filter(({ context }) => !this.rejected.has(context)));
         acked.catch(() => undefined);
       }
+      // Without a batch, only a question shows that Postgres hangs.
+      await (acked ?? this.watched(async () => (await this.connect(clusterId)).query('SELECT 1')));
     } finally {
       await Promise.allSettled([next, acked]);
     }
-    this.flushed();
+    const failure = this.flushed();
+    if (this.rejections > 0) this.job.failed('Postgres rejects some contexts, which the log names (archive_rejected)');
+    else if (failure !== null) this.job.failed(failure);
+    else this.job.succeeded();
+  }
+
+  private async watched(work: () => Promise<unknown>): Promise<void> {
+    const timer = setInterval(() => this.job.failed(`Postgres has not answered for ${SILENCE_MS / 1000} s or more`), SILENCE_MS);
+    await work().finally(() => clearInterval(timer));
   }
 
   private async *batches(): AsyncGenerator<Batch, void, void> {
     const { backlog } = this.options;
     let batch: Batch = { slices: [], rows: 0, bytes: 0, calls: 0 };
     for await (const { context, lastSeq, version } of this.survey()) {
-      if ((this.rejected.get(context) ?? 0) > performance.now()) continue;
+      if ((this.rejected.get(context) ?? 0) > performance.now()) {
+        this.rejections++;
+        continue;
+      }
       this.rejected.delete(context);
       for (let start: SliceStart | null = { fromSeq: 1, afterVersion: 0 }; start !== null && !this.rejected.has(context); ) {
         const slice: ContextSlice | null = await backlog.read(context, { ...start, countMax: this.batchRows - batch.rows, bytesMax: BATCH_BYTES - batch.bytes });
@@ -176,10 +201,13 @@ export class FlushLoop {
     for await (const pending of backlog.pending()) {
       rows += lagOf(pending);
       contexts++;
+      // A long pass counts as behind before its end.
+      if (rows > this.job.report().backlog) this.job.setBacklog(rows);
       lagging.push(pending);
       if (lagging.length > LAGGING_MAX) lagging.sort((a, b) => lagOf(b) - lagOf(a)).pop();
       yield pending;
     }
+    this.job.setBacklog(rows);
     metrics.pendingRows.set(rows);
     metrics.pendingContexts.set(contexts);
     for (const gauge of [metrics.lag, metrics.tailSize, metrics.llmTokenCount]) gauge.reset();
@@ -212,6 +240,7 @@ export class FlushLoop {
       this.rejected.set(context, performance.now() + REJECTED_MS);
       // A context that was purged here after the batch was read is rightly refused.
       if ((await backlog.read(context, { fromSeq: 1, afterVersion: 0, countMax: 1, bytesMax: 1 })) === null) continue;
+      this.rejections++;
       log.error({ type: 'archive_rejected', context_id: context, reason }, 'archive rejected a context, which stays in hot storage');
     }
   }
@@ -222,10 +251,12 @@ export class FlushLoop {
 
   private fail(error: unknown): void {
     this.disconnect();
-    if (this.isClosed) return;
+    if (this.job.isClosed) return;
     if (isTimeout(error)) this.batchRows = Math.max(Math.min(BATCH_ROWS_STEP, this.options.config.batchSize), this.batchRows >> 1);
     this.breaker.failed();
-    const fields = { type: error instanceof ArchiveSetupError ? 'archive_unusable' : 'archive_failed', failures: this.breaker.failures, retry_ms: Math.round(this.breaker.waitMs()), reason: errorText(error) };
+    this.isUnusable = error instanceof ArchiveSetupError;
+    this.job.failed(publicText(error));
+    const fields = { type: this.isUnusable ? 'archive_unusable' : 'archive_failed', failures: this.breaker.failures, retry_ms: Math.round(this.breaker.waitMs()), reason: errorText(error) };
     this.options.log.warn(fields, 'archive flush failed, messages stay in hot storage');
   }
 
@@ -259,7 +290,7 @@ export class FlushLoop {
   }
 
   private pause(): Promise<void> {
-    if (this.isClosed || this.isBatchDue) return Promise.resolve();
+    if (this.job.isClosed || this.isBatchDue) return Promise.resolve();
     const { flushIntervalMs } = this.options.config;
     const ms = this.breaker.isOpen ? Math.min(this.breaker.waitMs(), flushIntervalMs) : flushIntervalMs;
     return new Promise((resolve) => {

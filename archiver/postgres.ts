@@ -1,5 +1,6 @@
 /** Postgres failures: classification of errors, and the circuit breaker with its backoff. */
 import { messageOf } from '../src/base/errors.ts';
+import { reasonOf } from '../src/base/job.ts';
 
 /** The archive cannot be used until an operator changes something. The message is one line for the log. */
 export class ArchiveSetupError extends Error {}
@@ -30,6 +31,13 @@ export function errorText(error: unknown): string {
   const state = sqlState(error);
   const message = messageOf(error);
   return state === '' ? message : `${message} (SQLSTATE ${state})`;
+}
+
+/** For the API. Only errors about the connection, the server or the schema are quoted: others can quote a row. */
+export function publicText(error: unknown): string {
+  const state = sqlState(error);
+  if (state === '') return reasonOf(error);
+  return /^(08|25|28|3D|3F|42|53|55|57|58)/.test(state) ? errorText(error) : `Postgres refused a statement (SQLSTATE ${state}), see the log`;
 }
 
 export interface BreakerOptions {

@@ -3,6 +3,7 @@
  * fail at once.
  */
 import type pg from 'pg';
+import { ARCHIVE_UNUSABLE, PERMANENT_SECONDS } from '../src/base/errors.ts';
 import { decodeMessageHead, erasedRow, type MessageRow } from '../src/contexts/records/index.ts';
 import { splitRow, type ArchivedMessage } from './archived-rows.ts';
 import { Connector } from './connection.ts';
@@ -164,6 +165,14 @@ export class ArchiveReader {
     await Promise.all([this.pool.end(), this.indexCleaner.close()]);
   }
 
+  private async explain({ context, seq, message }: MissingRowsError): Promise<string> {
+    if (await this.checkOwner?.(this.pool).catch((error: unknown) => error instanceof ArchiveSetupError)) return ARCHIVE_UNUSABLE;
+    // Also after a purge that this replica has not applied yet: a retry then finds no context.
+    if (await this.isPurged(context)) return 'This context was purged in the archive, and its older messages were only there. A retry does not help. Restore Postgres from the same backup as the cluster, or purge the context.';
+    this.log.error({ type: 'archive_incomplete', context_id: context, seq }, message);
+    return `The archive lacks message ${seq} of this context. A retry does not help. Restore Postgres from a backup that is at least as new as the cluster.`;
+  }
+
   private async isPurged(context: string): Promise<boolean> {
     const answer = await this.pool.query(IS_PURGED, [context]).catch(() => null);
     return answer !== null && answer.rows.length > 0;
@@ -180,13 +189,11 @@ export class ArchiveReader {
       // The flush loop logs the cause.
       if (error instanceof ArchiveSetupError) {
         this.breaker.succeeded();
-        return unavailable(errorText(error), 60);
+        return unavailable(ARCHIVE_UNUSABLE, PERMANENT_SECONDS);
       }
       if (error instanceof MissingRowsError) {
         this.breaker.succeeded();
-        if (await this.isPurged(error.context)) return unavailable('This context was purged during the read. Try again.', 1);
-        this.log.error({ type: 'archive_incomplete', context_id: error.context, seq: error.seq }, error.message);
-        return unavailable('The archive does not hold all messages of this range. Restore it from a backup.', 60);
+        return unavailable(await this.explain(error), PERMANENT_SECONDS);
       }
       this.breaker.failed();
       this.log.warn({ type: 'archive_read_failed', reason: errorText(error) }, 'archive read failed');

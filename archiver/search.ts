@@ -8,7 +8,7 @@
 import type pg from 'pg';
 import { Connector } from './connection.ts';
 import type { ArchiveOptions } from './options.ts';
-import { Breaker, errorText, isDataError, isTimeout } from './postgres.ts';
+import { ArchiveSetupError, Breaker, errorText, isDataError, isTimeout, publicText } from './postgres.ts';
 import type { OwnerCheck } from './setup-checks.ts';
 
 /** Characters of a message that are indexed. */
@@ -174,8 +174,8 @@ export interface SearchQuery {
   readonly limit: number;
 }
 
-/** `refused`: Postgres cannot take the query's text. `slow`: it matches too much. `unavailable`: Postgres does not answer. */
-export type SearchAnswer = readonly SearchHit[] | 'refused' | 'slow' | 'unavailable';
+/** `refused`: Postgres cannot take the query's text. `slow`: it matches too much. `unavailable`: Postgres does not answer. `unusable`: an operator must act. */
+export type SearchAnswer = readonly SearchHit[] | 'refused' | 'slow' | 'unavailable' | 'unusable';
 
 export class ArchiveSearch {
   private readonly pool: pg.Pool;
@@ -184,6 +184,8 @@ export class ArchiveSearch {
   private readonly log: ArchiveOptions['log'];
   private readonly checkOwner: OwnerCheck | undefined;
   private indexing: Promise<void> | null = null;
+  /** Consecutive failures of the indexing, and the last reason. */
+  private failures = { count: 0, reason: '' };
   private isClosed = false;
 
   constructor({ config, log, random }: Pick<ArchiveOptions, 'log' | 'random'> & { readonly config: Pick<ArchiveOptions['config'], 'postgresUrl' | 'postgresEnv'> }, checkOwner?: OwnerCheck) {
@@ -209,6 +211,10 @@ export class ArchiveSearch {
       this.breaker.succeeded();
       return rows;
     } catch (error) {
+      if (error instanceof ArchiveSetupError) {
+        this.breaker.succeeded();
+        return 'unusable';
+      }
       if (isDataError(error) || isTimeout(error)) {
         this.breaker.succeeded();
         return isTimeout(error) ? 'slow' : 'refused';
@@ -219,9 +225,10 @@ export class ArchiveSearch {
     }
   }
 
-  /** Indexes what was flushed, here or by nodes that are gone. Call it after a flush. */
-  index(): void {
+  /** Indexes what was flushed, here or by nodes that are gone. Call it after a flush. Returns why it keeps failing, or null. */
+  index(): string | null {
     if (!this.isClosed) this.indexing ??= this.indexAll().finally(() => (this.indexing = null));
+    return this.failures.count > 1 ? `messages cannot be indexed for searches: ${this.failures.reason}` : null;
   }
 
   async close(): Promise<void> {
@@ -233,7 +240,9 @@ export class ArchiveSearch {
   private async indexAll(): Promise<void> {
     try {
       for (let ranges = 1; ranges > 0 && !this.isClosed; ) ranges = (await this.indexer.query<{ ranges: number }>(INDEX_STEP)).rows[0]?.ranges ?? 0;
+      this.failures = { count: 0, reason: '' };
     } catch (error) {
+      this.failures = { count: this.failures.count + 1, reason: publicText(error) };
       // Also when a purge deleted a message meanwhile. The next flush starts this again.
       this.log.warn({ type: 'archive_index_failed', reason: errorText(error) }, 'messages could not be indexed for searches, will retry');
     }

@@ -60,7 +60,7 @@ function firstSchema(searchPath: string): string {
   return first.startsWith('"') ? first.slice(1, -1) : first.toLowerCase();
 }
 
-/** Throws ArchiveSetupError if another cluster may have claimed the archive. */
+/** Throws unless this cluster has claimed the archive; ArchiveSetupError if another one has. */
 export type OwnerCheck = (pool: Pool) => Promise<void>;
 
 /** A node that does not know its cluster yet owns no archive. */
@@ -70,6 +70,8 @@ export function ownerCheck(clusterId: () => string | null): OwnerCheck {
       'SELECT cluster_id AS id FROM fastpaca_archive',
     );
     if (rows[0]?.id === clusterId()) return;
+    if (rows[0] === undefined || clusterId() === null)
+      throw new Error('this node has not claimed the archive yet');
     throw new ArchiveSetupError('the archive does not belong to the cluster of this node');
   };
 }

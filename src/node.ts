@@ -16,6 +16,7 @@ import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from '.
 import type { Config } from './config/config.ts';
 import { readPricesFile, type OwnPrices } from './config/prices-file.ts';
 import { StartError, messageOf } from './base/errors.ts';
+import { jobOff } from './base/job.ts';
 import type { Logger, NodeLogger } from './telemetry/log.ts';
 import { createMetrics, type NodeSample } from './telemetry/metrics.ts';
 import type { OtlpTraces } from './telemetry/tracing.ts';
@@ -149,6 +150,7 @@ export class Node {
 async function openStorage(config: Config, logger: Logger, events: Pick<StorageOptions, 'onError' | 'onDamage' | 'onSynced'>): Promise<Storage> {
   const options = {
     ...events,
+    logger,
     freeSoftBytes: config.diskSoftFreeBytes,
     freeHardBytes: config.diskHardFreeBytes,
     ballastBytes: config.ballastBytes,
@@ -196,7 +198,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const recent = new RecentContexts(storage);
   const listing = new Listing({ rows: storage, recent, router, network, timeoutMs });
   const bill = new Bill({ rows: storage, router, network, commandFormat, appliedIndex, prices, timeoutMs });
-  const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), timeoutMs });
+  const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), isArchiveUnusable: () => archive?.flushes.isUnusable === true, timeoutMs });
   const search = new Search(archive?.search ?? null);
   const shares = new Shares(config.tenantLimits);
   const streams = new StreamServer({
@@ -230,6 +232,8 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const webhook = config.webhook === null ? null : new CompactionWebhook({ ...config.webhook, rows: storage, leads, counters: metrics.notices, logger, now, random: Math.random });
   const erasure = new Erasure({ self: identity.name, host, storage, router, network, nodeOf: (group, replica) => view.node(group, replica), archive: archive?.reader ?? null, logger });
   const expiry = new Expiry({ host, storage, router, logger, now });
+  const jobs = () => [archive?.flushes.job.report() ?? jobOff('archive'), expiry.job.report(), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), storage.scrubberHealth()];
+  metrics.jobsFrom(jobs);
   machine.subscribe({ draftRenewed: (context, draft) => expiry.renewDraft(context, draft) });
   machine.subscribe({
     changed: (group, event) => {
@@ -250,6 +254,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     },
   });
   cluster.subscribe({
+    jobs,
     led: (group) => {
       webhook?.takeOver(group);
       erasure.check(group);

@@ -1,17 +1,19 @@
-/** Events, advice and health of a cluster as text, and the wait for a drain. */
+/** Events, advice, jobs and health of a cluster as text, and the wait for a drain. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { InvalidArgumentError } from 'commander';
 import type { components } from '../../sdk/src/client/api.ts';
 import { FastpacaError, type Client } from '../../sdk/src/index.ts';
 import { parseDuration, parseLocalTime } from '../../src/base/time.ts';
+import { jobProblems, missingLines, summariesOf, type Jobs } from './diagnostics/jobs.ts';
 import { CliError, ExitCode } from './errors.ts';
-import { note, oneLine, style } from './terminal.ts';
+import { note, oneLine, style, table } from './terminal.ts';
 import { counted } from '../../src/base/amounts.ts';
 
 type Status = components['schemas']['Cluster'];
 export type Story = components['schemas']['ClusterEvents'];
 
 const POLL_MS = 1000;
+const JOB_STYLES = { ok: 'green', behind: 'yellow', failing: 'red', off: 'dim' } as const;
 
 /** A time such as `2h`, `09:05` or `2026-01-05T09:05`, in RFC 3339. */
 export function sinceOf(text: string): string {
@@ -29,10 +31,18 @@ export function sinceOf(text: string): string {
   return time.toISOString();
 }
 
+export function loadStory(client: Client, since?: string): Promise<Story | null> {
+  return ifSupported(client.request<Story>({ path: '/cluster/events', query: { since } }));
+}
+
+export function loadJobs(client: Client): Promise<Jobs | null> {
+  return ifSupported(client.request<Jobs>({ path: '/cluster/jobs' }));
+}
+
 /** Null from a node of a version without this call. */
-export async function loadStory(client: Client, since?: string): Promise<Story | null> {
+async function ifSupported<T>(answer: Promise<T>): Promise<T | null> {
   try {
-    return await client.request<Story>({ path: '/cluster/events', query: { since } });
+    return await answer;
   } catch (error) {
     if (error instanceof FastpacaError && error.status === 404) return null;
     throw error;
@@ -43,9 +53,33 @@ export async function loadStory(client: Client, since?: string): Promise<Story |
 export function eventLines(events: Story['events']): string[] {
   if (events.length === 0) return ['No outage, restart, election or move is on record.'];
   return events.toReversed().map(({ at, kind, text }) => {
-    const time = style('dim', new Date(at).toLocaleString('sv-SE'));
+    const time = style('dim', localTime(at));
     return `${time}  ${kind === 'outage' ? style('red', oneLine(text)) : oneLine(text)}`;
   });
+}
+
+function localTime(at: string): string {
+  return new Date(at).toLocaleString('sv-SE');
+}
+
+export function jobLines(jobs: Jobs): string[] {
+  const summaries = summariesOf(jobs);
+  const errors = summaries.flatMap(({ name, lastError: last }) =>
+    last === null ? [] : [`Last error of ${name}, ${localTime(last.at)}: ${oneLine(last.text)}`],
+  );
+  const rows = table(
+    [
+      { title: 'JOB', cell: ({ name }) => name, style: () => 'bold' },
+      { title: 'STATE', cell: ({ state }) => state, style: ({ state }) => JOB_STYLES[state] },
+      { title: 'BACKLOG', cell: ({ backlog }) => backlog || '-' },
+      {
+        title: 'LAST SUCCESS',
+        cell: ({ lastSuccessAt: at }) => (at === null ? '-' : localTime(at)),
+      },
+    ],
+    summaries,
+  );
+  return [rows, ...errors, ...missingLines(jobs).map(oneLine)];
 }
 
 export function adviceLines({ nodes }: Story): string[] {
@@ -57,7 +91,7 @@ export function adviceLines({ nodes }: Story): string[] {
   ];
 }
 
-export function healthLine({ nodes, groups, damaged, waiting }: Status): string {
+export function healthLine({ nodes, groups, damaged, waiting }: Status, jobs: Jobs | null): string {
   const leaderless = groups.filter(({ leader }) => leader === null).length;
   const problems = [
     ...(leaderless === 0 ? [] : [`Outage: ${counted(leaderless, 'group')} without a leader.`]),
@@ -68,6 +102,7 @@ export function healthLine({ nodes, groups, damaged, waiting }: Status): string 
     }),
     ...(damaged.length === 0 ? [] : [`${counted(damaged.length, 'replica')} damaged.`]),
     ...(waiting.length === 0 ? [] : [`${counted(waiting.length, 'change')} blocked.`]),
+    ...(jobs === null ? [] : jobProblems(jobs).map(({ text, remedy }) => `${text} ${remedy}`)),
   ];
   if (problems.length > 0) {
     return style(leaderless > 0 ? 'red' : 'yellow', oneLine(problems.join(' ')));

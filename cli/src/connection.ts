@@ -6,9 +6,12 @@ import { createClient, type Client } from '../../sdk/src/index.ts';
 import { isTenantName, TENANT_NAMES } from '../../src/base/tenant-names.ts';
 import { accessOf, assertCovers, assertRights, type Access, type Right } from './access.ts';
 import { CliError, ExitCode } from './errors.ts';
+import { Waiting } from './waiting.ts';
 
 /** A person waits for an answer: less than a second. */
 const RETRIES = 2;
+/** One for the process, so that parallel calls share a note. */
+const waiting = new Waiting();
 
 interface Options {
   readonly url?: string;
@@ -50,7 +53,7 @@ export function tenantOf(command: Command): string | undefined {
 export async function connect(command: Command): Promise<Client> {
   if (tenantOf(command) !== undefined) return (await authorize(command)).client;
   const { urls, apiKey, fetch } = await connectionOf(command);
-  return createClient({ baseUrl: urls, apiKey, fetch, retries: RETRIES });
+  return createClient({ baseUrl: urls, apiKey, fetch, onRetry: waiting.onRetry, retries: RETRIES });
 }
 
 export interface Session {
@@ -72,7 +75,7 @@ interface Needs {
 /** Connects, and throws CliError unless the key has what the command needs. */
 export async function authorize(command: Command, { rights = [], ids = [], patient = false, signal, tenant = tenantOf(command) }: Needs = {}): Promise<Session> {
   const { urls, apiKey, fetch } = await connectionOf(command);
-  const client = createClient({ baseUrl: urls, apiKey, tenant, fetch, ...(patient ? {} : { retries: RETRIES }) });
+  const client = createClient({ baseUrl: urls, apiKey, tenant, fetch, onRetry: waiting.onRetry, ...(patient ? {} : { retries: RETRIES }) });
   const access = await accessOf(client, { retries: RETRIES, signal });
   // The command would act on the conversations without a tenant.
   if (tenant !== undefined && access.tenant !== tenant) throw new CliError(ExitCode.refused, `the node ignores the tenant ${tenant}: upgrade it, or let its proxy pass on /v1/access and the header Fastpaca-Tenant`);
@@ -104,6 +107,7 @@ export async function connectionOf(command: Command): Promise<Connection> {
   const apiKey = options.apiKey?.split(',')[0]?.trim() ?? '';
   if (!/^[\x21-\x7e]*$/.test(apiKey)) throw new CliError(ExitCode.usage, 'the API key has characters that no key may have; copy it again');
   const files = { ca, cert, key };
+  waiting.watchRequests();
   return { urls, apiKey, fetch: ca === undefined && cert === undefined ? undefined : await fetchWith(files) };
 }
 

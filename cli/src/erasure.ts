@@ -7,6 +7,8 @@ import { note } from './terminal.ts';
 const POLL_MS = 500;
 /** Answers without a conversation left, after which the command says what it waits for. */
 const QUIET_POLLS = 20;
+/** Answers after which it says so again. */
+const REPEAT_POLLS = 120;
 
 interface Purging {
   readonly contexts: number;
@@ -29,9 +31,11 @@ export async function eraseAll(client: Client, call: Call, count: number | null)
       total += purged;
       left = Math.min(left ?? Infinity, contexts);
       if (contexts > 0) continue;
-      if (++polls === QUIET_POLLS) {
+      if (++polls % REPEAT_POLLS === QUIET_POLLS) {
         progress.clear();
-        note('nothing can be read any more; waiting for all replicas and the archive to erase it');
+        note(
+          "nothing can be read any more; waiting for all replicas and the archive to erase it. 'fastpaca cluster status' shows what holds it up",
+        );
       }
       await sleep(POLL_MS);
     }

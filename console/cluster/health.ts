@@ -1,5 +1,6 @@
 /** Health of a cluster in sentences: causes and remedies, from the answer of GET /v1/cluster. docs/troubleshoot.md says more. */
 import type { components } from 'client/api.ts';
+import { jobProblems, type Jobs } from 'diagnostics/jobs.ts';
 import { bytesOf, counted } from '../../src/base/amounts.ts';
 
 export type Cluster = components['schemas']['Cluster'];
@@ -18,9 +19,9 @@ export const REPLICAS = 3;
 const LIST = new Intl.ListFormat('en');
 const WORDS = ['no', 'one', 'two', 'three', 'four', 'five'];
 
-/** The worst first; never empty. `unarchived`: messages that wait for a stuck archive. */
-export function healthOf(cluster: Cluster, unarchived: number): readonly Finding[] {
-  const findings = [...leaderless(cluster), ...disks(cluster), ...unreachable(cluster), ...replicas(cluster), ...archive(unarchived), ...progress(cluster)];
+/** The worst first; never empty. `jobs`: null while they are not known. */
+export function healthOf(cluster: Cluster, jobs: Jobs | null): readonly Finding[] {
+  const findings = [...leaderless(cluster), ...disks(cluster), ...unreachable(cluster), ...replicas(cluster), ...background(jobs), ...progress(cluster)];
   return findings.some(({ level }) => level === 'bad' || level === 'warn') ? findings : [sound(cluster), ...findings];
 }
 
@@ -85,9 +86,8 @@ function replicas({ damaged, waiting }: Cluster): Finding[] {
   return [...lost, ...waiting.map((line): Finding => ({ level: 'warn', text: `${line.charAt(0).toUpperCase()}${line.slice(1)}` }))];
 }
 
-function archive(unarchived: number): Finding[] {
-  if (unarchived === 0) return [];
-  return [{ level: 'warn', text: `${counted(unarchived, 'message')} ${unarchived === 1 ? 'waits' : 'wait'} for the archive, and not fewer than ten minutes ago.`, remedy: 'Postgres is down, refuses them or is too slow. Nothing is lost, but the disks of the nodes fill. The log has lines of type archive_failed or archive_unusable.' }];
+function background(jobs: Jobs | null): Finding[] {
+  return jobs === null ? [] : jobProblems(jobs).map((problem) => ({ level: 'warn', ...problem }));
 }
 
 function progress({ nodes, moves }: Cluster): Finding[] {

@@ -6,9 +6,10 @@ import { Charts, type History } from './charts.ts';
 import { adviceOf, Events, recentOutage, type Story } from './events.ts';
 import { Groups } from './groups.ts';
 import { healthOf, isUp, type Cluster, type ClusterNode, type Finding } from './health.ts';
-import { stuckMessages } from './history.ts';
+import { JobTable } from './jobs.ts';
 import { Chip } from './node-color.ts';
 import { Confirm, numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
+import type { Jobs } from 'diagnostics/jobs.ts';
 import { bytesOf } from '../../src/base/amounts.ts';
 
 /** An answer has 30 KB, so a cluster is watched closely only while something is wrong or moves. */
@@ -22,6 +23,7 @@ export function ClusterPage(): Html {
   const loaded = useLoaded((signal) => call<Cluster>('/cluster', { signal }), [everyMs], everyMs);
   const history = useLoaded((signal) => call<History>('/cluster/history', { signal }), [], HISTORY_MS);
   const story = useLoaded((signal) => call<Story>('/cluster/events', { signal }), [], WATCHED_MS);
+  const jobs = useLoaded((signal) => call<Jobs>('/cluster/jobs', { signal }), [], WATCHED_MS);
   const { data } = loaded;
   const reload = (): void => {
     loaded.reload();
@@ -29,7 +31,7 @@ export function ClusterPage(): Html {
   };
   // Advice from an earlier answer may be wrong by now.
   const advice = story.data === null || story.error !== null ? [] : [...adviceOf(story.data), ...recentOutage(story.data)];
-  const findings = data === null || data.cluster_id === null ? [] : healthOf(data, history.data === null ? 0 : stuckMessages(history.data));
+  const findings = data === null || data.cluster_id === null ? [] : healthOf(data, jobs.data);
   const isCalm = findings.length === 1 && findings[0]?.level === 'good' && story.data?.events.some(({ until }) => until === null) !== true;
   useEffect(() => setEveryMs(isCalm ? CALM_MS : WATCHED_MS), [isCalm]);
   return html`<h1>Cluster</h1>
@@ -37,6 +39,7 @@ export function ClusterPage(): Html {
     ${data === null ? null : data.cluster_id === null ? html`<${Founding} />` : html`
       ${loaded.error === null ? html`<${Health} findings=${[...findings, ...advice]} />` : html`<p class="quiet">This is the last answer of the node.</p>`}
       <${Nodes} cluster=${data} story=${story.data} reload=${reload} />
+      <${JobTable} loaded=${jobs} />
       <${Events} loaded=${story} />
       <${Charts} nodes=${data.nodes} events=${story.data?.events ?? []} loaded=${history} />
       ${data.nodes.length === 1 ? null : html`<div class="cluster-groups">

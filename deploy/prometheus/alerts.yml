@@ -227,6 +227,22 @@ groups:
           summary: "{{ $value }} messages wait for the archive"
           description: Postgres accepts fewer messages than arrive. Watch the disks of the nodes.
 
+      # Background jobs.
+      - alert: FastpacaJobFailing
+        expr: fastpaca_job_failing{job="fastpaca"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.name }} job of {{ $labels.instance }} fails"
+          description: The console and `fastpaca cluster status` show its last error.
+      - alert: FastpacaJobBehind
+        expr: fastpaca_job_behind{job="fastpaca"} == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.name }} job of {{ $labels.instance }} is behind"
+          description: It gets more work than it completes. fastpaca_job_backlog shows whether it catches up.
+
       # Backups, as `fastpaca backup` records them. 93600 s are a day and two hours: change it with your schedule.
       - alert: FastpacaBackupOld
         expr: time() - max by (job, cluster, namespace, service) (fastpaca_backup_finished_seconds{job="fastpaca"} > 0) > 93600

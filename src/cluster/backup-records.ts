@@ -2,11 +2,14 @@
  * The latest backups, as operators reported them. They are part of the topology table, so every
  * node has the same list. Pure functions.
  */
+import { jobOff, type JobReport } from '../base/job.ts';
 import type { TimelineEvent } from './timeline-text.ts';
 
 /** Command format from which all nodes apply a record. */
 export const BACKUP_RECORD_FORMAT = 5;
 const RECORDS_MAX = 30;
+/** As the alert FastpacaBackupOld. */
+const BEHIND_MS = 26 * 3_600_000;
 
 export interface BackupRecord {
   /** Time of the cluster in milliseconds. */
@@ -29,6 +32,20 @@ export function lastBackups(records: Records) {
   return {
     finished: records?.findLast(({ error }) => error === null),
     failed: records?.findLast(({ error }) => error !== null),
+  };
+}
+
+/** Backups as a job of the cluster; it is off until the first record. */
+export function backupJob(records: Records, now: number): JobReport {
+  const last = records?.at(-1);
+  if (last === undefined) return jobOff('backup');
+  const { finished, failed } = lastBackups(records);
+  const ifFinished = now - last.at > BEHIND_MS ? 'behind' : 'ok';
+  return {
+    ...jobOff('backup'),
+    state: last === failed ? 'failing' : ifFinished,
+    succeededAt: finished?.at ?? null,
+    error: failed === undefined ? null : { at: failed.at, reason: failed.error ?? '' },
   };
 }
 

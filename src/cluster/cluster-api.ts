@@ -3,9 +3,10 @@ import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
+import type { JobReport } from '../base/job.ts';
 import type { Router } from '../replication/index.ts';
 import type { PeerNetwork } from '../transport/index.ts';
-import { BACKUP_RECORD_FORMAT } from './backup-records.ts';
+import { BACKUP_RECORD_FORMAT, backupJob } from './backup-records.ts';
 import type { ClusterEvent, ClusterEvents } from './cluster-events.ts';
 import type { Formats } from './formats.ts';
 import type { History } from './history.ts';
@@ -19,6 +20,7 @@ import type { TopologyView } from './topology-view.ts';
 const DOWN_MS = 3000;
 /** Groups named in an error. */
 const NAMED_MAX = 5;
+const JOBS_TIMEOUT_MS = 1000;
 
 interface ClusterDescription {
   readonly cluster_id: string | null;
@@ -84,6 +86,8 @@ interface ClusterApiOptions {
   readonly history: History;
   /** Status of this node. */
   readonly status: () => NodeStatus;
+  /** Background jobs of this node. */
+  readonly jobs: () => readonly JobReport[];
   /** Time of the cluster in milliseconds. */
   readonly now: () => number;
 }
@@ -141,6 +145,18 @@ export class ClusterApi {
   /** The timeline from `since` (milliseconds) on, and advice for each node. */
   events(since: number): ReturnType<Recorder['read']> {
     return this.options.recorder.read(since);
+  }
+
+  /** Background jobs of all members, from answers that they give now. */
+  async jobs() {
+    const { self, view, statuses, now } = this.options;
+    const answers = await statuses.detailed(JOBS_TIMEOUT_MS, { jobs: true });
+    const names = view.table === null ? [self] : [...view.members().keys()];
+    const nodes = names.map((node) => ({ node, jobs: node === self ? this.options.jobs() : answers.get(node)?.jobs }));
+    return {
+      jobs: [...nodes.flatMap(({ node, jobs = [] }) => jobs.map((job) => describeJob(job, node))), describeJob(backupJob(view.table?.backups, now()), null)],
+      missing: nodes.filter(({ jobs }) => jobs === undefined).map(({ node }) => ({ node, reason: answers.has(node) ? 'older_version' : 'unreachable' })),
+    };
   }
 
   /** Moves a node's leaderships and replicas away, or lets it have some again. */
@@ -239,6 +255,11 @@ export class ClusterApi {
         throw new ApiError('conflict', 'The topology table changed meanwhile. Nothing was changed; retry.');
     }
   }
+}
+
+function describeJob({ name, state, succeededAt, error, backlog }: JobReport, node: NodeId | null) {
+  const timeOf = (at: number | null): string | null => (at === null ? null : new Date(at).toISOString());
+  return { name, node, state, last_success_at: timeOf(succeededAt), last_error: error?.reason ?? null, last_error_at: timeOf(error?.at ?? null), backlog };
 }
 
 function machineOf(status: NodeStatus | undefined): Pick<NodeDescription, 'version' | 'disk'> {

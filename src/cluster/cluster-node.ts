@@ -10,6 +10,7 @@ import type { GroupId } from '../../raft/types.ts';
 import type { Config } from '../config/config.ts';
 import { PROGRAM_VERSION, TOPOLOGY_GROUP, WIRE_FORMAT } from '../base/constants.ts';
 import { StartError } from '../base/errors.ts';
+import type { JobReport } from '../base/job.ts';
 import type { Logger } from '../telemetry/log.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { Machine, Router, SnapshotReceiver, SnapshotSender } from '../replication/index.ts';
@@ -67,6 +68,8 @@ interface ClusterListener {
   readonly joined?: (clusterId: string) => void;
   /** The disk is full: no more changes are applied here until the node restarts. */
   readonly halted?: () => void;
+  /** An operator asks for the health of the listener's background jobs. */
+  readonly jobs?: () => readonly JobReport[];
 }
 
 export class ClusterNode {
@@ -116,7 +119,7 @@ export class ClusterNode {
     this.door = new PeerDoor(keys, () => metrics.peerRefused('unauthorized'));
     this.clock = new ClusterClock({ ...MACHINE_TIME, self: identity.name, members: () => [...this.view.members().keys()], logger });
     this.links = this.createLinks();
-    this.statuses = new PeerStatuses(this.links, (isDetailed) => (isDetailed ? this.recorder.detailedStatus() : this.status()));
+    this.statuses = new PeerStatuses(this.links, (isDetailed, hasJobs) => ({ ...(isDetailed ? this.recorder.detailedStatus() : this.status()), ...(hasJobs ? { jobs: this.jobs() } : {}) }));
     this.machine = new Machine(storage, (group, reason) => {
       // If the mark cannot be written, the storage stops the node.
       storage.markDamaged(group, reason).catch(() => undefined);
@@ -163,7 +166,7 @@ export class ClusterNode {
       now: () => this.clock.now(),
     });
     this.recorder = new Recorder({ self: identity.name, config, host, network, view, statuses, status: () => this.status(), isReady: () => this.health.ready().ready, now: () => this.clock.now(), logger });
-    this.api = new ClusterApi({ self: identity.name, host, network, router: this.router, view, membership, statuses, events: this.events, recorder: this.recorder, history: this.history, status: () => this.status(), now: () => this.clock.now() });
+    this.api = new ClusterApi({ self: identity.name, host, network, router: this.router, view, membership, statuses, events: this.events, recorder: this.recorder, history: this.history, status: () => this.status(), jobs: () => this.jobs(), now: () => this.clock.now() });
     this.health = new Health({ host, router: this.router, starting: () => this.startingReason(), hasSettledFormats: () => membership.hasSettledFormats(), logger });
     this.founding = new Founding({
       facts: storage.facts,
@@ -346,6 +349,10 @@ export class ClusterNode {
   private countPromises(): number {
     const { writes, entriesPersisted, snapshotsInstalled } = this.host.stats;
     return writes + entriesPersisted + snapshotsInstalled;
+  }
+
+  private jobs(): JobReport[] {
+    return this.listeners.flatMap((listener) => listener.jobs?.() ?? []);
   }
 
   private status(): NodeStatus {

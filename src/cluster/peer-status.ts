@@ -1,5 +1,6 @@
 /** Status that nodes send each other once a second: disk, leaderships, links, damaged replicas. */
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
+import type { JobReport } from '../base/job.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 
 export interface NodeStatus {
@@ -22,6 +23,14 @@ export interface NodeStatus {
   /** Only in a detailed status. */
   readonly report?: NodeReport;
   readonly timeline?: unknown;
+  /** Only on request. Older versions send none. */
+  readonly jobs?: readonly JobReport[];
+}
+
+/** The optional parts of a status. */
+interface StatusRequest {
+  readonly detailed?: true;
+  readonly jobs?: true;
 }
 
 /** The part of a node's status that it computes only on request. */
@@ -40,13 +49,13 @@ export interface DamagedStatus {
 
 export class PeerStatuses {
   private readonly network: PeerNetwork;
-  private readonly requests: PeerRequests<{ readonly detailed?: true }, NodeStatus>;
+  private readonly requests: PeerRequests<StatusRequest, NodeStatus>;
   private readonly known = new Map<NodeId, NodeStatus>();
 
   /** `own`: status of this node. */
-  constructor(network: PeerNetwork, own: (isDetailed: boolean) => NodeStatus) {
+  constructor(network: PeerNetwork, own: (isDetailed: boolean, hasJobs: boolean) => NodeStatus) {
     this.network = network;
-    this.requests = new PeerRequests(network, RequestKind.status, ({ detailed }) => own(detailed === true));
+    this.requests = new PeerRequests(network, RequestKind.status, ({ detailed, jobs }) => own(detailed === true, jobs === true));
   }
 
   /** Asks every linked peer. The last status of one that does not answer stays. */
@@ -55,9 +64,9 @@ export class PeerStatuses {
   }
 
   /** Asks every linked peer for its detailed status. One that does not answer in time is left out. */
-  async detailed(timeoutMs: number): Promise<Map<NodeId, NodeStatus>> {
+  async detailed(timeoutMs: number, parts: StatusRequest = { detailed: true }): Promise<Map<NodeId, NodeStatus>> {
     const answers = new Map<NodeId, NodeStatus>();
-    await Promise.all(this.network.up().map((node) => this.requests.send(node, { detailed: true }, timeoutMs).then((status) => answers.set(node, status), () => undefined)));
+    await Promise.all(this.network.up().map((node) => this.requests.send(node, parts, timeoutMs).then((status) => answers.set(node, status), () => undefined)));
     return answers;
   }
 

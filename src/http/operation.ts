@@ -188,6 +188,8 @@ interface ClusterApi {
   describe(): unknown;
   /** The answer of GET /v1/cluster/history. */
   metrics(): Promise<unknown>;
+  /** The answer of GET /v1/cluster/jobs. */
+  jobs(): Promise<unknown>;
   /** The answer of GET /v1/cluster/events. `since` in milliseconds. */
   events(since: number): Promise<unknown>;
   /** Starts (or cancels) moving leaderships and replicas off a node. Throws not_found, would_lose_quorum. */

@@ -3,7 +3,7 @@
  * messages, through the log; erases both in the archive; waits until every replica has removed them from its files; and then
  * proposes `purge_done` or `erase_done`. The contexts are listed in replicated state, so a new leader continues. Groups take turns.
  */
-import { pause } from '../base/pause.ts';
+import { Job, reasonOf, type JobReport } from '../base/job.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
@@ -82,6 +82,7 @@ interface Obstacle {
 
 export class Erasure {
   private readonly options: ErasureOptions;
+  private readonly job: Job;
   private readonly cleaner: ReplicaCleaner;
   private readonly requests: PeerRequests<ErasureQuestion, { readonly isTrue: boolean }>;
   /** Groups to check, in turn. */
@@ -91,47 +92,47 @@ export class Erasure {
   /** A round stays the same until all replicas are clean, or their work would never end. */
   private readonly rounds = new Map<GroupId, Round>();
   private readonly obstacles = new Map<GroupId, Obstacle>();
+  /** Contexts that each group listed last. */
+  private readonly backlogs = new Map<GroupId, number>();
   /** Reasons in the last log line. */
   private reported = '';
-  private readonly closing = new AbortController();
-  private running: Promise<void> | null = null;
 
   constructor(options: ErasureOptions) {
     this.options = options;
+    this.job = new Job('erasure', options.logger);
     this.cleaner = new ReplicaCleaner(options);
     this.requests = new PeerRequests(options.network, RequestKind.erase, (question) => ({ isTrue: this.cleaner.answer(question) }));
   }
 
   async close(): Promise<void> {
-    this.closing.abort();
-    await Promise.all([this.running, this.cleaner.close()]);
+    await Promise.all([this.job.close(), this.cleaner.close()]);
+  }
+
+  /** Of the groups led here, and of the cleaning of this node's files. */
+  health(): JobReport {
+    const { state, error } = this.cleaner.job.report();
+    return { ...this.job.report(), ...(state === 'failing' ? { state, error } : {}) };
   }
 
   /** This node became leader of the group, or applied a purge in it. */
   check(group: GroupId): void {
-    if (this.isClosed || group >= GROUP_COUNT || !this.options.host.isLeader(group)) return;
+    if (this.job.isClosed || group >= GROUP_COUNT || !this.options.host.isLeader(group)) return;
     this.queue.add(group);
     this.fresh.add(group);
-    this.running ??= this.run().finally(() => {
-      this.running = null;
-    });
-  }
-
-  private get isClosed(): boolean {
-    return this.closing.signal.aborted;
+    this.job.start(() => this.run());
   }
 
   private async run(): Promise<void> {
     // `check` is called while an entry is applied, which must end first.
-    await pause(0, this.closing.signal);
-    while (this.queue.size > 0 && !this.isClosed) {
+    await this.job.pause(0);
+    while (this.queue.size > 0 && !this.job.isClosed) {
       for (const group of [...this.queue]) {
-        if (this.isClosed) return;
+        if (this.job.isClosed) return;
         this.queue.delete(group);
         if (!(await this.tryStep(group))) this.queue.add(group);
       }
       this.report();
-      if (this.queue.size > 0) await pause(this.options.retryMs ?? RETRY_MS, this.closing.signal);
+      if (this.queue.size > 0) await this.job.pause(this.options.retryMs ?? RETRY_MS);
     }
   }
 
@@ -140,7 +141,8 @@ export class Erasure {
       return await this.step(group);
     } catch (error) {
       // No leader, a full disk, or a removed replica: retried here or by another leader.
-      this.setObstacle(group, [error instanceof ApiError ? error.code : String(error)]);
+      if (!(error instanceof ApiError)) this.options.logger.warn({ type: 'erasure_failed', group, err: error }, 'could not erase, will retry');
+      this.setObstacle(group, [reasonOf(error)]);
       return false;
     }
   }
@@ -152,6 +154,7 @@ export class Erasure {
     if (round === null) {
       this.rounds.delete(group);
       this.obstacles.delete(group);
+      this.backlogs.delete(group);
       return true;
     }
     this.rounds.set(group, round);
@@ -171,6 +174,7 @@ export class Erasure {
       await router.propose(group, encodeCommand(erasures === undefined ? { type: 'purge_done', context } : { type: 'erase_done', context, version: Math.max(0, ...erasures.map(({ version }) => version)) }), 'essential');
     }
     this.rounds.delete(group);
+    if (this.reported === '') this.job.succeeded();
     logger.info({ type: 'erased', group, contexts: contexts.length }, 'purged contexts and erased messages are gone from all replicas');
     // The group may have more contexts than one round.
     return false;
@@ -212,8 +216,10 @@ export class Erasure {
     return `${headerOf(storage, group, context)?.status} ${storage.get(group, 'purging', context, '')?.length} ${context}`;
   }
 
-  private listed(group: GroupId): Promise<readonly string[]> {
-    return this.options.storage.listed(group, 'purging', { limit: LISTED_MAX });
+  private async listed(group: GroupId): Promise<readonly string[]> {
+    const contexts = await this.options.storage.listed(group, 'purging', { limit: LISTED_MAX });
+    this.backlogs.set(group, contexts.length);
+    return contexts;
   }
 
   private eraseMessages(group: GroupId, context: string): Promise<readonly ErasedRange[]> {
@@ -234,7 +240,7 @@ export class Erasure {
 
   private async proposeStep(group: GroupId, command: Uint8Array): Promise<void> {
     const { host, router } = this.options;
-    if (this.isClosed || !host.isLeader(group)) throw new ApiError('raft_unavailable', 'this node does not lead the group any more');
+    if (this.job.isClosed || !host.isLeader(group)) throw new ApiError('raft_unavailable', 'this node does not lead the group any more');
     await router.propose(group, command, 'essential');
   }
 
@@ -300,10 +306,14 @@ export class Erasure {
     else this.obstacles.set(group, { reasons, since: this.obstacles.get(group)?.since ?? performance.now() });
   }
 
-  /** Logs one line for all groups when the reasons change. */
+  /** Updates the health, and logs one line for all groups when the reasons change. */
   private report(): void {
     const heldUp = [...this.obstacles.values()].filter(({ since }) => performance.now() - since >= (this.options.heldUpMs ?? HELD_UP_MS));
     const reasons = [...new Set(heldUp.flatMap((obstacle) => obstacle.reasons))].sort();
+    this.job.setBacklog([...this.backlogs.values()].reduce((sum, count) => sum + count, 0));
+    if (reasons.length > 0) this.job.failed(`held up by ${reasons.join(', ')}`);
+    else if (this.queue.size === 0) this.job.succeeded();
+    else this.job.resumed();
     if (reasons.join() === this.reported) return;
     this.reported = reasons.join();
     if (reasons.length === 0) this.options.logger.info({ type: 'erasure_resumed' }, 'erasure of purged contexts resumed');

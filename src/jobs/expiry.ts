@@ -3,7 +3,7 @@
  * write keeps them alive. There are no timers per context; an unchanged group is not read again before its next expiry.
  */
 import { inTurns } from '../base/in-turns.ts';
-import { pause } from '../base/pause.ts';
+import { Job, reasonOf } from '../base/job.ts';
 import { messageOf } from '../base/errors.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
@@ -44,24 +44,24 @@ interface Scan {
 }
 
 export class Expiry {
+  /** Its backlog are the groups that the current pass has not scanned. */
+  readonly job: Job;
   private readonly options: ExpiryOptions;
   private readonly scans = new Map<GroupId, Scan>();
   /** Time of the last renewal by `draft/context`, oldest first. Every replica notes it, so a new leader knows it. */
   private readonly renewals = new Map<string, number>();
-  private readonly closing = new AbortController();
-  private running: Promise<void> | null = null;
 
   constructor(options: ExpiryOptions) {
     this.options = options;
+    this.job = new Job('expiry', options.logger);
   }
 
   open(): void {
-    this.running ??= this.run();
+    this.job.start(() => this.run());
   }
 
-  async close(): Promise<void> {
-    this.closing.abort();
-    await this.running;
+  close(): Promise<void> {
+    return this.job.close();
   }
 
   /** Counts the draft's ttl from now. This only delays a proposal, so replicas need not agree on it. */
@@ -78,23 +78,29 @@ export class Expiry {
     return at === undefined || draft?.state !== 'open' ? 0 : at + draft.ttlSeconds * 1000;
   }
 
-  private get isClosed(): boolean {
-    return this.closing.signal.aborted;
+  private async run(): Promise<void> {
+    while (!this.job.isClosed) {
+      await this.scanAll();
+      await this.job.pause(this.options.scanIntervalMs ?? SCAN_INTERVAL_MS);
+    }
   }
 
-  private async run(): Promise<void> {
-    while (!this.isClosed) {
-      await inTurns(this.options.host.groups(), GROUPS_AT_ONCE, async (group) => {
-        if (this.isClosed || group >= GROUP_COUNT || !this.options.host.isLeader(group)) return;
-        try {
-          await this.scan(group);
-        } catch (error) {
-          // No leader, a full disk, or a removed replica: the next scan tries again.
-          this.options.logger.warn({ type: 'expiry_waits', group, reason: messageOf(error) }, 'could not end expired contexts, will retry');
-        }
-      });
-      await pause(this.options.scanIntervalMs ?? SCAN_INTERVAL_MS, this.closing.signal);
-    }
+  private async scanAll(): Promise<void> {
+    const { host, logger } = this.options;
+    const groups = host.groups().filter((group) => group < GROUP_COUNT && host.isLeader(group));
+    let left = groups.length;
+    this.job.setBacklog(left);
+    await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
+      try {
+        if (!this.job.isClosed && host.isLeader(group)) await this.scan(group);
+      } catch (error) {
+        // No leader, a full disk, or a removed replica: the next scan tries again.
+        logger.warn({ type: 'expiry_waits', group, reason: messageOf(error) }, 'could not end expired contexts, will retry');
+        if (host.isLeader(group)) return this.job.failed(`group ${group}: ${reasonOf(error)}`);
+      }
+      this.job.setBacklog(--left);
+    });
+    if (left === 0) this.job.succeeded();
   }
 
   private async scan(group: GroupId): Promise<void> {
@@ -104,22 +110,22 @@ export class Expiry {
     if (last !== undefined && last.applied === applied && now() < last.dueAt) return;
     this.scans.delete(group);
     const dueAt = Math.min(await this.visit(group, 'expiring', (context) => this.expireContext(group, context)), await this.visit(group, 'draft', (context) => this.expireDrafts(group, context)));
-    if (!this.isClosed) this.scans.set(group, { applied, dueAt });
+    if (!this.job.isClosed) this.scans.set(group, { applied, dueAt });
   }
 
   /** Calls `expire` for each context listed in the table; it returns when the context is due. Returns the earliest of these times. */
   private async visit(group: GroupId, table: 'expiring' | 'draft', expire: (context: string) => Promise<number>): Promise<number> {
     let dueAt = Number.POSITIVE_INFINITY;
-    for (let after: string | undefined; !this.isClosed; ) {
+    for (let after: string | undefined; !this.job.isClosed; ) {
       const page: readonly string[] = await this.options.storage.listed(group, table, { ...(after === undefined ? {} : { after }), limit: PAGE });
       for (const context of page) {
-        if (this.isClosed) break;
+        if (this.job.isClosed) break;
         dueAt = Math.min(dueAt, await expire(context));
       }
       after = page.at(-1);
       // A page of drafts has a context once, whatever the number of its rows.
       if (after === undefined || (table === 'expiring' && page.length < PAGE)) break;
-      await pause(PAGE_PAUSE_MS, this.closing.signal);
+      await this.job.pause(PAGE_PAUSE_MS);
     }
     return dueAt;
   }
@@ -143,7 +149,7 @@ export class Expiry {
       const draft = readDraft(rows, context, id);
       const endsAt = draft === null ? dueAt : Math.max(draftDueAt(draft), this.renewedUntil(context, id, draft));
       dueAt = Math.min(dueAt, endsAt);
-      for (let isLeft = now() >= endsAt; isLeft && !this.isClosed; ) {
+      for (let isLeft = now() >= endsAt; isLeft && !this.job.isClosed; ) {
         const reply = (await router.propose(group, encodeCommand({ type: 'draft_end', context, draft: id, reason: 'expired' }), 'essential')) as Reply;
         isLeft = reply.ok && reply.type === 'draft_end' && reply.isLeft;
       }

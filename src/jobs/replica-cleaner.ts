@@ -2,7 +2,7 @@
  * Removes the traces of purged contexts from this node's files, when the leader of a group requests it: truncates the
  * group's log and compacts storage. Compaction is expensive, so groups take turns, with pauses of four times the work.
  */
-import { pause } from '../base/pause.ts';
+import { Job, reasonOf } from '../base/job.ts';
 import type { GroupId } from '../../raft/types.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { WorkTimer } from './work-timer.ts';
@@ -50,31 +50,26 @@ interface Task {
 }
 
 export class ReplicaCleaner {
+  readonly job: Job;
   private readonly options: ReplicaCleanerOptions;
   /** The newest task of each group, oldest first. */
   private readonly tasks = new Map<GroupId, Task>();
   private readonly work = new WorkTimer();
-  private readonly closing = new AbortController();
-  private running: Promise<void> | null = null;
 
   constructor(options: ReplicaCleanerOptions) {
     this.options = options;
+    this.job = new Job('erasure', options.logger);
   }
 
   /** Stops after the current step. */
-  async close(): Promise<void> {
-    this.closing.abort();
-    await this.running;
+  close(): Promise<void> {
+    return this.job.close();
   }
 
   answer({ ask, ...trace }: ErasureQuestion): boolean {
     const { host, storage } = this.options;
-    if (this.isClosed || host.status(trace.group) === undefined || storage.durableApplied(trace.group) < trace.upTo) return false;
+    if (this.job.isClosed || host.status(trace.group) === undefined || storage.durableApplied(trace.group) < trace.upTo) return false;
     return ask === 'applied' || this.isClean(trace);
-  }
-
-  private get isClosed(): boolean {
-    return this.closing.signal.aborted;
   }
 
   private isClean(trace: Trace): boolean {
@@ -85,23 +80,23 @@ export class ReplicaCleaner {
     // Moves to the end of the queue, or a group with steady purges would block the others.
     this.tasks.delete(trace.group);
     this.tasks.set(trace.group, { trace, name, isDone: false });
-    this.running ??= this.run().finally(() => {
-      this.running = null;
-    });
+    this.job.start(() => this.run());
     return false;
   }
 
   private async run(): Promise<void> {
-    for (let task = this.next(); task !== undefined && !this.isClosed; task = this.next()) {
+    for (let task = this.next(); task !== undefined && !this.job.isClosed; task = this.next()) {
       try {
         task.isDone = await this.clean(task.trace);
+        if (task.isDone) this.job.succeeded();
       } catch (error) {
         // The replica was removed or is damaged, or the disk failed, which ends the node.
         this.options.logger.warn({ type: 'erasure_failed', group: task.trace.group, reason: String(error) }, 'could not remove traces of purged contexts, will retry');
+        this.job.failed(`cannot clean the files of group ${task.trace.group}: ${reasonOf(error)}`);
       }
       // The next request starts a failed task again.
       if (!task.isDone && this.tasks.get(task.trace.group) === task) this.tasks.delete(task.trace.group);
-      await pause(Math.min(PAUSE_MS_MAX, this.work.take() * PAUSE_FACTOR), this.closing.signal);
+      await this.job.pause(Math.min(PAUSE_MS_MAX, this.work.take() * PAUSE_FACTOR));
     }
   }
 
@@ -112,12 +107,12 @@ export class ReplicaCleaner {
   private async clean({ group, upTo, contexts }: Trace): Promise<boolean> {
     const { host, storage } = this.options;
     const deadline = performance.now() + WAIT_MS_MAX;
-    while (!this.isClosed && performance.now() < deadline) {
+    while (!this.job.isClosed && performance.now() < deadline) {
       const status = host.status(group);
       if (status === undefined) return false;
       if (status.firstIndex <= upTo) host.trimLog(group, upTo);
       else if (!status.fetchingSnapshot && (await this.work.measure(() => storage.purgeDeleted(group, contexts)))) return true;
-      await pause(POLL_MS, this.closing.signal);
+      await this.job.pause(POLL_MS);
     }
     return false;
   }

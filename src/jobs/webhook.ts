@@ -5,9 +5,8 @@
  * The queue holds the newest notice of each context. It is bounded by NOTICES_MAX and AGE_MS_MAX.
  */
 import { createHmac } from 'node:crypto';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent, request } from 'undici';
-import { messageOf } from '../base/errors.ts';
+import { Job, reasonOf } from '../base/job.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { decodeConfig, decodeHeader, needsCompaction, usedTokens, plainId, tenantOf } from '../contexts/index.ts';
 import type { Logger } from '../telemetry/log.ts';
@@ -80,6 +79,8 @@ export function signature(secret: string, unixSeconds: number, body: string): st
 }
 
 export class CompactionWebhook {
+  /** Runs the scans; its backlog are the pending notices. */
+  readonly job: Job;
   private readonly options: WebhookOptions;
   private readonly bounds: WebhookBounds;
   private readonly agent: Agent;
@@ -87,12 +88,12 @@ export class CompactionWebhook {
   private readonly pending = new Map<string, Notice>();
   /** Pending notices due for an attempt. */
   private readonly ready = new Set<Notice>();
-  private scans: Promise<void> = Promise.resolve();
+  private readonly unscanned = new Set<GroupId>();
   private inFlight = 0;
-  private closed = false;
 
   constructor(options: WebhookOptions) {
     this.options = options;
+    this.job = new Job('webhook', options.logger);
     this.bounds = { notices: NOTICES_MAX, ageMs: AGE_MS_MAX, timeoutMs: TIMEOUT_MS, backoffMs: BACKOFF_MS, ...options.bounds };
     this.agent = new Agent({ connections: AT_ONCE, pipelining: 1 });
   }
@@ -104,16 +105,16 @@ export class CompactionWebhook {
 
   /** Stops at once; the next leader sends the remaining notices after its scan. */
   async close(): Promise<void> {
-    this.closed = true;
+    const scanned = this.job.close();
     for (const { timer } of this.pending.values()) if (timer !== null) clearTimeout(timer);
     this.pending.clear();
     this.ready.clear();
-    await this.agent.destroy();
+    await Promise.all([scanned, this.agent.destroy()]);
   }
 
   /** Queues a notice; called while an entry is applied. */
   notify(group: GroupId, due: DueContext): void {
-    if (this.closed) return;
+    if (this.job.isClosed) return;
     const { context } = due;
     const body = JSON.stringify({ type: 'needs_compaction', tenant: tenantOf(context) || undefined, context_id: plainId(context), version: due.version, used_tokens: due.usedTokens, token_budget: due.tokenBudget });
     const expiresAt = this.options.now() + this.bounds.ageMs;
@@ -127,28 +128,41 @@ export class CompactionWebhook {
     if (this.pending.size >= this.bounds.notices) this.dropOldest();
     const notice: Notice = { group, context, body, attempts: 0, expiresAt, isInFlight: false, timer: null };
     this.pending.set(context, notice);
+    this.job.setBacklog(this.pending.size);
     this.makeReady(notice);
   }
 
   /** This node became leader of `group`: queues notices for all of its contexts that need compaction. */
   takeOver(group: GroupId): void {
-    this.scans = this.scans
-      .then(() => this.scan(group))
-      // The replica is damaged or gone, so another node becomes leader and scans the group.
-      .catch((error: unknown) => this.options.logger.warn({ type: 'webhook_scan_failed', group, reason: String(error) }, 'could not scan a group for windows that need compaction'));
+    this.unscanned.add(group);
+    this.job.start(() => this.scanAll());
+  }
+
+  private async scanAll(): Promise<void> {
+    // `takeOver` is called while Raft changes the leader, which must end first.
+    await Promise.resolve();
+    for (const group of this.unscanned) {
+      this.unscanned.delete(group);
+      await this.scan(group).catch((error: unknown) => {
+        // The replica is damaged or gone, so another node becomes leader and scans the group.
+        if (!this.options.leads(group)) return;
+        this.unscanned.add(group);
+        throw error;
+      });
+    }
   }
 
   private async scan(group: GroupId): Promise<void> {
     const { rows, leads } = this.options;
     let after: string | null = null;
-    while (!this.closed && leads(group)) {
+    while (!this.job.isClosed && leads(group)) {
       // A half-empty queue never drops notices of this scan.
       if (this.pending.size >= this.bounds.notices / 2) {
-        await sleep(SCAN_PAUSE_MS, undefined, { ref: false });
+        await this.job.pause(SCAN_PAUSE_MS);
         continue;
       }
       const page = await rows.contexts(group, { ...(after === null ? {} : { after }), limit: SCAN_ROWS });
-      if (this.closed) return;
+      if (this.job.isClosed) return;
       for (const { context, header } of page) {
         const due = this.dueOf(group, context, header);
         if (due !== null) this.notify(group, due);
@@ -156,7 +170,7 @@ export class CompactionWebhook {
       const last = page.at(-1);
       if (last === undefined || page.length < SCAN_ROWS) return;
       after = last.context;
-      await sleep(SCAN_PAUSE_MS, undefined, { ref: false });
+      await this.job.pause(SCAN_PAUSE_MS);
     }
   }
 
@@ -183,6 +197,7 @@ export class CompactionWebhook {
     if (notice.timer !== null) clearTimeout(notice.timer);
     this.ready.delete(notice);
     this.pending.delete(notice.context);
+    this.job.setBacklog(this.pending.size);
   }
 
   private makeReady(notice: Notice): void {
@@ -193,7 +208,7 @@ export class CompactionWebhook {
 
   private pump(): void {
     for (const notice of this.ready) {
-      if (this.closed || this.inFlight === AT_ONCE) return;
+      if (this.job.isClosed || this.inFlight === AT_ONCE) return;
       this.ready.delete(notice);
       // The new leader sends its own notices.
       if (!this.options.leads(notice.group)) this.forget(notice);
@@ -208,14 +223,19 @@ export class CompactionWebhook {
     const delivery = await this.post(body);
     this.inFlight--;
     notice.isInFlight = false;
-    if (this.closed) return;
+    if (this.job.isClosed) return;
     this.settle(notice, delivery, body !== notice.body);
     this.pump();
   }
 
   private settle(notice: Notice, delivery: Delivery, isOutdated: boolean): void {
     const { counters, logger, now, random } = this.options;
-    if (delivery.kind === 'delivered') counters.sent.inc();
+    if (delivery.kind === 'delivered') {
+      counters.sent.inc();
+      this.job.succeeded();
+    } else {
+      this.job.failed(delivery.reason);
+    }
     if (delivery.kind !== 'retry') {
       if (delivery.kind === 'refused') this.fail(notice, delivery.reason);
       notice.attempts = 0;
@@ -252,7 +272,7 @@ export class CompactionWebhook {
       if (status >= 200 && status < 300) return { kind: 'delivered' };
       return { kind: status >= 500 || status === 429 || status === 408 ? 'retry' : 'refused', reason: `status ${status}` };
     } catch (error) {
-      return { kind: 'retry', reason: messageOf(error) };
+      return { kind: 'retry', reason: reasonOf(error) };
     }
   }
 }

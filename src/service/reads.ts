@@ -10,7 +10,7 @@ import type { Machine, Router } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { groupOf } from '../base/constants.ts';
-import { ApiError } from '../base/errors.ts';
+import { ApiError, PERMANENT_SECONDS } from '../base/errors.ts';
 import { TooLong, type LongReads } from './long-reads.ts';
 import type { Consistency, Freshness, ReadResult, ReadVerb, WindowAnswer } from './queries.ts';
 import { RenderCache } from './render-cache.ts';
@@ -147,7 +147,7 @@ export async function readThrough(rows: Rows, id: string, verb: ReadVerb, { cach
       // The archive may have an edit that this replica is about to apply.
       if (need !== missed) refetches = 0;
       else if (++refetches <= REFETCHES_MAX) await sleep(REFETCH_MS);
-      else throw new ApiError('archive_unavailable', 'The archive has another content of a message than this replica expects. If this persists, restore Postgres from a newer backup.');
+      else throw new ApiError('archive_unavailable', 'The archive has another content of a message than this replica expects. Restore Postgres and the cluster from the same backup.', {}, PERMANENT_SECONDS);
       missed = need;
       // Archived messages cost too, and are not metered.
       isLong ||= verb.verb === 'messages' && verb.query.asItems === true;

@@ -8,7 +8,7 @@ import {
   tenantTerm,
 } from '../contexts/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
-import { ApiError } from '../base/errors.ts';
+import { ApiError, ARCHIVE_UNUSABLE, PERMANENT_SECONDS } from '../base/errors.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
 import { decoded, GroupTerms, headerOf, type ListedRows } from './context-scan.ts';
 import type { ListSelection } from './queries.ts';
@@ -32,6 +32,8 @@ type Rows = ListedRows & {
 interface TenantsOptions {
   readonly rows: Rows;
   readonly router: GroupRouter & { hasFormat(format: number): boolean };
+  /** True while no erasure can complete until an operator acts. */
+  readonly isArchiveUnusable?: () => boolean;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly purge: (id: string) => Promise<unknown>;
   readonly timeoutMs: number;
@@ -104,6 +106,10 @@ export class Tenants {
         purged += 1;
       });
       census = await this.#census(query);
+    }
+    if (census.count === 0 && census.isPurging && this.#options.isArchiveUnusable?.() === true) {
+      const message = `The contexts are purged, but not erased from the archive. ${ARCHIVE_UNUSABLE}`;
+      throw new ApiError('archive_unavailable', message, {}, PERMANENT_SECONDS);
     }
     return { complete: census.count === 0 && !census.isPurging, contexts: census.count, purged };
   }

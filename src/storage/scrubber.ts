@@ -3,6 +3,7 @@
  * other replicas still have good copies. Goes group by group, so that an unreadable range is reported for its group.
  */
 import { messageOf } from '../base/errors.ts';
+import { Job, type JobLog } from '../base/job.ts';
 import type { GroupId } from '../../raft/types.ts';
 import type { Database } from './database.ts';
 import { isIntact, isRowIntact, readLogIndex, slotKey, Space } from './disk-format.ts';
@@ -20,6 +21,7 @@ export interface ScrubberOptions {
   readonly rowsPerSecond: number;
   readonly groups: ReadonlyMap<GroupId, GroupStore>;
   readonly onDamage: (group: GroupId, reason: string) => void;
+  readonly logger: JobLog;
 }
 
 /** Rows left to read: those of one space of a group after a key, in the slot that was live at the start of the round. */
@@ -33,47 +35,53 @@ interface Position {
 export class Scrubber {
   /** Rows read since open. */
   rows = 0;
-  private rounds = 0;
+  /** Its backlog are the groups left in this round. */
+  readonly job: Job;
   private readonly db: Database;
   private readonly options: ScrubberOptions;
   /** Rest of this round; the last position is next. */
   private rest: Position[] = [];
-  private timer: NodeJS.Timeout | null = null;
-  private running: Promise<void> = Promise.resolve();
-  private isClosed = false;
 
   constructor(db: Database, options: ScrubberOptions) {
     this.db = db;
     this.options = options;
+    // A round takes as long as the data needs.
+    this.job = new Job('scrubber', options.logger, Infinity);
   }
 
   start(): void {
-    const { rowsPerSecond } = this.options;
-    if (rowsPerSecond === 0 || this.isClosed) return;
-    const rows = Math.max(1, Math.min(ROWS_PER_STEP_MAX, Math.round((rowsPerSecond * STEP_MS) / 1000)));
-    const isBetweenRounds = this.rest.length === 0 && this.rounds > 0;
-    this.timer = setTimeout(() => {
-      this.running = this.step(rows).then(() => this.start());
-    }, isBetweenRounds ? PAUSE_BETWEEN_ROUNDS_MS : Math.max(STEP_MS, (rows * 1000) / rowsPerSecond));
-    this.timer.unref();
+    if (this.options.rowsPerSecond > 0) this.job.start(() => this.run());
   }
 
-  async close(): Promise<void> {
-    this.isClosed = true;
-    if (this.timer !== null) clearTimeout(this.timer);
-    await this.running;
+  close(): Promise<void> {
+    return this.job.close();
+  }
+
+  private async run(): Promise<void> {
+    const { rowsPerSecond } = this.options;
+    const rows = Math.max(1, Math.min(ROWS_PER_STEP_MAX, Math.round((rowsPerSecond * STEP_MS) / 1000)));
+    while (await this.job.pause(Math.max(STEP_MS, (rows * 1000) / rowsPerSecond))) {
+      await this.step(rows);
+      // A group has two positions.
+      this.job.setBacklog(Math.ceil(this.rest.length / 2));
+      if (this.rest.length > 0) continue;
+      this.job.succeeded();
+      await this.job.pause(PAUSE_BETWEEN_ROUNDS_MS);
+    }
+  }
+
+  private reportDamage(group: GroupId, reason: string): void {
+    this.job.failed(`found damage in group ${group}`);
+    this.options.onDamage(group, reason);
   }
 
   /** Reads up to `limit` rows, at most to the end of the round. */
   private async step(limit: number): Promise<void> {
     if (this.rest.length === 0) this.rest = [...this.options.groups.values()].flatMap(positions).reverse();
     let left = limit;
-    while (left > 0 && !this.isClosed) {
+    while (left > 0 && !this.job.isClosed) {
       const position = this.rest.pop();
-      if (position === undefined) {
-        this.rounds++;
-        return;
-      }
+      if (position === undefined) return;
       const { group, slot } = position;
       if (!group.isOpen || group.damaged !== null || group.record.slot !== slot) continue;
       left -= RANGE_COST_ROWS + (await this.read(position, left));
@@ -91,7 +99,7 @@ export class Scrubber {
       if (last !== undefined) this.rest.push({ ...position, after: last[0] });
       return rows.length;
     } catch (error) {
-      this.options.onDamage(group.id, `rows of group ${group.id} cannot be read: ${messageOf(error)}`);
+      this.reportDamage(group.id, `rows of group ${group.id} cannot be read: ${messageOf(error)}`);
       return 1;
     } finally {
       await iterator.close();
@@ -102,11 +110,11 @@ export class Scrubber {
     // The rows may have become garbage while they were read; damage there does not matter.
     if (!group.isOpen || group.record.slot !== slot) return;
     if (space === Space.state) {
-      if (!isRowIntact(key, value, group.seed)) this.options.onDamage(group.id, `a state row of group ${group.id} is damaged: key ${Buffer.from(key).toString('hex')}`);
+      if (!isRowIntact(key, value, group.seed)) this.reportDamage(group.id, `a state row of group ${group.id} is damaged: key ${Buffer.from(key).toString('hex')}`);
       return;
     }
     const index = readLogIndex(key);
-    if (index >= group.log.firstIndex() && !isIntact(key, value)) this.options.onDamage(group.id, `log entry ${index} of group ${group.id} is damaged`);
+    if (index >= group.log.firstIndex() && !isIntact(key, value)) this.reportDamage(group.id, `log entry ${index} of group ${group.id} is damaged`);
   }
 }
 

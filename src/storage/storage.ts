@@ -22,6 +22,7 @@ import type { GroupChange, StateMark } from './group-store.ts';
 import { StoredFacts } from './node-facts.ts';
 import { scanContexts, scanKeys, scanListed, scanRows, scanTerm } from './row-scans.ts';
 import type { ContextRow, IdRange, ListTable, StateRow } from './row-scans.ts';
+import type { JobLog, JobReport } from '../base/job.ts';
 import { Scrubber } from './scrubber.ts';
 import { StagedSnapshot, StateSnapshot } from './snapshot-chunks.ts';
 import { isFormatted, nodeRecord, readGroups, readSlots, verifyLog } from './verify.ts';
@@ -39,6 +40,7 @@ export interface StorageOptions {
   readonly ballastBytes: number;
   /** 0 turns the scrubber off. */
   readonly scrubRowsPerSecond: number;
+  readonly logger: JobLog;
   /** All writing has ended: the process must stop serving. Called at most once. */
   readonly onError: (error: Error) => void;
   /** A group's rows are damaged and it is marked so: its replica must stop voting and serving at once. */
@@ -54,6 +56,7 @@ const DEFAULTS: StorageOptions = {
   freeHardBytes: 0,
   ballastBytes: 0,
   scrubRowsPerSecond: 0,
+  logger: { warn: () => undefined },
   onError: () => undefined,
   onDamage: () => undefined,
   onSynced: () => undefined,
@@ -125,7 +128,7 @@ export class Storage implements HostStorage {
     this.writer = new DurableWriter(db, options.onError, options.onSynced);
     this.facts = new StoredFacts(this.writer);
     this.garbage = new GarbageCollector(db, this.writer, (group, slot) => this.groupStores.get(group)?.record.slot === slot);
-    this.scrubber = new Scrubber(db, { rowsPerSecond: options.scrubRowsPerSecond, groups: this.groupStores, onDamage: (group, reason) => this.reportDamage(group, reason) });
+    this.scrubber = new Scrubber(db, { rowsPerSecond: options.scrubRowsPerSecond, groups: this.groupStores, logger: options.logger, onDamage: (group, reason) => this.reportDamage(group, reason) });
     this.space = new DiskSpace(directory, options, () => sizeOf(db));
   }
 
@@ -418,6 +421,10 @@ export class Storage implements HostStorage {
 
   releaseBallast(): Promise<void> {
     return this.space.releaseBallast();
+  }
+
+  scrubberHealth(): JobReport {
+    return this.scrubber.job.report();
   }
 
   stats(): StorageStats {

@@ -5,6 +5,7 @@
 import { createHistogram } from 'node:perf_hooks';
 import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from 'prom-client';
 import { ERROR_STATUS } from '../base/errors.ts';
+import { createJobMetrics } from './job-metrics.ts';
 import { createTenantMetrics } from './tenant-metrics.ts';
 
 /** Values of the label `reason` of fastpaca_peer_refused_total. */
@@ -72,6 +73,7 @@ export function createMetrics() {
     auditLost: new Counter({ name: 'fastpaca_audit_lost_total', help: 'Audit lines that could not be written. Alert on any.', registers }),
     /** Sets the source of the sampled metrics. */
     sampleFrom: sampled,
+    jobsFrom: createJobMetrics(registry),
     archive: createArchiveMetrics(registry),
     totals: () => readTotals(registry),
     spans: {

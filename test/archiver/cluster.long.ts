@@ -1,9 +1,13 @@
 /** Archive of three nodes in a real Postgres: every message once, and reads that span hot storage and the archive. */
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { PostgresServer } from '../support/postgres.ts';
 import { assertArchived, digest, linesOf, marksOf, MarksWatch } from '../support/archive-watch.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { execute, ROOT } from '../support/programs.ts';
 import { RetryingClient } from '../support/retrying.ts';
 import { StreamClient, streamUrl } from '../support/stream-client.ts';
 
@@ -76,6 +80,14 @@ async function settled(): Promise<void> {
   });
 }
 
+/** The command ends without a note of a retry. */
+async function assertGivesUp(url: string, args: string[], remedy: RegExp): Promise<void> {
+  const { code, err } = await execute('cli/fastpaca.js', [...args, '--url', url], { cwd: cluster.dir, env: {} });
+  assert.equal(code, 1, err);
+  assert.match(err, /^fastpaca: archive_unavailable: .*A retry does not help.*\n$/);
+  assert.match(err, remedy);
+}
+
 describe('the archive of three nodes', () => {
   test('crashes of nodes and Postgres under load lose and repeat nothing, and no watermark runs ahead', { timeout: 60_000 }, async () => {
     await until('the tables', () => postgres.query(`SELECT 1 FROM messages LIMIT 1`).then(() => true, () => false));
@@ -143,6 +155,8 @@ describe('the archive of three nodes', () => {
     const id = ids[0] ?? '';
     const { url } = cluster.node(2);
     await postgres.stop('fast');
+    const exporting = spawn(process.execPath, [join(ROOT, 'cli/fastpaca.js'), 'export', ids[2] ?? '', '--url', url], { stdio: ['ignore', 'ignore', 'pipe'] });
+    const [said, exported] = [once(exporting.stderr, 'data'), once(exporting, 'exit')];
     try {
       for (const cold of ['/messages', '/messages?after_version=3', '/tail?limit=40', '/context?at_version=5']) {
         const { status, json, headers } = await call(`${url}${path(id, cold)}`);
@@ -156,9 +170,11 @@ describe('the archive of three nodes', () => {
       const client = await StreamClient.open(streamUrl(url, id, '?cursor=0'));
       assert.equal((await client.end()).code, 1013);
       assert.deepEqual(client.frames, []);
+      assert.match(String(await said), /^fastpaca: note: waiting and trying again: archive_unavailable: The archive \(Postgres\)/);
     } finally {
       await postgres.run();
     }
+    assert.deepEqual(await exported, [0, null]);
     await until('cold pages again', async () => (await call(`${url}${path(id, '/messages')}`)).status === 200);
     await settled();
   });
@@ -171,11 +187,26 @@ describe('the archive of three nodes', () => {
     await node.ready();
     const cold = await call(`${node.url}${path(id, '/messages')}`);
     assert.deepEqual([cold.status, cold.json['error']], [503, 'archive_unavailable']);
-    assert.match(String(cold.json['message']), /FASTPACA_ARCHIVER_ENABLED/);
+    assert.ok(Number(cold.headers.get('retry-after')) > 60, 'clients of all releases give up');
+    await assertGivesUp(node.url, ['export', id], /FASTPACA_ARCHIVER_ENABLED=true/);
     assert.deepEqual(await linesOf(node.url, id, '?from_seq=141'), hot.get(id)?.slice(140));
     const client = await StreamClient.open(streamUrl(node.url, id, '?cursor=0'));
     await client.count(TAIL_KEEP + 2);
     client.close();
     assert.deepEqual([client.frames[0]?.type, client.frames[0]?.expected, client.frames[0]?.actual], ['gap', 1, 141]);
+  });
+
+  test('commands stop at once if the archive lacks rows, or belongs to another cluster', async () => {
+    const { url } = cluster.node(0);
+    const [lost = '', purged = ''] = ids.slice(3);
+    await postgres.query('DELETE FROM messages WHERE context_id IN ($1, $2)', [lost, purged]);
+    await postgres.query(`UPDATE contexts SET status = 'purged' WHERE id = $1`, [purged]);
+    await until('the reader to be back', async () => (await call(`${url}${path(ids[0] ?? '', '/messages')}`)).status === 200);
+    await Promise.all([assertGivesUp(url, ['show', lost], /lacks message \d+ .* Restore Postgres/), assertGivesUp(url, ['export', purged], /purged in the archive/)]);
+    await postgres.query(`UPDATE fastpaca_archive SET cluster_id = 'another'`);
+    await postgres.query(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'fastpaca-archive-writer'`);
+    await until('the job to name the owner', async () => /"node":"node-1","state":"failing"[^}]*belongs to cluster another/.test((await call(`${url}/v1/cluster/jobs`)).text));
+    const commands = [['export', lost], ['search', 'ive'], ['erase', '--prefix', ids[9] ?? '', '--yes']];
+    await Promise.all(commands.map((args) => assertGivesUp(url, args, /belongs to another cluster/)));
   });
 });

@@ -234,6 +234,18 @@ describe('flushing', () => {
     assert.deepEqual(log.lines.filter(({ type }) => type === 'archive_rejected').map(({ context_id: id }) => id), ['c-2']);
   });
 
+  test('the job fails while its backlog throws or a context is rejected, and says why', async (t) => {
+    const { mock } = t.mock.method(source, 'pending', () => JSON.parse('a secret'));
+    const { job } = (await start()).flushes;
+    await until('the failure', () => job.report().error?.reason === 'SyntaxError, see the log');
+    mock.restore();
+    await until('the recovery', () => job.report().state === 'ok');
+    await server.query(`INSERT INTO contexts (id, status, version, config_revision, last_seq) VALUES ('rejected-0', 'purged', 0, 0, 0)`);
+    fill(1, 2, 'rejected');
+    await until('the rejection', () => job.report().error?.reason.includes('archive_rejected') === true);
+    assert.deepEqual([job.report().state, job.report().backlog], ['failing', 2]);
+  });
+
   test('an archive of another cluster is never written to', async () => {
     await start({}, 'another');
     fill(1, 1);
@@ -247,9 +259,15 @@ describe('flushing', () => {
     const { reader, search, flushes } = (archive = await open());
     for (const clusterId of [null, 'another']) {
       if (clusterId !== null) flushes.start(clusterId);
-      assert.equal((await reader.erase('theirs')).ok, false);
+      // The breaker opens while the owner is not known.
+      await until('a refusal', async () => {
+        const answer = await reader.erase('theirs');
+        assert.ok(!answer.ok);
+        return answer.retryAfterSeconds > 60 === (clusterId !== null);
+      });
       assert.equal((await reader.eraseMessages('theirs', { from: 1, to: 1 }, () => Buffer.from('{}'))).ok, false);
-      assert.equal(await search.find({ phrases: ['a'], prefix: '', metadata: [], after: null, limit: 1 }), 'unavailable');
+      const expected = clusterId === null ? 'unavailable' : 'unusable';
+      await until(expected, async () => (await search.find({ phrases: ['a'], prefix: '', metadata: [], after: null, limit: 1 })) === expected);
     }
     assert.deepEqual(await server.query('SELECT status FROM contexts'), [{ status: 'active' }]);
     assert.ok(log.has('archive_search_failed'));

@@ -145,7 +145,7 @@ describe('fastpaca cluster', () => {
   test('status shows damaged replicas and waiting moves, and names a proxy that answers instead', async (t) => {
     let answer: { status: number; body: string } = { status: 200, body: '' };
     // Another server at the same place, and states that no healthy cluster shows.
-    const api = createServer(({ url }, response) => response.writeHead(url === '/v1/cluster/events' ? 404 : answer.status, { 'content-type': 'application/json' }).end(answer.body)).listen(0, '127.0.0.1');
+    const api = createServer(({ url }, response) => response.writeHead(url === '/v1/cluster' ? answer.status : 404, { 'content-type': 'application/json' }).end(answer.body)).listen(0, '127.0.0.1');
     await once(api, 'listening');
     t.after(() => api.close());
     const address = api.address();

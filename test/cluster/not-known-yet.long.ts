@@ -13,6 +13,7 @@ const LOCAL = new Set([
   'getCluster',
   'getClusterEvents',
   'getClusterHistory',
+  'getClusterJobs',
 ]);
 
 async function startAlone(node: NodeProcess, env = {}): Promise<void> {

@@ -69,10 +69,11 @@ describe('the cluster page', () => {
     await browser.inAllViews('cluster-down', '#/cluster', async (page) => {
       await page.getByText(/node-4 is unreachable \(not heard for \d+ s\): \d+ groups run on two replicas/).waitFor();
       await page.getByRole('button', { name: 'Remove node-4' }).waitFor();
+      await page.getByText('The jobs of node-4 are not known: it does not answer.').waitFor();
       await page.getByRole('figure', { name: 'Messages' }).waitFor();
       await page.getByRole('radio', { name: 'Group 17:' }).check();
       const clusters = JSON.stringify(FINDINGS.map(([cluster]) => cluster));
-      const sentences = await page.evaluate(`import(new URL('cluster/health.ts', document.baseURI)).then(({ healthOf }) => ${clusters}.map((cluster) => healthOf(cluster, 0).map(({ level, text }) => level + ': ' + text)))`);
+      const sentences = await page.evaluate(`import(new URL('cluster/health.ts', document.baseURI)).then(({ healthOf }) => ${clusters}.map((cluster) => healthOf(cluster, null).map(({ level, text }) => level + ': ' + text)))`);
       assert.deepEqual(sentences, FINDINGS.map(([, ...expected]) => expected));
     });
   });

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import '../support/seed.ts';
-import { stuckMessages } from '../../console/cluster/history.ts';
 import { linesOf } from '../../console/conversations/data-lines.ts';
 import { blocksOf, partsOfRequest, textOfChunk, type Block } from '../../console/conversations/message-parts.ts';
 import { previewOf } from '../../console/conversations/previews.ts';
@@ -138,13 +137,4 @@ test('rows are found by their place, whatever their heights', () => {
       if (next > top) assert.equal(heights.rowAt((top + next) / 2), row);
     }
   }));
-});
-
-test('an archive is stuck if no fewer messages wait for it than ten minutes ago', () => {
-  const stuck = (...lags: (number | null)[][]): number => stuckMessages({ interval_seconds: 10, nodes: lags.map((archive_lag) => ({ archive_lag })) });
-  const rising = Array.from({ length: 90 }, (_, i) => i);
-  assert.equal(stuck(rising, rising), 178);
-  assert.equal(stuck(rising.map((lag, i) => (i === 60 ? 0 : lag))), 0);
-  assert.equal(stuck(rising.slice(0, 50)), 0, 'too early to tell');
-  assert.equal(stuck(rising.map(() => null)), 0, 'no archive');
 });

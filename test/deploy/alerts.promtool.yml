@@ -108,6 +108,9 @@ tests:
       - {series: 'fastpaca_webhook_dropped_total{job="fastpaca",instance="a:4000"}', values: '0x80'}
       - {series: 'fastpaca_archive_pending_rows{job="fastpaca",instance="a:4000"}', values: '200000x80'}
       - {series: 'fastpaca_archive_attempted_total{job="fastpaca",instance="a:4000"}', values: '5x80'}
+      - {series: 'fastpaca_job_failing{job="fastpaca",instance="a:4000",name="archive"}', values: '1x80'}
+      - {series: 'fastpaca_job_failing{job="fastpaca",instance="a:4000",name="expiry"}', values: '0x66 1x13'}
+      - {series: 'fastpaca_job_behind{job="fastpaca",instance="a:4000",name="erasure"}', values: '1x80'}
       - {series: 'fastpaca_disk_free_bytes{job="fastpaca",instance="a:4000"}', values: '20000000000-100000000x160'}
       - {series: 'fastpaca_peer_refused_total{job="fastpaca",instance="a:4000",reason="unauthorized"}', values: '0+1x80'}
       - {series: 'fastpaca_peer_refused_total{job="fastpaca",instance="a:4000",reason="not_founded"}', values: '0+1x80'}
@@ -132,6 +135,8 @@ tests:
           - {labels: '{alertname="FastpacaCertificateEnds"}', value: 1}
           - {labels: '{alertname="FastpacaArchiveStuck"}', value: 1}
           - {labels: '{alertname="FastpacaArchiveBehind"}', value: 1}
+          - {labels: '{alertname="FastpacaJobFailing"}', value: 1}
+          - {labels: '{alertname="FastpacaJobBehind"}', value: 1}
       - expr: count by (alertname) (ALERTS{alertname=~"FastpacaRestarts",alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{alertname="FastpacaRestarts"}', value: 1}]

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { FastifyInstance } from 'fastify';
 import { ApiError } from '../../src/base/errors.ts';
+import { jobOff } from '../../src/base/job.ts';
 import { ClusterApi } from '../../src/cluster/cluster-api.ts';
 import { ClusterEvents } from '../../src/cluster/cluster-events.ts';
 import { startApp } from '../support/http-double.ts';
@@ -21,6 +22,7 @@ beforeEach(async () => {
   const cluster = {
     describe: () => ({}),
     metrics: async () => ({}),
+    jobs: async () => ({}),
     events: async (since: number) => ({ since }),
     drain: (node: string, drain: boolean) => took('drain', node, drain),
     remove: (node: string) => took('remove', node),
@@ -67,7 +69,10 @@ function clusterApi(up: string, status: object = {}, events = new ClusterEvents(
     router: { barrier: async () => true },
     network: { isUp: (name: string) => up.includes(name) },
     membership: { planner, comparison: { undecided: () => [] }, propose: async () => null },
-    statuses: { linked: () => new Map() },
+    // b has this version, and c an older one.
+    statuses: { linked: () => new Map(), detailed: async () => new Map([['b', { jobs: [jobOff('archive')] }], ['c', {}]]) },
+    jobs: () => [jobOff('webhook')],
+    now: () => 0,
     status: () => ({ damaged: [], ...status }),
     events,
   } as unknown as ConstructorParameters<typeof ClusterApi>[0]);
@@ -82,6 +87,12 @@ test('the cluster names the state of each node, disk and replica, and its last 5
   const events = new ClusterEvents();
   for (let i = 0; i <= 51; i++) events.observe({ nodes: [{ id: 'a', state: `${i}` }], groups: [] }, i);
   assert.deepEqual(clusterApi('', {}, events).describe().events.map(({ text }) => text).slice(49), ['a is 2']);
+});
+
+test('the jobs of all members are listed, and members without a report are named', async () => {
+  const { jobs, missing } = await clusterApi('bc').jobs();
+  assert.deepEqual(jobs.map(({ name, node }) => `${name} ${node}`), ['webhook a', 'archive b', 'backup null']);
+  assert.deepEqual(missing, [{ node: 'c', reason: 'older_version' }, { node: 'd', reason: 'unreachable' }]);
 });
 
 test('a node is removed if it is drained, or down while its groups have a majority', async () => {

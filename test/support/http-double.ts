@@ -208,6 +208,7 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
     describe: () => ({ cluster_id: 'c', coordinator: null, nodes: [], groups: [], moves: [], damaged: [], waiting: [] }),
     metrics: async () => ({ interval_seconds: 10, from: '2026-01-05T09:30:00.000Z', nodes: [] }),
     events: async () => ({ events: [], nodes: [] }),
+    jobs: async () => ({ jobs: [], missing: [] }),
     drain: async () => undefined,
     remove: async () => undefined,
     transfer: async () => undefined,

@@ -3,8 +3,9 @@ import { randomBytes } from 'node:crypto';
 import { InvalidArgumentError, type Command } from 'commander';
 import type { components } from '../../../sdk/src/client/api.ts';
 import type { Call } from '../../../sdk/src/index.ts';
-import { adviceLines, eventLines, healthLine, loadStory, sinceOf, waitForDrain } from '../cluster-events.ts';
+import { adviceLines, eventLines, healthLine, jobLines, loadJobs, loadStory, sinceOf, waitForDrain } from '../cluster-events.ts';
 import { connect, isJson } from '../connection.ts';
+import type { Jobs } from '../diagnostics/jobs.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { passedOptions, passOptions, runServer } from '../server.ts';
 import { print, printJson, style, table } from '../terminal.ts';
@@ -14,6 +15,7 @@ import { counted, bytesOf } from '../../../src/base/amounts.ts';
 const GROUPS_MAX = 10;
 const ROWS_MAX = 20;
 const EVENTS_SHOWN = 5;
+const NO_JOBS = "This node's version does not report its jobs. Upgrade it.";
 
 type Status = components['schemas']['Cluster'];
 type Row = Readonly<Record<string, unknown>>;
@@ -24,14 +26,23 @@ export function cluster(program: Command): void {
   const start = group.command('start').description('run three nodes in this folder');
   passOptions(start).action(() => runServer('cluster', passedOptions(start)));
 
-  const status = group.command('status').description('health, nodes, disks, changes in progress and latest events');
+  const status = group.command('status').description('health, nodes, disks, changes in progress, latest events and jobs');
   status.action(async () => {
     const client = await connect(status);
     const answer = await client.request<Status>({ path: '/cluster' });
     if (isJson(status)) return printJson(answer);
-    print(renderStatus(answer));
-    const story = answer.cluster_id === null ? null : await loadStory(client);
+    const [story, jobs] = answer.cluster_id === null ? [null, null] : await Promise.all([loadStory(client), loadJobs(client)]);
+    print(renderStatus(answer, jobs));
     if (story !== null) print(['', ...adviceLines(story), '', 'Latest events:', ...eventLines(story.events.slice(0, EVENTS_SHOWN))].join('\n'));
+    if (answer.cluster_id !== null) print(['', ...(jobs === null ? [NO_JOBS] : jobLines(jobs))].join('\n'));
+  });
+
+  const jobs = group.command('jobs').description('health of archive, expiry, erasure, webhook, scrubber and backups');
+  jobs.action(async () => {
+    const answer = await loadJobs(await connect(jobs));
+    if (answer === null) throw new CliError(ExitCode.refused, NO_JOBS);
+    if (isJson(jobs)) printJson(answer);
+    else print(jobLines(answer).join('\n'));
   });
 
   const events = group.command('events').description('outages, restarts, elections and moves, and whether a node can be restarted');
@@ -80,7 +91,7 @@ function groupNumber(text: string): number {
 
 const STATE_STYLES: Readonly<Record<string, 'green' | 'yellow' | 'red'>> = { active: 'green', draining: 'yellow', drained: 'yellow', unreachable: 'red' };
 
-function renderStatus(status: Status): string {
+function renderStatus(status: Status, jobs: Jobs | null): string {
   const { cluster_id: id, coordinator, nodes, groups, moves, damaged, waiting } = status;
   if (id === null) return 'The node has no cluster yet; GET /health/ready shows the reason.';
   const leaderless = groups.filter(({ leader }) => leader === null).map((group) => group.id);
@@ -88,7 +99,7 @@ function renderStatus(status: Status): string {
   const out = [
     `Cluster ${id}, coordinator ${coordinator ?? '-'}`,
     `${counted(nodes.length, 'node')}, ${counted(groups.length, 'group')}, ${leaderless.length === 0 ? withoutLeader : style('red', withoutLeader)}, ${counted(moves.length, 'move')} under way`,
-    healthLine(status),
+    healthLine(status, jobs),
     '',
     table(
       [

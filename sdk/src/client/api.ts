@@ -566,6 +566,33 @@ export interface components {
                 spare: boolean;
             }[];
         };
+        ClusterJobs: {
+            jobs: {
+                /** @enum {string} */
+                name: "archive" | "expiry" | "erasure" | "webhook" | "scrubber" | "backup";
+                /** Null for backups, which belong to the cluster. */
+                node: string | null;
+                /** @enum {string} */
+                state: "ok" | "behind" | "failing" | "off";
+                /**
+                 * RFC 3339, UTC, milliseconds.
+                 */
+                last_success_at: string | null;
+                /** Stays after a success. */
+                last_error: string | null;
+                /**
+                 * RFC 3339, UTC, milliseconds.
+                 */
+                last_error_at: string | null;
+                backlog: number;
+            }[];
+            /** Members whose jobs are not known. */
+            missing: {
+                node: string;
+                /** @enum {string} */
+                reason: "unreachable" | "older_version";
+            }[];
+        };
         ClusterHistory: {
             interval_seconds: number;
             /**

@@ -17,6 +17,8 @@ export interface ClientOptions {
   readonly timeoutMs?: number | undefined;
   /** How often each node is asked again. Default: 20, which takes about 17 seconds. */
   readonly retries?: number | undefined;
+  /** Called before each retry, with the time since the call began and the pause ahead. If it throws, the call fails with that. */
+  readonly onRetry?: ((error: FastpacaError, wait: { readonly elapsedMs: number; readonly pauseMs: number }) => void) | undefined;
   /**
    * Whether one call may carry the chunks of several drafts. Default: with Node's own `fetch`, unless `apiKey` is a function.
    * Set it only if neither depends on the current request, and never in an edge runtime.
@@ -83,7 +85,7 @@ export class Transport {
   readonly #tenants = new Map<string, Transport>();
 
   /** `routes`: those of a transport to the same addresses. */
-  constructor({ baseUrl = environment('FASTPACA_URL')?.split(','), apiKey = environment('FASTPACA_API_KEY')?.split(',')[0] ?? '', tenant, fetch = globalThis.fetch, timeoutMs = 30_000, retries = 20, shareCalls = typeof apiKey !== 'function' && isNodesOwn(fetch) }: ClientOptions, routes?: Routes) {
+  constructor({ baseUrl = environment('FASTPACA_URL')?.split(','), apiKey = environment('FASTPACA_API_KEY')?.split(',')[0] ?? '', tenant, fetch = globalThis.fetch, timeoutMs = 30_000, retries = 20, onRetry, shareCalls = typeof apiKey !== 'function' && isNodesOwn(fetch) }: ClientOptions, routes?: Routes) {
     if (tenant === null || tenant === '') throw new TypeError(`tenant is ${JSON.stringify(tenant)}. Pass the name of a tenant, or leave the option out.`);
     this.urls = [baseUrl ?? []].flat().map((url) => url.trim().replace(/\/+(v1\/*)?$/, ''));
     for (const url of this.urls) if (!URL.canParse(url)) throw new TypeError(`baseUrl must be the address of a node, such as http://localhost:4000, not ${JSON.stringify(url)}.`);
@@ -97,7 +99,7 @@ export class Transport {
     this.#timeoutMs = timeoutMs;
     this.#retries = retries;
     this.#routes = routes ?? new Routes(this.urls.length);
-    this.#options = { baseUrl: this.urls, apiKey, fetch, timeoutMs, retries, shareCalls };
+    this.#options = { baseUrl: this.urls, apiKey, fetch, timeoutMs, retries, onRetry, shareCalls };
   }
 
   /** The same nodes, key and known leaders in another tenant. Connections belong to `fetch`, so they are shared too. */
@@ -152,6 +154,7 @@ export class Transport {
     let isUnknown = false;
     let renewedAt = -1;
     let key = '';
+    const startedAt = performance.now();
     for (let attempt = 0, first = only ?? this.#routes.first(group, repeat === 'always'); ; attempt++) {
       const index = (first + attempt) % urls.length;
       const url = urls[index] ?? '';
@@ -189,6 +192,8 @@ export class Transport {
         // The last answer counts only if it is one, and if it is about all attempts.
         if (isFinal) throw isUnknown && (isTransient || repeat !== 'always') ? withUnknownOutcome(failure) : failure;
         readyAt.set(url, performance.now() + waitMs + backoff(Math.floor(attempt / urls.length)));
+        const now = performance.now();
+        this.#options.onRetry?.(failure, { elapsedMs: now - startedAt, pauseMs: Math.max(0, (readyAt.get(urls[(index + 1) % urls.length] ?? '') ?? 0) - now) });
       }
     }
   }

@@ -52,6 +52,7 @@ const SPECIAL: Readonly<Record<string, Partial<Call>>> = {
   getCluster: CLUSTER,
   getClusterEvents: CLUSTER,
   getClusterHistory: CLUSTER,
+  getClusterJobs: CLUSTER,
   drainNode: CLUSTER,
   undrainNode: CLUSTER,
   removeNode: CLUSTER,

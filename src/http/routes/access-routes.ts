@@ -76,7 +76,7 @@ export function mountAccessRoutes(api: Api, deps: ApiRouteDeps): void {
       }),
       204: null,
     },
-    errors: ['timeout'],
+    errors: ['archive_unavailable', 'timeout'],
   });
   api.delete('/tenants/:tenant', { schema: eraseTenant }, async (request, reply) => {
     refuseBody(request);

@@ -62,7 +62,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       }),
       204: null,
     },
-    errors: ['timeout'],
+    errors: ['archive_unavailable', 'timeout'],
   });
   api.delete('/contexts', { schema: eraseContexts }, async (request, reply) => {
     const { prefix, purge, 'metadata.KEY': metadata } = request.query;

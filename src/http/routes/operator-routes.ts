@@ -47,6 +47,15 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
   });
   api.get('/cluster/history', { schema: getHistory }, async (_request, reply) => sender.sendValue(reply, 200, await cluster.metrics()));
 
+  const getJobs = operation({
+    id: 'getClusterJobs',
+    tag: 'cluster',
+    summary: 'Background jobs of all nodes, and their health',
+    description: 'A restart of a node clears its times and errors.',
+    success: { 200: ref('ClusterJobs') },
+  });
+  api.get('/cluster/jobs', { schema: getJobs }, async (_request, reply) => sender.sendValue(reply, 200, await cluster.jobs()));
+
   const drainNode = operation({
     id: 'drainNode',
     tag: 'cluster',

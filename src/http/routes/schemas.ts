@@ -6,6 +6,7 @@ import { CHAT_MESSAGE_FIELDS, closed, POLICIES, PUT_BODY } from '../../ingest/in
 import type { Consistency, Freshness } from '../../service/index.ts';
 import { OMISSIONS } from '../../providers/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/constants.ts';
+import { JOB_NAMES, JOB_STATES } from '../../base/job.ts';
 import { ERROR_STATUS, type ErrorCode } from '../../base/errors.ts';
 
 type Component = Readonly<Record<string, unknown>> & { readonly $id: string };
@@ -338,6 +339,21 @@ export const COMPONENTS: readonly Component[] = [
         text,
       })),
       nodes: listOf(closed({ id: text, restart: closed({ safe: flag, text }), disk_full: { ...closed({ days: count, text }), type: ['object', 'null'] }, spare: flag })),
+    }),
+  },
+  {
+    $id: 'ClusterJobs',
+    ...closed({
+      jobs: listOf(closed({
+        name: { type: 'string', enum: JOB_NAMES },
+        node: { ...textOrNull, description: 'Null for backups, which belong to the cluster.' },
+        state: { type: 'string', enum: JOB_STATES },
+        last_success_at: { ...instant, type: ['string', 'null'] },
+        last_error: { ...textOrNull, description: 'Stays after a success.' },
+        last_error_at: { ...instant, type: ['string', 'null'] },
+        backlog: count,
+      })),
+      missing: { ...listOf(closed({ node: text, reason: { type: 'string', enum: ['unreachable', 'older_version'] } })), description: 'Members whose jobs are not known.' },
     }),
   },
   { $id: 'ClusterHistory', ...closed({ interval_seconds: count, from: instant, nodes: listOf(NODE_HISTORY) }) },

@@ -2,7 +2,7 @@
 import type { SearchAnswer, SearchHit, SearchQuery } from '../../../archiver/index.ts';
 import { plainId } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../ingest/index.ts';
-import { ApiError } from '../../base/errors.ts';
+import { ApiError, ARCHIVE_UNUSABLE, PERMANENT_SECONDS } from '../../base/errors.ts';
 import { phrasesIn } from '../../base/phrases.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
 import { timestamp } from '../render.ts';
@@ -70,6 +70,8 @@ function failure(reason: Extract<SearchAnswer, string>): ApiError {
       return new ApiError('invalid_request', 'Postgres cannot search for this text. It must not contain U+0000.', { path: 'q' });
     case 'slow':
       return new ApiError('archive_unavailable', 'The search took too long. Add a word or a metadata filter, or try again later.');
+    case 'unusable':
+      return new ApiError('archive_unavailable', ARCHIVE_UNUSABLE, {}, PERMANENT_SECONDS);
     case 'unavailable':
       return new ApiError('archive_unavailable', 'The archive (Postgres) did not answer. Try again later.');
   }

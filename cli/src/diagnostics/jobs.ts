@@ -1,0 +1,96 @@
+/** Background jobs of all nodes, folded and in sentences, for the command line and the console. */
+import type { components } from '../../../sdk/src/client/api.ts';
+import { counted } from '../../../src/base/amounts.ts';
+
+export type Jobs = components['schemas']['ClusterJobs'];
+type Job = Jobs['jobs'][number];
+
+/** One job on all nodes. */
+export interface JobSummary {
+  readonly name: Job['name'];
+  /** The worst of any node. */
+  readonly state: Job['state'];
+  /** Nodes in that state. */
+  readonly nodes: readonly string[];
+  readonly lastSuccessAt: string | null;
+  readonly lastError: { readonly at: string; readonly text: string } | null;
+  /** With its unit; empty without one. */
+  readonly backlog: string;
+}
+
+const WORST_FIRST = ['failing', 'behind', 'ok', 'off'] as const;
+const LIST = new Intl.ListFormat('en');
+
+const WORDS: Readonly<Record<Job['name'], { readonly unit: string; readonly remedy: string }>> = {
+  archive: {
+    unit: 'message',
+    remedy:
+      'Check Postgres. New messages stay on the nodes, whose disks fill; older ones may be unreadable.',
+  },
+  expiry: {
+    unit: 'group',
+    remedy:
+      'Conversations and drafts outlive their TTL. Look for groups without a leader, and for full disks.',
+  },
+  erasure: {
+    unit: 'conversation',
+    remedy: 'Erased content is still on disks. Start the node, or repair Postgres.',
+  },
+  webhook: { unit: 'notice', remedy: 'Check the receiver of FASTPACA_COMPACTION_WEBHOOK.' },
+  scrubber: {
+    unit: 'group',
+    remedy: 'Check the disk. A damaged replica is rebuilt from the others.',
+  },
+  backup: { unit: 'backup', remedy: 'Check the schedule and the output of fastpaca backup.' },
+};
+
+export function summariesOf({ jobs }: Jobs): JobSummary[] {
+  return [...new Set(jobs.map(({ name }) => name))].map((name) => {
+    const all = jobs.filter((job) => job.name === name);
+    const state = WORST_FIRST.find((one) => all.some((job) => job.state === one)) ?? 'off';
+    const worst = all.filter((job) => job.state === state);
+    const errors = worst.flatMap(({ last_error: text, last_error_at: at }) =>
+      text === null || at === null ? [] : [{ at, text }],
+    );
+    const backlog = all.reduce((sum, job) => sum + job.backlog, 0);
+    return {
+      name,
+      state,
+      nodes: worst.flatMap(({ node }) => node ?? []),
+      lastSuccessAt:
+        worst
+          .flatMap((job) => job.last_success_at ?? [])
+          .toSorted()
+          .at(-1) ?? null,
+      lastError: errors.toSorted((a, b) => a.at.localeCompare(b.at)).at(-1) ?? null,
+      // A node of a later version may have more jobs.
+      backlog: backlog === 0 ? '' : counted(backlog, WORDS[name]?.unit ?? 'item'),
+    };
+  });
+}
+
+/** A sentence for each job that fails or is behind. */
+export function jobProblems(answer: Jobs): { readonly text: string; readonly remedy: string }[] {
+  const troubled = summariesOf(answer).filter(
+    ({ state }) => state === 'failing' || state === 'behind',
+  );
+  return troubled.map((job) => ({ text: problemOf(job), remedy: WORDS[job.name]?.remedy ?? '' }));
+}
+
+function problemOf({ name, state, nodes, lastError, backlog }: JobSummary): string {
+  const cause = lastError?.text.replace(/\.$/, '');
+  if (name === 'backup') {
+    return state === 'failing'
+      ? `The last backup failed: ${cause}.`
+      : 'The last backup is more than a day old.';
+  }
+  const subject = `The ${name} job is ${state} on ${LIST.format(nodes)}`;
+  return state === 'failing' ? `${subject}: ${cause}.` : `${subject}, by ${backlog}.`;
+}
+
+export function missingLines({ missing }: Jobs): string[] {
+  return missing.map(({ node, reason }) => {
+    const why = reason === 'unreachable' ? 'does not answer' : 'runs an older version';
+    return `The jobs of ${node} are not known: it ${why}.`;
+  });
+}

@@ -1,0 +1,53 @@
+/** Waits of all commands: says on standard error what a call waits for, and ends hopeless ones. */
+import { subscribe } from 'node:diagnostics_channel';
+import type { ClientOptions } from '../../sdk/src/index.ts';
+import { failureOf } from './errors.ts';
+import { note } from './terminal.ts';
+
+/** An election or a restart of a node passes without a word. */
+const QUIET_MS = 3000;
+/** Above the time after which a node answers that it has no quorum. */
+const SILENCE_MS = 10_000;
+const REPEAT_MS = 30_000;
+/** Earlier versions ask for a minute where the archive lacks messages for good. */
+const HOPELESS_MS = 55_000;
+
+interface Traced {
+  readonly request: { readonly origin: unknown };
+}
+
+export class Waiting {
+  /** Time of the last note, by cause. */
+  readonly #notedAt = new Map<string, number>();
+  readonly #timers = new WeakMap<object, NodeJS.Timeout>();
+  #isWatching = false;
+
+  readonly onRetry: NonNullable<ClientOptions['onRetry']> = (error, { elapsedMs, pauseMs }) => {
+    if (error.code === 'archive_unavailable' && pauseMs > HOPELESS_MS) throw error;
+    if (elapsedMs + pauseMs < QUIET_MS) return;
+    this.#note(error.code, `waiting and trying again: ${failureOf(error)?.message}`);
+  };
+
+  /** Names a node that hangs, long before the client gives up the attempt. */
+  watchRequests(): void {
+    if (this.#isWatching) return;
+    this.#isWatching = true;
+    subscribe('undici:request:create', (message) => {
+      const { request } = message as Traced;
+      const say = (): void => this.#note('silence', `waiting for an answer of ${request.origin}`);
+      this.#timers.set(request, setTimeout(say, SILENCE_MS).unref());
+    });
+    for (const name of ['undici:request:headers', 'undici:request:error']) {
+      subscribe(name, (message) => clearTimeout(this.#timers.get((message as Traced).request)));
+    }
+  }
+
+  #note(cause: string, text: string): void {
+    const now = performance.now();
+    if (now - (this.#notedAt.get(cause) ?? -Infinity) < REPEAT_MS) return;
+    this.#notedAt.set(cause, now);
+    // In place of a progress line.
+    if (process.stderr.isTTY) process.stderr.write('\r\u001B[K');
+    note(text);
+  }
+}

@@ -1,0 +1,41 @@
+/** Metrics of this node's background jobs, sampled at each scrape. */
+import { Gauge, type Registry } from 'prom-client';
+import type { JobReport } from '../base/job.ts';
+
+const GAUGES: readonly (readonly [string, string, (job: JobReport) => number])[] = [
+  ['failing', '1 while the job fails.', ({ state }) => Number(state === 'failing')],
+  ['behind', '1 while the job is behind.', ({ state }) => Number(state === 'behind')],
+  ['backlog', 'Work that waits for the job.', ({ backlog }) => backlog],
+  [
+    'last_success_seconds',
+    'Time of its last success, in seconds since 1970; 0 without one.',
+    ({ succeededAt }) => (succeededAt ?? 0) / 1000,
+  ],
+  [
+    'last_error_seconds',
+    'Time of its last error, in seconds since 1970; 0 without one.',
+    ({ error }) => (error?.at ?? 0) / 1000,
+  ],
+];
+
+/** Returns the function that sets their source. A job that is off has no series. */
+export function createJobMetrics(registry: Registry): (jobs: () => readonly JobReport[]) => void {
+  let source: (() => readonly JobReport[]) | null = null;
+  for (const [name, help, valueOf] of GAUGES) {
+    const gauge: Gauge<'name'> = new Gauge({
+      name: `fastpaca_job_${name}`,
+      help,
+      labelNames: ['name'],
+      registers: [],
+      collect: () => {
+        for (const job of source?.() ?? []) {
+          if (job.state !== 'off') gauge.set({ name: job.name }, valueOf(job));
+        }
+      },
+    });
+    registry.registerMetric(gauge);
+  }
+  return (jobs) => {
+    source = jobs;
+  };
+}

@@ -1,0 +1,64 @@
+/** Waits of commands: which retries are announced, and which are not made. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { test, type TestContext } from 'node:test';
+import { Waiting } from '../../cli/src/waiting.ts';
+import { createClient, FastpacaError } from '../../sdk/src/index.ts';
+
+function notesOf(t: TestContext): string[] {
+  const notes: string[] = [];
+  t.mock.method(
+    process.stderr,
+    'write',
+    (text: string) => text.startsWith('fastpaca') && notes.push(text),
+  );
+  return notes;
+}
+
+test('a short wait is silent, and a long one is announced once', (t) => {
+  const notes = notesOf(t);
+  const { onRetry } = new Waiting();
+  const error = new FastpacaError('No leader.', { code: 'raft_unavailable', status: 503 });
+  onRetry(error, { elapsedMs: 1000, pauseMs: 1000 });
+  assert.deepEqual(notes, []);
+  for (const elapsedMs of [2000, 3000]) onRetry(error, { elapsedMs, pauseMs: 1000 });
+  assert.deepEqual(notes, [
+    'fastpaca: note: waiting and trying again: raft_unavailable: No leader.\n',
+  ]);
+});
+
+test('messages that a node of an earlier version lacks for good are asked for once', async () => {
+  let asked = 0;
+  const fetch = async (): Promise<Response> => {
+    asked += 1;
+    const body = { error: 'archive_unavailable', message: 'The archive is off.' };
+    return Response.json(body, { status: 503, headers: { 'retry-after': '60' } });
+  };
+  const client = createClient({
+    baseUrl: 'http://localhost:4000',
+    fetch,
+    onRetry: new Waiting().onRetry,
+  });
+  await assert.rejects(client.request({ path: '/contexts/c/messages' }), {
+    code: 'archive_unavailable',
+  });
+  assert.equal(asked, 1);
+});
+
+test('a node that does not answer is named', async (t) => {
+  const server = createServer().listen(0, '127.0.0.1');
+  t.after(() => server.close().closeAllConnections());
+  await once(server, 'listening');
+  const baseUrl = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const notes = notesOf(t);
+  new Waiting().watchRequests();
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const answer = createClient({ baseUrl }).request({ path: '/cluster' });
+  const [, response] = await once(server, 'request');
+  t.mock.timers.tick(10_000);
+  response.writeHead(204).end();
+  await answer;
+  assert.deepEqual(notes, [`fastpaca: note: waiting for an answer of ${baseUrl}\n`]);
+});
