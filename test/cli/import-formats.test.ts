@@ -97,6 +97,28 @@ test('each call that cannot be read is reported by place', async () => {
   await assert.rejects(read([generation(Q, A, { endTime: '01/02/2025' })]), /Pass --dates/);
 });
 
+test('an input that has only results continues the earlier call of its trace', async () => {
+  const asked = { type: 'function_call', call_id: 'c', name: 'find', arguments: '{}' };
+  const result = { type: 'function_call_output', call_id: 'c', output: 'ok' };
+  const observations = [
+    generation([result], A, { startTime: '2025-03-14T09:31:00.000Z' }),
+    generation(Q, { output: [asked] }, { id: 'first', startTime: TIME }),
+  ];
+  assert.equal((await read([{ trace: { id: 't' }, observations }])).chats['g'], WITH_TOOL);
+});
+
+test('a result whose call the file lacks is reported', async () => {
+  const asked = { role: 'assistant', tool_calls: [call] };
+  for (const result of [{ tool_call_id: 'c' }, {}].map((id) => ({
+    ...id,
+    role: 'tool',
+    content: 'ok',
+  }))) {
+    assert.match((await read([generation([result], A)])).notes, /line 1: .*lacks the call/);
+    assert.equal((await read([generation([question, asked, result], A)])).notes, '');
+  }
+});
+
 test('spans of OpenTelemetry are read in each convention and container', async () => {
   const parts = (role: string, content: string) =>
     JSON.stringify([{ role, parts: [{ type: 'text', content }] }]);

@@ -64,7 +64,7 @@ export function isMessageList(list: readonly unknown[], { map }: ReadOptions): b
 
 const AS_MESSAGES = 'Write each as {"messages": [{"role": …, "content": …}, …]}.';
 const NAME_FIELDS =
-  'If it has messages, name their fields: --map role=FIELD,text=FIELD or --map question=FIELD,answer=FIELD. A whole transcript in one field must be split into rows first.';
+  'Remove it, or name its fields: --map role=FIELD,text=FIELD or --map question=FIELD,answer=FIELD. Split a transcript in one field into rows first.';
 const WITH_REQUEST = 'Import the input file, or add each request to its result as "request".';
 
 /** Files that people take for conversations, by the fields that they all have. */
@@ -116,7 +116,8 @@ export class UnknownFormat extends Refusal {
       LOOKALIKES.find(([names]) => names.split(' ').every((each) => fields.has(each))) ?? [];
     const isVague = name === undefined || name.startsWith('a message');
     const map = isVague ? suggestedMap(objectIn(value)) : undefined;
-    const known = name === undefined ? NAME_FIELDS : `It looks like ${name}. ${remedy}`;
+    const general = isJson(value) ? NAME_FIELDS : 'Remove it from the file.';
+    const known = name === undefined ? general : `It looks like ${name}. ${remedy}`;
     const advice = map === undefined ? known : `If these fields are right, pass ${map} to read it.`;
     super(
       `found no conversation or message, but ${described(value, Infinity)}. ${advice} 'fastpaca import --help' lists the formats.`,

@@ -30,11 +30,14 @@ interface TracedCall extends Omit<Call, 'request'> {
 const TRACE_METADATA = /^(name|model|(trace|session|user|thread|conversation)_?id)$/i;
 /** Spans of the AI SDK that add up the calls inside them. */
 const ENCLOSING = /\bai\.(generate|stream)(Text|Object)$/;
+/** Messages that are repeated before an input. */
+const EARLIER_MAX = 1000;
 const TURN = /^(system|developer|user|assistant|tool): /m;
 
 export const LANGFUSE: Format = {
   name: 'Langfuse',
   recognises(record) {
+    if (isJson(record['trace']) && listIn(record['observations']).some(isJson)) return true;
     if (!('input' in record && 'output' in record) || 'role' in record || 'run_type' in record) {
       return false;
     }
@@ -43,7 +46,8 @@ export const LANGFUSE: Format = {
   },
   read(record, reading) {
     const { id, type, name, input, output, observations } = record;
-    if (listIn(observations).some(isJson)) return { records: listIn(observations) };
+    if (listIn(observations).some(isJson))
+      return { records: withEarlierTurns(listIn(observations)) };
     if (type !== undefined && String(type).toUpperCase() !== 'GENERATION') {
       return skip('are no model calls', reading);
     }
@@ -110,6 +114,33 @@ export function readTrace(
   }
 }
 
+/** If the provider keeps the thread, an input begins with the results of an earlier call. */
+function withEarlierTurns(observations: readonly unknown[]): unknown[] {
+  const idsOf = (messages: readonly unknown[], kind: RegExp): string[] =>
+    messages
+      .flatMap((message) => [message, ...listIn(objectIn(message)['parts'])])
+      .map(objectIn)
+      .filter(({ type }) => kind.test(String(type)))
+      .map(({ call_id: callId, id }) => String(callId ?? id));
+  const calls = observations
+    .map(objectIn)
+    .filter(({ type }) => type === 'GENERATION')
+    .toSorted((a, b) => String(a['startTime']).localeCompare(String(b['startTime'])));
+  /** By the id of a tool call, the messages up to it. */
+  const threads = new Map<string | undefined, readonly unknown[]>();
+  const joined = new Map<unknown, Json>();
+  for (const call of calls) {
+    const own = listIn(requestOf(decoded(call['input']))?.['messages']);
+    const [result] = idsOf(own.slice(0, 1), /^(tool_call_response|function_call_output)$/);
+    const input = [...(threads.get(result) ?? []), ...own];
+    if (input.length > own.length) joined.set(call, { ...call, input });
+    const answer = answerIn(decoded(call['output'])) ?? [];
+    const thread = own.length === 0 || input.length > EARLIER_MAX ? [] : [...input, ...answer];
+    for (const id of idsOf(answer, /^(tool|function)_call$/)) threads.set(id, thread);
+  }
+  return observations.map((each) => joined.get(each) ?? each);
+}
+
 function modelled(response: unknown, { model }: Json): Json {
   return { model, ...objectIn(response) };
 }
@@ -128,9 +159,7 @@ function turnsOf(text: string, { note }: Reading): Json[] {
   return pieces.flatMap((role, index) => {
     if (index % 2 === 1) return [];
     const content = pieces[index + 1]?.replace(/\n$/, '');
-    if (role !== 'assistant' || content !== 'None') return [{ role, content }];
-    note('such prompts lack their tool calls, so windows show the results as labelled text');
-    return [];
+    return role === 'assistant' && content === 'None' ? [] : [{ role, content }];
   });
 }
 

@@ -5,6 +5,8 @@ import { objectIn, type ForeignMessage, type Json } from '../formats/index.ts';
 
 /** Calls that a result is looked up in. Older ones stay unanswered. */
 const OPEN_MAX = 256;
+/** Calls that are remembered to tell whether a result has one. */
+const KNOWN_MAX = 10_000;
 
 interface Call {
   readonly id: string;
@@ -16,6 +18,20 @@ export class CallIds {
   #count = 0;
   #open: Call[] = [];
   #answered: Call | undefined;
+  readonly #known = new Set<string>();
+
+  /** Whether a linked message has a result that answers no earlier call. */
+  lacksCall({ role, parts }: ForeignMessage): boolean {
+    const found = parts.map(classifyPart).filter((part) => part.role !== PartRole.none);
+    for (const { role: kind, callId } of found)
+      if (kind !== PartRole.result) this.#known.add(callId);
+    for (const oldest of this.#known) {
+      if (this.#known.size <= KNOWN_MAX) break;
+      this.#known.delete(oldest);
+    }
+    if (found.length === 0) return speakerNamed(role) === 'tool';
+    return found.some(({ callId }) => !this.#known.has(callId));
+  }
 
   link(message: ForeignMessage): ForeignMessage {
     const speaker = speakerNamed(message.role);

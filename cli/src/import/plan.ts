@@ -128,6 +128,12 @@ export class Plan {
       const read = this.#messageAt(slot);
       const linked = calls.link(read);
       const message = slot.isVerbatim === true ? read : linked;
+      if (calls.lacksCall(message)) {
+        this.note(
+          place,
+          'a tool result lacks the call before it, so windows show it as labelled text',
+        );
+      }
       for (const { type } of message.parts.filter(isShownAsJson)) {
         this.note(place, `windows show a part of the type ${quoted(type)} as JSON`);
       }
