@@ -133,12 +133,12 @@ function commandOf(name: string, args: readonly string[]): string {
 }
 
 function keep(entry: Entry): void {
-  const file = (ending: string): string => join(DOCS, `benchmarks.${ending}`);
-  const entries = mergeEntries(readEntries(file('json')), [entry], SCENARIOS.map(({ name }) => name));
-  writeEntries(file('json'), entries);
-  writePage(file('md'), entries);
-  if (entry.name === 'turns') writeFileSync(join(DOCS, 'benchmarks-turns.svg'), applicationChart(entry.rows, 'Turns'));
-  if (entry.name === 'client') writeFileSync(join(DOCS, 'benchmarks-client.svg'), applicationChart(entry.rows, 'Appends'));
+  const measured = join(import.meta.dirname, 'report/measured.json');
+  const entries = mergeEntries(readEntries(measured), [entry], SCENARIOS.map(({ name }) => name));
+  writeEntries(measured, entries);
+  writePage(join(DOCS, 'benchmarks.md'), entries);
+  if (entry.name === 'turns') writeFileSync(join(DOCS, 'images/benchmarks-turns.svg'), applicationChart(entry.rows, 'Turns'));
+  if (entry.name === 'client') writeFileSync(join(DOCS, 'images/benchmarks-client.svg'), applicationChart(entry.rows, 'Appends'));
 }
 
 // Every running server, directory and application has an exit listener.

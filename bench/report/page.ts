@@ -17,7 +17,7 @@ export function section({ title, rows, ratios, figures, guarantees }: Pick<Entry
   return parts.join('\n\n');
 }
 
-/** The same for the page. benchmarks.json has the other figures. */
+/** The same for the page. measured.json has the other figures. */
 function briefSection({ title, rows, ratios, figures, guarantees }: Entry): string {
   const parts = [`### ${title}`, rows.length > 0 ? briefTable(rows, ratios) : probeTable(figures)];
   if (guarantees !== undefined) parts.push(table(['subject', 'state of an acknowledged message'], Object.entries(guarantees)));
