@@ -2,7 +2,8 @@
  * Trial of a backup: restores it to a temporary folder and reads every message back. It takes no
  * settings and starts no node, so it cannot reach an archive, a webhook or a peer.
  */
-import { mkdtemp, rm } from 'node:fs/promises';
+import { rmSync } from 'node:fs';
+import { mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { GroupId } from '../../raft/types.ts';
@@ -25,11 +26,17 @@ const NO_ARCHIVE = {
   close: async () => undefined,
 };
 
-/** Throws RestoreError. */
-export async function tryBackup(folder: string): Promise<RestoredBackup> {
+/** `atExit` gets the cleanup for an interruption. Throws RestoreError. */
+export async function tryBackup(
+  folder: string,
+  atExit: (cleanUp: () => void) => void,
+): Promise<RestoredBackup> {
   const directory = await mkdtemp(join(tmpdir(), 'fastpaca-trial-')).catch((error: unknown) => {
     throw new RestoreError(`a trial needs a temporary folder; set TMPDIR: ${messageOf(error)}`);
   });
+  // LevelDB may still be writing.
+  const cleanUp = (): void => rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
+  atExit(cleanUp);
   try {
     const config = loadConfig({ FASTPACA_RAFT_DATA_DIR: directory, FASTPACA_HOST: '127.0.0.1' });
     const restored = await restoreBackup(folder, config, async () => NO_ARCHIVE);
@@ -41,7 +48,7 @@ export async function tryBackup(folder: string): Promise<RestoredBackup> {
     }
     return restored;
   } finally {
-    await rm(directory, { recursive: true, force: true });
+    cleanUp();
   }
 }
 

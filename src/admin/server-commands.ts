@@ -105,10 +105,10 @@ export async function restoreCommand(from: string, env: Readonly<Record<string, 
 }
 
 /** Fails for a backup that lacks messages. */
-export async function trialCommand(from: string): Promise<CommandResult> {
+export async function trialCommand(from: string, atExit: (cleanUp: () => void) => void): Promise<CommandResult> {
   const [{ RestoreError }, { tryBackup }, { isComplete, reportTrial }] = await Promise.all([import('./restore.ts'), import('./restore-trial.ts'), import('./report.ts')]);
   try {
-    const restored = await tryBackup(from);
+    const restored = await tryBackup(from, atExit);
     return { out: reportTrial(restored), err: '', code: isComplete(restored) ? 0 : 1 };
   } catch (error) {
     if (!(error instanceof RestoreError)) throw error;

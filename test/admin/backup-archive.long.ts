@@ -1,5 +1,7 @@
 /** Backups of a cluster with an archive in a real Postgres, under writes, and every way to restore them. */
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { cp, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -216,6 +218,18 @@ test('a trial reads every message back, whatever the settings name, and leaves n
     await queryOnce(unused, `SELECT FROM pg_tables WHERE schemaname = 'public'`),
     [],
   );
+});
+
+test('an interrupted trial leaves no conversations behind', async () => {
+  const TMPDIR = join(cluster.dir, 'interrupted');
+  await mkdir(TMPDIR);
+  const args = [join(ROOT, 'src/main.ts'), '--restore', folder, '--trial'];
+  const child = spawn(process.execPath, args, { env: { TMPDIR }, stdio: 'inherit' });
+  const exited = once(child, 'exit');
+  const names = () => readdir(TMPDIR, { recursive: true });
+  await until('a store', async () => (await names()).some((name) => name.endsWith('CURRENT')));
+  child.kill('SIGINT');
+  assert.deepEqual([await exited, await names()], [[1, null], []]);
 });
 
 test('without an archive all messages are restored to the disk, and fill a later one', async () => {
