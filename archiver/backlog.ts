@@ -56,7 +56,7 @@ export interface PendingContext {
 }
 
 /** Columns of the table `contexts`. */
-export interface ArchiveContext extends Pick<ContextHeader, 'version' | 'configRevision' | 'lastSeq' | 'createdAt' | 'updatedAt'>, Pick<ContextConfig, 'tokenBudget' | 'triggerRatio' | 'model' | 'metadataText'> {
+export interface ArchiveContext extends Pick<ContextHeader, 'version' | 'configRevision' | 'lastSeq' | 'createdAt' | 'updatedAt' | 'restored'>, Pick<ContextConfig, 'tokenBudget' | 'triggerRatio' | 'model' | 'metadataText'> {
   readonly status: ContextStatus;
   readonly policyText: string;
   readonly windowTokens: number;
@@ -209,7 +209,7 @@ export class Backlog {
     for (let waited = 0; rows > 0 && this.isDiskBusy && waited < DISK_WAIT_MS; waited += DISK_POLL_MS) await sleep(DISK_POLL_MS);
     const context = acks[0]?.context ?? '';
     const before = this.trimmedSeqs(acks);
-    const format = acks.some(({ calls }) => calls !== undefined) ? FLOOR_FORMAT : undefined;
+    const format = acks.some(({ calls, incarnation }) => calls !== undefined || incarnation !== undefined) ? FLOOR_FORMAT : undefined;
     if (!(await propose(group, encodeCommand({ type: 'ack_archived', context, acks, tailKeep }, format)))) return;
     for (const ack of acks) applied.add(ack.context);
     trimmed.inc(Math.max(0, this.trimmedSeqs(acks) - before));

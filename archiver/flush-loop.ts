@@ -246,7 +246,7 @@ export class FlushLoop {
   }
 
   private async acknowledge(slices: readonly ContextSlice[]): Promise<void> {
-    await this.options.backlog.ack(slices.map(({ context, state, messages, calls }) => ({ context, upto: messages.at(-1)?.seq ?? 0, version: state.version, configRevision: state.configRevision, ...(calls && { calls: calls.ack }) })));
+    await this.options.backlog.ack(slices.map(({ context, state, messages, calls }) => ({ context, upto: messages.at(-1)?.seq ?? 0, version: state.version, configRevision: state.configRevision, ...(calls && { calls: calls.ack }), ...(state.restored && { incarnation: state.restored.incarnation }) })));
   }
 
   private fail(error: unknown): void {

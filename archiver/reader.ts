@@ -57,12 +57,13 @@ WITH RECURSIVE search(low, high) AS (
 SELECT low::float8 AS low, high::float8 AS high FROM search ORDER BY high - low LIMIT 1`;
 
 const MARK_PURGED = `
-INSERT INTO contexts AS c (id, status, version, config_revision, last_seq) VALUES ($1, 'purged', 0, 0, 0)
-ON CONFLICT (id) DO UPDATE SET status = 'purged', token_budget = NULL, trigger_ratio = NULL, policy = NULL, model = NULL, metadata = NULL, window_tokens = NULL`;
+INSERT INTO contexts AS c (id, status, version, config_revision, last_seq, incarnation) VALUES ($1, 'purged', 0, 0, 0, $2)
+ON CONFLICT (id) DO UPDATE SET status = 'purged', token_budget = NULL, trigger_ratio = NULL, policy = NULL, model = NULL, metadata = NULL, window_tokens = NULL, incarnation = $2
+WHERE c.incarnation <= $2`;
 const IS_PURGED = `SELECT FROM contexts WHERE id = $1 AND status = 'purged'`;
 /** Each step starts after the last one, so that none scans deleted rows. */
 const NEXT_DELETE = `SELECT max(seq)::float8 AS upto FROM (SELECT seq FROM messages WHERE context_id = $1 AND seq > $2 ORDER BY seq LIMIT ${DELETE_ROWS}) AS step`;
-const DELETE_MESSAGES = 'DELETE FROM messages WHERE context_id = $1 AND seq > $2 AND seq <= $3';
+const DELETE_MESSAGES = `DELETE FROM messages WHERE context_id = $1 AND seq > $2 AND seq <= $3 AND EXISTS (${IS_PURGED})`;
 
 /** Only messages without content have an empty role. A flush writes them with empty parts; only NULL deletes their words. */
 const NEXT_CONTENT = `SELECT seq::float8 AS seq, row_head AS "rowHead" FROM messages WHERE context_id = $1 AND seq BETWEEN $2 AND $3 AND (role IS DISTINCT FROM '' OR parts IS NOT NULL) ORDER BY seq LIMIT ${ERASE_ROWS}`;
@@ -108,13 +109,13 @@ export class ArchiveReader {
 
   /**
    * Deletes the content of a context and keeps its id reserved, so that a late flush restores nothing. May be repeated.
-   * The value is the number of deleted messages.
+   * Spares a context that was restored after `purgedAt`. The value is the number of deleted messages.
    */
-  erase(context: string): Promise<ArchiveRead<number>> {
+  erase(context: string, purgedAt = 0): Promise<ArchiveRead<number>> {
     return this.attempt(async () => {
       await this.checkOwner?.(this.pool);
-      await this.pool.query(MARK_PURGED, [context]);
-      await this.pool.query('DELETE FROM compactions WHERE context_id = $1', [context]);
+      await this.pool.query(MARK_PURGED, [context, purgedAt]);
+      await this.pool.query(`DELETE FROM compactions WHERE context_id = $1 AND EXISTS (${IS_PURGED})`, [context]);
       let erased = 0;
       for (let from = 0; ; ) {
         const { rows } = await this.pool.query<{ upto: number | null }>(NEXT_DELETE, [context, from]);
@@ -125,7 +126,7 @@ export class ArchiveReader {
         from = upto;
       }
       // Last, so that its failure keeps no text.
-      await this.pool.query('DELETE FROM model_calls WHERE context_id = $1', [context]);
+      await this.pool.query(`DELETE FROM model_calls WHERE context_id = $1 AND EXISTS (${IS_PURGED})`, [context]);
       return erased;
     });
   }

@@ -3,7 +3,8 @@
  * since. Batches may be repeated.
  *
  * A batch first writes its rows of `contexts`, in byte order of ids. Their locks serialize two writers (an old and a new
- * leader) without deadlocks, and keep a late flush from restoring a purged context.
+ * leader) without deadlocks, and keep a late flush from restoring a purged context, or from writing into one that
+ * was restored from a backup since.
  */
 import type { Client } from 'pg';
 import type { ArchiveMessage } from './archived-rows.ts';
@@ -23,9 +24,9 @@ export interface BatchResult {
 }
 
 /** Columns of `contexts` that follow the newest state. */
-const STATE_COLUMNS = ['status', 'version', 'config_revision', 'last_seq', 'token_budget', 'trigger_ratio', 'policy', 'model', 'metadata', 'window_tokens', 'created_at', 'updated_at'] as const;
-/** Both counters only grow, so they order the states of a context. */
-const IS_NEWER = '(excluded.version, excluded.config_revision) >= (c.version, c.config_revision)';
+const STATE_COLUMNS = ['status', 'version', 'config_revision', 'last_seq', 'token_budget', 'trigger_ratio', 'policy', 'model', 'metadata', 'window_tokens', 'created_at', 'updated_at', 'incarnation'] as const;
+/** Both counters only grow within an incarnation, so they order the states of a context. */
+const IS_NEWER = '(excluded.incarnation, excluded.version, excluded.config_revision) >= (c.incarnation, c.version, c.config_revision)';
 
 /** Columns of `messages` that an edit or a removal changes. */
 const CONTENT_COLUMNS = ['edited_at', 'edited_at_version', 'replaced_at_version', 'token_count', 'role', 'id', 'parts', 'metadata', 'body', 'row_head'] as const;
@@ -36,13 +37,13 @@ const INSERT = `
 WITH touched AS (
   INSERT INTO contexts AS c (id, ${STATE_COLUMNS.join(', ')}, tombstoned_at)
   SELECT id, status, version, config_revision, last_seq, token_budget, trigger_ratio, policy::jsonb, model, metadata::jsonb, window_tokens,
-    to_timestamp(created_ms / 1000.0), to_timestamp(updated_ms / 1000.0), CASE status WHEN 'tombstoned' THEN to_timestamp(updated_ms / 1000.0) END
-  FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[], $5::int8[], $6::int8[], $7::float8[], $8::text[], $9::text[], $10::text[], $11::int8[], $12::int8[], $13::int8[])
-    AS s(id, status, version, config_revision, last_seq, token_budget, trigger_ratio, policy, model, metadata, window_tokens, created_ms, updated_ms)
+    to_timestamp(created_ms / 1000.0), to_timestamp(updated_ms / 1000.0), incarnation, CASE status WHEN 'tombstoned' THEN to_timestamp(updated_ms / 1000.0) END
+  FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[], $5::int8[], $6::int8[], $7::float8[], $8::text[], $9::text[], $10::text[], $11::int8[], $12::int8[], $13::int8[], $49::int8[])
+    AS s(id, status, version, config_revision, last_seq, token_budget, trigger_ratio, policy, model, metadata, window_tokens, created_ms, updated_ms, incarnation)
   ON CONFLICT (id) DO UPDATE SET
     ${STATE_COLUMNS.map((column) => `${column} = CASE WHEN ${IS_NEWER} THEN excluded.${column} ELSE c.${column} END`).join(',\n    ')},
     tombstoned_at = CASE WHEN ${IS_NEWER} THEN excluded.tombstoned_at ELSE c.tombstoned_at END
-  WHERE c.status <> 'purged'
+  WHERE excluded.incarnation > c.incarnation OR (excluded.incarnation = c.incarnation AND c.status <> 'purged')
   RETURNING c.id
 ), compacted AS (
   INSERT INTO compactions (context_id, version, compacted_at, from_seq, to_seq, replacement_count, messages_before, messages_after, tokens_before, tokens_after)
@@ -166,7 +167,8 @@ function split(slices: readonly ContextSlice[]): [ContextSlice[], ContextSlice[]
 async function insert(client: Client, slices: readonly ContextSlice[], json: Json, result: BatchResult): Promise<void> {
   const messages = messageColumns(slices, json.messages);
   const calls = callColumns(slices.flatMap((slice) => slice.calls?.rows ?? []));
-  const { rows } = await client.query<{ contexts: number; rows: number; bytes: number }>(INSERT, [...contextColumns(slices, json.contexts), ...compactionColumns(slices), ...messages.columns, ...calls]);
+  const incarnations = int8Array(slices.map(({ state }) => state.restored?.incarnation ?? 0));
+  const { rows } = await client.query<{ contexts: number; rows: number; bytes: number }>(INSERT, [...contextColumns(slices, json.contexts), ...compactionColumns(slices), ...messages.columns, ...calls, incarnations]);
   const [done] = rows;
   if (done === undefined) throw new Error('the insert returned no row');
   result.rowsInserted += done.rows;

@@ -4,8 +4,10 @@
  */
 import { existsSync, readFileSync } from 'node:fs';
 
-/** Entry modules that run when they are loaded. null: not installed. */
-export type Entries = Readonly<Record<'node' | 'cluster', (() => Promise<unknown>) | null>>;
+/** Modules of the server. `node` and `cluster` run when they are loaded. null: not installed. */
+export type Entries = Readonly<
+  Record<'node' | 'cluster' | 'backup', (() => Promise<unknown>) | null>
+>;
 
 // The compiled code lies deeper.
 const PACKAGE = new URL(import.meta.url.endsWith('.ts') ? '../' : '../../../', import.meta.url);
@@ -17,6 +19,7 @@ export const SERVER_NODE: string | null = null;
 export const ENTRIES: Entries = {
   node: entryAt('src/main.ts'),
   cluster: entryAt('src/admin/local-cluster.ts'),
+  backup: entryAt('src/admin/backup-folder.ts'),
 };
 
 function entryAt(path: string): Entries['node'] {

@@ -39,7 +39,7 @@ const COMMANDS: Readonly<Record<string, readonly ((program: Command) => void)[]>
 };
 
 /** They refuse --tenant: a backup with it would seem to hold one tenant. */
-const OF_ALL_TENANTS = ['start', 'cluster', 'backup', 'restore', 'audit'];
+const OF_ALL_TENANTS = ['start', 'cluster', 'backup', 'audit'];
 
 const EXAMPLES = `
 Examples:
@@ -64,7 +64,7 @@ const program = new Command('fastpaca')
 addConnectionOptions(program);
 program.hook('preSubcommand', (_program, command) => {
   if (tenantOf(program) === undefined || !OF_ALL_TENANTS.includes(command.name())) return;
-  throw new CliError(ExitCode.usage, `${command.name()} is for the whole cluster: leave out --tenant. 'fastpaca export --all' and 'fastpaca import' save and restore one tenant.`);
+  throw new CliError(ExitCode.usage, `${command.name()} is for the whole cluster: leave out --tenant. 'fastpaca export --all' saves one tenant, and 'fastpaca restore' brings one back from a backup.`);
 });
 for (const [heading, commands] of Object.entries(COMMANDS)) {
   program.commandsGroup(heading);

@@ -12,17 +12,32 @@ const CLIENT_OPTIONS = {
   key: '--tls-key',
 };
 
-export async function runServer(entry: keyof Entries, args: readonly string[]): Promise<void> {
+export async function runServer(entry: 'node' | 'cluster', args: readonly string[]): Promise<void> {
+  await loadEntry(entry, ['--dotenv', ...args]);
+}
+
+/**
+ * Loads code of the server, with `args` as the arguments of the process. Resolves to null if the
+ * whole command has run on a newer Node instead.
+ */
+export async function loadEntry<Module>(
+  entry: keyof Entries,
+  args = process.argv.slice(2),
+): Promise<Module | null> {
   const load = ENTRIES[entry];
   if (load === null) {
+    const verb = entry === 'backup' ? 'read' : 'run';
     throw new CliError(
       ExitCode.usage,
-      `this installation cannot run a ${entry}: use the package 'fastpaca', the binary or a checkout`,
+      `this installation cannot ${verb} a ${entry}: use the package 'fastpaca', the binary or a checkout`,
     );
   }
-  if (SERVER_NODE !== null && !canServe(process.versions)) return rerunOnNode(SERVER_NODE);
-  process.argv = [...process.argv.slice(0, 2), '--dotenv', ...args];
-  await load();
+  if (SERVER_NODE !== null && !canServe(process.versions)) {
+    await rerunOnNode(SERVER_NODE);
+    return null;
+  }
+  process.argv = [...process.argv.slice(0, 2), ...args];
+  return (await load()) as Module;
 }
 
 /** Leaves the options and the help of a command to the server, which knows the settings. */

@@ -7,4 +7,5 @@ export const SERVER_NODE = manifest.devDependencies.node;
 export const ENTRIES: Entries = {
   node: () => import('../../src/main.ts'),
   cluster: () => import('../../src/admin/local-cluster.ts'),
+  backup: () => import('../../src/admin/backup-folder.ts'),
 };

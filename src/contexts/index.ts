@@ -21,5 +21,6 @@ export type { Prompt, WindowRead } from './window/window-changes.ts';
 export { expiresAt, PURGE_STEP_ROWS_MAX } from './commands/purge.ts';
 export { hasTextResult, NOTE_TOKENS } from './window/shrink-results.ts';
 export type { ShrunkResult } from './window/window-items.ts';
+export { RESTORE_ROWS_MAX, RESTORED_TABLES } from './commands/restore.ts';
 export { UNDO_FORMAT } from './commands/tombstone.ts';
 export { USAGE_TOKENS_MAX } from './commands/usage-reports.ts';

@@ -17,6 +17,7 @@ export type { ClientName } from './fair-queue.ts';
 export { commandBytes, idTextOf, Ingest, packCommand, unpackCommand } from './ingest.ts';
 export type { CommandRequest, MadeCommand, MessageName } from './ingest.ts';
 export { KNOWN_MODELS, tokenizerOf } from './tokenizer/models.ts';
+export { parseRestoreStep, RESTORE_BODY } from './restore-step.ts';
 export { savingsJson } from './savings.ts';
 export { assertStorable, mergeSettings, parseMetadataPatch, parsePut, PATCH_BODY, patchMetadataText, POLICIES, PUT_BODY, SETTINGS_BODY_BYTES_MAX } from './settings.ts';
 export type { PutSettings } from './settings.ts';

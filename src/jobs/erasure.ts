@@ -51,7 +51,7 @@ export interface ErasureOptions {
 }
 
 interface ErasedArchive {
-  erase(context: string): Promise<{ readonly ok: boolean }>;
+  erase(context: string, purgedAt: number): Promise<{ readonly ok: boolean }>;
   eraseMessages(context: string, range: { readonly from: number; readonly to: number }, render: (seq: number, row: MessageRow) => Uint8Array): Promise<{ readonly ok: boolean }>;
   eraseCalls(context: string, beforeVersion: number): Promise<{ readonly ok: boolean }>;
   /** Ends within seconds, and never rejects. */
@@ -254,11 +254,13 @@ export class Erasure {
       const isFork = ranges === undefined && header?.forkedFrom !== null;
       // Purged since: no flush will acknowledge it any more, and it is erased whole.
       const isOvertaken = ranges !== undefined && header?.status === 'purged';
-      if (header === null || isFork || isOvertaken) {
+      // Another leader has completed the purge, and the id was restored.
+      const isRestored = ranges === undefined && header?.status !== 'purged';
+      if (header === null || isFork || isOvertaken || isRestored) {
         erasures.delete(context);
         continue;
       }
-      if (ranges === undefined && !(await archive.erase(context)).ok) return false;
+      if (ranges === undefined && !(await archive.erase(context, header.updatedAt)).ok) return false;
       let isDone = true;
       for (const { fromSeq, endSeq, version, sinceVersion } of ranges ?? []) {
         if (sinceVersion === 0 && header.costKeys !== undefined && !(await archive.eraseCalls(context, version)).ok) return false;

@@ -189,7 +189,7 @@ export class ContextCache extends LruCache<CachedContext> {
       if (writes.some(({ table, value }) => table === 'header' && value === null)) this.delete(context);
       return;
     }
-    if (header.status === 'purged') Object.assign(entry, new CachedContext());
+    if (header.status === 'purged' || header.restoring !== undefined) Object.assign(entry, new CachedContext());
     // Earlier messages have changed.
     if (header.editedVersion !== (entry.header?.editedVersion ?? 0)) entry.heads = entry.rendered = null;
     entry.header = header;

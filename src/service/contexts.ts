@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { encodeCommand, encodeConfig, FLOOR_FORMAT, SAVINGS_FORMAT, UNDO_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
+import { encodeCommand, encodeConfig, FLOOR_FORMAT, quotedId, SAVINGS_FORMAT, UNDO_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, FairQueue, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type ClientName, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import type { Urgency } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
@@ -110,8 +110,19 @@ export class ContextService {
 
   /** Makes a deleted context active again; idempotent. `body`: the context. */
   async undelete(id: string): Promise<{ body: Buffer }> {
-    accepted(id, 'undelete', await this.proposeUndo({ type: 'undelete', context: id }, 'essential'));
+    const deadline = await this.undoDeadline();
+    accepted(id, 'undelete', await this.propose({ type: 'undelete', context: id }, 'essential', deadline));
     return { body: await this.readBack(id) };
+  }
+
+  /** One step of restoring a context from a backup. */
+  async restore(step: CommandOf<'restore'>, client: ClientName = NO_CLIENT): Promise<{ status: 'copying' | 'purging' | 'restored' }> {
+    const deadline = await this.undoDeadline();
+    const reply = await this.proposeInTurn(step.context, await this.encode(step, deadline), client, deadline);
+    if (!reply.ok && reply.code === 'invalid_command') {
+      throw new ApiError('invalid_request', `The rows of context ${quotedId(step.context)} are damaged or incomplete. It was not restored. Use another backup.`, { path: 'rows' });
+    }
+    return { status: accepted(step.context, 'restore', reply).status };
   }
 
   /** Erases a context; idempotent. `complete`: nothing of it is left on any replica. */
@@ -351,10 +362,10 @@ export class ContextService {
     return this.proposeEncoded(command.context, await this.encode(command, deadline), urgency, deadline);
   }
 
-  /** An older node could not apply the command. */
-  private async proposeUndo(command: Command, urgency: Urgency): Promise<Reply> {
+  /** The deadline of an undelete or restore. Throws ApiError while a node is too old to apply one. */
+  private async undoDeadline(): Promise<number> {
     const deadline = this.newDeadline();
-    if ((await this.options.commandFormat(deadline)) >= UNDO_FORMAT) return this.propose(command, urgency, deadline);
+    if ((await this.options.commandFormat(deadline)) >= UNDO_FORMAT) return deadline;
     throw new ApiError('raft_unavailable', 'This call needs a newer version on every node. Nothing was applied. Finish the upgrade first.', { outcome: 'not_applied' });
   }
 

@@ -12,7 +12,7 @@ import { versionConflict } from './reply-errors.ts';
 export function windowAnswer(rows: Rows, id: string, header: ContextHeader, query: WindowQuery, cache: RenderCache): ReadResult {
   const view = selected(rows, id, header, query);
   const dialect = query.provider === null ? NO_DIALECT : dialectIn(view, query);
-  const etag = etagOf(id, view, query, dialect);
+  const etag = etagOf(scopeOf(id, header), view, query, dialect);
   if (query.ifNoneMatch !== null && matches(query.ifNoneMatch, etag)) return { body: Buffer.alloc(0), etag, notModified: true };
   // Windows of the past may need archived messages, and are read too seldom to be cached.
   const isPresent = query.atVersion === null;
@@ -106,13 +106,17 @@ export function hasNewMarks({ rules, status }: ContextHeader, { cacheTtl, provid
   return status === 'active' && rules?.hasHourMarks === (cacheTtl !== '1h');
 }
 
+/** Tells contexts with one URL apart: those of tenants, and a restored one from the one before, whose versions it repeats. */
+function scopeOf(id: string, { restored }: ContextHeader): string {
+  const tenant = tenantOf(id);
+  return `${tenant === '' ? '' : `${tenant}/`}${restored === undefined ? '' : `${restored.incarnation}:`}`;
+}
+
 /** Covers all that the answer depends on. A version read by at_version has the tag that it had when it was made. */
-function etagOf(id: string, view: WindowView, query: WindowQuery, dialect: Dialect): string {
+function etagOf(scope: string, view: WindowView, query: WindowQuery, dialect: Dialect): string {
   const shape = query.provider === null ? '' : `-${query.provider}${dialect.keepsUiSteps === true ? '-ui' : ''}${dialect.name === 'none' ? '' : `~${dialect.name}`}`;
   const marks = query.cacheTtl === undefined ? '' : `-${query.cacheTtl}`;
-  // Tenants share URLs, and a browser's cache may serve several of them.
-  const tenant = tenantOf(id);
-  return `"${tenant === '' ? '' : `${tenant}/`}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${query.turns === true ? '-turns' : ''}${shape}${marks}"`;
+  return `"${scope}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${query.turns === true ? '-turns' : ''}${shape}${marks}"`;
 }
 
 /** An older node ignores `cacheTtl` and `dialect` in a forwarded read, which its ETag shows. Throws ApiError raft_unavailable. */

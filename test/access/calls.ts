@@ -130,6 +130,17 @@ export const CALLS: readonly Example[] = [
       ['recordBackup', 'POST /cluster/backups', 201, { state: 'finished' }],
     ],
   ),
+  ...needing(
+    ['operator', 'write'],
+    [
+      [
+        'restoreContext',
+        'POST /cluster/restore',
+        200,
+        { id: 'saved', source: 'a', run: 1, first: true, rows: [] },
+      ],
+    ],
+  ),
   ...needing(['operator', 'read'], [['backupGroup', 'GET /cluster/groups/1/backup', 200]]),
 ];
 

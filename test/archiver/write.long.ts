@@ -296,6 +296,22 @@ describe('erasure', () => {
     assert.equal(again.ok && again.value, 0);
   });
 
+  test('yields to a later restore, which neither a late flush nor a late erasure harms', async () => {
+    const { entry: old } = conversation('restored', [{}, {}, {}]);
+    const { entry } = conversation('restored', [{}, {}]);
+    const restored = (incarnation: number): ContextSlice => ({ ...entry, state: { ...entry.state, restored: { incarnation, run: 1 } } });
+    const state = () => database.query(`SELECT status, last_seq::int, (SELECT count(*)::int FROM messages WHERE context_id = c.id) AS messages FROM contexts c WHERE id = 'restored'`);
+    await writeBatch(client, [old]);
+    await reader.erase('restored', 100);
+    assert.equal((await writeBatch(client, [restored(101)])).rejected.size, 0);
+    await writeBatch(client, [old]);
+    await reader.erase('restored', 100);
+    assert.deepEqual(await state(), [{ status: 'active', last_seq: 2, messages: 2 }]);
+    await reader.erase('restored', 101);
+    await writeBatch(client, [restored(101)]);
+    assert.deepEqual(await state(), [{ status: 'purged', last_seq: 2, messages: 0 }]);
+  });
+
   test('of a long conversation goes in steps and leaves its neighbours alone', async () => {
     const long = conversation('erase-long', Array.from({ length: 12_001 }, () => ({}))).entry;
     await writeBatch(client, [long, conversation('erase-lonh', [{}]).entry]);

@@ -49,7 +49,7 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
     'getClusterEvents',
     'getClusterHistory', 'getClusterJobs', 'getContext', 'getConversation', 'getItem', 'getMessage', 'getMessageById', 'getMessages', 'getTail', 'getWindow', 'listCompactions',
     'listContexts', 'listCosts', 'listDrafts', 'listItems', 'live', 'metrics', 'openDraft', 'patchMetadata', 'ping', 'putContext', 'ready', 'recordBackup',
-    'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'rewindMessages',
+    'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'restoreContext', 'rewindMessages',
     'searchMessages', 'searchRecent', 'stopDraft', 'sumCosts', 'transferGroup', 'undeleteContext', 'undrainNode', 'updateConversation',
   ]);
 });

@@ -53,6 +53,7 @@ BODIES = {
     "createToken": {"contexts": ["a*"]},
     "recordBackup": {"state": "finished"},
     "reportUsage": {"version": 2, "input_tokens": 100},
+    "restoreContext": {"id": "saved", "source": "a", "run": 1, "first": True, "rows": []},
     "transferGroup": {"to": "node-1"},
     "updateConversation": {"metadata": {}},
 }

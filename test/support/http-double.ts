@@ -56,6 +56,7 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
   readonly compactions = this.#reader('compactions');
   readonly remove = this.#writer('remove', () => undefined);
   readonly undelete = this.#writer('undelete', () => ({ body: ANSWER }));
+  readonly restore = async () => ({ status: 'copying' as const });
   readonly purge = this.#writer('purge', () => ({ complete: this.complete }));
   readonly clear = this.#writer('clear', () => ({ complete: this.complete }));
   readonly fork = this.#writer('fork', () => ({ body: ANSWER }));

@@ -1,20 +1,77 @@
-/** `fastpaca restore`: fills the data directory of a node from a backup. */
+/** `fastpaca restore`: puts conversations of a backup into a running cluster, or fills the data directory of a node from it. */
 import { resolve } from 'node:path';
-import type { Command } from 'commander';
+import { InvalidArgumentError, Option, type Command } from 'commander';
+import { createClient } from '../../../sdk/src/index.ts';
+import { checkContextId } from '../../../src/base/constants.ts';
+import { messageOf } from '../../../src/base/errors.ts';
+import { UNDO_FORMAT } from '../../../src/contexts/index.ts';
+import { connectionOf, isJson, tenantOf } from '../connection.ts';
+import { CliError, ExitCode } from '../errors.ts';
 import { localPath } from '../local-path.ts';
-import { runServer } from '../server.ts';
+import { ContextsRestore } from '../restore/restore-contexts.ts';
+import { reading, type Folder, type Selection } from '../restore/saved-contexts.ts';
+import { loadEntry, runServer } from '../server.ts';
+
+/** Of the first call, so that a wrong address or key fails at once. */
+const RETRIES = 2;
+
+interface Options {
+  readonly dataDir?: string;
+  readonly trial?: boolean;
+  readonly context?: readonly string[];
+  readonly prefix?: string;
+  readonly as?: string;
+}
 
 export function restore(program: Command): void {
-  program
+  const command = program
     .command('restore')
-    .summary('start a new cluster from a backup')
-    .description('Fill the empty data directory of a node (FASTPACA_RAFT_DATA_DIR) from a backup. The node then starts as the first of a new cluster.')
+    .summary('bring back conversations, or a whole cluster, from a backup')
+    .description(
+      'With --context, --prefix or --tenant: put these conversations of a backup into the running cluster at --url. Existing ones stay as they are.\n\n' +
+        'Without them: fill the empty data directory of a node (FASTPACA_RAFT_DATA_DIR) from a backup. The node then starts as the first of a new cluster.',
+    )
     .argument('<folder>', 'of fastpaca backup', localPath('the folder'))
+    .option('--context <id...>', 'these conversations', (id: string, ids: readonly string[] = []) => [...ids, validId(id)])
+    .addOption(new Option('--prefix <text>', 'the conversations whose ids begin with it').argParser(validId).conflicts('context'))
+    .option('--as <id>', 'new id for one --context', validId)
     .option('--trial', 'only try the backup in a temporary folder, and read every message back')
     .option('--data-dir <folder>', 'instead of FASTPACA_RAFT_DATA_DIR')
-    .addHelpText('after', '\ndocs/backup.md explains the steps.')
-    .action((folder: string, { dataDir, trial }: { readonly dataDir?: string; readonly trial?: boolean }) => {
-      const settings = dataDir === undefined ? [] : [`--data-dir=${dataDir}`];
-      return runServer('node', ['--restore', resolve(folder), ...settings, ...(trial === true ? ['--trial'] : [])]);
+    .addHelpText('after', '\ndocs/undo.md and docs/backup.md explain the steps.')
+    .action((folder: string, options: Options) => {
+      const selection = selectionOf(options, tenantOf(command));
+      if (selection !== null) return restoreContexts(command, { path: resolve(folder), selection, newId: options.as });
+      const settings = options.dataDir === undefined ? [] : [`--data-dir=${options.dataDir}`];
+      return runServer('node', ['--restore', resolve(folder), ...settings, ...(options.trial === true ? ['--trial'] : [])]);
     });
+}
+
+/** Parser of arguments. An empty one, as of an unset variable, must not select all. */
+function validId(text: string): string {
+  try {
+    return checkContextId(text);
+  } catch (error) {
+    throw new InvalidArgumentError(messageOf(error));
+  }
+}
+
+/** null: the whole cluster. */
+function selectionOf({ context, prefix, as, dataDir, trial }: Options, tenant: string | undefined): Selection | null {
+  const ids = context === undefined ? null : new Set(context);
+  if (as !== undefined && ids?.size !== 1) throw new CliError(ExitCode.usage, '--as needs exactly one --context');
+  if (ids === null && prefix === undefined && tenant === undefined) return null;
+  if (tenant === '*') throw new CliError(ExitCode.usage, 'restore takes one tenant at a time: give its name in --tenant');
+  if (dataDir !== undefined || trial === true) throw new CliError(ExitCode.usage, `${trial === true ? '--trial' : '--data-dir'} is for a whole cluster: leave it out, or --context, --prefix and --tenant`);
+  return { tenant: tenant ?? '', ids, prefix: prefix ?? '' };
+}
+
+async function restoreContexts(command: Command, { path, ...wanted }: { readonly path: string; readonly selection: Selection; readonly newId: string | undefined }): Promise<void> {
+  const reader = await loadEntry<{ BackupFolder: { open(path: string): Promise<Folder> } }>('backup');
+  if (reader === null) return;
+  const folder = await reading(() => reader.BackupFolder.open(path));
+  const { urls, apiKey, fetch } = await connectionOf(command);
+  const client = createClient({ baseUrl: urls, apiKey, fetch });
+  const { formats } = await client.request<{ formats: { command: number } | null }>({ path: '/cluster', retries: RETRIES });
+  if (formats !== null && formats.command < UNDO_FORMAT) throw new CliError(ExitCode.refused, 'a restore into a running cluster needs a newer version on every node: finish the upgrade first');
+  await new ContextsRestore({ client, folder, ...wanted, isJson: isJson(command) }).run();
 }

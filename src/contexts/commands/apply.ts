@@ -9,7 +9,7 @@ import { heldByOther, newClaim } from '../records/claims.ts';
 import { COMMAND_FORMAT } from '../records/commands.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { compact } from './compact.ts';
-import { encodeHeader, FLOOR_FORMAT, isVisible, withRules } from '../records/context-record.ts';
+import { encodeHeader, FLOOR_FORMAT, isVisible, STAMP_MAX, withRules } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { copy } from './fork.ts';
@@ -19,6 +19,7 @@ import type { Outcome, Target } from '../records/outcome.ts';
 import { expire, purge, purgeDone, purgeStep } from './purge.ts';
 import { changeSettings, create } from './put.ts';
 import { firstRules } from '../window/refill.ts';
+import { restore } from './restore.ts';
 import { restoreMessages } from './restore-messages.ts';
 import { listing } from '../records/tables.ts';
 import type { Rows } from '../records/tables.ts';
@@ -28,8 +29,6 @@ import { reportUsage } from './usage-reports.ts';
 import { withWrites } from '../window/window-items.ts';
 
 const CONTEXT_UNITS_MAX = 256;
-/** The last millisecond that can be written as a date. */
-const STAMP_MAX = 8_640_000_000_000_000;
 
 /**
  * Applies `command`. `stampMs` is the cluster's time when it was proposed, in milliseconds since the epoch; a context's time
@@ -73,6 +72,7 @@ function decide(rows: Rows, stampMs: number, command: Command, { header, format 
   if (command.type === 'ack_archived') return ackArchived(rows, command, stampMs);
   if (command.type === 'expire') return expire(rows, context, header, { stampMs, format });
   if (command.type === 'copy') return copy(rows, stampMs, command, header);
+  if (command.type === 'restore') return restore(rows, stampMs, command, header);
   if (header === undefined) {
     if (command.type === 'append' && command.create !== null) return createAndAppend(rows, stampMs, { ...command, create: command.create }, format);
     return command.type === 'put' ? create(rows, stampMs, command, format) : refuse('context_not_found');
@@ -92,6 +92,7 @@ function decide(rows: Rows, stampMs: number, command: Command, { header, format 
     case 'purge_done':
       return isPurged ? purgeDone(context, header) : refuse('invalid_command');
   }
+  if (command.type === 'attach' && header.restoring !== undefined) return refuse('context_exists');
   if (command.type === 'attach' && (header.status === 'active' || header.status === 'copying')) return attach(rows, header, stampMs, command);
   if (header.status === 'copying') return refuse(command.type === 'put' || command.type === 'append' ? 'context_exists' : 'context_not_found');
   const config = rows.config(context);

@@ -35,7 +35,7 @@ export function copy(rows: Rows, stampMs: number, command: CommandOf<'copy'>, be
   const { context, plan, fromSeq, isLast } = command;
   if (before?.status === 'purged') return refuse('context_purged');
   if (before?.status === 'tombstoned') return refuse('context_tombstoned');
-  if (before !== undefined && before.forkedFrom === null) return refuse('context_exists');
+  if (before !== undefined && (before.forkedFrom === null || before.restoring !== undefined)) return refuse('context_exists');
   const header = before ?? (plan === null ? null : plannedHeader(plan, stampMs));
   // The unfinished fork has expired, and its next messages come too late.
   if (header === null) return refuse('context_not_found');

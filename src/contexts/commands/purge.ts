@@ -1,6 +1,6 @@
 /**
  * Erasing a context. `purge` ends it in one entry: readers find none, and a header without content keeps its id from being used
- * again. The header does not tell the other rows (call ids and idempotency keys are the client's own words), so the leader lists
+ * again, except by a restore. The header does not tell the other rows (call ids and idempotency keys are the client's own words), so the leader lists
  * them and deletes them in `purge_step`s. The table `purging` lists the context until no replica has any of them.
  */
 import type { CommandOf } from '../records/commands.ts';
@@ -15,7 +15,7 @@ import type { Rows } from '../records/tables.ts';
 
 /** Rows that one step deletes, so that no entry takes long to apply. */
 export const PURGE_STEP_ROWS_MAX = 1000;
-/** An unfinished fork expires this long after its last copied messages. */
+/** An unfinished fork or restore expires this long after its last copied messages. */
 const COPYING_MS_MAX = 3_600_000;
 
 /** Stamp and format of a command. */
@@ -68,7 +68,7 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
       format >= FINGERPRINT_FORMAT ? { table: 'purging', context, key: '', value: termFingerprints(context, metadata) } : listing('purging', context, true),
       ...indexWrites(rows, context, metadata, null),
     ],
-    header: { ...newHeader(stampMs), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
+    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
     config: null,
   };
 }

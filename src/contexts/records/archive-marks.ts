@@ -71,7 +71,7 @@ export function ackArchived(rows: Rows, { acks, tailKeep }: CommandOf<'ack_archi
   for (const ack of acks) {
     const { context } = ack;
     const before = headers.get(context) ?? rows.header(context);
-    if (!isVisible(before)) continue;
+    if (!isVisible(before) || before.restored?.incarnation !== ack.incarnation) continue;
     const marked = withCallMark(withMarks(before, ack), ack, stampMs);
     const { header, trimmed } = trim(marked, { tailKeep, left, stampMs });
     left -= countOf(trimmed);

@@ -28,7 +28,9 @@ const BASE_ACK = record({
   configRevision: UINT,
 });
 /** `calls`: the model calls below the key `upto`, read while their keys ended at `end`. Needs FLOOR_FORMAT. */
-const ARCHIVE_ACK = withOptional(BASE_ACK, 'calls', record({ upto: UINT, end: UINT }));
+const ACK_WITH_CALLS = withOptional(BASE_ACK, 'calls', record({ upto: UINT, end: UINT }));
+/** `incarnation`: of a restored context. */
+const ARCHIVE_ACK = withOptional(ACK_WITH_CALLS, 'incarnation', UINT, 1);
 export interface ArchiveAck extends ValueOf<typeof ARCHIVE_ACK> {}
 
 const ROW_KEY: Codec<RowKey> = {
@@ -163,6 +165,17 @@ const COMMANDS = {
   cache_marks: record({ isHour: BOOL }),
   /** Takes back the tombstone. Needs UNDO_FORMAT. */
   undelete: record({}),
+  /** Writes rows from a backup into a context that is hidden until the last of them. Needs UNDO_FORMAT. */
+  restore: record({
+    /** Names the backup and the context in it. Steps of one source can be repeated in any order. */
+    source: STRING,
+    /** Random, so that a repeated last step gets its first answer. */
+    run: UINT,
+    isFirst: BOOL,
+    rows: list(record({ table: oneOf(...ERASED_TABLES), key: ROW_KEY, value: BYTES })),
+    /** The rows of the tables header, config and purging; the last one is empty unless messages were being erased. */
+    last: nullable(record({ header: BYTES, config: BYTES, erasures: BYTES })),
+  }),
 } as const;
 
 type CommandType = keyof typeof COMMANDS;

@@ -37,6 +37,8 @@ export const DEFAULT_CONFIG: ContextConfig = {
   ttlSeconds: 0,
 };
 
+/** The last millisecond that can be written as a date. */
+export const STAMP_MAX = 8_640_000_000_000_000;
 const TOKEN_BUDGET_MAX = 1_000_000_000;
 /** Ten years. */
 const TTL_SECONDS_MAX = 315_360_000;
@@ -48,8 +50,8 @@ export function validConfig({ tokenBudget, triggerRatio, policy, ttlSeconds }: C
 
 export type ContextStatus = 'active' | 'tombstoned';
 /**
- * `purged`: the context was erased. Readers find none; its id is never used again. `copying`: an unfinished fork (fork.ts), which
- * readers do not find either.
+ * `purged`: the context was erased. Readers find none; only a restore uses its id again. `copying`: an unfinished fork (fork.ts) or
+ * restore (restore.ts), which readers do not find either.
  */
 export type HeaderStatus = ContextStatus | 'purged' | 'copying';
 
@@ -144,8 +146,20 @@ export function withRules(header: ContextHeader, change: Partial<Rules>): Contex
   return header.rules === undefined ? header : { ...header, rules: { ...header.rules, ...change } };
 }
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules }> {
-  return withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
+/** An unfinished restore: its source, and the ranges of keys that have come for three tables. */
+const RESTORING = record({ source: STRING, message: ASCENDING, cut: ASCENDING, cost: ASCENDING });
+export interface Restoring extends ValueOf<typeof RESTORING> {}
+
+const RESTORED = record({
+  /** A time after all earlier purges of the id, and not after the next. It fences late work on what the id held before. */
+  incarnation: UINT,
+  /** Of the command that restored the context. */
+  run: UINT,
+});
+
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED> }> {
+  const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
+  return withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3);
 }
 
 const CALL_MARKS = record({

@@ -2,7 +2,7 @@
 import { normalizeIP } from '@fastify/rate-limit';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { AuditCaller, AuditLine, AuditLog, Authenticator } from '../../access/index.ts';
-import { plainId, storedId } from '../../contexts/index.ts';
+import { plainId, storedId, tenantOf } from '../../contexts/index.ts';
 import type { Ingest } from '../../ingest/index.ts';
 import type { Config } from '../../config/config.ts';
 import { ApiError } from '../../base/errors.ts';
@@ -94,6 +94,7 @@ function describe(
     ...(reply.hasHeader('idempotent-replayed') && { replayed: true }),
     ...request.audited,
   };
+  const { auditedContext: named } = request;
   const error = failure instanceof ApiError ? failure : null;
   return {
     who: clip(grant.name) || null,
@@ -101,11 +102,13 @@ function describe(
     issuer: grant.issuer,
     key_id: keyId,
     operator: request.byOperator === true || undefined,
-    tenant: grant.tenant || null,
+    tenant: (named ? tenantOf(named) : grant.tenant) || null,
     what: call.name,
     // A refused request still has the id that the client sent.
-    context:
-      clip(id?.startsWith(storedId(grant.tenant, '')) && grant.tenant ? plainId(id) : id) ?? null,
+    context: named
+      ? plainId(named)
+      : (clip(id?.startsWith(storedId(grant.tenant, '')) && grant.tenant ? plainId(id) : id) ??
+        null),
     details: Object.keys(details).length === 0 ? undefined : details,
     outcome: outcomeOf(status, error),
     status,

@@ -31,6 +31,8 @@ declare module 'fastify' {
     failure: Error | null;
     /** Facts that a handler adds to the audit line. */
     audited: object | null;
+    /** Stored id of the context that a call for the cluster names in its body. */
+    auditedContext: string | null;
     /** The credential is an operator's, in whichever tenant it acts. */
     byOperator: boolean | null;
   }
@@ -78,7 +80,7 @@ function queryTokenOf({ query }: FastifyRequest): string {
 /** Sets `request.grant`. It refuses nothing yet, so that a rate limit can count guesses. */
 export function identifyCallers(api: FastifyInstance, { authenticator }: CallerDeps): void {
   for (const field of ['call', 'grant', 'failure', 'audited']) api.decorateRequest(field, null);
-  api.decorateRequest('byOperator', null);
+  for (const field of ['auditedContext', 'byOperator']) api.decorateRequest(field, null);
   api.addHook('onRoute', (route) => {
     const call = describeCall(route);
     route.config = { ...route.config, call };

@@ -58,6 +58,7 @@ const SPECIAL: Readonly<Record<string, Partial<Call>>> = {
   removeNode: CLUSTER,
   transferGroup: CLUSTER,
   recordBackup: CLUSTER,
+  restoreContext: { on: 'cluster', rights: ['admin', 'write'] },
   backupGroup: { on: 'cluster', rights: ['admin', 'read'], lasting: 'export' },
 };
 

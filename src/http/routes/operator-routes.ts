@@ -1,12 +1,12 @@
 /** Calls for operators: cluster changes under /v1; probes and metrics of this node outside it. */
 import type { FastifyRequest } from 'fastify';
 import { ARCHIVED_HEADER } from '../../base/backup-stream.ts';
-import { closed, invalid, parseFields } from '../../ingest/index.ts';
+import { closed, invalid, parseFields, parseRestoreStep, RESTORE_BODY } from '../../ingest/index.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { JSON_TYPE } from '../error-answers.ts';
 import { limitStalls } from '../hooks/memory-limits.ts';
 import { bodyOf, operation, toJson, type Api, type RouteDeps, type ApiRouteDeps } from '../operation.ts';
-import { instant, ref, text } from './schemas.ts';
+import { instant, ref, text, WRITE_ERRORS } from './schemas.ts';
 import { timeOf } from './time-range.ts';
 
 const CHANGE_ERRORS: readonly ErrorCode[] = ['not_found', 'conflict', 'would_lose_quorum', 'timeout'];
@@ -19,7 +19,7 @@ const BACKUP_BODY = {
   examples: [{ state: 'finished' }],
 } as const;
 
-export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics, clientOf, config }: ApiRouteDeps): void {
+export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, metrics, clientOf, config }: ApiRouteDeps): void {
   const getCluster = operation({
     id: 'getCluster',
     tag: 'cluster',
@@ -122,6 +122,23 @@ export function mountClusterRoutes(api: Api, { cluster, backups, sender, metrics
     request.audited = { state };
     const at = await cluster.recordBackup(state === 'finished' ? null : (reason ?? 'no reason was given'));
     return sender.sendValue(reply, 201, { state, at: new Date(at).toISOString() });
+  });
+
+  const restoreContext = operation({
+    id: 'restoreContext',
+    tag: 'cluster',
+    summary: 'Write rows of a backup into a context',
+    description: '`fastpaca restore --context` calls it in steps, which can be repeated. Readers find the context after the step with `last`. 202: a purge of the id is under way, and nothing was written.',
+    body: RESTORE_BODY,
+    success: { 200: closed({ status: { type: 'string', enum: ['copying', 'restored'] } }), 202: closed({ status: { type: 'string', enum: ['purging'] } }) },
+    errors: [...WRITE_ERRORS, 'context_exists'],
+  });
+  api.post('/cluster/restore', { schema: restoreContext }, async (request, reply) => {
+    const step = parseRestoreStep(bodyOf(request), config.depthMax);
+    request.auditedContext = step.context;
+    const { status } = await store.restore(step, () => clientOf(request));
+    request.audited = { status, rows: step.rows.length };
+    return sender.sendValue(reply, status === 'purging' ? 202 : 200, { status });
   });
 
   const backupGroup = operation({

@@ -188,8 +188,8 @@ export class GroupCalls {
 }
 
 /** Changes with each new call, with an erasure, and with the model that calls without one get. */
-function stateOf({ createdAt, costKeys, configRevision }: ContextHeader): string {
-  return [createdAt, costKeys?.from, costKeys?.end, configRevision].join();
+function stateOf({ createdAt, costKeys, configRevision, restored }: ContextHeader): string {
+  return [createdAt, restored?.incarnation, costKeys?.from, costKeys?.end, configRevision].join();
 }
 
 function isWithin(ms: number, { since, until }: TimeRange): boolean {

@@ -1,0 +1,107 @@
+/** The selected conversations of a backup. The server's code reads the folder. */
+import { GROUP_COUNT, groupOf } from '../../../src/base/constants.ts';
+import { messageOf } from '../../../src/base/errors.ts';
+import {
+  decodeHeader,
+  isVisible,
+  plainId,
+  storedId,
+  tenantOf,
+  type ContextHeader,
+  type RowKey,
+  type Table,
+} from '../../../src/contexts/index.ts';
+import { CliError, ExitCode } from '../errors.ts';
+
+/** Settings and headers in memory for one group. With more, its file is read several times. */
+const PAGE_BYTES = 8 * 1024 * 1024;
+const CONTEXT_BYTES = 1024;
+
+export interface SavedRow {
+  readonly table: Table;
+  readonly context: string;
+  readonly key: RowKey;
+  readonly value: Uint8Array;
+}
+
+/** BackupFolder of src/admin/backup-folder.ts. */
+export interface Folder {
+  readonly path: string;
+  readonly manifest: { readonly cluster_id: string; readonly started_at: string };
+  readonly hasArchivedMessages: boolean;
+  verify(group: number): Promise<void>;
+  rows(group: number): AsyncIterable<SavedRow>;
+}
+
+export interface Selection {
+  /** '': none. */
+  readonly tenant: string;
+  /** null: all that begin with the prefix. */
+  readonly ids: ReadonlySet<string> | null;
+  readonly prefix: string;
+}
+
+export interface SavedContext {
+  /** Without the tenant. */
+  readonly id: string;
+  readonly header: ContextHeader;
+  /** The stored rows of header and settings. */
+  readonly rows: { readonly header: Uint8Array; readonly config: Uint8Array };
+}
+
+/** Runs a call of the folder, whose errors are written for people. */
+export async function reading<T>(read: () => Promise<T>): Promise<T> {
+  try {
+    return await read();
+  } catch (error) {
+    throw new CliError(ExitCode.refused, messageOf(error));
+  }
+}
+
+export async function* rowsOf(folder: Folder, group: number): AsyncGenerator<SavedRow> {
+  try {
+    yield* folder.rows(group);
+  } catch (error) {
+    throw new CliError(ExitCode.refused, messageOf(error));
+  }
+}
+
+export function groupsOf({ tenant, ids }: Selection): number[] {
+  if (ids === null) return Array.from({ length: GROUP_COUNT }, (_, group) => group);
+  return [...new Set([...ids].map((id) => groupOf(storedId(tenant, id))))];
+}
+
+/** The selected contexts of a group by their stored ids, in pages. */
+export async function* savedContexts(
+  folder: Folder,
+  group: number,
+  selection: Selection,
+): AsyncGenerator<ReadonlyMap<string, SavedContext>> {
+  for (let skip = 0, hasMore = true; hasMore;) {
+    const configs = new Map<string, Uint8Array>();
+    const page = new Map<string, SavedContext>();
+    let [seen, bytes] = [0, 0];
+    for await (const { table, context, value } of rowsOf(folder, group)) {
+      if (table === 'config') {
+        if (!isSelected(context, selection) || seen++ < skip || bytes >= PAGE_BYTES) continue;
+        configs.set(context, Uint8Array.from(value));
+        bytes += value.length + CONTEXT_BYTES;
+        continue;
+      }
+      if (table !== 'header') break;
+      const config = configs.get(context);
+      if (config === undefined) continue;
+      const rows = { header: Uint8Array.from(value), config };
+      const header = decodeHeader(rows.header) ?? undefined;
+      if (isVisible(header)) page.set(context, { id: plainId(context), header, rows });
+    }
+    skip += configs.size;
+    hasMore = skip < seen;
+    if (page.size > 0) yield page;
+  }
+}
+
+function isSelected(context: string, { tenant, ids, prefix }: Selection): boolean {
+  if (tenantOf(context) !== tenant) return false;
+  return ids?.has(plainId(context)) ?? plainId(context).startsWith(prefix);
+}

@@ -1,0 +1,109 @@
+/** Sends the rows of one saved conversation to POST /v1/cluster/restore, a step at a time. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { FastpacaError, type Client, type ErrorCode } from '../../../sdk/src/index.ts';
+import { RESTORE_ROWS_MAX, RESTORED_TABLES } from '../../../src/contexts/index.ts';
+import type { SavedContext, SavedRow } from './saved-contexts.ts';
+
+/** A larger row is a step of its own. */
+const STEP_BYTES = 512 * 1024;
+/** Of a row in memory, beside its key and value. */
+const ROW_BYTES = 128;
+const POLL_MS_MIN = 250;
+const POLL_MS_MAX = 2000;
+
+/** `interrupted`: purged, given up or restored by another command meanwhile. */
+export type Result = 'restored' | 'exists' | 'deleted' | 'interrupted';
+
+const REFUSALS: Partial<Record<ErrorCode, Result>> = {
+  context_exists: 'exists',
+  context_tombstoned: 'deleted',
+  context_purged: 'interrupted',
+  context_not_found: 'interrupted',
+};
+
+interface Destination {
+  readonly client: Client;
+  /** Fields of every step. */
+  readonly names: { id: string; tenant: string | undefined; source: string; run: number };
+  /** Called again and again while a purge of the id is under way. */
+  readonly onPurging: () => void;
+}
+
+export class Upload {
+  readonly saved: SavedContext;
+  /** Of the rows that wait for the next step. */
+  bytes = 0;
+  readonly #to: Destination;
+  #rows: { table: string; key: string; value: string }[] = [];
+  #erasures = '';
+  #isFirst = true;
+  #result: Result | null = null;
+
+  constructor(saved: SavedContext, to: Destination) {
+    this.saved = saved;
+    this.#to = to;
+  }
+
+  async add({ table, key, value }: SavedRow): Promise<void> {
+    if (table === 'purging') this.#erasures = base64Of(value);
+    if (this.#result !== null || RESTORED_TABLES[table] === undefined) return;
+    const row = { table, key: String(key), value: base64Of(value) };
+    const bytes = ROW_BYTES + row.key.length + row.value.length;
+    if (this.#rows.length === RESTORE_ROWS_MAX || this.bytes + bytes > STEP_BYTES) {
+      await this.flush();
+    }
+    this.#rows.push(row);
+    this.bytes += bytes;
+  }
+
+  async flush(): Promise<void> {
+    if (this.#rows.length > 0) await this.#send(undefined);
+  }
+
+  async finish(): Promise<Result> {
+    const { header, config } = this.saved.rows;
+    await this.#send({
+      header: base64Of(header),
+      config: base64Of(config),
+      erasures: this.#erasures,
+    });
+    return this.#result ?? 'interrupted';
+  }
+
+  async #send(last: object | undefined): Promise<void> {
+    const step = { first: this.#isFirst, rows: this.#rows, last };
+    this.#rows = [];
+    this.bytes = 0;
+    this.#isFirst = false;
+    try {
+      while (this.#result === null && (await this.#isPurging(step))) await this.#awaitPurge();
+    } catch (error) {
+      const result = error instanceof FastpacaError ? REFUSALS[error.code] : undefined;
+      if (result === undefined) throw error;
+      this.#result = step.first ? result : 'interrupted';
+    }
+  }
+
+  /** Asks without rows, because each step is an entry in the group's log. */
+  async #awaitPurge(): Promise<void> {
+    let pauseMs = POLL_MS_MIN;
+    do {
+      this.#to.onPurging();
+      await sleep(pauseMs);
+      pauseMs = Math.min(2 * pauseMs, POLL_MS_MAX);
+    } while (await this.#isPurging({ first: true, rows: [] }));
+  }
+
+  /** Sends a step. True: it was not taken. */
+  async #isPurging(step: object): Promise<boolean> {
+    const { client, names } = this.#to;
+    const call = { method: 'POST', path: '/cluster/restore', body: { ...names, ...step } } as const;
+    const { status } = await client.request<{ status: string }>(call);
+    if (status === 'restored') this.#result = status;
+    return status === 'purging';
+  }
+}
+
+function base64Of({ buffer, byteOffset, length }: Uint8Array): string {
+  return Buffer.from(buffer, byteOffset, length).toString('base64');
+}

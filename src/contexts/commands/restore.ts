@@ -1,0 +1,195 @@
+/**
+ * `restore` writes the rows of a context from a backup, in steps. Readers find the context after
+ * the last one, which brings header and settings. A replica that lacks a row which a header
+ * promises counts as damaged, so the last step is refused unless all those rows have come.
+ */
+import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { countOf, gaps, withRange } from '../../base/seq-ranges.ts';
+import { unarchivedHeader } from '../records/archive-marks.ts';
+import type { CommandOf } from '../records/commands.ts';
+import {
+  decodeConfig,
+  decodeHeader,
+  isVisible,
+  newHeader,
+  STAMP_MAX,
+  validConfig,
+} from '../records/context-record.ts';
+import type { ContextHeader, Restoring } from '../records/context-record.ts';
+import { decodeMessageRow, replacementKey } from '../records/message.ts';
+import { indexWrites } from '../records/metadata-index.ts';
+import { answer, refuse, windowEvent } from '../records/outcome.ts';
+import type { ContextEvent, Outcome } from '../records/outcome.ts';
+import { listing } from '../records/tables.ts';
+import type { Rows, Table, Write } from '../records/tables.ts';
+import { decodeCompaction, decodeCut, decodeRevision } from '../records/window-history.ts';
+import { withWrites } from '../window/window-items.ts';
+import { decodeErasures } from './erase-messages.ts';
+import { purge } from './purge.ts';
+import { UNDO_FORMAT } from './tombstone.ts';
+
+export const RESTORE_ROWS_MAX = 1000;
+/** Bounds of one table's ranges. Only the trimmed messages of a backup come out of order. */
+const BOUNDS_MAX = 32_768;
+
+interface TableRule {
+  readonly keys: 'number' | 'string';
+  /** Absent: readers of the table take a row that does not decode for an empty one. */
+  readonly decode?: (value: Uint8Array) => object | null;
+}
+
+/** The tables that a restore copies. Drafts are left out: their writers are gone. */
+export const RESTORED_TABLES: Readonly<Partial<Record<Table, TableRule>>> = {
+  message: { keys: 'number', decode: decodeMessageRow },
+  former: { keys: 'number', decode: decodeMessageRow },
+  replacement: { keys: 'number', decode: decodeMessageRow },
+  compaction: { keys: 'number', decode: decodeCompaction },
+  cut: { keys: 'number', decode: decodeCut },
+  revision: { keys: 'number', decode: decodeRevision },
+  cost: { keys: 'number' },
+  removal: { keys: 'number' },
+  messageId: { keys: 'number' },
+  answers: { keys: 'number' },
+  keyedRing: { keys: 'number' },
+  keyed: { keys: 'string' },
+  openCall: { keys: 'string' },
+  attachment: { keys: 'string' },
+  attachmentPiece: { keys: 'string' },
+};
+
+type Step = CommandOf<'restore'>;
+
+/** Marks an id that was free: it is free again if the restore is given up (purgeDone). */
+const NO_SOURCE = { id: '', seq: 0, version: 0 };
+
+export function restore(
+  rows: Rows,
+  stampMs: number,
+  step: Step,
+  before: ContextHeader | undefined,
+): Outcome {
+  const { context, source } = step;
+  const isContinued = before?.restoring?.source === source;
+  const obstacle = isContinued ? null : obstacleOf(rows, stampMs, step, before);
+  if (obstacle !== null) return obstacle;
+  const restoring = withRows(
+    before?.restoring ?? { source, message: [], cut: [], cost: [] },
+    step.rows,
+  );
+  if (restoring === null) return refuse('invalid_command');
+  const writes = step.rows.map((row): Write => ({ ...row, context }));
+  if (step.last !== null) return finish(rows, stampMs, step, { restoring, writes });
+  const forkedFrom = before === undefined ? NO_SOURCE : before.forkedFrom;
+  return {
+    ...progress('copying'),
+    writes: [...writes, listing('expiring', context, true)],
+    header: { ...newHeader(stampMs), status: 'copying', forkedFrom, restoring },
+  };
+}
+
+/** The answer to a step that continues no restore; null if it may begin one. */
+function obstacleOf(
+  rows: Rows,
+  stampMs: number,
+  { context, run, isFirst }: Step,
+  before: ContextHeader | undefined,
+): Outcome | null {
+  if (before === undefined) return isFirst ? null : refuse('context_not_found');
+  if (before.restored?.run === run) return progress('restored');
+  if (before.status === 'tombstoned') return refuse('context_tombstoned');
+  if (before.status === 'purged') {
+    if (!isFirst) return refuse('context_purged');
+    return rows.get('purging', context, '') === undefined ? null : progress('purging');
+  }
+  if (before.restoring === undefined || !isFirst) return refuse('context_exists');
+  // Rows of another backup must not mix with these.
+  const purged = purge(rows, context, before, { stampMs, format: UNDO_FORMAT });
+  return { ...purged, reply: progress('purging').reply };
+}
+
+function progress(status: 'copying' | 'purging' | 'restored'): Outcome {
+  return answer({ ok: true, type: 'restore', status });
+}
+
+/** Notes the keys of the rows; null if one is invalid. */
+function withRows(before: Restoring, rows: Step['rows']): Restoring | null {
+  if (rows.length > RESTORE_ROWS_MAX) return null;
+  const next = { ...before };
+  for (const { table, key, value } of rows) {
+    const rule = RESTORED_TABLES[table];
+    if (rule?.keys !== typeof key || rule.decode?.(value) === null) return null;
+    if (typeof key !== 'number') continue;
+    if (!Number.isSafeInteger(key + 1)) return null;
+    if (table !== 'message' && table !== 'cut' && table !== 'cost') continue;
+    next[table] = withRange(next[table], key, key + 1);
+    if (next[table].length > BOUNDS_MAX) return null;
+  }
+  return next;
+}
+
+interface Received {
+  readonly restoring: Restoring;
+  /** Rows of this step. */
+  readonly writes: readonly Write[];
+}
+
+function finish(rows: Rows, stampMs: number, step: Step, received: Received): Outcome {
+  const { context, run, last } = step;
+  const saved = last && decodeHeader(last.header);
+  const config = last && decodeConfig(last.config);
+  if (last === null || saved === null || config === null) return refuse('invalid_command');
+  const isListed = !saved.erasing || decodeErasures(last.erasures) !== null;
+  const isValid = isListed && validConfig(config) && validHeader(saved);
+  if (!isValid || !isWhole(rows, context, saved, received)) return refuse('invalid_command');
+  const expires = config.ttlSeconds > 0;
+  // The archive finds calls without marks only once after each start.
+  const callMarks = saved.callMarks ?? { reportedAt: stampMs, archivedKey: 0 };
+  const header: ContextHeader = {
+    ...unarchivedHeader(saved.costKeys === undefined ? saved : { ...saved, callMarks }),
+    // Otherwise a context that has expired would be erased again at once.
+    updatedAt: expires ? Math.max(stampMs, saved.updatedAt) : saved.updatedAt,
+    claim: null,
+    restored: { incarnation: stampMs + 1, run },
+  };
+  const writes: Write[] = [
+    ...received.writes,
+    { table: 'config', context, key: '', value: last.config },
+    listing('expiring', context, expires),
+    ...indexWrites(rows, context, null, config.metadataText),
+  ];
+  const events: ContextEvent[] = [];
+  if (header.status === 'active') events.push(windowEvent(context, header, config, false));
+  if (header.erasing) {
+    writes.push({ table: 'purging', context, key: '', value: last.erasures });
+    events.push({ type: 'erasing', context, version: header.version });
+  }
+  return { ...progress('restored'), events, writes, header, config };
+}
+
+function validHeader(header: ContextHeader): boolean {
+  const { createdAt, updatedAt, version, lastSeq, leadingSeq, window, calibration } = header;
+  if (!isVisible(header) || header.restoring !== undefined) return false;
+  if (Math.max(createdAt, updatedAt) > STAMP_MAX || calibration < 1) return false;
+  if (lastSeq > version || leadingSeq > lastSeq || window.firstSeq > lastSeq + 1) return false;
+  return window.replacementCount <= MESSAGES_MAX;
+}
+
+function isWhole(
+  rows: Rows,
+  context: string,
+  { lastSeq, cutCount, costKeys, window }: ContextHeader,
+  { restoring: { message, cut, cost }, writes }: Received,
+): boolean {
+  const missing = [
+    gaps(message, 1, lastSeq + 1),
+    gaps(cut, 1, cutCount + 1),
+    gaps(cost, costKeys?.from ?? 0, costKeys?.end ?? 0),
+  ];
+  if (missing.some(({ length }) => length > 0) || countOf(message) > lastSeq) return false;
+  const all = withWrites(rows, writes);
+  for (let position = 0; position < window.replacementCount; position++) {
+    const key = replacementKey(window.replacementVersion, position);
+    if (all.get('replacement', context, key) === undefined) return false;
+  }
+  return true;
+}
