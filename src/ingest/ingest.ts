@@ -222,15 +222,17 @@ function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: C
     return { command: packCommand(command), roles: [roleOf(message)], many: false, attachments };
   }
   if (kind === 'append' || kind === 'rewind') {
-    const { messages, ifVersion, many, upsert, create, rewindTo, window } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
+    const { messages, ifVersion, many, upsert, create, imported, rewindTo, window } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
     if (upsert && request.isAppendOnly === true) throw new ApiError('forbidden', 'upsert replaces messages, which needs the right "write".');
+    if (imported !== undefined && request.isAppendOnly === true) throw new ApiError('forbidden', 'imported changes the times of the context, which needs the right "write".');
+    if (imported !== undefined && format < FLOOR_FORMAT) throw new ApiError('invalid_request', 'imported needs a newer version on every node. Finish the upgrade first.', { path: 'imported' });
     if (keepPlain !== undefined) for (const text of [create?.metadataText ?? NO_TEXT, ...messages.map(({ idText }) => idText)]) keepPlain(text);
     assertStorable(create ?? {}, format);
     const storable = format < GIVEN_TIME_FORMAT ? messages.map(withoutTime) : messages;
     // The digest tells whether a repeated key comes with the same request.
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: hash('sha256', digested, 'buffer').subarray(0, 16) };
-    const append = { messages: complete(storable), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create };
+    const append = { messages: complete(storable), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...(imported === undefined ? {} : { imported }) };
     const command = encodeCommand(draft === undefined ? { type: 'append', context, ...append } : { type: 'draft_finish', context, draft, append }, format);
     return { command: packCommand(command), roles: messages.map(roleOf), many, window, attachments };
   }

@@ -5,11 +5,11 @@
 import { CALLS_MAX, exceeds, ID_BYTES_MAX, isMessageId, MESSAGES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../base/message-limits.ts';
 import { unknownMember } from '../base/native-parts.ts';
 import { STORED_ROLES } from '../base/roles.ts';
-import { PartRole, RoleKind, classifyPart, partType, type ContextConfig, type PartInfo } from '../contexts/index.ts';
+import { PartRole, RoleKind, classifyPart, partType, type ContextConfig, type OriginalTimes, type PartInfo } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { CHAT_MESSAGE_FIELDS, chatParts } from './chat-messages.ts';
 import { inApiSpelling } from './gemini-spelling.ts';
-import { givenTime } from './given-time.ts';
+import { givenTime, originalTimes } from './given-time.ts';
 import { isObject, SIGNS, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
 import { mergeSettings, parsePut } from './settings.ts';
@@ -56,6 +56,7 @@ export interface ParsedAppend {
   readonly upsert: boolean;
   /** Settings to create the context with, or null. */
   readonly create: ContextConfig | null;
+  readonly imported?: OriginalTimes;
   /** Last message to keep; -1: all. */
   readonly rewindTo: number;
   /** As sent: the service validates it. */
@@ -71,7 +72,7 @@ interface ParsedCompact {
   readonly claim: string | null;
 }
 
-const BODY_FIELDS = { append: ['message', 'messages', 'if_version', 'upsert', 'create', 'window'], rewind: ['to_seq', 'messages', 'if_version', 'window'], edit: ['message', 'if_version'], compact: ['replacement', 'if_version', 'keep_from_seq', 'claim'] } as const;
+const BODY_FIELDS = { append: ['message', 'messages', 'if_version', 'upsert', 'create', 'imported', 'window'], rewind: ['to_seq', 'messages', 'if_version', 'window'], edit: ['message', 'if_version'], compact: ['replacement', 'if_version', 'keep_from_seq', 'claim'] } as const;
 const MESSAGE_FIELDS = ['role', 'parts', 'content', 'metadata', 'id', 'token_count', 'seq', 'version', 'inserted_at', 'edited_at', 'replaced_at_version', ...CHAT_MESSAGE_FIELDS] as const;
 const FIRST_CHAT_FIELD = MESSAGE_FIELDS.length - CHAT_MESSAGE_FIELDS.length;
 const PARTS_FIELD = MESSAGE_FIELDS.indexOf('parts');
@@ -96,6 +97,7 @@ export function parseAppend(body: Buffer, limits: IngestLimits): ParsedAppend {
     many,
     upsert,
     create: createSettings(fields['create'], create, limits),
+    ...(fields['imported'] === undefined ? {} : { imported: originalTimes(fields['imported']) }),
     rewindTo: -1,
     window: fields['window'],
   };

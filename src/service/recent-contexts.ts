@@ -37,7 +37,8 @@ class NewestContexts {
   }
 
   set(context: string, { status, createdAt, updatedAt }: ListedHeader): void {
-    if (updatedAt <= this.floor) return;
+    // An import moves an empty context back in time.
+    if (updatedAt <= this.floor) return void this.headers.delete(context);
     this.headers.set(context, { status, createdAt, updatedAt });
     if (this.headers.size < 2 * KEPT) return;
     const dropped = [...this.headers].sort(([, a], [, b]) => b.updatedAt - a.updatedAt).slice(KEPT);

@@ -8,7 +8,7 @@ import { dirname, join, resolve } from 'node:path';
 import { messageOf } from '../base/errors.ts';
 import { EntryType } from '../../raft/types.ts';
 import type { GroupId, ReplicaId } from '../../raft/types.ts';
-import { decodeHeader, formatOf, isVisible, stampOf, type Write } from '../contexts/index.ts';
+import { decodeHeader, formatOf, isVisible, stampOf, writtenAt, type Write } from '../contexts/index.ts';
 import { openDatabase, readRange } from './database.ts';
 import type { Database } from './database.ts';
 import { addChecksum, checksum, entryTerm, factKey, groupKey, groupSeed, isRowIntact, logKey, readEntry, readLogIndex, slotKey, Space, stateKey, stripChecksum, tableRange } from './disk-format.ts';
@@ -223,7 +223,7 @@ export class OfflineStore {
       for (const [, value] of rows) {
         const header = decodeHeader(stripChecksum(value));
         if (header === null) throw new Error('a header is in a format that this program does not read');
-        counts.newestAt = Math.max(counts.newestAt, header.updatedAt);
+        counts.newestAt = Math.max(counts.newestAt, writtenAt(header));
         if (!isVisible(header)) continue;
         counts.contexts++;
         counts.messages += header.lastSeq;

@@ -235,6 +235,8 @@ export interface components {
             };
             /** Present while erased messages are being removed from all disks. */
             erasing?: boolean;
+            /** Of an imported context: the last message that an import added. The windows of answers up to it are unknown. */
+            imported_seq?: number;
             /** Of a fork: the source, its last copied message, and its version then. */
             forked_from?: {
                 id: string;

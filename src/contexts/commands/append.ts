@@ -13,6 +13,7 @@ import { afterStep, removeMessage, replaceMessage, rewind, versionWith } from '.
 import type { Step } from './edit-messages.ts';
 import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
 import { isOfModel } from '../window/floor.ts';
+import { asImported } from './imports.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
 import { encodeMessageRow, RoleKind, validMessages } from '../records/message.ts';
 import type { Link, NewMessage, Place } from '../records/message.ts';
@@ -53,7 +54,8 @@ export function append(target: Target, command: CommandOf<'append'>): Outcome {
   const isKeyValid = idempotency === null || (idempotency.key.length <= KEY_UNITS_MAX && idempotency.digest.length <= DIGEST_BYTES_MAX);
   if (!isKeyValid || !validMessages(command.messages, rewindTo === -1 ? 1 : 0) || (command.erase && rewindTo === -1)) return refuse('invalid_command');
   if (command.erase && !canErase(target)) return refuse('erasures_pending');
-  return rewindTo === -1 && areNew(target, command.messages) ? addMessages(target, command) : changeAndAdd(target, command);
+  const outcome = rewindTo === -1 && areNew(target, command.messages) ? addMessages(target, command) : changeAndAdd(target, command);
+  return command.imported === undefined ? outcome : asImported(outcome, target, command.imported);
 }
 
 /** Whether each message has an id of its own, or none. A true answer costs no read. */

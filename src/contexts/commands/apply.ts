@@ -9,7 +9,7 @@ import { heldByOther, newClaim } from '../records/claims.ts';
 import { COMMAND_FORMAT } from '../records/commands.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { compact } from './compact.ts';
-import { encodeHeader, FLOOR_FORMAT, isVisible, STAMP_MAX, withRules } from '../records/context-record.ts';
+import { encodeHeader, FLOOR_FORMAT, isVisible, STAMP_MAX, withRules, writtenAt } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { copy } from './fork.ts';
@@ -43,7 +43,7 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   const header = isUpgrade ? { ...before, rules: firstRules(stored, context, before) } : before;
   const rows = isUpgrade ? withHeader(stored, context, header) : stored;
   const stamp = Number.isSafeInteger(stampMs) && stampMs <= STAMP_MAX ? stampMs : 0;
-  const outcome = decide(rows, Math.max(stamp, header?.updatedAt ?? 0), command, { header, format });
+  const outcome = decide(rows, Math.max(stamp, header === undefined ? 0 : writtenAt(header)), command, { header, format });
   const writes = [...outcome.writes];
   if (outcome.header?.mayHaveAttachments === true) {
     const references = referenceWrites(rows, command, writes);

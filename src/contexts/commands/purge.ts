@@ -4,7 +4,7 @@
  * them and deletes them in `purge_step`s. The table `purging` lists the context until no replica has any of them.
  */
 import type { CommandOf } from '../records/commands.ts';
-import { newHeader } from '../records/context-record.ts';
+import { newHeader, writtenAt } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { isDrafting } from '../records/draft-rows.ts';
 import { FINGERPRINT_FORMAT, indexWrites, termFingerprints } from '../records/metadata-index.ts';
@@ -30,9 +30,10 @@ export function purge(rows: Rows, context: string, header: ContextHeader, propos
 }
 
 /** Time at which the context expires, in milliseconds since the epoch; infinite if it does not. */
-export function expiresAt({ status, updatedAt }: ContextHeader, config: ContextConfig | null): number {
+export function expiresAt(header: ContextHeader, config: ContextConfig | null): number {
+  const { status, updatedAt } = header;
   if (status === 'copying') return updatedAt + COPYING_MS_MAX;
-  return status === 'purged' || config === null || config.ttlSeconds === 0 ? Number.POSITIVE_INFINITY : updatedAt + config.ttlSeconds * 1000;
+  return status === 'purged' || config === null || config.ttlSeconds === 0 ? Number.POSITIVE_INFINITY : writtenAt(header) + config.ttlSeconds * 1000;
 }
 
 export function expire(rows: Rows, context: string, header: ContextHeader | undefined, proposal: Proposal): Outcome {

@@ -60,7 +60,7 @@ export interface ForkPlan extends ValueOf<typeof FORK_PLAN> {}
 const ROW_REF = record({ table: oneOf(...ERASED_TABLES), key: ROW_KEY });
 export interface RowRef extends ValueOf<typeof ROW_REF> {}
 
-const APPEND = record({
+const BASE_APPEND = record({
   messages: NEW_MESSAGES,
   /** -1: unconditional. From format 5, 0 without `mustExist` only creates. */
   ifVersion: UINT_OR_NONE,
@@ -77,6 +77,11 @@ const APPEND = record({
   /** Settings to create the context with if there is none; null: fail with context_not_found. */
   create: nullable(SETTINGS),
 });
+/** Times of a conversation that began elsewhere, in milliseconds since the epoch; 0: unknown. */
+const ORIGINAL_TIMES = record({ createdAt: UINT, updatedAt: UINT });
+export interface OriginalTimes extends ValueOf<typeof ORIGINAL_TIMES> {}
+/** `imported`: the messages were not written from windows of this store. Needs FLOOR_FORMAT. */
+const APPEND = withOptional(BASE_APPEND, 'imported', ORIGINAL_TIMES);
 
 /** In the order of their type codes, from 1. Logs hold the codes: append only. */
 const COMMANDS = {

@@ -62,7 +62,7 @@ export interface ForkedFrom extends ValueOf<typeof FORKED_FROM> {}
 /** A listing reads only these, so they come first. */
 const LISTED = {
   status: oneOf<HeaderStatus>('active', 'tombstoned', 'purged', 'copying'),
-  /** Milliseconds since the epoch, from the stamps of commands. */
+  /** Milliseconds since the epoch, from the stamps of commands, or as an import gave them. */
   createdAt: UINT,
   updatedAt: UINT,
 };
@@ -157,9 +157,12 @@ const RESTORED = record({
   run: UINT,
 });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED> }> {
+/** The latest append of an import: its last message, and its stamp. From FLOOR_FORMAT on. */
+const IMPORTED = record({ seq: UINT, stampMs: UINT });
+
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED> }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
-  return withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3);
+  return withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
 }
 
 const CALL_MARKS = record({
@@ -175,6 +178,11 @@ export interface ContextHeader extends ValueOf<typeof HEADER> {}
 export const { encode: encodeHeader, decode: decodeHeader } = row(HEADER);
 export type ListedHeader = Pick<ContextHeader, keyof typeof LISTED>;
 export const decodeListedHeader = rowStart<ListedHeader>(withOptionals(record(LISTED)));
+
+/** Stamp of the last write. Expiry and later stamps follow it, since an import gives `updatedAt` an earlier time. */
+export function writtenAt({ updatedAt, imported }: ContextHeader): number {
+  return Math.max(updatedAt, imported?.stampMs ?? 0);
+}
 
 /** Whether readers find the context. */
 export function isVisible(header: ContextHeader | undefined): header is ContextHeader & { readonly status: ContextStatus } {

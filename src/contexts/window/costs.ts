@@ -17,6 +17,7 @@ import { Cuts, type WindowView } from '../records/window-history.ts';
 
 /** Lifetime of the prompt cache under a policy without `cache`. */
 const TTL_SECONDS_DEFAULT = 300;
+const UNCUT = { stableSinceVersion: 0, isTruncated: false } as const;
 
 /** Adds the rows of a call to the outcome of its report. `view`: the window that was sent. */
 export function withCall(
@@ -34,6 +35,8 @@ export function withCall(
   const markedSeconds = header.rules?.hasHourMarks ? HOUR_CACHE.ttlSeconds : TTL_SECONDS_DEFAULT;
   const call: ModelCall = {
     ...callOf(usage, view, madeMs),
+    // The model of an imported answer never got this window, so its cuts explain no miss.
+    ...(view.lastSeq < (header.imported?.seq ?? 0) ? UNCUT : {}),
     ...(isCurrent && !usage.details?.model ? { contextModel: view.settings.model } : {}),
     ttlSeconds: pricesOf(view.settings, header.rules)?.ttlSeconds ?? markedSeconds,
   };

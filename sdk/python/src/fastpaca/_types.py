@@ -124,6 +124,7 @@ class _Context(TypedDict):
 class ContextInfo(_Context, total=False):
     tokenizer: dict[str, str]
     forked_from: dict[str, Any]
+    imported_seq: int
     erasing: bool
     last_message: Message | None
     """With ``include="last_message"``."""
