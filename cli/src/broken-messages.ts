@@ -1,5 +1,6 @@
 /** Finds messages that providers refuse or models misread, and mends them through the edits of the API. */
 import { classifyPart, PartRole, partType } from '../../src/contexts/index.ts';
+import { isEmptyText } from '../../src/providers/index.ts';
 import { collect, LAYOUT, layoutOf } from '../../sdk/src/adapters/history.ts';
 import type { Context, Message, NewPart } from '../../sdk/src/index.ts';
 
@@ -64,9 +65,8 @@ function findProblems(messages: readonly Message[]): readonly Problem[] {
   return problems.sort((a, b) => a.message.seq - b.message.seq);
 }
 
-function isBlank(part: NewPart & { readonly text?: unknown; readonly content?: unknown }): boolean {
-  if (part.type === 'step-start') return true;
-  return partType({ ...part }) === 'text' && String(part.text ?? part.content ?? '').trim() === '' && classifyPart({ ...part }).role === PartRole.none;
+function isBlank(part: NewPart): boolean {
+  return part.type === 'step-start' || isEmptyText({ ...part });
 }
 
 function isSpoken(part: NewPart): boolean {

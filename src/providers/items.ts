@@ -123,6 +123,16 @@ export function isItem(value: JsonObject): boolean {
   return kind === 'reasoning' ? Array.isArray(value['summary']) : ITEM.test(kind) && value['callId'] === undefined;
 }
 
+/** Whether a part is a text of which no window shows anything, in any format. */
+export function isEmptyText(stored: JsonObject): boolean {
+  const part = readPart(stored, JSON.stringify(stored));
+  // A format may pass on other fields, such as a signature, citations or audio.
+  const isBare = Object.entries(stored).every(([name, value]) => TEXT_FIELDS.has(name) || value === null);
+  return part.kind === 'text' && isBare && classifyPart(stored).role === PartRole.none && readContent(part).length === 0;
+}
+
+const TEXT_FIELDS: ReadonlySet<string> = new Set(['type', 'part_kind', 'text', 'content', 'state', 'cache_control']);
+
 /** Whether no reader knows a part, so that windows show its JSON text. */
 export function isShownAsJson(stored: JsonObject): boolean {
   if (stored['type'] === 'text' && typeof stored['text'] === 'string') return false;

@@ -148,6 +148,13 @@ test('doctor finds what is broken, and mends it', async () => {
   assert.deepEqual(exported.messages.slice(0, 4), [messages[0], { role: 'assistant', content: 'I look.', tool_calls: [call('a')] }, messages[3], messages[6]]);
 });
 
+test('doctor keeps a message of which a window shows something', async () => {
+  const parts = [{ type: 'text', value: 'My order is 17.' }, { type: 'text', text: null, body: 'Hi' }, { type: 'text', text: [] }, { text: '', thoughtSignature: 'c2ln' }, { type: 'text', text: ' ' }, { text: '' }];
+  await api('shown/messages', { create: true, messages: parts.map((part) => ({ role: 'assistant', parts: [part] })) });
+  const { out } = await cli('doctor', 'shown', '--fix', '--json');
+  assert.deepEqual(out.trim().split('\n').map((line) => JSON.parse(line).seq), [5, 6]);
+});
+
 test('doctor takes a repetition for a retry only within a minute, and of one role', async () => {
   const messages = ['00:00', '01:01', '02:01'].map((time) => ({ role: 'user', content: 'Yes', inserted_at: `2026-01-05T09:${time}Z` }));
   await api('repeated/messages', { create: true, messages: [...messages, { ...messages[2], role: 'assistant' }] });
