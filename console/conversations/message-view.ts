@@ -22,9 +22,10 @@ interface MessageProps {
   readonly previousAt: string | null;
   /** The provider's tokens for one counted token. */
   readonly calibration: number;
+  readonly isImported: boolean;
 }
 
-export function MessageView({ context, seq, entry, log, isSelected, previousAt, calibration }: MessageProps): Html {
+export function MessageView({ context, seq, entry, log, isSelected, previousAt, calibration, isImported }: MessageProps): Html {
   const [opened, open] = useState<'json' | 'former' | null>(null);
   const { message, blocks, former, isRemoved } = entry;
   const { role, version = 0, inserted_at: at } = message;
@@ -44,7 +45,8 @@ export function MessageView({ context, seq, entry, log, isSelected, previousAt, 
       <span>${tokensOf(tokens)}</span>
       ${isRemoved ? html`<span class="warn">removed</span>` : null}
       ${former.length === 0 ? null : html`<button class="link" aria-expanded=${opened === 'former'} onClick=${toggle('former')}>edited</button>`}
-      ${isAnswer ? html`<a class="saw" href=${window}>What the model saw</a>` : null}
+      ${isAnswer && !isImported ? html`<a class="saw" href=${window}>What the model saw</a>` : null}
+      ${isAnswer && isImported ? html`<span>imported, window unknown</span>` : null}
       <span class="more">
         ${isAnswer ? null : html`<a href=${window}>Window after this</a>`}
         <button class="link" aria-expanded=${opened === 'json'} onClick=${toggle('json')}>JSON</button>

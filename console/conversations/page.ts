@@ -1,6 +1,7 @@
 /** One conversation as people read it, with every change as it happens. */
 import type { ContextInfo, Message } from 'client/types.ts';
 import { loadCompactions, type Compaction } from 'diagnostics/compactions.ts';
+import { isImported } from 'diagnostics/imported.ts';
 import { html } from 'htm/preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { parseLocalTime } from '../../src/base/time.ts';
@@ -115,10 +116,10 @@ function Row({ seq, revision, info, log, cuts, isSelected, isAll }: RowProps): H
     const isElsewhere = !isSelected && isShownElsewhere(entry, seq, log);
     return html`
       ${isHidden && before?.isRemoved !== true ? html`<p class="event"><a href=${linkTo(['conversations', context], { all: 1, seq })}>${removedText(log, seq)}</a></p>` : null}
-      ${isHidden || isElsewhere ? null : html`<${MessageView} context=${context} seq=${seq} entry=${entry} log=${log} isSelected=${isSelected} previousAt=${before?.message.inserted_at ?? null} calibration=${calibration} />`}
+      ${isHidden || isElsewhere ? null : html`<${MessageView} context=${context} seq=${seq} entry=${entry} log=${log} isSelected=${isSelected} previousAt=${before?.message.inserted_at ?? null} calibration=${calibration} isImported=${isImported(seq, info)} />`}
       ${forkedFrom?.seq === seq ? html`<p class="event">Copied from <a href=${linkTo(['conversations', forkedFrom.id], { seq })}>${forkedFrom.id}</a> up to here</p>` : null}
       ${cutsAfter(log, seq, entry, cuts).map((cut) => html`<p key=${cut.version} class="event"><a href=${linkTo(['conversations', context, 'window'], { version: cut.version })}>${cutText(cut, info)}</a></p>`)}`;
-  }, [revision, seq, cuts, isSelected, isAll, calibration, fixed]);
+  }, [revision, seq, cuts, isSelected, isAll, calibration, fixed, info.imported_seq]);
 }
 
 function removedText(log: MessageLog, seq: number): string {

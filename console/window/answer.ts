@@ -1,5 +1,6 @@
 /** The answer that the model wrote from a window, and whether the window has a phrase. */
-import type { Message, Window } from 'client/types.ts';
+import type { ContextInfo, Message, Window } from 'client/types.ts';
+import { isImported } from 'diagnostics/imported.ts';
 import { html } from 'htm/preact';
 import { speakerNamed } from '../../src/base/roles.ts';
 import { keepSpelling as reviver } from '../../src/base/message-texts.ts';
@@ -18,7 +19,8 @@ interface AnswerProps {
   readonly phrase: string;
 }
 
-export function AnswerLine({ id, window, phrase }: AnswerProps): Html | null {
+export function AnswerLine(props: AnswerProps & { readonly info: ContextInfo }): Html | null {
+  const { id, info, window, phrase } = props;
   const { version } = window;
   const query = { after_version: version, limit: 1, include: 'all', attachments: 'links' };
   const { data } = useLoaded(
@@ -29,7 +31,7 @@ export function AnswerLine({ id, window, phrase }: AnswerProps): Html | null {
   const isAnswer = next?.version === version + 1 && speakerNamed(next.role) === 'assistant';
   if (!isAnswer && phrase === '') return null;
   const found = html`<${Found} key=${`${id} ${version}`} id=${id} window=${window} phrase=${phrase} />`;
-  return html`<p class="notice written">${isAnswer ? quoted(id, next) : null} ${phrase === '' ? null : found}</p>`;
+  return html`<p class="notice written">${isAnswer ? quoted(info, next) : null} ${phrase === '' ? null : found}</p>`;
 }
 
 /** Reads the window again: that of the page has rounded numbers. */
@@ -41,9 +43,13 @@ function Found({ id, window, phrase }: AnswerProps): Html {
   return html`<strong>“<bdi>${phrase}</bdi>” is ${has ? '' : 'not '}in this window.</strong>`;
 }
 
-function quoted(id: string, { seq, parts }: Message): Html {
+function quoted(info: ContextInfo, { seq, parts }: Message): Html {
+  const { id } = info;
   const letters = [...previewOf(parts)];
   const text = `${letters.slice(0, QUOTE_MAX).join('')}${letters.length > QUOTE_MAX ? '…' : ''}`;
   const link = html`<a href=${linkTo(['conversations', id], { seq })}>answer #${seq}</a>`;
+  if (isImported(seq, info)) {
+    return html`<span class="ways">This window was never sent: ${link} was imported, and the window that its model saw is unknown.</span>`;
+  }
   return html`<span class="ways">The model wrote ${link} from this window: “<bdi>${text}</bdi>”</span>`;
 }

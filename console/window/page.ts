@@ -30,7 +30,8 @@ export function WindowPage({ id, query }: { readonly id: string; readonly query:
     ${info.data === null ? html`<h1>What the model saw</h1><${Waiting} ...${info} />` : html`<${Versions} key=${id} info=${info.data} query=${query} />`}`;
 }
 
-function Versions({ info: { id, version: latest, config_revision: revision }, query }: { readonly info: ContextInfo; readonly query: URLSearchParams }): Html {
+function Versions({ info, query }: { readonly info: ContextInfo; readonly query: URLSearchParams }): Html {
+  const { id, version: latest, config_revision: revision } = info;
   const provider = FORMATS.find(([format]) => format === query.get('for'))?.[0];
   /** Position of the slider until the URL has it. */
   const [moved, setMoved] = useState<number | null>(null);
@@ -66,7 +67,7 @@ function Versions({ info: { id, version: latest, config_revision: revision }, qu
     </div>
     <${Timeline} version=${version} latest=${latest} spans=${view.error === null ? spans : []} cuts=${cuts.data?.map((cut) => cut.version) ?? []} onMove=${setMoved} />
     ${view.data?.version === latest && view.data.window.config_revision < revision ? html`<p class="quiet">Settings or calibration have changed since this version was made, so a read of now may differ.</p>` : null}
-    ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} id=${id} window=${view.data.window} phrase=${query.get('q')?.trim() ?? ''} /><${WindowOf} id=${id} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} onSince=${(one: number) => go(linkOf({ since: one }), true)} />`}`;
+    ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} id=${id} info=${info} window=${view.data.window} phrase=${query.get('q')?.trim() ?? ''} /><${WindowOf} id=${id} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} onSince=${(one: number) => go(linkOf({ since: one }), true)} />`}`;
 }
 
 /** Messages that were not sent and are shown one by one, at one version. */

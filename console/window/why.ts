@@ -8,7 +8,13 @@ import { linkTo } from '../route.ts';
 import { useLoaded, Waiting, type Html } from '../ui.ts';
 import { PhraseForm } from './phrase-form.ts';
 
-const COLOURS = { had: 'good', lost: 'bad', unsaid: 'quiet', unavailable: 'warn' } as const;
+const COLOURS = {
+  had: 'good',
+  lost: 'bad',
+  unsaid: 'quiet',
+  unavailable: 'warn',
+  imported: 'warn',
+} as const;
 /** Longer runs of answers that had the phrase are folded, so that the first loss is in view. */
 const RUN_MAX = 3;
 
@@ -101,11 +107,12 @@ function answerLine(
 ): Html {
   const { verdict, version, text } = answer;
   const colour = COLOURS[verdict.state];
+  const window = linkTo(['conversations', id, 'window'], { version, q: phrase });
   return html`<li class=${verdict.state}>
     <p class="facts">
       <strong class=${colour}>${LABELS[verdict.state]}</strong>
       ${place(id, answer)}
-      <a href=${linkTo(['conversations', id, 'window'], { version, q: phrase })}>What the model saw</a>
+      ${verdict.state === 'imported' ? null : html`<a href=${window}>What the model saw</a>`}
     </p>
     <p dir="auto"><q>${markedLine(text, phrase)}</q></p>
     ${isChange ? html`<p class=${colour}>${reasonOf(verdict)}</p>` : null}

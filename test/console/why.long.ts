@@ -18,6 +18,21 @@ describe('why the model did not know a phrase', () => {
   before(async () => void (browser = await ConsoleBrowser.start(1)));
   after(() => browser?.stop());
 
+  test('an imported answer has no window', async () => {
+    const messages = TURNS[0].map((content, i) => ({ role: i ? 'assistant' : 'user', content }));
+    const body = { messages, create: true, imported: {} };
+    await browser.client.request({ method: 'POST', path: '/contexts/moved/messages', body });
+    await browser.inAllViews('imported', '#/conversations/moved', async (page) => {
+      await page.getByRole('article').getByText('imported, window unknown').waitFor();
+      await page.getByLabel('Phrase in this conversation').fill('b-20431');
+      await page.keyboard.press('Enter');
+      await page.getByText('1 answer was imported, so its window is unknown.').waitFor();
+      assert.equal(await page.getByRole('link', { name: 'What the model saw' }).count(), 0);
+      await page.goto(page.url().replace(/why\?.*/, 'window?version=1'));
+      await page.getByText('This window was never sent: answer #2 was imported').waitFor();
+    });
+  });
+
   test('a phrase leads to the answers without it, and to their windows', async () => {
     const policy = { strategy: 'last_n', config: { limit: 6 } } as const;
     const chat = browser.client.context('booking', { policy });

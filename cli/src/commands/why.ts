@@ -6,7 +6,13 @@ import { connect, isJson } from '../connection.ts';
 import { ago, paragraph, print, printJson, style, table, type Column } from '../terminal.ts';
 import { wholeNumber } from './ls.ts';
 
-const COLOURS = { had: 'green', lost: 'red', unsaid: 'dim', unavailable: 'yellow' } as const;
+const COLOURS = {
+  had: 'green',
+  lost: 'red',
+  unsaid: 'dim',
+  unavailable: 'yellow',
+  imported: 'yellow',
+} as const;
 
 const MENTION_COLUMNS: readonly Column<Mention>[] = [
   { title: 'SAID IN', cell: ({ seq }) => `#${seq}`, align: 'right' },
@@ -16,7 +22,11 @@ const MENTION_COLUMNS: readonly Column<Mention>[] = [
 const ANSWER_COLUMNS: readonly Column<Answer>[] = [
   { title: 'ANSWER', cell: ({ seq }) => `#${seq}`, align: 'right' },
   { title: 'WHEN', cell: ({ inserted_at: time }) => ago(time) },
-  { title: 'VERSION', cell: ({ version }) => String(version), align: 'right' },
+  {
+    title: 'VERSION',
+    cell: ({ version, verdict }) => (verdict.state === 'imported' ? '' : String(version)),
+    align: 'right',
+  },
   { title: 'TEXT', cell: ({ text }) => text, isText: true },
 ];
 

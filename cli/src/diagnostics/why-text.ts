@@ -6,6 +6,7 @@ export const LABELS: Readonly<Record<Verdict['state'], string>> = {
   lost: 'Did not have it',
   unsaid: 'Not said yet',
   unavailable: 'Unknown',
+  imported: 'Unknown',
 };
 
 /** `%` stands for the message that had the phrase last. */
@@ -50,12 +51,16 @@ export function reasonOf(verdict: Verdict): string {
       return 'No message had the phrase at that time.';
     case 'unavailable':
       return 'This window cannot be read: messages were erased, or it is from before a fork.';
+    case 'imported':
+      return 'The answer was imported, so the window that its model saw is unknown.';
   }
 }
 
 /** The answer in short, as a few sentences. */
 export function summaryOf(trace: Trace): string[] {
-  const { mentions, answers, now, edits_from_seq: from } = trace;
+  const { mentions, now, edits_from_seq: from } = trace;
+  const answers = trace.answers.filter(({ verdict }) => verdict.state !== 'imported');
+  const imported = trace.answers.length - answers.length;
   const limit = from > 1 ? [`Edited and removed texts were searched from #${from} on.`] : [];
   if (mentions.length === 0 && now?.state !== 'had') {
     const which = now === null ? 'No message up to here' : 'No message';
@@ -67,9 +72,13 @@ export function summaryOf(trace: Trace): string[] {
   const total = now === null || trace.next_to_seq !== null ? `the ${count} shown` : count;
   const last = lost.at(-1);
   const sentences = [];
-  if (answers.length === 0) sentences.push('No answer of the model follows the phrase.');
-  else if (last === undefined) sentences.push(`The model had it for ${had.length} of ${total}.`);
-  else sentences.push(`The model did not have it for ${lost.length} of ${total}.`);
+  if (trace.answers.length === 0) sentences.push('No answer of the model follows the phrase.');
+  if (last !== undefined)
+    sentences.push(`The model did not have it for ${lost.length} of ${total}.`);
+  else if (answers.length > 0) sentences.push(`The model had it for ${had.length} of ${total}.`);
+  if (imported === 1) sentences.push('1 answer was imported, so its window is unknown.');
+  if (imported > 1)
+    sentences.push(`${imported} answers were imported, so their windows are unknown.`);
   const cause = last?.verdict ?? (now?.state === 'lost' ? now : null);
   if (now?.state === 'lost' && last === undefined) sentences.push('It has left the window since.');
   if (cause?.state === 'lost') {

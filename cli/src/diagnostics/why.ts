@@ -12,6 +12,7 @@ import { matcherOf, textWith } from '../../../src/base/phrases.ts';
 import { speakerNamed } from '../../../src/base/roles.ts';
 import type { ContextInfo, Message, Window } from '../../../sdk/src/client/types.ts';
 import { loadCompactions, type Compaction } from './compactions.ts';
+import { isImported } from './imported.ts';
 
 type Explanation = components['schemas']['Explanation'];
 type Explained = Explanation['messages'][number];
@@ -39,7 +40,7 @@ export type Verdict =
       /** With the cause `budget`: the message is in the window, with shortened results. */
       readonly is_shortened?: true;
     }
-  | { readonly state: 'unsaid' | 'unavailable' };
+  | { readonly state: 'unsaid' | 'unavailable' | 'imported' };
 
 export type Loss = Extract<Verdict, { state: 'lost' }>;
 
@@ -121,7 +122,10 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
   const later = log.answers.filter(({ seq }) => seq > firstSeq);
   const answers: Answer[] = [];
   for (const answer of later.slice(-ANSWERS_MAX)) {
-    answers.push({ ...answer, verdict: await windows.verdict(answer.version, answer.seq) });
+    const verdict: Verdict = isImported(answer.seq, info)
+      ? { state: 'imported' }
+      : await windows.verdict(answer.version, answer.seq);
+    answers.push({ ...answer, verdict });
   }
   let next: number | null = null;
   if (later.length > ANSWERS_MAX) next = (answers[0]?.seq ?? 1) - 1;
