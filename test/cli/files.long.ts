@@ -127,9 +127,27 @@ test('a large object streams its largest list, with the fields around it', async
     records.map(({ value }) => value),
     [MESSAGE, ...data, MESSAGE],
   );
-  assert.deepEqual(records[1]?.within, { key: 'data', fields: { tags: [1], id: 'z' } });
+  const { key, fields } = records[1]?.within ?? {};
+  assert.deepEqual([key, fields], ['data', { tags: [1], id: 'z' }]);
   const nested = { tags: [1], mapping: { data } };
   assert.deepEqual(await values(JSON.stringify(nested)), [nested]);
+});
+
+test('records that are measured before they are read end where the scanners say', async () => {
+  const text = `é \\"]},\n${'x'.repeat(2 * MIB)}\\`;
+  const large = [text, { a: [text, {}] }, 7];
+  assert.deepEqual(await values(JSON.stringify(large)), large);
+  assert.deepEqual(
+    await values(large.map((each) => JSON.stringify([each])).join('')),
+    large.map((each) => [each]),
+  );
+  const row = `5" disk, "${text.replaceAll('"', '""')}"`;
+  const cells = { a: '5" disk', b: text };
+  assert.deepEqual(await values(`a,b\r\n${row}\r\n${row}`), [cells, cells]);
+  await refused(`[{"a":"${'x'.repeat(2 * MIB)}`, /line 1 .*truncated/);
+  await refused(`[{"a":"${'x'.repeat(2 * MIB)}\n"}]`, /line 1 .*ends inside a string/);
+  await refused(`[["${'x'.repeat(2 * MIB)}",${'['.repeat(9000)}`, /deeper than 2000/);
+  await refused(`[["${'x'.repeat(2 * MIB)}",x]]`, /expected a value/);
 });
 
 test('CSV is read as spreadsheets save it', async () => {

@@ -1,10 +1,11 @@
 /** Files larger than the heap are read with bounded memory, and records beyond the limit are refused. */
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { appendFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { gzipSync } from 'node:zlib';
 import { execute, ROOT } from '../support/programs.ts';
-import { directory, refused, save } from './files-fixtures.ts';
+import { directory, save } from './files-fixtures.ts';
 
 const MB = Number(process.env['FILE_MB'] ?? 120);
 const HEAP = `--max-old-space-size=${MB < 1000 ? 64 : 128}`;
@@ -52,10 +53,34 @@ test(`${MB} MB of interleaved rows in one JSON value are imported`, async () => 
   assert.match(out.slice(-200), new RegExp(`5,000 conversations with ${MB / 2},000 messages`));
 });
 
-test('a record above 256 MiB is refused with its line', async () => {
-  for (const start of ['{}\n{"content":"', '[\n"', 'role,content\nuser,"']) {
-    const content = Buffer.alloc(260 * 1024 * 1024, 'x');
-    content.write(start);
-    await refused(content, /line 2: a record is larger than 256 MiB/);
+const PEAK =
+  'data:text/javascript,process.on("exit",()=>console.log(process.resourceUsage().maxRSS>>10))';
+
+/** A gzip file with `start`, `mib` MiB of `filling`, and `end`. */
+function packed(start: string, filling: string, mib: number, end = ''): Buffer {
+  const block = gzipSync(filling.repeat(Math.ceil(2 ** 20 / filling.length)));
+  return Buffer.concat([gzipSync(start), ...Array<Buffer>(mib).fill(block), gzipSync(end)]);
+}
+
+function assertRefused(content: Buffer, expected: RegExp): void {
+  const args = [HEAP, '--import', PEAK, 'cli/fastpaca.js', 'import', '--dry-run', '-'];
+  const options = { cwd: ROOT, input: content, encoding: 'utf8' } as const;
+  const { status, stdout, stderr } = spawnSync(process.execPath, args, options);
+  assert.match(stderr, expected);
+  assert.deepEqual([status, stderr.trim().split('\n').length], [1, 1], stderr);
+  assert.ok(Number(stdout) < 300e6 / 2 ** 20, `${stdout} MiB`);
+}
+
+test('a record above 256 MiB is refused with its line, within 300 MB', () => {
+  for (const start of ['\n{"content":"', 'role,content\nuser,"']) {
+    assertRefused(packed(start, 'x', 260), /line 2: a record is larger than 256 MiB/);
   }
+});
+
+test('input that the heap has no room for is refused with its place', () => {
+  const needs = (subject: string): RegExp =>
+    new RegExp(`line \\d+: ${subject} needs about \\d+ MiB of memory; .*--max-old-space-size`);
+  assertRefused(packed('{"role":"user","content":"', 'x', 60, '"}'), needs('the record'));
+  assertRefused(packed('role,content\nuser,', 'x', 60), needs('the record'));
+  assertRefused(packed('{"role":"user","parts":{"a":[', '{},', 6, '{}]}}'), needs('the record'));
 });

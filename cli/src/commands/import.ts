@@ -45,6 +45,7 @@ export function importCommand(program: Command): void {
     .description('Store conversations from files of this store or other tools.')
     .argument('<file...>', 'JSON, JSON lines or CSV, also compressed; - is standard input')
     .option('--id <id>', 'name of the conversation, for a file with one; default: as in the file, else the name of the file')
+    .option('--prefix <text>', 'put this before the id of each conversation')
     .option('--dry-run', 'show what would be stored; needs no node')
     .option('--map <key=field,...>', 'the fields of rows in any layout; see below', parseMap)
     .option('--group-by <field>', 'the field that names the conversation of a row')

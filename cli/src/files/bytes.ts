@@ -20,9 +20,10 @@ export interface Bytes {
   close(): Promise<void>;
 }
 
-export async function openBytes(file: string, label: string): Promise<Bytes> {
+/** Of standard input, it reads little more than `bytesMax`. */
+export async function openBytes(file: string, label: string, bytesMax = Infinity): Promise<Bytes> {
   try {
-    if (file === '-') return await spool(process.stdin, label);
+    if (file === '-') return await spool(process.stdin, label, bytesMax);
     const found = await stat(file);
     if (found.isFile()) return regularFile(file, found.size);
     if (!found.isDirectory()) return await spool(createReadStream(file), label);
@@ -70,7 +71,11 @@ export function chunksOf(buffer: Buffer): AsyncIterable<Buffer> {
   return Readable.from(starts.map((start) => buffer.subarray(start, start + CHUNK_BYTES)));
 }
 
-async function spool(pipe: AsyncIterable<Buffer>, label: string): Promise<Bytes> {
+async function spool(
+  pipe: AsyncIterable<Buffer>,
+  label: string,
+  bytesMax = Infinity,
+): Promise<Bytes> {
   const pending: Buffer[] = [];
   let handle: FileHandle | undefined;
   let size = 0;
@@ -88,6 +93,7 @@ async function spool(pipe: AsyncIterable<Buffer>, label: string): Promise<Bytes>
           'Name a file instead, or set TMPDIR to a folder with free space.',
       );
     }
+    if (size > bytesMax) break;
   }
   const buffer = Buffer.concat(pending.splice(0));
   return {

@@ -3,7 +3,8 @@
  * quoted cell must end properly: a lenient parser would merge the rows after a stray quote.
  */
 import { CR, Cursor, LF, startsWithByteOrderMark } from './cursor.ts';
-import { MAX_RECORD_BYTES, quoted, refusal, tooLarge } from './records.ts';
+import { RowMeter } from './meters.ts';
+import { MIB, quoted, refusal } from './records.ts';
 import type { FileRecord, TextFile } from './records.ts';
 
 const QUOTE = 0x22;
@@ -65,15 +66,12 @@ function headerCandidates(head: Buffer, from: number, delimiter: number): Table[
 
 export async function* csvRecords(file: TextFile, table: Table): AsyncGenerator<FileRecord, void> {
   const names = columnNames(table, file.label);
-  const scan = (bytes: Buffer, ended: boolean): Row | null =>
-    scanRow(bytes, ended, table.delimiter);
   const cursor = new Cursor(file);
   try {
     await cursor.seek(table.start);
     while (!cursor.ended || cursor.bytes.length > 0) {
       const place = cursor.place();
-      const row = await cursor.find(scan, MAX_RECORD_BYTES);
-      if (row === null) throw tooLarge(place);
+      const row = await nextRow(cursor, table.delimiter);
       if (row.fault !== undefined) throw refusal(`${place}: ${row.fault}`);
       const isTerminated = isLineEnd(cursor.take(row.end).at(-1));
       const { cells } = row;
@@ -93,6 +91,18 @@ export async function* csvRecords(file: TextFile, table: Table): AsyncGenerator<
   } finally {
     await cursor.close();
   }
+}
+
+/** Scans the row at the cursor without moving. */
+async function nextRow(cursor: Cursor, delimiter: number): Promise<Row> {
+  const scan = (bytes: Buffer, ended: boolean): Row | null => scanRow(bytes, ended, delimiter);
+  // A scan makes strings of the cells, so only a short row is scanned before it is measured.
+  const short = await cursor.find(scan, MIB);
+  if (short !== null) return short;
+  const meter = new RowMeter(delimiter);
+  await cursor.measure(meter);
+  await cursor.load(meter);
+  return scan(cursor.bytes, cursor.ended) ?? (scan(cursor.bytes, true) as Row);
 }
 
 function columnNames({ header }: Table, label: string): readonly string[] {
@@ -152,8 +162,17 @@ function scanCell(bytes: Buffer, start: number, delimiter: number): Cell | null 
   let close = bytes.indexOf(QUOTE, open + 1);
   while (close >= 0 && bytes[close + 1] === QUOTE) close = bytes.indexOf(QUOTE, close + 2);
   if (close < 0) return null;
-  const text = bytes.toString('utf8', open + 1, close).replaceAll('""', '"');
-  return { text, end: skipSpaces(bytes, close + 1) };
+  return { text: unescaped(bytes.subarray(open + 1, close)), end: skipSpaces(bytes, close + 1) };
+}
+
+/** Works on bytes: `replaceAll` takes heap for each quote. */
+function unescaped(cell: Buffer): string {
+  if (!cell.includes(QUOTE)) return cell.toString();
+  const text = Buffer.allocUnsafe(cell.length);
+  let length = 0;
+  for (let at = 0; at < cell.length; at += cell[at] === QUOTE ? 2 : 1)
+    text[length++] = cell[at] ?? 0;
+  return text.toString('utf8', 0, length);
 }
 
 function plainCell(bytes: Buffer, start: number, delimiter: number): Cell {

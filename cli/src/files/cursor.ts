@@ -1,5 +1,7 @@
 /** Forward cursor over UTF-8 text. It buffers one record and counts lines. */
-import { placeOf, type TextFile } from './records.ts';
+import { assertFits } from './memory.ts';
+import type { Meter } from './meters.ts';
+import { MAX_RECORD_BYTES, placeOf, tooLarge, type TextFile } from './records.ts';
 
 export const LF = 0x0a;
 export const CR = 0x0d;
@@ -28,6 +30,8 @@ export class Cursor {
   line = 1;
   #previous: number | undefined;
   #chunks: AsyncIterator<Buffer> | undefined;
+  /** Runs ahead through large records. */
+  #scout: Cursor | undefined;
 
   constructor(file: TextFile) {
     this.file = file;
@@ -71,6 +75,30 @@ export class Cursor {
     }
   }
 
+  /** Moves past a record without buffering it. Throws CliError if it is too large. */
+  async pass(meter: Meter): Promise<void> {
+    const place = this.place();
+    while (!meter.isDone) {
+      await this.fill(1);
+      if (this.bytes.length === 0) return;
+      this.take(meter.add(this.bytes));
+      if (meter.end > MAX_RECORD_BYTES) throw tooLarge(place);
+    }
+  }
+
+  /** Measures the record at the cursor without moving. Throws CliError if it is too large. */
+  async measure(meter: Meter): Promise<void> {
+    this.#scout ??= new Cursor(this.file);
+    await this.#scout.seek(this.offset);
+    await this.#scout.pass(meter);
+  }
+
+  /** Buffers a record that was measured, and what shows its end. Throws CliError without room. */
+  async load(meter: Meter): Promise<void> {
+    assertFits(`${this.place()}: the record`, meter);
+    await this.fill(meter.end + 2);
+  }
+
   /** Moves past buffered bytes and returns them. */
   take(length: number): Buffer {
     const taken = this.bytes.subarray(0, length);
@@ -97,5 +125,6 @@ export class Cursor {
 
   async close(): Promise<void> {
     await this.#chunks?.return?.();
+    await this.#scout?.close();
   }
 }

@@ -5,13 +5,13 @@
 import { basename } from 'node:path';
 import { decompress, headOf, openBytes } from './bytes.ts';
 import { csvRecords, findTable } from './csv.ts';
-import { toUtf8 } from './encoding.ts';
+import { decodeText, toUtf8, type Encoding } from './encoding.ts';
 import { jsonRecords } from './json.ts';
-import { refusal, type FileRecord, type TextFile } from './records.ts';
+import { assertFits } from './memory.ts';
+import { MAX_RECORD_BYTES, MIB, refusal, type FileRecord, type TextFile } from './records.ts';
 import { EXPORT_AGAIN, packingOf, refuseKnownBinary, refuseKnownText } from './signatures.ts';
 import type { StoredFile } from './zip.ts';
 
-export { decodeText } from './encoding.ts';
 export { ExactNumber } from './exact-number.ts';
 export { MAX_RECORD_BYTES, type FileRecord } from './records.ts';
 
@@ -53,6 +53,23 @@ export async function openSources(file: string): Promise<Source[]> {
   } catch (error) {
     await bytes.close();
     throw error;
+  }
+}
+
+/** All of standard input as one text, which errors call `name`. */
+export async function readInput(name: string): Promise<{ text: string; encoding: Encoding }> {
+  const label = 'standard input';
+  const bytes = await openBytes('-', label, MAX_RECORD_BYTES);
+  try {
+    const { size } = bytes;
+    if (size > MAX_RECORD_BYTES) {
+      const limit = `${MAX_RECORD_BYTES / MIB} MiB`;
+      throw refusal(`${name} is larger than ${limit}. Shorten it, or use 'fastpaca import'.`);
+    }
+    assertFits(name, { end: size, values: 0, isAscii: false });
+    return await decodeText(await headOf(() => bytes.read(0, size), size), label);
+  } finally {
+    await bytes.close();
   }
 }
 

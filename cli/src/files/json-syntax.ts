@@ -7,9 +7,12 @@ import { randomUUID } from 'node:crypto';
 import { isSpace, SIGNS } from '../../../src/base/json.ts';
 import { CR, LF } from './cursor.ts';
 import { ExactNumber, fitsDouble } from './exact-number.ts';
+import { CONTAINER_VALUES } from './records.ts';
 
 /** Readers and JSON.stringify recurse. */
-const MAX_DEPTH = 2000;
+export const MAX_DEPTH = 2000;
+export const TOO_DEEP = `it is nested deeper than ${MAX_DEPTH} levels. Flatten it.`;
+export const OPEN_STRING = 'it ends inside a string. Complete it, or write line breaks as \\n.';
 const NUMBER = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
 const { QUOTE, BACKSLASH, COMMA, COLON, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT } =
   SIGNS;
@@ -40,6 +43,8 @@ interface Repair {
 
 export interface Scan {
   readonly end: number;
+  /** Counted by commas and opening brackets. */
+  readonly values: number;
   readonly repairs: readonly Repair[];
 }
 
@@ -79,6 +84,7 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
   const repairs: Repair[] = [];
   let expected: 'a value' | 'a name' | 'a colon' | 'a comma' = 'a value';
   let previous = 0;
+  let values = 0;
   for (let at = 0; at < bytes.length;) {
     const start = at++;
     const byte = bytes[start];
@@ -89,6 +95,7 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
       closers.pop();
       expected = 'a comma';
     } else if (expected === 'a comma' && byte === COMMA) {
+      values += 1;
       expected = closer === CLOSE_OBJECT ? 'a name' : 'a value';
     } else if (expected === 'a colon' && byte === COLON) {
       expected = 'a value';
@@ -99,8 +106,9 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
       throw unexpected(bytes, start, expected);
     } else if (byte === OPEN_OBJECT || byte === OPEN_ARRAY) {
       if (closers.push(byte === OPEN_ARRAY ? CLOSE_ARRAY : CLOSE_OBJECT) > MAX_DEPTH) {
-        throw new JsonFault(start, `it is nested deeper than ${MAX_DEPTH} levels. Flatten it.`);
+        throw new JsonFault(start, TOO_DEEP);
       }
+      values += CONTAINER_VALUES;
       expected = byte === OPEN_ARRAY ? 'a value' : 'a name';
     } else if (byte === QUOTE) {
       at = stringEnd(bytes, at);
@@ -113,7 +121,7 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
       if (kind !== null) repairs.push({ kind, start, end: at });
       expected = 'a comma';
     }
-    if (closers.length === 0 && at !== INCOMPLETE) return { end: at, repairs };
+    if (closers.length === 0 && at !== INCOMPLETE) return { end: at, values, repairs };
     previous = start;
   }
   return null;
@@ -126,7 +134,7 @@ function stringEnd(bytes: Buffer, from: number): number {
     if (byte === QUOTE) return at + 1;
     if (byte === BACKSLASH) at += escapeLength(bytes, at);
     else if (byte === LF || byte === CR) {
-      throw new JsonFault(at, 'it ends inside a string. Complete it, or write line breaks as \\n.');
+      throw new JsonFault(at, OPEN_STRING);
     } else if (byte < 0x20) {
       const escape = JSON.stringify(String.fromCharCode(byte)).slice(1, -1);
       throw new JsonFault(at, `a string has a control character. Write it as ${escape}.`);

@@ -2,22 +2,30 @@
  * Splits JSON into records: top-level values, or the elements of one array or of a large object's
  * list. One cursor scouts the shape and others follow it, so that memory holds one record.
  */
+import { isAscii } from 'node:buffer';
 import { isSpace } from '../../../src/base/json.ts';
 import type { CliError } from '../errors.ts';
 import { Cursor, startsWithByteOrderMark } from './cursor.ts';
 import {
   JsonFault,
+  MAX_DEPTH,
+  OPEN_STRING,
   parseValue,
   scanValue,
+  TOO_DEEP,
   trailingComma,
   unexpected,
   type Scan,
 } from './json-syntax.ts';
+import { assertFits, heapFor, heapRoom } from './memory.ts';
+import { JsonMeter } from './meters.ts';
 import { MAX_RECORD_BYTES, MIB, refusal, tooLarge } from './records.ts';
-import type { FileRecord, TextFile } from './records.ts';
+import type { FileRecord, Size, TextFile } from './records.ts';
 
 /** A larger top-level object has its main list streamed. */
 const WHOLE_OBJECT_BYTES = 16 * MIB;
+/** A larger record is measured before it is parsed. */
+const SMALL_BYTES = MIB;
 /** Between top-level values: a comma, the separator of RFC 7464, the end mark of DOS. */
 const SEPARATORS: readonly string[] = [',', '\x1e', '\x1a'];
 
@@ -27,8 +35,10 @@ type Cursors = Readonly<Record<'scout' | 'fields' | 'records', Cursor>>;
 interface ListSpan {
   readonly key: string;
   readonly start: number;
-  readonly size: number;
+  readonly size: Size;
 }
+
+const NO_SIZE: Size = { end: 0, values: 0, isAscii: true };
 
 export async function* jsonRecords(file: TextFile): AsyncGenerator<FileRecord, void> {
   const scout = new Cursor(file);
@@ -36,7 +46,7 @@ export async function* jsonRecords(file: TextFile): AsyncGenerator<FileRecord, v
   try {
     if ((await nextValue(scout)) === '[') yield* leadingArray(cursors);
     for (let first = await nextValue(scout); first !== null; first = await nextValue(scout)) {
-      const scan = await (first === '{' ? scanUpTo(scout, WHOLE_OBJECT_BYTES) : scanRecord(scout));
+      const scan = await (first === '{' ? scanObject(scout) : scanRecord(scout));
       if (scan === null) yield* largeObject(cursors);
       else yield takeRecord(scout, scan);
     }
@@ -56,29 +66,31 @@ async function* leadingArray({ scout, records }: Cursors): AsyncGenerator<FileRe
 async function* largeObject(cursors: Cursors): AsyncGenerator<FileRecord, void> {
   const { scout, records } = cursors;
   const start = scout.offset;
-  const list = await largestList(scout);
-  if (list.size * 2 < scout.offset - start) {
+  const place = scout.place();
+  const { list, rest } = await largestList(scout);
+  if (list.size.end * 2 < scout.offset - start) {
     await records.seek(start);
     yield takeRecord(records, await scanRecord(records));
     return;
   }
+  assertFits(`${place}: the record`, rest);
   const withoutList = Buffer.concat([
     await cursors.fields.slice(start, list.start),
     Buffer.from('[]'),
-    await cursors.fields.slice(list.start + list.size, scout.offset),
+    await cursors.fields.slice(list.start + list.size.end, scout.offset),
   ]);
   const scan = rescan(withoutList, records);
   const fields = parseValue(withoutList, scan, scout.file.note) as Record<string, unknown>;
   Reflect.deleteProperty(fields, list.key);
   await records.seek(list.start);
-  yield* elements(records, { key: list.key, fields });
+  yield* elements(records, { key: list.key, fields, size: list.size });
 }
 
-/** The scout passed these bytes, but it allows byte order marks and one level more. */
+/** The scout passed these bytes, but it only measured large values. */
 function rescan(bytes: Buffer, cursor: Cursor): Scan {
   try {
     const scan = scanValue(bytes, true);
-    if (scan === null) throw truncated(cursor);
+    if (scan === null) throw truncated(cursor.place());
     return scan;
   } catch (error) {
     if (!(error instanceof JsonFault)) throw error;
@@ -86,25 +98,26 @@ function rescan(bytes: Buffer, cursor: Cursor): Scan {
   }
 }
 
-/** Moves past an object. The size is 0 if it has no list. */
-async function largestList(cursor: Cursor): Promise<ListSpan> {
+/** Moves past an object. `rest`: the object without that list, whose size is 0 if it has none. */
+async function largestList(cursor: Cursor): Promise<{ list: ListSpan; rest: Size }> {
   const place = cursor.place();
   const objectStart = cursor.offset;
-  let largest: ListSpan = { key: '', start: 0, size: 0 };
+  let largest: ListSpan = { key: '', start: 0, size: NO_SIZE };
+  let all = NO_SIZE;
   for (let more = await enter(cursor, '}'); more; more = await nextItem(cursor, '}')) {
     await expect(cursor, '"', 'a name');
     const key = String(takeRecord(cursor, await scanRecord(cursor)).value);
     await expect(cursor, ':', 'a colon');
     cursor.take(1);
-    if ((await peek(cursor)) === '[') {
-      const start = cursor.offset;
-      await skipList(cursor);
-      const size = cursor.offset - start;
-      if (size > largest.size) largest = { key, start, size };
-    } else cursor.take((await scanRecord(cursor)).end);
-    if (cursor.offset - objectStart - largest.size > MAX_RECORD_BYTES) throw tooLarge(place);
+    const isList = (await peek(cursor)) === '[';
+    const start = cursor.offset;
+    const size = await (isList ? skipList(cursor) : skipValue(cursor));
+    if (isList && size.end > largest.size.end) largest = { key, start, size };
+    all = sumOf(all, size);
+    if (cursor.offset - objectStart - largest.size.end > MAX_RECORD_BYTES) throw tooLarge(place);
   }
-  return largest;
+  const end = cursor.offset - objectStart - largest.size.end;
+  return { list: largest, rest: { ...all, end, values: all.values - largest.size.values } };
 }
 
 async function* elements(
@@ -124,10 +137,36 @@ async function* elements(
   }
 }
 
-async function skipList(cursor: Cursor): Promise<void> {
+async function skipList(cursor: Cursor): Promise<Size> {
+  const start = cursor.offset;
+  let size = NO_SIZE;
   for (let more = await enter(cursor, ']'); more; more = await nextItem(cursor, ']')) {
-    cursor.take((await scanRecord(cursor)).end);
+    size = sumOf(size, await skipValue(cursor));
   }
+  return { ...size, end: cursor.offset - start };
+}
+
+/** A large value is only measured. The cursor that parses it validates it. */
+async function skipValue(cursor: Cursor): Promise<Size> {
+  const scan = await scanUpTo(cursor, SMALL_BYTES);
+  if (scan !== null) {
+    return { end: scan.end, values: scan.values, isAscii: isAscii(cursor.take(scan.end)) };
+  }
+  const meter = new JsonMeter(MAX_DEPTH);
+  const place = cursor.place();
+  await cursor.pass(meter);
+  checkMeasured(meter, place);
+  return meter;
+}
+
+function sumOf(a: Size, b: Size): Size {
+  return { end: a.end + b.end, values: a.values + b.values + 1, isAscii: a.isAscii && b.isAscii };
+}
+
+function checkMeasured({ fault, isDone }: JsonMeter, place: string): void {
+  if (!isDone) throw truncated(place);
+  if (fault === null) return;
+  throw refusal(`${place} is not JSON: ${fault === 'depth' ? TOO_DEEP : OPEN_STRING}`);
 }
 
 /** Moves past an opening bracket to the first item; false after the closing bracket. */
@@ -152,7 +191,7 @@ async function nextItem(cursor: Cursor, closer: string): Promise<boolean> {
 
 async function expect(cursor: Cursor, character: string, name: string): Promise<void> {
   const found = await peek(cursor);
-  if (found === null) throw truncated(cursor);
+  if (found === null) throw truncated(cursor.place());
   if (found !== character) throw notJson(cursor, unexpected(cursor.bytes, 0, name));
 }
 
@@ -182,16 +221,30 @@ async function peek(cursor: Cursor): Promise<string | null> {
 }
 
 async function scanRecord(cursor: Cursor): Promise<Scan> {
+  const small = await scanUpTo(cursor, SMALL_BYTES);
+  if (small !== null) return small;
+  const meter = new JsonMeter(MAX_DEPTH);
+  await cursor.measure(meter);
+  checkMeasured(meter, cursor.place());
+  await cursor.load(meter);
   const scan = await scanUpTo(cursor, MAX_RECORD_BYTES);
   if (scan === null) throw tooLarge(cursor.place());
   return scan;
+}
+
+/** Null for an object that is too large to be parsed whole. */
+async function scanObject(cursor: Cursor): Promise<Scan | null> {
+  const scan = await scanUpTo(cursor, WHOLE_OBJECT_BYTES);
+  if (scan === null || scan.end <= SMALL_BYTES) return scan;
+  const size = { ...scan, isAscii: isAscii(cursor.bytes.subarray(0, scan.end)) };
+  return heapFor(size) > heapRoom() ? null : scan;
 }
 
 /** Scans the value at the cursor without moving; null if it is larger than `limit`. */
 async function scanUpTo(cursor: Cursor, limit: number): Promise<Scan | null> {
   try {
     const scan = await cursor.find(scanValue, limit);
-    if (scan === null && cursor.bytes.length <= limit) throw truncated(cursor);
+    if (scan === null && cursor.bytes.length <= limit) throw truncated(cursor.place());
     return scan;
   } catch (error) {
     throw error instanceof JsonFault ? notJson(cursor, error) : error;
@@ -210,9 +263,9 @@ function notJson(cursor: Cursor, fault: JsonFault): CliError {
   return refusal(`${place} is not JSON: ${fault.message}${start}`);
 }
 
-function truncated(cursor: Cursor): CliError {
+function truncated(place: string): CliError {
   return refusal(
-    `${cursor.place()} is not JSON: the file ends inside a value, so it is probably truncated. ` +
+    `${place} is not JSON: the file ends inside a value, so it is probably truncated. ` +
       'Export it again, or remove the incomplete value.',
   );
 }

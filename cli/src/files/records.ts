@@ -6,6 +6,17 @@ export const MIB = 1024 * 1024;
 /** A record is parsed from one string, and V8 allows strings of 512 MiB. */
 export const MAX_RECORD_BYTES = 256 * MIB;
 
+/** An object or a list counts as this many values: it may become a message. */
+export const CONTAINER_VALUES = 4;
+
+/** The measures that decide how much memory a record takes. */
+export interface Size {
+  /** Its length in bytes. */
+  readonly end: number;
+  readonly values: number;
+  readonly isAscii: boolean;
+}
+
 export interface FileRecord {
   readonly value: unknown;
   /** Such as `chats.json, line 3`. */
@@ -19,7 +30,11 @@ export interface FileRecord {
    */
   readonly kind: 'value' | 'element' | 'row';
   /** A large top-level object, whose list `key` is streamed. Its elements share this object. */
-  readonly within?: { readonly key: string; readonly fields: Record<string, unknown> };
+  readonly within?: {
+    readonly key: string;
+    readonly fields: Record<string, unknown>;
+    readonly size: Size;
+  };
 }
 
 /** Reads from the start at every call. */

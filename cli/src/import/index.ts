@@ -6,8 +6,7 @@ import { CliError, ExitCode, failureOf } from '../errors.ts';
 import { Refusal } from '../formats/index.ts';
 import { Progress } from '../progress.ts';
 import { counted, oneLine, print, printJson } from '../terminal.ts';
-import type { OrderOptions } from './order.ts';
-import { Plan, type Conversation } from './plan.ts';
+import { Plan, type Conversation, type PlanOptions } from './plan.ts';
 import { printPreview } from './preview.ts';
 import { readFile, type FileOptions } from './read-files.ts';
 import { Store } from './store.ts';
@@ -15,7 +14,7 @@ import { Store } from './store.ts';
 /** Conversations that are written at the same time. */
 const LANES = 8;
 
-export type ImportOptions = FileOptions & OrderOptions;
+export type ImportOptions = FileOptions & Omit<PlanOptions, 'settings'>;
 
 interface Job extends ImportOptions {
   /** Null: a dry run. */

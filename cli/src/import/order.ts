@@ -1,5 +1,6 @@
 /** Puts the messages of one conversation in order, and parts a tree into its branches. */
 import { speakerNamed } from '../../../src/base/roles.ts';
+import type { RecordedUsage } from '../formats/format.ts';
 import { quoted, Refusal, type Arrangement, type Position } from '../formats/index.ts';
 
 /** Each branch repeats the messages before it. */
@@ -12,6 +13,9 @@ export interface Slot extends Position {
   readonly role?: string | undefined;
   readonly id?: string | undefined;
   readonly isVerbatim?: boolean | undefined;
+  usage?: RecordedUsage | undefined;
+  /** Of a row that may be joined with those of other files: its file. */
+  file?: string | undefined;
 }
 
 export interface OrderOptions {

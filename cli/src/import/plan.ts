@@ -5,6 +5,7 @@
 import { isMessageId } from '../../../src/base/message-limits.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
+import { assertRoom, heapRoom } from '../files/memory.ts';
 import {
   at,
   parseExactly,
@@ -15,14 +16,21 @@ import {
   type Piece,
 } from '../formats/index.ts';
 import { CallIds } from './call-ids.ts';
+import { haveOtherOwners, isSameMessage } from './comparison.ts';
 import { checkConversation, checkMessage, depthOf, fileBytesOf } from './limits.ts';
 import { branchesOf, isRows, type Branch, type OrderOptions, type Slot } from './order.ts';
 import { Spool } from './spool.ts';
+import { callsOf, type Call } from './usage.ts';
 
 const CONVERSATIONS_MAX = 10_000_000;
 const MESSAGES_MAX = 10_000_000;
+/** Heap for one conversation of an import, and for one message of a conversation being stored. */
+const LINK_BYTES = 150;
+const SLOT_BYTES = 350;
 /** Different notes that are kept. */
 const NOTES_MAX = 100;
+const APART =
+  'Import files of different people one by one, each with its own --prefix; concatenate the parts of one table.';
 /** Key of rows whose conversation gets its name at the end of the file. No id is empty. */
 export const UNNAMED = '';
 
@@ -34,20 +42,27 @@ export interface Origin {
   readonly formerId?: string | undefined;
   /** Pieces of one id and one copy are joined. Other copies of that id must agree with them. */
   readonly copy: number;
+  /** Only of a copy that several files may share. */
+  readonly file?: string | undefined;
 }
 
 /** A piece in the spool. */
-interface Head extends Origin, Pick<Piece, 'arrangement' | 'current' | 'settings'> {
+interface Head
+  extends Origin, Pick<Piece, 'arrangement' | 'current' | 'settings' | 'createdAt' | 'updatedAt'> {
   readonly slots: Slot[];
 }
 
 /** Offsets of earlier links of the same conversation, and a piece. */
 type Link = readonly [before: readonly number[], head?: Head];
 
-export interface Conversation extends Omit<Origin, 'copy'> {
+export interface Conversation extends Omit<Origin, 'copy' | 'file'> {
   readonly id: string;
   readonly settings: Settings;
   readonly slots: readonly Slot[];
+  /** Empty if the file has no times. */
+  readonly times: { readonly created_at?: string; readonly updated_at?: string };
+  /** By the index of their answer. Of branches that share an answer, the first has its calls. */
+  readonly calls: ReadonlyMap<number, readonly Call[]>;
 }
 
 export interface PlannedMessage extends ForeignMessage {
@@ -57,6 +72,8 @@ export interface PlannedMessage extends ForeignMessage {
 export interface PlanOptions extends OrderOptions {
   /** Of the command line. They have priority over those of the files. */
   readonly settings?: Settings;
+  /** Goes before the id of each conversation. */
+  readonly prefix?: string;
 }
 
 export class Plan {
@@ -69,6 +86,7 @@ export class Plan {
   /** By measure, the message that has most of it. */
   readonly #extremes = new Map<string, { amount: number; place: string; offset: number }>();
   #copies = 0;
+  #slotCount = 0;
 
   constructor(options: PlanOptions, spool = new Spool()) {
     this.#options = options;
@@ -85,13 +103,23 @@ export class Plan {
   }
 
   /** Throws Refusal. */
-  add(id: string, { entries, arrangement, current, settings }: Piece, origin: Origin): void {
+  add(id: string, piece: Piece, origin: Origin): void {
+    const { entries, arrangement, current, settings, createdAt, updatedAt } = piece;
     const slots = entries.map((entry, index) => {
       if (entries.length === 1) return this.#slotOf(entry, origin.place);
       const name = `message ${index + (entries[0]?.edge === 'first' ? 0 : 1)}`;
       return at(name, () => this.#slotOf(entry, `${origin.place}: ${name}`));
     });
-    this.#link(id, [id], { ...origin, arrangement, current, settings, slots });
+    this.#slotCount += slots.length;
+    this.#link(id, [id], {
+      ...origin,
+      arrangement,
+      current,
+      settings,
+      createdAt,
+      updatedAt,
+      slots,
+    });
   }
 
   nameRows(id: string): void {
@@ -101,9 +129,12 @@ export class Plan {
 
   /** In the order of their first records. Throws Refusal, so one pass checks them all. */
   *conversations(): Generator<Conversation, void> {
-    for (const [id, offset] of this.#links) {
-      const head = this.#copiesAt(offset).reduce((a, b) => this.#longer(id, a, b));
-      const { place, format, formerId } = head;
+    const { prefix = '' } = this.#options;
+    for (const [name, offset] of this.#links) {
+      const head = this.#copiesAt(offset).reduce((a, b) => this.#longer(name, a, b));
+      const { place, format, createdAt, updatedAt } = head;
+      const [id, formerId] = prefix === '' ? [name, head.formerId] : [prefix + name, undefined];
+      const unbilled = callsOf(head.slots);
       const settings = { ...head.settings, ...this.#options.settings };
       const branches = this.#branchesOf(head);
       for (;;) {
@@ -117,7 +148,15 @@ export class Plan {
                 settings: { ...settings, metadata: { ...settings.metadata, branch_of: id } },
               };
         at(place, () => checkConversation(named.id, named.settings));
-        yield { ...named, place, format, slots: this.#withUniqueIds(branch.slots, place) };
+        const calls = new Map<number, readonly Call[]>();
+        for (const [index, slot] of branch.slots.entries()) {
+          const ofSlot = unbilled.get(slot);
+          if (ofSlot !== undefined) calls.set(index, ofSlot);
+          unbilled.delete(slot);
+        }
+        const times = timesOf(branch.slots, [createdAt, branch.name ? undefined : updatedAt]);
+        const slots = this.#withUniqueIds(branch.slots, place);
+        yield { ...named, place, format, slots, times, calls };
       }
     }
   }
@@ -196,23 +235,48 @@ export class Plan {
         `an import takes ${CONVERSATIONS_MAX} conversations at most. Split the files.`,
       );
     }
+    if (head === undefined) return;
+    const subject = `${head.place}: the list of conversations`;
+    assertRoom(subject, { heap: this.#links.size * LINK_BYTES }, 'Import fewer at a time');
   }
 
-  /** Joins the pieces of each copy. Links lead from the last piece to the first. */
-  #copiesAt(newest: number): Head[] {
-    const copies = new Map<number, Head>();
+  /** Links lead from the last piece to the first. */
+  *#piecesAt(newest: number): Generator<{ head: Head; text: string }, void> {
     const waiting = [newest];
     for (let offset = waiting.pop(); offset !== undefined; offset = waiting.pop()) {
       const text = this.#spool.read(offset);
       const [before, head] = JSON.parse(text) as Link;
       waiting.push(...before);
-      if (head === undefined) continue;
-      const slots = copies.get(head.copy)?.slots ?? [];
-      for (const slot of head.slots.reverse()) slots.push(slot);
-      if (slots.length > MESSAGES_MAX) {
+      if (head !== undefined) yield { head, text };
+    }
+  }
+
+  /** Counts first, so that a conversation beyond a limit is never in memory. */
+  #checkSize(newest: number): void {
+    const counts = new Map<number, number>();
+    let total = 0;
+    for (const { head } of this.#piecesAt(newest)) {
+      const count = (counts.get(head.copy) ?? 0) + head.slots.length;
+      counts.set(head.copy, count);
+      total += head.slots.length;
+      if (count > MESSAGES_MAX) {
         throw new Refusal(
           `${head.place}: a conversation takes ${MESSAGES_MAX} messages at most. Split it.`,
         );
+      }
+      assertRoom(`${head.place}: the conversation`, { heap: total * SLOT_BYTES }, 'Split it');
+    }
+  }
+
+  /** Joins the pieces of each copy. */
+  #copiesAt(newest: number): Head[] {
+    if (this.#slotCount > Math.min(MESSAGES_MAX, heapRoom() / SLOT_BYTES)) this.#checkSize(newest);
+    const copies = new Map<number, Head>();
+    for (const { head, text } of this.#piecesAt(newest)) {
+      const slots = copies.get(head.copy)?.slots ?? [];
+      for (const slot of head.slots.reverse()) {
+        if (head.file !== undefined) slot.file = head.file;
+        slots.push(slot);
       }
       const settings = head.settings && (parseExactly(text) as Link)[1]?.settings;
       copies.set(head.copy, { ...head, settings, slots });
@@ -224,14 +288,24 @@ export class Plan {
   #branchesOf({ slots, arrangement, current, place }: Head): Generator<Branch, void> {
     const note = (text: string): void => this.note(place, text);
     const seen = new Map<string, Slot>();
+    const isJoined = slots.some(({ file }) => file !== slots[0]?.file);
+    if (isJoined) note('rows of several files that name the same conversation are joined');
     // Pages and dumps may overlap.
     const isNew = (slot: Slot): boolean => {
-      if (slot.node === undefined || !isRows(arrangement)) return true;
-      const other = seen.get(slot.node);
-      seen.set(slot.node, slot);
-      const isRepeat = other !== undefined && other.time === slot.time && this.#isSame(other, slot);
-      if (isRepeat) note('rows that repeat an id with the same content are stored once');
-      return !isRepeat;
+      const key = isRows(arrangement) ? rowKey(slot, isJoined) : undefined;
+      if (key === undefined) return true;
+      const other = seen.get(key);
+      seen.set(key, slot);
+      if (other === undefined || (slot.node === undefined && other.file === slot.file)) return true;
+      if (other.time === slot.time && this.#isSame(other, slot)) {
+        note('rows that repeat an id with the same content are stored once');
+        return false;
+      }
+      const name = slot.node ?? slot.seq;
+      if (other.file === slot.file || name === undefined) return true;
+      throw new Refusal(
+        `${place}: ${other.file} and ${slot.file} have different messages ${quoted(name)} in one conversation. ${APART}`,
+      );
     };
     return branchesOf(slots.filter(isNew), { ...this.#options, arrangement, current, note });
   }
@@ -241,16 +315,21 @@ export class Plan {
     const [first = [], second = []] = [a, b].map((head) =>
       at(head.place, () => this.#branchesOf(head).next().value?.slots),
     );
+    const [short, long] = second.length > first.length ? [first, second] : [second, first];
+    const timed = (slot: Slot): PlannedMessage => ({
+      ...this.#messageAt(slot),
+      inserted_at: slot.time?.toString(),
+    });
     if (
-      first
-        .slice(0, second.length)
-        .every((slot, index) => this.#isSame(slot, second[index] ?? slot))
+      haveOtherOwners(a.settings?.metadata, b.settings?.metadata) ||
+      short.some((slot, index) => !isSameMessage(timed(slot), timed(long[index] ?? slot)))
     ) {
-      return second.length > first.length ? b : a;
+      throw new Refusal(
+        `${b.place}: the conversation ${quoted(id)} has other messages at ${a.place}. Give each its own "id". ${APART}`,
+      );
     }
-    throw new Refusal(
-      `${b.place}: the conversation ${quoted(id)} has other messages at ${a.place}. Give each its own "id".`,
-    );
+    for (const [index, slot] of long.entries()) slot.usage ??= short[index]?.usage;
+    return long === second ? b : a;
   }
 
   #withUniqueIds(slots: readonly Slot[], place: string): Slot[] {
@@ -277,4 +356,26 @@ export class Plan {
     if (offset === undefined) throw new Error('a slot without a message is in a branch');
     return parseExactly(this.#spool.read(offset)) as ForeignMessage;
   }
+}
+
+/** Identifies a row. Between files, its position does so too. */
+function rowKey({ node, seq, time, role }: Slot, isJoined: boolean): string | undefined {
+  if (node !== undefined) return `id ${node}`;
+  if (!isJoined) return undefined;
+  if (seq !== undefined) return `seq ${seq}`;
+  return time === undefined ? undefined : `time ${time} ${role}`;
+}
+
+/** The span of the messages and of the conversation's own times. */
+function timesOf(
+  slots: readonly Slot[],
+  own: readonly (number | undefined)[],
+): Conversation['times'] {
+  let [first, last] = [Infinity, 0];
+  for (const time of own.concat(slots.map((slot) => slot.time))) {
+    if (time !== undefined && time > 0)
+      [first, last] = [Math.min(first, time), Math.max(last, time)];
+  }
+  if (last === 0) return {};
+  return { created_at: new Date(first).toISOString(), updated_at: new Date(last).toISOString() };
 }

@@ -8,6 +8,8 @@ import type { Conversation, Plan } from './plan.ts';
 /** Messages that are shown of each end. */
 const SHOWN = 3;
 const COLUMNS_MAX = 160;
+/** Characters of a message that its line is made from. */
+const READ_MAX = 10_000;
 
 export async function printPreview(
   plan: Plan,
@@ -40,7 +42,7 @@ function* asText(plan: Plan, conversation: Conversation): Generator<string, void
   // Hidden messages are read too, for their notes.
   for (const message of plan.messages(conversation)) {
     if (++count > SHOWN && count <= SHOWN + hidden) continue;
-    const text = lineOf(new Transcript().add(message as unknown as Message));
+    const text = lineOf(new Transcript().add(message as unknown as Message)).slice(0, READ_MAX);
     lines.push(`  ${truncated(oneLine(`${message.inserted_at ?? ''} ${text}`), columns)}\n`);
   }
   if (hidden > 0) lines.splice(SHOWN, 0, `  … ${hidden.toLocaleString('en')} more\n`);

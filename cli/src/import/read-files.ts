@@ -1,7 +1,8 @@
 /** Reads the records of files into a plan, and names the conversations that have no id. */
 import type { Settings } from '../../../sdk/src/index.ts';
 import { CliError, ExitCode } from '../errors.ts';
-import { openSources, type FileRecord, type Source } from '../files/index.ts';
+import { MAX_RECORD_BYTES, openSources, type FileRecord, type Source } from '../files/index.ts';
+import { assertFits } from '../files/memory.ts';
 import {
   at,
   createFormats,
@@ -26,12 +27,10 @@ export interface FileOptions extends ReadOptions {
   readonly onProgress?: (bytes: number) => void;
 }
 
-/** Rows with the id of their conversation are joined across files. */
+/** Rows with the id of their conversation, and with an id, seq or time, are joined across files. */
 const SHARED_COPY = 0;
 /** Version 0.1.0 took ids only from these fields, and only text. */
 const FORMER_ID_FIELDS = ['id', 'context', 'chatId', 'thread_id', 'session_id', 'conversation_id'];
-/** Of a list that its reader needs whole. */
-const GATHERED_BYTES_MAX = 256 * 1024 * 1024;
 /** Fields that may tell conversations apart, but do not say so. */
 const OWNER_FIELD =
   /^(ticket|room|channel|case|topic|conv|convo|dialog|dialogue|chat|conversation|thread|session|user|customer)[\s_-]?(id|key|no|number|name|title)?$/i;
@@ -61,7 +60,6 @@ interface LargeObject extends NonNullable<FileRecord['within']> {
   readonly place: string;
   /** Null: each element is read at once. */
   readonly gathered: unknown[] | null;
-  bytes: number;
   /** The conversation that its first element began. */
   target?: Target;
   /** Its first element was a row or a conversation of its own. */
@@ -131,7 +129,7 @@ class SourceReader {
     this.#plan.note(label, 'the file has no conversation');
   }
 
-  #readRecord({ value, place, kind, within, bytes }: FileRecord): void {
+  #readRecord({ value, place, kind, within }: FileRecord): void {
     this.#isCsv = kind === 'row';
     at(place, () => depthOf(value));
     if (within?.fields !== this.#large?.fields) this.#endLargeObject();
@@ -139,11 +137,9 @@ class SourceReader {
     if (within === undefined) return this.#readValue(value, place);
     const { key, fields } = within;
     const large = (this.#large ??= {
-      key,
-      fields,
+      ...within,
       place,
-      bytes: 0,
-      gathered: this.#streams(within, value) ? null : [],
+      gathered: this.#streams(within, value) ? null : listFor(within, place),
     });
     if (large.isWrapper === true)
       return this.#readValue(value, place, { settings: large.settings });
@@ -151,10 +147,6 @@ class SourceReader {
       return this.#readValue({ ...fields, [key]: [value] }, place, { large });
     }
     large.gathered.push(value);
-    large.bytes += Math.max(bytes, JSON.stringify(value).length);
-    if (large.bytes > GATHERED_BYTES_MAX) {
-      throw new Refusal(`${place}: the list ${quoted(key)} exceeds 256 MiB. Split it.`);
-    }
   }
 
   #streams({ key, fields }: NonNullable<FileRecord['within']>, first: unknown): boolean {
@@ -207,7 +199,9 @@ class SourceReader {
         const { id, copy } = large?.target ?? this.#targetOf(piece, record, place);
         if (large !== undefined) large.target = { id, copy };
         const formerId = this.#count > count ? this.#formerId(piece, record) : undefined;
-        this.#plan.add(id, { settings, ...piece }, { place, copy, formerId, format: format.name });
+        const file = copy === SHARED_COPY ? this.#source.label : undefined;
+        const origin = { place, copy, file, formerId, format: format.name };
+        this.#plan.add(id, { settings, ...piece }, origin);
       });
     }
   }
@@ -220,10 +214,14 @@ class SourceReader {
     }
   }
 
-  #targetOf({ id, isPartial }: Piece, record: Json, place: string): Target {
+  #targetOf({ id, isPartial, entries }: Piece, record: Json, place: string): Target {
     if (isPartial !== true) return { id: this.#name(id), copy: this.#plan.newCopy() };
     const isFirst = this.#firstRow === null;
-    const first = (this.#firstRow ??= { id, record, copy: this.#plan.newCopy() });
+    const first = (this.#firstRow ??= {
+      id,
+      record,
+      copy: id !== undefined && entries.every(hasPlace) ? SHARED_COPY : this.#plan.newCopy(),
+    });
     this.#firstChat ??= id;
     if (id === undefined) this.#unnamedRow ??= place;
     this.#hasSeveralChats ||= id !== undefined && id !== this.#firstChat;
@@ -237,7 +235,7 @@ class SourceReader {
     const { id: given } = this.#options;
     if ((isFirst && id !== undefined) || (given !== undefined && this.#hasSeveralChats))
       this.#name(id);
-    if (first.id !== undefined) return { id: given ?? id ?? first.id, copy: SHARED_COPY };
+    if (first.id !== undefined) return { id: given ?? id ?? first.id, copy: first.copy };
     if (given === undefined) this.#checkOwner(record, place);
     return { id: UNNAMED, copy: first.copy };
   }
@@ -282,6 +280,14 @@ class SourceReader {
   }
 }
 
+/** For a list that its reader needs whole. */
+function listFor({ key, size }: NonNullable<FileRecord['within']>, place: string): unknown[] {
+  const subject = `${place}: the list ${quoted(key)}`;
+  if (size.end > MAX_RECORD_BYTES) throw new Refusal(`${subject} exceeds 256 MiB. Split it.`);
+  assertFits(subject, size);
+  return [];
+}
+
 /** pandas writes 17 as 17.0 in a column that has empty cells. */
 function withWholeIds(row: Json): Json {
   const cells = Object.entries(row).map(([key, cell]) => {
@@ -289,6 +295,10 @@ function withWholeIds(row: Json): Json {
     return [key, isId ? cell.replace(/^\s*(\d+)(?:\.0)?\s*$/, '$1') : cell] as const;
   });
   return Object.fromEntries(cells);
+}
+
+function hasPlace({ message, node, seq, time }: Piece['entries'][number]): boolean {
+  return message === null || (message.id ?? node ?? seq ?? time) !== undefined;
 }
 
 function isEmptyRow(value: unknown): boolean {

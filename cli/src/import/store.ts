@@ -4,15 +4,26 @@ import {
   GIVEN_TIME_FORMAT,
   POLICY_LIMIT_MAX,
 } from '../../../src/contexts/index.ts';
-import { FastpacaError, type Client, type Context, type Settings } from '../../../sdk/src/index.ts';
+import {
+  FastpacaError,
+  type Client,
+  type Context,
+  type ContextInfo,
+  type Settings,
+} from '../../../sdk/src/index.ts';
+import { hasCode } from '../../../sdk/src/client/errors.ts';
+import { withOptional } from '../../../sdk/src/client/older-nodes.ts';
 import { coversContext } from '../../../src/base/rights.ts';
 import type { Access } from '../access.ts';
 import type { Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
-import { knownRole, readParts, Refusal, type ForeignMessage } from '../formats/index.ts';
+import { refusal } from '../files/records.ts';
+import { Refusal } from '../formats/index.ts';
 import { CALLS_MAX } from '../../../src/base/message-limits.ts';
+import { haveOtherOwners, isSameContent, isSameMessage } from './comparison.ts';
 import { isContextId } from './limits.ts';
 import type { Conversation, Plan, PlannedMessage } from './plan.ts';
+import { reportCalls } from './usage.ts';
 import { ifExists } from '../../../sdk/src/adapters/history.ts';
 
 /** Of a conversation that somebody else changes. */
@@ -24,6 +35,18 @@ const ABSENT_SEQ = 2 ** 40;
 const ABSENT_VERSION = 2 ** 40;
 const TIMES_NOTE =
   'the cluster cannot store times until all nodes are upgraded; they are in metadata.inserted_at';
+const MARKS_NOTE =
+  'until all nodes are upgraded, conversations have the time of the import, and no mark of it';
+const RENAME =
+  'Import it under another name: pass --id NAME for a file with one conversation, else --prefix TEXT.';
+
+/** The messages of a file that are stored already. */
+interface Match {
+  readonly count: number;
+  readonly rest: Iterable<PlannedMessage>;
+  /** Stored versions of the messages that have model calls, by index. */
+  readonly versions: Map<number, number>;
+}
 
 type Policy = NonNullable<Settings['policy']>;
 
@@ -39,6 +62,7 @@ export class Store {
   /** Of the command line; null if it sets none. */
   readonly #settings: Settings | null;
   #storesTimes = true;
+  #storesMarks = true;
 
   constructor({ client, access }: Session, plan: Plan, settings: Settings) {
     this.#settings = Object.keys(settings).length === 0 ? null : settings;
@@ -77,38 +101,72 @@ export class Store {
 
   /** Appends the messages that the conversation lacks, and returns their number. */
   async add(conversation: Conversation, onProgress: (messages: number) => void): Promise<number> {
-    const { slots } = conversation;
     const settings = this.#withLimit(conversation.settings);
     const context = this.#client.context(await this.#idOf(conversation), settings);
     let added = 0;
+    const onAdded = (messages: number): void => {
+      added += messages;
+      onProgress(messages);
+    };
     for (let attempt = 1; ; attempt++) {
-      const info = await ifExists(() => context.info(), null);
-      if (info === null && slots.length === 0) await context.update(settings);
-      let version = info?.version ?? 0;
-      const missing = await this.#missing(context, conversation, info?.message_count ?? 0);
-      if (missing === null) {
-        throw new CliError(
-          ExitCode.refused,
-          `the conversation ${context.id} has other messages already. ` +
-            'Import it under another name with --id, or remove it first.',
-        );
-      }
-      if (info !== null && this.#settings !== null)
-        await context.update(this.#changes(this.#settings, conversation, info.policy as Policy));
       try {
-        for (const batch of batchesOf(missing)) {
-          const messages = batch.map((message) => this.#withTime(message, conversation));
-          ({ version } = await context.append(messages, { if_version: version }));
-          added += batch.length;
-          onProgress(batch.length);
-        }
+        const versions = await this.#complete(context, conversation, onAdded);
+        const note = (text: string): void => this.#plan.note(conversation.place, text);
+        await reportCalls(context, conversation, { versions, note });
         return added;
       } catch (error) {
-        if (!(error instanceof FastpacaError) || attempt === ATTEMPTS) throw error;
+        if (hasCode(error, 'context_purged')) {
+          throw refusal(
+            `the conversation ${context.id} was erased, and its id stays reserved. ${RENAME}`,
+          );
+        }
         // Such as the last call of an import that was killed, which the node has just carried out.
-        if (error.code !== 'conflict') throw error;
+        if (!hasCode(error, 'conflict') || attempt === ATTEMPTS) throw error;
       }
     }
+  }
+
+  /** Compares, then appends. Fails with `conflict` if the conversation changes in between. */
+  async #complete(
+    context: Context,
+    conversation: Conversation,
+    onAdded: (messages: number) => void,
+  ): Promise<Match['versions']> {
+    const { slots, settings, calls } = conversation;
+    const info = await ifExists(() => context.info(), null);
+    if (info?.status === 'tombstoned') {
+      throw refusal(
+        `the conversation ${context.id} is deleted. ` +
+          `Bring it back with: fastpaca undelete ${shellWord(context.id)}`,
+      );
+    }
+    if (info === null && slots.length === 0) await context.update(this.#withLimit(settings));
+    const match = await this.#storedStart(conversation, info);
+    if (match === null) {
+      throw refusal(`the conversation ${context.id} has other messages already. ${RENAME}`);
+    }
+    if (info !== null && this.#settings !== null)
+      await context.update(this.#changes(this.#settings, conversation, info.policy as Policy));
+    // Answers that were written here keep their windows.
+    const isImport = (info?.message_count ?? 0) === 0 || info?.imported_seq !== undefined;
+    const imported = isImport ? { imported: conversation.times } : {};
+    let version = info?.version ?? 0;
+    let index = match.count;
+    for (const batch of batchesOf(match.rest)) {
+      const messages = batch.map((message) => this.#withTime(message, conversation));
+      const answer = await withOptional(this.#storesMarks ? imported : {}, (field) => {
+        this.#storesMarks &&= !isImport || 'imported' in field;
+        return context.append(messages, { ...field, if_version: version });
+      });
+      if (!this.#storesMarks) this.#plan.note(conversation.place, MARKS_NOTE);
+      for (const stored of answer.messages) {
+        if (calls.has(index)) match.versions.set(index, stored.version);
+        index += 1;
+      }
+      ({ version } = answer);
+      onAdded(batch.length);
+    }
+    return match.versions;
   }
 
   /** With --budget, the default limit of messages must not bind before the budget. */
@@ -149,25 +207,20 @@ export class Store {
     const { id, formerId = id, slots, place } = conversation;
     if (formerId === id || !isContextId(formerId) || !coversContext(this.#access, formerId))
       return id;
-    const former = this.#client.context(formerId);
-    const info = await ifExists(() => former.info(), null);
+    const info = await ifExists(() => this.#client.context(formerId).info(), null);
     if (
       info?.status !== 'active' ||
+      info.imported_seq !== undefined ||
       info.message_count === 0 ||
       info.message_count > slots.length
     ) {
       return id;
     }
     if ((await ifExists(() => this.#client.context(id).info(), null)) !== null) return id;
-    // Another file may have had the same name, so all messages must agree.
-    const listed = this.#plan.messages({
-      ...conversation,
-      slots: slots.filter(({ edge }) => edge !== 'first'),
-    });
-    for await (const stored of former.messages()) {
-      const { value: expected } = listed.next();
-      if (expected === undefined || !isSame(stored, expected)) return id;
-    }
+    // Another file may have had the same name.
+    const listed = slots.filter(({ edge }) => edge !== 'first');
+    const match = await this.#match({ ...conversation, slots: listed }, info, 0);
+    if (match?.count !== info.message_count) return id;
     this.#plan.note(
       place,
       'an earlier import named conversations after the file; they continue under those names',
@@ -175,30 +228,42 @@ export class Store {
     return formerId;
   }
 
-  /** The messages after those that are stored; null if others are stored. */
-  async #missing(
-    context: Context,
-    conversation: Conversation,
-    stored: number,
-  ): Promise<Iterable<PlannedMessage> | null> {
+  /** Null if another conversation is stored. */
+  async #storedStart(conversation: Conversation, info: ContextInfo | null): Promise<Match | null> {
     const { slots, place } = conversation;
-    if (stored === 0 || slots.length === 0) return this.#plan.messages(conversation);
-    // Version 0.1.0 left out a system prompt that stands beside the list.
-    for (const absent of slots.length > 1 && slots[0]?.edge === 'first' ? [0, 1] : [0]) {
-      const count = Math.min(stored, slots.length - absent);
-      const [last] = await context.getTail({ offset: stored - count, limit: 1 });
-      const messages = this.#plan.messages(conversation);
-      for (let skipped = 1; skipped < count + absent; skipped++) messages.next();
-      const { value: expected } = messages.next();
-      if (last === undefined || expected === undefined || !isSame(last, expected)) continue;
-      if (absent > 0)
-        this.#plan.note(
-          place,
-          'an earlier import left out the system prompt; import it under another id to get it',
-        );
-      return messages;
+    if (info === null || info.message_count === 0 || slots.length === 0) {
+      return { count: 0, rest: this.#plan.messages(conversation), versions: new Map() };
     }
-    return null;
+    const match = await this.#match(conversation, info, 0);
+    const hasPrompt = slots.length > 1 && slots[0]?.edge === 'first';
+    if (match !== null || !hasPrompt || info.imported_seq !== undefined) return match;
+    // Version 0.1.0 left out a system prompt that stands beside the list.
+    const withoutPrompt = await this.#match(conversation, info, 1);
+    if (withoutPrompt !== null) {
+      this.#plan.note(
+        place,
+        'an earlier import left out the system prompt; import it under another id to get it',
+      );
+    }
+    return withoutPrompt;
+  }
+
+  /** Compares all stored messages with those of the file from index `from` on, until one side ends. */
+  async #match(conversation: Conversation, info: ContextInfo, from: number): Promise<Match | null> {
+    if (haveOtherOwners(info.metadata, conversation.settings.metadata)) return null;
+    const rest = this.#plan.messages(conversation);
+    const versions = new Map<number, number>();
+    let count = 0;
+    for (; count < from; count++) rest.next();
+    for await (const stored of this.#client.context(info.id).messages({ to_seq: info.last_seq })) {
+      const { value: expected } = rest.next();
+      if (expected === undefined) break;
+      const isSame = stored.seq <= (info.imported_seq ?? 0) ? isSameMessage : isSameContent;
+      if (!isSame(stored, expected)) return null;
+      if (conversation.calls.has(count)) versions.set(count, stored.version);
+      count += 1;
+    }
+    return { count, rest, versions };
   }
 
   #withTime(message: PlannedMessage, { place }: Conversation): PlannedMessage {
@@ -209,30 +274,13 @@ export class Store {
   }
 }
 
+function shellWord(text: string): string {
+  const word = /^[\w.:@/-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+  return text.startsWith('-') ? `-- ${word}` : word;
+}
+
 function isAnswer(error: unknown): error is FastpacaError {
   return error instanceof FastpacaError && error.status !== 0;
-}
-
-/** Version 0.1.0 translated fewer parts, and left out calls and files that stand beside the content. */
-function isSame(stored: ForeignMessage, expected: ForeignMessage): boolean {
-  if ((knownRole(stored.role) ?? stored.role) !== (knownRole(expected.role) ?? expected.role)) {
-    return false;
-  }
-  const [had, has] = [comparable(stored), comparable(expected)];
-  const isAdded = (part: string): boolean =>
-    /"type":"(function|tool_call|dynamic-tool|file)"|"text":""/.test(part);
-  return (
-    had.join() === has.join() ||
-    had.filter((part) => !part.includes('"text":""')).join() ===
-      has.filter((part) => !isAdded(part)).join()
-  );
-}
-
-/** Parts without the ids that an import may add, and with numbers as the client reads them. */
-function comparable({ parts }: ForeignMessage): string[] {
-  return readParts(JSON.parse(JSON.stringify(parts))).map(
-    ({ id: _id, tool_call_id: _call, tool_use_id: _use, ...part }) => JSON.stringify(part),
-  );
 }
 
 function* batchesOf(messages: Iterable<PlannedMessage>): Generator<PlannedMessage[], void> {
