@@ -59,7 +59,9 @@ async function resultsOf(database: TestDatabase, Search: typeof ArchiveSearch) {
       after: null,
       limit: 100,
     });
-    const rowsOf = (name: string) => database.query(`SELECT * FROM ${name} r ORDER BY r::text`);
+    // Without the one column that was added since.
+    const rowsOf = (name: string) =>
+      database.query(`SELECT to_jsonb(r) - 'incarnation' FROM ${name} r ORDER BY 1`);
     return { found, rows: await Promise.all(RELATIONS.map(rowsOf)) };
   } finally {
     await search.close();

@@ -172,6 +172,14 @@ test('an unfinished restore goes on, yields to another source, or leaves the id 
   assert.deepEqual(answers, ['ok', 'context_purged']);
 });
 
+test('a ttl that is far from its end keeps its start', () => {
+  const saved = created({ ttlSeconds: 3 * 86_400 });
+  const rows = new MemoryRows();
+  rows.run(stepOf(saved), saved.head.updatedAt + 86_400_000);
+  assert.equal(rows.head.updatedAt, saved.head.updatedAt);
+  assert.notEqual(rows.get('expiring', 'c', ''), undefined);
+});
+
 test('an erasure that was under way at the backup goes on', () => {
   const saved = lively();
   saved.run(edit(3, null, { erase: true }));

@@ -25,12 +25,14 @@ import type { Rows, Table, Write } from '../records/tables.ts';
 import { decodeCompaction, decodeCut, decodeRevision } from '../records/window-history.ts';
 import { withWrites } from '../window/window-items.ts';
 import { decodeErasures } from './erase-messages.ts';
-import { purge } from './purge.ts';
+import { expiresAt, purge } from './purge.ts';
 import { UNDO_FORMAT } from './tombstone.ts';
 
 export const RESTORE_ROWS_MAX = 1000;
 /** Bounds of one table's ranges. Only the trimmed messages of a backup come out of order. */
 const BOUNDS_MAX = 32_768;
+/** A ttl that has ended, or ends within this time, begins again: the restore would be lost. */
+const GRACE_MS = 86_400_000;
 
 interface TableRule {
   readonly keys: 'number' | 'string';
@@ -142,12 +144,12 @@ function finish(rows: Rows, stampMs: number, step: Step, received: Received): Ou
   const isValid = isListed && validConfig(config) && validHeader(saved);
   if (!isValid || !isWhole(rows, context, saved, received)) return refuse('invalid_command');
   const expires = config.ttlSeconds > 0;
+  const isDueSoon = expiresAt(saved, config) < stampMs + GRACE_MS;
   // The archive finds calls without marks only once after each start.
   const callMarks = saved.callMarks ?? { reportedAt: stampMs, archivedKey: 0 };
   const header: ContextHeader = {
     ...unarchivedHeader(saved.costKeys === undefined ? saved : { ...saved, callMarks }),
-    // Otherwise a context that has expired would be erased again at once.
-    updatedAt: expires ? Math.max(stampMs, saved.updatedAt) : saved.updatedAt,
+    updatedAt: isDueSoon ? Math.max(stampMs, saved.updatedAt) : saved.updatedAt,
     claim: null,
     restored: { incarnation: stampMs + 1, run },
   };
