@@ -114,7 +114,7 @@ test('a result whose call the file lacks is reported', async () => {
     role: 'tool',
     content: 'ok',
   }))) {
-    assert.match((await read([generation([result], A)])).notes, /line 1: .*lacks the call/);
+    assert.match((await read([generation([result], A)])).notes, /line 1 .*lacks the call/);
     assert.equal((await read([generation([question, asked, result], A)])).notes, '');
   }
 });
@@ -172,6 +172,7 @@ test('local commands of Claude Code continue the session, and each subagent is i
     claude('ay', 'y', 'y', side),
     claude('a', 'q', A),
     notice,
+    { type: 'system', subtype: 'compact_boundary', sessionId: 's', content: 'Compacted' },
     claude('c', 'n', '<command-name>/cost</command-name>'),
   ]);
   assert.deepEqual(chats, {
@@ -402,4 +403,82 @@ test('a misspelt field or key is refused', async () => {
   for (const text of ['role=a', 'role=a,text=b,answer=c', 'time=a']) {
     assert.throws(() => checkMap(parseMap(text)), /--map (needs|takes)/);
   }
+});
+
+test('a call that two libraries logged is stored once, with the tool calls of both', async () => {
+  const outer = (id: string, message: object, startTime: string) =>
+    generation({ messages: ["role='user'"] }, { choices: [{ message }] }, { id, startTime });
+  const inner = (id: string, input: string, output: string, startTime: string) =>
+    generation(input, output, { id, parentObservationId: id.toUpperCase(), startTime });
+  const [early, late] = ['2025-03-14T09:30:00.000Z', '2025-03-14T09:31:00.000Z'];
+  const observations = [
+    inner('b', `user: ${Q}\nassistant: None\ntool: ok`, A, late),
+    outer('B', answer, late),
+    outer('A', { role: 'assistant', tool_calls: [call] }, early),
+    inner('a', `user: ${Q}`, 'None', early),
+  ];
+  const { chats, notes } = await read([{ trace: { id: 't' }, observations }]);
+  assert.deepEqual(chats, { a: `user:${Q} assistant:call(c)`, b: WITH_TOOL });
+  assert.doesNotMatch(notes, /the call/);
+});
+
+test('an input without messages is rebuilt from the steps before it', async () => {
+  const use = (id: string) => ({ type: 'tool_use', id, name: 'find', input: { id } });
+  const tool = (id: string) => generation({ id }, 'ok', { type: 'TOOL', name: 'find' });
+  const observations = [
+    generation(question, { role: 'assistant', content: [use('c'), use('d')] }, { id: 'first' }),
+    tool('d'),
+    tool('c'),
+    generation({ content: 'role' }, answer),
+  ].map((each, index) => ({ ...each, startTime: `2025-03-14T09:3${index}:00.000Z` }));
+  const trace = { input: { prompt: Q, system: 'S' } };
+  const { chats, notes } = await read([{ trace, observations }]);
+  assert.equal(
+    chats['g'],
+    `system:S user:${Q} assistant:call(c)+call(d) tool:result(d) tool:result(c) assistant:${A}`,
+  );
+  assert.match(notes, /are rebuilt/);
+});
+
+test('parts that windows would show as JSON become data, except in exports', async () => {
+  const odd = { type: 'hologram', size: 3 };
+  const item = (payload: object) => ({ type: 'response_item', payload });
+  const files: [records: object[], expected: string, note: RegExp][] = [
+    [[question, { role: 'assistant', content: [odd] }], 'assistant', /line 2: parts .*"hologram"/],
+    [
+      [claude('q', null, Q), claude('r', 'q', '', { message: { content: [{ type: 'tool_result' }] } })],
+      'user',
+      /line 2: parts of the type "tool_result" are stored as data/,
+    ],
+    [
+      [item(question), item({ type: 'function_call_output', call_id: 'x', output: 'ok' })],
+      'tool',
+      /message 2 of "file"\): tool results without their call are stored as data/,
+    ],
+  ];
+  for (const [records, role, note] of files) {
+    const { chats, notes } = await read(records);
+    assert.match(Object.values(chats).join(), new RegExp(`^user:[^:]* ${role}:<data-part>$`));
+    assert.match(notes, note);
+  }
+  const exported = { seq: 1, version: 1, role: 'user', parts: [odd], inserted_at: TIME };
+  assert.deepEqual((await read([{ id: 'e', messages: [exported] }])).chats, { e: 'user:<hologram>' });
+});
+
+test('a row of a tool is its call and result, or is refused', async () => {
+  const row = (more: object) => ({ type: 'tool', message: { role: 'tool', ...more } });
+  const both = row({ tool_call_id: 'c', tool_name: 'find', tool_input: {}, tool_output: 'ok' });
+  assert.deepEqual((await read([question, both])).chats, { file: `user:${Q} assistant:result(c)` });
+  await assert.rejects(read([question, row({ said: 'ok' })]), /line 2: .*into "content"/);
+  assert.match((await read([row({ content: 'ok' })])).chats['file'] ?? '', /^tool:ok$/);
+});
+
+test('a prompt beside the messages is the system prompt of Chatbot UI, and else reported', async () => {
+  const chat = { id: 'c', prompt: 'S', messages: [question, answer] };
+  const expected = { c: `system:S ${PLAIN}` };
+  assert.deepEqual((await read([{ history: [{ ...chat, folderId: null }] }])).chats, expected);
+  assert.match((await read([chat])).notes, /--map messages=FIELD,system=prompt/);
+  const map = parseMap('messages=messages,system=prompt');
+  assert.deepEqual((await read([chat], { map })).chats, expected);
+  assert.equal((await read([{ ...chat, prompt: Q }])).notes, '');
 });

@@ -146,7 +146,7 @@ export function readChatMessage(record: Json, reading: Reading): Entry {
     metadata,
     token_count: 'inserted_at' in record ? undefined : tokens,
   };
-  return { ...position, message, isVerbatim };
+  return { ...position, message, isVerbatim, isOwn: isVerbatim && 'inserted_at' in record };
 }
 
 /** `isOpen`: the layout allows roles of the application's own, as the API does. */
@@ -226,6 +226,9 @@ function takeContent(fields: Fields, role: string, { isCsv }: Reading): unknown 
       : [...parts, textPart(text)];
   }
   if (isCsv && isPartList(unpacked(value))) return unpacked(value);
+  if (name === 'message' && 'role' in objectIn(value) && !('parts' in objectIn(value))) {
+    throw new Refusal(`its "message" is ${described(value)}. Put its text into "content" there.`);
+  }
   const isData = [value ?? []]
     .flat()
     .some((part) => isJson(part) && !('type' in part) && !('text' in part));

@@ -134,7 +134,7 @@ export function readConversation(record: Json, reading: Reading): Piece {
     name === 'contents' ? given.map((each) => ({ role: 'user', ...objectIn(each) })) : given;
   const entries = readMessages(withRoles, reading);
   const id = idOf(fields.take(idField(record, fields)));
-  const system = takeSystem(fields, entries);
+  const system = takeSystem(fields, entries, reading);
   const answer = takeAnswer(fields, entries, reading);
   const arrangement = record['object'] === 'list' ? 'page' : 'list';
   return {
@@ -247,13 +247,22 @@ export function chatOf(record: Json, { options: { groupBy }, isCsv }: Reading): 
   return /^\s*(|null|\\N)\s*$/i.test(id) ? undefined : id.trim();
 }
 
-function takeSystem(fields: Fields, [first]: readonly Entry[]): Entry[] {
+function takeSystem(fields: Fields, entries: readonly Entry[], { note }: Reading): Entry[] {
+  const [first] = entries;
+  // Only in Chatbot UI is `prompt` known to be the system's. Data sets repeat the question in it.
+  const names = fields.has('folderid') ? [...SYSTEM_FIELDS, 'prompt'] : SYSTEM_FIELDS;
   const isPrompt = (value: unknown): boolean =>
     isText(value) || listIn(value).length > 0 || new Fields(objectIn(value)).has('parts', 'text');
   const configured = new Fields(objectIn(fields.get('config'))).get('systeminstruction');
   const parts = at('system prompt', () =>
-    readParts(fields.take(fields.find(SYSTEM_FIELDS, isPrompt)) ?? configured),
+    readParts(fields.take(fields.find(names, isPrompt)) ?? configured),
   );
+  const prompt = fields.get('prompt');
+  const hasPrompt = ({ message }: Entry): boolean =>
+    message?.parts.some(({ text }) => text === prompt) === true;
+  if (parts.length === 0 && isText(prompt) && !entries.some(hasPrompt)) {
+    note('"prompt" stays in the metadata; --map messages=FIELD,system=prompt makes it a message');
+  }
   const isListed =
     first?.message?.role === 'system' &&
     JSON.stringify(first.message.parts) === JSON.stringify(parts);

@@ -48,6 +48,8 @@ export interface Entry extends Position {
   readonly message: ForeignMessage | null;
   /** Its parts have the layout of this store, so calls and results get no ids. */
   readonly isVerbatim?: boolean;
+  /** This store exported it, or an adapter gives it back as it is, so unknown parts stay. */
+  readonly isOwn?: boolean;
 }
 
 /**

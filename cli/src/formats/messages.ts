@@ -22,7 +22,7 @@ import {
   type Json,
 } from './fields.ts';
 import { at, Refusal, type Entry, type ForeignMessage, type Reading } from './format.ts';
-import { readParts, standardBase64 } from './parts.ts';
+import { readParts, standardBase64, toolPart } from './parts.ts';
 import { readTime } from './times.ts';
 import { usageIn } from './usage.ts';
 
@@ -43,6 +43,7 @@ const LAYOUTS: readonly Layout[] = [
   { recognises: (record) => langChainOf(record) !== null, read: readLangChain },
   { recognises: isResponsesItem, read: readItem },
   { recognises: (record) => innerMessage(record) !== null, read: readWrapped },
+  { recognises: isToolRow, read: readToolRow },
   { recognises: isChatMessage, read: (record, reading) => [readChatMessage(record, reading)] },
 ];
 
@@ -93,7 +94,8 @@ function readExported(record: Json): Entry[] {
     parts: parts as Json[],
     metadata: objectIn(metadata),
   };
-  return [{ message, seq: Number(seq), time: Date.parse(String(time)), isVerbatim: true }];
+  const position = { seq: Number(seq), time: Date.parse(String(time)) };
+  return [{ ...position, message, isVerbatim: true, isOwn: true }];
 }
 
 export function isPydantic({ kind, parts }: Json): boolean {
@@ -120,7 +122,7 @@ function readPydantic({ parts, ...fields }: Json, reading: Reading): Entry[] {
   return runs.map((run) => {
     const time = readTime(fields['timestamp'] ?? run.parts[0]?.['timestamp'], reading);
     // Equal numbers keep the order of the file: answers have the provider's clock, in whole seconds.
-    return { message: { ...run, metadata }, time, seq: 0, isVerbatim: true };
+    return { message: { ...run, metadata }, time, seq: 0, isVerbatim: true, isOwn: true };
   });
 }
 
@@ -165,7 +167,7 @@ function readLangChain(record: Json, reading: Reading): Entry[] {
     return [readChatMessage(data, reading)];
   }
   const position = readPosition(new Fields({ ...extra, ...record }), reading);
-  return [{ ...position, message: { ...stored, id: idOf(data['id']) } }];
+  return [{ ...position, message: { ...stored, id: idOf(data['id']) }, isOwn: true }];
 }
 
 /** Before `tool_calls`, LangChain kept the calls as OpenAI wrote them. */
@@ -204,7 +206,24 @@ function readItem(record: Json, reading: Reading): Entry[] {
           content: typeof content === 'string' ? content : readParts(content),
         };
   const message = messageOfItem({ ...record, ...fields, id: idOf(id) });
-  return [{ ...readPosition(new Fields(record), reading), message, isVerbatim: true }];
+  const position = readPosition(new Fields(record), reading);
+  return [{ ...position, message, isVerbatim: true, isOwn: type !== 'message' }];
+}
+
+/** A call together with its result. */
+function isToolRow(record: Json): boolean {
+  if (record['role'] !== 'tool' || isChatMessage(record)) return false;
+  const fields = new Fields(record);
+  return isText(fields.get('toolname')) && fields.has('tooloutput');
+}
+
+function readToolRow(record: Json, reading: Reading): Entry[] {
+  const fields = new Fields(record);
+  const [id, name, args = {}, output] = ['toolcallid', 'toolname', 'toolinput', 'tooloutput'].map(
+    (field) => fields.take(field),
+  );
+  const parts = [toolPart({ id: idOf(id), name, args, output })];
+  return [readChatMessage({ ...fields.rest(), role: 'assistant', parts }, reading)];
 }
 
 function innerMessage(record: Json): Json | null {

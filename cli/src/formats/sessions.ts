@@ -111,7 +111,10 @@ export function codex(): Format {
       }
       if (record['type'] === 'response_item' && isMessage(payload)) {
         if (payload['role'] === 'user') turns.push(String(count));
-        return next({ message: messageOfItem(payload), time, isVerbatim: true });
+        const { type, output } = payload;
+        const isBlock = type === 'function_call_output' && 'type' in objectIn(output);
+        const message = messageOfItem(isBlock ? { ...payload, output: [output] } : payload);
+        return next({ message, time, isVerbatim: true });
       }
       if (payload['type'] === 'thread_rolled_back' && Number(payload['num_turns']) > 0) {
         return next({ message: null, parent: turns.splice(-Number(payload['num_turns']))[0] });

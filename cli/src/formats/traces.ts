@@ -2,7 +2,6 @@
  * Model calls in tracing tools. Many libraries write into one trace, so a call that cannot be read
  * is reported and does not stop the others.
  */
-import { isShownAsJson } from '../../../src/providers/index.ts';
 import { knownRole } from './chat-messages.ts';
 import { answerIn } from './conversations.ts';
 import {
@@ -18,9 +17,10 @@ import {
   unpacked,
   type Json,
 } from './fields.ts';
-import { Refusal, type Entry, type Format, type Piece, type Reading } from './format.ts';
+import { Refusal, type Format, type Piece, type Reading } from './format.ts';
 import { readCall, requestOf, skip, type Call } from './logs.ts';
 import { readTime } from './times.ts';
+import { decoded, isJoined, turnsOf, withEarlierTurns } from './trace-threads.ts';
 import { usageIn } from './usage.ts';
 
 interface TracedCall extends Omit<Call, 'request'> {
@@ -30,9 +30,6 @@ interface TracedCall extends Omit<Call, 'request'> {
 const TRACE_METADATA = /^(name|model|(trace|session|user|thread|conversation)_?id)$/i;
 /** Spans of the AI SDK that add up the calls inside them. */
 const ENCLOSING = /\bai\.(generate|stream)(Text|Object)$/;
-/** Messages that are repeated before an input. */
-const EARLIER_MAX = 1000;
-const TURN = /^(system|developer|user|assistant|tool): /m;
 
 export const LANGFUSE: Format = {
   name: 'Langfuse',
@@ -47,7 +44,7 @@ export const LANGFUSE: Format = {
   read(record, reading) {
     const { id, type, name, input, output, observations } = record;
     if (listIn(observations).some(isJson))
-      return { records: withEarlierTurns(listIn(observations)) };
+      return { records: withEarlierTurns(record, reading) };
     if (type !== undefined && String(type).toUpperCase() !== 'GENERATION') {
       return skip('are no model calls', reading);
     }
@@ -90,11 +87,10 @@ export function readTrace(
   // An option mends a time, so its refusal ends the import.
   readTime(call.time, reading);
   try {
-    const isJoined = isText(input) && TURN.exec(input)?.index === 0;
-    const request = requestOf(isJoined ? turnsOf(input, reading) : input);
+    const request = requestOf(isJoined(input) ? turnsOf(input, reading) : input);
     if (request === null) throw new Refusal(`its input is ${described(input)}`);
     const { messages } = request;
-    const output = isJoined && call.response === 'None' ? null : call.response;
+    const output = isJoined(input) && call.response === 'None' ? null : call.response;
     const piece = readCall(
       {
         ...call,
@@ -106,7 +102,8 @@ export function readTrace(
       },
       reading,
     );
-    return { ...piece, entries: piece.entries.map((entry) => withoutJson(entry, reading)) };
+    // No framework continues a trace.
+    return { ...piece, entries: piece.entries.map((entry) => ({ ...entry, isOwn: false })) };
   } catch (error) {
     if (!(error instanceof Refusal)) throw error;
     reading.note(`the call ${quoted(call.id)} is not stored: ${error.message}`);
@@ -114,53 +111,8 @@ export function readTrace(
   }
 }
 
-/** If the provider keeps the thread, an input begins with the results of an earlier call. */
-function withEarlierTurns(observations: readonly unknown[]): unknown[] {
-  const idsOf = (messages: readonly unknown[], kind: RegExp): string[] =>
-    messages
-      .flatMap((message) => [message, ...listIn(objectIn(message)['parts'])])
-      .map(objectIn)
-      .filter(({ type }) => kind.test(String(type)))
-      .map(({ call_id: callId, id }) => String(callId ?? id));
-  const calls = observations
-    .map(objectIn)
-    .filter(({ type }) => type === 'GENERATION')
-    .toSorted((a, b) => String(a['startTime']).localeCompare(String(b['startTime'])));
-  /** By the id of a tool call, the messages up to it. */
-  const threads = new Map<string | undefined, readonly unknown[]>();
-  const joined = new Map<unknown, Json>();
-  for (const call of calls) {
-    const own = listIn(requestOf(decoded(call['input']))?.['messages']);
-    const [result] = idsOf(own.slice(0, 1), /^(tool_call_response|function_call_output)$/);
-    const input = [...(threads.get(result) ?? []), ...own];
-    if (input.length > own.length) joined.set(call, { ...call, input });
-    const answer = answerIn(decoded(call['output'])) ?? [];
-    const thread = own.length === 0 || input.length > EARLIER_MAX ? [] : [...input, ...answer];
-    for (const id of idsOf(answer, /^(tool|function)_call$/)) threads.set(id, thread);
-  }
-  return observations.map((each) => joined.get(each) ?? each);
-}
-
 function modelled(response: unknown, { model }: Json): Json {
   return { model, ...objectIn(response) };
-}
-
-/** Langfuse writes text as a JSON string in some exports. */
-function decoded(value: unknown): unknown {
-  const [text = value] =
-    isText(value) && value.startsWith('"') ? listIn(unpacked(`[${value}]`)) : [];
-  return value === 'null' ? null : unpacked(text);
-}
-
-/** OpenLIT joins the messages as lines of "role: text", with Python's None in place of tool calls. */
-function turnsOf(text: string, { note }: Reading): Json[] {
-  note('prompts that are logged as one text are split at the lines that begin with a role');
-  const [, ...pieces] = text.split(TURN);
-  return pieces.flatMap((role, index) => {
-    if (index % 2 === 1) return [];
-    const content = pieces[index + 1]?.replace(/\n$/, '');
-    return role === 'assistant' && content === 'None' ? [] : [{ role, content }];
-  });
 }
 
 /** An output that is no message is the answer only if the request asked for JSON. */
@@ -217,14 +169,4 @@ function isDefinition(content: unknown): boolean {
 function isCall(value: unknown): boolean {
   const { id, type, function: inner } = objectIn(value);
   return isText(id) && type === 'function' && 'arguments' in objectIn(inner);
-}
-
-/** A window would show a part of an unknown type as JSON, which the model never read. */
-function withoutJson({ message, ...entry }: Entry, { note }: Reading): Entry {
-  const asData = (part: Json): Json => {
-    if (!isShownAsJson(part)) return part;
-    note(`parts of the type ${quoted(part['type'])} are stored as data, which windows leave out`);
-    return { type: 'data-part', data: part };
-  };
-  return { ...entry, message: message && { ...message, parts: message.parts.map(asData) } };
 }

@@ -33,6 +33,12 @@ export class CallIds {
     return found.some(({ callId }) => !this.#known.has(callId));
   }
 
+  /** For a part of a message that `lacksCall` has seen. */
+  isUnpaired(part: Json): boolean {
+    const { role, callId } = classifyPart(part);
+    return role === PartRole.result && !this.#known.has(callId);
+  }
+
   link(message: ForeignMessage): ForeignMessage {
     const speaker = speakerNamed(message.role);
     if (speaker === 'assistant') [this.#open, this.#answered] = [[], undefined];

@@ -16,6 +16,9 @@ export interface Slot extends Position {
   usage?: RecordedUsage | undefined;
   /** Of a row that may be joined with those of other files: its file. */
   file?: string | undefined;
+  readonly isOwn?: boolean | undefined;
+  /** Only of a message with a part that may be unknown. */
+  readonly place?: string;
 }
 
 export interface OrderOptions {

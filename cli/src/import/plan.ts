@@ -21,6 +21,7 @@ import { checkConversation, checkMessage, depthOf, fileBytesOf } from './limits.
 import { branchesOf, isRows, type Branch, type OrderOptions, type Slot } from './order.ts';
 import { Spool } from './spool.ts';
 import { callsOf, type Call } from './usage.ts';
+import { withoutJson } from './unknown-parts.ts';
 
 const CONVERSATIONS_MAX = 10_000_000;
 const MESSAGES_MAX = 10_000_000;
@@ -161,21 +162,16 @@ export class Plan {
     }
   }
 
-  *messages({ slots, place }: Conversation): Generator<PlannedMessage, void> {
+  *messages({ id, slots, place }: Conversation): Generator<PlannedMessage, void> {
     const calls = new CallIds();
-    for (const slot of slots) {
+    for (const [index, slot] of slots.entries()) {
       const read = this.#messageAt(slot);
       const linked = calls.link(read);
-      const message = slot.isVerbatim === true ? read : linked;
-      if (calls.lacksCall(message)) {
-        this.note(
-          place,
-          'a tool result lacks the call before it, so windows show it as labelled text',
-        );
-      }
-      for (const { type } of message.parts.filter(isShownAsJson)) {
-        this.note(place, `windows show a part of the type ${quoted(type)} as JSON`);
-      }
+      const message = withoutJson(slot.isVerbatim === true ? read : linked, {
+        calls,
+        isOwn: slot.isOwn === true,
+        note: (text) => this.note(slot.place ?? `${place} (message ${index + 1} of ${quoted(id)})`, text),
+      });
       const renamed =
         message.id === slot.id
           ? {}
@@ -219,7 +215,8 @@ export class Plan {
         this.#extremes.set(measure, { amount, place, offset });
       }
     }
-    return { ...position, node: position.node ?? id, id, role, offset };
+    const slot = { ...position, node: position.node ?? id, id, role, offset };
+    return message.parts.some(isShownAsJson) ? { ...slot, place } : slot;
   }
 
   #link(id: string, earlier: readonly string[], head?: Head): void {

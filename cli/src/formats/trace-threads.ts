@@ -1,0 +1,143 @@
+/** Completes the model calls of a Langfuse trace with what its other observations have. */
+import { answerIn } from './conversations.ts';
+import { isFilled, isText, listIn, objectIn, unpacked, type Json } from './fields.ts';
+import type { Reading } from './format.ts';
+import { requestOf, skip } from './logs.ts';
+import { isMessage } from './messages.ts';
+
+/** Messages that are repeated before an input. */
+const EARLIER_MAX = 1000;
+const TURN = /^(system|developer|user|assistant|tool): /m;
+const UNLOGGED_CALLS = '\nassistant: None\n';
+
+/** What has happened below one observation. */
+interface Run {
+  readonly steps: unknown[];
+  /** Tool calls without a result. */
+  readonly open: Json[];
+}
+
+/** The observations of a trace, in their order. */
+export function withEarlierTurns(trace: Json, reading: Reading): unknown[] {
+  const given = listIn(trace['observations']);
+  const byId = new Map(given.map(objectIn).map((each) => [each['id'], each]));
+  const parentOf = (each: Json): Json | undefined =>
+    isText(each['parentObservationId']) ? byId.get(each['parentObservationId']) : undefined;
+  const sorted = given
+    .map(objectIn)
+    .toSorted((a, b) => String(a['startTime']).localeCompare(String(b['startTime'])));
+  /** By the id of a tool call or by a joined prompt, the messages up to the answer. */
+  const threads = new Map<string | undefined, readonly unknown[]>();
+  const runs = new Map<Json, Run>();
+  const changed = new Map<unknown, Json | null>();
+  for (const call of sorted) {
+    const parent = parentOf(call) ?? objectIn(trace['trace'] ?? trace);
+    const run = runs.get(parent) ?? { steps: [], open: [] };
+    runs.set(parent, run);
+    if (call['type'] === 'TOOL') addResult(run, call);
+    if (call['type'] !== 'GENERATION') continue;
+    // Two libraries have logged this call, and the outer one no messages.
+    const isTwice = parent['type'] === 'GENERATION' && messagesIn(parent).length === 0;
+    if (isTwice) changed.set(parent, skip('log a call a second time', reading));
+    const output = isTwice && call['output'] === 'None' ? parent['output'] : call['output'];
+    const answer = answerIn(decoded(output)) ?? [];
+    const text = decoded(call['input']);
+    const own = isJoined(text) ? turnsOf(text, reading) : messagesIn(call);
+    let messages = continued(text, own, threads, reading);
+    let input = messages.length > own.length ? messages : call['input'];
+    const isLost = own.length === 0 && isFilled(text) && isMessage(decoded(output));
+    if (isLost && run.steps.length <= EARLIER_MAX && messagesIn(parent).length > 0) {
+      reading.note('inputs without messages are rebuilt from the earlier steps of their trace');
+      messages = [...messagesIn(parent), ...run.steps];
+      input = { ...requestOf(decoded(parent['input'])), messages };
+    }
+    if (!changed.has(call)) changed.set(call, { ...call, input, output });
+    const calls = callsIn(answer);
+    if (run.steps.length <= EARLIER_MAX) {
+      for (const message of answer) run.steps.push(message);
+      for (const each of calls.slice(0, EARLIER_MAX)) run.open.push(each);
+    }
+    if (messages.length === 0 || messages.length > EARLIER_MAX || calls.length === 0) continue;
+    const thread = [...messages, ...answer];
+    for (const each of calls) threads.set(callIdOf(each), thread);
+    if (isJoined(text)) threads.set(text, thread);
+  }
+  return given.map((each) => (changed.has(each) ? changed.get(each) : each));
+}
+
+/** An input may begin with results, if the provider keeps the thread, or lack the calls. */
+function continued(
+  input: unknown,
+  own: readonly unknown[],
+  threads: ReadonlyMap<string | undefined, readonly unknown[]>,
+  reading: Reading,
+): readonly unknown[] {
+  if (isJoined(input)) {
+    const end = input.lastIndexOf(UNLOGGED_CALLS);
+    const thread = end === -1 ? undefined : threads.get(input.slice(0, end));
+    return thread === undefined ? own : [...thread, ...turnsOf(input.slice(end), reading)];
+  }
+  const [result] = partsIn(own.slice(0, 1), /^(tool_call_response|function_call_output)$/);
+  return [...((result && threads.get(callIdOf(result))) ?? []), ...own];
+}
+
+/** The observation of a tool has no id of its call, but its name and arguments. */
+function addResult({ steps, open }: Run, { name, input, output }: Json): void {
+  const given = decoded(input);
+  const spellings = [given, objectIn(given)['input']].map((each) => JSON.stringify(each));
+  const index = open.findIndex((call) => {
+    const { name: called, input: own, arguments: args } = objectIn(call['function'] ?? call);
+    return called === name && spellings.includes(JSON.stringify(unpacked(own ?? args)));
+  });
+  const [call] = index === -1 ? [] : open.splice(index, 1);
+  if (call === undefined) return;
+  const content = objectIn(decoded(output))['content'] ?? decoded(output);
+  steps.push({ role: 'tool', tool_call_id: callIdOf(call), content });
+}
+
+function messagesIn({ input }: Json): readonly unknown[] {
+  const request = requestOf(decoded(input));
+  const messages = request?.['messages'];
+  // Other lists, such as Gemini's, are left to the reader of requests.
+  if (!Array.isArray(messages)) return request === null ? [] : [request];
+  return messages.some((each) => isMessage(unpacked(each))) ? messages : [];
+}
+
+function callsIn(answer: readonly unknown[]): Json[] {
+  return partsIn(answer, /^(tool_call|function_call|tool_use|function)$/);
+}
+
+function partsIn(messages: readonly unknown[], kind: RegExp): Json[] {
+  return messages
+    .map(objectIn)
+    .flatMap((each) => [each, each['parts'], each['content'], each['tool_calls']].flat())
+    .map(objectIn)
+    .filter(({ type }) => kind.test(String(type)));
+}
+
+function callIdOf({ call_id: callId, id }: Json): string {
+  return String(callId ?? id);
+}
+
+/** Langfuse writes text as a JSON string in some exports. */
+export function decoded(value: unknown): unknown {
+  const [text = value] =
+    isText(value) && value.startsWith('"') ? listIn(unpacked(`[${value}]`)) : [];
+  return value === 'null' ? null : unpacked(text);
+}
+
+export function isJoined(input: unknown): input is string {
+  return isText(input) && TURN.exec(input)?.index === 0;
+}
+
+/** OpenLIT joins the messages as lines of "role: text", with Python's None in place of tool calls. */
+export function turnsOf(text: string, { note }: Reading): Json[] {
+  note('prompts that are logged as one text are split at the lines that begin with a role');
+  const [, ...pieces] = text.split(TURN);
+  return pieces.flatMap((role, index) => {
+    if (index % 2 === 1) return [];
+    const content = pieces[index + 1]?.replace(/\n$/, '');
+    return role === 'assistant' && content === 'None' ? [] : [{ role, content }];
+  });
+}
+

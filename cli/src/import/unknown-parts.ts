@@ -1,0 +1,44 @@
+/** Keeps parts out of windows that would show them as JSON text, which nobody said. */
+import { isShownAsJson } from '../../../src/providers/index.ts';
+import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
+import { filtered, objectIn, quoted, type ForeignMessage, type Json } from '../formats/index.ts';
+import type { CallIds } from './call-ids.ts';
+
+const DATA = 'data-part';
+
+interface Setting {
+  readonly calls: CallIds;
+  readonly isOwn: boolean;
+  readonly note: (text: string) => void;
+}
+
+/** Takes the linked messages of one conversation in order. */
+export function withoutJson(message: ForeignMessage, { calls, isOwn, note }: Setting): ForeignMessage {
+  const lacksCall = calls.lacksCall(message);
+  const parts = message.parts.map((part) => {
+    const isUnpaired = lacksCall && !isOwn && part['type'] !== 'text' && calls.isUnpaired(part);
+    if (!isUnpaired && !isShownAsJson(part)) return part;
+    const type = quoted(part['type']);
+    const kind = isUnpaired ? 'tool results without their call' : `parts of the type ${type}`;
+    note(
+      isOwn
+        ? `windows show a part of the type ${type} as JSON`
+        : `${kind} are stored as data, which windows leave out`,
+    );
+    return isOwn ? part : { type: DATA, data: part };
+  });
+  if (lacksCall && parts.some(({ type }) => type !== DATA)) {
+    note('a tool result lacks the call before it, so windows show it as labelled text');
+  }
+  // The Responses API would be sent the only part of such a message as an item.
+  const { metadata = {} } = message;
+  const wasItem = parts[0] !== message.parts[0] && objectIn(metadata[LAYOUT])['openai'] === null;
+  return wasItem
+    ? { ...message, parts, metadata: filtered(metadata, (_value, key) => key !== LAYOUT) }
+    : { ...message, parts };
+}
+
+/** The part as the file has it, and as earlier versions stored it. */
+export function originalPart(part: Json): unknown {
+  return part['type'] === DATA ? part['data'] : part;
+}
