@@ -29,7 +29,8 @@ export function claudeCode(): Format {
       const { type } = record;
       if (!isText(type) || 'role' in record) return false;
       if ('parentUuid' in record && 'sessionId' in record) return true;
-      if (hasBegun) return !isMessage(record) && !('messages' in record);
+      // A notice with `subtype` looks like a system message of LangChain.
+      if (hasBegun) return 'subtype' in record || (!isMessage(record) && !('messages' in record));
       return (
         CLAUDE_OPENING.test(type) &&
         ['sessionId', 'leafUuid', 'snapshot'].some((name) => name in record)
