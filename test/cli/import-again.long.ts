@@ -136,3 +136,12 @@ test('a call is billed once, though several entries or branches have it', async 
   assert.partialDeepStrictEqual(await totalOf('tree'), { calls: 2, output_tokens: 60 });
   assert.partialDeepStrictEqual(await totalOf('tree~m3'), { calls: 1 });
 });
+
+test('an unknown part stays out of windows, and equals the one that an earlier version stored', async () => {
+  const content = [{ type: 'text', text: 'Look.' }, { type: 'hologram' }];
+  const chats = ['fresh', 'earlier'].map((id) => ({ id, messages: [{ role: 'user', content }] }));
+  await client.context('earlier').append({ role: 'user', parts: content });
+  assert.match(await output('import', saved('unknown', ...chats)), /1 message added, 1 \w+ there/);
+  const { messages } = await client.context('fresh').window({ for: 'openai' });
+  assert.deepEqual(messages, [{ role: 'user', content: 'Look.' }]);
+});

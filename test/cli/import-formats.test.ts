@@ -446,7 +446,10 @@ test('parts that windows would show as JSON become data, except in exports', asy
   const files: [records: object[], expected: string, note: RegExp][] = [
     [[question, { role: 'assistant', content: [odd] }], 'assistant', /line 2: parts .*"hologram"/],
     [
-      [claude('q', null, Q), claude('r', 'q', '', { message: { content: [{ type: 'tool_result' }] } })],
+      [
+        claude('q', null, Q),
+        claude('r', 'q', '', { message: { content: [{ type: 'tool_result' }] } }),
+      ],
       'user',
       /line 2: parts of the type "tool_result" are stored as data/,
     ],
@@ -462,7 +465,9 @@ test('parts that windows would show as JSON become data, except in exports', asy
     assert.match(notes, note);
   }
   const exported = { seq: 1, version: 1, role: 'user', parts: [odd], inserted_at: TIME };
-  assert.deepEqual((await read([{ id: 'e', messages: [exported] }])).chats, { e: 'user:<hologram>' });
+  assert.deepEqual((await read([{ id: 'e', messages: [exported] }])).chats, {
+    e: 'user:<hologram>',
+  });
 });
 
 test('a row of a tool is its call and result, or is refused', async () => {

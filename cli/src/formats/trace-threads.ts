@@ -10,7 +10,7 @@ const EARLIER_MAX = 1000;
 const TURN = /^(system|developer|user|assistant|tool): /m;
 const UNLOGGED_CALLS = '\nassistant: None\n';
 
-/** What has happened below one observation. */
+/** The answers and tool results below one observation. */
 interface Run {
   readonly steps: unknown[];
   /** Tool calls without a result. */
@@ -140,4 +140,3 @@ export function turnsOf(text: string, { note }: Reading): Json[] {
     return role === 'assistant' && content === 'None' ? [] : [{ role, content }];
   });
 }
-

@@ -43,8 +43,7 @@ export const LANGFUSE: Format = {
   },
   read(record, reading) {
     const { id, type, name, input, output, observations } = record;
-    if (listIn(observations).some(isJson))
-      return { records: withEarlierTurns(record, reading) };
+    if (listIn(observations).some(isJson)) return { records: withEarlierTurns(record, reading) };
     if (type !== undefined && String(type).toUpperCase() !== 'GENERATION') {
       return skip('are no model calls', reading);
     }

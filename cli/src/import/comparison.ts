@@ -1,6 +1,7 @@
 /** Tells two copies of one conversation from two conversations that have the same id. */
 import { isDeepStrictEqual } from 'node:util';
 import { idOf, knownRole, readParts, type ForeignMessage, type Json } from '../formats/index.ts';
+import { originalPart } from './unknown-parts.ts';
 
 const OWNER_FIELD = /^(user|customer|owner|account)[_-]?(id|uuid)?$/i;
 
@@ -55,7 +56,7 @@ function differ(a: string | undefined, b: string | undefined): boolean {
 
 /** Parts without the ids that an import may add, and with numbers as the client reads them. */
 function comparable({ parts }: ForeignMessage): string[] {
-  return readParts(JSON.parse(JSON.stringify(parts))).map(
+  return readParts(JSON.parse(JSON.stringify(parts.map(originalPart)))).map(
     ({ id: _id, tool_call_id: _call, tool_use_id: _use, ...part }) => JSON.stringify(part),
   );
 }

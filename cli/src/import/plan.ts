@@ -170,7 +170,8 @@ export class Plan {
       const message = withoutJson(slot.isVerbatim === true ? read : linked, {
         calls,
         isOwn: slot.isOwn === true,
-        note: (text) => this.note(slot.place ?? `${place} (message ${index + 1} of ${quoted(id)})`, text),
+        note: (text) =>
+          this.note(slot.place ?? `${place} (message ${index + 1} of ${quoted(id)})`, text),
       });
       const renamed =
         message.id === slot.id

@@ -1,4 +1,5 @@
 /** Keeps parts out of windows that would show them as JSON text, which nobody said. */
+import { partType } from '../../../src/contexts/index.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
 import { filtered, objectIn, quoted, type ForeignMessage, type Json } from '../formats/index.ts';
@@ -13,7 +14,10 @@ interface Setting {
 }
 
 /** Takes the linked messages of one conversation in order. */
-export function withoutJson(message: ForeignMessage, { calls, isOwn, note }: Setting): ForeignMessage {
+export function withoutJson(
+  message: ForeignMessage,
+  { calls, isOwn, note }: Setting,
+): ForeignMessage {
   const lacksCall = calls.lacksCall(message);
   const parts = message.parts.map((part) => {
     const isUnpaired = lacksCall && !isOwn && part['type'] !== 'text' && calls.isUnpaired(part);
@@ -39,6 +43,7 @@ export function withoutJson(message: ForeignMessage, { calls, isOwn, note }: Set
 }
 
 /** The part as the file has it, and as earlier versions stored it. */
-export function originalPart(part: Json): unknown {
-  return part['type'] === DATA ? part['data'] : part;
+export function originalPart(part: Json): Json {
+  const data = objectIn(part['data']);
+  return part['type'] === DATA && typeof partType(data) === 'string' ? data : part;
 }
