@@ -137,7 +137,7 @@ test('doctor finds what is broken, and mends it', async () => {
     { role: 'user', content: 'Hello?' },
     { role: 'assistant', content: null, tool_calls: [call('c')] },
   ];
-  await output('import', save('broken.json', messages));
+  assert.match((await cli('import', save('broken.json', messages))).err, /message 5 .*lacks the call/);
   const found = await cli('doctor', 'broken', '--json');
   assert.equal(found.code, 1);
   assert.deepEqual(found.out.trim().split('\n').map((line) => Object.values(JSON.parse(line)).slice(1)), [[2, 'duplicate'], [3, 'unanswered'], [5, 'orphan'], [6, 'empty']]);
