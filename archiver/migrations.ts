@@ -94,7 +94,7 @@ ALTER TABLE contexts ADD incarnation bigint NOT NULL DEFAULT 0;
 COMMENT ON COLUMN contexts.incarnation IS 'Time of the last purge or restore of this id, in milliseconds. Older writes are refused'`;
 
 /** The index + 1 is the schema version. */
-const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, `${LISTED_TEXTS};${TYPELESS_VIEWS}`, NESTED_ERRORS, `${CALLS_SCHEMA};${INCARNATION}`];
+const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, `${LISTED_TEXTS};${TYPELESS_VIEWS}`, NESTED_ERRORS, CALLS_SCHEMA, INCARNATION];
 
 export const SCHEMA_VERSION = MIGRATIONS.length;
 
