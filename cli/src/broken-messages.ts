@@ -1,68 +1,77 @@
-/** Finds messages that providers refuse or models misread, and mends them through the edits of the API. */
+/** Finds messages that providers refuse or models misread, and removes those that say nothing of their own. */
+import { speakerNamed } from '../../src/base/roles.ts';
 import { classifyPart, PartRole, partType } from '../../src/contexts/index.ts';
 import { isEmptyText } from '../../src/providers/index.ts';
-import { collect, LAYOUT, layoutOf } from '../../sdk/src/adapters/history.ts';
+import { collect } from '../../sdk/src/adapters/history.ts';
 import type { Context, Message, NewPart } from '../../sdk/src/index.ts';
 
 /** A repetition after a longer time is meant. */
 const RETRY_MS_MAX = 60_000;
 
-interface Problem {
-  readonly message: Message;
-  readonly kind: 'empty' | 'duplicate' | 'orphan' | 'unanswered';
-  /** Indexes of the parts at fault. */
-  readonly parts: readonly number[];
-}
-
 export interface Found {
   readonly id: string;
   readonly seq: number;
-  readonly problem: Problem['kind'];
+  readonly problem: 'empty' | 'duplicate' | 'orphan' | 'unanswered';
+  /** Windows show something of it that no other message has, so `mend` leaves it. */
+  readonly kept?: true;
 }
 
-/** With `fix`, the problems that are mended now. */
-export async function examine(context: Context, fix: boolean): Promise<readonly Found[]> {
+export interface Examined {
+  readonly context: Context;
+  readonly version: number;
+  readonly found: readonly Found[];
+}
+
+export async function examine(context: Context): Promise<Examined> {
+  const { version } = await context.info();
+  return { context, version, found: findProblems(context.id, await collect(context.messages({ attachments: 'links' }))) };
+}
+
+/** Fails with `conflict` if somebody has changed the conversation since. */
+export async function mend({ context, version: examined, found }: Examined): Promise<void> {
+  let version = examined;
+  for (const { seq, kept } of found) if (kept !== true) ({ version } = await context.remove(seq, { if_version: version }));
+}
+
+function findProblems(id: string, messages: readonly Message[]): readonly Found[] {
   const found: Found[] = [];
-  for (;;) {
-    const { version } = await context.info();
-    const problems = findProblems(await collect(context.messages({ attachments: 'links' })));
-    found.push(...problems.map(({ message, kind }) => ({ id: context.id, seq: message.seq, problem: kind })));
-    if (!fix || problems.length === 0) return found;
-    // Messages that become neighbours may repeat each other.
-    await mend(context, problems, version);
-  }
-}
-
-function findProblems(messages: readonly Message[]): readonly Problem[] {
-  const problems: Problem[] = [];
-  const add = (kind: Problem['kind'], message: Message, parts: readonly number[]): void => {
-    if (parts.length > 0 || message.parts.length === 0) problems.push({ kind, message, parts });
-  };
-  /** Unanswered calls of each id, the newest last. */
-  const calls = new Map<string, { readonly message: Message; readonly part: number }[]>();
-  for (const [at, message] of messages.entries()) {
-    const all = [...message.parts.keys()];
-    if (message.parts.every(isBlank)) add('empty', message, all);
-    else if (isRepeated(messages[at - 1], message)) add('duplicate', message, all);
-    else {
-      const orphans: number[] = [];
-      for (const [part, value] of message.parts.entries()) {
-        const { role, callId } = classifyPart(value);
-        if (role === PartRole.none) continue;
-        const open = calls.get(callId);
-        if (role === PartRole.call) calls.set(callId, [...(open ?? []), { message, part }]);
-        else if (role === PartRole.both) calls.set(callId, open ?? []);
-        else if (open === undefined) orphans.push(part);
-        else open.pop();
-      }
-      add('orphan', message, orphans);
+  /** Seqs of the unanswered calls of each id, the newest last. */
+  const calls = new Map<string, number[]>();
+  /** The last message that stays. */
+  let before: Message | undefined;
+  for (const message of messages) {
+    const { seq, parts } = message;
+    if (parts.every(isBlank)) {
+      found.push({ id, seq, problem: 'empty' });
+      continue;
     }
+    if (before !== undefined && isRepeated(before, message)) {
+      const kept = mayBeMeant(before, message);
+      found.push({ id, seq, problem: 'duplicate', ...(kept ? { kept } : {}) });
+      if (!kept) continue;
+    }
+    before = message;
+    let hasOrphan = false;
+    for (const part of parts) {
+      const { role, callId } = classifyPart(part);
+      if (role === PartRole.none) continue;
+      const open = calls.get(callId);
+      if (role === PartRole.call) calls.set(callId, [...(open ?? []), seq]);
+      else if (role === PartRole.both) calls.set(callId, open ?? []);
+      else if (open === undefined) hasOrphan = true;
+      else open.pop();
+    }
+    if (hasOrphan) found.push({ id, seq, problem: 'orphan', kept: true });
   }
   // Tools may still run for calls that nothing was said after.
   const lastSpoken = messages.findLast(({ parts }) => parts.some(isSpoken))?.seq ?? 0;
-  const unanswered = [...calls.values()].flat().filter(({ message }) => message.seq < lastSpoken);
-  for (const message of new Set(unanswered.map((call) => call.message))) add('unanswered', message, unanswered.filter((call) => call.message === message).map(({ part }) => part));
-  return problems.sort((a, b) => a.message.seq - b.message.seq);
+  for (const seq of new Set([...calls.values()].flat())) if (seq < lastSpoken) found.push({ id, seq, problem: 'unanswered', kept: true });
+  return found.sort((a, b) => a.seq - b.seq);
+}
+
+/** Nothing tells a retry from a person who says "yes" twice. Other metadata may name another speaker. */
+function mayBeMeant(before: Message, { role, parts, metadata }: Message): boolean {
+  return (speakerNamed(role) === 'user' && parts.some(isSpoken)) || JSON.stringify(before.metadata) !== JSON.stringify(metadata);
 }
 
 function isBlank(part: NewPart): boolean {
@@ -73,27 +82,7 @@ function isSpoken(part: NewPart): boolean {
   return !isBlank(part) && !/^(reasoning|thinking)/.test(String(partType({ ...part }))) && classifyPart({ ...part }).role === PartRole.none;
 }
 
-function isRepeated(before: Message | undefined, { role, parts, inserted_at: time }: Message): boolean {
-  if (before === undefined || Math.abs(Date.parse(time) - Date.parse(before.inserted_at)) > RETRY_MS_MAX) return false;
+function isRepeated(before: Message, { role, parts, inserted_at: time }: Message): boolean {
+  if (Math.abs(Date.parse(time) - Date.parse(before.inserted_at)) > RETRY_MS_MAX) return false;
   return JSON.stringify([before.role, before.parts]) === JSON.stringify([role, parts]);
-}
-
-/** Fails with `conflict` if somebody else changes the conversation. */
-async function mend(context: Context, problems: readonly Problem[], from: number): Promise<void> {
-  let version = from;
-  for (const message of new Set(problems.map((problem) => problem.message))) {
-    const broken = new Set(problems.filter((problem) => problem.message === message).flatMap(({ parts }) => parts));
-    const { seq, role, parts } = message;
-    const kept = parts.filter((_, i) => !broken.has(i));
-    const options = { if_version: version };
-    ({ version } = kept.length === 0 ? await context.remove(seq, options) : await context.replace(seq, { role, parts: kept, metadata: withCallCount(message, kept) }, options));
-  }
-}
-
-/** Messages of LangChain count their calls, which are their last parts. */
-function withCallCount(message: Message, parts: readonly NewPart[]): object {
-  const { metadata } = message;
-  const layouts = layoutOf(message);
-  const calls = parts.filter(({ type }) => type === 'tool_call').length;
-  return layouts['langchain'] === undefined ? metadata : { ...metadata, [LAYOUT]: { ...layouts, langchain: { ...layouts['langchain'], calls } } };
 }

@@ -6,6 +6,7 @@ import { appendFileSync, existsSync, readFileSync, statSync, truncateSync, write
 import { delimiter, join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
+import { createClient } from '../../sdk/src/index.ts';
 import { until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
 import { SHAPES } from './shapes.ts';
@@ -135,17 +136,24 @@ test('doctor finds what is broken, and mends it', async () => {
     { role: 'tool', tool_call_id: 'lost', content: 'shipped' },
     { role: 'assistant', content: ' ' },
     { role: 'user', content: 'Hello?' },
+    { role: 'assistant', content: 'One moment.' },
+    { role: 'assistant', content: ' ' },
+    { role: 'assistant', content: 'One moment.' },
+    // This call may still run.
     { role: 'assistant', content: null, tool_calls: [call('c')] },
   ];
   assert.match((await cli('import', save('broken.json', messages))).err, /message 5 .*lacks the call/);
   const found = await cli('doctor', 'broken', '--json');
   assert.equal(found.code, 1);
-  assert.deepEqual(found.out.trim().split('\n').map((line) => Object.values(JSON.parse(line)).slice(1)), [[2, 'duplicate'], [3, 'unanswered'], [5, 'orphan'], [6, 'empty']]);
-  assert.match(await output('doctor', 'broken', '--fix'), /4 problems in 1 conversation of 1\./);
-  assert.equal(await output('doctor', 'broken'), '1 conversation checked, no problems.\n');
+  assert.deepEqual(found.out.trim().split('\n').map((line) => Object.values(JSON.parse(line)).slice(1)), [[2, 'duplicate', true], [3, 'unanswered', true], [5, 'orphan', true], [6, 'empty'], [9, 'empty'], [10, 'duplicate']]);
+  assert.match(await output('doctor', 'broken', '--fix'), /#10 .* remove\n+6 problems in 1 conversation of 1\. --fix removes 3 messages\./);
+  assert.match(await output('doctor', 'broken'), /3 problems .* removes 0 messages/);
   const exported: { messages: object[] } = JSON.parse(await output('export', 'broken', '--format', 'openai'));
-  // The last call may still run.
-  assert.deepEqual(exported.messages.slice(0, 4), [messages[0], { role: 'assistant', content: 'I look.', tool_calls: [call('a')] }, messages[3], messages[6]]);
+  assert.deepEqual(exported.messages.slice(0, 3), messages.slice(0, 3));
+  const log = await createClient({ baseUrl: env.FASTPACA_URL, apiKey: KEY }).request<{ messages: { seq: number; replaced_at_version?: number }[] }>({ path: '/contexts/broken/messages', query: { include: 'all' } });
+  const removed = log.messages.filter((message) => message.replaced_at_version !== undefined);
+  assert.deepEqual(removed.map(({ seq }) => seq), [6, 9, 10]);
+  assert.match(JSON.stringify(removed), /One moment/);
 });
 
 test('doctor keeps a message of which a window shows something', async () => {
@@ -158,7 +166,7 @@ test('doctor keeps a message of which a window shows something', async () => {
 test('doctor takes a repetition for a retry only within a minute, and of one role', async () => {
   const messages = ['00:00', '01:01', '02:01'].map((time) => ({ role: 'user', content: 'Yes', inserted_at: `2026-01-05T09:${time}Z` }));
   await api('repeated/messages', { create: true, messages: [...messages, { ...messages[2], role: 'assistant' }] });
-  assert.deepEqual((await cli('doctor', '--all', '--json')).out.match(/.*"repeated".*/g), ['{"id":"repeated","seq":3,"problem":"duplicate"}']);
+  assert.deepEqual((await cli('doctor', '--all', '--json')).out.match(/.*"repeated".*/g), ['{"id":"repeated","seq":3,"problem":"duplicate","kept":true}']);
 });
 
 test('tail follows a conversation, and shows an answer while it is written', async (t) => {

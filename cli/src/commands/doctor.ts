@@ -1,8 +1,9 @@
 /** `fastpaca doctor`: finds conversations that providers refuse or models misread, and mends them. */
 import type { Command } from 'commander';
 import { coversContext } from '../../../src/base/rights.ts';
+import { hasCode } from '../../../sdk/src/client/errors.ts';
 import { assertRights } from '../access.ts';
-import type { Found } from '../broken-messages.ts';
+import type { Examined, Found } from '../broken-messages.ts';
 import { authorize, isJson, type Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { inOrder } from '../in-order.ts';
@@ -10,11 +11,11 @@ import { eachContext } from '../listing.ts';
 import { Progress } from '../progress.ts';
 import { counted, note, print, printJson, style, table } from '../terminal.ts';
 
-const PROBLEMS: Readonly<Record<Found['problem'], { readonly label: string; readonly remedy: string }>> = {
-  empty: { label: 'empty message', remedy: 'removed' },
-  duplicate: { label: 'repeats the message before it', remedy: 'removed' },
-  orphan: { label: 'tool result without its call', remedy: 'result removed' },
-  unanswered: { label: 'tool call without a result', remedy: 'call removed' },
+const PROBLEMS: Readonly<Record<Found['problem'], string>> = {
+  empty: 'empty message',
+  duplicate: 'repeats the message before it',
+  orphan: 'tool result without its call',
+  unanswered: 'tool call without a result',
 };
 
 export function doctor(program: Command): void {
@@ -24,13 +25,15 @@ export function doctor(program: Command): void {
     .description('Find conversations that providers refuse or models misread, and mend them.')
     .argument('[id...]', 'conversations')
     .option('-a, --all', 'every conversation')
-    .option('--fix', 'remove what is broken; the log keeps it for earlier versions')
+    .option('--fix', 'remove empty messages and retries; reads with include=all still show them')
     .addHelpText(
       'after',
       `
 It finds:
   tool results without their call, and calls that the conversation went on without an answer to
-  messages that repeat the one before within a minute, as after a retry; messages without content`,
+  messages that repeat the one before within a minute, as after a retry; messages without content
+
+--fix keeps calls and results, which windows mend for providers, and what a user repeats.`,
     )
     .action(async (ids: readonly string[], { all, fix }: { readonly all?: true; readonly fix?: true }) => {
       if ((ids.length > 0) === (all === true)) throw new CliError(ExitCode.usage, 'name the conversations, or pass --all');
@@ -39,13 +42,15 @@ It finds:
       for (const id of ids) if (!coversContext(access, id)) note(`${id} is skipped: the key does not cover it`);
       const checked = ids.length > 0 ? ids.filter((id) => coversContext(access, id)) : await allIds({ client, access });
       const progress = new Progress('Checking', checked.length);
-      const { examine } = await import('../broken-messages.ts');
-      const found: Found[] = [];
-      for await (const problems of inOrder(checked, (id) => examine(client.context(id), fix === true))) {
-        found.push(...problems);
+      const { examine, mend } = await import('../broken-messages.ts');
+      const broken: Examined[] = [];
+      for await (const examined of inOrder(checked, (id) => examine(client.context(id)))) {
+        if (examined.found.length > 0) broken.push(examined);
         progress.add(1);
       }
       progress.clear();
+      const found = broken.flatMap((examined) => examined.found);
+      const removable = found.filter(({ kept }) => kept !== true).length;
       if (isJson(command)) found.forEach(printJson);
       else if (found.length === 0) print(`${counted(checked.length, 'conversation')} checked, no problems.`);
       else {
@@ -54,15 +59,22 @@ It finds:
             [
               { title: 'ID', cell: ({ id }) => id, style: () => 'bold' },
               { title: 'MESSAGE', cell: ({ seq }) => `#${seq}`, align: 'right' },
-              { title: 'PROBLEM', cell: ({ problem }) => PROBLEMS[problem].label, style: () => (fix === true ? 'green' : 'yellow') },
-              ...(fix === true ? [{ title: 'MENDED', cell: ({ problem }: Found) => PROBLEMS[problem].remedy }] : []),
+              { title: 'PROBLEM', cell: ({ problem }) => PROBLEMS[problem], style: () => 'yellow' },
+              { title: 'FIX', cell: ({ kept }) => (kept === true ? 'keep' : 'remove') },
             ],
             found,
           ),
         );
-        print(`\n${style('dim', `${counted(found.length, 'problem')} in ${counted(new Set(found.map(({ id }) => id)).size, 'conversation')} of ${checked.length}.${fix === true ? '' : ' --fix mends them.'}`)}`);
+        print(`\n${style('dim', `${counted(found.length, 'problem')} in ${counted(broken.length, 'conversation')} of ${checked.length}. --fix removes ${counted(removable, 'message')}.`)}`);
       }
-      if (found.length > 0 && fix !== true) process.exitCode = ExitCode.refused;
+      if (removable > 0 && fix !== true) process.exitCode = ExitCode.refused;
+      for (const examined of fix === true ? broken : []) {
+        await mend(examined).catch((error: unknown) => {
+          if (!hasCode(error, 'conflict')) throw error;
+          note(`${examined.context.id} has changed meanwhile, and is not mended: run the command again`);
+          process.exitCode = ExitCode.refused;
+        });
+      }
     });
 }
 
