@@ -179,6 +179,26 @@ describe('the archive of three nodes', () => {
     await settled();
   });
 
+  test('an imported chat has its own times in rows, views and searches, and is trimmed', async () => {
+    const { url } = cluster.node(0);
+    const at = (minute: number): string => new Date(Date.UTC(2020, 0, 2, 0, minute)).toISOString();
+    const messages = Array.from({ length: 50 }, (_, i) => ({ role: 'user', content: `curlew ${i}`, inserted_at: at(i) }));
+    const client = new RetryingClient(urls(), 0);
+    const rows = (): Promise<unknown[]> => postgres.query(`SELECT created_at, updated_at, last_message_at, (SELECT array_agg(day::text) FROM usage_daily WHERE context_id = id) AS days FROM conversations WHERE id = 'old'`);
+    // The archive has the context before the import dates it back.
+    await client.send(path('old'), 'PUT', { ttl_seconds: 3600, policy: { strategy: 'last_n', config: { limit: 10 } } });
+    await until('the empty context', async () => (await postgres.query(`SELECT FROM contexts WHERE id = 'old'`)).length === 1);
+    const stored = await client.send(path('old', '/messages'), 'POST', { messages, imported: { created_at: at(0), updated_at: at(49) } }, { 'idempotency-key': 'old' });
+    assert.equal(stored.status, 201, stored.text);
+    await until('the trim', async () => (await call(`${url}${path('old')}`)).json['trimmed_seq'] === 50 - TAIL_KEEP);
+    assert.deepEqual(JSON.parse(JSON.stringify(await rows())), [{ created_at: at(0), updated_at: at(49), last_message_at: at(49), days: ['2020-01-02'] }]);
+    assert.deepEqual((await linesOf(url, 'old')).map((line) => JSON.parse(line).inserted_at), messages.map(({ inserted_at }) => inserted_at));
+    const found = async (range: string): Promise<number> => (await call(`${url}/v1/search?q=curlew&${range}`)).text.match(/"seq":/g)?.length ?? 0;
+    await until('the index', async () => (await found(`since=${at(3)}&until=${at(5)}`)) === 2);
+    assert.equal(await found(`since=${at(50)}`), 0);
+    assert.equal((await call(`${url}${path('old')}`)).json['updated_at'], at(49));
+  });
+
   test('with the archive off, trimmed messages answer 503 and are a gap in a replay', async () => {
     const id = ids[1] ?? '';
     const node = cluster.node(1);

@@ -118,6 +118,7 @@ function planOf(source: ForkSource, { seq, current, metadata }: PlanInput): Fork
   const copied = renumbered(window, current, seq);
   return {
     ...(header.rules === undefined ? {} : { rules: rulesOfCopy(source, header.rules, { seq, current, window: copied }) }),
+    ...(header.imported === undefined ? {} : { importedSeq: rankOf(current, header.imported.seq) }),
     forkedFrom: { id, seq, version: header.version },
     config: metadata === null ? config : { ...config, metadataText: metadata },
     window: copied,

@@ -60,8 +60,9 @@ function copied({ forkedFrom, lastSeq, status }: ContextHeader): Outcome {
   return forkedFrom === null ? refuse('context_exists') : answer({ ok: true, type: 'copy', forkedFrom, lastSeq, complete: status !== 'copying' });
 }
 
-function plannedHeader({ forkedFrom, window, leadingSeq, calibration, fixedTokens, mayHaveAttachments, rules }: ForkPlan, stampMs: number): ContextHeader {
-  return { ...newHeader(stampMs), status: 'copying', forkedFrom, window: { ...window, tokens: 0, count: 0 }, leadingSeq, calibration, fixedTokens, mayHaveAttachments, ...(rules === undefined ? {} : { rules }) };
+function plannedHeader({ forkedFrom, window, leadingSeq, calibration, fixedTokens, mayHaveAttachments, rules, importedSeq }: ForkPlan, stampMs: number): ContextHeader {
+  const imported = importedSeq === undefined ? {} : { imported: { seq: importedSeq, stampMs } };
+  return { ...newHeader(stampMs), ...imported, status: 'copying', forkedFrom, window: { ...window, tokens: 0, count: 0 }, leadingSeq, calibration, fixedTokens, mayHaveAttachments, ...(rules === undefined ? {} : { rules }) };
 }
 
 /** Rows of the settings and of the replacement; null if the plan is invalid. */

@@ -54,7 +54,8 @@ const BASE_PLAN = record({
   fixedTokens: UINT,
   mayHaveAttachments: BOOL,
 });
-const FORK_PLAN = withOptional(BASE_PLAN, 'rules', RULES);
+/** `importedSeq`: the last copied message that an import added. Needs FLOOR_FORMAT. */
+const FORK_PLAN = withOptional(withOptional(BASE_PLAN, 'rules', RULES), 'importedSeq', UINT, 1);
 export interface ForkPlan extends ValueOf<typeof FORK_PLAN> {}
 
 const ROW_REF = record({ table: oneOf(...ERASED_TABLES), key: ROW_KEY });
