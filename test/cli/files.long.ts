@@ -187,6 +187,17 @@ for (const [ending, compress] of [
   });
 }
 
+test('a zip with too many files and zstd with too large a window are refused by name', async () => {
+  // The three end records of Zip64, which count 100,001 entries.
+  const end = Buffer.alloc(102);
+  end.write('PK\x03\x04PK\x06\x06');
+  end.writeUInt32LE(100_001, 36);
+  end.write('PK\x06\x07\0\0\0\0\x04', 60);
+  end.write('PK\x05\x06', 80);
+  await refused(end.fill(0xff, 88, 100), /has 100001 files; the limit is 100000/);
+  await refused(Buffer.from('28b52ffd00a8010000', 'hex'), /zstd -d --long=31/);
+});
+
 test('a zip yields its conversations files, or else all JSON and CSV files', async () => {
   const others = { 'user.json': '[0]', 'chat.html': '<p>', '__MACOSX/._user.json': '\0' };
   const parts = { 'x/conversations-001.json': '[2]', 'x/conversations-000.json': '[1]' };

@@ -63,6 +63,54 @@ test('files of one run are joined only if they can be parts of one conversation'
   assert.equal(await countOf('rows'), 3);
 });
 
+test('rows of several files are joined only with evidence, or with --join', async () => {
+  const files = (chat_id: unknown, ...rows: object[]): string[] =>
+    rows.map((more, i) => saved(`part${i}`, { chat_id, role: 'user', content: `${i}`, ...more }));
+  const [a, b] = [
+    { id: 'a', seq: 1 },
+    { id: 'b', seq: 2 },
+  ];
+  for (const rows of [
+    [{ id: 'a' }, { id: 'b' }],
+    [{ created_at: dayOf(1) }, { created_at: dayOf(2) }],
+    [a, { ...b, seq: 1 }],
+    [a, { ...b, seq: 7 }],
+    [
+      { ...a, user_id: 'ada' },
+      { ...b, user_id: 'bob' },
+    ],
+  ]) {
+    const { err } = await cli('import', ...files(1, ...rows));
+    assert.match(
+      err,
+      /part0 and .*part1 .*--join.*--prefix.*Nothing was stored/,
+      JSON.stringify(rows),
+    );
+  }
+  const uuid = '0b9d6c1e-52f3-4a7e-9c41-7d2e8f30a6b5';
+  await output('import', ...files(1, { id: 'a' }, { id: 'b' }), '--join');
+  await output('import', ...files(2, a, b));
+  await output('import', ...files(uuid, { id: 'a' }, { id: 'b' }));
+  assert.deepEqual(await Promise.all(['1', '2', uuid].map(countOf)), [2, 2, 2]);
+});
+
+test('a fork keeps the mark of its imported messages', async () => {
+  await output('import', saved('source', chat('source', ['a', 'b', 'c', 'd'])));
+  await client.context('source').remove(1);
+  await client.context('source').append({ role: 'user', content: 'e' });
+  for (const [to, at_seq, marked] of [
+    ['all', 5, 3],
+    ['start', 3, 2],
+  ] as const) {
+    await client.request({
+      method: 'POST',
+      path: '/contexts/source/fork',
+      body: { id: to, at_seq },
+    });
+    assert.equal((await client.context(to).info()).imported_seq, marked);
+  }
+});
+
 test('an import into a deleted or erased conversation fails with a way on', async () => {
   const file = saved('gone', chat('my chat', ['Hi']), chat('erased', ['Hi']));
   await output('import', file);

@@ -133,7 +133,7 @@ test('a late fault stores nothing, also a limit that only the node knows', async
   for (const [message, expected] of [
     [{ role: 'user' }, /late, line 2: message 2: a record with "role" is no message/],
     [
-      { role: 'user', content: 'word '.repeat(7_000_000) },
+      { role: 'user', content: 'word.'.repeat(7_000_000) },
       /late, line 2, item 2: payload_too_large/,
     ],
   ] as const) {

@@ -72,15 +72,23 @@ function assertRefused(content: Buffer, expected: RegExp): void {
 }
 
 test('a record above 256 MiB is refused with its line, within 300 MB', () => {
-  for (const start of ['\n{"content":"', 'role,content\nuser,"']) {
+  for (const start of ['\n{"content":"[', 'role,content\nuser,"[']) {
     assertRefused(packed(start, 'x', 260), /line 2: a record is larger than 256 MiB/);
   }
+});
+
+test('a text or a file that nodes refuse is refused before it is parsed', () => {
+  assertRefused(packed('[{},\n{"content":"', 'a b', 33, '"}]'), /line 2: .*byte 5 .*32 MiB/);
+  assertRefused(packed('role,content\nuser,', 'x', 44), /line 2: .*text or file .*32 MiB/);
+  // These pass, and fail only for the small heap of the test.
+  assertRefused(packed('{"content":"', 'AAAAAAA\\/', 47, '"}'), /of memory/);
+  assertRefused(packed('{"content":"', '\\u00e9 ', 40, '"}'), /of memory/);
 });
 
 test('input that the heap has no room for is refused with its place', () => {
   const needs = (subject: string): RegExp =>
     new RegExp(`line \\d+: ${subject} needs about \\d+ MiB of memory; .*--max-old-space-size`);
-  assertRefused(packed('{"role":"user","content":"', 'x', 60, '"}'), needs('the record'));
-  assertRefused(packed('role,content\nuser,', 'x', 60), needs('the record'));
+  assertRefused(packed('{"role":"user","content":"', 'x', 40, '"}'), needs('the record'));
+  assertRefused(packed('role,content\nuser,', 'x', 40), needs('the record'));
   assertRefused(packed('{"role":"user","parts":{"a":[', '{},', 6, '{}]}}'), needs('the record'));
 });

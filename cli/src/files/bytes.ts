@@ -136,6 +136,11 @@ export function decompress(chunks: Chunks, method: 'gzip' | 'zstd', label: strin
       // Errors of both streams reach the reader of the last one.
       yield* pipeline(Readable.from(chunks()), create({ chunkSize: CHUNK_BYTES }), () => {});
     } catch (error) {
+      if ((error as { code?: unknown }).code === 'ZSTD_error_frameParameter_windowTooLarge') {
+        throw refusal(
+          `${label} has a zstd window above 128 MiB. Unpack it first: 'zstd -d --long=31 FILE'.`,
+        );
+      }
       throw damaged(label, method, error);
     }
   };

@@ -1,7 +1,7 @@
 /** Forward cursor over UTF-8 text. It buffers one record and counts lines. */
 import { assertFits } from './memory.ts';
 import type { Meter } from './meters.ts';
-import { MAX_RECORD_BYTES, placeOf, tooLarge, type TextFile } from './records.ts';
+import { MAX_RECORD_BYTES, placeOf, textTooLong, tooLarge, type TextFile } from './records.ts';
 
 export const LF = 0x0a;
 export const CR = 0x0d;
@@ -82,6 +82,7 @@ export class Cursor {
       await this.fill(1);
       if (this.bytes.length === 0) return;
       this.take(meter.add(this.bytes));
+      if (meter.hasLongText) throw textTooLong(place, this.offset - meter.end);
       if (meter.end > MAX_RECORD_BYTES) throw tooLarge(place);
     }
   }

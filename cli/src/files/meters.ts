@@ -4,16 +4,22 @@
  */
 import { isAscii } from 'node:buffer';
 import { isSpace, SIGNS } from '../../../src/base/json.ts';
-import { CONTAINER_VALUES, type Size } from './records.ts';
+import { CONTAINER_VALUES, MAX_TEXT_BYTES, type Size } from './records.ts';
 
 const { QUOTE, BACKSLASH, COMMA, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT } = SIGNS;
-const [LF, CR, SPACE] = [0x0a, 0x0d, 0x20];
+const [LF, CR, SPACE, LETTER_U] = [0x0a, 0x0d, 0x20, 0x75];
+/** In base64, with the head of a data URL. */
+const MAX_FILE_BYTES = (MAX_TEXT_BYTES * 4) / 3 + 1024;
 
 export abstract class Meter implements Size {
   end = 0;
   values = 0;
   isAscii = true;
   isDone = false;
+  /** Whether a string or a cell is longer than a message may have it. */
+  hasLongText = false;
+  #textBytes = 0;
+  #textBytesMax = MAX_FILE_BYTES;
 
   /** Returns how many of the bytes belong to the record. */
   add(bytes: Buffer): number {
@@ -23,6 +29,19 @@ export abstract class Meter implements Size {
     this.isAscii &&= isAscii(bytes.subarray(0, length));
     this.end += length;
     return length;
+  }
+
+  protected startText(): void {
+    this.#textBytes = 0;
+    this.#textBytesMax = MAX_FILE_BYTES;
+  }
+
+  /** Counts bytes that end with `last`. Base64 has no space, and JSON may hold many messages. */
+  protected addText(last: number, count: number): void {
+    const isJson = this.#textBytes === 0 && (last === OPEN_ARRAY || last === OPEN_OBJECT);
+    this.#textBytes += isJson ? -Infinity : count;
+    if (last === SPACE) this.#textBytesMax = MAX_TEXT_BYTES;
+    if (this.#textBytes > this.#textBytesMax) this.hasLongText = true;
   }
 
   /** -1 if the record goes on. */
@@ -48,14 +67,20 @@ export class JsonMeter extends Meter {
       let byte = bytes[at] ?? 0;
       if (this.#isEscaped) {
         this.#isEscaped = false;
+        // An escape counts as one byte.
+        if (byte === LETTER_U) this.addText(byte, -4);
       } else if (this.#isInString) {
+        const from = at;
+        this.addText(byte, 1);
         while (byte > QUOTE && byte !== BACKSLASH && at + 1 < bytes.length) byte = bytes[++at] ?? 0;
+        this.addText(byte, at - from);
         if (byte === LF || byte === CR) return this.#fail('string', at);
         this.#isEscaped = byte === BACKSLASH;
         this.#isInString = byte !== QUOTE;
         if (byte === QUOTE && this.#depth === 0) return at + 1;
       } else if (byte === QUOTE) {
         this.#isInString = true;
+        this.startText();
       } else if (byte === OPEN_ARRAY || byte === OPEN_OBJECT) {
         this.values += CONTAINER_VALUES;
         if (++this.#depth > this.#depthMax) return this.#fail('depth', at);
@@ -93,13 +118,16 @@ export class RowMeter extends Meter {
       if (byte === OPEN_OBJECT) this.values += CONTAINER_VALUES;
       if (this.#state === 'quoted') {
         if (byte === QUOTE) this.#state = 'start';
+        else this.addText(byte, 1);
       } else if (byte === LF || byte === CR) {
         return at + 1;
       } else if (byte === this.#delimiter) {
         this.#state = 'start';
+        this.startText();
       } else if (this.#state === 'start' && byte !== SPACE) {
         this.#state = byte === QUOTE ? 'quoted' : 'plain';
       }
+      if (this.#state === 'plain') this.addText(byte, 1);
     }
     return -1;
   }

@@ -5,6 +5,11 @@ import { CliError, ExitCode } from '../errors.ts';
 export const MIB = 1024 * 1024;
 /** A record is parsed from one string, and V8 allows strings of 512 MiB. */
 export const MAX_RECORD_BYTES = 256 * MIB;
+/** Of a text or a file in a message. Nodes take a longer text only with this setting. */
+export const MAX_TEXT_BYTES = Math.max(
+  32 * MIB,
+  Number(process.env['FASTPACA_MAX_MESSAGE_BYTES']) || 0,
+);
 
 /** An object or a list counts as this many values: it may become a message. */
 export const CONTAINER_VALUES = 4;
@@ -61,6 +66,13 @@ export function refusal(message: string): CliError {
 export function tooLarge(place: string): CliError {
   const limit = `${MAX_RECORD_BYTES / MIB} MiB`;
   return refusal(`${place}: a record is larger than ${limit}. Write one message a line.`);
+}
+
+export function textTooLong(place: string, offset: number): CliError {
+  return refusal(
+    `${place}: the value at byte ${offset} has a text or file of more than ${MAX_TEXT_BYTES / MIB} MiB. ` +
+      'Shorten it. If your nodes take more, set their FASTPACA_MAX_MESSAGE_BYTES for this command too.',
+  );
 }
 
 /** Quotes text of a file for an error, without characters that a terminal would act on. */

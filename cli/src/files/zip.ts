@@ -7,6 +7,8 @@ import { damaged, type Bytes } from './bytes.ts';
 import { printable, refusal, type Chunks } from './records.ts';
 import { EXPORT_AGAIN, SAVE_AS_CSV } from './signatures.ts';
 
+/** All entries are kept in memory. */
+const ENTRIES_MAX = 100_000;
 /** Exports of ChatGPT and Claude.ai have account data and uploads beside these files. */
 const CONVERSATIONS = /(^|\/)conversations(-\d+)?\.json$/i;
 const DATA = /\.(json|jsonl|ndjson|csv|tsv)(\.gz|\.zst)?$/i;
@@ -30,7 +32,7 @@ export interface StoredFile {
 }
 
 export async function membersOf(bytes: Bytes, archive: string): Promise<StoredFile[]> {
-  const { zip, entries } = await readDirectory(bytes).catch((error: unknown) => {
+  const { zip, entries } = await readDirectory(bytes, archive).catch((error: unknown) => {
     throw damaged(archive, 'zip', error);
   });
   const files = entries.filter(
@@ -69,20 +71,28 @@ function select(files: readonly Entry[], archive: string): Entry[] {
   throw refusal(`${archive} is a zip archive without JSON or CSV files. Unpack it first.`);
 }
 
-function readDirectory(bytes: Bytes): Promise<{ zip: ZipFile; entries: Entry[] }> {
+function readDirectory(bytes: Bytes, archive: string): Promise<{ zip: ZipFile; entries: Entry[] }> {
   class RangeReader extends yauzl.RandomAccessReader {
     override _readStreamForRange(start: number, end: number): Readable {
       return Readable.from(bytes.read(start, end), { objectMode: false });
     }
   }
-  const options = { autoClose: false };
+  const options = { autoClose: false, lazyEntries: true };
   return new Promise((resolve, reject) => {
     yauzl.fromRandomAccessReader(new RangeReader(), bytes.size, options, (error, zip) => {
       if (error) return reject(error);
+      if (zip.entryCount > ENTRIES_MAX) {
+        const count = `${zip.entryCount} files; the limit is ${ENTRIES_MAX}`;
+        return reject(refusal(`${archive} has ${count}. Unpack it first.`));
+      }
       const entries: Entry[] = [];
-      zip.on('entry', (entry: Entry) => entries.push(entry));
+      zip.on('entry', (entry: Entry) => {
+        entries.push(entry);
+        zip.readEntry();
+      });
       zip.on('end', () => resolve({ zip, entries }));
       zip.on('error', reject);
+      zip.readEntry();
     });
   });
 }

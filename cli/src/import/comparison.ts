@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { idOf, knownRole, readParts, type ForeignMessage, type Json } from '../formats/index.ts';
 import { originalPart } from './unknown-parts.ts';
+import type { Slot } from './order.ts';
 
 const OWNER_FIELD = /^(user|customer|owner|account)[_-]?(id|uuid)?$/i;
 
@@ -12,6 +13,21 @@ interface Compared extends ForeignMessage {
 /** Whether the metadata of two conversations name different people. */
 export function haveOtherOwners(a: Json = {}, b: Json = {}): boolean {
   return Object.keys(a).some((key) => OWNER_FIELD.test(key) && differ(idOf(a[key]), idOf(b[key])));
+}
+
+/** Whether two databases cannot both have this id: it has a UUID, or a long random run. */
+export function isUniqueId(id: string): boolean {
+  return /[\da-f]{8}(-[\da-f]{4}){3}-|(?=[a-z]{0,19}\d)[a-z\d]{20}/i.test(id);
+}
+
+/** Whether the rows of each file take up the numbering where those of another end. */
+export function continuesSeq(rows: readonly Slot[]): boolean {
+  if (rows.some(({ seq }) => seq === undefined)) return false;
+  const sorted = rows.toSorted((a, b) => Number(a.seq) - Number(b.seq));
+  return sorted.every(({ seq, file }, index) => {
+    const before = sorted[index - 1];
+    return before === undefined || before.file === file || Number(before.seq) + 1 === seq;
+  });
 }
 
 /** Role and parts are equal, and so are id and time where both have one. */

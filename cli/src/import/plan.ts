@@ -1,6 +1,6 @@
 /**
  * The conversations of an import, between reading and storing. Messages and their index are in a
- * spool. Memory holds one offset for each conversation, and the index of those being stored.
+ * spool. Memory holds the index of the conversations being stored.
  */
 import { isMessageId } from '../../../src/base/message-limits.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
@@ -16,8 +16,9 @@ import {
   type Piece,
 } from '../formats/index.ts';
 import { CallIds } from './call-ids.ts';
-import { haveOtherOwners, isSameMessage } from './comparison.ts';
+import { continuesSeq, haveOtherOwners, isSameMessage, isUniqueId } from './comparison.ts';
 import { checkConversation, checkMessage, depthOf, fileBytesOf } from './limits.ts';
+import { Offsets } from './offsets.ts';
 import { branchesOf, isRows, type Branch, type OrderOptions, type Slot } from './order.ts';
 import { Spool } from './spool.ts';
 import { callsOf, type Call } from './usage.ts';
@@ -25,13 +26,11 @@ import { withoutJson } from './unknown-parts.ts';
 
 const CONVERSATIONS_MAX = 10_000_000;
 const MESSAGES_MAX = 10_000_000;
-/** Heap for one conversation of an import, and for one message of a conversation being stored. */
-const LINK_BYTES = 150;
+/** Heap for one message of a conversation being stored. */
 const SLOT_BYTES = 350;
 /** Different notes that are kept. */
 const NOTES_MAX = 100;
-const APART =
-  'Import files of different people one by one, each with its own --prefix; concatenate the parts of one table.';
+const APART = 'Import files of different people one by one, each with its own --prefix.';
 /** Key of rows whose conversation gets its name at the end of the file. No id is empty. */
 export const UNNAMED = '';
 
@@ -75,6 +74,8 @@ export interface PlanOptions extends OrderOptions {
   readonly settings?: Settings;
   /** Goes before the id of each conversation. */
   readonly prefix?: string;
+  /** The files are parts of one table. */
+  readonly join?: boolean;
 }
 
 export class Plan {
@@ -83,7 +84,8 @@ export class Plan {
   readonly #options: PlanOptions;
   readonly #spool: Spool;
   /** Offset of the newest link by id. */
-  readonly #links = new Map<string, number>();
+  readonly #links = new Offsets();
+  #unnamed: number | undefined;
   /** By measure, the message that has most of it. */
   readonly #extremes = new Map<string, { amount: number; place: string; offset: number }>();
   #copies = 0;
@@ -125,7 +127,7 @@ export class Plan {
 
   nameRows(id: string): void {
     this.#link(id, [id, UNNAMED]);
-    this.#links.delete(UNNAMED);
+    this.#unnamed = undefined;
   }
 
   /** In the order of their first records. Throws Refusal, so one pass checks them all. */
@@ -137,7 +139,7 @@ export class Plan {
       const [id, formerId] = prefix === '' ? [name, head.formerId] : [prefix + name, undefined];
       const unbilled = callsOf(head.slots);
       const settings = { ...head.settings, ...this.#options.settings };
-      const branches = this.#branchesOf(head);
+      const branches = this.#branchesOf(name, head);
       for (;;) {
         const { done, value: branch } = at(place, () => branches.next());
         if (done === true) break;
@@ -197,6 +199,7 @@ export class Plan {
 
   close(): void {
     this.#spool.close();
+    this.#links.close();
   }
 
   #slotOf({ message, ...position }: Entry, place: string): Slot {
@@ -221,21 +224,17 @@ export class Plan {
   }
 
   #link(id: string, earlier: readonly string[], head?: Head): void {
-    const before = earlier.flatMap((key) => this.#links.get(key) ?? []);
-    // A substring would keep its whole record in memory.
-    const key = this.#links.has(id) ? id : (JSON.parse(JSON.stringify(id)) as string);
-    this.#links.set(
-      key,
-      this.#spool.add(JSON.stringify(head === undefined ? [before] : [before, head])),
+    const before = earlier.flatMap(
+      (key) => (key === UNNAMED ? this.#unnamed : this.#links.get(key)) ?? [],
     );
+    const offset = this.#spool.add(JSON.stringify(head === undefined ? [before] : [before, head]));
+    if (id === UNNAMED) this.#unnamed = offset;
+    else this.#links.set(id, offset);
     if (this.#links.size > CONVERSATIONS_MAX) {
       throw new Refusal(
         `an import takes ${CONVERSATIONS_MAX} conversations at most. Split the files.`,
       );
     }
-    if (head === undefined) return;
-    const subject = `${head.place}: the list of conversations`;
-    assertRoom(subject, { heap: this.#links.size * LINK_BYTES }, 'Import fewer at a time');
   }
 
   /** Links lead from the last piece to the first. */
@@ -283,12 +282,13 @@ export class Plan {
     return [...copies.values()].reverse();
   }
 
-  #branchesOf({ slots, arrangement, current, place }: Head): Generator<Branch, void> {
+  #branchesOf(id: string, { slots, arrangement, current, place }: Head): Generator<Branch, void> {
     const note = (text: string): void => this.note(place, text);
     const seen = new Map<string, Slot>();
     const isJoined = slots.some(({ file }) => file !== slots[0]?.file);
     if (isJoined) note('rows of several files that name the same conversation are joined');
     // Pages and dumps may overlap.
+    const overlapping = new Set([slots[0]?.file]);
     const isNew = (slot: Slot): boolean => {
       const key = isRows(arrangement) ? rowKey(slot, isJoined) : undefined;
       if (key === undefined) return true;
@@ -296,6 +296,7 @@ export class Plan {
       seen.set(key, slot);
       if (other === undefined || (slot.node === undefined && other.file === slot.file)) return true;
       if (other.time === slot.time && this.#isSame(other, slot)) {
+        if (other.file !== slot.file && overlapping.has(other.file)) overlapping.add(slot.file);
         note('rows that repeat an id with the same content are stored once');
         return false;
       }
@@ -305,13 +306,33 @@ export class Plan {
         `${place}: ${other.file} and ${slot.file} have different messages ${quoted(name)} in one conversation. ${APART}`,
       );
     };
-    return branchesOf(slots.filter(isNew), { ...this.#options, arrangement, current, note });
+    const rows = slots.filter(isNew);
+    if (isJoined && arrangement === 'rows' && this.#options.join !== true && !isUniqueId(id)) {
+      const stranger =
+        this.#ofOtherOwner(slots) ??
+        (continuesSeq(rows) ? undefined : slots.find(({ file }) => !overlapping.has(file)));
+      if (stranger !== undefined) {
+        throw new Refusal(
+          `${place}: ${slots[0]?.file} and ${stranger.file} each have a conversation ${quoted(id)}. ` +
+            `Pass --join if the files are parts of one table. ${APART}`,
+        );
+      }
+    }
+    return branchesOf(rows, { ...this.#options, arrangement, current, note });
+  }
+
+  /** Compares one question of each file with that of the first. */
+  #ofOtherOwner(slots: readonly Slot[]): Slot | undefined {
+    const questions = slots.filter(({ role }) => role === 'user');
+    const [first, ...others] = new Map(questions.map((slot) => [slot.file, slot])).values();
+    const owner = first && this.#messageAt(first).metadata;
+    return others.find((slot) => haveOtherOwners(owner, this.#messageAt(slot).metadata));
   }
 
   /** A log may have a conversation again after each turn. */
   #longer(id: string, a: Head, b: Head): Head {
     const [first = [], second = []] = [a, b].map((head) =>
-      at(head.place, () => this.#branchesOf(head).next().value?.slots),
+      at(head.place, () => this.#branchesOf(id, head).next().value?.slots),
     );
     const [short, long] = second.length > first.length ? [first, second] : [second, first];
     const timed = (slot: Slot): PlannedMessage => ({
