@@ -169,11 +169,12 @@ export class Erasure {
     const { isClean, reasons } = await this.checkReplicas(round);
     this.setObstacle(group, round.isArchiveErased ? reasons : [...reasons, 'the archive']);
     if (!isClean || !round.isIndexClean) return false;
+    // Never repeated: once a purge is done, its id may be restored and purged again.
+    this.rounds.delete(group);
     for (const context of contexts) {
       const erasures = round.erasures.get(context);
       await router.propose(group, encodeCommand(erasures === undefined ? { type: 'purge_done', context } : { type: 'erase_done', context, version: Math.max(0, ...erasures.map(({ version }) => version)) }), 'essential');
     }
-    this.rounds.delete(group);
     if (this.reported === '') this.job.succeeded();
     logger.info({ type: 'erased', group, contexts: contexts.length }, 'purged contexts and erased messages are gone from all replicas');
     // The group may have more contexts than one round.

@@ -179,6 +179,28 @@ describe('erasure', () => {
     assert.deepEqual(await nodesWith(SECRET), []);
   });
 
+  it('deletes the rows of a context that was restored and purged again, after a completion of unknown outcome', async (t) => {
+    const leader = await start();
+    await leader.store.put('c', {});
+    const { router, storage } = leader;
+    const row = (table: 'header' | 'config'): Uint8Array => storage.get(GROUP, table, 'c', '') ?? assert.fail();
+    const last = { header: row('header'), config: row('config'), erasures: new Uint8Array() };
+    const propose = router.propose.bind(router);
+    const done = Buffer.from(encodeCommand({ type: 'purge_done', context: 'c' }));
+    let isRestored = false;
+    t.mock.method(router, 'propose', async (...given: Parameters<typeof propose>) => {
+      if (isRestored || !done.equals(given[1])) return propose(...given);
+      await propose(...given);
+      await propose(GROUP, encodeCommand({ type: 'restore', context: 'c', source: 'a', run: 1, isFirst: true, rows: [{ table: 'keyed', key: 'k', value: Buffer.from(SECRET) }], last }), 'normal');
+      await leader.store.purge('c');
+      isRestored = true;
+      throw new ApiError('timeout', 'The answer was lost.');
+    });
+    await until('the restore', async () => isPurged().then(() => isRestored));
+    await until('the second purge', isPurged);
+    assert.equal(storage.get(GROUP, 'keyed', 'c', 'k'), undefined);
+  });
+
   it('goes on where the last leader was interrupted', async () => {
     const leader = await start();
     await converse(leader);
