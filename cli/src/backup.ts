@@ -11,11 +11,11 @@ import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../sdk/src/index.ts';
 import { ARCHIVED_HEADER } from '../../src/base/backup-stream.ts';
+import { GROUP_COUNT } from '../../src/base/constants.ts';
 import { PermanentError, saveGroup, type GroupPaths } from './backup-group.ts';
 import type { Connection } from './connection.ts';
 import { CliError, ExitCode } from './errors.ts';
 
-export const GROUP_COUNT = 256;
 /** Most of them wait until a node has written the group's newest messages; each node sends a few at once. */
 const PARALLEL = 16;
 const ATTEMPTS_MAX = 10;

@@ -14,6 +14,7 @@
 import { crc32 } from 'node:zlib';
 import { joinRow, type ArchivedMessage, type ColdReads } from '../../archiver/index.ts';
 import { frame, type FrameReader } from '../base/backup-stream.ts';
+import { PERMANENT_SECONDS } from '../base/errors.ts';
 import { countOf, holds, type SeqRanges } from '../base/seq-ranges.ts';
 import {
   decodeHeader,
@@ -39,14 +40,13 @@ const PAGE_MS = 30_000;
 /** Average size of a block. Its rows decide where it ends, so unchanged blocks deduplicate. */
 const BLOCK_BYTES = 256 * 1024;
 const BLOCK_BYTES_MAX = 8 * BLOCK_BYTES;
-/** The archive asks for so long a pause only where an operator must act. */
-const OPERATOR_SECONDS = 60;
 
 /** The trimmed messages of one context. */
 interface Run {
   readonly context: string;
   readonly version: number;
-  readonly createdAt: number;
+  /** Of a restored context, which repeats the versions of the one before. */
+  readonly incarnation: number | undefined;
   readonly ranges: SeqRanges;
 }
 
@@ -67,11 +67,12 @@ export class TrimmedContexts {
 
   #addHeader(context: string, header: ContextHeader | null): void {
     if (header === null) throw new Error(`the header of ${quotedId(context)} does not decode`);
-    const { version, createdAt, editedVersion, erasedVersion } = header;
+    const { version, editedVersion, erasedVersion } = header;
+    const incarnation = header.restored?.incarnation;
     const ranges = trimmedRanges(header);
     if (!isVisible(header) || ranges.length === 0) return;
-    const name = JSON.stringify([context, createdAt, editedVersion, erasedVersion, ranges]);
-    this.runs.set(name, { context, version, createdAt, ranges });
+    const name = JSON.stringify([context, incarnation, editedVersion, erasedVersion, ranges]);
+    this.runs.set(name, { context, version, incarnation, ranges });
   }
 }
 
@@ -152,7 +153,7 @@ export class ArchivedCopy {
           const what = `messages ${from} to ${range.to} of ${quotedId(context)} cannot be read`;
           throw new CopyError(
             `${what}. ${page.message}`,
-            page.retryAfterSeconds >= OPERATOR_SECONDS,
+            page.retryAfterSeconds >= PERMANENT_SECONDS,
           );
         }
         const mayDiffer = page.value.some((message) => mayHaveChanged(run, message));
@@ -169,9 +170,9 @@ export class ArchivedCopy {
   }
 }
 
-function isGone({ context, createdAt }: Run, rows: Rows): boolean {
+function isGone({ context, incarnation }: Run, rows: Rows): boolean {
   const header = rows.header(context);
-  return !isVisible(header) || header.createdAt !== createdAt;
+  return !isVisible(header) || header.restored?.incarnation !== incarnation;
 }
 
 function mayHaveChanged({ version }: Run, { rowHead }: ArchivedMessage): boolean {

@@ -1,7 +1,8 @@
 /** `fastpaca backup`: copies a running cluster to a folder. */
 import type { Command } from 'commander';
+import { GROUP_COUNT } from '../../../src/base/constants.ts';
 import { forbidden } from '../access.ts';
-import { backup, GROUP_COUNT } from '../backup.ts';
+import { backup } from '../backup.ts';
 import { reported, thenOption } from '../backup-report.ts';
 import { authorize, connectionOf, isJson } from '../connection.ts';
 import { localPath } from '../local-path.ts';
