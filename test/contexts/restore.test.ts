@@ -100,6 +100,7 @@ test('missing and senseless rows are refused, and nothing is written', () => {
       }),
     ),
     stepOf(saved, { rows: [...all, { table: 'message', key: 1, value }] }),
+    stepOf(saved, { rows: [...all, { table: 'messageId', key: 0, value }] }),
     stepOf(saved, { rows: [...all, { table: 'keyed', key: 1, value }] }),
     stepOf(saved, { rows: [...all, { table: 'draft', key: '', value }] }),
     stepOf(saved, { last: { header: value, config: value, erasures: value } }),
@@ -170,6 +171,16 @@ test('an unfinished restore goes on, yields to another source, or leaves the id 
     return codeOf(rows.run(put()).reply);
   });
   assert.deepEqual(answers, ['ok', 'context_purged']);
+});
+
+test('neither a fork nor a file gets into an unfinished restore', () => {
+  const rows = new MemoryRows();
+  rows.run(stepOf(lively(), { last: null }));
+  const commands: Command[] = [
+    { type: 'copy', context: 'c', fromSeq: 1, plan: null, rows: [], isLast: true },
+    { type: 'attach', context: 'c', sha: 'a', bytes: 1, piece: 0, content: Uint8Array.of(1) },
+  ];
+  for (const command of commands) assert.equal(codeOf(rows.run(command).reply), 'context_exists');
 });
 
 test('a ttl that is far from its end keeps its start', () => {

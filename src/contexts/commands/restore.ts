@@ -17,6 +17,7 @@ import {
 } from '../records/context-record.ts';
 import type { ContextHeader, Restoring } from '../records/context-record.ts';
 import { decodeMessageRow, replacementKey } from '../records/message.ts';
+import { validIdBlock } from '../records/message-ids.ts';
 import { indexWrites } from '../records/metadata-index.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { ContextEvent, Outcome } from '../records/outcome.ts';
@@ -50,7 +51,7 @@ export const RESTORED_TABLES: Readonly<Partial<Record<Table, TableRule>>> = {
   revision: { keys: 'number', decode: decodeRevision },
   cost: { keys: 'number' },
   removal: { keys: 'number' },
-  messageId: { keys: 'number' },
+  messageId: { keys: 'number', decode: validIdBlock },
   answers: { keys: 'number' },
   keyedRing: { keys: 'number' },
   keyed: { keys: 'string' },

@@ -124,6 +124,11 @@ export function idsOf(rows: Rows, context: string): IdIndex {
   return rows.ids?.(context) ?? new MessageIds();
 }
 
+/** Null unless the row consists of whole hashes. */
+export function validIdBlock(value: Uint8Array): Uint8Array | null {
+  return value.length % HASH_BYTES === 0 ? value : null;
+}
+
 function blockWrite(context: string, block: number, end: number, hashAt: (at: number) => number): Write {
   const first = block * BLOCK_SEQS;
   const value = new Uint8Array((Math.min(end, first + BLOCK_SEQS) - first) * HASH_BYTES);
