@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { InvalidArgumentError, Option, type Command } from 'commander';
 import { messageOf } from '../../src/base/errors.ts';
-import { createClient, type Client } from '../../sdk/src/index.ts';
+import { createClient, type Client, type ClientOptions } from '../../sdk/src/index.ts';
 import { isTenantName, TENANT_NAMES } from '../../src/base/tenant-names.ts';
 import { accessOf, assertCovers, assertRights, type Access, type Right } from './access.ts';
 import { CliError, ExitCode } from './errors.ts';
@@ -52,8 +52,13 @@ export function tenantOf(command: Command): string | undefined {
 /** For commands whose first call shows whether the key may run them. */
 export async function connect(command: Command): Promise<Client> {
   if (tenantOf(command) !== undefined) return (await authorize(command)).client;
+  return clientOf(command, { retries: RETRIES });
+}
+
+/** By default, it acts in no tenant and waits for nodes that restart. */
+export async function clientOf(command: Command, options: ClientOptions = {}): Promise<Client> {
   const { urls, apiKey, fetch } = await connectionOf(command);
-  return createClient({ baseUrl: urls, apiKey, fetch, onRetry: waiting.onRetry, retries: RETRIES });
+  return createClient({ baseUrl: urls, apiKey, fetch, onRetry: waiting.onRetry, ...options });
 }
 
 export interface Session {
@@ -74,8 +79,7 @@ interface Needs {
 
 /** Connects, and throws CliError unless the key has what the command needs. */
 export async function authorize(command: Command, { rights = [], ids = [], patient = false, signal, tenant = tenantOf(command) }: Needs = {}): Promise<Session> {
-  const { urls, apiKey, fetch } = await connectionOf(command);
-  const client = createClient({ baseUrl: urls, apiKey, tenant, fetch, onRetry: waiting.onRetry, ...(patient ? {} : { retries: RETRIES }) });
+  const client = await clientOf(command, { tenant, ...(patient ? {} : { retries: RETRIES }) });
   const access = await accessOf(client, { retries: RETRIES, signal });
   // The command would act on the conversations without a tenant.
   if (tenant !== undefined && access.tenant !== tenant) throw new CliError(ExitCode.refused, `the node ignores the tenant ${tenant}: upgrade it, or let its proxy pass on /v1/access and the header Fastpaca-Tenant`);

@@ -73,6 +73,8 @@ await isTrimmed('long');
 const ids = [...kinds, 'long', 'billed'];
 const saved = await answers(ids);
 const costs = await client.context('billed').costs();
+const tagOf = async () => (await call(`${url}/v1/contexts/edited/context`)).headers.get('etag');
+const tag = await tagOf();
 await output('backup monday');
 
 test('purged conversations come back whole, also in the archive and in search', async () => {
@@ -94,6 +96,7 @@ test('purged conversations come back whole, also in the archive and in search', 
   assert.deepEqual(await answers(ids), saved);
   assert.deepEqual(await client.context('billed').costs(), costs);
   await assertReplayed(url);
+  assert.notEqual(await tagOf(), tag, 'its next versions are not those that clients have cached');
 
   await assertLarge('long');
   assert.equal((await long.append(said('replacing'))).seq, LONG + 1);
@@ -137,7 +140,8 @@ test('an interrupted restore shows nothing, and can be run again', async (t) => 
   let steps = 0;
   const proxy = createServer(async (request, response) => {
     const body = await text(request);
-    if (body !== '' && ++steps > 3) return void response.writeHead(400).end();
+    if (body !== '' && ++steps > 4) return void response.writeHead(400).end();
+    if (steps === 2) return void response.writeHead(503, { 'retry-after': '3' }).end();
     const answer = await call(url + request.url, request.method, body || undefined);
     response.writeHead(answer.status, { 'content-type': 'application/json' }).end(answer.text);
   });
@@ -145,8 +149,8 @@ test('an interrupted restore shows nothing, and can be run again', async (t) => 
   t.after(() => proxy.close());
   const line = 'restore monday --context long --as again';
   const { port } = proxy.address() as AddressInfo;
-  assert.equal((await cli(`${line} --url http://127.0.0.1:${port}`)).code, 1);
-  assert.deepEqual([steps, await statusOf('again')], [4, 404]);
+  await assertRefused(`${line} --url http://127.0.0.1:${port}`, /waiting and trying again/);
+  assert.deepEqual([steps, await statusOf('again')], [5, 404]);
   assert.deepEqual(await Array.fromAsync(client.contexts({ prefix: 'again' })), []);
   await output(line);
   assert.equal((await client.context('again').info()).message_count, LONG);

@@ -1,15 +1,12 @@
 /** `fastpaca restore`: puts conversations of a backup into a running cluster, or fills the data directory of a node from it. */
 import { resolve } from 'node:path';
 import { InvalidArgumentError, Option, type Command } from 'commander';
-import { createClient } from '../../../sdk/src/index.ts';
 import { checkContextId } from '../../../src/base/constants.ts';
 import { messageOf } from '../../../src/base/errors.ts';
-import { UNDO_FORMAT } from '../../../src/contexts/index.ts';
-import { connectionOf, isJson, tenantOf } from '../connection.ts';
+import { clientOf, isJson, tenantOf } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { localPath } from '../local-path.ts';
-import { ContextsRestore } from '../restore/restore-contexts.ts';
-import { reading, type Folder, type Selection } from '../restore/saved-contexts.ts';
+import type { Folder, Selection } from '../restore/saved-contexts.ts';
 import { loadEntry, runServer } from '../server.ts';
 
 /** Of the first call, so that a wrong address or key fails at once. */
@@ -68,9 +65,10 @@ function selectionOf({ context, prefix, as, dataDir, trial }: Options, tenant: s
 async function restoreContexts(command: Command, { path, ...wanted }: { readonly path: string; readonly selection: Selection; readonly newId: string | undefined }): Promise<void> {
   const reader = await loadEntry<{ BackupFolder: { open(path: string): Promise<Folder> } }>('backup');
   if (reader === null) return;
+  // They load the state machine, which would slow down the start of every command.
+  const [{ UNDO_FORMAT }, { ContextsRestore }, { reading }] = await Promise.all([import('../../../src/contexts/index.ts'), import('../restore/restore-contexts.ts'), import('../restore/saved-contexts.ts')]);
   const folder = await reading(() => reader.BackupFolder.open(path));
-  const { urls, apiKey, fetch } = await connectionOf(command);
-  const client = createClient({ baseUrl: urls, apiKey, fetch });
+  const client = await clientOf(command);
   const { formats } = await client.request<{ formats: { command: number } | null }>({ path: '/cluster', retries: RETRIES });
   if (formats !== null && formats.command < UNDO_FORMAT) throw new CliError(ExitCode.refused, 'a restore into a running cluster needs a newer version on every node: finish the upgrade first');
   await new ContextsRestore({ client, folder, ...wanted, isJson: isJson(command) }).run();
