@@ -354,6 +354,8 @@ test('the right to append creates contexts with their settings, and changes none
   assert.equal((await owner('GET', '/contexts/added')).json['token_budget'], 500);
   const large = { message: said('word '.repeat(50_000)), upsert: true };
   assert.equal((await page('POST', '/contexts/added/messages', large)).status, 403);
+  const dated = { message: said('a'), imported: {} };
+  assert.equal((await page('POST', '/contexts/added/messages', dated)).status, 403);
   assert.equal((await page('POST', '/tokens', { ...everything, rights: ['write'] })).status, 403);
 });
 

@@ -346,7 +346,7 @@ test('a backup fails at once if the archive lacks a message, unless it leaves th
   assert.deepEqual([failed.code, failed.out], [1, '']);
   assert.match(
     failed.err,
-    /^fastpaca: group \d+ cannot be copied: .* of "long" .* does not hold all messages[^\n]*\n$/,
+    /^fastpaca: group \d+ cannot be copied: .* of "long" .* lacks message 2100[^\n]*\n$/,
   );
   assert.ok(!(await readdir(join(cluster.dir, 'lacking'))).includes('manifest.json'));
   const { code, out } = await fastpaca([
