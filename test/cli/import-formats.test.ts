@@ -368,6 +368,12 @@ test('an answer stays behind its question in any order of the rows', async () =>
   assert.equal(await order(rows(1, 1), { order: 'newest-first' }), 'S q1 a1 q0 a0');
 });
 
+test('a row whose conversation is empty, as below a merged cell, is refused', async () => {
+  const map = parseMap('conversation=Ticket,question=q,answer=a');
+  const rows = `Ticket,q,a\n7,${Q},${A}\n,Thanks,Welcome\n`;
+  await assert.rejects(read(rows, { map }), /line 3: .*no value in "Ticket"/);
+});
+
 test('--role names the values of any field, and --id joins rows of questions', async () => {
   const role = new Map([
     ['false', 'user'],

@@ -126,6 +126,14 @@ class MappedReader {
     const id = this.#chatOf(row, reading);
     const entries = this.#entries(row, reading);
     if (entries.length === 0) return null;
+    const { conversation } = this.#map;
+    if (id === undefined && conversation !== undefined) {
+      throw new Refusal(
+        valueAt(row, conversation) === undefined
+          ? lacks(row, conversation)
+          : `the row has no value in ${quoted(conversation)}. Fill it in, also below merged cells, or leave conversation= out of --map.`,
+      );
+    }
     if (id === undefined && this.#map.role === undefined && reading.options.id === undefined) {
       return { arrangement: 'list', entries: [...this.#system(row), ...entries] };
     }
