@@ -11,6 +11,8 @@ import { note } from './terminal.ts';
 
 /** Not FASTPACA_…: a node that the command starts would refuse an unknown setting. */
 const FOLDER_VARIABLE = 'BACKUP_FOLDER';
+/** Time for the record after a signal. */
+const EXIT_MS = 2000;
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 
 export function thenOption(): Option {
@@ -42,13 +44,27 @@ export function reported(copy: (folder: string) => Promise<void>) {
       note(`the cluster has no record of this backup: ${failureOf(error)?.message ?? error}`);
     });
     if (reason === null) return;
-    throw new CliError(ExitCode.refused, `the backup failed: ${reason}. ${folder} is complete.`);
+    throw new CliError(
+      ExitCode.refused,
+      `the backup failed: ${reason}. The copy before it was complete.`,
+    );
   };
 }
 
-async function record(command: Command, reason: string | null): Promise<void> {
+/** Never rejects. */
+export function recordInterruption(command: Command): Promise<void> {
+  return record(command, 'it was interrupted', AbortSignal.timeout(EXIT_MS)).catch(() => undefined);
+}
+
+async function record(
+  command: Command,
+  reason: string | null,
+  signal?: AbortSignal,
+): Promise<void> {
   const body = reason === null ? { state: 'finished' } : { state: 'failed', reason };
-  await (await connect(command)).request({ method: 'POST', path: '/cluster/backups', body });
+  await (
+    await connect(command)
+  ).request({ method: 'POST', path: '/cluster/backups', body, signal });
 }
 
 /** Null if the shell exited with 0, else how it ended. */

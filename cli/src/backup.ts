@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { createReadStream, existsSync } from 'node:fs';
-import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -28,6 +28,9 @@ const NOTED_ATTEMPT = 3;
 const SILENCE_MS = 10_000;
 /** Errors of the folder's disk. */
 const DISK_ERRORS: readonly unknown[] = ['ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 'EFBIG', 'ENOENT'];
+/** A backup that has rested longer begins again, so that old data does not count as a new backup. */
+const RESTING_MS_MAX = 3_600_000;
+const OWN_FILE = /^(group|archived)-\d+\.gz/;
 const MANIFEST = 'manifest.json';
 const UNFINISHED = 'unfinished.json';
 /** Ends the name of a file that a group has while it is copied. */
@@ -64,8 +67,8 @@ interface BackupOptions extends Connection {
   readonly folder: string;
   /** Called GROUP_COUNT times. */
   readonly onCopied?: () => void;
-  /** Gets the reason of a delay. */
-  readonly onWaiting?: (reason: string) => void;
+  /** Gets the reason of a delay, and other notes. */
+  readonly onNote?: (reason: string) => void;
   /** Leaves out the messages that only the archive has. */
   readonly withoutArchive?: boolean;
 }
@@ -74,7 +77,7 @@ interface BackupOptions extends Connection {
 export async function backup(options: BackupOptions): Promise<Manifest> {
   const { folder } = options;
   const { cluster_id } = await clusterOf(options);
-  const { started_at } = await openFolder(folder, { cluster_id, started_at: new Date().toISOString() });
+  const { started_at } = await openFolder(options, { cluster_id, started_at: new Date().toISOString() });
   await new GroupCopier(options).copyAll();
   const groups = Array.from({ length: GROUP_COUNT }, (_, group) => ({ group, ...namesOf(group) }));
   const names = new Set(await readdir(folder));
@@ -103,7 +106,7 @@ function namesOf(group: number): GroupPaths {
 }
 
 /** Returns how the unfinished backup in the folder began, or begins one with `fresh`. */
-async function openFolder(folder: string, fresh: Begun): Promise<Begun> {
+async function openFolder({ folder, onNote }: BackupOptions, fresh: Begun): Promise<Begun> {
   const refused = (reason: string): CliError => new CliError(ExitCode.usage, `${folder} ${reason}: choose another folder`);
   await mkdir(folder, { recursive: true, mode: 0o700 }).catch((error: Error) => {
     throw refused(`cannot be created (${error.message})`);
@@ -112,10 +115,13 @@ async function openFolder(folder: string, fresh: Begun): Promise<Begun> {
   if (names.includes(MANIFEST)) throw refused('holds a complete backup');
   if (names.includes(UNFINISHED)) {
     const begun = JSON.parse(await readFile(join(folder, UNFINISHED), 'utf8')) as Begun;
-    if (begun.cluster_id === fresh.cluster_id) return begun;
-    throw refused(`holds an unfinished backup of cluster ${begun.cluster_id}, and this is cluster ${fresh.cluster_id}`);
-  }
-  if (names.length > 0) throw refused('is not empty and holds no backup');
+    if (begun.cluster_id !== fresh.cluster_id) throw refused(`holds an unfinished backup of cluster ${begun.cluster_id}, and this is cluster ${fresh.cluster_id}`);
+    if (Date.now() - (await stat(folder)).mtimeMs < RESTING_MS_MAX) {
+      onNote?.(`continuing the backup that began at ${begun.started_at}: it may lack later writes`);
+      return begun;
+    }
+    for (const name of names) if (OWN_FILE.test(name)) await rm(join(folder, name));
+  } else if (names.length > 0) throw refused('is not empty and holds no backup');
   await writeDurably(join(folder, UNFINISHED), fresh);
   return fresh;
 }
@@ -141,7 +147,7 @@ class GroupCopier {
 
   /** Copies the groups that the folder lacks. */
   async copyAll(): Promise<void> {
-    const { folder, onCopied, onWaiting } = this.#options;
+    const { folder, onCopied, onNote } = this.#options;
     const { signal } = this.#failed;
     const groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
     const copyNext = async (): Promise<void> => {
@@ -151,7 +157,7 @@ class GroupCopier {
       }
     };
     const watch = setInterval(() => {
-      if (!this.#hasProgress) onWaiting?.(`waiting for the nodes: ${this.#lastRefusal || 'they send nothing'}`);
+      if (!this.#hasProgress) onNote?.(`waiting for the nodes: ${this.#lastRefusal || 'they send nothing'}`);
       this.#hasProgress = false;
     }, SILENCE_MS);
     await Promise.all(Array.from({ length: PARALLEL }, () => copyNext().catch((error: unknown) => this.#failed.abort(error))));
@@ -170,7 +176,7 @@ class GroupCopier {
         const failure = `group ${group} cannot be copied: ${reasonOf(error).replace(/\.? *(Retry|Try again( later)?)?\.$/, '')}.`;
         const isPermanent = error instanceof PermanentError || DISK_ERRORS.includes((error as { code?: unknown }).code);
         if (isPermanent || attempt === ATTEMPTS_MAX) throw new CliError(ExitCode.refused, `${failure} The backup is incomplete. When that is repaired, run it again to continue it.`);
-        if (attempt > this.#notedAttempt) this.#options.onWaiting?.(`${failure} Attempt ${attempt + 1} of ${ATTEMPTS_MAX} follows.`);
+        if (attempt > this.#notedAttempt) this.#options.onNote?.(`${failure} Attempt ${attempt + 1} of ${ATTEMPTS_MAX} follows.`);
         this.#notedAttempt = Math.max(this.#notedAttempt, attempt);
         this.#lastRefusal = failure;
         await sleep(RETRY_MS * attempt, undefined, { signal });

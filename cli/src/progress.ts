@@ -1,8 +1,8 @@
 /** Progress of a long command that can be repeated: one line on the terminal, nothing elsewhere. */
 const INTERVAL_MS = 100;
 const CELLS = 24;
-/** As shells report it. */
-const INTERRUPTED = 130;
+/** As shells report them. */
+const EXIT_CODES = { SIGINT: 130, SIGTERM: 143 };
 
 export class Progress {
   readonly #label: string;
@@ -11,14 +11,18 @@ export class Progress {
   #done = 0;
   #shownAt = 0;
 
-  constructor(label: string, total: number) {
+  /** `beforeExit` runs after a signal. */
+  constructor(label: string, total: number, beforeExit?: () => Promise<void>) {
     this.#label = label;
     this.#total = total;
-    process.once('SIGINT', () => {
-      this.clear();
-      process.stderr.write('Interrupted. Run the same command again to continue.\n');
-      process.exit(INTERRUPTED);
-    });
+    for (const [signal, code] of Object.entries(EXIT_CODES)) {
+      process.once(signal, async () => {
+        this.clear();
+        process.stderr.write('Interrupted. Run the same command again to continue.\n');
+        await beforeExit?.();
+        process.exit(code);
+      });
+    }
   }
 
   add(amount: number): void {

@@ -7,7 +7,7 @@ import { mkdir, readdir, rename, rm, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ArchiveSetupError, errorText, openFiller, type ArchiveFiller } from '../../archiver/index.ts';
 import { NO_CONF, type GroupId } from '../../raft/types.ts';
-import { foundingTopology, syncDirectory, writeTableCopy } from '../cluster/index.ts';
+import { BACKUP_RECORD_FORMAT, foundingTopology, syncDirectory, writeTableCopy } from '../cluster/index.ts';
 import type { Config } from '../config/config.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { messageOf } from '../base/errors.ts';
@@ -106,7 +106,9 @@ async function build(directory: string, { backup, config, archive }: { backup: B
     const { name, storeId } = await openIdentity(storage.facts, config.nodeName);
     const record = { clusterId: manifest.cluster_id, members: [{ name, storeId, address: await ownAddress(config) }], mintedKey: '' };
     await writeFounded(storage.facts, record);
-    await writeTableCopy(storage.facts, { ...foundingTopology(record), formats: manifest.formats });
+    // Without a record, no alert would notice that backups have stopped.
+    const backups = manifest.formats.command >= BACKUP_RECORD_FORMAT && { backups: [{ at: Date.parse(manifest.started_at), error: null }] };
+    await writeTableCopy(storage.facts, { ...foundingTopology(record), formats: manifest.formats, ...backups });
     await storage.createGroups(manifest.files.map((_, group) => ({ group, replica: 1, conf: NO_CONF, index: 0, term: 0 })));
     let archived = 0;
     for (let group = 0; group < GROUP_COUNT; group++) {

@@ -142,6 +142,7 @@ function restoredTable(former: Topology, to: { clusterId: string; storeId: strin
       return { replicas: [{ id, node: name, voter: true, phase: 'settled' }], nextReplica: Math.max(placement.nextReplica, id + 1), preferred: name };
     }),
     formats: former.formats,
+    ...(former.backups && { backups: former.backups }),
   };
 }
 

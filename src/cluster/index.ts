@@ -1,5 +1,5 @@
 /** Membership of the cluster and placement of replicas: founding, topology, readiness. Does not know the API. */
-export { lastBackups } from './backup-records.ts';
+export { BACKUP_RECORD_FORMAT, lastBackups } from './backup-records.ts';
 export { ClusterNode, type NodeParts } from './cluster-node.ts';
 export { tooOldFor } from './formats.ts';
 export { PROMISE_FACT } from './founding.ts';

@@ -43,7 +43,7 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
     case 'context_not_found':
       return contextNotFound(id);
     case 'context_exists':
-      return new ApiError('context_exists', `There is a context ${quotedId(id)} already. Use another id.`);
+      return new ApiError('context_exists', `There is a context ${quotedId(id)} already, or an unfinished fork or restore of it, which is discarded after an hour. Use another id.`);
     case 'context_tombstoned':
       return new ApiError('context_tombstoned', `Context ${quotedId(id)} was deleted. It can be read but not changed. POST /v1/contexts/:id/undelete makes it active again.`);
     case 'context_purged':

@@ -333,7 +333,7 @@ test('a backup says that it waits for a stopped Postgres, and goes on when it is
   await postgres.stop('fast');
   const reasons: string[] = [];
   const options = { urls: [source.url], apiKey: '', folder: join(cluster.dir, 'waited') };
-  const running = backup({ ...options, onWaiting: (reason) => reasons.push(reason) });
+  const running = backup({ ...options, onNote: (reason) => reasons.push(reason) });
   await Promise.race([running, until('a note', () => reasons.length > 0)]);
   assert.match(reasons[0] ?? '', /The archive \(Postgres\) .* Attempt 4 of 10 follows/);
   await postgres.run();

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cp, mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { cp, mkdir, readdir, readFile, rm, stat, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { backup } from '../../cli/src/backup.ts';
@@ -66,7 +66,7 @@ test('a killed backup is incomplete, and goes on when it runs again', async (t) 
   const begun = JSON.parse(await readFile(join(folder, 'unfinished.json'), 'utf8'));
   startedAt = begun.started_at;
   const { code, out, err } = await execute('cli/fastpaca.js', ['backup', folder, '--url', url], { cwd: cluster.dir, env: {} });
-  assert.deepEqual([code, err], [0, '']);
+  assert.deepEqual([code, err], [0, `fastpaca: note: continuing the backup that began at ${startedAt}: it may lack later writes\n`]);
   assert.match(out, /^Saved the cluster to .* with every message acknowledged before /);
   assert.equal((await stat(join(folder, first))).mtimeMs, mtimeMs, 'a complete group was copied again');
   await assert.rejects(backup({ urls: [url], apiKey: '', folder }), /holds a complete backup: choose another folder/);
@@ -91,12 +91,27 @@ test('an answer that is cut off is asked for again, and a folder of other files 
   assert.equal(asked, 1, 'a permanent error was retried');
 });
 
+test('a backup that is ended counts as failed, and begins again after an hour', async () => {
+  const { url } = cluster.node(0);
+  const stale = join(cluster.dir, 'stale');
+  const child = spawn(process.execPath, [join(ROOT, 'cli/fastpaca.js'), 'backup', stale, '--url', url], { stdio: 'ignore' });
+  await until('a group to be copied', async () => (await readdir(stale).catch((): string[] => [])).includes('group-000.gz'));
+  child.kill('SIGTERM');
+  assert.deepEqual(await once(child, 'exit'), [143, null]);
+  assert.match((await call(`${url}/v1/cluster/jobs`)).text, /it was interrupted/);
+  await writeFile(join(stale, 'group-000.gz'), 'old');
+  const now = new Date();
+  await utimes(stale, now, new Date(now.getTime() - 3_700_000));
+  const { started_at, files } = await backup({ urls: [url], apiKey: '', folder: stale });
+  assert.ok(started_at >= now.toISOString() && files[0]?.bytes !== 3);
+});
+
 test('a backup counts if the command of --then succeeds, and every node keeps the record', async () => {
   const run = (name: string, then: string) => execute('cli/fastpaca.js', ['backup', name, '--then', then, '--json', '--url', cluster.node(0).url], { cwd: cluster.dir, env: {} });
   const uploaded = await run('a "$(b)"; c', 'cd / && ls "$BACKUP_FOLDER" | grep manifest.json');
   assert.deepEqual([uploaded.code, uploaded.err, JSON.parse(uploaded.out).folder], [0, 'manifest.json\n', 'a "$(b)"; c']);
   const failed = await run('not-uploaded', 'PASSWORD=secret; exit 7');
-  assert.deepEqual([failed.code, failed.err], [1, 'fastpaca: the backup failed: the command of --then exited with 7. not-uploaded is complete.\n']);
+  assert.deepEqual([failed.code, failed.err], [1, 'fastpaca: the backup failed: the command of --then exited with 7. The copy before it was complete.\n']);
   assert.equal((await run('never-begun', ' ')).code, 2);
   await cluster.node(0).kill('SIGKILL');
   cluster.node(0).start();
@@ -146,5 +161,6 @@ test('the backup becomes a new cluster with equal answers', async () => {
   await restored.ready();
   assert.deepEqual(await answersAbout(restored.url, ids), answers);
   await assertReplayed(restored.url);
+  assert.ok((await call(`${restored.url}/v1/cluster/jobs`)).text.includes(`"last_success_at":"${startedAt}"`), 'the alert on the age of backups goes on');
   for (const [id, texts] of acknowledged) assert.deepEqual((await textsOf(restored.url, id)).slice(0, texts.length), texts);
 });

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
+import { groupOf } from '../../src/base/constants.ts';
 import { answersAbout, assertReplayed, createKinds } from '../service/conversation-kinds.ts';
 import { ask, LARGE } from '../service/stored-samples.ts';
 import { PostgresServer, queryOnce } from '../support/postgres.ts';
@@ -117,6 +118,7 @@ test('purged conversations come back whole, also in the archive and in search', 
 test('a conversation in use stays as it is, and --as gives the saved one a new id', async () => {
   await assertRefused('restore monday --context long', /"long" exists.*--as/);
   await assertRefused('restore monday --context ended', /only deleted.*fastpaca undelete/);
+  await assertRefused('restore monday --context long edited', /2 conversations could not be/);
   assert.equal((await long.info()).last_seq, LONG + 1);
   await output('restore monday --context edited --as copy');
   const renamed = (await answers(['copy'])).join().replaceAll('"copy"', '"edited"');
@@ -152,6 +154,7 @@ test('an interrupted restore shows nothing, and can be run again', async (t) => 
   await assertRefused(`${line} --url http://127.0.0.1:${port}`, /waiting and trying again/);
   assert.deepEqual([steps, await statusOf('again')], [5, 404]);
   assert.deepEqual(await Array.fromAsync(client.contexts({ prefix: 'again' })), []);
+  await assert.rejects(client.context('again').append(said('Hi')), /unfinished fork or restore/);
   await output(line);
   assert.equal((await client.context('again').info()).message_count, LONG);
   await assertLarge('again');
@@ -161,15 +164,18 @@ test('a damaged backup, one without archived messages and wrong options write no
   for (const name of ['damaged', 'older']) {
     await cp(join(cluster.dir, 'monday'), join(cluster.dir, name), { recursive: true });
   }
-  await writeFile(join(cluster.dir, 'damaged/group-255.gz'), 'other bytes');
+  const file = `group-${String(groupOf('billed')).padStart(3, '0')}.gz`;
+  await writeFile(join(cluster.dir, 'damaged', file), 'other bytes');
   const path = join(cluster.dir, 'older/manifest.json');
   const manifest = JSON.parse(await readFile(path, 'utf8'));
   await writeFile(path, JSON.stringify({ ...manifest, format: 1, archived: undefined }));
-  await assertRefused('restore damaged --context billed', /group-255.gz is damaged/);
+  await assertRefused('restore damaged --context billed', /group-\d+.gz is damaged/);
+  await output('restore damaged --context edited --as intact');
   await assertRefused('restore older --context long --as billed', /"long" has messages that/);
   await assertRefused('restore monday --context billed none', /has no conversation "none"/);
   await assertRefused('restore monday --prefix a/', /no conversation that begins with "a\/"/);
   await assertRefused('restore monday --as billed', /exactly one --context/, 2);
+  await assertRefused(`restore monday --url ${url}`, /--url needs --context/, 2);
   await assertRefused('restore monday --prefix=', /is empty/, 2);
   assert.equal(await statusOf('billed'), 404);
   await output('restore older --context billed');

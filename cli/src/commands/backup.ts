@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import { GROUP_COUNT } from '../../../src/base/constants.ts';
 import { forbidden } from '../access.ts';
 import { backup } from '../backup.ts';
-import { reported, thenOption } from '../backup-report.ts';
+import { recordInterruption, reported, thenOption } from '../backup-report.ts';
 import { authorize, connectionOf, isJson } from '../connection.ts';
 import { localPath } from '../local-path.ts';
 import { Progress } from '../progress.ts';
@@ -20,18 +20,18 @@ export function backupCommand(program: Command): void {
     .argument('<folder>', 'a new one', localPath('the folder'))
     .option('--without-archive', 'leave out the messages that only Postgres has')
     .addOption(thenOption())
-    .addHelpText('after', '\nRun it again after an interruption: it continues.\n\nExample:\n  fastpaca backup /backup/2026-12-23\n\ndocs/backup.md explains how to restore it.')
+    .addHelpText('after', '\nRun it again after an interruption: within an hour it continues, later it begins again.\n\nExample:\n  fastpaca backup /backup/2026-12-23\n\ndocs/backup.md explains how to restore it.')
     .action(reported(async (folder) => {
       const { access } = await authorize(command, { rights: ['admin', 'read'] });
       if (!access.operator) throw forbidden(access, "has a tenant or only some conversations: save them with 'fastpaca export --all'");
       const connection = await connectionOf(command);
-      const progress = new Progress('Copying', GROUP_COUNT);
+      const progress = new Progress('Copying', GROUP_COUNT, () => recordInterruption(command));
       const { withoutArchive = false } = command.opts<{ readonly withoutArchive?: boolean }>();
-      const onWaiting = (reason: string): void => {
+      const onNote = (reason: string): void => {
         progress.clear();
         note(reason);
       };
-      const { started_at, files, archived } = await backup({ ...connection, folder, withoutArchive, onWaiting, onCopied: () => progress.add(1) }).finally(() => progress.clear());
+      const { started_at, files, archived } = await backup({ ...connection, folder, withoutArchive, onNote, onCopied: () => progress.add(1) }).finally(() => progress.clear());
       const bytes = [...files, ...(archived ?? [])].reduce((sum, file) => sum + file.bytes, 0);
       if (isJson(command)) printJson({ folder, started_at, bytes, has_archived_messages: archived !== undefined });
       else print(`Saved the cluster to ${folder} (${(bytes / MB).toFixed(1)} MB), with every message acknowledged before ${started_at}${archived === undefined ? ', except those that only an archive has' : ''}.`);

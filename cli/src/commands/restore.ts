@@ -38,6 +38,8 @@ export function restore(program: Command): void {
     .action((folder: string, options: Options) => {
       const selection = selectionOf(options, tenantOf(command));
       if (selection !== null) return restoreContexts(command, { path: resolve(folder), selection, newId: options.as });
+      const hasTarget = options.trial === true || (options.dataDir ?? process.env['FASTPACA_RAFT_DATA_DIR']) !== undefined;
+      if (!hasTarget && command.getOptionValueSourceWithGlobals('url') === 'cli') throw new CliError(ExitCode.usage, '--url needs --context, --prefix or --tenant. To restore a whole cluster into a data directory, leave it out');
       const settings = options.dataDir === undefined ? [] : [`--data-dir=${options.dataDir}`];
       return runServer('node', ['--restore', resolve(folder), ...settings, ...(options.trial === true ? ['--trial'] : [])]);
     });

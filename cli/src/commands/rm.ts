@@ -24,7 +24,7 @@ export function rm(program: Command): void {
       for (const id of ids) {
         const { status } = await client.deleteContext(id, { purge });
         if (isJson(command)) printJson({ id, status });
-        else print(purge ? `${id} is erased: it cannot be read, and its content leaves all disks within seconds.` : `${id} is deleted. 'fastpaca undelete' takes that back; rm --purge would also erase its content.`);
+        else print(purge ? `${id} is erased: it cannot be read, and its content leaves all disks soon, once every node is up.` : `${id} is deleted. 'fastpaca undelete' takes that back; rm --purge would also erase its content.`);
       }
     });
 }

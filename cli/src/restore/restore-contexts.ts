@@ -1,7 +1,6 @@
 /** Puts conversations of a backup into a running cluster, and reports each that it leaves out. */
 import { createHash, randomInt } from 'node:crypto';
 import type { Client } from '../../../sdk/src/index.ts';
-import { GROUP_COUNT } from '../../../src/base/constants.ts';
 import { inTurns } from '../../../src/base/in-turns.ts';
 import { trimmedRanges } from '../../../src/contexts/index.ts';
 import { CliError, ExitCode } from '../errors.ts';
@@ -28,7 +27,7 @@ const NOTE_MS = 15_000;
 type Outcome = Result | 'incomplete';
 
 const PROBLEMS: Readonly<Record<Exclude<Outcome, 'restored'>, string>> = {
-  exists: 'exists, and stays as it is. --context with --as restores it under a new id',
+  exists: 'exists, and stays as it is. --context with --as restores it under an unused id',
   deleted:
     "is only deleted, and stays as it is. 'fastpaca undelete' brings it back, or --context with --as restores it under a new id",
   interrupted: 'was purged or taken during the restore. Run the command again if you still want it',
@@ -55,14 +54,14 @@ export class ContextsRestore {
 
   constructor(options: RestoreOptions) {
     this.#options = options;
-    this.#progress = new Progress('Restoring', GROUP_COUNT + groupsOf(options.selection).length);
+    this.#progress = new Progress('Restoring', 2 * groupsOf(options.selection).length);
   }
 
   /** Throws CliError and FastpacaError. */
   async run(): Promise<void> {
     const { folder, selection } = this.#options;
     try {
-      for (let group = 0; group < GROUP_COUNT; group++) {
+      for (const group of groupsOf(selection)) {
         await reading(() => folder.verify(group));
         this.#progress.add(1);
       }
@@ -148,7 +147,7 @@ export class ContextsRestore {
     this.#notedAt = performance.now();
     this.#progress.clear();
     note(
-      `waiting until the purge of ${quoted(id)} is complete on all replicas and in the archive; 'fastpaca cluster status' shows what is down`,
+      `waiting until the purge of ${quoted(id)} is complete on all replicas and in the archive; 'fastpaca cluster status' shows what is down, and --as needs no wait`,
     );
   }
 
@@ -156,7 +155,8 @@ export class ContextsRestore {
     const { selection, newId: id = savedId, isJson } = this.#options;
     const isAlone = selection.ids?.size === 1;
     const messages = header.lastSeq - header.removedCount;
-    this.#counts[outcome === 'restored' || outcome === 'exists' ? outcome : 'failed']++;
+    const isLeft = outcome === 'exists' && selection.ids === null;
+    this.#counts[outcome === 'restored' || isLeft ? outcome : 'failed']++;
     this.#progress.clear();
     if (isJson) printJson({ id, status: outcome, message_count: messages });
     if (outcome !== 'restored') {

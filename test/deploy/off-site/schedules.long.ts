@@ -141,7 +141,7 @@ test('the service of Compose backs up at its time, and can keep everything', asy
 
 test('a wrong password creates no repository, and leaves no copy', async () => {
   const output = await backUp({ RESTIC_PASSWORD: 'another' }, 1);
-  assert.match(output, /wrong password.*\n.*cannot open the repository/);
+  assert.match(output, /wrong password.*\n.*cannot open the repository: RESTIC_PASSWORD/);
   assert.deepEqual(readdirSync(room), []);
 });
 
