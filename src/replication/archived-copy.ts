@@ -19,6 +19,8 @@ import { countOf, holds, type SeqRanges } from '../base/seq-ranges.ts';
 import {
   decodeHeader,
   decodeMessageHead,
+  isNewest,
+  isTrimmed,
   isVisible,
   messageAt,
   quotedId,
@@ -156,10 +158,12 @@ export class ArchivedCopy {
             page.retryAfterSeconds >= PERMANENT_SECONDS,
           );
         }
-        const mayDiffer = page.value.some((message) => mayHaveChanged(run, message));
-        const rows = mayDiffer ? await this.#source.currentRows(context) : null;
+        const rows = await this.#source.currentRows(context);
+        // The page may be of a context that was restored under this id.
+        if (isVisible(rows.header(context)) && isGone(run, rows)) return;
+        for (const message of page.value) assertNewest(context, message, rows);
         for (const message of page.value) {
-          const isSame = rows === null || !mayHaveChanged(run, message);
+          const isSame = !mayHaveChanged(run, message);
           const row = isSame ? joinRow(message) : formerRow(run, message, rows);
           if (row === null) return;
           yield { seq: message.seq, row };
@@ -173,6 +177,15 @@ export class ArchivedCopy {
 function isGone({ context, incarnation }: Run, rows: Rows): boolean {
   const header = rows.header(context);
   return !isVisible(header) || header.restored?.incarnation !== incarnation;
+}
+
+/** Postgres may have been rolled back. A message that was edited just now is not trimmed. */
+function assertNewest(context: string, { seq, rowHead }: ArchivedMessage, rows: Rows): void {
+  const header = rows.header(context);
+  if (header === undefined || header.editedVersion === 0 || !isTrimmed(header, seq)) return;
+  const head = decodeMessageHead(rowHead) ?? {};
+  if (isNewest(rows, context, seq, head)) return;
+  throw new CopyError(`the archive lacks an edit of message ${seq} of ${quotedId(context)}`, true);
 }
 
 function mayHaveChanged({ version }: Run, { rowHead }: ArchivedMessage): boolean {

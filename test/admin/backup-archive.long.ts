@@ -340,6 +340,16 @@ test('a backup says that it waits for a stopped Postgres, and goes on when it is
   assert.equal((await running).format, 2);
 });
 
+test('a backup fails if the archive has lost an edit', async (t) => {
+  const swap = () =>
+    postgres.query(`UPDATE messages m SET row_head = o.row_head FROM messages o
+      WHERE (m.context_id, o.context_id) = ('long', 'long') AND m.seq IN (6, 7) AND o.seq = 13 - m.seq`);
+  await swap();
+  t.after(swap);
+  const options = { urls: [source.url], apiKey: '', folder: join(cluster.dir, 'rolled-back') };
+  await assert.rejects(backup(options), /the archive lacks an edit of message 7 of "long"/);
+});
+
 test('a backup fails at once if the archive lacks a message, unless it leaves the archive out', async () => {
   await postgres.query(`DELETE FROM messages WHERE context_id = 'long' AND seq = 2100`);
   const failed = await fastpaca(['backup', 'lacking', '--url', source.url]);
