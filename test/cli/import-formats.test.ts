@@ -201,6 +201,16 @@ test('a log of the Gemini CLI lists messages again, and may be rewound', async (
   assert.match(notes, /line 8: records of the type "info" are not stored/);
 });
 
+test('text after a call of the Gemini CLI that has no id is kept', async () => {
+  const messages = [
+    { type: 'gemini', toolCalls: [{ name: 'find', args: {} }] },
+    { type: 'user', content: Q },
+    { type: 'gemini', content: A },
+  ];
+  const { chats } = await read([{ sessionId: 's', projectHash: 'p', messages }]);
+  assert.ok(chats['s']?.endsWith(PLAIN), chats['s']);
+});
+
 /** Model, input, output, cached and written tokens of each entry that has usage. */
 function usages(...records: object[]): string[] {
   const formats = createFormats();
@@ -366,6 +376,29 @@ test('an answer stays behind its question in any order of the rows', async () =>
   assert.equal(await order(rows(3, 2, 1)), 'S q2 a2 q1 a1 q0 a0');
   assert.equal(await order(rows(2, 1, 2)), 'S q1 a1 q0 a0 q2 a2');
   assert.equal(await order(rows(1, 1), { order: 'newest-first' }), 'S q1 a1 q0 a0');
+});
+
+test('a mapped request with earlier turns is not added to them again', async () => {
+  const rows = [[question], [question, answer, question]].map((messages) => ({
+    session_id: 's',
+    sent: { messages },
+    got: A,
+  }));
+  const { chats, notes } = await read(rows, { map: parseMap('question=sent,answer=got') });
+  assert.deepEqual(chats, { s: PLAIN, 'file-2': `${PLAIN} ${PLAIN}` });
+  assert.match(notes, /line 2: .*conversation of its own/);
+});
+
+test('a mapped request and its response may be JSON text, and other JSON stays text', async () => {
+  const map = parseMap('question=q,answer=a');
+  const rows = [
+    [{ messages: [question] }, { choices: [{ message: answer }] }],
+    [{ input: 'x' }, { output: 'y' }],
+  ].map(([q, a]) => ({ q: JSON.stringify(q), a: JSON.stringify(a) }));
+  assert.deepEqual((await read(rows, { map })).chats, {
+    file: PLAIN,
+    'file-2': 'user:{"input":"x"} assistant:{"output":"y"}',
+  });
 });
 
 test('a row whose conversation is empty, as below a merged cell, is refused', async () => {

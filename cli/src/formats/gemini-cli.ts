@@ -100,7 +100,7 @@ class Session {
   #call({ id, name, args, result, status }: Json): Json[] {
     const isRunning = /^(validating|scheduled|executing|awaiting_approval)$/.test(String(status));
     if (isRunning || (isText(id) && this.#calls.has(id))) return [];
-    this.#calls.add(String(id));
+    if (isText(id)) this.#calls.add(id);
     const response = objectIn(objectIn(listIn(result)[0])['functionResponse'])['response'];
     const output = objectIn(response)['output'] ?? response ?? result ?? undefined;
     return [toolPart({ id, name, args, output })];

@@ -1,4 +1,5 @@
 /** Rows of any layout, whose fields `--map` names. */
+import { speakerNamed } from '../../../src/base/roles.ts';
 import { readPosition, readRole } from './chat-messages.ts';
 import {
   answerIn,
@@ -15,6 +16,7 @@ import {
   isFilled,
   isJson,
   isScalar,
+  listIn,
   objectIn,
   plainName,
   quoted,
@@ -24,6 +26,7 @@ import {
 import { at, Refusal } from './format.ts';
 import type { Entry, FieldMap, Format, Piece, Reading, Result } from './format.ts';
 import { requestOf } from './logs.ts';
+import { isMessage } from './messages.ts';
 import { readParts, textPart } from './parts.ts';
 import { readTime } from './times.ts';
 import { usageIn, withUsage } from './usage.ts';
@@ -134,7 +137,14 @@ class MappedReader {
           : `the row has no value in ${quoted(conversation)}. Fill it in, also below merged cells, or leave conversation= out of --map.`,
       );
     }
-    if (id === undefined && this.#map.role === undefined && reading.options.id === undefined) {
+    const isAlone =
+      id === undefined && this.#map.role === undefined && reading.options.id === undefined;
+    // Each request repeats the system prompt and the turns before it.
+    const isWhole =
+      entries.filter(({ message }) => speakerNamed(message?.role ?? '') !== 'assistant').length > 1;
+    if (isWhole && !isAlone)
+      reading.note('a request with several messages is a conversation of its own');
+    if (isAlone || isWhole) {
       return { arrangement: 'list', entries: [...this.#system(row), ...entries] };
     }
     const system = this.#prompted.has(id) ? [] : this.#system(row);
@@ -163,10 +173,11 @@ class MappedReader {
     const when = readTime(this.#get(row, time), reading) ?? position.time;
     const metadata = filtered(fields.rest(), isFilled);
     const counts = { usage: filtered(metadata, (_, key) => /token/i.test(key)) };
+    // The id of a row may be that of its conversation, and not of its call.
     const usage =
-      usageIn(answer && valueAt(row, answer)) ??
-      usageIn(metadata) ??
-      usageIn({ ...metadata, ...counts });
+      usageIn(answer && unpacked(valueAt(row, answer))) ??
+      usageIn({ ...metadata, id: null }) ??
+      usageIn({ ...metadata, ...counts, id: null });
     const isAnswered = said.at(-1)?.message?.role === 'assistant';
     return withUsage(said, isAnswered ? usage : undefined).map(({ message, usage }, index) => ({
       message:
@@ -193,9 +204,10 @@ class MappedReader {
   /** The fields may also hold a whole request and its response. */
   #pair(row: Json, reading: Reading): Entry[] {
     const { question, answer } = this.#map;
-    const [asked, answered] = [question, answer].map((path) =>
+    const given = [question, answer].map((path) =>
       termsOf(row, path).length === 1 ? this.#get(row, path) : undefined,
     );
+    const [asked, answered] = hasMessages(unpacked(given[0])) ? given.map(unpacked) : given;
     const request = isScalar(asked) ? null : requestOf(asked);
     return [
       ...(request === null
@@ -224,6 +236,11 @@ class MappedReader {
 
 function said(role: string, parts: readonly Json[]): Entry[] {
   return parts.length === 0 ? [] : [{ message: { role, parts } }];
+}
+
+/** Tells a request in a cell from JSON that somebody said. */
+function hasMessages(value: unknown): boolean {
+  return isMessage(listIn(objectIn(value)['messages'] ?? value)[0]);
 }
 
 function lacks(record: Json, path: string): string {
