@@ -289,18 +289,24 @@ export class Plan {
     if (isJoined) note('rows of several files that name the same conversation are joined');
     // Pages and dumps may overlap.
     const overlapping = new Set([slots[0]?.file]);
+    const clashing = new Set<string | undefined>();
+    const prompt = slots.find(({ edge }) => edge === 'first');
+    const keyOf = rowKeys(isJoined);
     const isNew = (slot: Slot): boolean => {
-      const key = isRows(arrangement) ? rowKey(slot, isJoined) : undefined;
+      if (!isRows(arrangement)) return true;
+      if (slot.edge === 'first') return slot === prompt;
+      const key = keyOf(slot);
       if (key === undefined) return true;
       const other = seen.get(key);
       seen.set(key, slot);
-      if (other === undefined || (slot.node === undefined && other.file === slot.file)) return true;
+      if (other === undefined) return true;
       if (other.time === slot.time && this.#isSame(other, slot)) {
         if (other.file !== slot.file && overlapping.has(other.file)) overlapping.add(slot.file);
         note('rows that repeat an id with the same content are stored once');
         return false;
       }
       const name = slot.node ?? slot.seq;
+      if (name === undefined) clashing.add(slot.file);
       if (other.file === slot.file || name === undefined) return true;
       throw new Refusal(
         `${place}: ${other.file} and ${slot.file} have different messages ${quoted(name)} in one conversation. ${APART}`,
@@ -310,7 +316,9 @@ export class Plan {
     if (isJoined && arrangement === 'rows' && this.#options.join !== true && !isUniqueId(id)) {
       const stranger =
         this.#ofOtherOwner(slots) ??
-        (continuesSeq(rows) ? undefined : slots.find(({ file }) => !overlapping.has(file)));
+        (continuesSeq(rows.filter((slot) => slot !== prompt))
+          ? undefined
+          : slots.find(({ file }) => !overlapping.has(file) || clashing.has(file)));
       if (stranger !== undefined) {
         throw new Refusal(
           `${place}: ${slots[0]?.file} and ${stranger.file} each have a conversation ${quoted(id)}. ` +
@@ -377,12 +385,17 @@ export class Plan {
   }
 }
 
-/** Identifies a row. Between files, its position does so too. */
-function rowKey({ node, seq, time, role }: Slot, isJoined: boolean): string | undefined {
-  if (node !== undefined) return `id ${node}`;
-  if (!isJoined) return undefined;
-  if (seq !== undefined) return `seq ${seq}`;
-  return time === undefined ? undefined : `time ${time} ${role}`;
+/** Identifies rows in their order. Between files, a position does so too, with its count in the file. */
+function rowKeys(isJoined: boolean): (slot: Slot) => string | undefined {
+  const counts = new Map<string, number>();
+  return ({ node, seq, time, role, file }) => {
+    if (node !== undefined) return `id ${node}`;
+    if (!isJoined || (seq ?? time) === undefined) return undefined;
+    const position = seq === undefined ? `time ${time} ${role}` : `seq ${seq}`;
+    const count = (counts.get(`${position} ${file}`) ?? 0) + 1;
+    counts.set(`${position} ${file}`, count);
+    return `${position} ${count}`;
+  };
 }
 
 /** The span of the messages and of the conversation's own times. */

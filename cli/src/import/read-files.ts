@@ -297,8 +297,8 @@ function withWholeIds(row: Json): Json {
   return Object.fromEntries(cells);
 }
 
-function hasPlace({ message, node, seq, time }: Piece['entries'][number]): boolean {
-  return message === null || (message.id ?? node ?? seq ?? time) !== undefined;
+function hasPlace({ message, node, seq, time, edge }: Piece['entries'][number]): boolean {
+  return message === null || (message.id ?? node ?? seq ?? time ?? edge) !== undefined;
 }
 
 function isEmptyRow(value: unknown): boolean {

@@ -18,7 +18,7 @@ import type { Access } from '../access.ts';
 import type { Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { refusal } from '../files/records.ts';
-import { Refusal } from '../formats/index.ts';
+import { Refusal, shellWord } from '../formats/index.ts';
 import { CALLS_MAX } from '../../../src/base/message-limits.ts';
 import { haveOtherOwners, isSameContent, isSameMessage } from './comparison.ts';
 import { isContextId } from './limits.ts';
@@ -137,7 +137,7 @@ export class Store {
     if (info?.status === 'tombstoned') {
       throw refusal(
         `the conversation ${context.id} is deleted. ` +
-          `Bring it back with: fastpaca undelete ${shellWord(context.id)}`,
+          `Bring it back with: ${undeleteLine(context.id, this.#access)}`,
       );
     }
     if (info === null && slots.length === 0) await context.update(this.#withLimit(settings));
@@ -274,9 +274,9 @@ export class Store {
   }
 }
 
-function shellWord(text: string): string {
-  const word = /^[\w.:@/-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
-  return text.startsWith('-') ? `-- ${word}` : word;
+function undeleteLine(id: string, { tenant }: Access): string {
+  const options = [...(tenant ? ['--tenant', tenant] : []), ...(id.startsWith('-') ? ['--'] : [])];
+  return `fastpaca undelete ${[...options, id].map(shellWord).join(' ')}`;
 }
 
 function isAnswer(error: unknown): error is FastpacaError {
