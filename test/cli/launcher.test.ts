@@ -23,7 +23,7 @@ test('fastpaca runs on the Node of npm ci where the one that starts it is too ol
 
 test('fastpaca says in one line what to do where no other Node is installed, and runs on that of a service', () => {
   const folder = newDirectory();
-  for (const path of ['cli/fastpaca.js', 'cli/package.json', 'cli/src', 'sdk/src', 'src']) cpSync(join(ROOT, path), join(folder, path), { recursive: true });
+  for (const path of ['package.json', 'cli/fastpaca.js', 'cli/package.json', 'cli/src', 'sdk/src', 'src']) cpSync(join(ROOT, path), join(folder, path), { recursive: true });
   const { status, stdout, stderr } = onOldNode(folder);
   assert.deepEqual([status, stdout], [1, '']);
   assert.match(stderr, /^fastpaca: needs Node 26 or newer, and this is 20\.20\.2\. Run npm ci[^\n]*\n$/);
