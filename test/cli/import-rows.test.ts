@@ -34,6 +34,13 @@ test('rows that two files share are stored once, also if they have one time or s
   assert.equal((await planned([pairs(1, 2), pairs(2, 3)], { map })).texts, 'q1 a1 q2 a2 q3 a3');
 });
 
+test('a long id with a counter is no evidence that two files have one conversation', async () => {
+  const files = ['Ada', 'Bob'].map(
+    (name, i) => `chat_id,role,content,id\nconversation00000001,user,${name},${i}\n`,
+  );
+  await assert.rejects(planned(files), /--join/);
+});
+
 test('mapped files are joined with one system prompt, which is no shared row', async () => {
   const map = parseMap('question=q,answer=a,system=s');
   const rows = (...seqs: number[]): string[] =>

@@ -17,6 +17,8 @@ export function haveOtherOwners(a: Json = {}, b: Json = {}): boolean {
 
 /** Whether two databases cannot both have this id: it has a UUID, or a long random run. */
 export function isUniqueId(id: string): boolean {
+  // A name with a counter.
+  if (/^\D*\d+$/.test(id)) return false;
   return /[\da-f]{8}(-[\da-f]{4}){3}-|(?=[a-z]{0,19}\d)[a-z\d]{20}/i.test(id);
 }
 
