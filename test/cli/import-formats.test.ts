@@ -208,7 +208,7 @@ test('text after a call of the Gemini CLI that has no id is kept', async () => {
     { type: 'gemini', content: A },
   ];
   const { chats } = await read([{ sessionId: 's', projectHash: 'p', messages }]);
-  assert.ok(chats['s']?.endsWith(PLAIN), chats['s']);
+  assert.equal(chats['s']?.slice(-PLAIN.length), PLAIN);
 });
 
 /** Model, input, output, cached and written tokens of each entry that has usage. */
