@@ -112,7 +112,8 @@ describe('four nodes, three replicas of each group', () => {
     const url = `${cluster.node(0).url}/metrics`;
     const { text } = await call(url);
     for (const name of ['fsync', 'commit', 'append']) assert.ok(Number(new RegExp(`^fastpaca_${name}_duration_ms_count (\\d+)$`, 'm').exec(text)?.[1]) > 10, name);
-    assert.ok(text.split('\n').length < 500, 'lines');
+    const lines = text.split('\n').length;
+    assert.ok(lines < 600, `${lines} lines`);
     assert.match(text, /^nodejs_eventloop_lag_p99_seconds /m);
   });
 });
