@@ -202,7 +202,7 @@ export class FlushLoop {
       rows += lagOf(pending);
       contexts++;
       // A long pass counts as behind before its end.
-      if (rows > this.job.report().backlog) this.job.setBacklog(rows);
+      if (rows > this.job.backlog) this.job.setBacklog(rows);
       lagging.push(pending);
       if (lagging.length > LAGGING_MAX) lagging.sort((a, b) => lagOf(b) - lagOf(a)).pop();
       yield pending;

@@ -12,16 +12,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../sdk/src/index.ts';
 import { ARCHIVED_HEADER } from '../../src/base/backup-stream.ts';
 import { GROUP_COUNT } from '../../src/base/constants.ts';
+import { inTurns } from '../../src/base/in-turns.ts';
 import { PermanentError, saveGroup, type GroupPaths } from './backup-group.ts';
-import type { Connection } from './connection.ts';
+import { RETRIES, type Connection } from './connection.ts';
 import { CliError, ExitCode } from './errors.ts';
 
 /** Most of them wait until a node has written the group's newest messages; each node sends a few at once. */
 const PARALLEL = 16;
 const ATTEMPTS_MAX = 10;
 const RETRY_MS = 500;
-/** Of the first call, so that a wrong address or key fails at once. */
-const RETRIES = 2;
 /** Earlier attempts are repeated within two seconds, without a note. */
 const NOTED_ATTEMPT = 3;
 /** Time without data after which the backup says what it waits for. */
@@ -150,17 +149,16 @@ class GroupCopier {
     const { folder, onCopied, onNote } = this.#options;
     const { signal } = this.#failed;
     const groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
-    const copyNext = async (): Promise<void> => {
-      for (let group = groups.shift(); group !== undefined && !signal.aborted; group = groups.shift()) {
-        if (!existsSync(join(folder, namesOf(group).snapshot))) await this.#copy(group);
-        onCopied?.();
-      }
+    const copyMissing = async (group: number): Promise<void> => {
+      if (signal.aborted) return;
+      if (!existsSync(join(folder, namesOf(group).snapshot))) await this.#copy(group);
+      onCopied?.();
     };
     const watch = setInterval(() => {
       if (!this.#hasProgress) onNote?.(`waiting for the nodes: ${this.#lastRefusal || 'they send nothing'}`);
       this.#hasProgress = false;
     }, SILENCE_MS);
-    await Promise.all(Array.from({ length: PARALLEL }, () => copyNext().catch((error: unknown) => this.#failed.abort(error))));
+    await inTurns(groups, PARALLEL, (group) => copyMissing(group).catch((error: unknown) => this.#failed.abort(error)));
     clearInterval(watch);
     signal.throwIfAborted();
   }

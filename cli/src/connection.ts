@@ -9,7 +9,7 @@ import { CliError, ExitCode } from './errors.ts';
 import { Waiting } from './waiting.ts';
 
 /** A person waits for an answer: less than a second. */
-const RETRIES = 2;
+export const RETRIES = 2;
 /** One for the process, so that parallel calls share a note. */
 const waiting = new Waiting();
 

@@ -14,6 +14,7 @@ import { parseArgs } from 'node:util';
 import { takeSettings } from '../config/setting-options.ts';
 import { VARIABLES } from '../config/config.ts';
 import { messageOf } from '../base/errors.ts';
+import { shellWord } from '../base/shell-word.ts';
 import { loadSharedSettings, USAGE } from './local-cluster-settings.ts';
 
 const ROOT = resolve(import.meta.dirname, '../..');
@@ -179,10 +180,10 @@ function died(node: Node, how: string): void {
     console.error('No node is left.');
     process.exit(1);
   }
-  const settings = Object.entries(node.settings).map(([name, value]) => `${name}=${quoted(value)}`);
+  const settings = Object.entries(node.settings).map(([name, value]) => `${name}=${shellWord(value)}`);
   const inherited = Object.keys(VARIABLES).filter((name) => process.env[name] !== undefined && !(name in node.settings));
   const asHere = inherited.length === 0 ? '' : `, with ${inherited.join(', ')} set as here`;
-  console.error(`The others go on. To start it again (then it is yours to stop)${asHere}:\n  cd ${quoted(NODE_FOLDER)} && ${settings.join(' ')} ${[process.execPath, ...NODE_ARGUMENTS].map(quoted).join(' ')} >> ${quoted(node.logFile)} 2>&1 &\n`);
+  console.error(`The others go on. To start it again (then it is yours to stop)${asHere}:\n  cd ${shellWord(NODE_FOLDER)} && ${settings.join(' ')} ${[process.execPath, ...NODE_ARGUMENTS].map(shellWord).join(' ')} >> ${shellWord(node.logFile)} 2>&1 &\n`);
 }
 
 async function restart(node: Node): Promise<void> {
@@ -299,10 +300,6 @@ function seconds(ms: number): string {
 function shown(path: string): string {
   const short = relative(process.cwd(), path);
   return short.startsWith('..') ? path : short;
-}
-
-function quoted(text: string): string {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
 function fail(message: string): never {

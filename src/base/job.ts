@@ -57,6 +57,10 @@ export class Job {
     return this.#closing.signal.aborted;
   }
 
+  get backlog(): number {
+    return this.#backlog;
+  }
+
   /** Runs `work` until it returns. A call meanwhile makes it run once more. */
   start(work: () => Promise<void>): void {
     this.#isDue = true;

@@ -3,14 +3,11 @@ import { resolve } from 'node:path';
 import { InvalidArgumentError, Option, type Command } from 'commander';
 import { checkContextId } from '../../../src/base/constants.ts';
 import { messageOf } from '../../../src/base/errors.ts';
-import { clientOf, isJson, tenantOf } from '../connection.ts';
+import { clientOf, isJson, RETRIES, tenantOf } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { localPath } from '../local-path.ts';
 import type { Folder, Selection } from '../restore/saved-contexts.ts';
 import { loadEntry, runServer } from '../server.ts';
-
-/** Of the first call, so that a wrong address or key fails at once. */
-const RETRIES = 2;
 
 interface Options {
   readonly dataDir?: string;

@@ -4,10 +4,11 @@
  */
 import { isAscii } from 'node:buffer';
 import { isSpace, SIGNS } from '../../../src/base/json.ts';
+import { CR, LF } from './cursor.ts';
 import { CONTAINER_VALUES, MAX_TEXT_BYTES, type Size } from './records.ts';
 
 const { QUOTE, BACKSLASH, COMMA, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT } = SIGNS;
-const [LF, CR, SPACE, LETTER_U] = [0x0a, 0x0d, 0x20, 0x75];
+const [SPACE, LETTER_U] = [0x20, 0x75];
 /** In base64, with the head of a data URL. */
 const MAX_FILE_BYTES = (MAX_TEXT_BYTES * 4) / 3 + 1024;
 

@@ -2,6 +2,7 @@
  * Messages with a role and content: those of chat APIs, the AI SDK, ShareGPT, and the tables of
  * applications. Fields without a meaning here become metadata.
  */
+import { shellWord } from '../../../src/base/shell-word.ts';
 import { ROLES, speakerNamed } from '../../../src/base/roles.ts';
 import {
   described,
@@ -16,7 +17,6 @@ import {
   objectIn,
   plainName,
   quoted,
-  shellWord,
   unpacked,
   type Json,
 } from './fields.ts';

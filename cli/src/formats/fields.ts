@@ -122,11 +122,6 @@ export function quoted(value: unknown): string {
   );
 }
 
-/** An argument in advice, which a shell takes as it is. */
-export function shellWord(text: string): string {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
-}
-
 /** The shape of a value without its content, which may be private. */
 export function described(value: unknown, fields = SHOWN_FIELDS.usual): string {
   if (Array.isArray(value)) return 'a list';

@@ -1,4 +1,5 @@
 /** Guesses the `--map` for a record of an unknown layout, by the names and values of its fields. */
+import { shellWord } from '../../../src/base/shell-word.ts';
 import { CHAT_FIELDS, knownRole, TIME_FIELDS } from './chat-messages.ts';
 import { answerIn } from './conversations.ts';
 import {
@@ -10,7 +11,6 @@ import {
   listIn,
   objectIn,
   plainName,
-  shellWord,
   unpacked,
   type Json,
 } from './fields.ts';
@@ -54,10 +54,10 @@ export function suggestedMap(record: Json): string | undefined {
 }
 
 function guess(record: Json): FieldMap | undefined {
-  const own = fieldsOf(record, { isThroughLists: false });
-  const conversation = conversationOf(own);
   const keyed = guessKeyed(record);
   if (keyed !== undefined) return keyed;
+  const own = fieldsOf(record, { isThroughLists: false });
+  const conversation = conversationOf(own);
   const map =
     guessRow(own) ??
     guessRow(fieldsOf(record, { isThroughLists: true }).filter(({ value }) => !isScalar(value))) ??

@@ -14,11 +14,13 @@ import {
 import { hasCode } from '../../../sdk/src/client/errors.ts';
 import { withOptional } from '../../../sdk/src/client/older-nodes.ts';
 import { coversContext } from '../../../src/base/rights.ts';
+import { shellWord } from '../../../src/base/shell-word.ts';
 import type { Access } from '../access.ts';
 import type { Session } from '../connection.ts';
+import { isImported } from '../diagnostics/imported.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { refusal } from '../files/records.ts';
-import { Refusal, shellWord } from '../formats/index.ts';
+import { Refusal } from '../formats/index.ts';
 import { CALLS_MAX } from '../../../src/base/message-limits.ts';
 import { haveOtherOwners, isSameContent, isSameMessage } from './comparison.ts';
 import { isContextId } from './limits.ts';
@@ -258,7 +260,7 @@ export class Store {
     for await (const stored of this.#client.context(info.id).messages({ to_seq: info.last_seq })) {
       const { value: expected } = rest.next();
       if (expected === undefined) break;
-      const isSame = stored.seq <= (info.imported_seq ?? 0) ? isSameMessage : isSameContent;
+      const isSame = isImported(stored.seq, info) ? isSameMessage : isSameContent;
       if (!isSame(stored, expected)) return null;
       if (conversation.calls.has(count)) versions.set(count, stored.version);
       count += 1;

@@ -2,7 +2,7 @@
 import { createHash, randomInt } from 'node:crypto';
 import type { Client } from '../../../sdk/src/index.ts';
 import { inTurns } from '../../../src/base/in-turns.ts';
-import { trimmedRanges } from '../../../src/contexts/index.ts';
+import { quotedId, trimmedRanges } from '../../../src/contexts/index.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { Progress } from '../progress.ts';
 import { counted, note, print, printJson } from '../terminal.ts';
@@ -92,7 +92,7 @@ export class ContextsRestore {
         for (const { id } of page.values()) missing.delete(id);
       }
     }
-    if (missing.size > 0) throw this.#notSaved(` ${[...missing].map(quoted).join(', ')}`);
+    if (missing.size > 0) throw this.#notSaved(` ${[...missing].map(quotedId).join(', ')}`);
   }
 
   #notSaved(which: string): CliError {
@@ -147,7 +147,7 @@ export class ContextsRestore {
     this.#notedAt = performance.now();
     this.#progress.clear();
     note(
-      `waiting until the purge of ${quoted(id)} is complete on all replicas and in the archive; 'fastpaca cluster status' shows what is down, and --as needs no wait`,
+      `waiting until the purge of ${quotedId(id)} is complete on all replicas and in the archive; 'fastpaca cluster status' shows what is down, and --as needs no wait`,
     );
   }
 
@@ -160,7 +160,7 @@ export class ContextsRestore {
     this.#progress.clear();
     if (isJson) printJson({ id, status: outcome, message_count: messages });
     if (outcome !== 'restored') {
-      const problem = `${quoted(outcome === 'incomplete' ? savedId : id)} ${PROBLEMS[outcome]}`;
+      const problem = `${quotedId(outcome === 'incomplete' ? savedId : id)} ${PROBLEMS[outcome]}`;
       if (isAlone) throw new CliError(ExitCode.refused, problem);
       return note(problem);
     }
@@ -175,7 +175,7 @@ export class ContextsRestore {
     const { restored, exists, failed } = this.#counts;
     if (restored + exists + failed === 0) {
       const { prefix } = selection;
-      throw this.#notSaved(prefix === '' ? '' : ` that begins with ${quoted(prefix)}`);
+      throw this.#notSaved(prefix === '' ? '' : ` that begins with ${quotedId(prefix)}`);
     }
     const left = exists === 0 ? '' : ` Left ${counted(exists, 'existing one')} unchanged.`;
     const from = `the backup of ${folder.manifest.started_at}`;
@@ -184,8 +184,4 @@ export class ContextsRestore {
     const problem = `${counted(failed, 'conversation')} could not be restored: see the notes above`;
     throw new CliError(ExitCode.refused, problem);
   }
-}
-
-function quoted(id: string): string {
-  return JSON.stringify(id);
 }
