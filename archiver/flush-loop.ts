@@ -44,7 +44,7 @@ interface Batch {
 }
 
 export class FlushLoop {
-  /** Its backlog are the messages that are not archived. */
+  /** Its backlog counts the messages that are not archived. */
   readonly job: Job;
   /** The last flush failed for a reason that only an operator can remove. */
   isUnusable = false;
@@ -148,7 +148,7 @@ export class FlushLoop {
         acked = this.acknowledge(batch.value.slices.filter(({ context }) => !this.rejected.has(context)));
         acked.catch(() => undefined);
       }
-      // Without a batch, only a question shows that Postgres hangs.
+      // Without a batch, only a query shows that Postgres hangs.
       await (acked ?? this.watched(async () => (await this.connect(clusterId)).query('SELECT 1')));
     } finally {
       await Promise.allSettled([next, acked]);

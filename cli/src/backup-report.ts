@@ -18,7 +18,7 @@ const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 export function thenOption(): Option {
   const meaning = `then run this in a shell, with the folder in $${FOLDER_VARIABLE}; the backup fails if it does`;
   return new Option('--then <command>', meaning).argParser((text) => {
-    // As of an unset variable: it would count as an upload.
+    // An unset shell variable must not count as an upload.
     if (text.trim() === '') throw new InvalidArgumentError('The command is empty.');
     return text;
   });

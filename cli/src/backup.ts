@@ -27,8 +27,8 @@ const NOTED_ATTEMPT = 3;
 const SILENCE_MS = 10_000;
 /** Errors of the folder's disk. */
 const DISK_ERRORS: readonly unknown[] = ['ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 'EFBIG', 'ENOENT'];
-/** A backup that has rested longer begins again, so that old data does not count as a new backup. */
-const RESTING_MS_MAX = 3_600_000;
+/** A backup that was idle for longer begins again, so that old data does not count as a new backup. */
+const IDLE_MS_MAX = 3_600_000;
 const OWN_FILE = /^(group|archived)-\d+\.gz/;
 const MANIFEST = 'manifest.json';
 const UNFINISHED = 'unfinished.json';
@@ -115,7 +115,7 @@ async function openFolder({ folder, onNote }: BackupOptions, fresh: Begun): Prom
   if (names.includes(UNFINISHED)) {
     const begun = JSON.parse(await readFile(join(folder, UNFINISHED), 'utf8')) as Begun;
     if (begun.cluster_id !== fresh.cluster_id) throw refused(`holds an unfinished backup of cluster ${begun.cluster_id}, and this is cluster ${fresh.cluster_id}`);
-    if (Date.now() - (await stat(folder)).mtimeMs < RESTING_MS_MAX) {
+    if (Date.now() - (await stat(folder)).mtimeMs < IDLE_MS_MAX) {
       onNote?.(`continuing the backup that began at ${begun.started_at}: it may lack later writes`);
       return begun;
     }

@@ -69,7 +69,7 @@ function findProblems(id: string, messages: readonly Message[]): readonly Found[
   return found.sort((a, b) => a.seq - b.seq);
 }
 
-/** Nothing tells a retry from a person who says "yes" twice. Other metadata may name another speaker. */
+/** A user who says "yes" twice looks like a retry. Other metadata may name another speaker. */
 function mayBeMeant(before: Message, { role, parts, metadata }: Message): boolean {
   return (speakerNamed(role) === 'user' && parts.some(isSpoken)) || JSON.stringify(before.metadata) !== JSON.stringify(metadata);
 }

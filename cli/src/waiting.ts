@@ -1,16 +1,16 @@
-/** Waits of all commands: says on standard error what a call waits for, and ends hopeless ones. */
+/** Reports retries and slow calls on standard error, and stops retries of permanent errors. */
 import { subscribe } from 'node:diagnostics_channel';
 import type { ClientOptions } from '../../sdk/src/index.ts';
 import { failureOf } from './errors.ts';
 import { note } from './terminal.ts';
 
-/** An election or a restart of a node passes without a word. */
+/** Shorter waits, such as an election or a restart, are not reported. */
 const QUIET_MS = 3000;
 /** Above the time after which a node answers that it has no quorum. */
 const SILENCE_MS = 10_000;
 const REPEAT_MS = 30_000;
 /** Earlier versions ask for a minute where the archive lacks messages for good. */
-const HOPELESS_MS = 55_000;
+const PERMANENT_MS = 55_000;
 
 interface Traced {
   readonly request: { readonly origin: unknown };
@@ -23,7 +23,7 @@ export class Waiting {
   #isWatching = false;
 
   readonly onRetry: NonNullable<ClientOptions['onRetry']> = (error, { elapsedMs, pauseMs }) => {
-    if (error.code === 'archive_unavailable' && pauseMs > HOPELESS_MS) throw error;
+    if (error.code === 'archive_unavailable' && pauseMs > PERMANENT_MS) throw error;
     if (elapsedMs + pauseMs < QUIET_MS) return;
     this.#note(error.code, `waiting and trying again: ${failureOf(error)?.message}`);
   };

@@ -44,7 +44,7 @@ interface Scan {
 }
 
 export class Expiry {
-  /** Its backlog are the groups that the current pass has not scanned. */
+  /** Its backlog counts the groups that the current pass has not scanned. */
   readonly job: Job;
   private readonly options: ExpiryOptions;
   private readonly scans = new Map<GroupId, Scan>();

@@ -79,7 +79,7 @@ export function signature(secret: string, unixSeconds: number, body: string): st
 }
 
 export class CompactionWebhook {
-  /** Runs the scans; its backlog are the pending notices. */
+  /** Runs the scans; its backlog counts the pending notices. */
   readonly job: Job;
   private readonly options: WebhookOptions;
   private readonly bounds: WebhookBounds;

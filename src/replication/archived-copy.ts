@@ -206,7 +206,7 @@ function formerRow(run: Run, message: ArchivedMessage, rows: Rows): Uint8Array |
   return isLost ? null : row.bytes;
 }
 
-/** Each trimmed message of a snapshot once, ascending within its context. Throws Error if one lacks. */
+/** Each trimmed message of a snapshot once, ascending within its context. Throws Error if one is missing. */
 export async function* archivedRows(
   blocks: FrameReader,
   { runs }: TrimmedContexts,

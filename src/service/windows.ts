@@ -106,7 +106,7 @@ export function hasNewMarks({ rules, status }: ContextHeader, { cacheTtl, provid
   return status === 'active' && rules?.hasHourMarks === (cacheTtl !== '1h');
 }
 
-/** Tells contexts with one URL apart: those of tenants, and a restored one from the one before, whose versions it repeats. */
+/** Prefix of an ETag. Tenants share URLs, and a restored context repeats earlier versions. */
 function scopeOf(id: string, { restored }: ContextHeader): string {
   const tenant = tenantOf(id);
   return `${tenant === '' ? '' : `${tenant}/`}${restored === undefined ? '' : `${restored.incarnation}:`}`;

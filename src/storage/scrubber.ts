@@ -35,7 +35,7 @@ interface Position {
 export class Scrubber {
   /** Rows read since open. */
   rows = 0;
-  /** Its backlog are the groups left in this round. */
+  /** Its backlog counts the groups left in this round. */
   readonly job: Job;
   private readonly db: Database;
   private readonly options: ScrubberOptions;

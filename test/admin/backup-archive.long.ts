@@ -68,7 +68,7 @@ async function answers(
   return Object.fromEntries(all.map(([path, text]) => [path, text.replace(marks, '')]));
 }
 
-/** The rows of the quiet contexts. Erased parts are NULL or empty, by the way they came. */
+/** The rows of the quiet contexts. Erased parts are NULL after an erasure, and empty after a flush. */
 function tables(url: string): Promise<unknown[]> {
   const queries = [
     `SELECT to_jsonb(m) - 'parts' - 'metadata' AS row, nullif(parts, '[]') FROM messages m WHERE context_id = ANY($1) ORDER BY context_id, seq`,

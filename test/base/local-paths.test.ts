@@ -1,4 +1,4 @@
-/** Remote places are told from local paths. */
+/** Detection of URLs and remote targets where a local path is expected. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { remoteProblem } from '../../src/base/local-paths.ts';

@@ -1,4 +1,4 @@
-/** Imports beside what is stored: no two conversations are joined, and dates and bills are the chat's. */
+/** Imports into existing data: conversations are never joined, and keep their dates and usage. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Entry } from '../../cli/src/formats/index.ts';

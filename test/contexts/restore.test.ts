@@ -1,4 +1,4 @@
-/** Restoring stored rows into a context: whole or not at all, and safe from what the id held. */
+/** Restoring stored rows into a context: atomic, and fenced against late work on the purged context. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';

@@ -42,7 +42,7 @@ export function restore(program: Command): void {
     });
 }
 
-/** Parser of arguments. An empty one, as of an unset variable, must not select all. */
+/** Argument parser. An unset shell variable must not select all conversations. */
 function validId(text: string): string {
   try {
     return checkContextId(text);

@@ -1,4 +1,4 @@
-/** The one rule by which the command line and the console tell an imported answer. */
+/** Detection of imported messages, for the command line and the console. */
 import type { ContextInfo } from '../../../sdk/src/client/types.ts';
 
 /** Its model saw a window of another product, so the store's window before it was never sent. */

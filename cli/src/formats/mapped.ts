@@ -238,7 +238,7 @@ function said(role: string, parts: readonly Json[]): Entry[] {
   return parts.length === 0 ? [] : [{ message: { role, parts } }];
 }
 
-/** Tells a request in a cell from JSON that somebody said. */
+/** Whether a cell holds a model request. Other JSON is the text of a message. */
 function hasMessages(value: unknown): boolean {
   return isMessage(listIn(objectIn(value)['messages'] ?? value)[0]);
 }

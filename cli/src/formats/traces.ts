@@ -83,7 +83,7 @@ export function readTrace(
   reading: Reading,
 ): Piece | null {
   if (!isFilled(input)) return skip('have no input', reading);
-  // An option mends a time, so its refusal ends the import.
+  // An unreadable time ends the import, because --dates can fix it.
   readTime(call.time, reading);
   try {
     const request = requestOf(isJoined(input) ? turnsOf(input, reading) : input);

@@ -1,4 +1,4 @@
-/** Tells two copies of one conversation from two conversations that have the same id. */
+/** Decides whether two conversations with the same id are copies of each other. */
 import { isDeepStrictEqual } from 'node:util';
 import { idOf, knownRole, readParts, type ForeignMessage, type Json } from '../formats/index.ts';
 import { originalPart } from './unknown-parts.ts';

@@ -1,4 +1,4 @@
-/** Keeps parts out of windows that would show them as JSON text, which nobody said. */
+/** Stores unknown parts as data, so that windows do not show them as JSON text. */
 import { partType } from '../../../src/contexts/index.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
