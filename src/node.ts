@@ -9,7 +9,7 @@ import { IdentityError, LINK_PATH, NodeTls, PEER_PATH, TlsError, openIdentity, o
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
-import { Bill, ContextService, Listing, LongReads, MessageExporter, RecentContexts, Search, Tenants } from './service/index.ts';
+import { Bill, ContextService, Listing, LongReads, MessageExporter, Recall, RecentContexts, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
 import { CompactionWebhook, Erasure, Expiry, openNodeArchive } from './jobs/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
@@ -200,6 +200,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const bill = new Bill({ rows: storage, router, network, commandFormat, appliedIndex, prices, timeoutMs });
   const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), isArchiveUnusable: () => archive?.flushes.isUnusable === true, timeoutMs });
   const search = new Search(archive?.search ?? null);
+  const recall = new Recall({ scanner: store.scanner, listing, ingest });
   const shares = new Shares(config.tenantLimits);
   const streams = new StreamServer({
     shares,
@@ -266,12 +267,12 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     // Nothing is applied here any more, and clients would not notice.
     halted: () => streams.disconnect('the disk of this node is full'),
   });
-  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, streams, backups, webhook, erasure, expiry };
+  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, erasure, expiry };
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */
 async function serve({ config, logger, metrics, tls, traces, identity }: Base, cluster: ClusterNode, services: Services): Promise<FastifyInstance> {
-  const { store, listing, bill, tenants, shares, search, streams, backups, connections, authenticator, audit } = services;
+  const { store, listing, bill, tenants, shares, search, recall, streams, backups, connections, authenticator, audit } = services;
   const app = await buildApp({
     store,
     listing,
@@ -279,6 +280,7 @@ async function serve({ config, logger, metrics, tls, traces, identity }: Base, c
     tenants,
     shares,
     search,
+    recall,
     exports: new MessageExporter((id, query, consistency) => store.slice(id, query, consistency), store.attachments),
     backups,
     health: cluster.health,

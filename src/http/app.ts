@@ -31,6 +31,7 @@ import { mountMessageRoutes } from './routes/message-routes.ts';
 import { mountOpenApi } from './openapi.ts';
 import { compileValidator, Sender, type ApiRouteDeps, type RouteDeps, type SchemaTypes } from './operation.ts';
 import { mountClusterRoutes, mountNodeRoutes } from './routes/operator-routes.ts';
+import { mountRecallRoutes } from './routes/recall-routes.ts';
 import { limitTenants } from './hooks/tenant-limits.ts';
 import { shareTime } from './hooks/tenant-shares.ts';
 import { mountWindowRoutes } from './routes/window-routes.ts';
@@ -120,7 +121,7 @@ async function mountApi(api: FastifyInstance, deps: AppDeps): Promise<void> {
   limitBodies(api, limits);
   const routeDeps: ApiRouteDeps = { ...deps, clientOf, sender: new Sender(deps.metrics), answers: new LargeAnswers(limits) };
   const typed = api.withTypeProvider<SchemaTypes>();
-  for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountConversationRoutes, mountAccessRoutes, mountClusterRoutes]) mount(typed, routeDeps);
+  for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountConversationRoutes, mountAccessRoutes, mountClusterRoutes]) mount(typed, routeDeps);
   streams?.mount(api, record);
 }
 

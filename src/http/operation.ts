@@ -8,7 +8,7 @@ import { Readable } from 'node:stream';
 import type { Authenticator, Shares } from '../access/index.ts';
 import { type JsonObject } from '../base/json.ts';
 import { closed, expected, invalid, matches, SETTINGS_BODY_BYTES_MAX, shorten, type Schema, type ValueOf } from '../ingest/index.ts';
-import type { BillApi, ExportApi, ListingApi, ReadAnswer, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
+import type { BillApi, ExportApi, ListingApi, ReadAnswer, RecallApi, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
 import type { Config } from '../config/config.ts';
 import type { ErrorCode } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';
@@ -157,6 +157,7 @@ export interface RouteDeps {
   readonly listing: ListingApi;
   readonly bill: BillApi;
   readonly search: SearchApi;
+  readonly recall: RecallApi;
   readonly exports: ExportApi;
   readonly tenants: TenantApi;
   readonly authenticator: Authenticator;

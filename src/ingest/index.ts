@@ -16,6 +16,8 @@ export { FairQueue } from './fair-queue.ts';
 export type { ClientName } from './fair-queue.ts';
 export { commandBytes, idTextOf, Ingest, packCommand, unpackCommand } from './ingest.ts';
 export type { CommandRequest, MadeCommand, MessageName } from './ingest.ts';
+export { Encodings } from './tokenizer/estimate.ts';
+export type { SharedTable } from './tokenizer/estimate.ts';
 export { KNOWN_MODELS, tokenizerOf } from './tokenizer/models.ts';
 export { parseRestoreStep, RESTORE_BODY } from './restore-step.ts';
 export { savingsJson } from './savings.ts';

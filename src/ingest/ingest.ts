@@ -128,6 +128,13 @@ export class Ingest {
     (await this.encodings.load(this.defaultEncoding)).count('Compiles the pattern.');
   }
 
+  /** The default tokenizer, for another thread. Needs `warmUp`. */
+  get defaultTable(): SharedTable {
+    const table = this.encodings.table(this.defaultEncoding);
+    if (table === null) throw new Error('the default tokenizer is not built yet');
+    return table;
+  }
+
   /** Throws or rejects with the ApiErrors of makeCommand, and overloaded. */
   command(body: Buffer, request: CommandRequest, client: ClientName): MadeCommand | Promise<MadeCommand> {
     const name = request.model === '' ? this.defaultEncoding : encodingOf(request.model);

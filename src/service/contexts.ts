@@ -12,7 +12,8 @@ import type { Metrics } from '../telemetry/metrics.ts';
 import { Attachments } from './attachments.ts';
 import { assertCostsStored } from './costs.ts';
 import { DraftService } from './drafts.ts';
-import { Finder, type FindQuery } from './search/find.ts';
+import { find, type FindQuery } from './search/find.ts';
+import { Scanner } from './search/scan.ts';
 import { fork } from './fork.ts';
 import { ContextReads, type ContextReadsOptions } from './reads.ts';
 import { calibrationRatio, timestamp } from './render.ts';
@@ -57,14 +58,14 @@ export class ContextService {
   readonly reads: ContextReads;
   readonly drafts: DraftService;
   readonly attachments: Attachments;
+  readonly scanner: Scanner;
   private readonly options: ContextServiceOptions;
-  private readonly finder: Finder;
   private readonly groupQueues = new Map<number, FairQueue>();
 
   constructor(options: ContextServiceOptions) {
     this.options = options;
     this.reads = new ContextReads(options);
-    this.finder = new Finder(this.reads, options.timeoutMs);
+    this.scanner = new Scanner(this.reads, options.timeoutMs);
     this.attachments = new Attachments({
       propose: (id, command) => this.proposeInTurn(id, command, NO_CLIENT),
       read: (id, verb) => this.reads.read(id, verb, 'linearizable', NO_CLIENT),
@@ -215,7 +216,7 @@ export class ContextService {
   }
 
   find(id: string, query: FindQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
-    return this.finder.find(id, query, consistency, client);
+    return find(this.scanner, query, { id, freshness: consistency, client });
   }
 
   messages(id: string, query: MessagesQuery, consistency: Consistency, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {

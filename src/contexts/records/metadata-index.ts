@@ -65,7 +65,7 @@ function fingerprintOf(term: string): number {
   return (hash ^ (hash >>> 16)) & 0xffff;
 }
 
-function storedTerms(tenant: string, metadata: Uint8Array | null): ReadonlySet<string> {
+export function storedTerms(tenant: string, metadata: Uint8Array | null): ReadonlySet<string> {
   const terms = termsOf(metadata);
   return tenant === '' || metadata === null ? terms : new Set([tenantTerm(tenant), ...[...terms].map((term) => storedId(tenant, term))]);
 }

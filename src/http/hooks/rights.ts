@@ -30,6 +30,8 @@ const SPECIAL: Readonly<Record<string, Partial<Call>>> = {
   sumCosts: { on: 'prefix' },
   searchMessages: { on: 'prefix' },
   searchRecent: { on: 'prefix' },
+  recall: { on: 'prefix' },
+  readRecalled: { on: 'prefix' },
   createConversation: { ...APPEND, on: 'prefix', creates: 'another' },
   getAccess: { on: 'caller', rights: [] },
   createToken: { on: 'key', rights: [] },

@@ -154,7 +154,7 @@ export function mountCostRoutes(
 }
 
 /** The caller's contexts that begin with `asked`. Throws ApiError forbidden if it has none. */
-function storedScope(grant: Grant, asked: string): Record<'prefixes' | 'ids', string[]> {
+export function storedScope(grant: Grant, asked: string): Record<'prefixes' | 'ids', string[]> {
   const { prefixes, ids } = scopeWithin(grant, asked);
   const own = prefixes.length + ids.length === 0 ? [asked] : prefixes;
   return {

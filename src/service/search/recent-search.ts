@@ -9,7 +9,7 @@ import { ApiError } from '../../base/errors.ts';
 import { parseExactly } from '../../base/message-texts.ts';
 import { hasPhrase } from '../../base/phrases.ts';
 import type { ContextService } from '../contexts.ts';
-import type { FoundMessage } from './find-worker.ts';
+import type { FoundMessage } from './snippets.ts';
 import { cursorAfter, type Listing } from '../listing.ts';
 import type { ListSelection, TimeRange } from '../queries.ts';
 import { phrasesOf } from './search.ts';

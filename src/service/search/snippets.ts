@@ -1,39 +1,31 @@
-/** Worker thread of find.ts: searches the messages of a slice and cuts their snippets. */
-import { serveRequests } from '../../ingest/index.ts';
-import { parseExactly, textsOf, type Text } from '../../base/message-texts.ts';
+/** Searches the messages of a slice for `find`, and cuts their snippets. */
+import { textsOf, type Text } from '../../base/message-texts.ts';
 import { matcherOf } from '../../base/phrases.ts';
-import type { TimeRange } from '../queries.ts';
+import { linesOf, messageOf, type Slice, type StoredMessage } from './lines.ts';
 
 /** Characters of a snippet on each side of the match. */
 const MARGIN = 200;
 
-export interface SliceSearch {
-  /** One message a line, oldest first. */
-  readonly lines: Uint8Array;
+export interface SliceSearch extends Slice {
   readonly text: string;
   readonly limit: number;
   /** Further texts that a message must have. */
   readonly also?: readonly string[];
-  readonly range?: TimeRange;
 }
 
-export interface FoundMessage {
-  readonly seq: number;
-  readonly role: string;
+export interface FoundMessage extends Omit<StoredMessage, 'parts'> {
   readonly snippet: string;
-  readonly inserted_at: string;
 }
 
-type StoredMessage = Omit<FoundMessage, 'snippet'> & { readonly parts: unknown[] };
-
-function search({ lines, text, limit, also = [], range }: SliceSearch): FoundMessage[] {
+/** The newest first. */
+export function findInSlice({ lines, text, limit, also = [], range }: SliceSearch): FoundMessage[] {
   const wanted = matcherOf(text);
   const others = also.map(matcherOf);
   const found: FoundMessage[] = [];
-  for (const line of new TextDecoder().decode(lines).split('\n').slice(0, -1).toReversed()) {
-    const { seq, role, parts, inserted_at } = parseExactly(line) as StoredMessage;
-    const time = Date.parse(inserted_at);
-    if (time < (range?.since ?? -Infinity) || time >= (range?.until ?? Infinity)) continue;
+  for (const line of linesOf(lines).toReversed()) {
+    const message = messageOf(line, range);
+    if (message === null) continue;
+    const { seq, role, parts, inserted_at } = message;
     const texts = textsOf(parts);
     if (!others.every((match) => texts.some((one) => match(one.text) !== null))) continue;
     const snippet = snippetOf(texts, wanted);
@@ -65,5 +57,3 @@ function snippetOf(texts: readonly Text[], wanted: ReturnType<typeof matcherOf>)
 function lineOf({ label, text }: Text): string {
   return label + text;
 }
-
-serveRequests(async (request: SliceSearch) => ({ value: search(request), transfer: [] }));

@@ -1,0 +1,162 @@
+/** The calls with which a model finds and reads earlier conversations, and their scope. */
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { Grant } from '../../access/index.ts';
+import { checkContextId } from '../../base/constants.ts';
+import { coversPattern } from '../../base/rights.ts';
+import { storedId } from '../../contexts/index.ts';
+import { closed, invalid } from '../../ingest/index.ts';
+import type { Consistency, ReadAnswer, Scope } from '../../service/index.ts';
+import { grantedId } from '../hooks/callers.ts';
+import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
+import { metadataTerms } from './context-routes.ts';
+import { storedScope } from './cost-routes.ts';
+import { CONSISTENCY, count, instant, listOf, READ_ERRORS, text } from './schemas.ts';
+import { TIME_RANGE, timeRangeOf } from './time-range.ts';
+
+export const SCOPE = {
+  context: { type: 'string', description: 'Scope: only this context.' },
+  prefix: { type: 'string', description: 'Scope: only contexts whose id starts with it.' },
+  'metadata.KEY': {
+    type: 'string',
+    description: 'Scope: only contexts with this metadata, as in a listing.',
+  },
+} as const;
+export const BUDGET = {
+  budget_tokens: {
+    type: 'integer',
+    minimum: 100,
+    maximum: 100_000,
+    default: 2000,
+    description: 'Most tokens of the answer, counted as JSON.',
+  },
+} as const;
+const COMMON = { ...SCOPE, ...BUDGET, ...TIME_RANGE, ...CONSISTENCY } as const;
+export const RECALL_QUERY = {
+  q: { type: 'string', minLength: 1, maxLength: 1024, description: 'A question, or keywords.' },
+  ...COMMON,
+} as const;
+export const READ_QUERY = {
+  id: { type: 'string', description: 'The context to read. It must lie within the scope.' },
+  from_seq: { type: 'integer', minimum: 0, default: 1, description: 'The first message.' },
+  offset: { ...count, default: 0, description: 'Where to begin in the text of that message.' },
+  ...COMMON,
+} as const;
+
+const MESSAGE = closed(
+  {
+    seq: count,
+    role: text,
+    inserted_at: instant,
+    text,
+    offset: { ...count, description: 'Only for a shortened text: where its shown part begins.' },
+  },
+  ['seq', 'role', 'inserted_at', 'text'],
+);
+const PASSAGE = { context: text, from_seq: count, to_seq: count, messages: listOf(MESSAGE) };
+
+interface ScopeQuery {
+  readonly context: string | null;
+  readonly prefix: string | null;
+  readonly 'metadata.KEY': ReadonlyMap<string, string>;
+}
+
+interface CommonQuery extends ScopeQuery {
+  readonly budget_tokens: number;
+  readonly since: string | null;
+  readonly until: string | null;
+  readonly consistency: Consistency;
+}
+
+/** The two calls, for any route. They take parsed parameters, and throw ApiError. */
+export function recallCalls({ recall, answers }: ApiRouteDeps) {
+  const commonOf = ({ grant }: FastifyRequest, query: CommonQuery) => ({
+    scope: scopeOf(grant, query),
+    range: timeRangeOf(query),
+    budgetTokens: query.budget_tokens,
+    consistency: query.consistency,
+  });
+  return {
+    recall(
+      request: FastifyRequest,
+      reply: FastifyReply,
+      query: CommonQuery & { q: string },
+    ): Promise<ReadAnswer> {
+      const common = commonOf(request, query);
+      return answers.hold(request, reply, (client) => recall.recall(query.q, common, client));
+    },
+    read(
+      request: FastifyRequest,
+      reply: FastifyReply,
+      query: CommonQuery & { id: string; from_seq: number; offset: number },
+    ): Promise<ReadAnswer> {
+      const common = commonOf(request, query);
+      const id = storedId(request.grant.tenant, checkContextId(query.id));
+      const from = { id, fromSeq: Math.max(1, query.from_seq), offset: query.offset };
+      return answers.hold(request, reply, (client) => recall.read(from, common, client));
+    },
+  };
+}
+
+export function mountRecallRoutes(api: Api, deps: ApiRouteDeps): void {
+  const calls = recallCalls(deps);
+  const recall = operation({
+    id: 'recall',
+    summary: 'Find passages that answer a question, the best first',
+    description: 'Needs a scope: context, prefix, metadata, or a credential for some contexts.',
+    query: RECALL_QUERY,
+    required: ['q'],
+    success: {
+      200: closed({
+        passages: listOf(closed({ ...PASSAGE, score: { type: 'number' } })),
+        used_tokens: count,
+        searched: closed({
+          contexts: count,
+          complete: { type: 'boolean', description: 'False if a bound has ended the search.' },
+        }),
+      }),
+    },
+    errors: [...READ_ERRORS, 'context_tombstoned', 'archive_unavailable'],
+  });
+  api.get('/recall', { schema: recall }, async (request, reply) =>
+    deps.sender.sendRead(reply, await calls.recall(request, reply, request.query)),
+  );
+
+  const readRecalled = operation({
+    id: 'readRecalled',
+    summary: 'Read a context of a scope as text, within a budget',
+    query: READ_QUERY,
+    required: ['id'],
+    success: {
+      200: closed({
+        passages: listOf(closed(PASSAGE)),
+        used_tokens: count,
+        next: { ...closed({ from_seq: count, offset: count }), type: ['object', 'null'] },
+      }),
+    },
+    errors: [...READ_ERRORS, 'conflict', 'archive_unavailable'],
+  });
+  api.get('/recall/read', { schema: readRecalled }, async (request, reply) =>
+    deps.sender.sendRead(reply, await calls.read(request, reply, request.query)),
+  );
+}
+
+/** The caller's contexts that match all parameters. Throws ApiError invalid_request, forbidden. */
+export function scopeOf(grant: Grant, query: ScopeQuery): Scope {
+  const { context, prefix, 'metadata.KEY': metadata } = query;
+  const given = [...metadata].map(([key, value]) => [`metadata.${key}`, key && value] as const);
+  // An unset variable must not widen the scope to other users.
+  for (const [name, value] of [['context', context], ['prefix', prefix], ...given] as const) {
+    if (value === '') throw invalid(name, `The query parameter ${name} is empty. Give it a value.`);
+  }
+  if (context === null && prefix === null && metadata.size === 0 && coversPattern(grant, '*')) {
+    throw invalid(
+      'scope',
+      'Recall needs a scope. Add context=ID, prefix=u-17/ or metadata.user_id=u-17 to the URL.',
+    );
+  }
+  return {
+    ...storedScope(grant, prefix ?? ''),
+    terms: metadataTerms(metadata).map((term) => storedId(grant.tenant, term)),
+    context: context === null ? null : grantedId(grant, context),
+  };
+}

@@ -1,0 +1,48 @@
+/** The text of a message as recall searches and shows it. */
+import { textsOf } from '../../../base/message-texts.ts';
+import { linesOf, messageOf, type Slice, type StoredMessage } from '../lines.ts';
+
+export interface TextMessage extends Omit<StoredMessage, 'parts'> {
+  readonly text: string;
+}
+
+const key = (name: string): RegExp => new RegExp(String.raw`["']${name}\\*["']\s*:`);
+/**
+ * A part that matches all patterns of a row is a result of recall, read or find, or a call of
+ * recall. Many layouts store no name with a result, and its JSON may lie in a string.
+ */
+const COPIES: readonly (readonly RegExp[])[] = [
+  [key('passages'), key('from_seq')],
+  [key('snippet'), key('seq'), key('inserted_at')],
+  [/"(?:name|toolName|tool_name|type)":"[^"]*recall"/, key('q')],
+];
+const MAY_BE_COPY = /from_seq|snippet|recall"/;
+
+/** The messages of a slice that have a text, oldest first. */
+export function* textsOfSlice({ lines, range }: Slice): Generator<TextMessage> {
+  for (const line of linesOf(lines)) {
+    const message = messageOf(line, range);
+    if (message === null) continue;
+    const { seq, role, inserted_at, parts } = message;
+    const own = MAY_BE_COPY.test(line) ? parts.filter((part) => !isCopy(part)) : parts;
+    const text = textsOf(own)
+      .map((one) => one.label + one.text)
+      .join('\n');
+    if (text !== '') yield { seq, role, inserted_at, text };
+  }
+}
+
+function isCopy(part: unknown): boolean {
+  const json = JSON.stringify(part);
+  return COPIES.some((patterns) => patterns.every((pattern) => pattern.test(json)));
+}
+
+/** The end of a word shortly before `at`; without one, the end of a character. */
+export function cutBefore(text: string, at: number, reach: number): number {
+  if (at >= text.length) return text.length;
+  const near = text.slice(at - reach, at);
+  const gap =
+    /.*\n/s.exec(near) ?? /.*(?:[.!?]\s|[。！？])/s.exec(near) ?? /.*[\s,;，、]/s.exec(near);
+  if (gap !== null) return at - reach + gap[0].length;
+  return (text.codePointAt(at - 1) ?? 0) > 0xffff ? at + 1 : at;
+}

@@ -1,0 +1,100 @@
+/**
+ * The one scan of logs, for `find`, the recent search and recall. It reads the slices of an export,
+ * newest first, which every replica serves from hot storage or the archive. A thread searches them.
+ */
+import { FairQueue, ServiceThread, type ClientName } from '../../ingest/index.ts';
+import type { Freshness } from '../queries.ts';
+import type { ContextReads } from '../reads.ts';
+import { decodeSlice } from '../replica-reads.ts';
+import type { Task, Tasks } from './worker.ts';
+
+/** The seqs of a slice double after each slice below this size. */
+const SMALL_SLICE_BYTES = 96 * 1024;
+/** The most messages that a slice has. */
+export const SPAN_MAX = 256;
+
+/** The fields of a context's JSON that a scan needs. */
+export interface LogInfo {
+  readonly version: number;
+  readonly last_seq: number;
+  readonly message_count: number;
+}
+
+/** Position of a scan in one log. */
+export interface LogScan {
+  readonly id: string;
+  readonly freshness: Freshness;
+  readonly client: ClientName;
+  /** The newest seq that is not searched yet; 0 at the end. */
+  toSeq: number;
+  /** Seqs of the next slice. */
+  span: number;
+  bytes: number;
+}
+
+/** A scan from the newest message of `info`, a state of the context that is fresh enough. */
+export function scanOf(
+  info: LogInfo,
+  { freshness, ...start }: Omit<LogScan, 'toSeq' | 'bytes'>,
+): LogScan {
+  return {
+    ...start,
+    // Saves a barrier for each slice.
+    freshness: freshness === 'stale' ? freshness : { afterVersion: info.version },
+    toSeq: info.message_count === 0 ? 0 : info.last_seq,
+    bytes: 0,
+  };
+}
+
+export class Scanner {
+  readonly reads: ContextReads;
+  readonly timeoutMs: number;
+  /** Entered for each slice, so that a long scan does not delay a short one. */
+  readonly #queue = new FairQueue({
+    what: 'searches',
+    running: 8,
+    runningPerClient: 4,
+    waiting: 1024,
+    waitingPerClient: 256,
+  });
+  readonly #thread = new ServiceThread<Task, unknown>(
+    new URL('./worker.ts', import.meta.url),
+    'fastpaca-search',
+  );
+
+  constructor(reads: ContextReads, timeoutMs: number) {
+    this.reads = reads;
+    this.timeoutMs = timeoutMs;
+  }
+
+  /** Runs a task on the thread. */
+  ask<Name extends keyof Tasks>(name: Name, input: Parameters<Tasks[Name]>[0]) {
+    return this.#thread.ask({ name, input }) as Promise<ReturnType<Tasks[Name]>>;
+  }
+
+  /**
+   * Gives the next slice to `search`: one message a line, oldest first. A step may only find the
+   * right span. Throws what reads throw, and ApiError overloaded.
+   */
+  async step(scan: LogScan, search: (lines: Uint8Array) => Promise<unknown>): Promise<void> {
+    const { id, freshness, client, toSeq } = scan;
+    const fromSeq = Math.max(1, toSeq - scan.span + 1);
+    const query = { fromSeq, toSeq, afterVersion: null, lastSeq: null };
+    const leave = await this.#queue.enterWithin(this.timeoutMs, client);
+    try {
+      const { body } = await this.reads.read(id, { verb: 'slice', query }, freshness, client);
+      const { lines, nextSeq } = decodeSlice(body);
+      scan.bytes += lines.length;
+      if (nextSeq !== null) {
+        // Slices ascend, so a full one lacks the newest messages of its range.
+        scan.span = Math.min(nextSeq - fromSeq, Math.ceil((toSeq - fromSeq) / 2));
+        return;
+      }
+      if (lines.length > 0) await search(lines);
+      scan.toSeq = fromSeq - 1;
+      if (lines.length < SMALL_SLICE_BYTES) scan.span = Math.min(SPAN_MAX, scan.span * 2);
+    } finally {
+      leave();
+    }
+  }
+}
