@@ -1093,6 +1093,69 @@ export interface operations {
             };
         };
     };
+    recall: {
+        parameters: {
+            query: {
+                /** A question, or keywords. */
+                q: string;
+                /** Scope: only this context. */
+                context?: string;
+                /** Scope: only contexts whose id starts with it. */
+                prefix?: string;
+                /** Scope: only contexts with this metadata, as in a listing. */
+                "metadata.KEY"?: {
+                    [key: string]: string;
+                };
+                /** Most tokens of the answer, counted as JSON. */
+                budget_tokens?: number;
+                /** Only at or after this time: RFC 3339, or a day in UTC. */
+                since?: string;
+                /** Only before this time. */
+                until?: string;
+                /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
+                consistency?: "linearizable" | "stale";
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** Done. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        passages: {
+                            context: string;
+                            from_seq: number;
+                            to_seq: number;
+                            messages: {
+                                seq: number;
+                                role: string;
+                                /**
+                                 * RFC 3339, UTC, milliseconds.
+                                 */
+                                inserted_at: string;
+                                text: string;
+                                /** Only for a shortened text: where its shown part begins. */
+                                offset?: number;
+                            }[];
+                            score: number;
+                        }[];
+                        used_tokens: number;
+                        searched: {
+                            contexts: number;
+                            /** False if a bound has ended the search. */
+                            complete: boolean;
+                        };
+                    };
+                };
+            };
+        };
+    };
     openDraft: {
         parameters: {
             query?: never;

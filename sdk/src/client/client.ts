@@ -2,7 +2,7 @@
 import { Context, contextPath } from './context.ts';
 import { metadataFilters, pages } from './pages.ts';
 import { pause, Transport, type Call, type ClientOptions } from './transport.ts';
-import type { Access, Bill, BillQuery, CallOptions, ContextEntry, ContextInfo, ContextsQuery, EraseQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
+import type { Access, Bill, BillQuery, CallOptions, ContextEntry, ContextInfo, ContextsQuery, EraseQuery, Recalled, RecallQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
 
 /** The address and the key come from the options, or from FASTPACA_URL and FASTPACA_API_KEY. */
 export function createClient(options: ClientOptions = {}): Client {
@@ -37,6 +37,11 @@ export class Client {
     return pages(this.#transport, '/search', 'results', query, { q: text });
   }
 
+  /** The passages that best match a question, within a budget. Needs a scope: `{ metadata: { user_id } }`, `prefix` or `context`. */
+  async recall(q: string, { signal, metadata, ...query }: RecallQuery = {}): Promise<Recalled> {
+    return this.#transport.send({ path: '/recall', query: { ...query, ...metadataFilters(metadata), q }, signal });
+  }
+
   /** A page of sums of the model calls in all contexts, with their price: `{ by: 'metadata.user_id', since: '2026-01-01' }`. */
   async costs({ signal, metadata, ...query }: BillQuery = {}): Promise<Bill> {
     return this.#transport.send({ path: '/costs', query: { ...query, ...metadataFilters(metadata) }, signal });
@@ -59,7 +64,7 @@ export class Client {
 
   /** Erases all contexts that match, for example those of a user: `{ metadata: { user_id } }`. Returns when nothing of them is left. */
   async eraseContexts({ signal, ...query }: EraseQuery): Promise<void> {
-    await this.#erase({ path: '/contexts', query: { purge: true, ...erasureFilters(query) }, signal });
+    await this.#erase({ path: '/contexts', query: { purge: true, ...strictFilters(query) }, signal });
   }
 
   /** The rights, contexts and tenant of this client's key or token. */
@@ -101,8 +106,8 @@ function assertTenant(name: unknown): void {
   if (typeof name !== 'string' || !/^[!-~]+$/.test(name)) throw new TypeError(`The name of the tenant is ${JSON.stringify(name)}. Pass a string that is not empty, in ASCII without spaces.`);
 }
 
-/** A query leaves out missing values, and the other filters would then erase more. The node refuses unknown names. */
-function erasureFilters(query: Omit<EraseQuery, 'signal'>): Record<string, string | number | boolean> {
+/** A query leaves out missing values, and the other filters would then match more. The node refuses unknown names. */
+export function strictFilters(query: Omit<EraseQuery, 'signal'>): Record<string, string | number | boolean> {
   const filters = Object.entries(query).flatMap(([name, value]): [string, unknown][] => {
     const fields = name === 'metadata' && typeof value === 'object' && value !== null ? Object.entries(value) : [];
     return fields.length === 0 ? [[name, value]] : fields.map(([key, field]) => [`metadata.${key}`, field]);

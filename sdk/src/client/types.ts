@@ -148,6 +148,8 @@ type Filter = { readonly metadata?: Readonly<Record<string, string | number | bo
 type ListQuery<O extends keyof operations> = CallOptions & Filter & Omit<QueryOf<O>, 'metadata.KEY' | 'cursor' | 'q'>;
 export interface ContextsQuery extends ListQuery<'listContexts'> {}
 export interface SearchQuery extends ListQuery<'searchMessages'> {}
+export interface RecallQuery extends ListQuery<'recall'> {}
+export interface Recalled extends AnswerOf<'recall', 200> {}
 export interface BillQuery extends CallOptions, Filter, Omit<QueryOf<'sumCosts'>, 'metadata.KEY' | 'by'> {
   /** Default: `day`. */
   readonly by?: 'day' | 'model' | 'context' | `metadata.${string}` | undefined;
