@@ -1,7 +1,10 @@
-/** A tool with which a model looks up what has left its window. Needs no package of a provider. */
+/** Tools with which a model looks up what is not in its window. Needs no package of a provider. */
+import { strictFilters, type Client } from './client/client.ts';
 import type { Context } from './client/context.ts';
 import { hasCode } from './client/errors.ts';
 import { ifExists } from './adapters/history.ts';
+import { formsOf } from './adapters/tools/forms.ts';
+import { recallAndRead } from './adapters/tools/recall.ts';
 import type { CallOptions } from './client/types.ts';
 
 const DESCRIPTION =
@@ -11,6 +14,68 @@ const DESCRIPTION =
 const TEXT = 'A short literal text, such as a name or an id. Case is ignored. Not a JSON key.';
 const TO_SEQ = 'Ignores messages after this seq, to get older matches. null: the newest.';
 const USAGE = 'Pass an object with q, a text, and to_seq, an integer or null.';
+
+/** All given parts must hold; one that is `undefined` or empty is refused. `{}`: the contexts of the client's token or key. */
+export interface RecallScope {
+  /** One conversation. */
+  readonly context?: string;
+  /** The start of the ids. End it with a separator: `user-1` also matches `user-17`. */
+  readonly prefix?: string;
+  /** Top-level fields, as in a listing. */
+  readonly metadata?: Readonly<Record<string, string | number | boolean>>;
+}
+
+export interface RecallToolsOptions {
+  /** Size of one result, 200 to 100,000. Default: 2000. */
+  readonly budget_tokens?: number | undefined;
+  /** Precedes both names, such as `memory_`. */
+  readonly name_prefix?: string | undefined;
+}
+
+/** The tools `recall` and `read`, in the form of each provider and framework. They read only the scope. */
+export function recallTools(
+  client: Client,
+  scope: RecallScope,
+  { budget_tokens = 2000, name_prefix = '' }: RecallToolsOptions = {},
+) {
+  if (!Number.isInteger(budget_tokens) || budget_tokens < 200 || budget_tokens > 100_000) {
+    throw new RangeError(`budget_tokens is ${budget_tokens}. Pass an integer from 200 to 100000.`);
+  }
+  if (!/^[\w-]{0,58}$/.test(name_prefix)) {
+    throw new RangeError(`name_prefix is "${name_prefix}". Pass up to 58 of A-Z a-z 0-9 _ -.`);
+  }
+  const tools = recallAndRead(client, { ...filtersOf(scope), budget_tokens }).map((tool) =>
+    formsOf({ ...tool, name: name_prefix + tool.name }),
+  );
+  const names = tools.map(({ name }) => name);
+  return {
+    names,
+    /** Runs a call of the model. Takes its input as an object or JSON. Wrong input gives a result with `error`. */
+    async run(name: string, input: unknown, options?: CallOptions): Promise<string> {
+      const tool = tools[names.indexOf(name)];
+      if (tool !== undefined) return tool.run(input, options);
+      return JSON.stringify({ error: `There is no tool ${name}. Call ${names.join(' or ')}.` });
+    },
+    /** For Chat Completions. */
+    openai: tools.map((tool) => tool.openai),
+    openaiResponses: tools.map((tool) => tool.openaiResponses),
+    anthropic: tools.map((tool) => tool.anthropic),
+    aiSdk: Object.fromEntries(tools.map((tool) => [tool.name, tool.aiSdk])),
+    mastra: Object.fromEntries(tools.map(({ name, aiSdk }) => [name, { id: name, ...aiSdk }])),
+    /** Pass each to `tool` of the OpenAI Agents SDK. */
+    openaiAgents: tools.map((tool) => tool.openaiAgents),
+    /** Pass each to `new DynamicStructuredTool` of LangChain. */
+    langchain: tools.map((tool) => tool.langchain),
+  };
+}
+
+function filtersOf(scope: RecallScope): Record<string, string | number | boolean> {
+  const isPart = (key: string): boolean => ['context', 'prefix', 'metadata'].includes(key);
+  if (typeof scope !== 'object' || scope === null || !Object.keys(scope).every(isPart)) {
+    throw new TypeError('The scope is an object with context, prefix or metadata, and no more.');
+  }
+  return strictFilters(scope);
+}
 
 export interface FindToolOptions {
   /** Default: `find_in_conversation`. */
@@ -27,53 +92,24 @@ export function findTool(
   if (!Number.isInteger(limit) || limit < 1) {
     throw new RangeError(`limit is ${limit}. Pass an integer from 1.`);
   }
-  const definition = { name, description: DESCRIPTION, parameters: schema(), strict: true };
-  const run = async (input: unknown, { signal }: CallOptions = {}): Promise<string> =>
-    JSON.stringify(await answer(context, input, { limit, signal }));
-  return {
+  return formsOf({
     name,
-    /** Takes the model's input, as an object or JSON. Wrong input gives a result with `error`. */
-    run,
-    /** For Chat Completions. */
-    openai: { type: 'function' as const, function: definition },
-    openaiResponses: { type: 'function' as const, ...definition },
-    anthropic: { name, description: DESCRIPTION, input_schema: schema() },
-    aiSdk: {
-      description: DESCRIPTION,
-      // A Standard Schema. It accepts everything, because `run` explains mistakes to the model.
-      inputSchema: {
-        '~standard': {
-          version: 1 as const,
-          vendor: 'fastpaca',
-          validate: (value: unknown) => ({ value }),
-          jsonSchema: { input: schema, output: schema },
-        },
-      },
-      execute: (input: unknown, options?: { readonly abortSignal?: AbortSignal | undefined }) =>
-        run(input, { signal: options?.abortSignal }),
-    },
-  };
-}
-
-/** OpenAI's strict mode requires every property. */
-function schema(): { type: 'object'; [keyword: string]: unknown } {
-  return {
-    type: 'object',
+    description: DESCRIPTION,
     properties: {
       q: { type: 'string', description: TEXT },
-      to_seq: { type: ['integer', 'null'], description: TO_SEQ },
+      to_seq: { type: 'integer', description: TO_SEQ },
     },
-    required: ['q', 'to_seq'],
-    additionalProperties: false,
-  };
+    required: ['q'],
+    isAlwaysStrict: true,
+    answer: (input, { signal }) => findIn(context, input, { limit, signal }),
+  });
 }
 
-async function answer(
+async function findIn(
   context: Context,
-  input: unknown,
+  { q, to_seq = null }: Readonly<Record<string, unknown>>,
   options: CallOptions & { readonly limit: number },
 ): Promise<object> {
-  const { q, to_seq = null } = fieldsOf(input);
   if (typeof q !== 'string' || (to_seq !== null && typeof to_seq !== 'number'))
     return { error: USAGE };
   try {
@@ -82,13 +118,5 @@ async function answer(
   } catch (error) {
     if (hasCode(error, 'invalid_request')) return { error: (error as Error).message };
     throw error;
-  }
-}
-
-function fieldsOf(input: unknown): Record<string, unknown> {
-  try {
-    return Object(typeof input === 'string' ? JSON.parse(input) : input);
-  } catch {
-    return {};
   }
 }

@@ -13,6 +13,7 @@ import { Memory } from '@mastra/memory';
 import { eraseUser } from './erase-sample.ts';
 import './mastra-agents.ts';
 import './mastra-oracle.ts';
+import './mastra-recall.ts';
 import { startModel } from './model.ts';
 
 const url = await startModel({ name: 'updateWorkingMemory', input: { memory: 'My name is Eve' } });

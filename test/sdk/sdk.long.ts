@@ -18,6 +18,7 @@ import './packed/writers.ts';
 import './packed/claude-sessions.ts';
 import './packed/commonjs.ts';
 import './oracles/index.ts';
+import './tools/recall.ts';
 
 after(() => cluster.stop());
 
