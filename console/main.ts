@@ -2,7 +2,7 @@
 import { html } from 'htm/preact';
 import { render } from 'preact';
 import { useEffect } from 'preact/hooks';
-import { access, accessError, covers, isOperator, may, scopeOf, watchAccess } from './access.ts';
+import { access, accessError, covers, isOperator, may, watchAccess } from './access.ts';
 import { AccessPage, Caller, KeyForm, tenantProblem } from './account.ts';
 import { isKeyWanted } from './api.ts';
 import { shareKey } from './key.ts';
@@ -28,11 +28,7 @@ const PAGES = {
 
 /** The sections that the key may see. The console starts on the first. */
 function allowedSections(): readonly Section[] {
-  return [...(isOperator() ? (['cluster'] as const) : []), ...(may('read') ? (['conversations', 'costs'] as const) : []), 'access', 'api', ...(maySearch() ? (['search'] as const) : [])];
-}
-
-function maySearch(): boolean {
-  return may('read') && scopeOf('').prefixes.length > 0;
+  return [...(isOperator() ? (['cluster'] as const) : []), ...(may('read') ? (['conversations', 'costs'] as const) : []), 'access', 'api', ...(may('read') ? (['search'] as const) : [])];
 }
 
 function Page({ section }: { readonly section: Section }): Html {
@@ -69,7 +65,7 @@ function App(): Html {
     <header>
       <a class="brand" href=${linkTo([])}><img src="icon.svg" alt="" width="20" height="20" />Fastpaca</a>
       <nav aria-label="Pages">${links.map((name) => html`<a key=${name} href=${linkTo([name])} aria-current=${name === current ? 'page' : null}>${TITLES[name]}</a>`)}</nav>
-      ${caller !== null && maySearch() ? html`<${SearchBox} />` : null}
+      ${caller !== null && may('read') ? html`<${SearchBox} />` : null}
       ${caller === null ? null : html`<${Caller} of=${caller} isCurrent=${current === 'access'} />`}
     </header>
     <main id="main" tabindex="-1">

@@ -1,15 +1,8 @@
-/** Listing and search within the key's contexts. A node takes one prefix in a call, and no ids. */
-import type {
-  Client,
-  ContextEntry,
-  ContextsQuery,
-  SearchQuery,
-  SearchResult,
-} from '../../sdk/src/index.ts';
+/** Listing within the key's contexts. A node takes one prefix in a call, and no ids. */
+import type { Client, ContextEntry, ContextsQuery } from '../../sdk/src/index.ts';
 import { scopeWithin } from '../../src/base/rights.ts';
 import { forbidden, type Access } from './access.ts';
 import type { Session } from './connection.ts';
-import { counted, note } from './terminal.ts';
 import { collect, ifExists } from '../../sdk/src/adapters/history.ts';
 
 /** Throws CliError if the key has no context that begins with `asked`. */
@@ -61,23 +54,4 @@ async function entryOf(
   if (include === undefined) return info;
   const [last = null] = await client.context(id).getTail({ limit: 1, attachments: 'links' });
   return { ...info, last_message: last };
-}
-
-/** The best matches of all prefixes together. */
-export async function bestMatches(
-  { client, access }: Session,
-  text: string,
-  query: SearchQuery & { readonly limit: number },
-): Promise<SearchResult[]> {
-  const { prefixes, ids } = scopeOf(access);
-  if (prefixes.length === 0) throw forbidden(access, 'has only ids, and a search needs a prefix');
-  if (ids.length > 0) {
-    note(`a search needs a prefix, so it skips ${counted(ids.length, 'single id')} of the key`);
-  }
-  const found: SearchResult[] = [];
-  for (const prefix of prefixes) {
-    const results = client.search(text, { ...query, prefix: prefix || undefined });
-    for await (const result of results) found.push(result);
-  }
-  return found.toSorted((a, b) => b.score - a.score).slice(0, query.limit);
 }

@@ -47,7 +47,7 @@ export function ConversationsPage({ query }: { readonly query: URLSearchParams }
 }
 
 function Ids({ ids }: { readonly ids: readonly string[] }): Html {
-  return html`<p class="quiet">The key names these ids. Search and filters do not apply to them.</p>
+  return html`<p class="quiet">The key names these ids. Filters do not apply to them.</p>
     <ul class="found">${ids.map((id) => html`<li key=${id}><a href=${linkTo(['conversations', id])}>${id}</a></li>`)}</ul>`;
 }
 
@@ -94,7 +94,7 @@ function Field({ label, value, placeholder, onChange, onEnter }: FieldProps): Ht
   return html`<label>${label} <input value=${text} placeholder=${placeholder} autocomplete="off" onInput=${(event: InputEvent) => setText((event.target as HTMLInputElement).value)} onKeyDown=${(event: KeyboardEvent) => void (event.key === 'Enter' && onEnter?.(text.trim()))} /></label>`;
 }
 
-function MetadataField({ onAdd }: { readonly onAdd: (key: string, value: string) => void }): Html {
+export function MetadataField({ onAdd }: { readonly onAdd: (key: string, value: string) => void }): Html {
   const [text, setText] = useState('');
   const submit = (event: Event): void => {
     event.preventDefault();

@@ -44,7 +44,7 @@ function Conversation({ info, query, reload }: { readonly info: ContextInfo; rea
   const removed = removedCount === 0 ? null : html`${numberOf(removedCount)} <button class="link" onClick=${() => go(linkOf({ all: isAll ? undefined : 1 }), true)}>${isAll ? 'Hide' : 'Show'}</button>`;
   return html`
     <div class="talk">
-      <div class="talk-head"><h1>${id}</h1><span class="steps"><a href=${linkTo(['conversations', id, 'window'])}>What the model saw</a><a href=${linkTo(['conversations', id, 'costs'])}>Costs</a></span></div>
+      <div class="talk-head"><h1>${id}</h1><span class="steps"><a href=${linkTo(['conversations', id, 'window'])}>What the model saw</a><a href=${linkTo(['conversations', id, 'costs'])}>Costs</a><a href=${linkTo(['search'], { context: id })}>Search</a></span></div>
       <${ContextFacts} info=${info} reload=${reload} toggleRemoved=${removed} />
       <section aria-label="Messages">
         <${PhraseForm} id=${id} />

@@ -62,7 +62,7 @@ const GROUPS: readonly (readonly [string, RegExp])[] = [
   ['Windows', /\{id\}\/(context|compact|compactions)\b/],
   ['Access', /^\/v1\/(access|tokens|tenants)/],
   ['Drafts', /\/drafts/],
-  ['Messages', /^\/v1\/contexts\/\{id\}\/(messages|tail|rewind|attachments)|search/],
+  ['Messages', /^\/v1\/contexts\/\{id\}\/(messages|tail|rewind|attachments)|search|recall/],
   ['Contexts', /^\/v1\/contexts/],
   ['OpenAI conversations', /^\/v1\/conversations/],
   ['Cluster', /^\/v1\/cluster/],

@@ -7,6 +7,8 @@ import type { Html } from '../ui.ts';
 /** On the page of results, they follow the typing after this time. */
 const TYPING_MS = 400;
 const SHORTCUT = /Mac|iPhone|iPad/.test(navigator.userAgent) ? '⌘ K' : 'Ctrl K';
+/** The filters that choose conversations. */
+export const SCOPE = /^(context$|prefix$|metadata\.)/;
 
 export function SearchBox(): Html {
   const { path, query } = route.value;
@@ -20,9 +22,12 @@ export function SearchBox(): Html {
     sent.current = asked;
     setText(asked);
   }
+  // The list of conversations passes its scope on.
+  const isList = path[0] === 'conversations' && path.length === 1;
+  const scope = [...query].filter(([name]) => (isOpen || isList) && SCOPE.test(name));
   const search = (): void => {
     sent.current = text.trim();
-    const filters = isOpen ? Object.fromEntries(route.value.query) : {};
+    const filters = Object.fromEntries(isOpen ? route.value.query : scope);
     go(linkTo(['search'], { ...filters, q: sent.current }), isOpen);
   };
   useEffect(() => {
@@ -49,7 +54,7 @@ export function SearchBox(): Html {
       ref=${input}
       aria-label="Search everything"
       aria-keyshortcuts="Control+K Meta+K"
-      placeholder="Search a name, an id or words of a message"
+      placeholder=${scope.length > 0 ? 'Ask a question within the filters' : 'Search a name, an id or words of a message'}
       enterkeyhint="search"
       autocomplete="off"
       dir="auto"

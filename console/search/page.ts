@@ -1,39 +1,65 @@
 /** Results of the search box: conversations by id or metadata, and messages by their text. */
 import { FastpacaError } from 'client/errors.ts';
+import { fromMatch, matchesIn, reachOf, RECENT_MESSAGES_MAX } from 'diagnostics/search-text.ts';
+import { findConversations, findMessages, isForRecall, reachable } from 'diagnostics/search.ts';
+import type { Found, Result, Search } from 'diagnostics/search.ts';
 import { timeOf } from 'diagnostics/why-text.ts';
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
 import { hasPhrase, phrasesIn } from '../../src/base/phrases.ts';
-import { covers, scopeOf } from '../access.ts';
+import { access, covers } from '../access.ts';
 import { client, explain } from '../api.ts';
-import { firstMatch, marked } from '../marked.ts';
+import { MetadataField } from '../conversations/list-page.ts';
+import { marked } from '../marked.ts';
 import { go, linkTo } from '../route.ts';
 import { useLoaded, Waiting, type Html } from '../ui.ts';
-import { findFirst, findMore, reachOf } from './results.ts';
-import type { Found, Query, Result, Target } from './results.ts';
+import { SCOPE } from './box.ts';
 import { rangeOf, TimeRange, type Filters } from './time-range.ts';
 
 const METADATA = 'metadata.';
 /** Characters of a snippet before its first match. */
 const LEAD = 60;
-/** Matches that /v1/search/recent shows of a conversation. The archive's are not bounded, and have no role. */
-const RECENT_MESSAGES_MAX = 3;
+/** Results of one step. */
+const PAGE = 20;
+/** A longer text is a question, and no name. */
+const NAME_WORDS_MAX = 5;
 
 export function SearchPage({ query }: { readonly query: URLSearchParams }): Html {
-  const filters: Filters = Object.fromEntries(query);
-  const { q = '', prefix: asked = '' } = filters;
-  const metadata = Object.entries(filters).filter(([name]) => name.startsWith(METADATA));
-  const chips = asked === '' ? metadata : [...metadata, ['prefix', asked] as const];
-  const common = { ...Object.fromEntries(metadata), ...rangeOf(filters), q: q || null };
-  const { prefixes } = scopeOf(asked);
-  const section = (title: string, target: Target): Html[] =>
-    prefixes.map((prefix) => {
-      const all = { ...common, prefix: prefix || null };
-      return html`<section key=${target + JSON.stringify(all)}>
-        <h2>${title}${prefixes.length > 1 ? ` in ${prefix}*` : ''}</h2>
-        <${Results} target=${target} query=${all} />
-      </section>`;
-    });
+  const filters: Filters = Object.fromEntries([...query].filter(([, value]) => value !== ''));
+  const { q = '', context, prefix } = filters;
+  const chips = Object.entries(filters).filter(([name]) => SCOPE.test(name));
+  const fields = chips.filter(([name]) => name.startsWith(METADATA));
+  const metadata = Object.fromEntries(
+    fields.map(([name, value]) => [name.slice(METADATA.length), value]),
+  );
+  const { since, until } = rangeOf(filters);
+  const asked = {
+    q,
+    context,
+    prefix,
+    metadata,
+    since: since ?? undefined,
+    until: until ?? undefined,
+  };
+  const search: Search = {
+    ...asked,
+    client: client.value,
+    access: access.value ?? { contexts: [] },
+    limit: PAGE,
+    survivesOutage: true,
+  };
+  const { prefixes, ids } = reachable(search);
+  const isCovered = prefixes.length + ids.length > 0;
+  const isRanked = isForRecall(search);
+  const isQuestion = isRanked && (q.endsWith('?') || phrasesIn(q).length > NAME_WORDS_MAX);
+  const hasConversations = prefixes.length > 0 && context === undefined && !isQuestion;
+  const section = (title: string, find: typeof findMessages): Html =>
+    html`<section key=${title + JSON.stringify(asked)}>
+      <h2>${title}</h2>
+      <${Results} find=${find} search=${search} />
+    </section>`;
+  const addField = (key: string, value: string): void =>
+    go(linkTo(['search'], { ...filters, [METADATA + key]: value }));
   const chip = ([name, value]: readonly [string, string]): Html => {
     const remove = (): void => go(linkTo(['search'], { ...filters, [name]: '' }));
     return html`<button title="Remove this filter" onClick=${remove}>
@@ -43,11 +69,15 @@ export function SearchPage({ query }: { readonly query: URLSearchParams }): Html
   return html`<div class="search-page">
     <h1>${q === '' ? 'Search' : html`Search for “<bdi>${q}</bdi>”`}</h1>
     <${TimeRange} filters=${filters} />
-    ${chips.length === 0 ? null : html`<p class="chosen">${chips.map(chip)}</p>`}
+    <div class="search-scope">
+      <${MetadataField} onAdd=${addField} />
+      ${chips.length === 0 ? null : html`<p class="chosen">${chips.map(chip)}</p>`}
+    </div>
+    <p class="quiet">${isRanked ? 'Ask a question in the search box. Put an exact phrase into "quotes".' : 'All words and "phrases" must occur. With a filter and no quotes, you can ask a question.'}</p>
     ${q !== '' && covers(q) ? html`<${ExactId} key=${q} id=${q} />` : null}
-    ${section(q === '' ? 'Conversations' : 'Ids and metadata', 'metadata')}
-    ${q === '' ? null : section('Messages', 'messages')}
-    ${prefixes.length === 0 ? html`<p class="notice">This key covers no id that begins like this.</p>` : null}
+    ${hasConversations ? section(q === '' ? 'Conversations' : 'Ids and metadata', findConversations) : null}
+    ${q !== '' && isCovered ? section('Messages', findMessages) : null}
+    ${isCovered ? null : html`<p class="notice">This key covers no id that begins like this.</p>`}
   </div>`;
 }
 
@@ -68,8 +98,14 @@ function ExactId({ id }: { readonly id: string }): Html | null {
   </p>`;
 }
 
-function Results({ target, query }: { readonly target: Target; readonly query: Query }): Html {
-  const first = useLoaded((signal) => findFirst(target, query, signal), []);
+function Results({
+  find,
+  search,
+}: {
+  readonly find: typeof findMessages;
+  readonly search: Search;
+}): Html {
+  const first = useLoaded((signal) => find({ ...search, signal }), []);
   const [more, setMore] = useState<Found | null>(null);
   const [error, setError] = useState<string | null>(null);
   const [isBusy, setBusy] = useState(false);
@@ -78,37 +114,46 @@ function Results({ target, query }: { readonly target: Target; readonly query: Q
   const next = async (): Promise<void> => {
     setBusy(true);
     setError(null);
-    await findMore(found, target, query).then(setMore, (reason) => setError(explain(reason)));
+    await found.more?.().then(setMore, (reason) => setError(explain(reason)));
     setBusy(false);
   };
-  const label = found.searched === null ? 'Show more' : 'Search further back';
+  const label = found.source === 'recent' ? 'Search further back' : 'Show more';
   return html`
-    <p class="quiet" role="status">
-      ${found.results.length === 0 ? 'No match. ' : ''}${reachOf(found, query)}
+    <p class=${found.searched.complete ? 'quiet' : 'notice'} role="status">
+      ${found.results.length === 0 ? 'No match. ' : ''}${reachOf(found, search.since)}
     </p>
     <ol class="found">
-      ${found.results.map((result) => html`<${Row} result=${result} q=${query['q'] ?? ''} />`)}
+      ${found.results.map((result) => html`<${Row} result=${result} q=${search.q} source=${found.source} />`)}
     </ol>
     ${error === null ? null : html`<p class="notice bad" role="alert">${error}</p>`}
-    ${found.cursor === null ? null : html`<p class="actions"><button disabled=${isBusy} onClick=${next}>${label}</button></p>`}
+    ${found.more === null ? null : html`<p class="actions"><button disabled=${isBusy} onClick=${next}>${label}</button></p>`}
   `;
 }
 
-function Row({ result, q }: { readonly result: Result; readonly q: string }): Html {
+interface RowProps {
+  readonly result: Result;
+  readonly q: string;
+  readonly source: Found['source'];
+}
+
+function Row({ result, q, source }: RowProps): Html {
   const { context, fields, messages, updated_at: changed } = result;
   const phrases = phrasesIn(q);
   const why = (snippet: string): string =>
-    linkTo(['conversations', context, 'why'], { q: phraseIn(snippet, phrases) });
-  const last = messages[RECENT_MESSAGES_MAX - 1];
+    linkTo(['conversations', context, 'why'], {
+      q: phraseIn(snippet, matchesIn(snippet, q, source)),
+    });
+  const last = source === 'recent' ? messages[RECENT_MESSAGES_MAX - 1] : undefined;
   const field = ({ name, value }: Result['fields'][number]): Html =>
     html`<span><span class="quiet">${name}</span> <bdi>${marked(value, phrases)}</bdi></span>`;
   const message = ({ seq, role, snippet, inserted_at: at }: Result['messages'][number]): Html => {
+    const matches = matchesIn(snippet, q, source);
     return html`<div class="search-hit">
-      <p dir="auto">${marked(fromMatch(snippet, phrases), phrases)}</p>
+      <p dir="auto">${marked(fromMatch(snippet, matches, LEAD), matches)}</p>
       <p class="search-facts">
         <a href=${linkTo(['conversations', context], { seq })}>Message #${seq}</a>
         <span class="quiet">${role === undefined ? '' : `${role}, `}${timeOf(at)}</span>
-        <a href=${why(snippet)}>Did the model know this?</a>
+        ${matches.length === 0 ? null : html`<a href=${why(snippet)}>Did the model know this?</a>`}
       </p>
     </div>`;
   };
@@ -119,7 +164,7 @@ function Row({ result, q }: { readonly result: Result; readonly q: string }): Ht
     </p>
     ${fields.length === 0 ? null : html`<p class="search-facts">${fields.map(field)}</p>`}
     ${messages.map(message)}
-    ${last?.role === undefined ? null : html`<p><a href=${why(last.snippet)}>Look for older matches in this conversation</a></p>`}
+    ${last === undefined ? null : html`<p><a href=${why(last.snippet)}>Look for older matches in this conversation</a></p>`}
   </li>`;
 }
 
@@ -128,10 +173,4 @@ function phraseIn(snippet: string, phrases: readonly string[]): string {
   const words = phrases.join(' ').match(/[\p{L}\p{N}]+/gu) ?? [];
   const texts = [phrases.join(' '), ...phrases, ...words].toSorted((a, b) => b.length - a.length);
   return texts.find((text) => hasPhrase(snippet, text)) ?? phrases[0] ?? '';
-}
-
-/** Keeps the first match within the lines that are shown. */
-function fromMatch(snippet: string, phrases: readonly string[]): string {
-  const before = Array.from(snippet.slice(0, firstMatch(snippet, phrases)?.start ?? 0));
-  return before.length <= LEAD ? snippet : `…${[...snippet].slice(before.length - LEAD).join('')}`;
 }

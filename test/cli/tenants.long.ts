@@ -1,16 +1,119 @@
 /** The command line with keys, rights and tenants, against a real node. */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import * as fs from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { before, describe, test } from 'node:test';
+import { promisify } from 'node:util';
 import { decodeJwt } from 'jose';
 import { openDatabase } from '../support/postgres.ts';
 import { ClusterProcesses, until } from '../support/processes.ts';
-import { execute } from '../support/programs.ts';
+import { execute, ROOT } from '../support/programs.ts';
 import { acme, ACME_IDS, assertRefused, cli, contentOf, cwd, idsIn } from './tenants-setup.ts';
 import { inTenant, keysFile, OPERATOR, output, PHOTO, settings, url } from './tenants-setup.ts';
+
+const FIELDS = ['context', 'seq', 'snippet', 'inserted_at', 'score'];
+
+function placesIn(lines: string): string[] {
+  return (lines.match(/.+/g) ?? [])
+    .map((line) => JSON.parse(line))
+    .map(({ context, seq }) => `${context}#${seq}`);
+}
+
+describe('search without Postgres', { concurrency: 2 }, () => {
+  const ada = '--tenant trips -m user_id=ada';
+  const search = (line: string) => cli(OPERATOR, `search ${line}`);
+  const places = async (line: string) => placesIn(await output(OPERATOR, `search --json ${line}`));
+
+  before(async () => {
+    const trips = inTenant('trips');
+    await trips.context('a-1', { metadata: { user_id: 'ada' } }).append([
+      {
+        role: 'user',
+        content: 'My flight to Lisbon leaves on Friday \x1b[31mnight',
+        inserted_at: '2025-01-01T00:00:00Z',
+      },
+      { role: 'assistant', content: 'Noted.', inserted_at: '2025-01-01T00:00:01Z' },
+    ]);
+    await trips
+      .context('a-10', { metadata: { user_id: 'ada' } })
+      .append([{ role: 'user', content: 'No flight on Friday' }]);
+    await trips
+      .context('b-1', { metadata: { user_id: 'bob', plan: '' } })
+      .append([{ role: 'user', content: 'A flight to Lisbon' }]);
+    const notes = Array.from({ length: 300 }, (_, i) => ({
+      role: 'user',
+      content: i % 5 === 0 ? 'Receipt of many things that were bought. '.repeat(30) : 'Fine',
+    }));
+    await trips.context('notes').append(notes);
+  });
+
+  test('ranks within a scope, and prints the messages that match', async () => {
+    assert.deepEqual(await places(`which flights go towards Lisbon? ${ada}`), ['a-1#1', 'a-10#1']);
+    assert.deepEqual(await places('Lisbon flights --tenant trips --prefix b-'), ['b-1#1']);
+    assert.deepEqual(await places('Lisbon flights --tenant trips --context a-10'), ['a-10#1']);
+    assert.deepEqual(await places(`flights --since 30d ${ada}`), ['a-10#1']);
+    assert.deepEqual(await places(`flights --until 2025-06-01 ${ada}`), ['a-1#1']);
+    const { out, err } = await search(`Lisbon flights --json -n 1 ${ada}`);
+    assert.deepEqual([Object.keys(JSON.parse(out)), err], [[...FIELDS, 'role'], '']);
+    const receipts = await places('receipts -n 55 --tenant trips --context notes');
+    assert.equal(new Set(receipts.filter((place) => /[16]$/.test(place))).size, 55);
+    const ofKey = placesIn(await output('support', 'search acme or Grüße --json'));
+    assert.deepEqual(ofKey.toSorted(), ['chat#6', 't-1#1', 't-2#1', 'u-1#1']);
+  });
+
+  test('a phrase, a part of a word and an empty value are searched literally', async () => {
+    assert.deepEqual(await places(`"flight on Friday" ${ada}`), ['a-10#1']);
+    assert.deepEqual(await places('"on Friday" --tenant trips --context a-1'), ['a-1#1']);
+    assert.deepEqual(await places(`Lisb ${ada}`), ['a-1#1']);
+    assert.deepEqual(await places('flight --tenant trips -m plan='), ['b-1#1']);
+    assert.match((await cli('support', 'search "of acme"')).err, /skips 1 single id of the key/);
+  });
+
+  test('without a scope all words must occur, and a note says what was searched', async () => {
+    const { out, err } = await search('flight Lisbon --tenant trips --json');
+    assert.deepEqual(placesIn(out), ['b-1#1', 'a-1#1']);
+    assert.equal(err, 'fastpaca: note: There is no archive. Searched all 4 conversations.\n');
+  });
+
+  test('a terminal shows passages, without the escapes of their text', async () => {
+    const line = `'${process.execPath}' '${join(ROOT, 'cli/fastpaca.js')}' search Lisbon ${ada}`;
+    const env = {
+      FASTPACA_URL: url,
+      FASTPACA_API_KEY: OPERATOR,
+      NO_COLOR: '1',
+      PATH: process.env['PATH'],
+    };
+    const { stdout } = await promisify(execFile)('script', ['-qfec', line, '/dev/null'], { env });
+    assert.match(stdout, /^a-1\s+#1 user, 2025-01-01\s+My flight to Lisbon leaves on Friday night/);
+  });
+
+  test('refuses a scope that is empty, unknown or outside the key', async () => {
+    await assertRefused('acme', 'search acme --prefix=', /must not be empty/, 2);
+    await assertRefused('acme', 'search acme --context none', /context_not_found/);
+    await assertRefused('support', 'search acme --prefix x', /covers no conversation/);
+    await assertRefused('support', 'search "of acme" --context chat', /Leave out the quotes/);
+  });
+
+  test('notes an incomplete answer, and does without recall on an older node', async (t) => {
+    let isOlder = false;
+    const proxy = createServer(async ({ url: path = '', headers }, response) => {
+      const answer = await fetch(url + (isOlder ? path.replace('/recall', '/unknown') : path), {
+        headers: { authorization: headers.authorization ?? '', 'fastpaca-tenant': 'trips' },
+      });
+      response.writeHead(answer.status, { 'content-type': 'application/json' });
+      response.end((await answer.text()).replace('"complete":true', '"complete":false'));
+    });
+    t.after(() => proxy.close());
+    await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve));
+    const line = `flight Lisbon ${ada} --url http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+    assert.match((await search(`${line} --json`)).err, /note: The search is incomplete/);
+    isOlder = true;
+    assert.deepEqual(await places(line), ['a-1#1']);
+  });
+});
 
 test('a backup of the cluster keeps the tenants apart', async (t) => {
   const second = await ClusterProcesses.create(1, settings);
@@ -52,8 +155,13 @@ test('search takes each prefix of a key, and erase-tenant clears the archive', a
     const { code, out } = await cli('acme', `search brakes --json ${at}`);
     return code === 0 && out.trim().split('\n').length === 3;
   });
-  const found = await output('support', `search brakes ${at}`);
-  assert.deepEqual(found.match(/^\S+/gm)?.toSorted(), ['ID', 't-1', 'u-1']);
+  for (const q of ['brakes', '"brakes squeal"']) {
+    const found = await output('support', `search ${q} ${at}`);
+    assert.deepEqual(found.match(/^\S+/gm)?.toSorted(), ['ID', 't-1', 'u-1']);
+  }
+  const phrase = await cli('acme', `search "brakes squeal" --context t-1 --json ${at}`);
+  assert.deepEqual([placesIn(phrase.out), phrase.err], [['t-1#1'], '']);
+  assert.deepEqual(Object.keys(JSON.parse(phrase.out)), FIELDS);
   assert.match(await output('acme', `search brakes -m user_id=none ${at}`), /^Nothing found/);
 
   assert.match(await output(OPERATOR, `erase-tenant acme --yes ${at}`), /^Erased 3 conversations/);
@@ -123,7 +231,7 @@ test('a key with prefixes and ids lists, exports and checks each of its conversa
 });
 
 test('a command that the key may not finish names the reason, and changes nothing', async () => {
-  const before = await contentOf(acme);
+  const earlier = await contentOf(acme);
   const messages = [{ role: 'user', content: 'Hi' }];
   const two = ['t-9', 'x'].map((id) => JSON.stringify({ id, messages }));
   fs.writeFileSync(join(cwd, 'two.jsonl'), two.join('\n'));
@@ -137,7 +245,7 @@ test('a command that the key may not finish names the reason, and changes nothin
     assertRefused('owner', 'erase-tenant acme --yes', /cannot act in the tenant "acme"/),
     assertRefused(OPERATOR, 'erase-tenant acme', /needs --yes/, 2),
   ]);
-  assert.deepEqual(await contentOf(acme), before);
+  assert.deepEqual(await contentOf(acme), earlier);
   assert.ok(!fs.existsSync(join(cwd, 'refused')));
 });
 
@@ -170,12 +278,12 @@ test('export and import bring back all conversations of one tenant, and only tho
 
 test('erase-tenant ends when nothing of the tenant is left, and spares the others', async () => {
   const others = (): Promise<unknown> => Promise.all([acme, inTenant(undefined)].map(contentOf));
-  const before = await others();
+  const earlier = await others();
   await output('writer', 'rm other --yes');
   assert.match(await output('owner', 'erase-tenant globex --yes'), /^Erased all conversations/);
   const again = await inTenant(undefined).request({ method: 'DELETE', path: '/tenants/globex' });
   assert.equal(again, null);
   assert.deepEqual(await contentOf(inTenant('globex')), []);
-  assert.deepEqual(await others(), before);
+  assert.deepEqual(await others(), earlier);
   await assertRefused(OPERATOR, 'ls --tenant=', /A tenant has 1 to 64/, 2);
 });

@@ -98,6 +98,16 @@ describe('the console with rights', () => {
     await browser.inAllViews('prefixes', '', flow, secretOf('support'));
   });
 
+  test('searches all that a key covers, also single ids', async () => {
+    const covered = { support: ['chat', 't-1', 'u-1'], single: ['chat'] };
+    for (const [name, ids] of Object.entries(covered)) {
+      await withKey(secretOf(name), '#/search?q=Who+is+acme?', async (page) => {
+        await page.getByText('The best passages come first.').waitFor();
+        assert.deepEqual((await page.locator('.found strong').allTextContents()).toSorted(), ids);
+      });
+    }
+  });
+
   test('offers each key only what it may do', async () => {
     await withKey(secretOf('support'), '#/conversations/chat', async (page) => {
       const deletion = page.getByRole('button', { name: 'Delete …' });

@@ -70,6 +70,30 @@ test('an empty store says how to begin; the box then finds without Postgres', as
     await page.getByLabel('Before').fill('2020-01-01T00:00');
     await page.getByText('No match.').nth(1).waitFor();
   });
+
+  await browser.client.context('trip-17').append([{ role: 'user', content: 'A seat <img src=x>' }]);
+  const list = '#/conversations?metadata.email=maria@example.com';
+  await browser.inAllViews('search-question', list, async (page) => {
+    const box = page.getByLabel('Search everything');
+    await box.fill('Which numbers did her bookings and seats have?');
+    await box.press('Enter');
+    await page.getByText('Searched the one conversation. The best passages come first.').waitFor();
+    await page.getByText('A seat <img src=x>').waitFor();
+    await page.locator('mark', { hasText: 'number' }).waitFor();
+    await page.getByRole('link', { name: 'Message #2' }).click();
+    await page.waitForURL(/#\/conversations\/trip-17\?seq=2$/);
+    await page.getByRole('link', { name: 'Search', exact: true }).click();
+    await page.getByRole('button', { name: 'context: trip-17' }).waitFor();
+    await box.fill('"booking for"');
+    await page.locator('mark', { hasText: 'booking for' }).waitFor();
+    assert.equal(await page.locator('.search-hit').count(), 1);
+    await page.route('**/v1/recall?*', async (route) => {
+      const json = await (await route.fetch()).json();
+      await route.fulfill({ json: { ...json, searched: { contexts: 1, complete: false } } });
+    });
+    await box.fill('her bookings');
+    await page.locator('.notice', { hasText: 'The search is incomplete' }).waitFor();
+  });
 });
 
 test('with Postgres the box finds messages in the archive', async (t) => {

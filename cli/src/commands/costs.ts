@@ -61,7 +61,7 @@ export function costs(program: Command): void {
 }
 
 /** A day begins in UTC, as those of the rows do. */
-function timeOf(text: string): string {
+export function timeOf(text: string): string {
   return parseTime(text) === null ? sinceOf(text) : text;
 }
 

@@ -1,31 +1,98 @@
-/** `fastpaca search`: finds text in archived messages. */
-import type { Command } from 'commander';
+/** `fastpaca search`: finds messages by a question, words or phrases. */
+import { InvalidArgumentError, type Command } from 'commander';
+import { phrasesIn } from '../../../src/base/phrases.ts';
 import { authorize, isJson } from '../connection.ts';
-import { bestMatches } from '../listing.ts';
-import { ago, print, printJson, table } from '../terminal.ts';
+import { findMessages, type Found, type Hit, type Search } from '../diagnostics/search.ts';
+import { fromMatch, matchesIn, reachOf, RECENT_MESSAGES_MAX, wordsLike } from '../diagnostics/search-text.ts';
+import { scopeOf } from '../listing.ts';
+import { ago, note, oneLine, paragraph, print, printJson, style, table, truncated } from '../terminal.ts';
+import { timeOf } from './costs.ts';
 import { addMetadataOption, wholeNumber } from './ls.ts';
+
+type Options = Pick<Search, 'context' | 'prefix' | 'metadata' | 'since' | 'until' | 'limit'>;
+type Row = Hit & { readonly context: string; readonly score: number };
+
+/** Characters of a passage's message on a terminal, and those before its first match. */
+const SHOWN = 280;
+const LEAD = 60;
+const TABLE_LEAD = 12;
+/** Farther from a word of the query, a message has matched by a form that only the node knows. */
+const NEIGHBOURS = 3;
 
 export function search(program: Command): void {
   const command = program
     .command('search')
-    .summary('find text in all conversations')
-    .description('Find text in all conversations. Needs the archive, see docs/archive.md.')
-    .argument('<words...>', 'all must occur; put a phrase into double quotes within single ones')
-    .option('-n, --limit <count>', 'how many', wholeNumber, 20);
-  addMetadataOption(command).action(async (words: readonly string[], { metadata, limit }: { readonly metadata?: Readonly<Record<string, string>>; readonly limit: number }) => {
-    const found = await bestMatches(await authorize(command, { rights: ['read'] }), words.join(' '), { metadata, limit });
-    if (isJson(command)) return found.forEach(printJson);
-    if (found.length === 0) return print('Nothing found. Messages are found some seconds after they are appended.');
-    print(
-      table(
-        [
-          { title: 'ID', cell: ({ context }) => context, style: () => 'bold' },
-          { title: 'MESSAGE', cell: ({ seq }) => `#${seq}`, align: 'right' },
-          { title: 'WRITTEN', cell: ({ inserted_at: time }) => ago(time) },
-          { title: 'TEXT', cell: ({ snippet }) => snippet, isText: true },
-        ],
-        found,
-      ),
-    );
+    .summary('find messages by a question or words')
+    .description('Find messages. With --context, --prefix, --metadata or a key for some conversations, ask a question: the best passages come first. Otherwise all words must occur; that searches the archive, or without one the conversations that changed last.')
+    .argument('<words...>', 'for an exact phrase, put it into double quotes within single ones')
+    .option('--context <id>', 'only this conversation', notEmpty)
+    .option('--prefix <text>', 'only ids that begin with it', notEmpty)
+    .option('--since <time>', 'such as 30d or 2026-01-01', timeOf)
+    .option('--until <time>', 'only messages before it', timeOf)
+    .option('-n, --limit <count>', 'how many messages', wholeNumber, 20);
+  addMetadataOption(command).action(async (words: readonly string[], options: Options) => {
+    const { context, prefix, since, limit } = options;
+    const session = await authorize(command, { rights: ['read'], ids: context === undefined ? [] : [context] });
+    scopeOf(session.access, prefix);
+    const q = words.join(' ');
+    let found = await findMessages({ ...session, ...options, q });
+    while (found.more !== null && rowsOf(found, q).length < limit) found = await found.more();
+    const rows = rowsOf(found, q).slice(0, limit);
+    if (isJson(command)) rows.forEach(printJson);
+    else if (rows.length === 0) print('Nothing found.');
+    else if (found.source === 'recall' && process.stdout.isTTY) printPassages(found, q, limit);
+    else printTable(rows, q);
+    const isRecent = found.source === 'recent';
+    const hasOlder = isRecent && found.results.some(({ messages }) => messages.length === RECENT_MESSAGES_MAX);
+    // A script hears only of what it may have missed.
+    if (isJson(command) && !isRecent && found.searched.complete && found.skipped === 0 && !found.isCut) return;
+    note(`${isRecent ? 'There is no archive. ' : ''}${reachOf(found, since)}`);
+    if (hasOlder) note(`A conversation shows its newest ${RECENT_MESSAGES_MAX} matches; 'fastpaca why ID PHRASE' shows all.`);
   });
+}
+
+/** An unset variable must not widen the search. */
+function notEmpty(text: string): string {
+  if (text === '') throw new InvalidArgumentError('It must not be empty.');
+  return text;
+}
+
+/** The messages that match, best first. */
+function rowsOf({ source, results }: Found, q: string): Row[] {
+  const rows = results.flatMap(({ context, messages }) => messages.map((hit) => ({ context, ...hit, score: hit.score ?? 0 })));
+  if (source !== 'recall') return rows.toSorted((a, b) => b.score - a.score || Date.parse(b.inserted_at) - Date.parse(a.inserted_at));
+  // Recall also returns the neighbours of a match, and a long message in several passages.
+  const matches = rows.filter(({ snippet }) => wordsLike(q, snippet).length > 0);
+  const isNear = (a: Row, b: Row, seqs: number): boolean => a.context === b.context && Math.abs(a.seq - b.seq) <= seqs;
+  const kept = rows.filter((row) => matches.includes(row) || !matches.some((match) => isNear(row, match, NEIGHBOURS)));
+  return kept.filter((row) => kept.find((other) => isNear(row, other, 0)) === row);
+}
+
+function printPassages({ results }: Found, q: string, limit: number): void {
+  let left = limit;
+  for (const { context, messages } of results) {
+    if (left <= 0) break;
+    left -= messages.length;
+    print(style('bold', oneLine(context)));
+    for (const { seq, role, inserted_at: time, snippet } of messages) {
+      const text = oneLine(snippet);
+      print(`  ${style('dim', oneLine(`#${seq} ${role}, ${ago(time)}`))}`);
+      print(paragraph(text.length <= SHOWN ? text : truncated(fromMatch(text, matchesIn(text, q, 'recall'), LEAD), SHOWN), 4));
+    }
+    print('');
+  }
+}
+
+function printTable(rows: readonly Row[], q: string): void {
+  print(
+    table(
+      [
+        { title: 'ID', cell: ({ context }) => context, style: () => 'bold' },
+        { title: 'MESSAGE', cell: ({ seq }) => `#${seq}`, align: 'right' },
+        { title: 'WRITTEN', cell: ({ inserted_at: time }) => ago(time) },
+        { title: 'TEXT', cell: ({ snippet }) => (process.stdout.isTTY ? fromMatch(snippet, phrasesIn(q), TABLE_LEAD) : snippet), isText: true },
+      ],
+      rows,
+    ),
+  );
 }

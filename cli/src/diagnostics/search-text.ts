@@ -1,0 +1,92 @@
+/** The results of a search (search.ts) in the words of the command line and the console. */
+import { counted } from '../../../src/base/amounts.ts';
+import { composed } from '../../../src/base/message-texts.ts';
+import { matcherOf, phrasesIn, type Match } from '../../../src/base/phrases.ts';
+import type { Found } from './search.ts';
+import { timeOf } from './why-text.ts';
+
+/** Matches that /v1/search/recent shows of a conversation. */
+export const RECENT_MESSAGES_MAX = 3;
+/** Letters that two forms of a word share at least, and that their endings have at most. */
+const STEM_MIN = 4;
+const ENDING_MAX = 2;
+/** Words of a question that are not worth a mark. */
+const FILLER =
+  /^(\p{Script=Latin}{1,3}|wh(at|en|ere|ich)|about|does|from|have|th(at|is|ey)|were|with)$/u;
+const WORDS = new Intl.Segmenter('en', { granularity: 'word' });
+
+/** How far the search looked, in sentences. */
+export function reachOf(found: Found, since?: string): string {
+  const { source, searched, more, skipped, isArchiveDown, isCut } = found;
+  const { contexts, partly, back_to: backTo } = searched;
+  const isComplete = searched.complete && (source !== 'recent' || more === null);
+  const count = contexts === 1 ? 'the one conversation' : counted(contexts, 'conversation');
+  const all =
+    contexts === 0 ? 'There is no conversation' : `Searched ${contexts > 1 ? 'all ' : ''}${count}`;
+  const changed = since === undefined ? '' : ` that changed since ${timeOf(since)}`;
+  const back = backTo === null ? '' : `, back to ${timeOf(backTo)}`;
+  const sentences = {
+    recall: [
+      isComplete
+        ? `${all}${changed}.`
+        : `The search is incomplete: it reached a bound in ${counted(contexts, 'conversation')}, and left out older messages. Narrow it by a filter or a time range.`,
+      found.results.length > 0 && 'The best passages come first.',
+      isCut && 'More passages match than one answer holds.',
+    ],
+    archive: [
+      'Searched all messages in the archive. Those of the last few seconds may be missing.',
+    ],
+    recent: [
+      isArchiveDown && 'The archive did not answer.',
+      isComplete ? `${all}${changed}.` : `Searched ${count} that changed last${back}.`,
+      !isComplete && more === null && 'Older ones are found by their id, or by a metadata filter.',
+      partly > 0 &&
+        `In ${partly.toLocaleString('en')} of them only the newest messages were searched.`,
+    ],
+  };
+  const ids = skipped > 0 && `This search skips ${counted(skipped, 'single id')} of the key.`;
+  return [...sentences[source], ids].filter(Boolean).join(' ');
+}
+
+/** The words of `text` that look like a form of a word of `q`. Recall does not name its matches. */
+export function wordsLike(q: string, text: string): string[] {
+  const asked = wordsOf(q);
+  return wordsOf(text).filter((word) => asked.some((other) => isAlike(word, other)));
+}
+
+/** The phrases to point out in a snippet. */
+export function matchesIn(snippet: string, q: string, source: Found['source']): string[] {
+  if (source !== 'recall') return phrasesIn(q);
+  const telling = wordsOf(q).filter((word) => !FILLER.test(word));
+  const words = wordsLike(telling.join(' '), snippet);
+  return words.length > 0 ? words : wordsLike(q, snippet).filter((word) => word.length > 2);
+}
+
+/** `text` must be `composed`. */
+export function firstMatch(text: string, phrases: readonly string[]): Match | undefined {
+  const matches = phrases.flatMap((phrase) => matcherOf(phrase)(text) ?? []);
+  return matches.toSorted((a, b) => a.start - b.start || b.end - a.end)[0];
+}
+
+/** The snippet from `lead` characters before its first match, so that a cut keeps the match. */
+export function fromMatch(snippet: string, phrases: readonly string[], lead: number): string {
+  const before = Array.from(snippet.slice(0, firstMatch(snippet, phrases)?.start ?? 0));
+  return before.length <= lead ? snippet : `…${[...snippet].slice(before.length - lead).join('')}`;
+}
+
+function wordsOf(text: string): string[] {
+  const segments = [
+    ...WORDS.segment(
+      composed(text)
+        .toLowerCase()
+        .replace(/[_.:'’]/g, ' '),
+    ),
+  ];
+  return [...new Set(segments.filter((each) => each.isWordLike).map(({ segment }) => segment))];
+}
+
+function isAlike(a: string, b: string): boolean {
+  const [short, long] = a.length < b.length ? [a, b] : [b, a];
+  if (short.length < STEM_MIN) return long === short || long === `${short}s`;
+  return long.startsWith(short.slice(0, Math.max(STEM_MIN, short.length - ENDING_MAX)));
+}

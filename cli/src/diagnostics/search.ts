@@ -1,0 +1,262 @@
+/**
+ * Search for the command line and the console. It chooses among recall, the archive and the scan of
+ * recent conversations, and gives their answers one shape. search-text.ts has the words.
+ */
+import type { operations } from '../../../sdk/src/client/api.ts';
+import type { Client } from '../../../sdk/src/client/client.ts';
+import { FastpacaError, hasCode } from '../../../sdk/src/client/errors.ts';
+import { metadataFilters } from '../../../sdk/src/client/pages.ts';
+import type { Access } from '../../../sdk/src/client/older-nodes.ts';
+import { coversPattern, scopeWithin } from '../../../src/base/rights.ts';
+
+type Answer<Name extends 'searchMessages' | 'searchRecent'> =
+  operations[Name]['responses'][200]['content']['application/json'];
+
+/** The bounds of the API, and the budget that is first asked for one message. */
+const PAGE_MAX = 1000;
+const BUDGET_TOKENS_MAX = 100_000;
+const BUDGET_TOKENS_MIN = 2000;
+const MESSAGE_TOKENS = 200;
+/** Requests that one step makes to find the first recent match. */
+const REQUESTS_MAX = 5;
+
+export interface Search {
+  readonly client: Client;
+  readonly access: Pick<Access, 'contexts'>;
+  readonly q: string;
+  readonly context?: string | undefined;
+  readonly prefix?: string | undefined;
+  readonly metadata?: Readonly<Record<string, string>> | undefined;
+  readonly since?: string | undefined;
+  readonly until?: string | undefined;
+  /** Results that one step aims at. */
+  readonly limit: number;
+  /** Whether recent conversations may stand in for an archive that does not answer. */
+  readonly survivesOutage?: boolean;
+  readonly signal?: AbortSignal;
+}
+
+export interface Hit {
+  readonly seq: number;
+  readonly snippet: string;
+  readonly inserted_at: string;
+  /** The archive gives no role, and the scan no score. */
+  readonly role?: string;
+  readonly score?: number;
+}
+
+/** A passage of recall, or the matches of one conversation. */
+export interface Result {
+  readonly context: string;
+  readonly updated_at?: string;
+  readonly fields: readonly { readonly name: string; readonly value: string }[];
+  readonly messages: readonly Hit[];
+}
+
+export interface Found {
+  readonly source: 'recall' | 'archive' | 'recent';
+  readonly results: readonly Result[];
+  readonly searched: Answer<'searchRecent'>['searched'];
+  /** Single ids of the key, which only recall reaches. */
+  readonly skipped: number;
+  readonly isArchiveDown?: boolean;
+  /** Recall has more passages than its largest answer holds. */
+  readonly isCut?: boolean;
+  /** These results and the next; null at the end. */
+  readonly more: (() => Promise<Found>) | null;
+}
+
+/** The prefixes that have another page, each with its cursor. */
+type Cursors = ReadonlyMap<string, string | null>;
+
+const UNSEARCHED = { contexts: 0, partly: 0, back_to: null, complete: true };
+
+/** Throws FastpacaError. */
+export async function findMessages(search: Search): Promise<Found> {
+  const ranked = isForRecall(search) ? await recall(search).catch(nullIfOlderNode) : null;
+  if (ranked === null) return findLiterally(search);
+  if (ranked.results.length > 0) return ranked;
+  // Recall knows neither parts of words nor the most common words.
+  const literal = await findLiterally(search).catch((error: unknown) => {
+    if (error instanceof FastpacaError) return ranked;
+    throw error;
+  });
+  return literal.results.length > 0 ? literal : ranked;
+}
+
+/** Conversations by their id or metadata. An empty `q` matches all. */
+export function findConversations(search: Search): Promise<Found> {
+  return fromRecent(search, 'metadata', ...start(search));
+}
+
+/** The key's prefixes and ids in the scope. The literal searches take one prefix a call, and no ids. */
+export function reachable({
+  access,
+  context,
+  prefix = '',
+}: Pick<Search, 'access' | 'context' | 'prefix'>): ReturnType<typeof scopeWithin> {
+  if (context === undefined) return scopeWithin(access, prefix);
+  if (!context.startsWith(prefix)) return { prefixes: [], ids: [] };
+  const { prefixes, ids } = scopeWithin(access, context);
+  const isAsked = (each: string): boolean => each === context;
+  return { prefixes: prefixes.filter(isAsked), ids: ids.filter(isAsked) };
+}
+
+export function isForRecall({ access, q, context, prefix, metadata = {} }: Search): boolean {
+  // Recall matches single words in any order.
+  if (/"[^"]+"/.test(q)) return false;
+  const values = Object.values(metadata);
+  // Recall refuses it, but it is a valid filter.
+  if (values.includes('')) return false;
+  return Boolean(context || prefix) || values.length > 0 || !coversPattern(access, '*');
+}
+
+function nullIfOlderNode(error: unknown): null {
+  if (isUnknownCall(error)) return null;
+  throw error;
+}
+
+function isUnknownCall(error: unknown): boolean {
+  return (
+    error instanceof FastpacaError && error.status === 404 && !hasCode(error, 'context_not_found')
+  );
+}
+
+/** Recall has no cursor: more results take a larger budget. */
+async function recall(
+  search: Search,
+  wanted = Math.max(BUDGET_TOKENS_MIN, search.limit * MESSAGE_TOKENS),
+): Promise<Found> {
+  const { client, q, context, prefix, metadata, since, until, signal } = search;
+  const budget = Math.min(wanted, BUDGET_TOKENS_MAX);
+  const query = { context, prefix, metadata, since, until, signal };
+  const answer = await client.recall(q, { ...query, budget_tokens: budget });
+  const results = answer.passages.map(({ context: id, score, messages }) => ({
+    context: id,
+    fields: [],
+    messages: messages.map(({ seq, text, inserted_at, role }) => ({
+      seq,
+      snippet: text,
+      inserted_at,
+      score,
+      role,
+    })),
+  }));
+  // An answer that passages did not fit into comes close to its budget.
+  const isFull = answer.used_tokens > budget * 0.75;
+  const isCut = isFull && budget === BUDGET_TOKENS_MAX;
+  const more = isFull && !isCut ? () => recall(search, 2 * budget) : null;
+  return {
+    source: 'recall',
+    results,
+    searched: { ...UNSEARCHED, ...answer.searched },
+    skipped: 0,
+    isCut,
+    more,
+  };
+}
+
+function start(search: Search): [Found, Cursors] {
+  const { prefixes, ids } = reachable(search);
+  return [
+    { source: 'recent', results: [], searched: UNSEARCHED, skipped: ids.length, more: null },
+    new Map(prefixes.map((prefix) => [prefix, null])),
+  ];
+}
+
+async function findLiterally(search: Search): Promise<Found> {
+  const [nothing, cursors] = start(search);
+  if (cursors.size === 0) {
+    if (nothing.skipped === 0) return nothing;
+    const message = 'A search for a phrase needs a key with a prefix of ids. Leave out the quotes.';
+    throw new FastpacaError(message, { code: 'invalid_request' });
+  }
+  try {
+    return await fromArchive(search, nothing, cursors);
+  } catch (error) {
+    const isArchiveDown = search.survivesOutage === true && hasCode(error, 'archive_unavailable');
+    if (!isArchiveDown && !hasCode(error, 'archive_off')) throw error;
+    return fromRecent(search, 'messages', { ...nothing, isArchiveDown }, cursors).catch(
+      (reason: unknown) => {
+        throw isUnknownCall(reason) ? error : reason;
+      },
+    );
+  }
+}
+
+/** Reads the next pages of each prefix until `isEnough`. Returns their results, and the new cursors. */
+async function step<Page extends Answer<'searchMessages' | 'searchRecent'>>(
+  search: Search,
+  cursors: Cursors,
+  {
+    path,
+    target,
+    isEnough,
+  }: { path: string; target?: string; isEnough: (count: number, requests: number) => boolean },
+): Promise<{ pages: Page[]; next: Cursors }> {
+  const pages: Page[] = [];
+  const next = new Map<string, string>();
+  const { client, q, metadata, since, until, signal } = search;
+  const limit = Math.min(search.limit, PAGE_MAX);
+  const common = { q: q || null, in: target, since, until, limit, ...metadataFilters(metadata) };
+  // A context is asked for as a prefix, which longer ids have too.
+  const isAsked = ({ context }: { context: string }): boolean =>
+    (search.context ?? context) === context;
+  for (let [prefix, cursor] of cursors) {
+    for (let count = 0, requests = 0; !isEnough(count, requests); requests++) {
+      const query = { ...common, prefix: prefix || null, cursor };
+      const page: Page = await client.request<Page>({ path, query, signal });
+      const results = page.results.filter(isAsked);
+      pages.push({ ...page, results });
+      count += results.length;
+      cursor = page.next_cursor;
+      if (cursor === null) break;
+    }
+    if (cursor !== null) next.set(prefix, cursor);
+  }
+  return { pages, next };
+}
+
+async function fromArchive(search: Search, before: Found, cursors: Cursors): Promise<Found> {
+  const isEnough = (count: number): boolean => count >= search.limit;
+  const { pages, next } = await step<Answer<'searchMessages'>>(search, cursors, {
+    path: '/search',
+    isEnough,
+  });
+  const hits = pages.flatMap((page) => page.results).toSorted((a, b) => b.score - a.score);
+  const results = new Map(before.results.map((result) => [result.context, result]));
+  for (const { context, ...hit } of hits) {
+    const messages = [...(results.get(context)?.messages ?? []), hit];
+    results.set(context, { context, fields: [], messages });
+  }
+  const more = next.size === 0 ? null : () => fromArchive(search, found, next);
+  const found: Found = { ...before, source: 'archive', results: [...results.values()], more };
+  return found;
+}
+
+async function fromRecent(
+  search: Search,
+  target: 'messages' | 'metadata',
+  before: Found,
+  cursors: Cursors,
+): Promise<Found> {
+  const isEnough = (count: number, requests: number): boolean =>
+    count > 0 || requests === REQUESTS_MAX;
+  const { pages, next } = await step<Answer<'searchRecent'>>(search, cursors, {
+    path: '/search/recent',
+    target,
+    isEnough,
+  });
+  const searched = { ...before.searched };
+  for (const { searched: page, next_cursor: cursor } of pages) {
+    searched.contexts += page.contexts;
+    searched.partly += page.partly;
+    searched.back_to = page.back_to ?? searched.back_to;
+    // The listing by time ended before the oldest conversation.
+    if (cursor === null && !page.complete) searched.complete = false;
+  }
+  const results = [...before.results, ...pages.flatMap((page) => page.results)];
+  const more = next.size === 0 ? null : () => fromRecent(search, target, found, next);
+  const found: Found = { ...before, results, searched, more };
+  return found;
+}
