@@ -27,6 +27,7 @@ import { acceptOnlyJson, LargeAnswers, limitBodies } from './hooks/memory-limits
 import { mountFindRoutes } from './routes/find-routes.ts';
 import { mountForkRoutes } from './routes/fork-routes.ts';
 import { nameLeaders, type Leaders } from './hooks/leader-headers.ts';
+import { mountMcpRoutes } from './routes/mcp-routes.ts';
 import { mountMessageRoutes } from './routes/message-routes.ts';
 import { mountOpenApi } from './openapi.ts';
 import { compileValidator, Sender, type ApiRouteDeps, type RouteDeps, type SchemaTypes } from './operation.ts';
@@ -92,7 +93,7 @@ export async function buildApp(deps: AppDeps): Promise<FastifyInstance> {
     unknown.addHook('onRequest', checking(notFound));
     unknown.setNotFoundHandler(notFound);
   });
-  app.register(async (api) => mountApi(api, deps), { prefix: '/v1' });
+  app.register(async (api) => mountApi(api, deps));
   const metricsAccess = new Access(config.metricsToken === null ? [] : [config.metricsToken], config);
   app.register(async (node) => mountNodeRoutes(node.withTypeProvider<SchemaTypes>(), deps, (request) => metricsAccess.check(request)));
   mountConsole(app);
@@ -100,7 +101,7 @@ export async function buildApp(deps: AppDeps): Promise<FastifyInstance> {
   return app;
 }
 
-/** Everything under /v1. Hooks run in the order of their registration. */
+/** Everything under /v1, and /mcp. Hooks run in the order of their registration. */
 async function mountApi(api: FastifyInstance, deps: AppDeps): Promise<void> {
   const { config, streams } = deps;
   const pages = new Access([], config);
@@ -120,9 +121,12 @@ async function mountApi(api: FastifyInstance, deps: AppDeps): Promise<void> {
   const limits = { bodyBytesMax: config.bodyBytesMax, waitMs: config.requestTimeoutMs, clientOf };
   limitBodies(api, limits);
   const routeDeps: ApiRouteDeps = { ...deps, clientOf, sender: new Sender(deps.metrics), answers: new LargeAnswers(limits) };
-  const typed = api.withTypeProvider<SchemaTypes>();
-  for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountConversationRoutes, mountAccessRoutes, mountClusterRoutes]) mount(typed, routeDeps);
-  streams?.mount(api, record);
+  mountMcpRoutes(api.withTypeProvider<SchemaTypes>(), routeDeps);
+  api.register(async (v1) => {
+    const typed = v1.withTypeProvider<SchemaTypes>();
+    for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountConversationRoutes, mountAccessRoutes, mountClusterRoutes]) mount(typed, routeDeps);
+    streams?.mount(v1, record);
+  }, { prefix: '/v1' });
 }
 
 function createApp({ config, logger, metrics, tls, timeouts = TIMEOUTS, connections = new Connections() }: AppDeps): FastifyInstance {

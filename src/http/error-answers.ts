@@ -11,9 +11,12 @@ import { loggedUrl, type Logger } from '../telemetry/log.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { EMPTY_STREAM_HEADERS, isEventSource } from '../streams/index.ts';
 import { credentialOf } from './hooks/callers.ts';
+import { isMcpUrl } from './hooks/rights.ts';
 
 export const JSON_TYPE = 'application/json; charset=utf-8';
 const CONTEXT_PATH = '/v1/contexts/';
+/** The first code that JSON-RPC leaves to servers. */
+const JSON_RPC_SERVER_ERROR = -32000;
 /** Largest rest of a refused body that is still read. */
 const LEFTOVER_BYTES_MAX = 64 * 1024 * 1024;
 
@@ -43,6 +46,8 @@ export function hasOpenAiErrors(url: string): boolean {
 
 function textOf(error: ApiError, url = ''): string {
   const { code, status, message, fields } = error;
+  // MCP clients show the message of this form only.
+  if (isMcpUrl(url)) return `${JSON.stringify({ jsonrpc: '2.0', id: null, error: { code: JSON_RPC_SERVER_ERROR, message, data: error.toBody() } })}\n`;
   const type = status < 500 ? 'invalid_request_error' : 'server_error';
   return `${JSON.stringify(hasOpenAiErrors(url) ? { error: { message, type, param: fields['path'] ?? null, code } } : error.toBody())}\n`;
 }

@@ -105,7 +105,7 @@ function queryReader({ properties = {}, required = [] }: Schema): (query: JsonOb
       const schema = Object.hasOwn(properties, known) ? properties[known] : undefined;
       if (schema === undefined) throw unknownParameter(name, names);
       if (typeof text !== 'string' && schema.type !== 'array') throw invalid(name, `The query parameter ${shorten(name)} is given twice.`);
-      const value = schema.type === 'array' ? [text].flat() : parse(schema, String(text));
+      const value = schema.type === 'array' ? [text].flat() : parseText(schema, String(text));
       if (!matches(schema, value)) throw invalid(name, `The query parameter ${shorten(name)} must be ${expected(schema)}${schema.type === 'integer' ? ', in digits' : ''}.`);
       if (family === undefined) values[name] = value;
       else maps.get(family)?.set(name.slice(family.length - KEY.length), value);
@@ -119,7 +119,7 @@ function queryReader({ properties = {}, required = [] }: Schema): (query: JsonOb
 const KEY = 'KEY';
 
 /** `text` itself if it is no value of the type. */
-function parse({ type }: Schema, text: string): unknown {
+export function parseText({ type }: Schema, text: string): unknown {
   if (type === 'integer' && /^\d+$/.test(text)) return Number(text);
   if (type === 'boolean' && (text === 'true' || text === 'false')) return text === 'true';
   return text;
@@ -170,7 +170,7 @@ export interface RouteDeps {
   readonly logger: Logger;
 }
 
-/** Dependencies of routes under /v1. */
+/** Dependencies of routes behind the hooks of the API. */
 export interface ApiRouteDeps extends RouteDeps {
   readonly sender: Sender;
   readonly answers: LargeAnswers;

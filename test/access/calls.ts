@@ -1,5 +1,6 @@
-/** Every call under /v1, with a valid request and the rights that docs/security.md gives it. */
+/** Every call of the API, with a valid request and the rights that docs/security.md gives it. */
 import { hash } from 'node:crypto';
+import { MCP_HEADERS, toolCall } from '../support/mcp.ts';
 import { said, type Ask } from './setup.ts';
 
 export interface Example {
@@ -58,6 +59,9 @@ export const CALLS: readonly Example[] = [
       ['sumCosts', 'GET /costs?by=context', 200],
       ['searchMessages', 'GET /search?q=hello', 409],
       ['searchRecent', 'GET /search/recent?q=hello', 200],
+      ['recall', 'GET /recall?q=hello&context={id}', 200],
+      ['readRecalled', 'GET /recall/read?id={id}&context={id}', 200],
+      ['mcp', 'POST /../mcp?context={id}', 200, toolCall('recall', { q: 'hello' })],
       ['getContext', 'GET ~', 200],
       ['getMessages', 'GET ~/messages', 200],
       ['getTail', 'GET ~/tail', 200],
@@ -147,13 +151,13 @@ export const CALLS: readonly Example[] = [
 export const namesContext = (example: Example): boolean => JSON.stringify(example).includes('{id}');
 
 /** `id` goes into the path as it is. */
-export function send(ask: Ask, { method, path, body }: Example, id: string, headers = {}) {
+export function send(ask: Ask, { name, method, path, body }: Example, id: string, headers = {}) {
   const inBody = path.includes('{id}') ? id : decodeURIComponent(id);
   const text = JSON.stringify(body)?.replace('{id}', () => JSON.stringify(inBody).slice(1, -1));
   return ask(
     method,
-    path.replace('{id}', () => id),
+    path.replaceAll('{id}', () => id),
     text,
-    headers,
+    name === 'mcp' ? { ...MCP_HEADERS, ...headers } : headers,
   );
 }

@@ -5,6 +5,7 @@
  */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
+import { MCP_HEADERS, toolCall } from '../support/mcp.ts';
 import { until } from '../support/processes.ts';
 import { SseClient, StreamClient } from '../support/stream-client.ts';
 import { seeded, type Pick } from '../property/texts.ts';
@@ -90,6 +91,25 @@ function search(pick: Pick): string {
   return `/search/recent?${pick(2) === 0 ? query : new URLSearchParams(inMetadata)}`;
 }
 
+/** Either call of recall, by REST or as a tool. */
+function recall(pick: Pick, ask: Ask, headers: object): ReturnType<Ask> {
+  const scope = new URLSearchParams(
+    oneOf<Record<string, string>>(pick, [
+      { context: guess(pick) },
+      { prefix: guess(pick) },
+      { 'metadata.user': 'u-1' },
+      { [`metadata.${guess(pick)}`]: 'u-1' },
+    ]),
+  );
+  const [id, isRead] = [guess(pick), pick(2) === 0];
+  if (pick(2) === 0) {
+    const path = isRead ? `/recall/read?id=${encodeURIComponent(id)}` : `/recall?q=${TEXT}`;
+    return ask('GET', `${path}&${scope}`, undefined, headers);
+  }
+  const message = toolCall(isRead ? 'read' : 'recall', { q: TEXT, context: id, from_seq: 1 });
+  return ask('POST', `/../mcp?${scope}`, message, { ...MCP_HEADERS, ...headers });
+}
+
 /** The frames of a stream from its beginning, up to the state that follows the replay. */
 async function streamed(pick: Pick, url: string, headers: Record<string, string>): Promise<string> {
   const isCurrent = (text: string): boolean =>
@@ -123,6 +143,8 @@ async function probe(cluster: GuardedCluster, pick: Pick): Promise<string> {
   const special: (() => ReturnType<Ask>)[] = [
     () => ask('GET', listing(pick, own), undefined, headers),
     () => ask('GET', search(pick), undefined, headers),
+    () => recall(pick, ask, headers),
+    () => recall(pick, ask, headers),
     () => ask('GET', `${path}/messages`, undefined, { ...headers, accept: 'application/x-ndjson' }),
     () => ask('POST', `${path}/fork`, { id: guess(pick) }, headers),
     () =>

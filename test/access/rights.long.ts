@@ -147,6 +147,8 @@ function expected({ has, foreign }: Caller, { name, path, status, needs }: Examp
   if (name === 'eraseTenant') return has.includes('operator') ? status : 403;
   // It creates a context of the caller's own tenant.
   if (name === 'putContext' && foreign === 404) return 201;
+  // Its result is empty, as for a context that does not exist yet.
+  if (name === 'mcp' && foreign === 404) return 200;
   if (name === 'addToDrafts' && foreign === 403) return 403;
   return path.includes('{id}') ? foreign : status;
 }
@@ -165,7 +167,7 @@ test('the table has every call of the OpenAPI document, with its x-needs', async
     .filter(([path]) => path.startsWith('/v1'))
     .flatMap(([, methods]) => Object.values(methods));
   const names = documented.map(({ operationId }) => operationId);
-  assert.deepEqual(new Set(CALLS.map(({ name }) => name)), new Set(names));
+  assert.deepEqual(new Set(CALLS.map(({ name }) => name)), new Set([...names, 'mcp']));
   for (const { operationId, 'x-needs': needs } of documented) {
     const row = CALLS.find(({ name }) => name === operationId)?.needs ?? [];
     // The rights of a token are in its request.

@@ -93,6 +93,10 @@ test('the same id in two tenants is two contexts, on every node', async () => {
         const { text } = await ask('GET', `/search/recent?q=words&in=${target}`);
         assert.deepEqual(text.match(/of-\w+|u001f/g), [`of-${name}`]);
       }
+      for (const recall of ['?q=words', `/read?id=${id}`]) {
+        const { text } = await ask('GET', `/recall${recall}&metadata.user=u-1`);
+        assert.deepEqual(text.match(/of-\w+|u001f/g), [`of-${name}`]);
+      }
     }
     const search = async () =>
       (await as(name)('GET', '/search?q=words')).json['results'] as object[];

@@ -42,7 +42,7 @@ for (const [owner, visitor] of [
       }
       const absent = await send(visitor.ask, example, encodeURIComponent(unused));
       assert.equal(there.status, 403, example.name);
-      assert.equal(there.text, absent.text.replace(unused, used));
+      assert.equal(there.text, absent.text.replaceAll(unused, used));
       const own = `${visitor.name}/${i}`;
       await fill(visitor.ask, own);
       const body = example.name === 'forkContext' ? { id: `${own}-fork` } : example.body;
@@ -50,13 +50,20 @@ for (const [owner, visitor] of [
       assert.equal(allowed.status, example.status, example.name);
     }
     const prefix = encodeURIComponent(owner.name);
-    for (const path of ['/contexts?order=updated_at', '/search/recent?q=words-of']) {
+    for (const path of [
+      '/contexts?order=updated_at',
+      '/search/recent?q=words-of',
+      '/recall?q=words',
+    ]) {
+      const limit = path.startsWith('/recall') ? 'budget_tokens=100000' : 'limit=1000';
       for (const more of ['', '&metadata.user=u-1', `&prefix=${prefix}`, `&prefix=${prefix}/`]) {
-        const { text } = await visitor.ask('GET', `${path}&limit=1000${more}`);
+        const { text } = await visitor.ask('GET', `${path}&${limit}${more}`);
         assert.ok(!text.includes(owner.secret) && !text.includes(used), `${path}${more}`);
       }
     }
-    assert.ok((await owner.ask('GET', '/search/recent?q=words-of')).text.includes(owner.secret));
+    for (const path of ['/search/recent?q=words-of', '/recall?q=words']) {
+      assert.ok((await owner.ask('GET', path)).text.includes(owner.secret), path);
+    }
     for (const path of ['stream', 'drafts/d/stream']) {
       const url = `${cluster.url()}/v1/contexts/${encodeURIComponent(used)}/${path}`;
       const stream = await SseClient.open(`${url}?access_token=${visitor.token}`, {});

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { Agent, fetch as fetchWith } from 'undici';
 import { WebSocket } from 'ws';
+import { LIST_TOOLS, MCP_HEADERS } from '../support/mcp.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { startNginx } from './nginx.ts';
 
@@ -43,6 +44,13 @@ test('preflights and tokens pass, and no log has a token, also while the nodes a
     assert.deepEqual(await ask(url, preflight, 'OPTIONS'), [204, '*'], url);
   }
   assert.deepEqual(await ask(context, { ...PAGE, authorization: `Bearer ${token}` }), [200, '*']);
+  const mcp = await fetchWith(`https://127.0.0.1:${port}/mcp`, {
+    method: 'POST',
+    headers: { ...MCP_HEADERS, authorization: `Bearer ${token}` },
+    body: JSON.stringify(LIST_TOOLS),
+    dispatcher,
+  });
+  assert.match(await mcp.text(), /"name":"recall"/);
   assert.deepEqual(await ask(stream, EVENT_SOURCE), [200, '*']);
   assert.equal((await ask(`${stream}x`, EVENT_SOURCE))[0], 401);
   const socket = new WebSocket(stream.replace('https', 'wss'), { rejectUnauthorized: false });

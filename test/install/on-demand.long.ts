@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { consoleFiles, LIBRARIES } from '../../src/http/routes/console-files.ts';
+import { postMcp, toolCall } from '../support/mcp.ts';
 import { call, ClusterProcesses } from '../support/processes.ts';
 
 const cluster = await ClusterProcesses.start(1);
@@ -35,6 +36,13 @@ test('every tokenizer loads', async () => {
     assert.ok(created.status < 300, created.text);
     await append(model, 'Hello');
   }
+});
+
+test('MCP loads, and its recall finds a stem', async () => {
+  await call(`${url}/v1/contexts/trip`, 'PUT', { token_budget: 1000 });
+  await append('trip', 'Two flights to Lisbon');
+  const { text } = await postMcp(`${url}/mcp?context=trip`, toolCall('recall', { q: 'flight' }));
+  assert.match(text, /Two flights to Lisbon/);
 });
 
 test('worker threads take large messages and read a large window', async () => {

@@ -8,7 +8,7 @@ import type { Config } from '../../config/config.ts';
 import { ApiError } from '../../base/errors.ts';
 import { clip, urlDetails } from './audit-details.ts';
 import { credentialOf } from './callers.ts';
-import { isReading, lastingOf } from './rights.ts';
+import { isRead, lastingOf } from './rights.ts';
 
 declare module 'fastify' {
   interface FastifyRequest {
@@ -51,10 +51,11 @@ export function auditCalls(api: FastifyInstance, audit: AuditLog, deps: AuditDep
 }
 
 function isCovered(request: FastifyRequest, status: number, reads: Config['auditReads']): boolean {
-  const { call, method, byOperator } = request;
+  const { call, byOperator } = request;
   // The lines that open and end a draft stand for its chunks.
-  if (!isReading(method)) return status >= 400 || !/^addToDrafts?$/.test(call.name);
-  if (status >= 400 && status < 500 && status !== 404) return true;
+  if (!isRead(request)) return status >= 400 || !/^addToDrafts?$/.test(call.name);
+  // MCP clients ask for a stream on each connect, and get 405.
+  if (status >= 400 && status < 500 && status !== 404 && status !== 405) return true;
   if (isExport(request)) return true;
   if (reads === 'off') return false;
   return reads === 'all' || byOperator === true || (call.lasting === 'stream' && status < 400);
@@ -67,7 +68,7 @@ function isExport(request: FastifyRequest): boolean {
 
 /** The caller whose quota the line uses; null for a line that is always written. */
 function boundedCaller(request: FastifyRequest, line: AuditLine): AuditCaller | null {
-  const { grant, method, byOperator } = request;
+  const { grant, byOperator } = request;
   const name = () => `${grant.tenant} ${grant.client || normalizeIP(line.address)}`;
   const isExpired = line.outcome === 'refused' && Date.now() >= grant.expiresAt;
   if (grant.via === 'none' || line.status === 401 || isExpired) {
@@ -75,7 +76,7 @@ function boundedCaller(request: FastifyRequest, line: AuditLine): AuditCaller | 
   }
   // Keys and the credentials of operators are not handed to pages.
   if (grant.via === 'key' || (byOperator === true && grant.via !== 'open')) return null;
-  const mayHaveChanged = !isReading(method) && ['ok', 'unknown'].includes(line.outcome);
+  const mayHaveChanged = !isRead(request) && ['ok', 'unknown'].includes(line.outcome);
   return mayHaveChanged ? null : { kind: 'known', name: name() };
 }
 
@@ -90,7 +91,7 @@ function describe(
   const details = {
     ...urlDetails(request),
     ...(Buffer.isBuffer(request.body) && ingest?.outline(request.body)),
-    ...(isReading(request.method) && isExport(request) && { export: true }),
+    ...(isRead(request) && isExport(request) && { export: true }),
     ...(reply.hasHeader('idempotent-replayed') && { replayed: true }),
     ...request.audited,
   };
@@ -108,7 +109,7 @@ function describe(
     context: named
       ? plainId(named)
       : (clip(id?.startsWith(storedId(grant.tenant, '')) && grant.tenant ? plainId(id) : id) ??
-        null),
+        recalledContext(request)),
     details: Object.keys(details).length === 0 ? undefined : details,
     outcome: outcomeOf(status, error),
     status,
@@ -118,6 +119,12 @@ function describe(
     forwarded_for: clip(headers['x-forwarded-for']),
     request_id: clip(reply.getHeader('x-request-id') ?? headers['x-request-id']),
   };
+}
+
+/** Recall names its context outside the path. */
+function recalledContext({ queriedContext, query }: FastifyRequest): string | null {
+  const { id, context } = query as Record<string, unknown>;
+  return clip(queriedContext ?? id ?? context ?? undefined) ?? null;
 }
 
 function outcomeOf(status: number, error: ApiError | null): AuditLine['outcome'] {

@@ -1,5 +1,5 @@
 /**
- * Hooks that find the caller of a request under /v1 and check its rights. After them
+ * Hooks that find the caller of a request to the API and check its rights. After them
  * `request.params.id` is the stored id, with the caller's tenant, so no handler can leave it.
  */
 import type { Duplex } from 'node:stream';
@@ -33,6 +33,8 @@ declare module 'fastify' {
     audited: object | null;
     /** Stored id of the context that a call for the cluster names in its body. */
     auditedContext: string | null;
+    /** Id of the context that a tool of /mcp reads, as the client sent it. */
+    queriedContext: string | null;
     /** The credential is an operator's, in whichever tenant it acts. */
     byOperator: boolean | null;
   }
@@ -80,7 +82,9 @@ function queryTokenOf({ query }: FastifyRequest): string {
 /** Sets `request.grant`. It refuses nothing yet, so that a rate limit can count guesses. */
 export function identifyCallers(api: FastifyInstance, { authenticator }: CallerDeps): void {
   for (const field of ['call', 'grant', 'failure', 'audited']) api.decorateRequest(field, null);
-  for (const field of ['auditedContext', 'byOperator']) api.decorateRequest(field, null);
+  for (const field of ['auditedContext', 'queriedContext', 'byOperator']) {
+    api.decorateRequest(field, null);
+  }
   api.addHook('onRoute', (route) => {
     const call = describeCall(route);
     route.config = { ...route.config, call };

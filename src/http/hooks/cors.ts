@@ -6,6 +6,7 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { Authenticator } from '../../access/index.ts';
 import { credentialOf } from './callers.ts';
+import { isMcpUrl } from './rights.ts';
 
 /** How long browsers cache the answer to a preflight. */
 const PREFLIGHT_SECONDS = 600;
@@ -34,9 +35,11 @@ export function allowOrigins(
     }
     reply.header('access-control-expose-headers', EXPOSED_HEADERS);
     if (request.method !== 'OPTIONS') return done();
+    // MCP reads with POST, and its headers differ between versions.
+    const isAnyAllowed = hasToken || isMcpUrl(request.url);
     reply.code(204).headers({
-      'access-control-allow-methods': hasToken ? ALL_METHODS : READING_METHODS,
-      'access-control-allow-headers': (hasToken && asked) || READING_HEADERS,
+      'access-control-allow-methods': isAnyAllowed ? ALL_METHODS : READING_METHODS,
+      'access-control-allow-headers': (isAnyAllowed && asked) || READING_HEADERS,
       'access-control-max-age': PREFLIGHT_SECONDS,
       'content-length': 0,
     });
@@ -46,7 +49,7 @@ export function allowOrigins(
 
 function mayHaveToken(request: FastifyRequest, tokens: Tokens): boolean {
   const isToken = tokens.isForPages(credentialOf(request));
-  // Routes outside /v1 ignore tokens, so a forged one must not open them.
+  // Routes outside the API ignore tokens, so a forged one must not open them.
   if (request.method !== 'OPTIONS')
     return isToken && request.routeOptions.config.call !== undefined;
   // A preflight names the header, but does not carry its value.

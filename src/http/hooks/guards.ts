@@ -5,7 +5,7 @@
  * the name of the node (Host) and the origin of the page (Origin), and a page can forge neither.
  * - DNS rebinding: a domain that anybody can register may point to this node, and its pages then count as the node's own.
  *   So only names that the operator controls are served.
- * - A page of another origin cannot read answers, but it can send requests. It may neither change data nor open streams.
+ * - A page of another origin cannot read answers, but it can send requests. It may neither change data, open streams nor use MCP.
  */
 import { hash, timingSafeEqual } from 'node:crypto';
 import { isIP } from 'node:net';
@@ -19,6 +19,7 @@ const PRIVATE_DOMAINS = ['localhost', 'local', 'internal', 'home.arpa', 'test', 
 const HOST = /^(\[[^\]]*\]|[^:]*)(?::\d*)?$/;
 const READING: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS']);
 const STREAM_ROUTE = /\/stream$/;
+const MCP_ROUTE = '/mcp';
 
 type AccessConfig = Pick<Config, 'allowedHosts' | 'corsOrigins' | 'advertise' | 'clusterSeeds' | 'tls'>;
 
@@ -40,7 +41,7 @@ export class Access {
     this.names = isAnyServed ? null : [...PRIVATE_DOMAINS.map((domain) => `.${domain}`), ...allowedHosts, ...own];
   }
 
-  /** Throws ApiError unauthorized or invalid_request. */
+  /** Throws ApiError unauthorized, forbidden or invalid_request. */
   check(request: FastifyRequest): void {
     if (this.digests.length === 0) return this.checkPage(request);
     // Digests have one length, so the time does not reveal that of the token.
@@ -57,12 +58,15 @@ export class Access {
       this.acceptedHost = host;
     }
     if (origin === undefined || this.mayCall(request, origin, host)) return;
+    // MCP requires 403.
+    if (request.routeOptions.url === MCP_ROUTE) throw new ApiError('forbidden', `Without FASTPACA_API_KEY, pages of ${JSON.stringify(origin)} may not use MCP. If the origin is yours, add it to FASTPACA_CORS_ORIGINS.`);
     throw new ApiError('invalid_request', `Without FASTPACA_API_KEY, pages of ${JSON.stringify(origin)} may not change data or open streams. If the origin is yours, add it to FASTPACA_CORS_ORIGINS.`, { path: 'Origin' });
   }
 
   private mayCall({ method, routeOptions }: FastifyRequest, origin: string, host: string | undefined): boolean {
-    const isReading = READING.has(method);
-    if (isReading && !STREAM_ROUTE.test(routeOptions.url ?? '')) return true;
+    const isMcp = routeOptions.url === MCP_ROUTE;
+    const isReading = isMcp || READING.has(method);
+    if (isReading && !isMcp && !STREAM_ROUTE.test(routeOptions.url ?? '')) return true;
     if (this.origins.includes(origin) || (isReading && this.origins.includes('*'))) return true;
     return URL.canParse(origin) && new URL(origin).host === host?.toLowerCase();
   }

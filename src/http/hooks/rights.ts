@@ -1,5 +1,5 @@
 /**
- * The rights that each call under /v1 needs. A call about one context needs `read` for GET and
+ * The rights that each call of the API needs. A call about one context needs `read` for GET and
  * `write` otherwise, unless it is listed here. Any other call must be listed here, or the node does not start.
  */
 import type { FastifyRequest, RouteOptions } from 'fastify';
@@ -18,6 +18,8 @@ export interface Call extends CallNeeds {
   readonly takesQueryToken?: true;
   /** It may create a context. */
   readonly creates?: 'this' | 'another';
+  /** It changes nothing, whatever its method. */
+  readonly isReadOnly?: true;
 }
 
 const STREAM = { lasting: 'stream', takesQueryToken: true } as const;
@@ -33,6 +35,7 @@ const SPECIAL: Readonly<Record<string, Partial<Call>>> = {
   recall: { on: 'prefix' },
   readRecalled: { on: 'prefix' },
   createConversation: { ...APPEND, on: 'prefix', creates: 'another' },
+  mcp: { on: 'prefix', rights: ['read'], isReadOnly: true },
   getAccess: { on: 'caller', rights: [] },
   createToken: { on: 'key', rights: [] },
   eraseTenant: { on: 'tenant', rights: ['admin'] },
@@ -74,6 +77,16 @@ export function describeCall({ method, url, schema }: RouteOptions): Call {
 
 export function isReading(method: string): boolean {
   return method === 'GET' || method === 'HEAD';
+}
+
+/** Whether a request changes nothing. Unlike with `isReading`, it may have a body. */
+export function isRead({ method, call }: FastifyRequest): boolean {
+  return isReading(method) || call.isReadOnly === true;
+}
+
+/** For code that runs without a route: preflights, and answers before fastify. */
+export function isMcpUrl(url: string): boolean {
+  return /^\/mcp(?:\?|$)/.test(url);
 }
 
 /** True if the client accepts lines and not plain JSON. */

@@ -14,7 +14,7 @@ const DEPOSIT_MS = 10;
 const LARGE_KINDS_MAX = 10_000;
 /** Calls that work long for a short answer. */
 const SCANS =
-  /^(listContexts|sumCosts|eraseContexts|searchMessages|searchRecent|recall|findMessages|forkContext)$/;
+  /^(listContexts|sumCosts|eraseContexts|searchMessages|searchRecent|recall|mcp|findMessages|forkContext)$/;
 
 /** Covers every route registered on `api` afterwards. `waitMs`: longest wait for a share. */
 export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number): void {

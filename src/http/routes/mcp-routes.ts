@@ -1,0 +1,40 @@
+/** /mcp: the calls of recall as tools for MCP clients. It is not in the OpenAPI document. */
+import type { FastifyRequest } from 'fastify';
+import { invalid } from '../../ingest/index.ts';
+import { SMALL_BYTES } from '../hooks/memory-limits.ts';
+import { bodyOf, operation, type Api, type ApiRouteDeps } from '../operation.ts';
+import { toolRunner } from './mcp-tools.ts';
+import { BUDGET, SCOPE } from './recall-routes.ts';
+
+export function mountMcpRoutes(api: Api, deps: ApiRouteDeps): void {
+  const runTool = toolRunner(deps);
+  const mcp = operation({ id: 'mcp', summary: 'MCP', query: { ...SCOPE, ...BUDGET }, success: {} });
+  api.route({
+    method: ['POST', 'GET', 'DELETE'],
+    url: '/mcp',
+    schema: { ...mcp, hide: true },
+    bodyLimit: Math.min(SMALL_BYTES, deps.config.bodyBytesMax),
+    handler: async (request, reply) => {
+      const { serveMcp } = await import('./mcp-server.ts');
+      const answer = await serveMcp(webRequestOf(request), (name, input) =>
+        runTool({ request, reply, query: request.query }, name, input),
+      );
+      deps.metrics.requestAnswered(answer.status);
+      return reply.code(answer.status).headers(answer.headers).send(answer.body);
+    },
+  });
+}
+
+/** Throws ApiError invalid_request. */
+function webRequestOf(request: FastifyRequest): Request {
+  const { method } = request;
+  const body = method === 'POST' ? bodyOf(request).toString() : null;
+  // Limits and shares count requests, so one request must not hold many calls.
+  if (body?.trimStart().startsWith('[')) {
+    throw invalid('body', 'Batches are not supported. Send one message in a request.');
+  }
+  const headers = Object.entries(request.headers)
+    .filter(([name]) => /^(accept|content-type|mcp-.*)$/.test(name))
+    .map(([name, value]): [string, string] => [name, String(value)]);
+  return new Request('http://localhost/mcp', { method, headers, body });
+}
