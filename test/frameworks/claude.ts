@@ -8,6 +8,7 @@ import { runSessionStoreConformance } from '@anthropic-ai/claude-agent-sdk/testi
 import { createClient } from '@fastpaca/client';
 import { FastpacaSessionStore } from '@fastpaca/client/claude-agent-sdk';
 import './claude-oracle.ts';
+import './claude-recall.ts';
 import { ask, sessionsOf } from './claude-sample.ts';
 import { eraseUser } from './erase-sample.ts';
 import { startModel } from './model.ts';

@@ -71,9 +71,11 @@ function textOf(result: Result | undefined): string {
 
 /** Each request repeats the one before it, apart from cache marks, and only adds messages. */
 function assertPrefixStays(requests: readonly Fields[]): void {
-  const unmarked = JSON.stringify(requests, (key, value) =>
-    key === 'cache_control' ? undefined : value,
-  );
+  const unmarked = JSON.stringify(requests, (key, value) => {
+    // A cache mark needs a block, so Claude Code changes the form of a marked text.
+    if (key === 'content' && typeof value === 'string') return [{ type: 'text', text: value }];
+    return key === 'cache_control' ? undefined : value;
+  });
   const prompts = (JSON.parse(unmarked) as Fields[]).map((request) => {
     const { tools, system, instructions, messages, input } = request;
     return [tools, system, instructions, ...((messages ?? input) as unknown[])];

@@ -12,13 +12,14 @@ import { documentedCode } from './package.ts';
 import { app, cluster, KEY, url } from './setup.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
-/** Pages of docs/frameworks whose last code block the tests import. */
+/** Code blocks of docs/frameworks that the tests import: the page, and the place in it. */
 const SAMPLES = {
-  claude: 'claude-agent-sdk',
-  mastra: 'mastra',
-  erase: 'README',
-  'assistant-ui': 'assistant-ui',
-};
+  claude: ['claude-agent-sdk', 0],
+  'claude-tools': ['claude-agent-sdk', 1],
+  mastra: ['mastra', -1],
+  erase: ['README', -1],
+  'assistant-ui': ['assistant-ui', -1],
+} as const;
 /** Files of test/ that test/frameworks imports. */
 const SUPPORT = ['support/oracle', 'providers/simulation/dice.ts', 'raft/sim/clock.ts'];
 const parent = mkdtempSync(join(tmpdir(), 'fastpaca-frameworks-'));
@@ -58,8 +59,8 @@ before(async () => {
   writeFileSync(join(parent, 'package.json'), '{"type":"module"}');
   const model =
     "model: { id: 'mock/model', url: String(process.env['MODEL_URL']), apiKey: 'none' },";
-  for (const [name, page] of Object.entries(SAMPLES)) {
-    const code = documentedCode(`docs/frameworks/${page}.md`).at(-1) ?? assert.fail(page);
+  for (const [name, [page, place]] of Object.entries(SAMPLES)) {
+    const code = documentedCode(`docs/frameworks/${page}.md`).at(place) ?? assert.fail(page);
     writeFileSync(
       join(dir, `${name}-sample.ts`),
       code.replace(/model: .*/, model).replace('http://localhost:4000', url),
