@@ -186,6 +186,7 @@ class Client:
 
     contexts = iterating(AsyncClient.contexts)
     search = iterating(AsyncClient.search)
+    recall = blocking(AsyncClient.recall)
     costs = blocking(AsyncClient.costs)
     delete_context = blocking(AsyncClient.delete_context)
     undelete_context = blocking(AsyncClient.undelete_context)

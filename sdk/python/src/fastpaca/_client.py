@@ -15,7 +15,7 @@ from ._context import AsyncContext, context_path
 from ._net import AsyncioNet, Net
 from ._pools import Pools
 from ._transport import Key, Transport, segment
-from ._types import Access, Bill, ContextInfo, SearchResult, Token
+from ._types import Access, Bill, ContextInfo, Recalled, SearchResult, Token
 
 PAGE_MAX = 1000
 """Entries of one page; more count as so many."""
@@ -27,6 +27,26 @@ def _metadata_filters(metadata: Mapping[str, Any]) -> dict[str, Any]:
         if value is None or isinstance(value, (list, tuple, set, dict)):
             raise ValueError(f"The filter metadata.{key} is {value!r}. Pass one value, or leave the filter out.")
     return {f"metadata.{key}": value for key, value in metadata.items()}
+
+
+def strict_filters(metadata: Mapping[str, Any] | EllipsisType, **names: str | EllipsisType) -> dict[str, Any]:
+    """The query of the filters that are given. A query leaves out None, and the others would then match more."""
+    filters: dict[str, Any] = {name: value for name, value in names.items() if value is not ...}
+    if metadata is not ...:
+        filters |= _metadata_filters(metadata) if metadata else {"metadata": ""}
+    for name, value in filters.items():
+        if value is None or value == "":
+            raise ValueError(f"The filter {name} is None or empty. Pass a value, or leave the filter out.")
+    return filters
+
+
+def recall_scope(
+    context: str | EllipsisType, prefix: str | EllipsisType, metadata: Mapping[str, Any] | EllipsisType
+) -> dict[str, Any]:
+    # As text, a Context would name a conversation that does not exist, and the tools would find nothing.
+    if not isinstance(context, str | EllipsisType):
+        raise ValueError(f"context is {context!r}. Pass the id of a context, or leave it out.")
+    return strict_filters(metadata, context=context, prefix=prefix)
 
 
 class AsyncClient:
@@ -122,6 +142,32 @@ class AsyncClient:
         with it."""
         return self._pages("/search", "results", {"q": text, "prefix": prefix}, metadata, limit)
 
+    async def recall(
+        self,
+        q: str,
+        *,
+        context: str | EllipsisType = ...,
+        prefix: str | EllipsisType = ...,
+        metadata: Mapping[str, str | int | float | bool] | EllipsisType = ...,
+        budget_tokens: int | None = None,
+        since: str | date | None = None,
+        until: str | date | None = None,
+        consistency: str | None = None,
+    ) -> Recalled:
+        """The passages that best match a question or keywords, within ``budget_tokens`` (default 2000). It needs a
+        scope: ``context``, ``prefix``, ``metadata``, or a credential for some contexts. It refuses a part of the
+        scope that is None or empty. ``since`` and ``until`` are days in UTC, or times with their zone."""
+        query = {
+            "q": q,
+            **recall_scope(context, prefix, metadata),
+            "budget_tokens": budget_tokens,
+            "since": time_text(since),
+            "until": time_text(until),
+            "consistency": consistency,
+        }
+        recalled: Recalled = await self._transport.send("GET", "/recall", query=query)
+        return recalled
+
     async def costs(
         self,
         *,
@@ -162,13 +208,7 @@ class AsyncClient:
         """Erases all contexts that match, for example those of a user: ``metadata={"user_id": …}``. It needs at least
         one filter, and refuses one that is None or empty. Each call works for a few seconds: repeat it until it
         returns True."""
-        filters: dict[str, Any] = {} if prefix is ... else {"prefix": prefix}
-        if metadata is not ...:
-            filters |= _metadata_filters(metadata) if metadata else {"metadata": ""}
-        # A query leaves out None, and the other filters would then erase more.
-        for name, value in filters.items():
-            if value is None or value == "":
-                raise ValueError(f"The filter {name} is None or empty. Pass a value, or leave the filter out.")
+        filters = strict_filters(metadata, prefix=prefix)
         return await self._transport.send("DELETE", "/contexts", query={**filters, "purge": True}) is None
 
     async def access(self) -> Access:

@@ -138,6 +138,38 @@ class SearchResult(TypedDict):
     score: float
 
 
+class _RecalledMessage(TypedDict):
+    seq: int
+    role: str
+    inserted_at: str
+    text: str
+
+
+class RecalledMessage(_RecalledMessage, total=False):
+    offset: int
+    """Of a shortened text: the position in the whole text at which the shown part begins."""
+
+
+class Passage(TypedDict):
+    context: str
+    from_seq: int
+    to_seq: int
+    score: float
+    messages: list[RecalledMessage]
+
+
+class Searched(TypedDict):
+    contexts: int
+    complete: bool
+    """False if a bound ended the scan, which goes from the newest message to the oldest."""
+
+
+class Recalled(TypedDict):
+    passages: list[Passage]
+    used_tokens: int
+    searched: Searched
+
+
 class Access(TypedDict):
     via: Literal["key", "jwt", "token", "open"]
     name: str | None

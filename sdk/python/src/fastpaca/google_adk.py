@@ -20,6 +20,7 @@ from urllib.parse import quote
 from weakref import WeakValueDictionary
 
 from google.adk.agents import InvocationContext
+from google.adk.agents.readonly_context import ReadonlyContext
 from google.adk.errors import StaleSessionError
 from google.adk.errors.already_exists_error import AlreadyExistsError
 from google.adk.errors.session_not_found_error import SessionNotFoundError
@@ -28,6 +29,8 @@ from google.adk.plugins import BasePlugin
 from google.adk.sessions import BaseSessionService, Session, State
 from google.adk.sessions.base_session_service import GetSessionConfig, ListSessionsResponse
 from google.adk.tools.base_tool import BaseTool
+from google.adk.tools.base_toolset import BaseToolset
+from google.adk.tools.function_tool import FunctionTool
 from google.adk.tools.tool_context import ToolContext
 
 from ._adapter import async_client
@@ -41,6 +44,7 @@ from ._errors import FastpacaError
 from ._frameworks import APPEND_MAX, LAYOUT, History, checked_history, ignore_missing, layout_of, read_log
 from ._oversize import save_rest
 from ._types import Message
+from .tools import RecallTools
 
 HEADER = "google-adk-session"
 PREFIX_BYTES_MAX = 48
@@ -202,6 +206,25 @@ class FastpacaSessionService(BaseSessionService):
         owner = dict(zip(SessionKey._fields, path, strict=False))
         settings["metadata"] = {**owner, **settings.get("metadata", {})}
         return self._client.context(self._prefix + "/".join(map(_segment, path)), **settings)
+
+
+class FastpacaRecall(BaseToolset):
+    """The tools of ``RecallTools``, over the sessions that the user of each run has in its app."""
+
+    def __init__(
+        self, sessions: FastpacaSessionService, *, budget_tokens: int | None = None, name_prefix: str = ""
+    ) -> None:
+        # ADK's cache knows only the invocation's id, which a caller may choose and two users may share.
+        super().__init__(disable_invocation_cache=True)
+        self._sessions = sessions
+        self._tools = partial(RecallTools, sessions._client, budget_tokens=budget_tokens, name_prefix=name_prefix)
+
+    async def get_tools(self, readonly_context: ReadonlyContext | None = None) -> list[BaseTool]:
+        """Without a run there is no user, and so no tool."""
+        if readonly_context is None:
+            return []
+        user = self._sessions._context((readonly_context.session.app_name, readonly_context.user_id))
+        return [FunctionTool(function) for function in self._tools(prefix=f"{user.id}/").async_functions]
 
 
 @dataclass
