@@ -13,7 +13,8 @@ from unittest.mock import patch
 import agents
 import claude_agent_sdk as claude
 import google.adk as adk
-import httpx
+import httpx2
+import mcp
 import pydantic_ai
 from anthropic import AsyncAnthropic
 from google.adk.models import Gemini
@@ -22,11 +23,12 @@ from langchain_core.messages import convert_to_openai_messages
 from langchain_openai import ChatOpenAI
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolNode, tools_condition
+from mcp.client.streamable_http import streamable_http_client
 from openai import AsyncOpenAI
 from pydantic_ai.models.anthropic import AnthropicModel
 from pydantic_ai.providers.anthropic import AnthropicProvider
 
-from fastpaca import AsyncClient, Client
+from fastpaca import AsyncClient
 from fastpaca.claude_agent_sdk import FastpacaSessionStore
 from fastpaca.google_adk import FastpacaRecall, FastpacaSessionService
 from fastpaca.langgraph import FastpacaSaver
@@ -262,14 +264,14 @@ class RecallTest(unittest.IsolatedAsyncioTestCase):
 
         await self.check(turn)
 
-    def test_the_definitions_are_those_of_mcp(self) -> None:
-        listed = httpx.post(
-            f"{os.environ['FASTPACA_URL']}/mcp?prefix=a",
-            headers={"authorization": f"Bearer {KEY}", "accept": "application/json, text/event-stream"},
-            json={"jsonrpc": "2.0", "id": 1, "method": "tools/list"},
-            trust_env=False,
-        ).json()["result"]["tools"]
+    async def test_the_definitions_are_those_of_mcp(self) -> None:
+        http = await self.enterAsyncContext(httpx2.AsyncClient(headers={"authorization": f"Bearer {KEY}"}))
+        url = f"{os.environ['FASTPACA_URL']}/mcp?prefix=a"
+        async with mcp.Client(streamable_http_client(url, http_client=http)) as client:
+            listed = (await client.list_tools()).tools
+        # Strict modes of providers need a closed schema.
+        closed = {"additionalProperties": False}
         self.assertEqual(
-            [{"name": t["name"], "description": t["description"], "input_schema": t["inputSchema"]} for t in listed],
-            RecallTools(Client(), prefix="a").anthropic,
+            [{"name": t.name, "description": t.description, "input_schema": closed | t.input_schema} for t in listed],
+            self.tools("a").anthropic,
         )
