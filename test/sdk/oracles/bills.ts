@@ -120,10 +120,30 @@ describe('usage reports', () => {
     const [agent, context] = [shop(), new RunContext()];
     const open = () => ({ session: new FastpacaSession(options), context });
     await runner.run(agent, 'Hi', open());
+    // Each run sends its own reports, so those of two runs may overtake each other.
+    await billed();
     const paused = await runner.run(agent, 'Pay', open());
     await billed();
     await resume(agent, paused, { session: new FastpacaSession(options) });
     assert.deepEqual(await billed(), [100, 200, 300]);
+  });
+
+  test('a session bills its first run to version 0, however late the report is', async () => {
+    const written = Promise.withResolvers<void>();
+    let infos = 0;
+    const slow: typeof fetch = async (to, init) => {
+      if (String(to).endsWith(options.sessionId) && infos++ > 0) await written.promise;
+      return fetch(to, init);
+    };
+    const { options, billed } = start(createClient({ baseUrl, fetch: slow }));
+    await runner.run(shop(), 'Hi', { session: new FastpacaSession(options) });
+    written.resolve();
+    await billed();
+    const { calls } = await options.client.context(options.sessionId).costs();
+    assert.deepEqual(
+      calls.map(({ version }) => version),
+      [0],
+    );
   });
 
   test('a session bills a first run that fails, in a context with its settings', async () => {
@@ -157,7 +177,9 @@ describe('usage reports', () => {
     const agent = shop();
     agent.tools.push(ask);
     const open = () => ({ session: new FastpacaSession(outer.options) });
-    await resume(agent, await runner.run(agent, 'Pay', open()), open());
+    const paused = await runner.run(agent, 'Pay', open());
+    await outer.billed();
+    await resume(agent, paused, open());
     assert.deepEqual([await outer.billed(), await inner.billed()], [[100, 200], [107]]);
   });
 

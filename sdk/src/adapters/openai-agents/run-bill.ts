@@ -70,14 +70,16 @@ export class RunBill {
   readonly #context: Context;
   readonly #options: BillOptions;
   /** The calls belong to the version before the run's first write. */
-  readonly #info: Promise<ContextInfo | null>;
+  readonly #info: Promise<{ readonly version: number } | null>;
   #next: { readonly version: number; step: number } | undefined;
   #hasCalls = false;
 
   constructor(context: Context, options: BillOptions) {
     this.#context = context;
     this.#options = options;
-    this.#info = context.info(reportLimit()).catch(() => null);
+    this.#info = ifExists<{ version: number }>(() => context.info(reportLimit()), {
+      version: 0,
+    }).catch(() => null);
   }
 
   /** Follows a write of the run. One before its first call has only the input. */
