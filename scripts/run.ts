@@ -22,6 +22,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'hostile',
       'live',
       'memory',
+      'recall',
       'recovery',
       'rolling',
       'scale',
