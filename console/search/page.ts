@@ -1,6 +1,6 @@
 /** Results of the search box: conversations by id or metadata, and messages by their text. */
 import { FastpacaError } from 'client/errors.ts';
-import { fromMatch, matchesIn, reachOf, RECENT_MESSAGES_MAX } from 'diagnostics/search-text.ts';
+import { fromMatch, reachOf, RECENT_MESSAGES_MAX } from 'diagnostics/search-text.ts';
 import { findConversations, findMessages, isForRecall, reachable } from 'diagnostics/search.ts';
 import type { Found, Result, Search } from 'diagnostics/search.ts';
 import { timeOf } from 'diagnostics/why-text.ts';
@@ -139,21 +139,19 @@ interface RowProps {
 function Row({ result, q, source }: RowProps): Html {
   const { context, fields, messages, updated_at: changed } = result;
   const phrases = phrasesIn(q);
-  const why = (snippet: string): string =>
-    linkTo(['conversations', context, 'why'], {
-      q: phraseIn(snippet, matchesIn(snippet, q, source)),
-    });
+  const why = (snippet: string, matches: readonly string[]): string =>
+    linkTo(['conversations', context, 'why'], { q: phraseIn(snippet, matches) });
   const last = source === 'recent' ? messages[RECENT_MESSAGES_MAX - 1] : undefined;
   const field = ({ name, value }: Result['fields'][number]): Html =>
     html`<span><span class="quiet">${name}</span> <bdi>${marked(value, phrases)}</bdi></span>`;
-  const message = ({ seq, role, snippet, inserted_at: at }: Result['messages'][number]): Html => {
-    const matches = matchesIn(snippet, q, source);
+  const message = (hit: Result['messages'][number]): Html => {
+    const { seq, role, snippet, inserted_at: at, matches = phrases } = hit;
     return html`<div class="search-hit">
       <p dir="auto">${marked(fromMatch(snippet, matches, LEAD), matches)}</p>
       <p class="search-facts">
         <a href=${linkTo(['conversations', context], { seq })}>Message #${seq}</a>
         <span class="quiet">${role === undefined ? '' : `${role}, `}${timeOf(at)}</span>
-        ${matches.length === 0 ? null : html`<a href=${why(snippet)}>Did the model know this?</a>`}
+        ${matches.length === 0 ? null : html`<a href=${why(snippet, matches)}>Did the model know this?</a>`}
       </p>
     </div>`;
   };
@@ -164,7 +162,7 @@ function Row({ result, q, source }: RowProps): Html {
     </p>
     ${fields.length === 0 ? null : html`<p class="search-facts">${fields.map(field)}</p>`}
     ${messages.map(message)}
-    ${last === undefined ? null : html`<p><a href=${why(last.snippet)}>Look for older matches in this conversation</a></p>`}
+    ${last === undefined ? null : html`<p><a href=${why(last.snippet, phrases)}>Look for older matches in this conversation</a></p>`}
   </li>`;
 }
 

@@ -26,7 +26,7 @@ export interface RecallScope {
 }
 
 export interface RecallToolsOptions {
-  /** Size of one result, 200 to 100,000. Default: 2000. */
+  /** Size of one result, 100 to 100,000. Default: 2000. */
   readonly budget_tokens?: number | undefined;
   /** Precedes both names, such as `memory_`. */
   readonly name_prefix?: string | undefined;
@@ -38,8 +38,8 @@ export function recallTools(
   scope: RecallScope,
   { budget_tokens = 2000, name_prefix = '' }: RecallToolsOptions = {},
 ) {
-  if (!Number.isInteger(budget_tokens) || budget_tokens < 200 || budget_tokens > 100_000) {
-    throw new RangeError(`budget_tokens is ${budget_tokens}. Pass an integer from 200 to 100000.`);
+  if (!Number.isInteger(budget_tokens) || budget_tokens < 100 || budget_tokens > 100_000) {
+    throw new RangeError(`budget_tokens is ${budget_tokens}. Pass an integer from 100 to 100000.`);
   }
   if (!/^[\w-]{0,58}$/.test(name_prefix)) {
     throw new RangeError(`name_prefix is "${name_prefix}". Pass up to 58 of A-Z a-z 0-9 _ -.`);

@@ -108,6 +108,9 @@ describe('three nodes', () => {
     const stale = await call(`${alone.url}/v1/contexts/any?consistency=stale`);
     assert.equal(stale.status, 200);
     assert.match(stale.headers.get('x-applied-index') ?? '', /^\d+$/);
+    const recall = `${alone.url}/v1/recall?q=lonely&prefix=any`;
+    assert.equal((await call(recall)).status, 503);
+    assert.equal((await call(`${recall}&consistency=stale`)).status, 200);
     cluster.node(1).start();
     cluster.node(2).start();
     await cluster.ready();

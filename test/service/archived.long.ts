@@ -207,3 +207,32 @@ test('without the archive the append succeeds, with what hot storage has', async
   await postgres.stop('fast');
   assert.deepEqual(await seqsAfterRaise('b'), range(951, 1001));
 });
+
+test('every node recalls what was cut, summarised or archived, and nothing that was removed', async () => {
+  const said = ['archived', 'removed', 'erased', 'replaced'].map((how) => user(`Gate ${how}`));
+  await trimmed('r-1', said);
+  const client = createClient({ baseUrl: cluster.node(0).url });
+  const [old, chat] = [client.context('r-1'), client.context('r-2')];
+  await old.remove(2);
+  await old.remove(3, { erase: true });
+  await old.replace(4, user('Door'));
+  await chat.append(user('Gate summarised'));
+  await chat.compact([user('A summary')]);
+  await chat.fork('r-3');
+  await chat.append([user('Gate rewound'), user('Fine')]);
+  await chat.rewind(1);
+  await client.context('r-4').append(user('Gate purged'));
+  await client.deleteContext('r-4', { purge: true });
+  for (const [i, { url }] of cluster.nodes.entries()) {
+    await chat.append(user(`Gate ${i}`));
+    const answer = await createClient({ baseUrl: url }).recall('gates', { prefix: 'r-' });
+    const texts = answer.passages.flatMap(({ messages }) => messages.map(({ text }) => text));
+    const gates = [...range(0, i), 'archived', 'summarised'].map((how) => `Gate ${how}`);
+    assert.deepEqual(texts.filter((text) => text.startsWith('Gate')).toSorted(), gates);
+    assert.deepEqual(answer.searched, { contexts: 3, complete: true });
+    const read = await call(`${url}/v1/recall/read?id=r-1&prefix=r-&budget_tokens=200`);
+    assert.match(read.text, /"Gate archived"\},\{"seq":4,[^}]+"Door"/);
+  }
+  await client.deleteContext('r-2');
+  await assert.rejects(client.recall('gate', { context: 'r-2' }), { code: 'context_tombstoned' });
+});

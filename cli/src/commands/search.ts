@@ -3,7 +3,7 @@ import { InvalidArgumentError, type Command } from 'commander';
 import { phrasesIn } from '../../../src/base/phrases.ts';
 import { authorize, isJson } from '../connection.ts';
 import { findMessages, type Found, type Hit, type Search } from '../diagnostics/search.ts';
-import { fromMatch, matchesIn, reachOf, RECENT_MESSAGES_MAX, wordsLike } from '../diagnostics/search-text.ts';
+import { fromMatch, reachOf, RECENT_MESSAGES_MAX } from '../diagnostics/search-text.ts';
 import { scopeOf } from '../listing.ts';
 import { ago, note, oneLine, paragraph, print, printJson, style, table, truncated } from '../terminal.ts';
 import { timeOf } from './costs.ts';
@@ -16,8 +16,6 @@ type Row = Hit & { readonly context: string; readonly score: number };
 const SHOWN = 280;
 const LEAD = 60;
 const TABLE_LEAD = 12;
-/** Farther from a word of the query, a message has matched by a form that only the node knows. */
-const NEIGHBOURS = 3;
 
 export function search(program: Command): void {
   const command = program
@@ -36,11 +34,11 @@ export function search(program: Command): void {
     scopeOf(session.access, prefix);
     const q = words.join(' ');
     let found = await findMessages({ ...session, ...options, q });
-    while (found.more !== null && rowsOf(found, q).length < limit) found = await found.more();
-    const rows = rowsOf(found, q).slice(0, limit);
+    while (found.more !== null && rowsOf(found).length < limit) found = await found.more();
+    const rows = rowsOf(found).slice(0, limit);
     if (isJson(command)) rows.forEach(printJson);
     else if (rows.length === 0) print('Nothing found.');
-    else if (found.source === 'recall' && process.stdout.isTTY) printPassages(found, q, limit);
+    else if (found.source === 'recall' && process.stdout.isTTY) printPassages(found, limit);
     else printTable(rows, q);
     const isRecent = found.source === 'recent';
     const hasOlder = isRecent && found.results.some(({ messages }) => messages.length === RECENT_MESSAGES_MAX);
@@ -58,26 +56,28 @@ function notEmpty(text: string): string {
 }
 
 /** The messages that match, best first. */
-function rowsOf({ source, results }: Found, q: string): Row[] {
+function rowsOf({ source, results }: Found): Row[] {
   const rows = results.flatMap(({ context, messages }) => messages.map((hit) => ({ context, ...hit, score: hit.score ?? 0 })));
   if (source !== 'recall') return rows.toSorted((a, b) => b.score - a.score || Date.parse(b.inserted_at) - Date.parse(a.inserted_at));
   // Recall also returns the neighbours of a match, and a long message in several passages.
-  const matches = rows.filter(({ snippet }) => wordsLike(q, snippet).length > 0);
-  const isNear = (a: Row, b: Row, seqs: number): boolean => a.context === b.context && Math.abs(a.seq - b.seq) <= seqs;
-  const kept = rows.filter((row) => matches.includes(row) || !matches.some((match) => isNear(row, match, NEIGHBOURS)));
-  return kept.filter((row) => kept.find((other) => isNear(row, other, 0)) === row);
+  const byMessage = new Map<string, Row>();
+  for (const { matches = [], ...row } of rows) {
+    const key = `${row.seq} ${row.context}`;
+    if (matches.length > 0 && !byMessage.has(key)) byMessage.set(key, row);
+  }
+  return [...byMessage.values()];
 }
 
-function printPassages({ results }: Found, q: string, limit: number): void {
+function printPassages({ results }: Found, limit: number): void {
   let left = limit;
   for (const { context, messages } of results) {
     if (left <= 0) break;
     left -= messages.length;
     print(style('bold', oneLine(context)));
-    for (const { seq, role, inserted_at: time, snippet } of messages) {
+    for (const { seq, role, inserted_at: time, snippet, matches = [] } of messages) {
       const text = oneLine(snippet);
       print(`  ${style('dim', oneLine(`#${seq} ${role}, ${ago(time)}`))}`);
-      print(paragraph(text.length <= SHOWN ? text : truncated(fromMatch(text, matchesIn(text, q, 'recall'), LEAD), SHOWN), 4));
+      print(paragraph(text.length <= SHOWN ? text : truncated(fromMatch(text, matches, LEAD), SHOWN), 4));
     }
     print('');
   }

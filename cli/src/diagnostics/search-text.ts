@@ -1,19 +1,11 @@
 /** The results of a search (search.ts) in the words of the command line and the console. */
 import { counted } from '../../../src/base/amounts.ts';
-import { composed } from '../../../src/base/message-texts.ts';
-import { matcherOf, phrasesIn, type Match } from '../../../src/base/phrases.ts';
+import { matcherOf, type Match } from '../../../src/base/phrases.ts';
 import type { Found } from './search.ts';
 import { timeOf } from './why-text.ts';
 
 /** Matches that /v1/search/recent shows of a conversation. */
 export const RECENT_MESSAGES_MAX = 3;
-/** Letters that two forms of a word share at least, and that their endings have at most. */
-const STEM_MIN = 4;
-const ENDING_MAX = 2;
-/** Words of a question that are not worth a mark. */
-const FILLER =
-  /^(\p{Script=Latin}{1,3}|wh(at|en|ere|ich)|about|does|from|have|th(at|is|ey)|were|with)$/u;
-const WORDS = new Intl.Segmenter('en', { granularity: 'word' });
 
 /** How far the search looked, in sentences. */
 export function reachOf(found: Found, since?: string): string {
@@ -48,20 +40,6 @@ export function reachOf(found: Found, since?: string): string {
   return [...sentences[source], ids].filter(Boolean).join(' ');
 }
 
-/** The words of `text` that look like a form of a word of `q`. Recall does not name its matches. */
-export function wordsLike(q: string, text: string): string[] {
-  const asked = wordsOf(q);
-  return wordsOf(text).filter((word) => asked.some((other) => isAlike(word, other)));
-}
-
-/** The phrases to point out in a snippet. */
-export function matchesIn(snippet: string, q: string, source: Found['source']): string[] {
-  if (source !== 'recall') return phrasesIn(q);
-  const telling = wordsOf(q).filter((word) => !FILLER.test(word));
-  const words = wordsLike(telling.join(' '), snippet);
-  return words.length > 0 ? words : wordsLike(q, snippet).filter((word) => word.length > 2);
-}
-
 /** `text` must be `composed`. */
 export function firstMatch(text: string, phrases: readonly string[]): Match | undefined {
   const matches = phrases.flatMap((phrase) => matcherOf(phrase)(text) ?? []);
@@ -72,21 +50,4 @@ export function firstMatch(text: string, phrases: readonly string[]): Match | un
 export function fromMatch(snippet: string, phrases: readonly string[], lead: number): string {
   const before = Array.from(snippet.slice(0, firstMatch(snippet, phrases)?.start ?? 0));
   return before.length <= lead ? snippet : `…${[...snippet].slice(before.length - lead).join('')}`;
-}
-
-function wordsOf(text: string): string[] {
-  const segments = [
-    ...WORDS.segment(
-      composed(text)
-        .toLowerCase()
-        .replace(/[_.:'’]/g, ' '),
-    ),
-  ];
-  return [...new Set(segments.filter((each) => each.isWordLike).map(({ segment }) => segment))];
-}
-
-function isAlike(a: string, b: string): boolean {
-  const [short, long] = a.length < b.length ? [a, b] : [b, a];
-  if (short.length < STEM_MIN) return long === short || long === `${short}s`;
-  return long.startsWith(short.slice(0, Math.max(STEM_MIN, short.length - ENDING_MAX)));
 }

@@ -43,6 +43,8 @@ export interface Hit {
   /** The archive gives no role, and the scan no score. */
   readonly role?: string;
   readonly score?: number;
+  /** Only recall names the words that match. A neighbour has none. */
+  readonly matches?: readonly string[] | undefined;
 }
 
 /** A passage of recall, or the matches of one conversation. */
@@ -129,17 +131,18 @@ async function recall(
 ): Promise<Found> {
   const { client, q, context, prefix, metadata, since, until, signal } = search;
   const budget = Math.min(wanted, BUDGET_TOKENS_MAX);
-  const query = { context, prefix, metadata, since, until, signal };
+  const query = { context, prefix, metadata, since, until, signal, include: 'matches' } as const;
   const answer = await client.recall(q, { ...query, budget_tokens: budget });
   const results = answer.passages.map(({ context: id, score, messages }) => ({
     context: id,
     fields: [],
-    messages: messages.map(({ seq, text, inserted_at, role }) => ({
+    messages: messages.map(({ seq, text, inserted_at, role, matches }) => ({
       seq,
       snippet: text,
       inserted_at,
       score,
       role,
+      matches,
     })),
   }));
   // An answer that passages did not fit into comes close to its budget.

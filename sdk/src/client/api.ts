@@ -1114,6 +1114,8 @@ export interface operations {
                 until?: string;
                 /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
                 consistency?: "linearizable" | "stale";
+                /** Adds the words of each message that match. */
+                include?: "matches";
             };
             header?: never;
             path?: never;
@@ -1142,6 +1144,7 @@ export interface operations {
                                 text: string;
                                 /** Only for a shortened text: where its shown part begins. */
                                 offset?: number;
+                                matches?: string[];
                             }[];
                             score: number;
                         }[];

@@ -49,6 +49,7 @@ const MESSAGE = closed(
     inserted_at: instant,
     text,
     offset: { ...count, description: 'Only for a shortened text: where its shown part begins.' },
+    matches: listOf(text),
   },
   ['seq', 'role', 'inserted_at', 'text'],
 );
@@ -79,10 +80,11 @@ export function recallCalls({ recall, answers }: ApiRouteDeps) {
     recall(
       request: FastifyRequest,
       reply: FastifyReply,
-      query: CommonQuery & { q: string },
+      query: CommonQuery & { q: string; include?: 'matches' | null },
     ): Promise<ReadAnswer> {
       const common = commonOf(request, query);
-      return answers.hold(request, reply, (client) => recall.recall(query.q, common, client));
+      const asked = { question: query.q, withMatches: query.include === 'matches' };
+      return answers.hold(request, reply, (client) => recall.recall(asked, common, client));
     },
     read(
       request: FastifyRequest,
@@ -103,7 +105,14 @@ export function mountRecallRoutes(api: Api, deps: ApiRouteDeps): void {
     id: 'recall',
     summary: 'Find passages that answer a question, the best first',
     description: 'Needs a scope: context, prefix, metadata, or a credential for some contexts.',
-    query: RECALL_QUERY,
+    query: {
+      ...RECALL_QUERY,
+      include: {
+        type: 'string',
+        enum: ['matches'],
+        description: 'Adds the words of each message that match.',
+      },
+    },
     required: ['q'],
     success: {
       200: closed({

@@ -1,11 +1,13 @@
-/** Parser of the slices that a scan gives to its thread. */
+/** Parser of the slices that a scan gives to its thread. A line is one of `renderMessage`. */
 import { parseExactly } from '../../base/message-texts.ts';
 import type { TimeRange } from '../queries.ts';
+
+const TIME_KEY = '"inserted_at":"';
 
 export interface Slice {
   /** One message a line, oldest first. */
   readonly lines: Uint8Array;
-  readonly range?: TimeRange;
+  readonly range?: TimeRange | undefined;
 }
 
 export interface StoredMessage {
@@ -15,14 +17,32 @@ export interface StoredMessage {
   readonly parts: readonly unknown[];
 }
 
-export function linesOf(lines: Uint8Array): string[] {
-  return new TextDecoder().decode(lines).split('\n').slice(0, -1);
+/** The lines within the range. Each is decoded alone, so that ASCII stays one byte a letter. */
+export function linesOf({ lines, range }: Slice): string[] {
+  const bytes = Buffer.from(lines.buffer, lines.byteOffset, lines.length);
+  const all: string[] = [];
+  for (let start = 0, end; (end = bytes.indexOf(0x0a, start)) !== -1; start = end + 1) {
+    all.push(bytes.toString('utf8', start, end));
+  }
+  const { since = null, until = null } = range ?? {};
+  if (since === null && until === null) return all;
+  return all.filter((line) => timeOf(line) >= (since ?? 0) && timeOf(line) < (until ?? Infinity));
 }
 
-/** Null for a message outside the range. */
-export function messageOf(line: string, range?: TimeRange): StoredMessage | null {
-  const message = parseExactly(line) as StoredMessage;
-  if (range === undefined || (range.since === null && range.until === null)) return message;
-  const time = Date.parse(message.inserted_at);
-  return time >= (range.since ?? -Infinity) && time < (range.until ?? Infinity) ? message : null;
+export function messageOf(line: string): StoredMessage {
+  return parseExactly(line) as StoredMessage;
+}
+
+/** The message's own time follows all text of clients. */
+export function timeOf(line: string): number {
+  const start = line.lastIndexOf(TIME_KEY) + TIME_KEY.length;
+  return Date.parse(line.slice(start, line.indexOf('"', start)));
+}
+
+/** The JSON of the parts, and perhaps some of the metadata. */
+export function partsOf(line: string): string {
+  return line.slice(
+    line.indexOf('"parts":') + '"parts":'.length,
+    line.lastIndexOf('"token_count":'),
+  );
 }

@@ -22,10 +22,8 @@ export function findInSlice({ lines, text, limit, also = [], range }: SliceSearc
   const wanted = matcherOf(text);
   const others = also.map(matcherOf);
   const found: FoundMessage[] = [];
-  for (const line of linesOf(lines).toReversed()) {
-    const message = messageOf(line, range);
-    if (message === null) continue;
-    const { seq, role, parts, inserted_at } = message;
+  for (const line of linesOf({ lines, range }).toReversed()) {
+    const { seq, role, parts, inserted_at } = messageOf(line);
     const texts = textsOf(parts);
     if (!others.every((match) => texts.some((one) => match(one.text) !== null))) continue;
     const snippet = snippetOf(texts, wanted);

@@ -279,11 +279,7 @@ describe('recall', () => {
       { user_id: 'ada' },
     ];
     for (const scope of unset) assert.throws(() => recallTools(client, scope as never), TypeError);
-    for (const options of [
-      { budget_tokens: 199 },
-      { budget_tokens: NaN },
-      { name_prefix: 'a b' },
-    ]) {
+    for (const options of [{ budget_tokens: 99 }, { budget_tokens: NaN }, { name_prefix: 'a b' }]) {
       assert.throws(() => recallTools(client, { prefix: 'a' }, options), RangeError);
     }
     const stranger = createClient({ baseUrl: url, apiKey: 'wrong' });

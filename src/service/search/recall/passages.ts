@@ -1,9 +1,10 @@
 /** The answers of recall and read: passages whose JSON fits a budget of tokens. */
 import { ApiError } from '../../../base/errors.ts';
 import { speakerNamed } from '../../../base/roles.ts';
-import type { Slice } from '../lines.ts';
-import { TUNE, type Corpus, type Piece, type Ranked } from './corpus.ts';
-import { cutBefore, textsOfSlice, type TextMessage } from './texts.ts';
+import { linesOf, type Slice } from '../lines.ts';
+import { textOf, type Corpus, type Ranking, type Span } from './corpus.ts';
+import type { Terms } from './terms.ts';
+import { cutBefore, textMessageOf, type TextMessage } from './texts.ts';
 
 /** Pieces that may fail to fit before an answer ends. */
 const MISFITS_MAX = 8;
@@ -20,6 +21,8 @@ export interface Searched {
   readonly searched: { readonly contexts: number; readonly complete: boolean };
   /** Some contexts begin with copies of another's messages. */
   readonly hasForks: boolean;
+  /** Adds the matching words to each message. */
+  readonly withMatches: boolean;
 }
 
 export interface ReadOn extends Slice {
@@ -30,68 +33,63 @@ export interface ReadOn extends Slice {
   readonly nextSeq: number | null;
 }
 
-/** Neighbouring pieces. */
 interface Passage {
   readonly score: number;
-  pieces: readonly Span[];
-  tokens: number;
+  /** Neighbours, in their order. */
+  readonly spans: readonly Span[];
+  readonly tokens: number;
 }
 
-type Span = Omit<Piece, 'matches'>;
-
 /** Throws ApiError invalid_request if the budget has no room for a passage. */
-export function recallAnswer(corpus: Corpus, { searched, hasForks }: Searched, budget: Budget) {
-  const ranked = corpus.ranked();
-  const passages: Passage[] = [];
-  const passageAt = new Map<number, Passage>();
-  const shown = new Set<string>();
-  const tokensOf = (pieces: readonly Span[], score: number): number =>
-    budget.count(JSON.stringify(passageOf(pieces, score))) + 1;
+export function recallAnswer(corpus: Corpus, scan: Searched, budget: Budget): string {
+  const { searched, hasForks, withMatches } = scan;
+  const terms = withMatches ? corpus.terms : undefined;
+  const { hits, weigh } = corpus.rank();
+  const counted = (spans: readonly Span[], score: number): Passage => {
+    return {
+      spans,
+      score,
+      tokens: budget.count(JSON.stringify(passageOf(spans, score, terms))) + 1,
+    };
+  };
+  /** By the position of their best piece. */
+  const passages = new Map<number, Passage>();
+  const shown = new Set<string | null>();
   let left = budget.tokens - budget.count(answerOf([], budget.tokens, { searched }));
   let misfits = 0;
-  for (const { at, score } of ranked.best) {
-    const piece = ranked.pieces[at] as Piece;
-    const copy = copyKey(piece, hasForks);
+  for (const { at, score, span } of hits) {
+    const copy = copyKey(span, hasForks);
     if (copy !== null && shown.has(copy)) continue;
-    const joinable = (other: number) => {
-      const passage = passageAt.get(other);
-      return passage !== undefined &&
-        passage.pieces.length < TUNE.PMAX &&
-        score >= passage.score * TUNE.JOIN
-        ? passage
-        : undefined;
-    };
-    const before = joinable(at - 1);
-    const passage = before ?? joinable(at + 1) ?? { score, pieces: [], tokens: 0 };
-    const fits = (spans: readonly Span[]) =>
-      tokensOf(spans, passage.score) - passage.tokens <= left;
-    const span = passages.length === 0 ? shortened(piece, ranked, (one) => fits([one])) : piece;
-    const pieces = before === undefined ? [span, ...passage.pieces] : [...passage.pieces, span];
-    const tokens = tokensOf(pieces, passage.score);
-    if (tokens - passage.tokens > left) {
-      if (passages.length === 0) throw tooSmall(budget);
-      if (++misfits === MISFITS_MAX) break;
-      continue;
-    }
-    if (passage.tokens === 0) passages.push(passage);
-    left -= tokens - passage.tokens;
-    Object.assign(passage, { pieces, tokens });
-    if (span === piece) passageAt.set(at, passage);
-    if (copy !== null) shown.add(copy);
+    const home = [at - 1, at + 1].find((other) => passages.get(other)?.spans.length === 1) ?? at;
+    const old = passages.get(home) ?? { spans: [], score, tokens: 0 };
+    const passage = counted(home < at ? [...old.spans, span] : [span, ...old.spans], old.score);
+    if (passage.tokens - old.tokens <= left) {
+      passages.set(home, passage);
+      shown.add(copy);
+      left -= passage.tokens - old.tokens;
+    } else if (passages.size === 0) {
+      const only = counted(
+        [shortened(span, weigh, (one) => counted([one], score).tokens <= left)],
+        score,
+      );
+      if (only.tokens > left) throw tooSmall(budget);
+      passages.set(at, only);
+      left -= only.tokens;
+      break;
+    } else if (++misfits === MISFITS_MAX) break;
   }
-  const all = passages.map(({ pieces, score }) => passageOf(pieces, score));
+  const all = [...passages.values()].map(({ spans, score }) => passageOf(spans, score, terms));
   return answerOf(all, budget.tokens - left, { searched });
 }
 
 /** Equal for the copies of a system prompt, and for those that forks have made. */
-function copyKey({ message, start, end }: Span, hasForks: boolean): string | null {
-  const isSystem = speakerNamed(message.role) === 'system';
-  if (!isSystem && !hasForks) return null;
-  return `${isSystem ? '' : message.inserted_at} ${message.text.slice(start, end)}`;
+function copyKey(span: Span, hasForks: boolean): string | null {
+  if (speakerNamed(span.message.role) === 'system') return textOf(span);
+  return hasForks ? `${span.message.inserted_at} ${textOf(span)}` : null;
 }
 
 /** Takes the end with the lesser matches off a piece until it fits. */
-function shortened(piece: Span, { weigh }: Ranked, fits: (span: Span) => boolean): Span {
+function shortened(piece: Span, weigh: Ranking['weigh'], fits: (span: Span) => boolean): Span {
   const { text } = piece.message;
   let span = piece;
   while (!fits(span) && span.end - span.start > SHORTEST) {
@@ -99,8 +97,7 @@ function shortened(piece: Span, { weigh }: Ranked, fits: (span: Span) => boolean
     const step = (end - start) >> 2;
     const head = { ...span, end: cutBefore(text, end - step, step) };
     const tail = { ...span, start: cutBefore(text, start + step, step >> 1) };
-    const isTailBetter = weigh(text.slice(tail.start, end)) > weigh(text.slice(start, head.end));
-    span = isTailBetter ? tail : head;
+    span = weigh(textOf(tail)) > weigh(textOf(head)) ? tail : head;
   }
   return span;
 }
@@ -113,7 +110,8 @@ export function readAnswer(read: ReadOn, budget: Budget): string {
   const widest = { from_seq: Number.MAX_SAFE_INTEGER, offset: Number.MAX_SAFE_INTEGER };
   const frame = { context, from_seq: widest.from_seq, to_seq: widest.from_seq, messages: [] };
   let left = budget.tokens - budget.count(answerOf([frame], budget.tokens, { next: widest }));
-  for (const message of textsOfSlice(read)) {
+  for (const line of linesOf(read)) {
+    const message = textMessageOf(line);
     const start = message.seq === fromSeq ? cutBefore(message.text, offset, 0) : 0;
     if (start === message.text.length) continue;
     const { span, tokens } = fitted({ context, message, start }, { ...budget, tokens: left });
@@ -143,12 +141,13 @@ function fitted(from: Omit<Span, 'end'>, budget: Budget): { span: Span; tokens: 
   }
 }
 
-function passageOf(pieces: readonly Span[], score?: number) {
-  const messages = [...Map.groupBy(pieces, ({ message }) => message).values()].map((own) =>
-    messageOf({ ...(own[0] as Span), end: (own.at(-1) as Span).end }),
-  );
+function passageOf(spans: readonly Span[], score?: number, terms?: Terms) {
+  const messages = [...Map.groupBy(spans, ({ message }) => message).values()].map((own) => {
+    const span = { ...(own[0] as Span), end: (own.at(-1) as Span).end };
+    return { ...messageOf(span), matches: terms?.spelledIn(textOf(span)) };
+  });
   return {
-    context: pieces[0]?.context,
+    context: spans[0]?.context,
     from_seq: messages[0]?.seq,
     to_seq: messages.at(-1)?.seq,
     score: score === undefined ? undefined : Number(score.toPrecision(3)),
@@ -156,10 +155,10 @@ function passageOf(pieces: readonly Span[], score?: number) {
   };
 }
 
-function messageOf({ message, start, end }: Span): TextMessage & { offset?: number } {
-  const { length } = message.text;
-  if (end - start === length) return message;
-  const text = (start > 0 ? CUT : '') + message.text.slice(start, end) + (end < length ? CUT : '');
+function messageOf(span: Span): TextMessage & { offset?: number } {
+  const { message, start, end } = span;
+  if (end - start === message.text.length) return message;
+  const text = (start > 0 ? CUT : '') + textOf(span) + (end < message.text.length ? CUT : '');
   return { ...message, text, offset: start };
 }
 

@@ -8,10 +8,11 @@ import type { Consistency, ReadAnswer, TimeRange } from '../../queries.ts';
 import { decodeSettings, decodeSlice } from '../../replica-reads.ts';
 import { scanOf, SPAN_MAX, type LogInfo, type Scanner } from '../scan.ts';
 
-/** A recall is incomplete after these contexts or bytes, or after this share of its timeout. */
+/** A recall is incomplete after these contexts or bytes, or after these shares of its timeout. */
 const CONTEXTS_MAX = 10_000;
 const BYTES_MAX = 64 * 1024 * 1024;
-const TIMEOUT_SHARE = 1 / 2;
+const LISTING_SHARE = 1 / 4;
+const SCAN_SHARE = 1 / 2;
 const PAGE_CONTEXTS = 1000;
 const CONTEXTS_AT_ONCE = 4;
 
@@ -74,21 +75,25 @@ export class Recall {
   }
 
   /** Throws what listings and reads throw, and ApiError invalid_request and overloaded. */
-  async recall(question: string, query: Query, client: ClientName): Promise<ReadAnswer> {
+  async recall(
+    { question, withMatches }: { question: string; withMatches: boolean },
+    query: Query,
+    client: ClientName,
+  ): Promise<ReadAnswer> {
     const { scanner, ingest } = this.#options;
     const recall = this.#started++;
     const call = { ...query, client };
     const leave = await this.#queue.enterWithin(scanner.timeoutMs, client);
     try {
-      const stopAt = performance.now() + scanner.timeoutMs * TIMEOUT_SHARE;
       const [, { members, isAll }] = await Promise.all([
         scanner.ask('open', { recall, question }),
-        this.#members(call, stopAt),
+        this.#members(call),
       ]);
-      const { contexts, complete } = await this.#scan(members, call, { recall, stopAt });
+      const { contexts, complete } = await this.#scan(recall, members, call);
       const body = await scanner.ask('answer', {
         recall,
         searched: { contexts, complete: complete && isAll },
+        withMatches,
         hasForks: members.some(({ isFork }) => isFork),
         table: ingest.defaultTable,
         budgetTokens: query.budgetTokens,
@@ -128,12 +133,13 @@ export class Recall {
 
   /** The newest context first, so that a bound leaves out the oldest. */
   async #scan(
+    recall: number,
     members: readonly Member[],
     { range, consistency, client }: Call,
-    { recall, stopAt }: { recall: number; stopAt: number },
   ): Promise<{ contexts: number; complete: boolean }> {
     const { scanner } = this.#options;
     const searched = { contexts: 0, complete: true };
+    const stopAt = performance.now() + scanner.timeoutMs * SCAN_SHARE;
     let bytes = 0;
     let hasFailed = false;
     const search = async (member: Member): Promise<void> => {
@@ -167,7 +173,7 @@ export class Recall {
   }
 
   /** By id, since the listing by time knows only the contexts that changed last in the cluster. */
-  async #members(call: Call, stopAt: number): Promise<{ members: Member[]; isAll: boolean }> {
+  async #members(call: Call): Promise<{ members: Member[]; isAll: boolean }> {
     const { scope, consistency, client } = call;
     if (scope.context !== null) {
       return { members: [await this.#member(scope.context, call)], isAll: true };
@@ -175,13 +181,12 @@ export class Recall {
     const named = await Promise.all(scope.ids.map((id) => this.#member(id, call).catch(skipGone)));
     const members = named.filter((member) => member !== null);
     const { terms } = scope;
-    // The scan gets half of the time at least.
-    const listUntil = (performance.now() + stopAt) / 2;
+    const stopAt = performance.now() + this.#options.scanner.timeoutMs * LISTING_SHARE;
     for (const prefix of scope.prefixes) {
       const selection = { prefix, terms, status: 'active', order: 'id', descending: true } as const;
       let cursor: string | null = null;
       do {
-        const isSpent = members.length >= CONTEXTS_MAX || performance.now() >= listUntil;
+        const isSpent = members.length >= CONTEXTS_MAX || performance.now() >= stopAt;
         if (isSpent) return { members, isAll: false };
         const query = { ...selection, cursor, limit: PAGE_CONTEXTS, lastMessage: false };
         const body = await this.#options.listing.page(query, consistency, client);

@@ -10,6 +10,9 @@ const TERMS_MAX = 64;
 const START_LETTERS = 4;
 /** Stop words by which a question is taken for another language than English. */
 const STOPS_MIN = 2;
+/** Normalising takes quadratic time for a long run of accents. */
+const JSON_LENGTH_MAX = 8192;
+const TEXT_PART = /^\[\{"type": ?"text", ?"text":/;
 
 /** Scripts without spaces, and Korean, which joins particles to its words. */
 const UNSPACED = String.raw`[\p{scx=Han}\p{scx=Hiragana}\p{scx=Katakana}\p{sc=Hangul}\p{sc=Thai}\p{sc=Lao}\p{sc=Khmer}\p{sc=Myanmar}]`;
@@ -22,11 +25,13 @@ const UNSPACED_RUNS = new RegExp(`[[${ANY_LETTER}&&${UNSPACED}]--[\\u0300-\\u036
 const ACCENT = String.raw`[\u0300-\u036f\u05b0-\u05c7\u064b-\u065f]`;
 const ACCENTS = new RegExp(ACCENT, 'g');
 const ENDING = /^\p{sc=Hiragana}{1,2}$/u;
+const HAN = /^\p{sc=Han}$/u;
 const KOREAN = /\p{sc=Hangul}/u;
 
 interface WordTerm {
   readonly word: string;
-  readonly stems: readonly { readonly language: Language; readonly stem: string }[];
+  /** `root`: the letters that all words of the stem have. */
+  readonly stems: readonly { language: Language; stem: string; root: string }[];
 }
 
 interface WordMatch {
@@ -41,6 +46,7 @@ export class Terms {
   readonly #words: readonly WordTerm[];
   /** Terms of scripts without spaces. They match anywhere, so the text need not be split. */
   readonly #runs: readonly string[];
+  /** Words that have the start of a stem. */
   readonly #candidates: RegExp;
   readonly #matches = new Map<string, readonly WordMatch[]>();
 
@@ -62,9 +68,18 @@ export class Terms {
     this.#candidates = new RegExp(`(?:${patterns.join('|')})${LETTER}*(?<=(${LETTER}+))`, 'gv');
   }
 
+  /** False only if no text of this JSON has a term. It saves parsing most messages. */
+  mayBeIn(json: string): boolean {
+    if (json.length > JSON_LENGTH_MAX || json.includes('\\u')) return true;
+    // A letter after a backslash belongs to an escape, or to a word.
+    const both = json.includes('\\') ? `${json} ${json.replace(/\\[bfnrt]/g, ' ')}` : json;
+    return this.in(both.replace(TEXT_PART, ''), true).length > 0;
+  }
+
   /** The term of each occurrence in a short text. */
-  in(text: string): number[] {
-    const found = this.#words.length === 0 ? [] : this.#wordsIn(folded(text, 'NFKD'));
+  in(text: string, isAnyLanguage = false): number[] {
+    const hasWords = this.#words.length > 0;
+    const found = hasWords ? this.#wordsIn(folded(text, 'NFKD'), isAnyLanguage) : [];
     const composed = this.#runs.length === 0 ? '' : text.normalize('NFKC');
     for (const [i, run] of this.#runs.entries()) {
       for (let at = composed.indexOf(run); at !== -1; at = composed.indexOf(run, at + 1)) {
@@ -74,16 +89,24 @@ export class Terms {
     return found;
   }
 
-  #wordsIn(text: string): number[] {
+  /** The words of a short text that match, as it spells them. */
+  spelledIn(text: string): string[] {
+    const found = new Set(this.in(text));
+    const matches = (word: string): boolean => this.in(word, true).some((term) => found.has(term));
+    const words = [...new Set(text.match(WORDS))].filter(matches);
+    return [...words, ...this.#runs.filter(matches)];
+  }
+
+  #wordsIn(text: string, isAnyLanguage: boolean): number[] {
     const found: number[] = [];
     let all: string[] | undefined;
-    const mayBeIn = (language: Language): boolean => {
+    const mayBe = (language: Language): boolean => {
       all ??= text.normalize().match(WORDS) ?? [];
       return stopsIn(all, language) >= stopsIn(all, ENGLISH);
     };
     for (let match; (match = this.#candidates.exec(text)) !== null;) {
       for (const { term, languages } of this.#matchesOf(match[1] ?? '')) {
-        if (languages?.some(mayBeIn) !== false) found.push(term);
+        if (isAnyLanguage || languages?.some(mayBe) !== false) found.push(term);
       }
     }
     return found;
@@ -97,8 +120,9 @@ export class Terms {
     const matches = this.#words.flatMap(({ word: asked, stems }, term): WordMatch[] => {
       if (plain === asked) return [{ term, languages: null }];
       const languages = stems
-        .filter(({ stem }) => plain.includes(rootOf(stem)))
-        .filter(({ language, stem }) => stemOf(word, language) === stem)
+        .filter(
+          ({ language, stem, root }) => plain.includes(root) && stemOf(word, language) === stem,
+        )
         .map(({ language }) => language);
       if (languages.length === 0) return [];
       // "Care" is a form of "car" only in a text that may be Italian.
@@ -133,7 +157,12 @@ function wordsOfRun(run: string): string[] {
     return Array.from({ length: run.length - 1 }, (_, at) => run.slice(at, at + 2));
   }
   const segments = new Intl.Segmenter('en', { granularity: 'word' }).segment(run);
-  return Array.from(segments, ({ segment }) => segment);
+  const words = Array.from(segments, ({ segment }) => segment);
+  // A word that the dictionary lacks falls into single characters. Their pair counts too.
+  const isSingle = (word = ''): boolean => HAN.test(word) && !UNSPACED_STOPS.has(word);
+  return words.flatMap((word, i) =>
+    isSingle(word) && isSingle(words[i + 1]) ? [word + words[i + 1], word] : word,
+  );
 }
 
 function wordTerm(word: string): WordTerm {
@@ -143,12 +172,15 @@ function wordTerm(word: string): WordTerm {
   const languages = /\d/.test(word) ? [ENGLISH] : [ENGLISH, ...others];
   return {
     word: plainOf(word),
-    stems: languages.map((language) => ({ language, stem: stemOf(word, language) })),
+    stems: languages.map((language) => {
+      const stem = stemOf(word, language);
+      return { language, stem, root: rootOf(stem) };
+    }),
   };
 }
 
 function startsOf({ word, stems }: WordTerm): string[] {
-  const roots = [word, ...stems.map(({ stem }) => rootOf(stem))];
+  const roots = [word, ...stems.map(({ root }) => root)];
   const starts = roots.map((root) => [...root].slice(0, START_LETTERS).join(''));
   return starts.filter(
     (start) => !starts.some((other) => other !== start && start.includes(other)),
@@ -157,7 +189,7 @@ function startsOf({ word, stems }: WordTerm): string[] {
 
 /** A stem's last letter may differ from its word's: "studi" and "study". */
 function rootOf(stem: string): string {
-  return stem.length > 2 ? stem.slice(0, -1).replace(/\p{Surrogate}$/u, '') : stem;
+  return /^(?:.{4,}(?=.$)|.{2,}(?=[ie]$))/u.exec(stem)?.[0] ?? stem;
 }
 
 function stemOf(word: string, { stem }: Language): string {
@@ -169,7 +201,7 @@ function stopsIn(words: readonly string[], { stops }: Language): number {
 }
 
 function folded(text: string, form: 'NFKC' | 'NFKD'): string {
-  if (!/[\u0080-\uffff]/.test(text)) return text.toLowerCase();
+  if (Buffer.byteLength(text) === text.length) return text.toLowerCase();
   return text.replaceAll('İ', 'i').normalize(form).toLowerCase().replaceAll('ß', 'ss');
 }
 

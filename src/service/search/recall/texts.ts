@@ -1,6 +1,6 @@
 /** The text of a message as recall searches and shows it. */
 import { textsOf } from '../../../base/message-texts.ts';
-import { linesOf, messageOf, type Slice, type StoredMessage } from '../lines.ts';
+import { messageOf, type StoredMessage } from '../lines.ts';
 
 export interface TextMessage extends Omit<StoredMessage, 'parts'> {
   readonly text: string;
@@ -18,18 +18,12 @@ const COPIES: readonly (readonly RegExp[])[] = [
 ];
 const MAY_BE_COPY = /from_seq|snippet|recall"/;
 
-/** The messages of a slice that have a text, oldest first. */
-export function* textsOfSlice({ lines, range }: Slice): Generator<TextMessage> {
-  for (const line of linesOf(lines)) {
-    const message = messageOf(line, range);
-    if (message === null) continue;
-    const { seq, role, inserted_at, parts } = message;
-    const own = MAY_BE_COPY.test(line) ? parts.filter((part) => !isCopy(part)) : parts;
-    const text = textsOf(own)
-      .map((one) => one.label + one.text)
-      .join('\n');
-    if (text !== '') yield { seq, role, inserted_at, text };
-  }
+/** Its text is empty if it has none, or only copies. */
+export function textMessageOf(line: string): TextMessage {
+  const { seq, role, inserted_at, parts } = messageOf(line);
+  const own = MAY_BE_COPY.test(line) ? parts.filter((part) => !isCopy(part)) : parts;
+  const texts = textsOf(own).map(({ label, text }) => label + text);
+  return { seq, role, inserted_at, text: texts.join('\n') };
 }
 
 function isCopy(part: unknown): boolean {

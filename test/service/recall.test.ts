@@ -1,0 +1,258 @@
+/** Recall: which words match, the order of passages, the budget, and what is never shown. */
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import fc from 'fast-check';
+import { ApiError } from '../../src/base/errors.ts';
+import { Terms } from '../../src/service/search/recall/terms.ts';
+import { text, TOMBSTONE, type Part } from '../support/contexts-fixture.ts';
+import { SEED } from '../support/seed.ts';
+import {
+  encoding,
+  hooks,
+  rows,
+  scanner,
+  textsOf,
+  userWith,
+  type Answer,
+} from './recall-fixture.ts';
+
+const filler = (count: number): string[] => Array.from({ length: count }, (_, i) => `Note ${i}.`);
+const prose = (words: number): string => 'lorem ipsum dolor sit amet. '.repeat(words / 5);
+const result = (output: unknown): [string, Part] => ['tool', { type: 'tool_result', output }];
+
+describe('words', () => {
+  const FORMS = [
+    ['What did she say about her flight?', 'I booked two Flights.', 'Flights'],
+    ['studies', 'A study\nof bees', 'study'],
+    ['bees', 'A study of\nbees in C:\\new', 'bees'],
+    ['new', 'A study of\nbees in C:\\new', 'new'],
+    ['cafe', 'Meet me at the Café.', 'Café'],
+    ['Café', 'Meet me at the cafe.', 'cafe'],
+    ['hat136', 'It is ＨＡＴ１３６ today', 'ＨＡＴ１３６'],
+    ['The Who', 'I like who they are', 'who'],
+    ['Was war mit dem Flug?', 'Ich habe die Flüge gebucht, das war teuer.', 'Flüge'],
+    ['Strasse', 'Goethe-Straße', 'Straße'],
+    ['Où est ma réservation ?', 'Nous avons réservé une table.', 'réservé'],
+    ['¿Qué dijo de su trabajo?', 'Tengo dos trabajos en Madrid.', 'trabajos'],
+    ['volo', 'Ho prenotato i voli per Roma.', 'voli'],
+    ['istanbul bilet', 'İstanbul için biletleri aldım.', 'İstanbul biletleri'],
+    ['Где мой билет?', 'Я купила два билета, вот где.', 'билета'],
+    ['πτήση', 'Έκλεισα δύο πτήσεις.', 'πτήσεις'],
+    ['رحلة', 'حجزت الرحلة أمس', 'الرحلة'],
+    ['उड़ान कब है', 'मेरी उड़ानें कल हैं', 'उड़ानें'],
+    ['她的航班是什么时候？', '我订了去上海的航班。', '航班 航 班'],
+    ['iphone', '我买了iPhone手机', 'iPhone'],
+    ['ホテルの予約はいつですか', '京都のホテルを予約しました。', 'ホテル 予約'],
+    ['항공편은 언제', '부산행 항공편을 예약했어요', '항공 공편'],
+    ['โรงแรมอยู่ไหน', 'ฉันจองโรงแรมแล้ว', 'โรงแรม'],
+  ] as const;
+  for (const [question, said, words] of FORMS) {
+    test(`${question} finds ${words}`, async () => {
+      assert.deepEqual(await userWith([said], filler(3)).matches(question), words.split(' '));
+    });
+  }
+
+  test('a word matches no longer word, no stop word and no form of another language', async () => {
+    const user = userWith(['I care about the carpet and what it did to my scar.']);
+    const { passages, searched } = await user.recall('What did the car do?');
+    assert.deepEqual([passages, searched], [[], { contexts: 1, complete: true }]);
+  });
+
+  test('stop words of other languages count in an English question', async () => {
+    const user = userWith(['My son sold the car.']);
+    assert.deepEqual(await user.matches('What did her son do with his car?'), ['son', 'car']);
+  });
+
+  test('the keys of a stored message are no words; those of tool data are', async () => {
+    const user = userWith(['Hello', result({ seat: '14C' })]);
+    assert.deepEqual(await user.matches('user role text type token 2023'), []);
+    assert.ok(textsOf(await user.recall('seat')).includes('seat: 14C'));
+  });
+
+  test('text that a client has escaped is found', async () => {
+    const user = userWith([result(String.raw`{"city":"K\u00f6ln"}`)]);
+    assert.deepEqual(await user.matches('Köln'), ['Köln']);
+  });
+
+  test('a question without words is refused', async () => {
+    await assert.rejects(userWith([]).recall('?! 🙂'), { fields: { path: 'q' } });
+  });
+
+  test('any question finds itself, and the test that saves parsing never hides a match', () => {
+    const unit = fc.constantFrom(...'aeinsyß\\\n" .éİſыйαςاةक्ー航の한ก😀𠀀\u0301\u200d');
+    const texts = fc.oneof(fc.string({ unit }), fc.string({ unit: 'grapheme' }));
+    const holds = (question: string, around: string): void => {
+      fc.pre(/[\p{L}\p{N}]/u.test(question.normalize('NFKC')));
+      const terms = new Terms(question);
+      assert.notEqual(terms.in(question).length, 0);
+      const said = around + question;
+      assert.ok(terms.in(said).length === 0 || terms.mayBeIn(JSON.stringify([text(said)])));
+    };
+    fc.assert(fc.property(texts, texts, holds), { seed: SEED, numRuns: 200 });
+  });
+});
+
+describe('ranking', () => {
+  test('a rare word outweighs a common one, and two words one', async () => {
+    const common = [['The hotel.'], ['A hotel.'], filler(4)];
+    const user = userWith(['The ferry.'], ['The hotel ferry.'], ...common);
+    const found = textsOf(await user.recall('hotel ferry'));
+    assert.deepEqual(found.slice(0, 2), ['The hotel ferry.', 'The ferry.']);
+  });
+
+  test('a passage has the answer to a question that matches', async () => {
+    const user = userWith([...filler(5), 'Which seat do you have?', 'It is 14C.', ...filler(5)]);
+    const [best] = (await user.recall('seat')).passages;
+    assert.deepEqual([best?.from_seq, best?.to_seq], [6, 7]);
+  });
+
+  test('words nearby count, also across two slices', async () => {
+    const near = [...filler(43), 'To Oslo.', 'Fine.', 'A flight.', ...filler(254)];
+    const user = userWith(near, ['A flight.'], ['To Oslo.']);
+    assert.equal((await user.recall('flight to Oslo')).passages[0]?.context, `${user.prefix}0`);
+  });
+
+  test('a statement comes before a question, and the newer of equal ones first', async () => {
+    const user = userWith(['Seat 14C.'], ['Seat 15C.'], ['Seat 16C?']);
+    assert.deepEqual(textsOf(await user.recall('seat')), ['Seat 15C.', 'Seat 14C.', 'Seat 16C?']);
+  });
+
+  test('a long text is shown around its matches, and competes with short ones', async () => {
+    const long = `${prose(20_000)}The gate is B7. ${prose(20_000)}`;
+    const user = userWith([result(long)], ...filler(5).map((note) => [`A door. ${note}`]));
+    const [shown] = (await user.recall('gate door')).passages[0]?.messages ?? [];
+    const { text: part = '', offset = 0 } = shown ?? {};
+    assert.match(part, /^….*The gate is B7\..*…$/);
+    assert.equal(`…${long.slice(offset, offset + part.length - 2)}…`, part);
+  });
+
+  test('a system prompt is shown once, and equal words of the user each time', async () => {
+    const conversation = [['system', text('Sell flights.')] as [string, Part], 'A flight, please.'];
+    const found = textsOf(await userWith(conversation, conversation).recall('flight'));
+    assert.deepEqual(found.toSorted(), ['A flight, please.', 'A flight, please.', 'Sell flights.']);
+  });
+
+  test('since and until hide matches and neighbours', async () => {
+    const user = userWith(['Seat 1.', 'Seat 2.', 'Fine.']);
+    const second = (await user.recall('2')).json.match(/"seq":2,[^}]*_at":"(.+?)"/)?.[1] ?? '';
+    const range = { since: Date.parse(second), until: Date.parse(second) + 1 };
+    assert.deepEqual(textsOf(await user.recall('seat', { range })), ['Seat 2.']);
+  });
+});
+
+describe('the budget', () => {
+  const MIXED = [`${'航空券😀'.repeat(400)} gate ${'😀'.repeat(900)}`, 'The "gate".\n', prose(900)];
+
+  test('holds for the whole JSON, is used, and always has room for the best match', async () => {
+    const user = userWith(...Array.from({ length: 30 }, () => MIXED));
+    for (const budgetTokens of [120, 200, 500, 2000, 5000]) {
+      const answer = await user.recall('gate', { budgetTokens });
+      const tokens = encoding.count(answer.json);
+      assert.ok(tokens <= answer.used_tokens && answer.used_tokens <= budgetTokens, answer.json);
+      assert.ok(tokens > budgetTokens / 2, `${tokens} of ${budgetTokens}`);
+      assert.match(textsOf(answer).join(), /gate/);
+      assert.ok(textsOf(answer).every((one) => one.isWellFormed()));
+    }
+  });
+
+  test('shortens the best piece around its match', async () => {
+    const answer = await userWith(MIXED.slice(0, 1)).recall('gate', { budgetTokens: 150 });
+    assert.match(textsOf(answer).join(), /^….*gate.*…$/);
+  });
+
+  test('is refused if it has no room for a passage', async () => {
+    const small = userWith(MIXED).recall('gate', { budgetTokens: 50 });
+    await assert.rejects(small, { fields: { path: 'budget_tokens' } });
+  });
+
+  test('read gives each character once, whatever the budget', async () => {
+    const said = [...MIXED, ...filler(300)];
+    const user = userWith(said);
+    for (const budgetTokens of [400, 100_000]) {
+      const texts = new Map<number, string>();
+      let next: Answer['next'] = { from_seq: 1, offset: 0 };
+      while (next !== null) {
+        const answer = await user.read(next, { budgetTokens });
+        assert.ok(encoding.count(answer.json) <= budgetTokens);
+        for (const { seq, text: part } of answer.passages[0]?.messages ?? []) {
+          assert.ok(part.isWellFormed());
+          texts.set(seq, (texts.get(seq) ?? '') + part.replace(/^…|…$/g, ''));
+        }
+        ({ next } = answer);
+      }
+      assert.deepEqual([...texts.values()], said);
+    }
+  });
+});
+
+describe('what is left out', () => {
+  test('earlier calls and results of recall, read and find, but no other tool', async () => {
+    const original = userWith(['The gate is B7.']);
+    const [recalled, read] = [
+      await original.recall('gate'),
+      await original.read({ from_seq: 1, offset: 0 }),
+    ];
+    const found = { messages: [{ seq: 1, snippet: 'The gate is B7.', inserted_at: '' }] };
+    const input = { q: 'gate' };
+    const user = userWith(
+      [['assistant', { type: 'tool_use', name: 'mcp__store__recall', input }]],
+      [
+        [
+          'assistant',
+          { type: 'function', function: { name: 'recall', arguments: '{"q":"gate"}' } },
+        ],
+      ],
+      [
+        [
+          'assistant',
+          { type: 'tool-recall', input, output: recalled.json },
+          text('It was gate B7.'),
+        ],
+      ],
+      [
+        result(recalled.json),
+        result([text(read.json)]),
+        result(JSON.parse(recalled.json)),
+        result(found),
+      ],
+      [result({ passages: ['A gate of our own.'] })],
+    );
+    const shown = textsOf(await user.recall('gate'));
+    assert.deepEqual(shown.toSorted(), ['It was gate B7.', 'passages: A gate of our own.']);
+  });
+
+  test('deleted contexts, also one that is purged during the scan', async (t) => {
+    const user = userWith(['Gate 1.'], ['Gate 2.'], ['Gate 3.']);
+    rows.run({ ...TOMBSTONE, context: `${user.prefix}0` });
+    t.mock.method(hooks, 'beforeSlice', () => {
+      rows.run({ type: 'purge', context: `${user.prefix}1` });
+    });
+    const answer = await user.recall('gate');
+    assert.deepEqual(
+      [textsOf(answer), answer.searched],
+      [['Gate 3.'], { contexts: 1, complete: true }],
+    );
+    await assert.rejects(user.read({ from_seq: 1, offset: 0 }), { code: 'context_not_found' });
+  });
+
+  test('at a bound the oldest messages, and the answer says so', async (t) => {
+    const user = userWith(...Array.from({ length: 9 }, (_, i) => [`Gate ${i}.`]));
+    t.mock.method(hooks, 'beforeSlice', () => {
+      t.mock.method(performance, 'now', () => 1e9 + scanner.timeoutMs);
+    });
+    const answer = await user.recall('gate');
+    assert.equal(answer.searched.complete, false);
+    assert.deepEqual(
+      textsOf(answer),
+      [8, 7, 6, 5].map((i) => `Gate ${i}.`),
+    );
+  });
+
+  test('nothing if a context cannot be read: the call fails', async (t) => {
+    const user = userWith(['Gate 1.'], ['Gate 2.']);
+    t.mock.method(hooks, 'beforeSlice', (id: string) => {
+      if (id.endsWith('/0')) throw new ApiError('archive_unavailable', 'Postgres is down.');
+    });
+    await assert.rejects(user.recall('gate'), { code: 'archive_unavailable' });
+  });
+});
