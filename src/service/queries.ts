@@ -143,6 +143,8 @@ export type CopyQuery = Omit<ForkQuery, 'metadata'> & { readonly metadata: strin
 export interface SliceQuery extends Omit<MessagesQuery, 'limit'> {
   /** Last seq of the whole export, once known. */
   readonly lastSeq: number | null;
+  /** The messages may be read again soon, unlike those of an export. */
+  readonly isCached?: boolean;
 }
 
 export interface ReadResult {

@@ -67,6 +67,11 @@ class JsonList {
     return found;
   }
 
+  /** Values `from` to `to`, both included, each as a view. */
+  each(from: number, to: number): Buffer[] {
+    return Array.from({ length: to - from + 1 }, (_, i) => this.slice(from + i, from + i));
+  }
+
   /** Values `from` to `to`, both included, as a view. */
   slice(from: number, to: number): Buffer {
     return this.bytes.subarray(from === 0 ? 0 : (this.ends[from - 1] ?? 0) + 1, this.ends[to] ?? 0);
@@ -366,6 +371,20 @@ export class RenderCache {
       if (context.newest === null) return null;
     }
     return newest.list.slice(from - newest.first, to - newest.first);
+  }
+
+  /** Messages `from` to `to`, if they are cached. */
+  cachedMessages(id: string, from: number, to: number): Buffer[] | null {
+    const { newest } = this.contextOf(id);
+    return newest === null || from < newest.first || to > newest.last ? null : newest.list.each(from - newest.first, to - newest.first);
+  }
+
+  /** Caches the messages from `from` to the newest, in place of those before. */
+  keepMessages(id: string, from: number, messages: readonly Uint8Array[]): void {
+    const context = this.contextOf(id);
+    context.newest = new NewestMessages(from);
+    context.newest.list.push(messages);
+    this.keep(id, context);
   }
 
   /** The latest answer that `keepAnswer` cached, if it has this tag. */

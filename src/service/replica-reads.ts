@@ -223,20 +223,45 @@ function slice(log: Log, query: SliceQuery): Buffer {
   if (last > header.lastSeq) throw new ApiError('raft_unavailable', `This replica has messages up to ${header.lastSeq}, not yet ${last}. Retry.`);
   const first = Math.max(query.fromSeq, query.afterVersion === null ? 1 : firstSeqAfter(log, query.afterVersion));
   const more = log.removals.firstCurrent(first, last + 1, SLICE_MESSAGES_MAX + 1);
-  const { page, count } = rendered(log, firstOf(more, SLICE_MESSAGES_MAX), { bytesMax: SLICE_BYTES_MAX });
+  const { page, count } = slicePage(log, firstOf(more, SLICE_MESSAGES_MAX), query.isCached === true);
   const head = Buffer.alloc(16);
   head.writeDoubleBE(last);
   head.writeDoubleBE(count > 0 && count < countOf(more) ? (firstOf(more, count + 1).at(-1) ?? 0) - 1 : 0, 8);
-  return Buffer.concat([head, ...page.flatMap((message) => [asLine(Buffer.from(message)), LINE_END])]);
+  return asLines(head, page);
+}
+
+/** `isCached`: a page that reaches the newest message goes through the cache of `tail`. Throws ColdMiss. */
+function slicePage(log: Log, ranges: SeqRanges, isCached: boolean): Page {
+  const { id, header, cache, texts } = log;
+  const [from = 0, end = 0] = ranges;
+  const isNewest = isCached && ranges.length === 2 && from > header.trimmedSeq && end > header.lastSeq;
+  const cached = isNewest ? cache.cachedMessages(id, from, end - 1) : null;
+  const bytes = (page: readonly Uint8Array[]): number => page.reduce((sum, { length }) => sum + length, 0);
+  if (cached !== null && bytes(cached) <= SLICE_BYTES_MAX && cached.every((message) => texts.find(message).length === 0)) return { page: cached, count: cached.length };
+  const read = rendered(log, ranges, { bytesMax: SLICE_BYTES_MAX });
+  // The cache has the stand-ins of large texts.
+  if (isNewest && read.count === end - from && texts.bytesRead === 0 && bytes(read.page) <= SLICE_BYTES_MAX) cache.keepMessages(id, from, read.page);
+  return read;
 }
 
 const LINE_END = Buffer.from('\n');
 
-/** Replaces line breaks by spaces. JSON strings contain none, so they only stand between tokens. */
-function asLine(json: Buffer): Buffer {
-  if (!json.includes(0x0a) && !json.includes(0x0d)) return json;
-  for (let i = 0; i < json.length; i++) if (json[i] === 0x0a || json[i] === 0x0d) json[i] = 0x20;
-  return json;
+/** Replaces the line breaks of the messages by spaces. JSON strings contain none, so they only stand between tokens. */
+function asLines(head: Buffer, messages: readonly Uint8Array[]): Buffer {
+  const body = Buffer.alloc(messages.reduce((sum, { length }) => sum + length + 1, head.length));
+  const ends: number[] = [];
+  body.set(head);
+  let at = head.length;
+  for (const message of messages) {
+    body.set(message, at);
+    at += message.length;
+    ends.push(at++);
+  }
+  for (const byte of [0x0a, 0x0d]) {
+    for (let i = body.indexOf(byte, head.length); i !== -1; i = body.indexOf(byte, i)) body[i] = 0x20;
+  }
+  for (const end of ends) body[end] = 0x0a;
+  return body;
 }
 
 export function decodeSlice(body: Buffer): { lastSeq: number; nextSeq: number | null; lines: Buffer } {

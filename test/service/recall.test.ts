@@ -119,7 +119,7 @@ describe('ranking', () => {
 
   test('a long text is shown around its matches, and competes with short ones', async () => {
     const long = `${prose(20_000)}The gate is B7. ${prose(20_000)}`;
-    const user = userWith([result(long)], ...filler(5).map((note) => [`A door. ${note}`]));
+    const user = userWith([result(long)], ...filler(20).map((note) => [`A door. ${note}`]));
     const [shown] = (await user.recall('gate door')).passages[0]?.messages ?? [];
     const { text: part = '', offset = 0 } = shown ?? {};
     assert.match(part, /^….*The gate is B7\..*…$/);

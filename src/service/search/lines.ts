@@ -2,6 +2,9 @@
 import { parseExactly } from '../../base/message-texts.ts';
 import type { TimeRange } from '../queries.ts';
 
+const LINE_END = 0x0a;
+const PARTS_KEY = '"parts":';
+const PLAIN_PARTS = /"parts":\[\{"type": ?"text", ?"text": ?("[^"\\]*(?:\\.[^"\\]*)*")\}\]/y;
 const TIME_KEY = '"inserted_at":"';
 
 export interface Slice {
@@ -17,16 +20,31 @@ export interface StoredMessage {
   readonly parts: readonly unknown[];
 }
 
-/** The lines within the range. Each is decoded alone, so that ASCII stays one byte a letter. */
-export function linesOf({ lines, range }: Slice): string[] {
-  const bytes = Buffer.from(lines.buffer, lines.byteOffset, lines.length);
-  const all: string[] = [];
-  for (let start = 0, end; (end = bytes.indexOf(0x0a, start)) !== -1; start = end + 1) {
-    all.push(bytes.toString('utf8', start, end));
-  }
+/** Offsets of the lines within the range. */
+export function lineStarts({ lines, range }: Slice): number[] {
+  const starts: number[] = [];
+  const bytes = bufferOf(lines);
+  for (let at = 0; at < bytes.length; at = bytes.indexOf(LINE_END, at) + 1) starts.push(at);
   const { since = null, until = null } = range ?? {};
-  if (since === null && until === null) return all;
-  return all.filter((line) => timeOf(line) >= (since ?? 0) && timeOf(line) < (until ?? Infinity));
+  if (since === null && until === null) return starts;
+  return starts.filter((start) => {
+    const time = Date.parse(timeOf(lineAt(bytes, start)));
+    return time >= (since ?? -Infinity) && time < (until ?? Infinity);
+  });
+}
+
+/** Each line is decoded alone, so that ASCII stays one byte a letter. */
+export function lineAt(lines: Buffer, start: number): string {
+  return lines.toString('utf8', start, lines.indexOf(LINE_END, start));
+}
+
+export function linesOf(slice: Slice): string[] {
+  return lineStarts(slice).map((start) => lineAt(bufferOf(slice.lines), start));
+}
+
+/** A Buffer arrives on a thread as a plain array. */
+export function bufferOf(lines: Uint8Array): Buffer {
+  return Buffer.from(lines.buffer, lines.byteOffset, lines.length);
 }
 
 export function messageOf(line: string): StoredMessage {
@@ -34,15 +52,20 @@ export function messageOf(line: string): StoredMessage {
 }
 
 /** The message's own time follows all text of clients. */
-export function timeOf(line: string): number {
+export function timeOf(line: string): string {
   const start = line.lastIndexOf(TIME_KEY) + TIME_KEY.length;
-  return Date.parse(line.slice(start, line.indexOf('"', start)));
+  return line.slice(start, line.indexOf('"', start));
 }
 
 /** The JSON of the parts, and perhaps some of the metadata. */
 export function partsOf(line: string): string {
-  return line.slice(
-    line.indexOf('"parts":') + '"parts":'.length,
-    line.lastIndexOf('"token_count":'),
-  );
+  return line.slice(line.indexOf(PARTS_KEY) + PARTS_KEY.length, line.lastIndexOf('"token_count":'));
+}
+
+/** The text of a message that has one text part and no more, without parsing the line; else null. */
+export function plainTextOf(line: string): string | null {
+  PLAIN_PARTS.lastIndex = line.indexOf(PARTS_KEY);
+  const json = PLAIN_PARTS.exec(line)?.[1];
+  if (json === undefined) return null;
+  return json.includes('\\') ? (JSON.parse(json) as string) : json.slice(1, -1);
 }

@@ -79,7 +79,7 @@ export class Scanner {
   async step(scan: LogScan, search: (lines: Uint8Array) => Promise<unknown>): Promise<void> {
     const { id, freshness, client, toSeq } = scan;
     const fromSeq = Math.max(1, toSeq - scan.span + 1);
-    const query = { fromSeq, toSeq, afterVersion: null, lastSeq: null };
+    const query = { fromSeq, toSeq, afterVersion: null, lastSeq: null, isCached: true };
     const leave = await this.#queue.enterWithin(this.timeoutMs, client);
     try {
       const { body } = await this.reads.read(id, { verb: 'slice', query }, freshness, client);

@@ -10,6 +10,11 @@ interface Counted {
   readonly budgetTokens: number;
 }
 
+interface Batch extends Pick<Slice, 'range'> {
+  readonly recall: number;
+  readonly slices: readonly { readonly context: string; readonly lines: Uint8Array }[];
+}
+
 const encodings = new Encodings();
 const corpora = new Map<number, Corpus>();
 
@@ -29,8 +34,8 @@ const tasks = {
   open: ({ recall, question }: { recall: number; question: string }): void => {
     corpora.set(recall, new Corpus(question));
   },
-  add: (input: Slice & { recall: number; context: string }): void => {
-    corpusOf(input.recall).add(input.context, input);
+  add: ({ recall, range, slices }: Batch): void => {
+    for (const { context, lines } of slices) corpusOf(recall).add(context, { lines, range });
   },
   answer: (input: Counted & Searched & { recall: number }): string =>
     recallAnswer(corpusOf(input.recall), input, budgetOf(input)),

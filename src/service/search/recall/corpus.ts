@@ -2,21 +2,33 @@
  * Ranking of one recall: BM25 over pieces, which are messages or stretches of long ones. All
  * statistics come from the messages that were added, so no score depends on anything else.
  */
-import { linesOf, partsOf, timeOf, type Slice } from '../lines.ts';
+import {
+  bufferOf,
+  lineAt,
+  lineStarts,
+  partsOf,
+  plainTextOf,
+  timeOf,
+  type Slice,
+} from '../lines.ts';
 import { Terms } from './terms.ts';
-import { cutBefore, textMessageOf, type TextMessage } from './texts.ts';
+import { cutBefore, mayBeCopy, textMessageOf, type TextMessage } from './texts.ts';
 
 /** Characters. A match in a long text then counts as much as one in a short text. */
 const PIECE_LENGTH = 800;
 const K1 = 1.2;
 const B = 0.3;
+/** BM25's mean length. Longer pieces count as twice this, or tool results would seldom win. */
+const USUAL_LENGTH = 200;
 /** Share of a match for the pieces after and before it, by distance. Answers follow questions. */
 const SHARES = [
-  { step: 1, shares: [0.75, 0.6, 0.4, 0.4, 0.3, 0.3] },
-  { step: -1, shares: [0.6, 0.55, 0.4, 0.4, 0.3, 0.3] },
+  { step: 1, shares: [1, 0.75, 0.6, 0.4, 0.4, 0.3, 0.3] },
+  { step: -1, shares: [1, 0.6, 0.55, 0.4, 0.4, 0.3, 0.3] },
 ];
 /** A question seldom has an answer, and the user's newest one has all words of `q`. */
 const QUESTION_WEIGHT = 0.8;
+
+const NONE: readonly number[] = [];
 
 /** A stretch of a message's text. */
 export interface Span {
@@ -26,11 +38,19 @@ export interface Span {
   readonly end: number;
 }
 
-interface Piece {
+/** A slice. Its bytes lie outside the heap, where the garbage collector need not copy them. */
+interface Source {
   readonly context: string;
-  readonly line: string;
-  /** Null for a message without a match: it is parsed only if it is shown. */
+  readonly lines: Buffer;
+}
+
+interface Piece {
+  readonly source: Source;
+  /** Offset of its message's line. */
+  readonly start: number;
+  /** Null for a whole message that is parsed only if it is shown. */
   readonly span: Span | null;
+  readonly length: number;
   /** The term of each match. */
   readonly matches: readonly number[];
 }
@@ -64,20 +84,35 @@ export class Corpus {
 
   /** Takes the slices of a context from the newest to the oldest. */
   add(context: string, slice: Slice): void {
+    const source = { context, lines: bufferOf(slice.lines) };
     const pieces: Piece[] = [];
-    for (const line of linesOf(slice)) {
-      const spans = this.terms.mayBeIn(partsOf(line)) ? spansOf(context, line) : [];
-      const own = spans.map((span) => ({
-        context,
-        line,
-        span,
-        matches: this.terms.in(textOf(span)),
-      }));
-      if (own.some(({ matches }) => matches.length > 0))
-        for (const piece of own) pieces.push(piece);
-      else pieces.push({ context, line, span: null, matches: [] });
-    }
+    for (const start of lineStarts(slice)) this.#addLine(source, start, pieces);
     this.#contexts.set(context, [pieces, ...(this.#contexts.get(context) ?? [])]);
+  }
+
+  /** Parsing is most of the cost, so a message without a match, or a short plain one, waits. */
+  #addLine(source: Source, start: number, pieces: Piece[]): void {
+    const { terms } = this;
+    const line = lineAt(source.lines, start);
+    const pieceOf = (text: string, span: Span | null): Piece => {
+      const matches = terms.in(text);
+      return {
+        source,
+        start,
+        span,
+        length: text.length,
+        matches: matches.length > 0 ? matches : NONE,
+      };
+    };
+    const plain = line.length < 2 * PIECE_LENGTH ? plainTextOf(line) : null;
+    if (plain !== null && plain.length <= PIECE_LENGTH) {
+      const piece = pieceOf(plain, null);
+      if (piece.matches === NONE || !mayBeCopy(plain)) return void pieces.push(piece);
+    }
+    const spans = terms.mayBeIn(partsOf(line)) ? spansOf(source.context, line) : [];
+    const own = spans.map((span) => pieceOf(textOf(span), span));
+    const hasMatch = own.some(({ matches }) => matches !== NONE);
+    for (const piece of hasMatch ? own : [pieceOf('', null)]) pieces.push(piece);
   }
 
   rank(): Ranking {
@@ -111,58 +146,71 @@ export function textOf({ message, start, end }: Span): string {
 
 /** Each term counts once for a piece: by its own match, or by a share of the best one nearby. */
 function scoresOf(pieces: Pieces, terms: number) {
+  /** For each term, its frequency by position. */
   const postings = Array.from({ length: terms }, () => new Map<number, number>());
-  const lengths = new Map<number, number>();
   let count = 0;
-  for (const [at, piece] of pieces.entries()) {
-    if (piece !== null) count++;
-    if (piece?.span == null) continue;
-    lengths.set(at, piece.span.end - piece.span.start);
+  pieces.forEach((piece, at) => {
+    if (piece === null) return;
+    count++;
     for (const term of piece.matches) postings[term]?.set(at, (postings[term].get(at) ?? 0) + 1);
-  }
-  const meanLength = [...lengths.values()].reduce((sum, length) => sum + length, 0) / lengths.size;
+  });
   const weights = postings.map(({ size }) => Math.log(1 + (count - size + 0.5) / (size + 0.5)));
   const scores = new Float64Array(pieces.length);
-  for (const [term, matches] of postings.entries()) {
-    const best = new Float64Array(pieces.length);
-    const offer = (at: number, value: number): void => {
-      const gain = Math.max(0, value - (best[at] ?? 0));
-      best[at] = (best[at] ?? 0) + gain;
-      scores[at] = (scores[at] ?? 0) + gain * (weights[term] ?? 0);
-    };
-    for (const [at, times] of matches) {
-      const own =
-        (times * (K1 + 1)) / (times + K1 * (1 - B + (B * (lengths.get(at) ?? 0)) / meanLength));
-      offer(at, own);
-      for (const { step, shares } of SHARES) {
-        for (let i = 0, to = at + step; i < shares.length && pieces[to]; i++, to += step) {
-          offer(to, own * (shares[i] ?? 0));
-        }
-      }
-    }
+  for (const [term, frequencies] of postings.entries()) {
+    const values = valuesOf(pieces, frequencies);
+    const weight = weights[term] ?? 0;
+    for (let at = 0; at < scores.length; at++)
+      scores[at] = (scores[at] ?? 0) + weight * (values[at] ?? 0);
   }
   return { scores, weights };
 }
 
+/** The value of one term for each piece. */
+function valuesOf(pieces: Pieces, frequencies: ReadonlyMap<number, number>): Float64Array {
+  const values = new Float64Array(pieces.length);
+  for (const [at, times] of frequencies) {
+    const length = Math.min(2, (pieces[at]?.length ?? 0) / USUAL_LENGTH);
+    const own = (times * (K1 + 1)) / (times + K1 * (1 - B + B * length));
+    for (const { step, shares } of SHARES) {
+      for (let i = 0, to = at; i < shares.length && pieces[to]; i++, to += step) {
+        values[to] = Math.max(values[to] ?? 0, own * (shares[i] ?? 0));
+      }
+    }
+  }
+  return values;
+}
+
 function* hitsOf(pieces: Pieces, scores: Float64Array): Generator<Hit> {
-  const hasMatch = (at: number): boolean => (pieces[at]?.matches.length ?? 0) > 0;
-  const near = pieces.flatMap((piece, at) => {
-    if (piece === null || !(hasMatch(at) || hasMatch(at - 1) || hasMatch(at + 1))) return [];
-    return { at, piece, score: scores[at] ?? 0, time: timeOf(piece.line) };
-  });
-  // A total order, so that the order in which the contexts were read does not show.
-  const byId = (a: string, b: string): number => Number(a > b) - Number(a < b);
-  near.sort(
-    (a, b) => b.score - a.score || b.time - a.time || byId(a.piece.context, b.piece.context),
+  const hasMatch = (at: number): boolean => at >= 0 && (pieces[at]?.matches.length ?? 0) > 0;
+  const near = [...pieces.keys()].filter(
+    (at) => pieces[at] !== null && (hasMatch(at) || hasMatch(at - 1) || hasMatch(at + 1)),
   );
   const questions: Hit[] = [];
-  for (const { at, piece, score } of near) {
+  const byScore = Map.groupBy(near, (at) => scores[at] ?? 0);
+  for (const score of Float64Array.from(byScore.keys()).toSorted().toReversed()) {
     while ((questions[0]?.score ?? 0) > score) yield questions.shift() as Hit;
-    const span = piece.span ?? spansOf(piece.context, piece.line).at(hasMatch(at - 1) ? 0 : -1);
-    if (span === undefined) continue;
-    if (/[?？؟]$/.test(textOf(span).trimEnd()))
-      questions.push({ at, span, score: score * QUESTION_WEIGHT });
-    else yield { at, span, score };
+    for (const { at, piece, line } of newestFirst(pieces, byScore.get(score) ?? [])) {
+      const span =
+        piece.span ?? spansOf(piece.source.context, line()).at(hasMatch(at - 1) ? 0 : -1);
+      if (span === undefined) continue;
+      const isQuestion = /[?？؟]$/.test(textOf(span).trimEnd());
+      if (isQuestion) questions.push({ at, span, score: score * QUESTION_WEIGHT });
+      else yield { at, span, score };
+    }
   }
   yield* questions;
+}
+
+/** Then by id, so that the order in which the contexts were read does not show. */
+function newestFirst(pieces: Pieces, positions: readonly number[]) {
+  const order = (a: string, b: string): number => Number(a > b) - Number(a < b);
+  return positions
+    .map((at) => {
+      const piece = pieces[at] as Piece;
+      const line = (): string => lineAt(piece.source.lines, piece.start);
+      return { at, piece, line, time: piece.span?.message.inserted_at ?? timeOf(line()) };
+    })
+    .toSorted(
+      (a, b) => order(b.time, a.time) || order(a.piece.source.context, b.piece.source.context),
+    );
 }

@@ -89,3 +89,17 @@ export const BY_SCRIPT: readonly (Language & { readonly script: RegExp })[] = [
 ];
 
 export const UNSPACED_STOPS: ReadonlySet<string> = new Set([...japaneseStops, ...mandarinStops]);
+
+const BY_STOP = Map.groupBy(
+  [ENGLISH, ...LATIN].flatMap((one) => [...one.stops].map((word) => ({ word, of: one }))),
+  ({ word }) => word,
+);
+
+/** The number of stop words of each language in Latin letters. */
+export function countStops(words: Iterable<string>): Map<Language, number> {
+  const counts = new Map<Language, number>();
+  for (const word of words) {
+    for (const { of } of BY_STOP.get(word) ?? []) counts.set(of, (counts.get(of) ?? 0) + 1);
+  }
+  return counts;
+}

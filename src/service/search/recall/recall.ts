@@ -7,6 +7,7 @@ import type { Listing } from '../../listing.ts';
 import type { Consistency, ReadAnswer, TimeRange } from '../../queries.ts';
 import { decodeSettings, decodeSlice } from '../../replica-reads.ts';
 import { scanOf, SPAN_MAX, type LogInfo, type Scanner } from '../scan.ts';
+import { Feed } from './feed.ts';
 
 /** A recall is incomplete after these contexts or bytes, or after these shares of its timeout. */
 const CONTEXTS_MAX = 10_000;
@@ -140,7 +141,7 @@ export class Recall {
     const { scanner } = this.#options;
     const searched = { contexts: 0, complete: true };
     const stopAt = performance.now() + scanner.timeoutMs * SCAN_SHARE;
-    let bytes = 0;
+    const feed = new Feed(scanner, recall, range);
     let hasFailed = false;
     const search = async (member: Member): Promise<void> => {
       const scan = scanOf(member, {
@@ -149,16 +150,12 @@ export class Recall {
         client,
         span: SPAN_MAX,
       });
-      const add = (lines: Uint8Array) => {
-        bytes += lines.length;
-        return scanner.ask('add', { recall, context: plainId(member.id), lines, range });
-      };
       const start = scan.toSeq;
       while (scan.toSeq > 0 && !hasFailed) {
         // Throws if the client has disconnected.
         client();
-        if (bytes >= BYTES_MAX || (bytes > 0 && performance.now() >= stopAt)) break;
-        await scanner.step(scan, add);
+        if (feed.bytes >= BYTES_MAX || (feed.bytes > 0 && performance.now() >= stopAt)) break;
+        await scanner.step(scan, (lines) => feed.add(plainId(member.id), lines));
       }
       if (scan.toSeq > 0) searched.complete = false;
       if (scan.toSeq === 0 || scan.toSeq < start) searched.contexts++;
@@ -169,6 +166,7 @@ export class Recall {
     await inTurns(newestFirst, CONTEXTS_AT_ONCE, async (member) => {
       await search(member).catch(skipGone);
     }).finally(() => (hasFailed = true));
+    await feed.end();
     return searched;
   }
 

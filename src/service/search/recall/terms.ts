@@ -3,16 +3,24 @@
  * a term are stemmed: splitting and stemming all of them would take ten times as long.
  */
 import { ApiError } from '../../../base/errors.ts';
-import { BY_SCRIPT, ENGLISH, LATIN, UNSPACED_STOPS, type Language } from './languages.ts';
+import {
+  BY_SCRIPT,
+  countStops,
+  ENGLISH,
+  LATIN,
+  UNSPACED_STOPS,
+  type Language,
+} from './languages.ts';
 
 const TERMS_MAX = 64;
-/** Letters of a stem's start by which its words are found. */
-const START_LETTERS = 4;
+/** Letters that two forms of a word share at the start of their stem. */
+const SHARED_LETTERS_MIN = 3;
 /** Stop words by which a question is taken for another language than English. */
 const STOPS_MIN = 2;
+/** Words of a text that tell its language. */
+const SAMPLE_WORDS = 40;
 /** Normalising takes quadratic time for a long run of accents. */
 const JSON_LENGTH_MAX = 8192;
-const TEXT_PART = /^\[\{"type": ?"text", ?"text":/;
 
 /** Scripts without spaces, and Korean, which joins particles to its words. */
 const UNSPACED = String.raw`[\p{scx=Han}\p{scx=Hiragana}\p{scx=Katakana}\p{sc=Hangul}\p{sc=Thai}\p{sc=Lao}\p{sc=Khmer}\p{sc=Myanmar}]`;
@@ -20,6 +28,8 @@ const ANY_LETTER = String.raw`[\p{L}\p{N}\p{M}]`;
 // Some accents belong to these scripts too.
 const LETTER = String.raw`[[${ANY_LETTER}--${UNSPACED}]\u0300-\u036f]`;
 const WORDS = new RegExp(`${LETTER}+`, 'gv');
+/** Captures the word around a position, as a stem may follow a prefix. */
+const WORD_AT = new RegExp(`${LETTER}+(?<=(${LETTER}+))`, 'vy');
 const UNSPACED_RUNS = new RegExp(`[[${ANY_LETTER}&&${UNSPACED}]--[\\u0300-\\u036f]]+`, 'gv');
 /** Accents, and the vowel signs of Hebrew and Arabic. */
 const ACCENT = String.raw`[\u0300-\u036f\u05b0-\u05c7\u064b-\u065f]`;
@@ -30,14 +40,16 @@ const KOREAN = /\p{sc=Hangul}/u;
 
 interface WordTerm {
   readonly word: string;
-  /** `root`: the letters that all words of the stem have. */
+  /** Without accents. */
+  readonly plain: string;
+  /** In English, and in the languages of its script. `root`: letters that all its forms have. */
   readonly stems: readonly { language: Language; stem: string; root: string }[];
 }
 
 interface WordMatch {
   readonly term: number;
-  /** The languages in which the word has the term's stem; null: it matches in any text. */
-  readonly languages: readonly Language[] | null;
+  /** Whether the word is a form of the term in a language of LATIN; null: it is one in any text. */
+  readonly isFormIn: ((language: Language) => boolean) | null;
 }
 
 export class Terms {
@@ -46,8 +58,8 @@ export class Terms {
   readonly #words: readonly WordTerm[];
   /** Terms of scripts without spaces. They match anywhere, so the text need not be split. */
   readonly #runs: readonly string[];
-  /** Words that have the start of a stem. */
-  readonly #candidates: RegExp;
+  /** The starts of the words' stems. */
+  readonly #starts: RegExp;
   readonly #matches = new Map<string, readonly WordMatch[]>();
 
   /** Throws ApiError invalid_request for a question without words. */
@@ -64,8 +76,7 @@ export class Terms {
     }
     const starts = new Set(this.#words.flatMap(startsOf));
     const patterns = [...starts].map((start) => [...start].join(`${ACCENT}*`));
-    // The lookbehind captures the whole word, as a stem may follow a prefix.
-    this.#candidates = new RegExp(`(?:${patterns.join('|')})${LETTER}*(?<=(${LETTER}+))`, 'gv');
+    this.#starts = new RegExp(patterns.join('|'), 'g');
   }
 
   /** False only if no text of this JSON has a term. It saves parsing most messages. */
@@ -73,7 +84,7 @@ export class Terms {
     if (json.length > JSON_LENGTH_MAX || json.includes('\\u')) return true;
     // A letter after a backslash belongs to an escape, or to a word.
     const both = json.includes('\\') ? `${json} ${json.replace(/\\[bfnrt]/g, ' ')}` : json;
-    return this.in(both.replace(TEXT_PART, ''), true).length > 0;
+    return this.in(both, true).length > 0;
   }
 
   /** The term of each occurrence in a short text. */
@@ -99,14 +110,16 @@ export class Terms {
 
   #wordsIn(text: string, isAnyLanguage: boolean): number[] {
     const found: number[] = [];
-    let all: string[] | undefined;
-    const mayBe = (language: Language): boolean => {
-      all ??= text.normalize().match(WORDS) ?? [];
-      return stopsIn(all, language) >= stopsIn(all, ENGLISH);
-    };
-    for (let match; (match = this.#candidates.exec(text)) !== null;) {
-      for (const { term, languages } of this.#matchesOf(match[1] ?? '')) {
-        if (isAnyLanguage || languages?.some(mayBe) !== false) found.push(term);
+    let languages: Language[] | undefined;
+    for (let start; (start = this.#starts.exec(text)) !== null;) {
+      WORD_AT.lastIndex = start.index;
+      const word = WORD_AT.exec(text)?.[1];
+      if (word === undefined) continue;
+      this.#starts.lastIndex = WORD_AT.lastIndex;
+      for (const { term, isFormIn } of this.#matchesOf(word)) {
+        const isSure = isFormIn === null || isAnyLanguage;
+        // "Care" is a form of "car" only in a text that may be Italian.
+        if (isSure || (languages ??= languagesOf(text)).some(isFormIn)) found.push(term);
       }
     }
     return found;
@@ -117,35 +130,54 @@ export class Terms {
     if (known !== undefined) return known;
     const word = decomposed.normalize();
     const plain = plainOf(word);
-    const matches = this.#words.flatMap(({ word: asked, stems }, term): WordMatch[] => {
-      if (plain === asked) return [{ term, languages: null }];
-      const languages = stems
-        .filter(
-          ({ language, stem, root }) => plain.includes(root) && stemOf(word, language) === stem,
-        )
-        .map(({ language }) => language);
-      if (languages.length === 0) return [];
-      // "Care" is a form of "car" only in a text that may be Italian.
-      return [
-        { term, languages: languages.every((one) => LATIN.includes(one)) ? languages : null },
-      ];
+    const matches = this.#words.flatMap((asked, term): WordMatch[] => {
+      const hasStem = ({ language, stem, root }: WordTerm['stems'][number]): boolean =>
+        plain.includes(root) && stemOf(word, language) === stem;
+      if (plain === asked.plain) return [{ term, isFormIn: null }];
+      if (ENGLISH.stops.has(word)) return [];
+      if (asked.stems.some(hasStem)) return [{ term, isFormIn: null }];
+      return beginAlike(plain, asked.plain) ? [{ term, isFormIn: formTest(word, asked.word) }] : [];
     });
     this.#matches.set(decomposed, matches);
     return matches;
   }
 }
 
+function beginAlike(a: string, b: string): boolean {
+  const letters = Math.max(SHARED_LETTERS_MIN, Math.min(a.length, b.length) / 2);
+  return a.length >= letters && b.startsWith(a.slice(0, letters)) && isLatinWord(b);
+}
+
+function isLatinWord(word: string): boolean {
+  return /^\p{sc=Latin}+$/u.test(word);
+}
+
+/** Stems only when it is asked, and once: the many stemmers take long to compile. */
+function formTest(word: string, other: string): (language: Language) => boolean {
+  const known = new Map<Language, boolean>();
+  return (language) => {
+    const isForm = known.get(language) ?? stemOf(word, language) === stemOf(other, language);
+    known.set(language, isForm);
+    return isForm;
+  };
+}
+
+/** Those of LATIN that have no fewer stop words in the text than English. */
+function languagesOf(text: string): Language[] {
+  const stops = countStops(text.normalize().split(' ', SAMPLE_WORDS));
+  return LATIN.filter((language) => (stops.get(language) ?? 0) >= (stops.get(ENGLISH) ?? 0));
+}
+
 /** The words of a question without its stop words, or all if it has no others. */
 function split(question: string): Record<'words' | 'runs', string[]> {
   const words = question.match(WORDS) ?? [];
   const runs = (question.match(UNSPACED_RUNS) ?? []).flatMap(wordsOfRun);
-  const distinct = [...new Set(words)];
-  const most = Math.max(...LATIN.map((language) => stopsIn(distinct, language)));
-  const isForeign = most >= STOPS_MIN && most > stopsIn(distinct, ENGLISH);
-  const foreign = LATIN.filter((language) => isForeign && stopsIn(distinct, language) === most);
+  const stops = countStops(new Set(words));
+  const most = Math.max(STOPS_MIN, (stops.get(ENGLISH) ?? 0) + 1, ...stops.values());
+  const foreign = LATIN.filter((language) => stops.get(language) === most);
   const lists = [ENGLISH, ...BY_SCRIPT, ...foreign];
   const kept = {
-    words: words.filter((word) => !lists.some(({ stops }) => stops.has(word))),
+    words: words.filter((word) => !lists.some((list) => list.stops.has(word))),
     runs: runs.filter((word) => !UNSPACED_STOPS.has(word) && !ENDING.test(word)),
   };
   return kept.words.length + kept.runs.length > 0 ? kept : { words, runs };
@@ -166,25 +198,17 @@ function wordsOfRun(run: string): string[] {
 }
 
 function wordTerm(word: string): WordTerm {
-  const others = /\p{sc=Latin}/u.test(word)
-    ? LATIN
-    : BY_SCRIPT.filter((one) => one.script.test(word));
-  const languages = /\d/.test(word) ? [ENGLISH] : [ENGLISH, ...others];
-  return {
-    word: plainOf(word),
-    stems: languages.map((language) => {
-      const stem = stemOf(word, language);
-      return { language, stem, root: rootOf(stem) };
-    }),
-  };
+  const languages = [ENGLISH, ...BY_SCRIPT.filter(({ script }) => script.test(word))];
+  const stems = languages.map((language) => {
+    const stem = stemOf(word, language);
+    return { language, stem, root: rootOf(stem) };
+  });
+  return { word, plain: plainOf(word), stems };
 }
 
-function startsOf({ word, stems }: WordTerm): string[] {
-  const roots = [word, ...stems.map(({ root }) => root)];
-  const starts = roots.map((root) => [...root].slice(0, START_LETTERS).join(''));
-  return starts.filter(
-    (start) => !starts.some((other) => other !== start && start.includes(other)),
-  );
+function startsOf({ plain, stems }: WordTerm): string[] {
+  const roots = [plain, ...stems.map(({ root }) => root)];
+  return roots.map((root) => [...root].slice(0, SHARED_LETTERS_MIN).join(''));
 }
 
 /** A stem's last letter may differ from its word's: "studi" and "study". */
@@ -194,10 +218,6 @@ function rootOf(stem: string): string {
 
 function stemOf(word: string, { stem }: Language): string {
   return plainOf(stem(word)) || word;
-}
-
-function stopsIn(words: readonly string[], { stops }: Language): number {
-  return words.reduce((sum, word) => sum + Number(stops.has(word)), 0);
 }
 
 function folded(text: string, form: 'NFKC' | 'NFKD'): string {

@@ -16,12 +16,15 @@ const COPIES: readonly (readonly RegExp[])[] = [
   [key('snippet'), key('seq'), key('inserted_at')],
   [/"(?:name|toolName|tool_name|type)":"[^"]*recall"/, key('q')],
 ];
-const MAY_BE_COPY = /from_seq|snippet|recall"/;
+
+export function mayBeCopy(text: string): boolean {
+  return /from_seq|snippet|recall"/.test(text);
+}
 
 /** Its text is empty if it has none, or only copies. */
 export function textMessageOf(line: string): TextMessage {
   const { seq, role, inserted_at, parts } = messageOf(line);
-  const own = MAY_BE_COPY.test(line) ? parts.filter((part) => !isCopy(part)) : parts;
+  const own = mayBeCopy(line) ? parts.filter((part) => !isCopy(part)) : parts;
   const texts = textsOf(own).map(({ label, text }) => label + text);
   return { seq, role, inserted_at, text: texts.join('\n') };
 }
