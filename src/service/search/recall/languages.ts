@@ -61,7 +61,7 @@ export const ENGLISH: Language = {
   stops: new Set(['a', ...englishStops.flatMap((word) => word.split("'"))]),
 };
 
-/** Further languages in Latin letters. Their stop words tell them apart. */
+/** Further languages in Latin letters. A text that is not English may be in any of them. */
 export const LATIN: readonly Language[] = [
   language(danish, danishStops),
   language(dutch, dutchStops),
@@ -90,16 +90,13 @@ export const BY_SCRIPT: readonly (Language & { readonly script: RegExp })[] = [
 
 export const UNSPACED_STOPS: ReadonlySet<string> = new Set([...japaneseStops, ...mandarinStops]);
 
-const BY_STOP = Map.groupBy(
-  [ENGLISH, ...LATIN].flatMap((one) => [...one.stops].map((word) => ({ word, of: one }))),
-  ({ word }) => word,
+const OWN_STOPS = [...ENGLISH.stops].filter(
+  (word) => word.length > 1 && !LATIN.some(({ stops }) => stops.has(word)),
 );
+const ENGLISH_WORD = new RegExp(`(?:^|\\s)(?:${OWN_STOPS.join('|')})[\\s.,!?']`);
+const SAMPLE_LENGTH = 120;
 
-/** The number of stop words of each language in Latin letters. */
-export function countStops(words: Iterable<string>): Map<Language, number> {
-  const counts = new Map<Language, number>();
-  for (const word of words) {
-    for (const { of } of BY_STOP.get(word) ?? []) counts.set(of, (counts.get(of) ?? 0) + 1);
-  }
-  return counts;
+/** Whether the start of a text in lower case has a stop word that only English has. */
+export function isEnglish(text: string): boolean {
+  return ENGLISH_WORD.test(text.slice(0, SAMPLE_LENGTH));
 }

@@ -5,7 +5,7 @@
 import { ApiError } from '../../../base/errors.ts';
 import {
   BY_SCRIPT,
-  countStops,
+  isEnglish,
   ENGLISH,
   LATIN,
   UNSPACED_STOPS,
@@ -17,8 +17,6 @@ const TERMS_MAX = 64;
 const SHARED_LETTERS_MIN = 3;
 /** Stop words by which a question is taken for another language than English. */
 const STOPS_MIN = 2;
-/** Words of a text that tell its language. */
-const SAMPLE_WORDS = 40;
 /** Normalising takes quadratic time for a long run of accents. */
 const JSON_LENGTH_MAX = 8192;
 
@@ -49,7 +47,7 @@ interface WordTerm {
 interface WordMatch {
   readonly term: number;
   /** Whether the word is a form of the term in a language of LATIN; null: it is one in any text. */
-  readonly isFormIn: ((language: Language) => boolean) | null;
+  readonly isForeignForm: (() => boolean) | null;
 }
 
 export class Terms {
@@ -110,16 +108,16 @@ export class Terms {
 
   #wordsIn(text: string, isAnyLanguage: boolean): number[] {
     const found: number[] = [];
-    let languages: Language[] | undefined;
     for (let start; (start = this.#starts.exec(text)) !== null;) {
       WORD_AT.lastIndex = start.index;
       const word = WORD_AT.exec(text)?.[1];
       if (word === undefined) continue;
       this.#starts.lastIndex = WORD_AT.lastIndex;
-      for (const { term, isFormIn } of this.#matchesOf(word)) {
-        const isSure = isFormIn === null || isAnyLanguage;
+      for (const { term, isForeignForm } of this.#matchesOf(word)) {
         // "Care" is a form of "car" only in a text that may be Italian.
-        if (isSure || (languages ??= languagesOf(text)).some(isFormIn)) found.push(term);
+        const isForm =
+          isForeignForm === null || isAnyLanguage || (!isEnglish(text) && isForeignForm());
+        if (isForm) found.push(term);
       }
     }
     return found;
@@ -133,10 +131,12 @@ export class Terms {
     const matches = this.#words.flatMap((asked, term): WordMatch[] => {
       const hasStem = ({ language, stem, root }: WordTerm['stems'][number]): boolean =>
         plain.includes(root) && stemOf(word, language) === stem;
-      if (plain === asked.plain) return [{ term, isFormIn: null }];
+      if (plain === asked.plain) return [{ term, isForeignForm: null }];
       if (ENGLISH.stops.has(word)) return [];
-      if (asked.stems.some(hasStem)) return [{ term, isFormIn: null }];
-      return beginAlike(plain, asked.plain) ? [{ term, isFormIn: formTest(word, asked.word) }] : [];
+      if (asked.stems.some(hasStem)) return [{ term, isForeignForm: null }];
+      return beginAlike(plain, asked.plain)
+        ? [{ term, isForeignForm: formTest(word, asked.word) }]
+        : [];
     });
     this.#matches.set(decomposed, matches);
     return matches;
@@ -153,28 +153,19 @@ function isLatinWord(word: string): boolean {
 }
 
 /** Stems only when it is asked, and once: the many stemmers take long to compile. */
-function formTest(word: string, other: string): (language: Language) => boolean {
-  const known = new Map<Language, boolean>();
-  return (language) => {
-    const isForm = known.get(language) ?? stemOf(word, language) === stemOf(other, language);
-    known.set(language, isForm);
-    return isForm;
-  };
-}
-
-/** Those of LATIN that have no fewer stop words in the text than English. */
-function languagesOf(text: string): Language[] {
-  const stops = countStops(text.normalize().split(' ', SAMPLE_WORDS));
-  return LATIN.filter((language) => (stops.get(language) ?? 0) >= (stops.get(ENGLISH) ?? 0));
+function formTest(word: string, other: string): () => boolean {
+  let isForm: boolean | undefined;
+  return () => (isForm ??= LATIN.some((one) => stemOf(word, one) === stemOf(other, one)));
 }
 
 /** The words of a question without its stop words, or all if it has no others. */
 function split(question: string): Record<'words' | 'runs', string[]> {
   const words = question.match(WORDS) ?? [];
   const runs = (question.match(UNSPACED_RUNS) ?? []).flatMap(wordsOfRun);
-  const stops = countStops(new Set(words));
-  const most = Math.max(STOPS_MIN, (stops.get(ENGLISH) ?? 0) + 1, ...stops.values());
-  const foreign = LATIN.filter((language) => stops.get(language) === most);
+  const stopsOf = ({ stops }: Language): number =>
+    new Set(words.filter((word) => stops.has(word))).size;
+  const most = Math.max(STOPS_MIN, stopsOf(ENGLISH) + 1, ...LATIN.map(stopsOf));
+  const foreign = LATIN.filter((language) => stopsOf(language) === most);
   const lists = [ENGLISH, ...BY_SCRIPT, ...foreign];
   const kept = {
     words: words.filter((word) => !lists.some((list) => list.stops.has(word))),
