@@ -66,7 +66,7 @@ const STATES = {
   summarised: { label: 'summarised', format: 'magenta' },
 } as const;
 
-/** See docs/explain.md. */
+/** See docs/windows.md#explain-a-window. */
 const REASONS = {
   skip_parts: 'old tool parts cut',
   last_n: 'oldest cut',
