@@ -29,8 +29,8 @@ interface Framework {
   run(user: string, name: string, input: object): Promise<string>;
 }
 
-const FACT = 'My flight goes to Zanzibar.';
-const QUESTION = 'Remind me where I travel.';
+export const FACT = 'My flight goes to Zanzibar.';
+export const QUESTION = 'Remind me where I travel.';
 /** Only the model's call has the word quokka. */
 const QUERY = { q: 'flight quokka' };
 
@@ -100,7 +100,7 @@ function nextStep(request: Fields): Call | string {
   return { name: `${prefix}read`, input: { context, from_seq } };
 }
 
-function modelOf(requests: Fields[]): Turn['fetch'] {
+export function modelOf(requests: Fields[]): Turn['fetch'] {
   const anthropic = new Provider(new Dice(1));
   return async (url, init) => {
     const request = JSON.parse(String(init?.body)) as Fields & ModelRequest;

@@ -233,6 +233,19 @@ test('every node recalls what was cut, summarised or archived, and nothing that 
     const read = await call(`${url}/v1/recall/read?id=r-1&prefix=r-&budget_tokens=200`);
     assert.match(read.text, /"Gate archived"\},\{"seq":4,[^}]+"Door"/);
   }
+  // The nodes have now cached these messages.
+  const changes = [
+    [() => chat.replace(7, user('Gate 9')), ['0', '1', '2', '9']],
+    [() => chat.remove(6, { erase: true }), ['0', '1', '9']],
+    [() => client.deleteContext('r-2', { purge: true, keep_id: true }), null],
+  ] as const;
+  for (const [change, left] of changes) {
+    await change();
+    for (const { url } of cluster.nodes) {
+      const { text } = await call(`${url}/v1/recall?q=gate&context=r-2`);
+      assert.deepEqual(text.match(/(?<=Gate )\d/g)?.toSorted() ?? null, left, text);
+    }
+  }
   await client.deleteContext('r-2');
   await assert.rejects(client.recall('gate', { context: 'r-2' }), { code: 'context_tombstoned' });
 });

@@ -1,5 +1,6 @@
 /** `client.recall` and the tools `recall` and `read`, with the real runner of each framework. */
 import assert from 'node:assert/strict';
+import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { createAnthropic } from '@ai-sdk/anthropic';
 import Anthropic from '@anthropic-ai/sdk';
@@ -16,8 +17,9 @@ import { FastpacaChatMessageHistory } from '../../../sdk/src/langchain.ts';
 import { FastpacaSaver } from '../../../sdk/src/langgraph.ts';
 import { FastpacaSession } from '../../../sdk/src/openai-agents.ts';
 import { recallTools } from '../../../sdk/src/tools.ts';
-import { playRecall, type Turn } from '../../frameworks/recall-story.ts';
-import { KEY, url } from '../setup.ts';
+import { FACT, modelOf, playRecall, QUESTION, type Turn } from '../../frameworks/recall-story.ts';
+import { compile, documentedCode } from '../package.ts';
+import { app, KEY, url } from '../setup.ts';
 
 const client = createClient({ baseUrl: url, apiKey: KEY });
 const scopeOf = (user: string) => ({ metadata: { user_id: user } });
@@ -167,6 +169,16 @@ describe('recall', () => {
     test(`${name}: the model recalls and reads, and its lookups are not found again`, () =>
       playRecall(`recall-${name}`, { ask, run }));
   }
+
+  test('runs the code of docs/recall.md', async (t) => {
+    await compile(app, 'recall', documentedCode('docs/recall.md').join(''), ['--skipLibCheck']);
+    const { ask } = await import(join(app, 'recall.mjs'));
+    await client.context('documented', scopeOf('documented')).append(said(FACT));
+    t.mock.property(process, 'env', { ...process.env, FASTPACA_URL: url });
+    const claude = createAnthropic({ ...NOWHERE, fetch: modelOf([]) })('claude-haiku-4-5');
+    const { steps } = await ask(claude, 'documented', QUESTION);
+    assert.match(steps[0].toolResults[0].output, /Zanzibar/);
+  });
 
   test('the client passes each part of the scope, the times and the budget', async () => {
     for (const [id, day] of Object.entries({ a1: '01', a2: '03', b1: '05' })) {
