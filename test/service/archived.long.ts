@@ -202,12 +202,6 @@ test("fastpaca costs prints a table, and CSV in which users' text stays text", a
   );
 });
 
-test('without the archive the append succeeds, with what hot storage has', async () => {
-  await trimmed('b');
-  await postgres.stop('fast');
-  assert.deepEqual(await seqsAfterRaise('b'), range(951, 1001));
-});
-
 test('every node recalls what was cut, summarised or archived, and nothing that was removed', async () => {
   const said = ['archived', 'removed', 'erased', 'replaced'].map((how) => user(`Gate ${how}`));
   await trimmed('r-1', said);
@@ -233,19 +227,39 @@ test('every node recalls what was cut, summarised or archived, and nothing that 
     const read = await call(`${url}/v1/recall/read?id=r-1&prefix=r-&budget_tokens=200`);
     assert.match(read.text, /"Gate archived"\},\{"seq":4,[^}]+"Door"/);
   }
-  // The nodes have now cached these messages.
-  const changes = [
-    [() => chat.replace(7, user('Gate 9')), ['0', '1', '2', '9']],
-    [() => chat.remove(6, { erase: true }), ['0', '1', '9']],
-    [() => client.deleteContext('r-2', { purge: true, keep_id: true }), null],
-  ] as const;
-  for (const [change, left] of changes) {
-    await change();
-    for (const { url } of cluster.nodes) {
-      const { text } = await call(`${url}/v1/recall?q=gate&context=r-2`);
-      assert.deepEqual(text.match(/(?<=Gate )\d/g)?.toSorted() ?? null, left, text);
-    }
-  }
   await client.deleteContext('r-2');
   await assert.rejects(client.recall('gate', { context: 'r-2' }), { code: 'context_tombstoned' });
+});
+
+test('no node recalls from its cache what was changed since', async () => {
+  const client = createClient({ baseUrl: cluster.node(0).url });
+  const changes: [(chat: Context) => Promise<unknown>, string][] = [
+    [(chat) => chat.append(user('Gate 4')), '1234'],
+    [(chat) => chat.replace(2, user('Gate 9')), '139'],
+    [(chat) => chat.remove(1, { erase: true }), '23'],
+    [(chat) => client.deleteContext(chat.id, { purge: true, keep_id: true }), ''],
+  ];
+  for (const [i, [change, left]] of changes.entries()) {
+    const chat = client.context(`cached-${i}`);
+    const assertGates = async (gates: string): Promise<void> => {
+      for (const { url } of cluster.nodes) {
+        const { text } = await call(`${url}/v1/recall?q=gate&context=${chat.id}`);
+        assert.equal((text.match(/(?<=Gate )\d/g) ?? []).toSorted().join(''), gates, text);
+        assert.match(text, /"complete":true/);
+      }
+    };
+    await chat.append([1, 2, 3].map((gate) => user(`Gate ${gate}`)));
+    await assertGates('123');
+    await change(chat);
+    await assertGates(left);
+  }
+});
+
+// The last test: it stops Postgres.
+test('without the archive the append succeeds, with what hot storage has', async () => {
+  await trimmed('b');
+  await postgres.stop('fast');
+  assert.deepEqual(await seqsAfterRaise('b'), range(951, 1001));
+  const { json } = await call(`${cluster.node(0).url}/v1/recall?q=message&context=b`);
+  assert.equal(json['error'], 'archive_unavailable');
 });

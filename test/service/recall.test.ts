@@ -26,6 +26,11 @@ describe('words', () => {
     ['studies', 'A study\nof bees', 'study'],
     ['bees', 'A study of\nbees in C:\\new', 'bees'],
     ['new', 'A study of\nbees in C:\\new', 'new'],
+    ['try to fly', 'It tried, and flies.', 'tried flies'],
+    ['Where does Will live?', 'Will moved to Rome.', 'Will'],
+    ['Ben Dan trip', 'Ben was there.', 'Ben'],
+    ["who won, and didn't Ada's vitamin d help", "Ada won. It's t or d.", 'Ada won d'],
+    ['Lodz Soren ışık', 'Łódź, Søren, IŞIK', 'Łódź Søren IŞIK'],
     ['cafe', 'Meet me at the Café.', 'Café'],
     ['Café', 'Meet me at the cafe.', 'cafe'],
     ['hat136', 'It is ＨＡＴ１３６ today', 'ＨＡＴ１３６'],
@@ -72,6 +77,12 @@ describe('words', () => {
   test('text that a client has escaped is found', async () => {
     const user = userWith([result(String.raw`{"city":"K\u00f6ln"}`)]);
     assert.deepEqual(await user.matches('Köln'), ['Köln']);
+  });
+
+  test('a long run of accents is not normalised, which would take quadratic time', (t) => {
+    const normalize = t.mock.method(String.prototype, 'normalize');
+    assert.equal(new Terms('fare 航班').in(`f${'\u0301\u0316'.repeat(400)} fare`).length, 1);
+    assert.ok(normalize.mock.calls.every((call) => String(call.this).length < 100));
   });
 
   test('a question without words is refused', async () => {
@@ -215,10 +226,18 @@ describe('what is left out', () => {
         result(JSON.parse(recalled.json)),
         result(found),
       ],
+      [['assistant', { type: 'tool_use', name: 'read', input: { context: 'gate', from_seq: 1 } }]],
       [result({ passages: ['A gate of our own.'] })],
+      [['assistant', { type: 'tool-product_recall', input: { q: 'toy' }, output: 'Baby gate' }]],
+      ['Are "passages": and "from_seq": a gate?'],
     );
     const shown = textsOf(await user.recall('gate'));
-    assert.deepEqual(shown.toSorted(), ['It was gate B7.', 'passages: A gate of our own.']);
+    assert.deepEqual(shown.toSorted(), [
+      'Are "passages": and "from_seq": a gate?',
+      'It was gate B7.',
+      'passages: A gate of our own.',
+      'q: toy\nBaby gate',
+    ]);
   });
 
   test('deleted contexts, also one that is purged during the scan', async (t) => {
@@ -248,6 +267,13 @@ describe('what is left out', () => {
     );
   });
 
+  test('contexts that were not listed in time, and the answer says so', async (t) => {
+    const user = userWith(['Gate 1.']);
+    let now = 0;
+    t.mock.method(performance, 'now', () => (now += scanner.timeoutMs / 3));
+    assert.deepEqual((await user.recall('gate')).searched, { contexts: 0, complete: false });
+  });
+
   test('nothing if a context cannot be read: the call fails', async (t) => {
     const user = userWith(['Gate 1.'], ['Gate 2.']);
     t.mock.method(hooks, 'beforeSlice', (id: string) => {
@@ -255,4 +281,9 @@ describe('what is left out', () => {
     });
     await assert.rejects(user.recall('gate'), { code: 'archive_unavailable' });
   });
+});
+
+test('the thread keeps nothing of these recalls, whether they ended or failed', async () => {
+  const held = await Promise.all(filler(200).map((_, recall) => scanner.ask('close', recall)));
+  assert.ok(!held.includes(true));
 });

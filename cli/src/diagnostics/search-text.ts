@@ -21,7 +21,7 @@ export function reachOf(found: Found, since?: string): string {
     recall: [
       isComplete
         ? `${all}${changed}.`
-        : `The search is incomplete: it reached a bound in ${counted(contexts, 'conversation')}, and left out older messages. Narrow it by a filter or a time range.`,
+        : `The search is incomplete: it reached a bound in ${counted(contexts, 'conversation')}, and left out messages. Narrow it by a filter or a time range.`,
       found.results.length > 0 && 'The best passages come first.',
       isCut && 'More passages match than one answer holds.',
     ],

@@ -13,13 +13,13 @@ import type { FastifyInstance, FastifyReply, FastifyRequest, onRequestHookHandle
 import type { NodeTls } from '../../transport/index.ts';
 import type { Config } from '../../config/config.ts';
 import { ApiError } from '../../base/errors.ts';
+import { isMcpUrl } from './rights.ts';
 
 /** Domains that nobody can register: RFC 6761, 6762, 8375 and 9476, ICANN's resolution on .internal, and Kubernetes. */
 const PRIVATE_DOMAINS = ['localhost', 'local', 'internal', 'home.arpa', 'test', 'alt', 'svc', 'lan', 'corp', 'home'];
 const HOST = /^(\[[^\]]*\]|[^:]*)(?::\d*)?$/;
 const READING: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS']);
 const STREAM_ROUTE = /\/stream$/;
-const MCP_ROUTE = '/mcp';
 
 type AccessConfig = Pick<Config, 'allowedHosts' | 'corsOrigins' | 'advertise' | 'clusterSeeds' | 'tls'>;
 
@@ -59,12 +59,12 @@ export class Access {
     }
     if (origin === undefined || this.mayCall(request, origin, host)) return;
     // MCP requires 403.
-    if (request.routeOptions.url === MCP_ROUTE) throw new ApiError('forbidden', `Without FASTPACA_API_KEY, pages of ${JSON.stringify(origin)} may not use MCP. If the origin is yours, add it to FASTPACA_CORS_ORIGINS.`);
+    if (isMcpUrl(request.routeOptions.url ?? '')) throw new ApiError('forbidden', `Without FASTPACA_API_KEY, pages of ${JSON.stringify(origin)} may not use MCP. If the origin is yours, add it to FASTPACA_CORS_ORIGINS.`);
     throw new ApiError('invalid_request', `Without FASTPACA_API_KEY, pages of ${JSON.stringify(origin)} may not change data or open streams. If the origin is yours, add it to FASTPACA_CORS_ORIGINS.`, { path: 'Origin' });
   }
 
   private mayCall({ method, routeOptions }: FastifyRequest, origin: string, host: string | undefined): boolean {
-    const isMcp = routeOptions.url === MCP_ROUTE;
+    const isMcp = isMcpUrl(routeOptions.url ?? '');
     const isReading = isMcp || READING.has(method);
     if (isReading && !isMcp && !STREAM_ROUTE.test(routeOptions.url ?? '')) return true;
     if (this.origins.includes(origin) || (isReading && this.origins.includes('*'))) return true;

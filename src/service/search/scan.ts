@@ -30,6 +30,8 @@ export interface LogScan {
   /** Seqs of the next slice. */
   span: number;
   bytes: number;
+  /** Keeps the newest slice in the replica's cache. */
+  isCached?: boolean;
 }
 
 /** A scan from the newest message of `info`, a state of the context that is fresh enough. */
@@ -49,7 +51,10 @@ export function scanOf(
 export class Scanner {
   readonly reads: ContextReads;
   readonly timeoutMs: number;
-  /** Entered for each slice, so that a long scan does not delay a short one. */
+  /**
+   * Entered for each slice, so that a long scan does not delay a short one. A recall reads four
+   * contexts at a time, to overlap the waits for the archive.
+   */
   readonly #queue = new FairQueue({
     what: 'searches',
     running: 8,
@@ -77,9 +82,9 @@ export class Scanner {
    * right span. Throws what reads throw, and ApiError overloaded.
    */
   async step(scan: LogScan, search: (lines: Uint8Array) => Promise<unknown>): Promise<void> {
-    const { id, freshness, client, toSeq } = scan;
+    const { id, freshness, client, toSeq, isCached = false } = scan;
     const fromSeq = Math.max(1, toSeq - scan.span + 1);
-    const query = { fromSeq, toSeq, afterVersion: null, lastSeq: null, isCached: true };
+    const query = { fromSeq, toSeq, afterVersion: null, lastSeq: null, isCached };
     const leave = await this.#queue.enterWithin(this.timeoutMs, client);
     try {
       const { body } = await this.reads.read(id, { verb: 'slice', query }, freshness, client);

@@ -59,9 +59,13 @@ export class Search {
 /** Throws ApiError invalid_request. */
 export function phrasesOf(text: string): string[] {
   const phrases = phrasesIn(text);
-  if (phrases.length === 0) throw new ApiError('invalid_request', 'q must have at least one letter or digit.', { path: 'q' });
+  if (phrases.length === 0) throw withoutWords();
   if (phrases.length > PHRASES_MAX) throw new ApiError('invalid_request', `q has ${phrases.length} words and phrases; the limit is ${PHRASES_MAX}.`, { path: 'q' });
   return phrases;
+}
+
+export function withoutWords(): ApiError {
+  return new ApiError('invalid_request', 'q must have at least one letter or digit.', { path: 'q' });
 }
 
 function failure(reason: Extract<SearchAnswer, string>): ApiError {

@@ -25,7 +25,7 @@ const SHARES = [
   { step: 1, shares: [1, 0.75, 0.6, 0.4, 0.4, 0.3, 0.3] },
   { step: -1, shares: [1, 0.6, 0.55, 0.4, 0.4, 0.3, 0.3] },
 ];
-/** A question seldom has an answer, and the user's newest one has all words of `q`. */
+/** Weight of a piece that is a question. Otherwise the user's newest one would come first. */
 const QUESTION_WEIGHT = 0.8;
 
 const NONE: readonly number[] = [];
@@ -55,7 +55,7 @@ interface Piece {
   readonly matches: readonly number[];
 }
 
-/** Those of a context in their order, and null between two contexts. */
+/** The pieces of each context in their order, each context followed by null. */
 type Pieces = readonly (Piece | null)[];
 
 export interface Hit {

@@ -2,7 +2,6 @@
 import { stemmer as arabic } from '@orama/stemmers/arabic';
 import { stemmer as danish } from '@orama/stemmers/danish';
 import { stemmer as dutch } from '@orama/stemmers/dutch';
-import { stemmer as english } from '@orama/stemmers/english';
 import { stemmer as finnish } from '@orama/stemmers/finnish';
 import { stemmer as french } from '@orama/stemmers/french';
 import { stemmer as german } from '@orama/stemmers/german';
@@ -41,6 +40,7 @@ import { stopwords as spanishStops } from '@orama/stopwords/spanish';
 import { stopwords as swedishStops } from '@orama/stopwords/swedish';
 import { stopwords as turkishStops } from '@orama/stopwords/turkish';
 import { stopwords as ukrainianStops } from '@orama/stopwords/ukrainian';
+import { stem as english } from 'porter2';
 
 export interface Language {
   /** Takes a word in lower case. */
@@ -55,10 +55,9 @@ function language(stem: Language['stem'], stops: readonly string[]): Language {
   return { stem, stops: new Set(stops.filter(({ length }) => length <= STOP_LETTERS_MAX)) };
 }
 
-/** A question's words are split at apostrophes. */
 export const ENGLISH: Language = {
   stem: english,
-  stops: new Set(['a', ...englishStops.flatMap((word) => word.split("'"))]),
+  stops: new Set(['a', ...englishStops]),
 };
 
 /** Further languages in Latin letters. A text that is not English may be in any of them. */

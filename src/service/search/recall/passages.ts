@@ -134,7 +134,7 @@ function fitted(from: Omit<Span, 'end'>, budget: Budget): { span: Span; tokens: 
   // Few tokens are longer, and a text may have megabytes.
   for (let length = Math.max(SHORTEST, budget.tokens * 8); ;) {
     const span = { ...from, end: cutBefore(message.text, start + length, length >> 3) };
-    const tokens = budget.count(JSON.stringify(messageOf(span))) + 1;
+    const tokens = budget.count(JSON.stringify(shownOf(span))) + 1;
     if (tokens <= budget.tokens || length === SHORTEST) return { span, tokens };
     const share = Math.min(0.9, budget.tokens / tokens);
     length = Math.max(SHORTEST, Math.floor((span.end - start) * share));
@@ -144,7 +144,7 @@ function fitted(from: Omit<Span, 'end'>, budget: Budget): { span: Span; tokens: 
 function passageOf(spans: readonly Span[], score?: number, terms?: Terms) {
   const messages = [...Map.groupBy(spans, ({ message }) => message).values()].map((own) => {
     const span = { ...(own[0] as Span), end: (own.at(-1) as Span).end };
-    return { ...messageOf(span), matches: terms?.spelledIn(textOf(span)) };
+    return { ...shownOf(span), matches: terms?.spelledIn(textOf(span)) };
   });
   return {
     context: spans[0]?.context,
@@ -155,7 +155,7 @@ function passageOf(spans: readonly Span[], score?: number, terms?: Terms) {
   };
 }
 
-function messageOf(span: Span): TextMessage & { offset?: number } {
+function shownOf(span: Span): TextMessage & { offset?: number } {
   const { message, start, end } = span;
   if (end - start === message.text.length) return message;
   const text = (start > 0 ? CUT : '') + textOf(span) + (end < message.text.length ? CUT : '');

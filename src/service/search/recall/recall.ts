@@ -14,6 +14,8 @@ const CONTEXTS_MAX = 10_000;
 const BYTES_MAX = 64 * 1024 * 1024;
 const LISTING_SHARE = 1 / 4;
 const SCAN_SHARE = 1 / 2;
+/** A model often recalls again. More would evict the state of active contexts from the cache. */
+const CACHED_BYTES_MAX = 8 * 1024 * 1024;
 const PAGE_CONTEXTS = 1000;
 const CONTEXTS_AT_ONCE = 4;
 
@@ -86,10 +88,8 @@ export class Recall {
     const call = { ...query, client };
     const leave = await this.#queue.enterWithin(scanner.timeoutMs, client);
     try {
-      const [, { members, isAll }] = await Promise.all([
-        scanner.ask('open', { recall, question }),
-        this.#members(call),
-      ]);
+      await scanner.ask('open', { recall, question });
+      const { members, isAll } = await this.#members(call);
       const { contexts, complete } = await this.#scan(recall, members, call);
       const body = await scanner.ask('answer', {
         recall,
@@ -155,6 +155,7 @@ export class Recall {
         // Throws if the client has disconnected.
         client();
         if (feed.bytes >= BYTES_MAX || (feed.bytes > 0 && performance.now() >= stopAt)) break;
+        scan.isCached = feed.bytes < CACHED_BYTES_MAX;
         await scanner.step(scan, (lines) => feed.add(plainId(member.id), lines));
       }
       if (scan.toSeq > 0) searched.complete = false;

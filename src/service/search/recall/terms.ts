@@ -2,7 +2,7 @@
  * The terms of a question, and their occurrences in a text. Only words of the text that look like
  * a term are stemmed: splitting and stemming all of them would take ten times as long.
  */
-import { ApiError } from '../../../base/errors.ts';
+import { withoutWords } from '../search.ts';
 import {
   BY_SCRIPT,
   isEnglish,
@@ -17,7 +17,7 @@ const TERMS_MAX = 64;
 const SHARED_LETTERS_MIN = 3;
 /** Stop words by which a question is taken for another language than English. */
 const STOPS_MIN = 2;
-/** Normalising takes quadratic time for a long run of accents. */
+/** Longer messages are parsed in any case, since they mostly have a term. */
 const JSON_LENGTH_MAX = 8192;
 
 /** Scripts without spaces, and Korean, which joins particles to its words. */
@@ -32,6 +32,11 @@ const UNSPACED_RUNS = new RegExp(`[[${ANY_LETTER}&&${UNSPACED}]--[\\u0300-\\u036
 /** Accents, and the vowel signs of Hebrew and Arabic. */
 const ACCENT = String.raw`[\u0300-\u036f\u05b0-\u05c7\u064b-\u065f]`;
 const ACCENTS = new RegExp(ACCENT, 'g');
+const CONTRACTION = /\b[a-z]+n['’]t\b|(?<=\p{L})['’](?:[dms]|ll|[rv]e)\b/gu;
+/** A capital inside a sentence makes a name of a stop word: Will, May, US. */
+const NAME = /(?<=[\p{Ll}\d],? )\p{Lu}\p{L}+/gu;
+/** Letters that Unicode does not decompose. */
+const LETTERS: Readonly<Record<string, string>> = { ß: 'ss', ł: 'l', ø: 'o', đ: 'd', ı: 'i' };
 const ENDING = /^\p{sc=Hiragana}{1,2}$/u;
 const HAN = /^\p{sc=Han}$/u;
 const KOREAN = /\p{sc=Hangul}/u;
@@ -62,16 +67,12 @@ export class Terms {
 
   /** Throws ApiError invalid_request for a question without words. */
   constructor(question: string) {
-    const { words, runs } = split(folded(question, 'NFKC'));
+    const { words, runs } = split(question);
     const terms = new Map(words.map((word) => [stemOf(word, ENGLISH), wordTerm(word)]));
     this.#words = [...terms.values()].slice(0, TERMS_MAX);
     this.#runs = [...new Set(runs)].slice(0, TERMS_MAX);
     this.count = this.#words.length + this.#runs.length;
-    if (this.count === 0) {
-      throw new ApiError('invalid_request', 'q must have at least one letter or digit.', {
-        path: 'q',
-      });
-    }
+    if (this.count === 0) throw withoutWords();
     const starts = new Set(this.#words.flatMap(startsOf));
     const patterns = [...starts].map((start) => [...start].join(`${ACCENT}*`));
     this.#starts = new RegExp(patterns.join('|'), 'g');
@@ -89,7 +90,7 @@ export class Terms {
   in(text: string, isAnyLanguage = false): number[] {
     const hasWords = this.#words.length > 0;
     const found = hasWords ? this.#wordsIn(folded(text, 'NFKD'), isAnyLanguage) : [];
-    const composed = this.#runs.length === 0 ? '' : text.normalize('NFKC');
+    const composed = this.#runs.length === 0 ? '' : folded(text, 'NFKC');
     for (const [i, run] of this.#runs.entries()) {
       for (let at = composed.indexOf(run); at !== -1; at = composed.indexOf(run, at + 1)) {
         found.push(this.#words.length + i);
@@ -160,15 +161,18 @@ function formTest(word: string, other: string): () => boolean {
 
 /** The words of a question without its stop words, or all if it has no others. */
 function split(question: string): Record<'words' | 'runs', string[]> {
-  const words = question.match(WORDS) ?? [];
-  const runs = (question.match(UNSPACED_RUNS) ?? []).flatMap(wordsOfRun);
+  const text = folded(question, 'NFKC');
+  const words = text.replace(CONTRACTION, ' ').match(WORDS) ?? text.match(WORDS) ?? [];
+  const runs = (text.match(UNSPACED_RUNS) ?? []).flatMap(wordsOfRun);
+  const names = new Set(question.match(NAME)?.map((name) => folded(name, 'NFKC')));
+  const common = new Set(words.filter((word) => !names.has(word)));
   const stopsOf = ({ stops }: Language): number =>
-    new Set(words.filter((word) => stops.has(word))).size;
+    [...common].filter((word) => stops.has(word)).length;
   const most = Math.max(STOPS_MIN, stopsOf(ENGLISH) + 1, ...LATIN.map(stopsOf));
   const foreign = LATIN.filter((language) => stopsOf(language) === most);
   const lists = [ENGLISH, ...BY_SCRIPT, ...foreign];
   const kept = {
-    words: words.filter((word) => !lists.some((list) => list.stops.has(word))),
+    words: words.filter((word) => names.has(word) || !lists.some((list) => list.stops.has(word))),
     runs: runs.filter((word) => !UNSPACED_STOPS.has(word) && !ENDING.test(word)),
   };
   return kept.words.length + kept.runs.length > 0 ? kept : { words, runs };
@@ -213,7 +217,10 @@ function stemOf(word: string, { stem }: Language): string {
 
 function folded(text: string, form: 'NFKC' | 'NFKD'): string {
   if (Buffer.byteLength(text) === text.length) return text.toLowerCase();
-  return text.replaceAll('İ', 'i').normalize(form).toLowerCase().replaceAll('ß', 'ss');
+  // Normalising takes quadratic time for a long run of accents.
+  const bounded = text.replace(/([\p{M}\uff9e\uff9f]{8})[\p{M}\uff9e\uff9f]+/gu, '$1');
+  const lower = bounded.replaceAll('İ', 'i').normalize(form).toLowerCase();
+  return lower.replace(/[ßłøđı]/g, (letter) => LETTERS[letter] ?? letter);
 }
 
 function plainOf(word: string): string {

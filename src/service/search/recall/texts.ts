@@ -9,16 +9,22 @@ export interface TextMessage extends Omit<StoredMessage, 'parts'> {
 const key = (name: string): RegExp => new RegExp(String.raw`["']${name}\\*["']\s*:`);
 /**
  * A part that matches all patterns of a row is a result of recall, read or find, or a call of
- * recall. Many layouts store no name with a result, and its JSON may lie in a string.
+ * recall or read. Many layouts store no name with a result, and its JSON may lie in a string.
  */
 const COPIES: readonly (readonly RegExp[])[] = [
-  [key('passages'), key('from_seq')],
+  [key('passages'), key('from_seq'), key('inserted_at')],
+  [key('passages'), key('used_tokens')],
   [key('snippet'), key('seq'), key('inserted_at')],
-  [/"(?:name|toolName|tool_name|type)":"[^"]*recall"/, key('q')],
+  // A part with a result too is known by that.
+  [
+    /"(?:name|toolName|tool_name|type)":"[^"]*re(?:call|ad)"/,
+    key('(?:q|from_seq)'),
+    /^(?!.*"output":)/s,
+  ],
 ];
 
 export function mayBeCopy(text: string): boolean {
-  return /from_seq|snippet|recall"/.test(text);
+  return /from_seq|used_tokens|snippet|recall"/.test(text);
 }
 
 /** Its text is empty if it has none, or only copies. */
