@@ -7,6 +7,8 @@ import { recall, store, type Sample } from './locomo.ts';
 const SESSION_MESSAGES = 50;
 /** Conversations of each user. */
 const SIZES = [20, 200, 800];
+/** Users of 200 conversations who are asked once. */
+const COLD_USERS = 7;
 const CALLS = 40;
 const AT_ONCE = 20;
 const ROUNDS = 5;
@@ -19,13 +21,13 @@ export async function measureTimes(url: string, samples: readonly Sample[]): Pro
   let asked = 0;
   const ask = (scope: Record<string, string>) =>
     recall(url, { q: questions[(asked++ * 37) % questions.length]?.text ?? '', ...scope });
-  for (const size of SIZES) {
-    const sessions = Array.from({ length: size }, (_, session) => {
+  const sessionsOf = (size: number) =>
+    Array.from({ length: size }, (_, session) => {
       const start = (session * SESSION_MESSAGES) % (turns.length - SESSION_MESSAGES);
       return turns.slice(start, start + SESSION_MESSAGES);
     });
-    await store(url, `u-${size}`, sessions);
-  }
+  for (const size of SIZES) await store(url, `u-${size}`, sessionsOf(size));
+  for (let i = 0; i < COLD_USERS; i++) await store(url, `cold-${i}`, sessionsOf(200));
   // Until the rows have left the write buffer.
   await delay(2000);
   const user = { 'metadata.user_id': 'u-200' };
@@ -38,6 +40,11 @@ export async function measureTimes(url: string, samples: readonly Sample[]): Pro
       console.log(`${name}: ${shown(times, ['p50', 'p95'])}`);
     }
   }
+  const cold = new Latencies();
+  for (let i = 0; i < COLD_USERS; i++) {
+    cold.add(await timed(() => ask({ 'metadata.user_id': `cold-${i}` })));
+  }
+  console.log(`10000 messages that are not cached: ${shown(cold, ['p50', 'p95'])}`);
   await appendsBeside(url, () => ask(user));
 }
 

@@ -18,6 +18,8 @@ interface Field {
   readonly value: unknown;
   readonly scope: Scope;
   readonly name: string;
+  /** Of an array. */
+  readonly isItem?: boolean;
 }
 
 const namesOf = (...lines: string[]): ReadonlySet<string> => new Set(lines.join(' ').split(' '));
@@ -49,6 +51,7 @@ const FILE = '\ufffc';
 // oxlint-disable-next-line no-control-regex
 const REFERENCE = /[\w+/]{0,16}\u0001[0-9a-f]{64}/g;
 const LINK = /^\/v1\/contexts\/[^\s/]+\/attachments\/[0-9a-f]{64}(?:\?base64|\?type=[\w%.-]+)?$/;
+const LINK_LENGTH_MIN = 90;
 /** Notes of a window in the place of a result, a file, or the middle of a result (src/providers). */
 const NOTE = /\[(?:This older tool result is no longer shown\.|file not shown)\]/g;
 const GAP = /\n\[… (?:about )?\d+ characters not shown …\]\n/;
@@ -75,11 +78,66 @@ export function textsOf(parts: readonly unknown[]): Text[] {
       const fields = (scope === 'data' ? dataFields : partFields)(value as Record<string, unknown>);
       for (const inner of fields.toReversed()) stack.push(inner);
     } else {
-      const text = scope === 'prose' ? String(value) : withoutNotes(String(value));
-      texts.push({ label: name && `${name}: `, text: composed(withoutFiles(text)) });
+      texts.push({ label: name && `${name}: `, text: leafText(value, scope) });
     }
   }
   return texts;
+}
+
+/** The texts of `textsOf` for a reader: one a line, with the names of tools and the nesting of data. */
+export function readableText(parts: readonly unknown[]): string {
+  let all = '';
+  let gap = '';
+  const write = (text: string, after = '\n'): void => {
+    all += gap + text;
+    gap = after;
+  };
+  /** A string closes a bracket. */
+  const stack: (Field | string)[] = [{ value: parts, scope: 'part', name: '' }];
+  const enter = (fields: readonly Field[], label: string, [open, close]: string): void => {
+    if (close !== undefined) {
+      write(label + open, '');
+      stack.push(close);
+    }
+    for (const inner of fields.toReversed()) stack.push(inner);
+  };
+  for (let field = stack.pop(); field !== undefined; field = stack.pop()) {
+    if (typeof field === 'string') {
+      gap = '';
+      write(field);
+      continue;
+    }
+    const { scope, name, isItem = false } = field;
+    const value = scope === 'data' ? unpacked(field.value) : field.value;
+    const label = name && `${name}: `;
+    if (Array.isArray(value)) {
+      const items = value.map((item) => ({ value: item, scope, name: '', isItem: true }));
+      enter(items, label, name && '[]');
+    } else if (typeof value !== 'object' || value === null) {
+      if (name !== '' || (value != null && value !== '')) write(label + leafText(value, scope));
+    } else if (scope === 'data') {
+      const fields = dataFields(value as Record<string, unknown>);
+      const isRecord = name !== '' || (isItem && fields.some((inner) => inner.name !== ''));
+      enter(fields, label, isRecord ? '{}' : '');
+    } else {
+      const fields = partFields(value as Record<string, unknown>);
+      const tool = fields.some((inner) => inner.scope === 'data') && toolOf(value as JsonObject);
+      if (tool) write(`${tool}()`);
+      enter(fields, '', '');
+    }
+  }
+  return all;
+}
+
+function toolOf({ name, toolName, tool_name, type }: JsonObject): string | undefined {
+  const tool = toolName ?? tool_name ?? name;
+  return typeof tool === 'string'
+    ? tool
+    : /^tool-(?!call$|result$)(.+)/.exec(typeof type === 'string' ? type : '')?.[1];
+}
+
+function leafText(value: unknown, scope: Scope): string {
+  return composed(withoutFiles(scope === 'prose' ? String(value) : withoutNotes(String(value))));
 }
 
 function partFields(stored: Record<string, unknown>): Field[] {
@@ -177,19 +235,31 @@ export function keepSpelling(_key: string, value: unknown, context?: { source?: 
 }
 
 function withoutNotes(text: string): string {
-  return text.replace(NOTE, FILE).replace(GAP, FILE);
+  return text.includes('[') ? text.replace(NOTE, FILE).replace(GAP, FILE) : text;
 }
 
 function withoutFiles(text: string): string {
+  if (!text.includes('\u0001') && !text.includes('base64,') && !hasLongWord(text)) return text;
   return (text.includes('\u0001') ? text.replace(REFERENCE, FILE) : text)
     .replace(LINK, FILE)
     .replace(DATA_URL, FILE)
     .replace(BASE64_RUN, (run) => (/[a-z]/.test(run) && /[A-Z]/.test(run) ? FILE : run));
 }
 
+/** Whether a link or a run of base64 would fit between two spaces. Far faster than their patterns. */
+function hasLongWord(text: string): boolean {
+  for (let at = 0; at + LINK_LENGTH_MIN <= text.length;) {
+    const space = text.lastIndexOf(' ', at + LINK_LENGTH_MIN - 1);
+    if (space < at) return true;
+    at = space + 1;
+  }
+  return false;
+}
+
 /** Unicode NFC, except with very long runs of combining marks, which take quadratic time. */
 export function composed(text: string): string {
-  return /\p{M}{32}/u.test(text) ? text : text.normalize();
+  const isKept = !/[\u0300-\uffff]/.test(text) || /\p{M}{32}/u.test(text);
+  return isKept ? text : text.normalize();
 }
 
 /** Whether it is the AI SDK's note of the id and usage of Claude's answer. No model gets it. */

@@ -221,7 +221,9 @@ test('every node recalls what was cut, summarised or archived, and nothing that 
     await chat.append(user(`Gate ${i}`));
     const answer = await createClient({ baseUrl: url }).recall('gates', { prefix: 'r-' });
     const texts = answer.passages.flatMap(({ messages }) => messages.map(({ text }) => text));
-    const gates = [...range(0, i), 'archived', 'summarised'].map((how) => `Gate ${how}`);
+    const gates = [...range(0, i), 'archived', 'summarised', 'summarised'].map(
+      (how) => `Gate ${how}`,
+    );
     assert.deepEqual(texts.filter((text) => text.startsWith('Gate')).toSorted(), gates);
     assert.deepEqual(answer.searched, { contexts: 3, complete: true });
     const read = await call(`${url}/v1/recall/read?id=r-1&prefix=r-&budget_tokens=200`);

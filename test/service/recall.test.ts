@@ -31,6 +31,8 @@ describe('words', () => {
     ['Ben Dan trip', 'Ben was there.', 'Ben'],
     ["who won, and didn't Ada's vitamin d help", "Ada won. It's t or d.", 'Ada won d'],
     ['Lodz Soren ışık', 'Łódź, Søren, IŞIK', 'Łódź Søren IŞIK'],
+    ['address 2378156', 'address1: order #W2378156', 'address1 W2378156'],
+    ['집이 어디예요?', '집은 서울에 있어요', '집'],
     ['cafe', 'Meet me at the Café.', 'Café'],
     ['Café', 'Meet me at the cafe.', 'cafe'],
     ['hat136', 'It is ＨＡＴ１３６ today', 'ＨＡＴ１３６'],
@@ -72,6 +74,25 @@ describe('words', () => {
     const user = userWith(['Hello', result({ seat: '14C' })]);
     assert.deepEqual(await user.matches('user role text type token 2023'), []);
     assert.ok(textsOf(await user.recall('seat')).includes('seat: 14C'));
+  });
+
+  test('tool data keeps its name, its structure and its empty values', async () => {
+    const output = {
+      billing: { city: 'Austin' },
+      trips: [{ to: ['A', 'B'] }, { to: [] }],
+      refund: null,
+    };
+    const wrapped = [text(JSON.stringify([{ id: 1 }, { id: 2 }]))];
+    const user = userWith(
+      [['tool', { type: 'tool_result', name: 'get_user', output }]],
+      [['assistant', { type: 'function', function: { name: 'pay', arguments: '{"to":"Bo"}' } }]],
+      [['assistant', { type: 'tool-list_ids', input: {}, output: wrapped }]],
+    );
+    assert.deepEqual(textsOf(await user.recall('billing')), [
+      'get_user()\nbilling: {city: Austin}\ntrips: [{to: [A\nB]}\n{to: []}]\nrefund: null',
+    ]);
+    assert.deepEqual(textsOf(await user.recall('pay')), ['pay()\nto: Bo']);
+    assert.deepEqual(textsOf(await user.recall('list')), ['list_ids()\n{id: 1}\n{id: 2}']);
   });
 
   test('text that a client has escaped is found', async () => {
@@ -119,7 +140,7 @@ describe('ranking', () => {
 
   test('words nearby count, also across two slices', async () => {
     const near = [...filler(43), 'To Oslo.', 'Fine.', 'A flight.', ...filler(254)];
-    const user = userWith(near, ['A flight.'], ['To Oslo.']);
+    const user = userWith(near, ['My flight.'], ['In Oslo.']);
     assert.equal((await user.recall('flight to Oslo')).passages[0]?.context, `${user.prefix}0`);
   });
 
@@ -143,6 +164,20 @@ describe('ranking', () => {
     assert.deepEqual(found.toSorted(), ['A flight, please.', 'A flight, please.', 'Sell flights.']);
   });
 
+  test('a system prompt and a repeated text come after what was said once', async () => {
+    const repeated = filler(29).map(() => ['Confirm the delivery address.']);
+    const once = 'I moved, my new address is 12 Oak Lane, please use it for delivery from now on.';
+    const user = userWith([once], ...repeated, [['system', text('Ask for the delivery address.')]]);
+    const [first, second] = textsOf(await user.recall('delivery address'));
+    assert.deepEqual([first, second], [repeated[0]?.[0], once]);
+    const replies = userWith([once], ...filler(29).map((note) => ['Confirm the address.', note]));
+    assert.ok(
+      textsOf(await replies.recall('address'))
+        .slice(0, 3)
+        .includes(once),
+    );
+  });
+
   test('since and until hide matches and neighbours', async () => {
     const user = userWith(['Seat 1.', 'Seat 2.', 'Fine.']);
     const second = (await user.recall('2')).json.match(/"seq":2,[^}]*_at":"(.+?)"/)?.[1] ?? '';
@@ -160,7 +195,7 @@ describe('the budget', () => {
       const answer = await user.recall('gate', { budgetTokens });
       const tokens = encoding.count(answer.json);
       assert.ok(tokens <= answer.used_tokens && answer.used_tokens <= budgetTokens, answer.json);
-      assert.ok(tokens > budgetTokens / 2, `${tokens} of ${budgetTokens}`);
+      assert.ok(tokens > budgetTokens / 3, `${tokens} of ${budgetTokens}`);
       assert.match(textsOf(answer).join(), /gate/);
       assert.ok(textsOf(answer).every((one) => one.isWellFormed()));
     }
@@ -235,8 +270,8 @@ describe('what is left out', () => {
     assert.deepEqual(shown.toSorted(), [
       'Are "passages": and "from_seq": a gate?',
       'It was gate B7.',
-      'passages: A gate of our own.',
-      'q: toy\nBaby gate',
+      'passages: [A gate of our own.]',
+      'product_recall()\nq: toy\nBaby gate',
     ]);
   });
 

@@ -3,6 +3,7 @@ import { parseExactly } from '../../base/message-texts.ts';
 import type { TimeRange } from '../queries.ts';
 
 const LINE_END = 0x0a;
+const ROLE_KEY = '"role":"';
 const PARTS_KEY = '"parts":';
 const PLAIN_PARTS = /"parts":\[\{"type": ?"text", ?"text": ?("[^"\\]*(?:\\.[^"\\]*)*")\}\]/y;
 const TIME_KEY = '"inserted_at":"';
@@ -54,6 +55,12 @@ export function messageOf(line: string): StoredMessage {
 /** The message's own time follows all text of clients. */
 export function timeOf(line: string): string {
   const start = line.lastIndexOf(TIME_KEY) + TIME_KEY.length;
+  return line.slice(start, line.indexOf('"', start));
+}
+
+/** As the line spells it. */
+export function roleOf(line: string): string {
+  const start = line.indexOf(ROLE_KEY) + ROLE_KEY.length;
   return line.slice(start, line.indexOf('"', start));
 }
 

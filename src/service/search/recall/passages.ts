@@ -1,8 +1,8 @@
 /** The answers of recall and read: passages whose JSON fits a budget of tokens. */
 import { ApiError } from '../../../base/errors.ts';
-import { speakerNamed } from '../../../base/roles.ts';
 import { linesOf, type Slice } from '../lines.ts';
-import { textOf, type Corpus, type Ranking, type Span } from './corpus.ts';
+import { textOf, type Corpus, type Span } from './corpus.ts';
+import { rank, type Ranking } from './ranking.ts';
 import type { Terms } from './terms.ts';
 import { cutBefore, textMessageOf, type TextMessage } from './texts.ts';
 
@@ -19,8 +19,6 @@ export interface Budget {
 
 export interface Searched {
   readonly searched: { readonly contexts: number; readonly complete: boolean };
-  /** Some contexts begin with copies of another's messages. */
-  readonly hasForks: boolean;
   /** Adds the matching words to each message. */
   readonly withMatches: boolean;
 }
@@ -42,9 +40,9 @@ interface Passage {
 
 /** Throws ApiError invalid_request if the budget has no room for a passage. */
 export function recallAnswer(corpus: Corpus, scan: Searched, budget: Budget): string {
-  const { searched, hasForks, withMatches } = scan;
+  const { searched, withMatches } = scan;
   const terms = withMatches ? corpus.terms : undefined;
-  const { hits, weigh } = corpus.rank();
+  const { hits, weigh } = rank(corpus);
   const counted = (spans: readonly Span[], score: number): Passage => {
     return {
       spans,
@@ -54,18 +52,14 @@ export function recallAnswer(corpus: Corpus, scan: Searched, budget: Budget): st
   };
   /** By the position of their best piece. */
   const passages = new Map<number, Passage>();
-  const shown = new Set<string | null>();
   let left = budget.tokens - budget.count(answerOf([], budget.tokens, { searched }));
   let misfits = 0;
   for (const { at, score, span } of hits) {
-    const copy = copyKey(span, hasForks);
-    if (copy !== null && shown.has(copy)) continue;
     const home = [at - 1, at + 1].find((other) => passages.get(other)?.spans.length === 1) ?? at;
     const old = passages.get(home) ?? { spans: [], score, tokens: 0 };
     const passage = counted(home < at ? [...old.spans, span] : [span, ...old.spans], old.score);
     if (passage.tokens - old.tokens <= left) {
       passages.set(home, passage);
-      shown.add(copy);
       left -= passage.tokens - old.tokens;
     } else if (passages.size === 0) {
       const only = counted(
@@ -80,12 +74,6 @@ export function recallAnswer(corpus: Corpus, scan: Searched, budget: Budget): st
   }
   const all = [...passages.values()].map(({ spans, score }) => passageOf(spans, score, terms));
   return answerOf(all, budget.tokens - left, { searched });
-}
-
-/** Equal for the copies of a system prompt, and for those that forks have made. */
-function copyKey(span: Span, hasForks: boolean): string | null {
-  if (speakerNamed(span.message.role) === 'system') return textOf(span);
-  return hasForks ? `${span.message.inserted_at} ${textOf(span)}` : null;
 }
 
 /** Takes the end with the lesser matches off a piece until it fits. */

@@ -51,14 +51,12 @@ interface Listed extends LogInfo {
   readonly id: string;
   readonly status: string;
   readonly updated_at: string;
-  readonly forked_from?: object;
 }
 
 /** A context of a scope. `id` is the stored one. */
 interface Member extends LogInfo {
   readonly id: string;
   readonly updatedAt: number;
-  readonly isFork: boolean;
 }
 
 export class Recall {
@@ -95,7 +93,6 @@ export class Recall {
         recall,
         searched: { contexts, complete: complete && isAll },
         withMatches,
-        hasForks: members.some(({ isFork }) => isFork),
         table: ingest.defaultTable,
         budgetTokens: query.budgetTokens,
       });
@@ -226,7 +223,6 @@ function memberOf(listed: Listed, tenant: string): Member {
     last_seq,
     message_count,
     updatedAt: Date.parse(listed.updated_at),
-    isFork: listed.forked_from !== undefined,
   };
 }
 

@@ -40,6 +40,8 @@ const LETTERS: Readonly<Record<string, string>> = { ß: 'ss', ł: 'l', ø: 'o', 
 const ENDING = /^\p{sc=Hiragana}{1,2}$/u;
 const HAN = /^\p{sc=Han}$/u;
 const KOREAN = /\p{sc=Hangul}/u;
+/** One syllable and a particle. */
+const SHORT_NOUN = /^.[은는이가을를에의도]$/u;
 
 interface WordTerm {
   readonly word: string;
@@ -104,7 +106,7 @@ export class Terms {
     const found = new Set(this.in(text));
     const matches = (word: string): boolean => this.in(word, true).some((term) => found.has(term));
     const words = [...new Set(text.match(WORDS))].filter(matches);
-    return [...words, ...this.#runs.filter(matches)];
+    return [...words, ...this.#runs.filter((_, i) => found.has(this.#words.length + i))];
   }
 
   #wordsIn(text: string, isAnyLanguage: boolean): number[] {
@@ -128,8 +130,16 @@ export class Terms {
     const known = this.#matches.get(decomposed);
     if (known !== undefined) return known;
     const word = decomposed.normalize();
+    // "address1" also stands for "address", and "W2378156" for its number.
+    const parts = /\d/.test(word) ? (word.match(/\d{3,}|\D{3,}/g) ?? []) : [];
+    const matches = [...new Set([word, ...parts])].flatMap((one) => this.#termsOf(one));
+    this.#matches.set(decomposed, matches);
+    return matches;
+  }
+
+  #termsOf(word: string): WordMatch[] {
     const plain = plainOf(word);
-    const matches = this.#words.flatMap((asked, term): WordMatch[] => {
+    return this.#words.flatMap((asked, term): WordMatch[] => {
       const hasStem = ({ language, stem, root }: WordTerm['stems'][number]): boolean =>
         plain.includes(root) && stemOf(word, language) === stem;
       if (plain === asked.plain) return [{ term, isForeignForm: null }];
@@ -139,8 +149,6 @@ export class Terms {
         ? [{ term, isForeignForm: formTest(word, asked.word) }]
         : [];
     });
-    this.#matches.set(decomposed, matches);
-    return matches;
   }
 }
 
@@ -181,7 +189,8 @@ function split(question: string): Record<'words' | 'runs', string[]> {
 /** By ICU's dictionaries. It has none for Korean, which is matched by pairs of syllables. */
 function wordsOfRun(run: string): string[] {
   if (KOREAN.test(run) && run.length > 1) {
-    return Array.from({ length: run.length - 1 }, (_, at) => run.slice(at, at + 2));
+    const pairs = Array.from({ length: run.length - 1 }, (_, at) => run.slice(at, at + 2));
+    return SHORT_NOUN.test(run) ? [...pairs, run.slice(0, 1)] : pairs;
   }
   const segments = new Intl.Segmenter('en', { granularity: 'word' }).segment(run);
   const words = Array.from(segments, ({ segment }) => segment);

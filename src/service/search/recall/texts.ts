@@ -1,5 +1,5 @@
 /** The text of a message as recall searches and shows it. */
-import { textsOf } from '../../../base/message-texts.ts';
+import { readableText } from '../../../base/message-texts.ts';
 import { messageOf, type StoredMessage } from '../lines.ts';
 
 export interface TextMessage extends Omit<StoredMessage, 'parts'> {
@@ -31,8 +31,7 @@ export function mayBeCopy(text: string): boolean {
 export function textMessageOf(line: string): TextMessage {
   const { seq, role, inserted_at, parts } = messageOf(line);
   const own = mayBeCopy(line) ? parts.filter((part) => !isCopy(part)) : parts;
-  const texts = textsOf(own).map(({ label, text }) => label + text);
-  return { seq, role, inserted_at, text: texts.join('\n') };
+  return { seq, role, inserted_at, text: readableText(own) };
 }
 
 function isCopy(part: unknown): boolean {
@@ -45,7 +44,7 @@ export function cutBefore(text: string, at: number, reach: number): number {
   if (at >= text.length) return text.length;
   const near = text.slice(at - reach, at);
   const gap =
-    /.*\n/s.exec(near) ?? /.*(?:[.!?]\s|[。！？])/s.exec(near) ?? /.*[\s,;，、]/s.exec(near);
+    /^.*\n/s.exec(near) ?? /^.*(?:[.!?]\s|[。！？])/s.exec(near) ?? /^.*[\s,;，、]/s.exec(near);
   if (gap !== null) return at - reach + gap[0].length;
   return (text.codePointAt(at - 1) ?? 0) > 0xffff ? at + 1 : at;
 }
