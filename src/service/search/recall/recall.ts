@@ -15,7 +15,9 @@ const BYTES_MAX = 64 * 1024 * 1024;
 const LISTING_SHARE = 1 / 4;
 const SCAN_SHARE = 1 / 2;
 /** A model often recalls again. More would evict the state of active contexts from the cache. */
-const CACHED_BYTES_MAX = 8 * 1024 * 1024;
+const CACHED_BYTES_MAX = 16 * 1024 * 1024;
+/** A burst of calls takes seconds on one thread, and a late answer is better than none. */
+const WAIT_TIMEOUTS = 3;
 const PAGE_CONTEXTS = 1000;
 const CONTEXTS_AT_ONCE = 4;
 
@@ -84,7 +86,7 @@ export class Recall {
     const { scanner, ingest } = this.#options;
     const recall = this.#started++;
     const call = { ...query, client };
-    const leave = await this.#queue.enterWithin(scanner.timeoutMs, client);
+    const leave = await this.#queue.enterWithin(scanner.timeoutMs * WAIT_TIMEOUTS, client);
     try {
       await scanner.ask('open', { recall, question });
       const { members, isAll } = await this.#members(call);
