@@ -1,7 +1,8 @@
 /** A node that lacks the current table of its cluster gives no final answer that depends on it. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CALLS } from '../access/calls.ts';
+import { CALLS, send } from '../access/calls.ts';
+import type { Ask } from '../access/setup.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 
 const SECRET = { FASTPACA_CLUSTER_SECRET: 'a-secret-of-this-small-test-cluster' };
@@ -27,11 +28,13 @@ test('a node without a cluster answers 503, and not_applied to writes', async (t
   const node = cluster.node(0);
   await startAlone(node);
   const wrong: string[] = [];
-  for (const { name, method, path, body } of CALLS.filter((each) => !LOCAL.has(each.name))) {
-    const text = JSON.stringify(body)?.replace('{id}', 'c');
-    const answer = await call(`${node.url}/v1${path.replace('{id}', 'c')}`, method, text);
-    // The Conversations API has the errors of OpenAI, and a token is not stored.
-    const hasOutcome = method !== 'GET' && !/^\/(conversations|tokens)/.test(path);
+  const ask: Ask = (method, path, body, headers) =>
+    call(`${node.url}/v1${path}`, method, body, { ...headers });
+  for (const example of CALLS.filter((each) => !LOCAL.has(each.name))) {
+    const { name, method, path } = example;
+    const answer = await send(ask, example, 'c');
+    // The Conversations API has the errors of OpenAI, a token is not stored, and MCP only reads.
+    const hasOutcome = method !== 'GET' && !/^\/(conversations|tokens|\.\.\/mcp)/.test(path);
     if (answer.status === 503 && (!hasOutcome || answer.json['outcome'] === 'not_applied'))
       continue;
     if (name === 'addToDrafts' && answer.text.includes('"outcome":"not_applied"')) continue;
