@@ -182,7 +182,7 @@ describe('recall', () => {
 
   test('the client passes each part of the scope, the times and the budget', async () => {
     for (const [id, day] of Object.entries({ a1: '01', a2: '03', b1: '05' })) {
-      const message = { ...said('kayak '.repeat(300)), inserted_at: `2026-01-${day}T00:00:00Z` };
+      const message = { ...said('kayak '.repeat(100)), inserted_at: `2026-01-${day}T00:00:00Z` };
       await client.context(`kayak/${id}`, { metadata: { kayak: id[1] } }).append(message);
     }
     const found = async (query: Parameters<typeof client.recall>[1]) =>
