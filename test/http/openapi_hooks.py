@@ -35,6 +35,8 @@ QUERIES = {
     "listContexts": [{"include": "last_message", "metadata.user": "u-17"}],
     "searchRecent": [{"q": "order"}, {"q": "", "in": "metadata"}],
     "findMessages": [{"q": "order"}],
+    "recall": [{"q": "order", "prefix": "real-", "include": "matches"}],
+    "readRecalled": [{"prefix": "real-", "budget_tokens": "200"}],
     "getMessages": [{}, {"include": "all"}, {"parts": "items", "consistency": "stale"}],
     "getWindow": [
         {"turns": "true"},
@@ -93,7 +95,7 @@ def create_context(url):
 
 def real_parameters(case):
     global context
-    if "{id}" in case.path and context is None:
+    if ("{id}" in case.path or "/recall" in case.path) and context is None:
         context = create_context(case.operation.schema.get_base_url().rstrip("/"))
     return {
         "id": context,
@@ -145,6 +147,8 @@ def before_call(_context, case, **_options):
     if is_known:
         case.query = queries[number - 1]
         case.body = BODIES.get(name, case.body)
+        if name == "readRecalled":
+            case.query = {**case.query, "id": context}
     elif is_valid and number % 2 == 1:
         case.query = {key: value for key, value in case.query.items() if key not in STATEFUL}
     if name == "getMessages" and not case.query:
