@@ -40,10 +40,11 @@ export function lineAt(lines: Buffer, start: number): string {
 }
 
 export function linesOf(slice: Slice): string[] {
-  return lineStarts(slice).map((start) => lineAt(bufferOf(slice.lines), start));
+  const bytes = bufferOf(slice.lines);
+  return lineStarts(slice).map((start) => lineAt(bytes, start));
 }
 
-/** A Buffer arrives on a thread as a plain array. */
+/** A Buffer arrives on a thread as a Uint8Array. */
 export function bufferOf(lines: Uint8Array): Buffer {
   return Buffer.from(lines.buffer, lines.byteOffset, lines.length);
 }

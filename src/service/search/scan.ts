@@ -41,11 +41,15 @@ export function scanOf(
 ): LogScan {
   return {
     ...start,
-    // Saves a barrier for each slice.
-    freshness: freshness === 'stale' ? freshness : { afterVersion: info.version },
+    freshness: freshnessAfter(info, freshness),
     toSeq: info.message_count === 0 ? 0 : info.last_seq,
     bytes: 0,
   };
+}
+
+/** For the reads that follow the one of `info`. It saves a barrier for each. */
+export function freshnessAfter({ version }: LogInfo, freshness: Freshness): Freshness {
+  return freshness === 'stale' ? freshness : { afterVersion: version };
 }
 
 export class Scanner {

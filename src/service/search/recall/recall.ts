@@ -6,7 +6,7 @@ import { FairQueue, type ClientName, type Ingest } from '../../../ingest/index.t
 import type { Listing } from '../../listing.ts';
 import type { Consistency, ReadAnswer, TimeRange } from '../../queries.ts';
 import { decodeSettings, decodeSlice } from '../../replica-reads.ts';
-import { scanOf, SPAN_MAX, type LogInfo, type Scanner } from '../scan.ts';
+import { freshnessAfter, scanOf, SPAN_MAX, type LogInfo, type Scanner } from '../scan.ts';
 import { Feed } from './feed.ts';
 
 /** A recall is incomplete after these contexts or bytes, or after these shares of its timeout. */
@@ -116,7 +116,7 @@ export class Recall {
     const { range, budgetTokens, consistency } = query;
     const member = await this.#member(id, { ...query, client }).catch(skipGone);
     if (member === null) throw notInScope(id);
-    const { freshness } = scanOf(member, { id, freshness: consistency, client, span: 0 });
+    const freshness = freshnessAfter(member, consistency);
     const slice = { fromSeq, toSeq: null, afterVersion: null, lastSeq: null };
     const answer = await scanner.reads.read(id, { verb: 'slice', query: slice }, freshness, client);
     const body = await scanner.ask('read', {

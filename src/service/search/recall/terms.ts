@@ -1,6 +1,6 @@
 /**
  * The terms of a question, and their occurrences in a text. Only words of the text that look like
- * a term are stemmed: splitting and stemming all of them would take ten times as long.
+ * a term are stemmed: splitting and stemming all of them is expensive.
  */
 import { withoutWords } from '../search.ts';
 import {

@@ -15,7 +15,7 @@ const COPIES: readonly (readonly RegExp[])[] = [
   [key('passages'), key('from_seq'), key('inserted_at')],
   [key('passages'), key('used_tokens')],
   [key('snippet'), key('seq'), key('inserted_at')],
-  // A part with a result too is known by that.
+  // Calls only: the rows above decide on a part that also has its output.
   [
     /"(?:name|toolName|tool_name|type)":"[^"]*re(?:call|ad)"/,
     key('(?:q|from_seq)'),
