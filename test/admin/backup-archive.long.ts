@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cp, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { cp, mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { after, before, test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
@@ -10,6 +10,7 @@ import { backup } from '../../cli/src/backup.ts';
 import { BackupFolder } from '../../src/admin/backup-folder.ts';
 import { restoreCommand } from '../../src/admin/index.ts';
 import { groupOf } from '../../src/base/constants.ts';
+import { RESTORED_MS } from '../../src/contexts/records/archive-marks.ts';
 import { answersAbout, createKinds } from '../service/conversation-kinds.ts';
 import { PostgresServer, queryOnce } from '../support/postgres.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
@@ -27,6 +28,8 @@ const idIn = (group: number, name: string): string => {
 const edited = idIn(EDITED, 'late-edit');
 const erased = idIn(ERASED, 'late-erasure');
 const purged = idIn(ERASED, 'late-purge');
+/** Alone in its group and never edited: an edit brings messages back to the disk for a minute. */
+const steady = idIn(13, 'steady');
 
 let postgres: PostgresServer;
 let cluster: ClusterProcesses;
@@ -130,10 +133,11 @@ before(async () => {
   await send('DELETE', 'long/messages/9?erase=true');
   for (const group of [EDITED, ERASED])
     await talk(idIn(group, 'ballast'), 40, ' ballast'.repeat(50_000));
-  for (const id of [edited, erased, purged]) await talk(id, 30);
+  const short = [edited, erased, purged, steady];
+  for (const id of short) await talk(id, 30);
   for (const id of BUSY) await send('PUT', id, SHORT);
   await trimmed(source, 'long', 2400);
-  for (const id of [edited, erased, purged, idIn(EDITED, 'ballast'), idIn(ERASED, 'ballast')]) {
+  for (const id of [...short, idIn(EDITED, 'ballast'), idIn(ERASED, 'ballast')]) {
     await trimmed(source, id, 26);
   }
 });
@@ -195,7 +199,7 @@ test('a backup has each context as of one moment, while archived messages are ed
 });
 
 test('the next backup repeats the bytes of unchanged messages', async () => {
-  const name = `archived-${String(groupOf('long')).padStart(3, '0')}.gz`;
+  const name = `archived-${String(groupOf(steady)).padStart(3, '0')}.gz`;
   const { code, err } = await fastpaca(['backup', 'next', '--url', source.url]);
   assert.deepEqual([code, err], [0, '']);
   assert.deepEqual(
@@ -212,7 +216,7 @@ test('a trial reads every message back, whatever the settings name, and leaves n
   const env = { ...source.env, DATABASE_URL: unused, TMPDIR };
   const { code, out, err } = await fastpaca(['restore', folder, '--trial'], env, cwd);
   assert.deepEqual([code, err], [0, '']);
-  assert.match(out, /every message was read back.*contexts +16, .*archived +2\d{3} /s);
+  assert.match(out, /every message was read back.*contexts +17, .*archived +2\d{3} /s);
   assert.deepEqual([await readdir(cwd), await readdir(TMPDIR)], [['.env'], []]);
   assert.deepEqual(
     await queryOnce(unused, `SELECT FROM pg_tables WHERE schemaname = 'public'`),
@@ -347,7 +351,12 @@ test('a backup fails if the archive has lost an edit', async (t) => {
   await swap();
   t.after(swap);
   const options = { urls: [source.url], apiKey: '', folder: join(cluster.dir, 'rolled-back') };
-  await assert.rejects(backup(options), /the archive lacks an edit of message 7 of "long"/);
+  const fails = () =>
+    backup(options).then(
+      () => rm(options.folder, { recursive: true }).then(() => false),
+      (error) => /the archive lacks an edit of message 7 of "long"/.test(String(error)),
+    );
+  await until('the edit to be trimmed, and missed', fails, 2 * RESTORED_MS);
 });
 
 test('a backup fails at once if the archive lacks a message, unless it leaves the archive out', async () => {
