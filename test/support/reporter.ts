@@ -1,6 +1,6 @@
 /**
- * Test reporter: a line per file with its duration, coverage by room where it is measured, then every failure with its
- * full error and the output of its file. A skipped test fails the run.
+ * Test reporter: a line per file with its duration, and coverage by room where it is measured. A failure is printed at
+ * once, as the run may be cut off, and again at the end with the output of its file. A skipped test fails the run.
  */
 import { relative, resolve } from 'node:path';
 import type { TestEvent } from 'node:test/reporters';
@@ -8,6 +8,8 @@ import { inspect } from 'node:util';
 
 type Failure = Extract<TestEvent, { readonly type: 'test:fail' }>['data'];
 type Coverage = Extract<TestEvent, { readonly type: 'test:coverage' }>['data']['summary'];
+
+const EARLY_CHARACTERS_MAX = 600;
 
 interface FileResult {
   readonly failures: Failure[];
@@ -27,7 +29,9 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
     switch (type) {
       case 'test:fail':
         // A suite or file that fails only because of its tests adds nothing.
-        if (!('failureType' in data.details.error) || data.details.error.failureType !== 'subtestsFailed') fileResult(data.file).failures.push(data);
+        if ('failureType' in data.details.error && data.details.error.failureType === 'subtestsFailed') break;
+        fileResult(data.file).failures.push(data);
+        yield `${described(data).slice(1, EARLY_CHARACTERS_MAX).trimEnd()}\n`;
         break;
       case 'test:pass':
         if (data.skip === undefined && data.todo === undefined) break;
@@ -51,6 +55,10 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
   }
 }
 
+function described({ file = '', line = 1, name, details }: Failure): string {
+  return `\nFAILED ${relative(process.cwd(), file)}:${line} ${name}\n${inspect(details.error.cause ?? details.error, { depth: 10, maxArrayLength: 1000, maxStringLength: 20_000 })}\n`;
+}
+
 function* coverageTable({ files, workingDirectory }: Coverage): Generator<string> {
   const row = (name: string, cells: readonly string[]): string => `${name.padEnd(16)}${cells.map((cell) => cell.padStart(11)).join('')}\n`;
   const rooms = Map.groupBy(files, ({ path }) => /^(src\/)?[^/]+(?=\/)/.exec(relative(workingDirectory, path))?.[0] ?? '');
@@ -66,9 +74,7 @@ function* coverageTable({ files, workingDirectory }: Coverage): Generator<string
 
 function* summary(files: ReadonlyMap<string, FileResult>, skipped: readonly string[], total: string): Generator<string> {
   for (const [file, { failures, output }] of files) {
-    for (const { name, line, details } of failures) {
-      yield `\nFAILED ${relative(process.cwd(), file)}:${line ?? 1} ${name}\n${inspect(details.error.cause ?? details.error, { depth: 10, maxArrayLength: 1000, maxStringLength: 20_000 })}\n`;
-    }
+    yield* failures.map(described);
     if (failures.length > 0 && output !== '') yield `\nOutput of ${relative(process.cwd(), file)}:\n${output}`;
   }
   if (skipped.length > 0) yield `\nFAILED, because these tests did not run:\n${skipped.map((test) => `  ${test}\n`).join('')}`;
