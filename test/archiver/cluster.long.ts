@@ -89,7 +89,7 @@ async function assertGivesUp(url: string, args: string[], remedy: RegExp): Promi
 }
 
 describe('the archive of three nodes', () => {
-  test('crashes of nodes and Postgres under load lose and repeat nothing, and no watermark runs ahead', { timeout: 60_000 }, async () => {
+  test('crashes of nodes and Postgres under load lose and repeat nothing, and no watermark runs ahead', async () => {
     await until('the tables', () => postgres.query(`SELECT 1 FROM messages LIMIT 1`).then(() => true, () => false));
     const watch = new MarksWatch(cluster, { url: postgres.url, tailKeep: TAIL_KEEP, sample: 8, pauseMs: 5 });
     const writing = Promise.all(ids.map((id, i) => write(id, i)));

@@ -13,6 +13,7 @@ import { commandOf } from './programs.ts';
 
 const MAIN = join(import.meta.dirname, '../../src/main.ts');
 const READY_MS = 60_000;
+const POLL_MS_MAX = 200;
 
 export interface Answer {
   readonly status: number;
@@ -43,13 +44,14 @@ function parse(text: string): Record<string, unknown> {
   }
 }
 
-/** Polls `condition` until it holds; throws with `what` after `ms`, and with what `state` says then. */
+/** Polls `condition` until it holds, a costly one less often; throws with `what` after `ms`, and with what `state` says then. */
 export async function until(what: string, condition: () => boolean | Promise<boolean>, ms = READY_MS, state?: () => Promise<string>): Promise<void> {
   const deadline = Date.now() + ms;
   for (;;) {
+    const began = Date.now();
     if (await condition()) return;
     if (Date.now() > deadline) throw new Error(`timed out after ${ms} ms waiting for: ${what}${state === undefined ? '' : `\n${await state()}`}`);
-    await new Promise((resolve) => setTimeout(resolve, 20));
+    await new Promise((resolve) => setTimeout(resolve, Math.min(20 + 4 * (Date.now() - began), POLL_MS_MAX)));
   }
 }
 

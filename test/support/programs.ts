@@ -4,6 +4,11 @@ import { once } from 'node:events';
 import { join, resolve } from 'node:path';
 
 export const ROOT = join(import.meta.dirname, '../..');
+/**
+ * Node, for a server. V8's top compiler would take a third of the CPU of so short a life. The flag
+ * also gives servers a compile cache that the tests' processes do not overwrite.
+ */
+export const SERVER_NODE = [process.execPath, '--max-opt=2'] as const;
 
 /**
  * Command line that runs `file`. With TEST_PROGRAM, the path of a binary or an installed
@@ -14,7 +19,7 @@ export function commandOf(file: string): [string, ...string[]] {
   const path = resolve(ROOT, file);
   if (program && path === join(ROOT, 'src/main.ts')) return [resolve(program), 'start'];
   if (program && path === join(ROOT, 'cli/fastpaca.js')) return [resolve(program)];
-  return [process.execPath, path];
+  return path.endsWith('/src/main.ts') ? [...SERVER_NODE, path] : [process.execPath, path];
 }
 
 export interface Ended {

@@ -18,6 +18,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
 KEY = "key-of-the-tests"
+# test/support/programs.ts explains the flag.
+SERVER = [str(ROOT / "node_modules/.bin/node"), "--max-opt=2", str(ROOT / "src/main.ts")]
 
 
 class Server:
@@ -43,7 +45,7 @@ class Server:
     def start(self) -> None:
         with self._log.open("a") as log:
             self._process = subprocess.Popen(
-                [ROOT / "node_modules/.bin/node", ROOT / "src/main.ts"], env=self._env, stdout=log, stderr=log
+                SERVER, env=self._env, stdout=log, stderr=log
             )
         try:
             until("the server to start", self._is_ready)
