@@ -12,7 +12,7 @@ import { note } from './terminal.ts';
 /** Not FASTPACA_…: a node that the command starts would refuse an unknown setting. */
 const FOLDER_VARIABLE = 'BACKUP_FOLDER';
 /** Time for the record after a signal. */
-const EXIT_MS = 2000;
+const EXIT_MS = 5000;
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 
 export function thenOption(): Option {
@@ -75,8 +75,12 @@ async function run(line: string, folder: string, command: Command): Promise<stri
     stdio: ['inherit', isJson(command) ? process.stderr : 'inherit', 'inherit'],
   });
   const forward = (signal: NodeJS.Signals): void => void child.kill(signal);
-  // The copy's listener would exit before the failure is recorded.
-  for (const signal of SIGNALS) process.removeAllListeners(signal).on(signal, forward);
+  for (const signal of SIGNALS) {
+    // The copy's listeners would exit before the failure is recorded.
+    const former = process.listeners(signal);
+    process.on(signal, forward);
+    for (const listener of former) process.off(signal, listener);
+  }
   try {
     const [code, signal] = await once(child, 'exit');
     if (code === 0) return null;
@@ -85,6 +89,7 @@ async function run(line: string, folder: string, command: Command): Promise<stri
     note(messageOf(error));
     return 'could not be started';
   } finally {
-    for (const signal of SIGNALS) process.off(signal, forward);
+    // A repeated SIGTERM must not prevent the record.
+    process.off('SIGINT', forward);
   }
 }

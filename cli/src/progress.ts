@@ -15,6 +15,8 @@ export class Progress {
   constructor(label: string, total: number, beforeExit?: () => Promise<void>) {
     this.#label = label;
     this.#total = total;
+    // systemd and timeout signal a whole group, whose scripts pass the signal on once more.
+    process.on('SIGTERM', () => undefined);
     for (const [signal, code] of Object.entries(EXIT_CODES)) {
       process.once(signal, async () => {
         this.clear();

@@ -125,6 +125,19 @@ test('a backup counts if the command of --then succeeds, and every node keeps th
   assert.deepEqual(out.match(/A backup .*/g)?.slice(-2), ['A backup finished.', 'A backup failed: the command of --then exited with 7']);
 });
 
+test('a backup records its failure, however often it gets SIGTERM', async () => {
+  const { url } = cluster.node(0);
+  const last = async () => (await execute('cli/fastpaca.js', ['cluster', 'events', '--url', url], { cwd: cluster.dir, env: {} })).out.match(/A backup .*/g)?.at(-1);
+  const then = `trap '' TERM; while kill $PPID; do sleep 0.01; done 2> /dev/null & exit 8`;
+  await execute('cli/fastpaca.js', ['backup', 'signalled-late', '--then', then, '--url', url], { cwd: cluster.dir, env: {} });
+  assert.equal(await last(), 'A backup failed: the command of --then exited with 8');
+  const early = join(cluster.dir, 'signalled-early');
+  const child = spawn(process.execPath, [join(ROOT, 'cli/fastpaca.js'), 'backup', early, '--url', url], { stdio: 'ignore' });
+  await until('a group to be copied', async () => (await readdir(early).catch((): string[] => [])).includes('group-000.gz'));
+  await until('the end', () => !child.kill('SIGTERM'));
+  assert.equal(await last(), 'A backup failed: it was interrupted');
+});
+
 test('a damaged backup, or a data directory in use, is refused before anything is written', async () => {
   const damaged = join(cluster.dir, 'damaged');
   await cp(folder, damaged, { recursive: true });
