@@ -24,11 +24,12 @@ interface Round {
   readonly appends: number;
 }
 
+/** The largest comes last, as each round reads everything back. */
 const ROUNDS: readonly Round[] = [
   { characters: 400, appends: 20 },
-  { characters: 32_000, awaitsTable: true, appends: 0 },
   { characters: 400, appends: 1 },
   { characters: 4000, appends: 300 },
+  { characters: 32_000, awaitsTable: true, appends: 0 },
 ];
 
 /** Appends to one context, one message at a time, and knows what its log must hold. */
