@@ -106,6 +106,8 @@ export class ClusterNode {
   private halted = false;
   private lookups = 0;
   private closing = false;
+  /** Creates and opens the replicas; it needs the storage until it ends. */
+  private opening: Promise<void> | null = null;
 
   constructor(options: ClusterNodeOptions) {
     const { config, logger, metrics, storage, identity, address, tls, traces, fatal } = options;
@@ -177,7 +179,7 @@ export class ClusterNode {
       keys,
       dialer: this.dialer,
       logger,
-      onFounded: (record) => void this.onFounded(record).catch(fatal),
+      onFounded: (record) => void (this.opening = this.onFounded(record).catch(fatal)),
       admit: (member, record) => admitNode(member, { self: identity.name, record, view, network, statuses, membership }),
       onRolledBack: (by, reason) => this.links.fence(by, { code: 'rolled_back', reason }),
       fatal,
@@ -239,6 +241,7 @@ export class ClusterNode {
   /** Stops planning and moving replicas, while links and groups still run. */
   async closeMembership(): Promise<void> {
     await this.founding.close();
+    await this.opening;
     await this.membership.close();
   }
 

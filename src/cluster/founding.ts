@@ -107,6 +107,8 @@ export class Founding {
   async close(): Promise<void> {
     this.#closed = true;
     await this.discovery.close();
+    // A write under way may still call `onFounded`.
+    await this.#lastWrite;
   }
 
   get state(): FoundingState {
