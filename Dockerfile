@@ -38,8 +38,10 @@ COPY cli cli
 # A short run fills the compile cache for the user that runs the server (the cache is told apart by uid). A start then takes
 # half the time and 30 MB less memory. The root may be read-only, as nothing is added later.
 ENV NODE_COMPILE_CACHE=/app/.compile-cache
+# The server's threads load their modules just after it answers; hence the last sleep.
+# linter ignore=ER0005
 RUN install --directory --owner=10001 --group=10001 .compile-cache /tmp/first-run \
-  && { FASTPACA_RAFT_DATA_DIR=/tmp/first-run setpriv --reuid=10001 --regid=10001 --clear-groups node src/main.ts & } \
+  && { FASTPACA_RAFT_DATA_DIR=/tmp/first-run setpriv --reuid=10001 --regid=10001 --clear-groups timeout 600 node src/main.ts & } \
   && until env --unset=NODE_COMPILE_CACHE node deploy/healthcheck.ts; do kill -0 "$!" || exit; sleep 1; done \
   && sleep 2 && kill "$!" && wait "$!" \
   && rm -rf /tmp/first-run \
