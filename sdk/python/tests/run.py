@@ -44,9 +44,7 @@ class Server:
 
     def start(self) -> None:
         with self._log.open("a") as log:
-            self._process = subprocess.Popen(
-                SERVER, env=self._env, stdout=log, stderr=log
-            )
+            self._process = subprocess.Popen(SERVER, env=self._env, stdout=log, stderr=log)
         try:
             until("the server to start", self._is_ready)
         except TimeoutError as error:

@@ -356,6 +356,8 @@ class SharedCallsTest(Watched):
         self.assertEqual([self.stored(draft) for draft in drafts], [["first", each] for each in ("a", "b", large)])
 
     async def test_a_call_has_at_most_256_adds_and_1_mib(self) -> None:
+        # On a busy machine, the adds of a call that timed out would be repeated one by one.
+        self.enterContext(mock.patch.object(_sender, "SHARED_TIMEOUT", 60))
         chats = [self.client.context(new_id()) for _ in range(257)]
         await asyncio.gather(*(chat.update() for chat in chats))
         drafts = await asyncio.gather(*map(self.begun, chats))
