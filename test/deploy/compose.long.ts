@@ -6,12 +6,12 @@ import { test } from 'node:test';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
 import { loadConfig, VARIABLES } from '../../src/config/config.ts';
-import { ROOT, SERVER_NODE } from '../support/programs.ts';
+import { ROOT, SERVER_FLAGS } from '../support/programs.ts';
 import { npmTool } from '../support/tools.ts';
 import { parseDockerfile } from './dockerfile.ts';
 import { Hosts } from './hosts.ts';
 
-const SERVER = [...SERVER_NODE, join(ROOT, 'src/main.ts')];
+const SERVER = [process.execPath, ...SERVER_FLAGS, join(ROOT, 'src/main.ts')];
 /** Environment of the image, with a smaller ballast file. */
 const IMAGE = { NODE_ENV: 'production', FASTPACA_RAFT_DATA_DIR: Hosts.DATA, FASTPACA_BALLAST_BYTES: '0' };
 

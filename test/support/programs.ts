@@ -5,10 +5,11 @@ import { join, resolve } from 'node:path';
 
 export const ROOT = join(import.meta.dirname, '../..');
 /**
- * Node, for a server. V8's top compiler would take a third of the CPU of so short a life. The flag
- * also gives servers a compile cache that the tests' processes do not overwrite.
+ * Node's flags for the servers of a test; benchmarks and soaks get none. V8's top compiler would
+ * take a third of the CPU of so short a life. The flag also gives servers a compile cache that the
+ * tests' processes do not overwrite.
  */
-export const SERVER_NODE = [process.execPath, '--max-opt=2'] as const;
+export const SERVER_FLAGS = /\.(test|long)\.ts$/.test(process.argv[1] ?? '') ? ['--max-opt=2'] : [];
 
 /**
  * Command line that runs `file`. With TEST_PROGRAM, the path of a binary or an installed
@@ -19,7 +20,7 @@ export function commandOf(file: string): [string, ...string[]] {
   const path = resolve(ROOT, file);
   if (program && path === join(ROOT, 'src/main.ts')) return [resolve(program), 'start'];
   if (program && path === join(ROOT, 'cli/fastpaca.js')) return [resolve(program)];
-  return path.endsWith('/src/main.ts') ? [...SERVER_NODE, path] : [process.execPath, path];
+  return [process.execPath, ...(path.endsWith('/src/main.ts') ? SERVER_FLAGS : []), path];
 }
 
 export interface Ended {
