@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { cp, mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { after, before, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { backup } from '../../cli/src/backup.ts';
 import { BackupFolder } from '../../src/admin/backup-folder.ts';
@@ -202,10 +203,8 @@ test('the next backup repeats the bytes of unchanged messages', async () => {
   const name = `archived-${String(groupOf(steady)).padStart(3, '0')}.gz`;
   const { code, err } = await fastpaca(['backup', 'next', '--url', source.url]);
   assert.deepEqual([code, err], [0, '']);
-  assert.deepEqual(
-    await readFile(join(cluster.dir, 'next', name)),
-    await readFile(join(folder, name)),
-  );
+  const first = await readFile(join(folder, name));
+  assert.ok(first.equals(await readFile(join(cluster.dir, 'next', name))));
 });
 
 test('a trial reads every message back, whatever the settings name, and leaves nothing', async () => {
@@ -232,7 +231,7 @@ test('an interrupted trial leaves no conversations behind', async () => {
   const exited = once(child, 'exit');
   const names = () => readdir(TMPDIR, { recursive: true });
   await until('a store', async () => (await names()).some((name) => name.endsWith('CURRENT')));
-  child.kill('SIGINT');
+  while (child.kill('SIGINT')) await setImmediate();
   assert.deepEqual([await exited, await names()], [[1, null], []]);
 });
 
@@ -354,7 +353,10 @@ test('a backup fails if the archive has lost an edit', async (t) => {
   const fails = () =>
     backup(options).then(
       () => rm(options.folder, { recursive: true }).then(() => false),
-      (error) => /the archive lacks an edit of message 7 of "long"/.test(String(error)),
+      (error) => {
+        assert.match(String(error), /the archive lacks an edit of message 7 of "long"/);
+        return true;
+      },
     );
   await until('the edit to be trimmed, and missed', fails, 2 * RESTORED_MS);
 });
