@@ -7,6 +7,7 @@ import { FastpacaError } from '../../sdk/src/index.ts';
 import { messageOf } from '../../src/base/errors.ts';
 import { connect, isJson } from './connection.ts';
 import { CliError, ExitCode, failureOf } from './errors.ts';
+import { EXIT_CODES } from './progress.ts';
 import { note } from './terminal.ts';
 
 /** Not FASTPACA_…: a node that the command starts would refuse an unknown setting. */
@@ -14,6 +15,9 @@ const FOLDER_VARIABLE = 'BACKUP_FOLDER';
 /** Time for the record after a signal. */
 const EXIT_MS = 5000;
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
+
+/** After a signal the copy goes on until the process exits, but no longer counts. */
+let isInterrupted = false;
 
 export function thenOption(): Option {
   const meaning = `then run this in a shell, with the folder in $${FOLDER_VARIABLE}; the backup fails if it does`;
@@ -36,6 +40,7 @@ export function reported(copy: (folder: string) => Promise<void>) {
       }
       throw error;
     }
+    if (isInterrupted) return;
     const ending = options.then === undefined ? null : await run(options.then, folder, command);
     const reason = ending === null ? null : `the command of --then ${ending}`;
     await record(command, reason).catch((error: unknown) => {
@@ -53,6 +58,7 @@ export function reported(copy: (folder: string) => Promise<void>) {
 
 /** Never rejects. */
 export function recordInterruption(command: Command): Promise<void> {
+  isInterrupted = true;
   return record(command, 'it was interrupted', AbortSignal.timeout(EXIT_MS)).catch(() => undefined);
 }
 
@@ -89,7 +95,10 @@ async function run(line: string, folder: string, command: Command): Promise<stri
     note(messageOf(error));
     return 'could not be started';
   } finally {
-    // A repeated SIGTERM must not prevent the record.
     process.off('SIGINT', forward);
+    // A repeated SIGTERM must not prevent the record.
+    process.once('SIGTERM', () =>
+      setTimeout(() => process.exit(EXIT_CODES.SIGTERM), EXIT_MS).unref(),
+    );
   }
 }

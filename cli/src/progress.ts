@@ -2,7 +2,7 @@
 const INTERVAL_MS = 100;
 const CELLS = 24;
 /** As shells report them. */
-const EXIT_CODES = { SIGINT: 130, SIGTERM: 143 };
+export const EXIT_CODES = { SIGINT: 130, SIGTERM: 143 };
 
 export class Progress {
   readonly #label: string;

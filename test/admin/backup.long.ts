@@ -138,6 +138,14 @@ test('a backup records its failure, however often it gets SIGTERM', async () => 
   assert.equal(await last(), 'A backup failed: it was interrupted');
 });
 
+test('SIGTERM ends a backup whose record gets no answer', async (t) => {
+  const { url, pid } = cluster.node(0);
+  t.after(() => process.kill(pid, 'SIGCONT'));
+  const then = `trap '' TERM; kill -STOP ${pid}; while kill $PPID; do sleep 0.1; done > /dev/null 2>&1 &`;
+  const { code } = await execute('cli/fastpaca.js', ['backup', 'unanswered', '--then', then, '--url', url], { cwd: cluster.dir, env: {} });
+  assert.equal(code, 143);
+});
+
 test('a damaged backup, or a data directory in use, is refused before anything is written', async () => {
   const damaged = join(cluster.dir, 'damaged');
   await cp(folder, damaged, { recursive: true });
