@@ -326,12 +326,13 @@ export class ClusterNode {
 
   private async onFounded(record: FoundingRecord): Promise<void> {
     await this.membership.open(record);
+    if (this.closing) return;
     void this.recorder.open(record.clusterId);
     this.stops.push(this.history.open(this.ticker.every), this.ticker.every(WATCH_MS, () => this.watch()));
     this.stops.push(this.ticker.every(TICK_MS, () => this.host.tick()), this.ticker.every(DISK_CHECK_MS, () => void this.checkDisk()));
     if (this.view.table?.nodes.length === 1) for (const group of this.host.groups()) this.host.campaign(group);
     this.health.open();
-    if (!this.closing) for (const listener of this.listeners) listener.joined?.(record.clusterId);
+    for (const listener of this.listeners) listener.joined?.(record.clusterId);
   }
 
   private watch(): void {
