@@ -1,5 +1,6 @@
 /** Parser of the slices that a scan gives to its thread. A line is one of `renderMessage`. */
 import { parseExactly } from '../../base/message-texts.ts';
+import { speakerNamed } from '../../base/roles.ts';
 import type { TimeRange } from '../queries.ts';
 
 const LINE_END = 0x0a;
@@ -59,10 +60,9 @@ export function timeOf(line: string): string {
   return line.slice(start, line.indexOf('"', start));
 }
 
-/** As the line spells it. */
-export function roleOf(line: string): string {
+export function isSystemLine(line: string): boolean {
   const start = line.indexOf(ROLE_KEY) + ROLE_KEY.length;
-  return line.slice(start, line.indexOf('"', start));
+  return speakerNamed(line.slice(start, line.indexOf('"', start))) === 'system';
 }
 
 /** The JSON of the parts, and perhaps some of the metadata. */

@@ -1,72 +1,22 @@
-/** The messages of one recall, as pieces with their matches: messages, or stretches of long ones. */
+/** Searches the slices of one recall for its terms, and keeps them until its answer. */
 import { crc32 } from 'node:zlib';
-import { speakerNamed } from '../../../base/roles.ts';
-import { bufferOf, lineAt, lineStarts, partsOf, plainTextOf, roleOf, timeOf } from '../lines.ts';
+import { bufferOf, isSystemLine, lineAt, lineStarts, partsOf, plainTextOf } from '../lines.ts';
 import type { Slice } from '../lines.ts';
+import { PIECE_LENGTH, Pieces, spansOf, textOf, type Matches, type Source } from './pieces.ts';
 import { Terms } from './terms.ts';
-import { cutBefore, mayBeCopy, textMessageOf, type TextMessage } from './texts.ts';
+import { mayBeCopy } from './texts.ts';
 
-/** Characters. A match in a long text then counts as much as one in a short text. */
-const PIECE_LENGTH = 800;
+/** For each piece of a message. */
+type Found = readonly (Matches | null)[];
 
-/** A stretch of a message's text. */
-export interface Span {
-  readonly context: string;
-  readonly message: TextMessage;
-  readonly start: number;
-  readonly end: number;
-}
-
-/**
- * A message in its slice, whose bytes lie outside the heap, where the garbage collector need not
- * copy them. It is decoded again only if the ranking asks.
- */
-class Line {
-  readonly context: string;
-  readonly isSystem: boolean;
-  readonly #slice: Buffer;
-  readonly #offset: number;
-  #time: string | undefined;
-  #spans: Span[] | undefined;
-
-  constructor(source: { context: string; lines: Buffer }, offset: number, isSystem: boolean) {
-    this.context = source.context;
-    this.isSystem = isSystem;
-    this.#slice = source.lines;
-    this.#offset = offset;
-  }
-
-  get time(): string {
-    return (this.#time ??= timeOf(lineAt(this.#slice, this.#offset)));
-  }
-
-  /** The texts of its pieces. */
-  get spans(): Span[] {
-    return (this.#spans ??= spansOf(this.context, lineAt(this.#slice, this.#offset)));
-  }
-}
-
-interface Matches {
-  /** The term of each occurrence. */
-  readonly terms: readonly number[];
-  /** Of the piece's text. */
-  readonly length: number;
-  readonly hash: number;
-}
-
-export interface Piece {
-  readonly line: Line;
-  /** Among the pieces of its message. Null for a whole message without a match. */
-  readonly index: number | null;
-  readonly matches: Matches | null;
-}
+const NOTHING: Found = [null];
 
 export class Corpus {
   readonly terms: Terms;
   /** The slices of each context, oldest first. */
-  readonly #contexts = new Map<string, Piece[][]>();
+  readonly #contexts = new Map<string, Source[]>();
   /** By their parts. Most contexts of a scope begin with the same one. */
-  readonly #systemPrompts = new Map<string, (Matches | null)[]>();
+  readonly #systemPrompts = new Map<string, Found>();
 
   /** Throws ApiError invalid_request for a question without words. */
   constructor(question: string) {
@@ -75,63 +25,47 @@ export class Corpus {
 
   /** Takes the slices of a context from the newest to the oldest. */
   add(context: string, slice: Slice): void {
-    const source = { context, lines: bufferOf(slice.lines) };
-    const pieces: Piece[] = [];
+    const lines = bufferOf(slice.lines);
+    const offsets: number[] = [];
+    const matches = new Map<number, Matches>();
     for (const offset of lineStarts(slice)) {
-      const json = lineAt(source.lines, offset);
-      const line = new Line(source, offset, speakerNamed(roleOf(json)) === 'system');
-      const found = this.#search(json, line.isSystem);
-      if (found.every((matches) => matches === null)) {
-        pieces.push({ line, index: null, matches: null });
-      } else found.forEach((matches, index) => pieces.push({ line, index, matches }));
+      for (const found of this.#search(lineAt(lines, offset))) {
+        if (found !== null) matches.set(offsets.length, found);
+        offsets.push(offset);
+      }
     }
-    this.#contexts.set(context, [pieces, ...(this.#contexts.get(context) ?? [])]);
+    const later = this.#contexts.get(context) ?? [];
+    this.#contexts.set(context, [{ context, lines, offsets, matches }, ...later]);
   }
 
-  /** The pieces of each context in their order, each context followed by null. */
-  pieces(): (Piece | null)[] {
-    const pieces: (Piece | null)[] = [];
-    for (const slices of this.#contexts.values()) {
-      for (const slice of slices) for (const piece of slice) pieces.push(piece);
-      pieces.push(null);
-    }
-    return pieces;
+  pieces(): Pieces {
+    return new Pieces([...this.#contexts.values()]);
   }
 
   /** Parsing is most of the cost, so short plain messages and those without a term are spared. */
-  #search(line: string, isSystem: boolean): (Matches | null)[] {
+  #search(line: string): Found {
     const plain = line.length < 2 * PIECE_LENGTH ? plainTextOf(line) : null;
     if (plain !== null && plain.length <= PIECE_LENGTH) {
-      const matches = this.#matchesIn(plain);
-      if (matches === null || !mayBeCopy(plain)) return [matches];
+      const matches = this.#matchesIn(plain, line);
+      if (matches === null) return NOTHING;
+      if (!mayBeCopy(plain)) return [matches];
     }
     const parts = partsOf(line);
-    const search = (): (Matches | null)[] =>
-      this.terms.mayBeIn(parts) ? spansOf('', line).map((one) => this.#matchesIn(textOf(one))) : [];
-    if (!isSystem) return search();
-    const found = this.#systemPrompts.get(parts) ?? search();
+    if (!isSystemLine(line)) return this.#parse(line, parts);
+    const found = this.#systemPrompts.get(parts) ?? this.#parse(line, parts);
     this.#systemPrompts.set(parts, found);
     return found;
   }
 
-  #matchesIn(text: string): Matches | null {
+  #parse(line: string, parts: string): Found {
+    if (!this.terms.mayBeIn(parts)) return NOTHING;
+    const found = spansOf('', line).map((span) => this.#matchesIn(textOf(span), line));
+    return found.some((matches) => matches !== null) ? found : NOTHING;
+  }
+
+  #matchesIn(text: string, line: string): Matches | null {
     const terms = this.terms.in(text);
-    return terms.length === 0 ? null : { terms, length: text.length, hash: crc32(text) };
+    if (terms.length === 0) return null;
+    return { terms, length: text.length, hash: crc32(text), isSystem: isSystemLine(line) };
   }
-}
-
-export function textOf({ message, start, end }: Span): string {
-  return message.text.slice(start, end);
-}
-
-function spansOf(context: string, line: string): Span[] {
-  const message = textMessageOf(line);
-  const spans: Span[] = [];
-  for (let start = 0, end; start < message.text.length; start = end) {
-    const left = message.text.length - start;
-    const length = Math.ceil(left / Math.ceil(left / PIECE_LENGTH));
-    end = cutBefore(message.text, start + length, length >> 2);
-    spans.push({ context, message, start, end });
-  }
-  return spans;
 }

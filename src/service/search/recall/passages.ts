@@ -1,7 +1,8 @@
 /** The answers of recall and read: passages whose JSON fits a budget of tokens. */
 import { ApiError } from '../../../base/errors.ts';
 import { linesOf, type Slice } from '../lines.ts';
-import { textOf, type Corpus, type Span } from './corpus.ts';
+import type { Corpus } from './corpus.ts';
+import { textOf, type Span } from './pieces.ts';
 import { rank, type Ranking } from './ranking.ts';
 import type { Terms } from './terms.ts';
 import { cutBefore, textMessageOf, type TextMessage } from './texts.ts';

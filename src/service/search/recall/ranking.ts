@@ -2,7 +2,8 @@
  * Ranks the pieces of a corpus by BM25, in which a match also counts for the pieces nearby. All
  * statistics come from the corpus, so no score depends on anything else.
  */
-import { textOf, type Corpus, type Piece, type Span } from './corpus.ts';
+import type { Corpus } from './corpus.ts';
+import { textOf, type Matches, type Pieces, type Span } from './pieces.ts';
 
 const K1 = 1.2;
 const B = 0.3;
@@ -15,8 +16,6 @@ const SHARES = [
 ];
 /** Without these, the user's newest question, the system prompt and repeats would fill the budget. */
 const WEIGHTS = { question: 0.8, system: 0.4, repeat: 0.3 };
-
-type Pieces = readonly (Piece | null)[];
 
 export interface Hit {
   /** Neighbours have consecutive positions. */
@@ -35,9 +34,9 @@ export interface Ranking {
 export function rank(corpus: Corpus): Ranking {
   const pieces = corpus.pieces();
   const { weights, textCounts } = weightsOf(pieces, corpus.terms.count);
-  const count = pieces.filter((piece) => piece !== null).length;
+  const { count } = pieces;
   const rarities = textCounts.map((texts) => Math.log(1 + (count - texts + 0.5) / (texts + 0.5)));
-  const scores = new Float64Array(pieces.length);
+  const scores = new Float64Array(pieces.end);
   for (const [term, rarity] of rarities.entries()) {
     const values = valuesOf(pieces, weights, term);
     for (let at = 0; at < scores.length; at++) {
@@ -53,13 +52,13 @@ export function rank(corpus: Corpus): Ranking {
 function weightsOf(pieces: Pieces, terms: number) {
   const weights = new Map<number, number>();
   const textCounts = Array.from({ length: terms }, () => 0);
-  const matching = [...pieces.keys()].filter((at) => pieces[at]?.matches != null);
-  for (const copies of Map.groupBy(matching, (at) => pieces[at]?.matches?.hash).values()) {
+  const { matches } = pieces;
+  for (const copies of Map.groupBy(matches.keys(), (at) => matches.get(at)?.hash).values()) {
     for (const [i, at] of newestFirst(pieces, copies).entries()) {
-      if (pieces[at]?.line.isSystem !== true) weights.set(at, i === 0 ? 1 : WEIGHTS.repeat);
+      if (matches.get(at)?.isSystem !== true) weights.set(at, i === 0 ? 1 : WEIGHTS.repeat);
       else if (i === 0) weights.set(at, WEIGHTS.system);
     }
-    for (const term of new Set(pieces[copies[0] ?? 0]?.matches?.terms)) {
+    for (const term of new Set(matches.get(copies[0] ?? 0)?.terms)) {
       textCounts[term] = (textCounts[term] ?? 0) + 1;
     }
   }
@@ -68,15 +67,15 @@ function weightsOf(pieces: Pieces, terms: number) {
 
 /** A term counts once for a piece: by its own match, or by a share of the best one nearby. */
 function valuesOf(pieces: Pieces, weights: Map<number, number>, term: number): Float64Array {
-  const values = new Float64Array(pieces.length);
+  const values = new Float64Array(pieces.end);
   for (const [at, weight] of weights) {
-    const { terms = [], length = 0 } = pieces[at]?.matches ?? {};
+    const { terms, length } = pieces.matches.get(at) as Matches;
     const times = terms.reduce((sum, one) => sum + Number(one === term), 0);
     if (times === 0) continue;
     const norm = 1 - B + B * Math.min(2, length / USUAL_LENGTH);
     const own = (weight * times * (K1 + 1)) / (times + K1 * norm);
     for (const { step, shares } of SHARES) {
-      for (let i = 0, to = at; i < shares.length && pieces[to]; i++, to += step) {
+      for (let i = 0, to = at; i < shares.length && pieces.has(to); i++, to += step) {
         values[to] = Math.max(values[to] ?? 0, own * (shares[i] ?? 0));
       }
     }
@@ -90,17 +89,16 @@ function* hitsOf(
 ): Generator<Hit> {
   const near = new Set([...weights.keys()].flatMap((at) => [at - 1, at, at + 1]));
   const byScore = Map.groupBy(
-    [...near].filter((at) => pieces[at] != null).toSorted((a, b) => a - b),
+    [...near].filter((at) => pieces.has(at)).toSorted((a, b) => a - b),
     (at) => scores[at] ?? 0,
   );
   const questions: Hit[] = [];
   for (const score of Float64Array.from(byScore.keys()).toSorted().toReversed()) {
     while ((questions[0]?.score ?? 0) > score) yield questions.shift() as Hit;
     for (const at of newestFirst(pieces, byScore.get(score) ?? [])) {
-      const piece = pieces[at] as Piece;
       // A system prompt is no neighbour of what was said.
-      if (!weights.has(at) && piece.line.isSystem) continue;
-      const span = piece.line.spans.at(piece.index ?? (weights.has(at - 1) ? 0 : -1));
+      if (!weights.has(at) && pieces.lineOf(at).isSystem) continue;
+      const span = pieces.spanOf(at, weights.has(at - 1) ? 'first' : 'last');
       if (span === undefined) continue;
       const isQuestion = /[?？؟]$/.test(textOf(span).trimEnd());
       if (isQuestion) questions.push({ at, span, score: score * WEIGHTS.question });
@@ -113,12 +111,12 @@ function* hitsOf(
 /** Then by id, so that the order in which the contexts were read does not show. */
 function newestFirst(pieces: Pieces, positions: readonly number[]): readonly number[] {
   if (positions.length === 1) return positions;
-  const order = (a: string, b: string): number => Number(a > b) - Number(a < b);
-  return positions
-    .map((at) => {
-      const { line } = pieces[at] as Piece;
-      return { at, context: line.context, time: line.time };
-    })
-    .toSorted((a, b) => order(b.time, a.time) || order(a.context, b.context))
-    .map(({ at }) => at);
+  return positions.toSorted((first, second) => {
+    const [a, b] = [pieces.lineOf(first), pieces.lineOf(second)];
+    return order(b.time, a.time) || order(a.context, b.context);
+  });
+}
+
+function order(a: string, b: string): number {
+  return Number(a > b) - Number(a < b);
 }
