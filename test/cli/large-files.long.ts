@@ -72,9 +72,24 @@ function assertRefused(content: Buffer, expected: RegExp): void {
 }
 
 test('a record above 256 MiB is refused with its line, within 300 MB', () => {
-  for (const start of ['\n{"content":"[', 'role,content\nuser,"[']) {
-    assertRefused(packed(start, 'x', 260), /line 2: a record is larger than 256 MiB/);
+  const expected = /line 2: a record is larger than 256 MiB/;
+  assertRefused(packed('\n{"chat":{"messages":[', `${RECORD},`, 260), expected);
+  assertRefused(packed('id,messages\n1,"[', `${RECORD.replaceAll('"', '""')},`, 260), expected);
+});
+
+test('a message above 48 MiB is refused before it is parsed, whatever it consists of', () => {
+  const part = `${JSON.stringify({ type: 'text', text: TEXT })},`;
+  for (const [start, filling, end] of [
+    ['{"messages":[\n{"role":"tool","content":[', part, '{}]}]}'],
+    ['{"role":"tool","content":[\n{"type":"text","text":"a"},', part, '{}]}'],
+    ['[\n{"content":{"rows":[', '123456789.25,', '0]},"role":"tool"}]'],
+    ['\n{"role":"tool","content":"', '[INFO] started\\n', '"}'],
+    ['role,content\ntool,"[', part.replaceAll('"', '""'), '{}]"'],
+  ] as const) {
+    assertRefused(packed(start, filling, 54, end), /line 2: a message.* more than 48 MiB/);
   }
+  // It has 17 MiB in UTF-8, and fails only for the small heap of the test.
+  assertRefused(packed('{"content":"', '\\u00e9', 50, '"}'), /of memory/);
 });
 
 test('a text or a file that nodes refuse is refused before it is parsed', () => {

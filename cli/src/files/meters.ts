@@ -11,6 +11,8 @@ const { QUOTE, BACKSLASH, COMMA, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJ
 const [SPACE, LETTER_U] = [0x20, 0x75];
 /** In base64, with the head of a data URL. */
 const MAX_FILE_BYTES = (MAX_TEXT_BYTES * 4) / 3 + 1024;
+/** The end of a key or a value that names a speaker, also in JSON inside a string or a cell. */
+const SPEAKER = /(?:role|from|sender|speaker|author|user|human)\\*"/i;
 
 export abstract class Meter implements Size {
   end = 0;
@@ -19,6 +21,8 @@ export abstract class Meter implements Size {
   isDone = false;
   /** Whether a string or a cell is longer than a message may have it. */
   hasLongText = false;
+  /** Bytes since a speaker was last named. They belong to one message, in any layout. */
+  messageBytes = 0;
   #textBytes = 0;
   #textBytesMax = MAX_FILE_BYTES;
 
@@ -29,6 +33,8 @@ export abstract class Meter implements Size {
     const length = this.isDone ? end : bytes.length;
     this.isAscii &&= isAscii(bytes.subarray(0, length));
     this.end += length;
+    const hasSpeaker = SPEAKER.test(bytes.toString('latin1', 0, length));
+    this.messageBytes = hasSpeaker ? 0 : this.messageBytes + length;
     return length;
   }
 
@@ -70,6 +76,7 @@ export class JsonMeter extends Meter {
         this.#isEscaped = false;
         // An escape counts as one byte.
         if (byte === LETTER_U) this.addText(byte, -4);
+        this.messageBytes -= byte === LETTER_U ? 5 : 1;
       } else if (this.#isInString) {
         const from = at;
         this.addText(byte, 1);

@@ -10,6 +10,11 @@ export const MAX_TEXT_BYTES = Math.max(
   32 * MIB,
   Number(process.env['FASTPACA_MAX_MESSAGE_BYTES']) || 0,
 );
+/** Of a message, which travels in one request. */
+export const MAX_MESSAGE_BYTES = Math.max(
+  48 * MIB,
+  Number(process.env['FASTPACA_MAX_BODY_BYTES']) || 0,
+);
 
 /** An object or a list counts as this many values: it may become a message. */
 export const CONTAINER_VALUES = 4;
@@ -72,6 +77,13 @@ export function textTooLong(place: string, offset: number): CliError {
   return refusal(
     `${place}: the value at byte ${offset} has a text or file of more than ${MAX_TEXT_BYTES / MIB} MiB. ` +
       'Shorten it. If your nodes take more, set their FASTPACA_MAX_MESSAGE_BYTES for this command too.',
+  );
+}
+
+export function messageTooLarge(place: string): CliError {
+  return refusal(
+    `${place}: a message, or the data beside it, has more than ${MAX_MESSAGE_BYTES / MIB} MiB. ` +
+      'Split it. If your nodes take more, set their FASTPACA_MAX_BODY_BYTES for this command too.',
   );
 }
 
