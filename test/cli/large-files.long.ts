@@ -62,9 +62,10 @@ function packed(start: string, filling: string, mib: number, end = ''): Buffer {
   return Buffer.concat([gzipSync(start), ...Array<Buffer>(mib).fill(block), gzipSync(end)]);
 }
 
-function assertRefused(content: Buffer, expected: RegExp): void {
+function assertRefused(content: Buffer, expected: RegExp, settings = {}): void {
   const args = [HEAP, '--import', PEAK, 'cli/fastpaca.js', 'import', '--dry-run', '-'];
-  const options = { cwd: ROOT, input: content, encoding: 'utf8' } as const;
+  const env = { ...process.env, ...settings };
+  const options = { cwd: ROOT, env, input: content, encoding: 'utf8' } as const;
   const { status, stdout, stderr } = spawnSync(process.execPath, args, options);
   assert.match(stderr, expected);
   assert.deepEqual([status, stderr.trim().split('\n').length], [1, 1], stderr);
@@ -77,19 +78,31 @@ test('a record above 256 MiB is refused with its line, within 300 MB', () => {
   assertRefused(packed('id,messages\n1,"[', `${RECORD.replaceAll('"', '""')},`, 260), expected);
 });
 
-test('a message above 48 MiB is refused before it is parsed, whatever it consists of', () => {
+test('a message with a role and more than 48 MiB is refused before it is parsed', () => {
   const part = `${JSON.stringify({ type: 'text', text: TEXT })},`;
   for (const [start, filling, end] of [
     ['{"messages":[\n{"role":"tool","content":[', part, '{}]}]}'],
-    ['{"role":"tool","content":[\n{"type":"text","text":"a"},', part, '{}]}'],
+    ['\n{"role":"tool","content":[', part, '{}]}'],
     ['[\n{"content":{"rows":[', '123456789.25,', '0]},"role":"tool"}]'],
     ['\n{"role":"tool","content":"', '[INFO] started\\n', '"}'],
     ['role,content\ntool,"[', part.replaceAll('"', '""'), '{}]"'],
   ] as const) {
-    assertRefused(packed(start, filling, 54, end), /line 2: a message.* more than 48 MiB/);
+    assertRefused(packed(start, filling, 54, end), /line 2: a message has more than 48 MiB/);
   }
-  // It has 17 MiB in UTF-8, and fails only for the small heap of the test.
-  assertRefused(packed('{"content":"', '\\u00e9', 50, '"}'), /of memory/);
+});
+
+test('a record above 48 MiB passes if its messages fit a request', () => {
+  const call = `${JSON.stringify({ type: 'function_call_output', output: TEXT })},`;
+  // These fail only for the small heap of the test.
+  for (const [start, filling, end] of [
+    ['[{"messages":[{"role":"user","content":"Hi"},', call, '{}]}]'],
+    ['[{"messages":[', `${RECORD},`, '{}],"role":"admin"}]'],
+    ['{"role":"user","content":"', '\\u00e9', '"}'],
+  ] as const) {
+    assertRefused(packed(start, filling, 54, end), /of memory/);
+  }
+  const message = packed('[{"role":"tool","content":[', call, 54, '{}]}]');
+  assertRefused(message, /of memory/, { FASTPACA_MAX_BODY_BYTES: String(64 * 2 ** 20) });
 });
 
 test('a text or a file that nodes refuse is refused before it is parsed', () => {

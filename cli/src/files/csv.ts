@@ -71,7 +71,7 @@ export async function* csvRecords(file: TextFile, table: Table): AsyncGenerator<
     await cursor.seek(table.start);
     while (!cursor.ended || cursor.bytes.length > 0) {
       const place = cursor.place();
-      const row = await nextRow(cursor, table.delimiter);
+      const row = await nextRow(cursor, table);
       if (row.fault !== undefined) throw refusal(`${place}: ${row.fault}`);
       const isTerminated = isLineEnd(cursor.take(row.end).at(-1));
       const { cells } = row;
@@ -94,12 +94,12 @@ export async function* csvRecords(file: TextFile, table: Table): AsyncGenerator<
 }
 
 /** Scans the row at the cursor without moving. */
-async function nextRow(cursor: Cursor, delimiter: number): Promise<Row> {
+async function nextRow(cursor: Cursor, { delimiter, header }: Table): Promise<Row> {
   const scan = (bytes: Buffer, ended: boolean): Row | null => scanRow(bytes, ended, delimiter);
   // A scan makes strings of the cells, so only a short row is scanned before it is measured.
   const short = await cursor.find(scan, MIB);
   if (short !== null) return short;
-  const meter = new RowMeter(delimiter);
+  const meter = new RowMeter(delimiter, header);
   await cursor.measure(meter);
   await cursor.load(meter);
   return scan(cursor.bytes, cursor.ended) ?? (scan(cursor.bytes, true) as Row);

@@ -67,8 +67,9 @@ async function* largeObject(cursors: Cursors): AsyncGenerator<FileRecord, void> 
   const { scout, records } = cursors;
   const start = scout.offset;
   const place = scout.place();
-  const { list, rest } = await largestList(scout);
-  if (list.size.end * 2 < scout.offset - start) {
+  const { list, rest, hasRole } = await largestList(scout);
+  const isMessage = hasRole && ['content', 'parts'].includes(list.key);
+  if (isMessage || list.size.end * 2 < scout.offset - start) {
     await records.seek(start);
     yield takeRecord(records, await scanRecord(records));
     return;
@@ -99,14 +100,18 @@ function rescan(bytes: Buffer, cursor: Cursor): Scan {
 }
 
 /** Moves past an object. `rest`: the object without that list, whose size is 0 if it has none. */
-async function largestList(cursor: Cursor): Promise<{ list: ListSpan; rest: Size }> {
+async function largestList(
+  cursor: Cursor,
+): Promise<{ list: ListSpan; rest: Size; hasRole: boolean }> {
   const place = cursor.place();
   const objectStart = cursor.offset;
   let largest: ListSpan = { key: '', start: 0, size: NO_SIZE };
   let all = NO_SIZE;
+  let hasRole = false;
   for (let more = await enter(cursor, '}'); more; more = await nextItem(cursor, '}')) {
     await expect(cursor, '"', 'a name');
     const key = String(takeRecord(cursor, await scanRecord(cursor)).value);
+    hasRole ||= key === 'role';
     await expect(cursor, ':', 'a colon');
     cursor.take(1);
     const isList = (await peek(cursor)) === '[';
@@ -117,7 +122,11 @@ async function largestList(cursor: Cursor): Promise<{ list: ListSpan; rest: Size
     if (cursor.offset - objectStart - largest.size.end > MAX_RECORD_BYTES) throw tooLarge(place);
   }
   const end = cursor.offset - objectStart - largest.size.end;
-  return { list: largest, rest: { ...all, end, values: all.values - largest.size.values } };
+  return {
+    list: largest,
+    rest: { ...all, end, values: all.values - largest.size.values },
+    hasRole,
+  };
 }
 
 async function* elements(

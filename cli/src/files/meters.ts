@@ -5,14 +5,13 @@
 import { isAscii } from 'node:buffer';
 import { isSpace, SIGNS } from '../../../src/base/json.ts';
 import { CR, LF } from './cursor.ts';
-import { CONTAINER_VALUES, MAX_TEXT_BYTES, type Size } from './records.ts';
+import { CONTAINER_VALUES, MAX_BODY_BYTES, MAX_TEXT_BYTES, type Size } from './records.ts';
 
 const { QUOTE, BACKSLASH, COMMA, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT } = SIGNS;
-const [SPACE, LETTER_U] = [0x20, 0x75];
+const [SPACE, LETTER_R, LETTER_U] = [0x20, 0x72, 0x75];
+const ROLE_KEY = '"role":';
 /** In base64, with the head of a data URL. */
 const MAX_FILE_BYTES = (MAX_TEXT_BYTES * 4) / 3 + 1024;
-/** The end of a key or a value that names a speaker, also in JSON inside a string or a cell. */
-const SPEAKER = /(?:role|from|sender|speaker|author|user|human)\\*"/i;
 
 export abstract class Meter implements Size {
   end = 0;
@@ -21,8 +20,10 @@ export abstract class Meter implements Size {
   isDone = false;
   /** Whether a string or a cell is longer than a message may have it. */
   hasLongText = false;
-  /** Bytes since a speaker was last named. They belong to one message, in any layout. */
-  messageBytes = 0;
+  /** Whether a message exceeds a request. Only one with the field `role` is known as a message. */
+  hasLargeMessage = false;
+  /** Without indentation, and with an escape as one byte. */
+  protected contentBytes = 0;
   #textBytes = 0;
   #textBytesMax = MAX_FILE_BYTES;
 
@@ -33,8 +34,6 @@ export abstract class Meter implements Size {
     const length = this.isDone ? end : bytes.length;
     this.isAscii &&= isAscii(bytes.subarray(0, length));
     this.end += length;
-    const hasSpeaker = SPEAKER.test(bytes.toString('latin1', 0, length));
-    this.messageBytes = hasSpeaker ? 0 : this.messageBytes + length;
     return length;
   }
 
@@ -46,6 +45,7 @@ export abstract class Meter implements Size {
   /** Counts bytes that end with `last`. Base64 has no space, and JSON may hold many messages. */
   protected addText(last: number, count: number): void {
     const isJson = this.#textBytes === 0 && (last === OPEN_ARRAY || last === OPEN_OBJECT);
+    this.contentBytes += count;
     this.#textBytes += isJson ? -Infinity : count;
     if (last === SPACE) this.#textBytesMax = MAX_TEXT_BYTES;
     if (this.#textBytes > this.#textBytesMax) this.hasLongText = true;
@@ -63,6 +63,10 @@ export class JsonMeter extends Meter {
   #depth = 0;
   #isInString = false;
   #isEscaped = false;
+  /** The content before each open list or object, by its depth. */
+  readonly #starts: number[] = [];
+  /** The last key `role`. Its depth is 0 unless its object is open and has no message in it. */
+  #role = { depth: 0, at: -1 };
 
   constructor(depthMax: number) {
     super();
@@ -76,7 +80,6 @@ export class JsonMeter extends Meter {
         this.#isEscaped = false;
         // An escape counts as one byte.
         if (byte === LETTER_U) this.addText(byte, -4);
-        this.messageBytes -= byte === LETTER_U ? 5 : 1;
       } else if (this.#isInString) {
         const from = at;
         this.addText(byte, 1);
@@ -89,18 +92,34 @@ export class JsonMeter extends Meter {
       } else if (byte === QUOTE) {
         this.#isInString = true;
         this.startText();
+        if (bytes[at + 1] === LETTER_R) this.#readKey(bytes, at);
       } else if (byte === OPEN_ARRAY || byte === OPEN_OBJECT) {
         this.values += CONTAINER_VALUES;
         if (++this.#depth > this.#depthMax) return this.#fail('depth', at);
+        this.#starts[this.#depth] = this.contentBytes++;
       } else if (byte === CLOSE_ARRAY || byte === CLOSE_OBJECT) {
+        if (this.#depth === this.#role.depth) this.#endMessage();
         if (--this.#depth <= 0) return at + 1 + this.#depth;
       } else if (this.#depth === 0 && (byte === COMMA || isSpace(byte))) {
         return at;
-      } else if (byte === COMMA) {
-        this.values += 1;
+      } else if (!isSpace(byte)) {
+        this.contentBytes += 1;
+        if (byte === COMMA) this.values += 1;
       }
     }
     return -1;
+  }
+
+  #readKey(bytes: Buffer, at: number): void {
+    if (bytes.toString('latin1', at, at + ROLE_KEY.length) !== ROLE_KEY) return;
+    const hasMessages = this.#role.at > (this.#starts[this.#depth] ?? 0);
+    this.#role = { depth: hasMessages ? 0 : this.#depth, at: this.contentBytes };
+  }
+
+  #endMessage(): void {
+    const bytes = this.contentBytes - (this.#starts[this.#depth] ?? Infinity);
+    this.hasLargeMessage ||= bytes > MAX_BODY_BYTES;
+    this.#role.depth = 0;
   }
 
   #fail(fault: JsonMeter['fault'], at: number): number {
@@ -112,15 +131,18 @@ export class JsonMeter extends Meter {
 /** One row of a table. Its cells may hold JSON, so each brace counts as an object. */
 export class RowMeter extends Meter {
   readonly #delimiter: number;
+  readonly #isMessage: boolean;
   /** `start`: a quote would open the cell, or continue it as the second of two. */
   #state: 'start' | 'plain' | 'quoted' = 'start';
 
-  constructor(delimiter: number) {
+  constructor(delimiter: number, header: readonly string[]) {
     super();
+    this.#isMessage = header.includes('role');
     this.#delimiter = delimiter;
   }
 
   protected findEnd(bytes: Buffer): number {
+    this.hasLargeMessage = this.#isMessage && this.contentBytes > MAX_BODY_BYTES;
     for (let at = 0; at < bytes.length; at++) {
       const byte = bytes[at] ?? 0;
       if (byte === OPEN_OBJECT) this.values += CONTAINER_VALUES;

@@ -10,8 +10,8 @@ export const MAX_TEXT_BYTES = Math.max(
   32 * MIB,
   Number(process.env['FASTPACA_MAX_MESSAGE_BYTES']) || 0,
 );
-/** Of a message, which travels in one request. */
-export const MAX_MESSAGE_BYTES = Math.max(
+/** Of a request, which a message must fit. */
+export const MAX_BODY_BYTES = Math.max(
   48 * MIB,
   Number(process.env['FASTPACA_MAX_BODY_BYTES']) || 0,
 );
@@ -82,7 +82,7 @@ export function textTooLong(place: string, offset: number): CliError {
 
 export function messageTooLarge(place: string): CliError {
   return refusal(
-    `${place}: a message, or the data beside it, has more than ${MAX_MESSAGE_BYTES / MIB} MiB. ` +
+    `${place}: a message has more than ${MAX_BODY_BYTES / MIB} MiB. ` +
       'Split it. If your nodes take more, set their FASTPACA_MAX_BODY_BYTES for this command too.',
   );
 }

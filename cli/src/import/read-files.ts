@@ -3,14 +3,12 @@ import type { Settings } from '../../../sdk/src/index.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { MAX_RECORD_BYTES, openSources, type FileRecord, type Source } from '../files/index.ts';
 import { assertFits } from '../files/memory.ts';
-import { MAX_MESSAGE_BYTES, messageTooLarge } from '../files/records.ts';
 import {
   at,
   createFormats,
   idOf,
   isFilled,
   isJson,
-  isMessage,
   isMessageList,
   isStreamable,
   objectIn,
@@ -57,10 +55,8 @@ export async function readFile(file: string, plan: Plan, options: FileOptions): 
   }
 }
 
-type Within = NonNullable<FileRecord['within']>;
-
 /** An object whose list arrives element by element. */
-interface LargeObject extends Within {
+interface LargeObject extends NonNullable<FileRecord['within']> {
   readonly place: string;
   /** Null: each element is read at once. */
   readonly gathered: unknown[] | null;
@@ -143,7 +139,7 @@ class SourceReader {
     const large = (this.#large ??= {
       ...within,
       place,
-      gathered: this.#streams(within, value) ? null : listFor(within, value, place),
+      gathered: this.#streams(within, value) ? null : listFor(within, place),
     });
     if (large.isWrapper === true)
       return this.#readValue(value, place, { settings: large.settings });
@@ -153,7 +149,7 @@ class SourceReader {
     large.gathered.push(value);
   }
 
-  #streams({ key, fields }: Within, first: unknown): boolean {
+  #streams({ key, fields }: NonNullable<FileRecord['within']>, first: unknown): boolean {
     const record = { ...fields, [key]: [first] };
     // Without a format, the first element is refused.
     return isStreamable(key, fields) || !this.#formats.some(({ recognises }) => recognises(record));
@@ -285,9 +281,7 @@ class SourceReader {
 }
 
 /** For a list that its reader needs whole. */
-function listFor({ key, fields, size }: Within, first: unknown, place: string): unknown[] {
-  const isOfMessage = isMessage({ ...fields, [key]: [first] });
-  if (isOfMessage && size.end > MAX_MESSAGE_BYTES) throw messageTooLarge(place);
+function listFor({ key, size }: NonNullable<FileRecord['within']>, place: string): unknown[] {
   const subject = `${place}: the list ${quoted(key)}`;
   if (size.end > MAX_RECORD_BYTES) throw new Refusal(`${subject} exceeds 256 MiB. Split it.`);
   assertFits(subject, size);
