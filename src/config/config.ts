@@ -2,6 +2,7 @@
  * Configuration: environment variables, parsed once, validated against each other and frozen. Unknown FASTPACA_ variables stop
  * the start, so that a misspelt one is noticed. Constants of the stored data are in constants.ts.
  */
+import { BODY_BYTES_DEFAULT } from '../base/message-limits.ts';
 import { ArchiveSetupError, parseDatabase, postgresVariables, type ArchiveOptions } from '../../archiver/index.ts';
 import { remoteProblem } from '../base/local-paths.ts';
 import { KNOWN_MODELS, tokenizerOf } from '../ingest/index.ts';
@@ -77,7 +78,7 @@ export const VARIABLES = {
   FASTPACA_TOKEN_ESTIMATOR: { defaultText: 'tiktoken:gpt-4o', meaning: 'tiktoken:MODEL. The tokenizer of MODEL counts for contexts without a model.' },
   FASTPACA_PRICES_FILE: { defaultText: '', meaning: 'JSON file with prices of models, which add to the bundled ones and override them. It is read at the start.' },
   FASTPACA_MAX_MESSAGE_BYTES: { defaultText: String(MiB), meaning: 'Maximum size of a message, in bytes of its JSON text without its files. Of a larger one, the largest values are stored as files are.' },
-  FASTPACA_MAX_BODY_BYTES: { defaultText: String(48 * MiB), meaning: 'Maximum size of a request body, in bytes. The default has room for 32 MiB of files in base64.' },
+  FASTPACA_MAX_BODY_BYTES: { defaultText: String(BODY_BYTES_DEFAULT), meaning: 'Maximum size of a request body, in bytes. The default has room for 32 MiB of files in base64.' },
   FASTPACA_MAX_DRAFT_BYTES: { defaultText: String(4 * MiB), meaning: 'Maximum size of a draft, in bytes. Each call that adds to it counts 64 bytes more than its chunks.' },
   FASTPACA_MAX_DRAFTS: { defaultText: '16', meaning: 'Maximum number of open drafts of a context.' },
   FASTPACA_MAX_DEPTH: { defaultText: '64', meaning: 'Maximum nesting of objects and arrays in a body.' },

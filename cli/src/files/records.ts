@@ -1,5 +1,6 @@
 /** The records that a file yields, their limit, and the error for a file that cannot be read. */
 import { messageOf } from '../../../src/base/errors.ts';
+import { BODY_BYTES_DEFAULT } from '../../../src/base/message-limits.ts';
 import { CliError, ExitCode } from '../errors.ts';
 
 export const MIB = 1024 * 1024;
@@ -12,7 +13,7 @@ export const MAX_TEXT_BYTES = Math.max(
 );
 /** Of a request, which a message must fit. */
 export const MAX_BODY_BYTES = Math.max(
-  48 * MIB,
+  BODY_BYTES_DEFAULT,
   Number(process.env['FASTPACA_MAX_BODY_BYTES']) || 0,
 );
 
