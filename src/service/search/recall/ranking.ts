@@ -111,10 +111,10 @@ function* hitsOf(
 /** Then by id, so that the order in which the contexts were read does not show. */
 function newestFirst(pieces: Pieces, positions: readonly number[]): readonly number[] {
   if (positions.length === 1) return positions;
-  return positions.toSorted((first, second) => {
-    const [a, b] = [pieces.lineOf(first), pieces.lineOf(second)];
-    return order(b.time, a.time) || order(a.context, b.context);
-  });
+  return positions
+    .map((at) => ({ at, line: pieces.lineOf(at) }))
+    .toSorted(({ line: a }, { line: b }) => order(b.time, a.time) || order(a.context, b.context))
+    .map(({ at }) => at);
 }
 
 function order(a: string, b: string): number {
