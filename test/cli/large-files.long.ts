@@ -74,6 +74,7 @@ function assertRefused(content: Buffer, expected: RegExp, settings = {}): void {
 
 test('a record above 256 MiB is refused with its line, within 300 MB', () => {
   const expected = /line 2: a record is larger than 256 MiB/;
+  assertRefused(packed('\n{"content":"[', 'x', 260), expected);
   assertRefused(packed('\n{"chat":{"messages":[', `${RECORD},`, 260), expected);
   assertRefused(packed('id,messages\n1,"[', `${RECORD.replaceAll('"', '""')},`, 260), expected);
 });
