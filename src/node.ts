@@ -244,7 +244,10 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
       if (event.type !== 'context' || event.compactionTriggered === undefined || !leads(group)) return;
       webhook?.notify(group, { context: event.context, version: event.version, usedTokens: event.usedTokens, tokenBudget: event.compactionTriggered.tokenBudget });
     },
-    applied: (group, context, header) => recent.applied(group, context, header),
+    applied: (group, context, header, call) => {
+      recent.applied(group, context, header);
+      if (call !== undefined) void bill.add({ group, context, header, call });
+    },
     restored: (group) => {
       recent.forget(group);
       streams.hub.jumped(group);

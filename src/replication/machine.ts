@@ -5,7 +5,7 @@
 import { crc32 } from 'node:zlib';
 import type { StateMachine } from '../../raft/ports.ts';
 import type { ConfState, Entry, GroupId, SnapshotMeta } from '../../raft/types.ts';
-import { COMMAND_FORMAT, apply, decodeCommand, decodeConfig, decodeHeader, formatOf, isTrimmed, replacementKey, stampOf, isVisible, type Command, type ContextConfig, type ContextEvent, type ContextHeader, type MessageHeads, type MessageIds, type Reply, type RowKey, type Rows, type Table } from '../contexts/index.ts';
+import { COMMAND_FORMAT, apply, decodeCommand, decodeConfig, decodeHeader, formatOf, isTrimmed, replacementKey, stampOf, isVisible, type Command, type ContextConfig, type ContextEvent, type ContextHeader, type MessageHeads, type MessageIds, type ModelCall, type Reply, type RowKey, type Rows, type Table } from '../contexts/index.ts';
 import { commandBytes, unpackCommand } from '../ingest/index.ts';
 import { DamageError, type Storage } from '../storage/index.ts';
 import { ContextCache } from './context-cache.ts';
@@ -21,8 +21,8 @@ export interface MachineListener {
   readonly changed?: (group: GroupId, event: ContextEvent) => void;
   /** An open draft was opened again, which changes no row. */
   draftRenewed?(context: string, draft: string): void;
-  /** A command changed the header of its context: every change of the conversation or its settings. */
-  readonly applied?: (group: GroupId, context: string, header: ContextHeader) => void;
+  /** A command changed the header of its context: every change of the conversation or its settings. `call`: a model call that it stored. */
+  readonly applied?: (group: GroupId, context: string, header: ContextHeader, call?: ModelCall) => void;
   /** A snapshot replaced the state of the group; its changes have no events. */
   readonly restored?: (group: GroupId) => void;
   /** This node has no replica of the group any more. */
@@ -206,7 +206,7 @@ export class Machine implements StateMachine {
     }
     this.storage.setStateHash(group, hash);
     this.cache.applied(command.context, outcome);
-    if (outcome.header !== null) for (const listener of this.listeners) listener.applied?.(group, command.context, outcome.header);
+    if (outcome.header !== null) for (const listener of this.listeners) listener.applied?.(group, command.context, outcome.header, outcome.call);
     for (const event of outcome.events) for (const listener of this.listeners) listener.changed?.(group, event);
     if (command.type === 'draft_open' && outcome.reply.ok && outcome.writes.length === 0) {
       for (const listener of this.listeners) listener.draftRenewed?.(command.context, command.draft);

@@ -102,21 +102,27 @@ export async function startApi({ env = {}, prices = new Map() as OwnPrices } = {
   const node = mesh.node('node-1');
   const { store, storage: rows, router, network, machine } = node;
   const recent = new RecentContexts(rows);
-  machine.subscribe({ applied: (...change) => recent.applied(...change) });
+  const bill = new Bill({
+    rows,
+    router,
+    network,
+    timeoutMs,
+    prices,
+    commandFormat: () => COMMAND_FORMAT,
+    appliedIndex: (group) => node.host.status(group)?.applied ?? 0,
+  });
+  machine.subscribe({
+    applied: (group, context, header, call) => {
+      recent.applied(group, context, header);
+      if (call !== undefined) void bill.add({ group, context, header, call });
+    },
+  });
   const { app } = await startApp(
     { FASTPACA_REQUEST_TIMEOUT_MS: `${timeoutMs}`, ...env },
     {
       store,
       listing: new Listing({ rows, recent, router, network, timeoutMs }),
-      bill: new Bill({
-        rows,
-        router,
-        network,
-        timeoutMs,
-        prices,
-        commandFormat: () => COMMAND_FORMAT,
-        appliedIndex: (group) => node.host.status(group)?.applied ?? 0,
-      }),
+      bill,
       tenants: new Tenants({ rows, router, network, timeoutMs, purge: (id) => store.purge(id) }),
       exports: new MessageExporter((...query) => store.slice(...query), store.attachments),
       leaders: { self: node.name, leaderOf: (group) => (group === 0 ? null : `of-${group}`) },

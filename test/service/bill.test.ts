@@ -1,12 +1,15 @@
 /** Sums of costs when the cluster cannot give all of them, and when calls come between two pages. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
+import fc from 'fast-check';
+import { DAY_MS } from '../../src/base/time.ts';
+import { COMMAND_FORMAT, type Command } from '../../src/contexts/index.ts';
 import { Bill } from '../../src/service/bill/bill.ts';
+import { append, message, put } from '../support/contexts-fixture.ts';
+import { SEED } from '../support/seed.ts';
 import { ALONE, OneGroup } from './listed-rows.ts';
 
-function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}) {
-  const rows = new OneGroup();
+function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}, rows = new OneGroup()) {
   let index = 0;
   const node = { rows, commandFormat: () => COMMAND_FORMAT, appliedIndex: () => index };
   const bill = new Bill({ ...ALONE, ...node, prices: new Map(), ...changes });
@@ -20,7 +23,18 @@ function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}) {
     rows.run({ type: 'model_call', context, version: 0, ...counts });
     index++;
   };
-  return { rows, page, report };
+  /** As a node does: the bill learns of the command's call. */
+  const apply = async (command: Command): Promise<void> => {
+    const { header, call } = rows.run(command);
+    if (header && call) await bill.add({ group: 0, context: command.context, header, call });
+  };
+  return { rows, page, report, apply };
+}
+
+function modelCall(inputTokens: number, { version = 0, model = '', atMs = 0 } = {}): Command {
+  const counts = { inputTokens, outputTokens: 1, cachedTokens: 0, toolTokens: 0 };
+  const details = { calibrate: true, step: 0, model, cacheWriteTokens: 0, refused: false, atMs };
+  return { type: 'model_call', context: 'c', version, ...counts, details };
 }
 
 test('a group without a leader or a host, and an older node, are errors', async () => {
@@ -47,6 +61,40 @@ test('sums share a scan, and read calls only where there are new ones', async (t
   assert.deepEqual(await contextsRead(), []);
   report('b', 30);
   assert.deepEqual(await contextsRead(), ['b', 'b']);
+});
+
+test('the first sum reads no call that was added when it was applied', async (t) => {
+  const { rows, page, apply } = open();
+  rows.create('c');
+  for (const tokens of [20, 300, 4000]) await apply(modelCall(tokens));
+  const { mock } = t.mock.method(rows, 'get');
+  assert.equal((await page()).total.input_tokens, 4320);
+  assert.ok(mock.calls.every(({ arguments: [, table] }) => table !== 'cost'));
+});
+
+test('added calls sum as read ones do, whatever happens between them', async () => {
+  const model = fc.constantFrom('', 'gpt-4o', 'claude-haiku-5-5');
+  const details = fc.record({ version: fc.nat(2), model, atMs: fc.nat(3 * DAY_MS) });
+  const call = fc.tuple(fc.integer({ min: 1, max: 9000 }), details).map((of) => modelCall(...of));
+  const command = fc.oneof(
+    { arbitrary: call, weight: 6 },
+    model.map((name) => put({ model: name })),
+    fc.constantFrom<Command>(append([message('user', [])]), { type: 'clear', context: 'c' }),
+  );
+  const steps = fc.array(fc.tuple(command, fc.constantFrom('add', 'add', 'sum', 'miss')), {
+    size: 'medium',
+  });
+  const property = fc.asyncProperty(steps, async (all) => {
+    const { rows, page, apply } = open();
+    rows.create('c');
+    for (const [next, how] of all) {
+      // A replica misses calls when it gets a snapshot.
+      if (how === 'miss') rows.run(next);
+      else await apply(next);
+      if (how === 'sum') assert.deepEqual(await page(), await open({}, rows).page());
+    }
+  });
+  await fc.assert(property, { seed: SEED, numRuns: 30 });
 });
 
 test('a later page leaves out newer calls', async () => {

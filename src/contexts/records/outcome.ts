@@ -2,6 +2,7 @@
 import { needsCompaction, usedTokens } from './budget.ts';
 import type { ContextConfig, ContextHeader, ForkedFrom } from './context-record.ts';
 import type { RoleKind } from './message.ts';
+import type { ModelCall } from './model-calls.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
 
@@ -73,6 +74,8 @@ export interface Outcome {
   readonly config: ContextConfig | null;
   /** The changed headers of a command about several contexts; absent for all others. */
   readonly headers?: ReadonlyMap<string, ContextHeader>;
+  /** The model call that the command stored, for caches. */
+  readonly call?: ModelCall;
 }
 
 /** The context that a command changes. */

@@ -60,6 +60,7 @@ export function withCall(
   const hasMarks = isCurrent || header.callMarks !== undefined;
   return {
     ...outcome,
+    call,
     writes: [...outcome.writes, ...writes, write(stored.sumsKey, SUMS_ROW.encode(sums))],
     header: { ...(outcome.header ?? header), costKeys, ...(hasMarks ? { callMarks } : {}) },
   };

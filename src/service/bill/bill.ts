@@ -9,7 +9,8 @@ import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/ind
 import { readAllGroups, readHostedGroups, type GroupRouter } from '../all-groups.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
 import type { Consistency } from '../queries.ts';
-import { GroupCalls, type CallFilter, type GroupCallsOptions, type Run } from './group-calls.ts';
+import { GroupCalls } from './group-calls.ts';
+import type { CallFilter, GroupCallsOptions, Report, Run } from './group-calls.ts';
 import { NANOS_PER_USD, Prices } from './prices.ts';
 import { Sums, type Part, type RowPosition, type RowsQuery, type Sum } from './sums.ts';
 
@@ -89,6 +90,20 @@ export class Bill {
     return Buffer.from(`${JSON.stringify(answer)}\n`);
   }
 
+  /** Spares later sums the reading of a call that was just applied. Never rejects. */
+  async add(report: Report): Promise<void> {
+    try {
+      (await this.#loadCalls()).add(report);
+    } catch {
+      // The next sum reads the call, and reports the error.
+    }
+  }
+
+  #loadCalls(): Promise<GroupCalls> {
+    const options = this.#options;
+    return (this.#calls ??= Prices.load(options.prices).then((of) => new GroupCalls(options, of)));
+  }
+
   #partHere(query: PartQuery, deadline: number): Promise<Part> {
     const { router, timeoutMs } = this.#options;
     const { groups, consistency, client } = query;
@@ -102,11 +117,10 @@ export class Bill {
   }
 
   async #sumGroups(query: PartQuery, deadline: number): Promise<Part> {
-    const { appliedIndex, prices } = this.#options;
+    const { appliedIndex } = this.#options;
     const { groups, filter, by } = query;
     const indexes = groups.map((group) => appliedIndex(group));
-    this.#calls ??= Prices.load(prices).then((loaded) => new GroupCalls(this.#options, loaded));
-    const calls = await this.#calls;
+    const calls = await this.#loadCalls();
     const sums = new Sums(query);
     await inTurns(groups, GROUPS_AT_ONCE, async (group, i) => {
       if (performance.now() > deadline) throw tooLong();

@@ -1,7 +1,7 @@
 /**
- * Reads and prices the model calls of one group. Those of a context are cached by day and model, so
- * a sum reads the calls only of contexts that have new ones. Concurrent requests with the same
- * filters share a scan of the headers, if it began after their barrier.
+ * Reads and prices the model calls of one group. Those of a context are cached by day and model, and
+ * new ones are added as they are applied, so a sum seldom reads a call. Concurrent requests with the
+ * same filters share a scan of the headers, if it began after their barrier.
  */
 import { setImmediate } from 'node:timers/promises';
 import { groupOf } from '../../base/constants.ts';
@@ -15,6 +15,7 @@ import {
   LATER_CALLS_MAX,
   type ContextConfig,
   type ContextHeader,
+  type ModelCall,
   type Rows,
 } from '../../contexts/index.ts';
 import { decoded, GroupTerms, type ListedRows } from '../context-scan.ts';
@@ -51,10 +52,21 @@ interface Place {
   readonly context: string;
 }
 
-/** All calls of a context, as of the header that has this `stateOf`. */
+/** A call that was just applied, and the header after it. */
+export interface Report extends Place {
+  readonly header: ContextHeader;
+  readonly call: ModelCall;
+}
+
+/** The calls of a context with the keys from `from` to `end`. Sums share the runs: never change one. */
 interface Cached {
-  readonly state: string;
-  readonly runs: readonly Run[];
+  readonly createdAt: number;
+  readonly incarnation: number | undefined;
+  readonly from: number;
+  end: number;
+  /** The context's model, if a call got it for lack of its own. */
+  presentModel: string | undefined;
+  runs: readonly Run[];
 }
 
 interface Scan {
@@ -97,6 +109,24 @@ export class GroupCalls {
     return runs;
   }
 
+  /** Does nothing unless all earlier calls of the context are cached. */
+  add(report: Report): void {
+    const { context, header, call } = report;
+    const calls = this.#callsOf(report, header);
+    const isFirst = calls.end - calls.first === 1;
+    const cached = isFirst ? noneCached(header) : this.#cached(report, header, calls.end - 1);
+    if (cached === undefined) return;
+    const model = calls.modelOf(call) || this.#presentModel(report, cached);
+    const { runs } = cached;
+    const own = runOf(context, model, call);
+    const at = runs.findLastIndex((run) => run.day === own.day && run.model === model);
+    const run = { ...(runs[at] ?? own) };
+    addCall(run, call, this.#prices.nanosOf(model, call));
+    cached.runs = at === -1 ? runs.concat(run) : runs.with(at, run);
+    cached.end = calls.end;
+    this.#cache.keep(context, cached);
+  }
+
   async #scan(group: number, filter: CallFilter): Promise<Run[]> {
     const found: Run[] = [];
     for await (const contexts of contextsOf(this.#rows, group, filter)) {
@@ -105,9 +135,8 @@ export class GroupCalls {
         const header = this.#headerOf({ group, context }, row);
         if (header?.costKeys === undefined) continue;
         if ((header.callMarks?.reportedAt ?? Infinity) < (filter.since ?? 0)) continue;
-        const cached = this.#cache.get(context);
-        const isCurrent = cached?.state === stateOf(header);
-        const all = isCurrent ? cached.runs : await this.#read({ group, context }, ALL_TIME);
+        const cached = this.#cached({ group, context }, header, header.costKeys.end);
+        const all = cached?.runs ?? (await this.#read({ group, context }, ALL_TIME));
         const runs = within(all, filter) ?? (await this.#read({ group, context }, filter));
         for (const run of runs) found.push(run);
       }
@@ -141,18 +170,39 @@ export class GroupCalls {
     return isVisible(header) ? header : undefined;
   }
 
-  /** Caches the result for ALL_TIME. */
-  async #read({ group, context }: Place, range: TimeRange): Promise<readonly Run[]> {
-    // The header of the scan is older than the rows.
-    const header = this.#headerOf({ group, context });
-    if (header === undefined) return [];
+  /** Undefined unless the cache has exactly the context's calls below the key `end`. */
+  #cached(place: Place, header: ContextHeader, end: number): Cached | undefined {
+    const cached = this.#cache.get(place.context);
+    const isCurrent =
+      cached?.end === end &&
+      cached.from === header.costKeys?.from &&
+      cached.createdAt === header.createdAt &&
+      cached.incarnation === header.restored?.incarnation &&
+      (cached.presentModel === undefined || cached.presentModel === this.#presentModel(place));
+    return isCurrent ? cached : undefined;
+  }
+
+  /** Notes the model in `cached`. */
+  #presentModel({ group, context }: Place, cached: Partial<Cached> = {}): string {
+    return (cached.presentModel ??= this.configOf(group, context)?.model ?? '');
+  }
+
+  #callsOf({ group, context }: Place, header: ContextHeader): CostRows {
     const rows: Rows = {
       header: () => header,
       config: () => undefined,
       get: (table, id, key) => this.#rows.get(group, table, id, key),
     };
-    const calls = new CostRows(rows, context);
-    let present: string | undefined;
+    return new CostRows(rows, context);
+  }
+
+  /** Caches the result for ALL_TIME. */
+  async #read(place: Place, range: TimeRange): Promise<readonly Run[]> {
+    // The header of the scan is older than the rows.
+    const header = this.#headerOf(place);
+    if (header === undefined) return [];
+    const calls = this.#callsOf(place, header);
+    const cached = noneCached(header);
     const own = new Map<string, Run>();
     let run: Run | undefined;
     // The newest first and in the turn of the header, because a late report moves them.
@@ -161,35 +211,46 @@ export class GroupCalls {
       const call = calls.at(key)?.call;
       // Erased meanwhile.
       if (call === undefined) return [];
-      const { stampMs, usage } = call;
-      if (!isWithin(stampMs, range)) continue;
-      const model = calls.modelOf(call) || (present ??= this.configOf(group, context)?.model ?? '');
-      const day = Math.floor(stampMs / DAY_MS);
+      if (!isWithin(call.stampMs, range)) continue;
+      const model = calls.modelOf(call) || this.#presentModel(place, cached);
+      const day = dayOf(call);
       if (run?.day !== day || run.model !== model) run = own.get(`${day} ${model}`);
-      if (run === undefined) {
-        run = { context, day, model, oldestMs: stampMs, newestMs: stampMs, ...noCalls() };
-        own.set(`${day} ${model}`, run);
-      }
-      const nanos = this.#prices.nanosOf(model, call);
-      run.calls++;
-      run.input += usage.inputTokens;
-      run.cached += usage.cachedTokens;
-      run.written += usage.details?.cacheWriteTokens ?? 0;
-      run.output += usage.outputTokens;
-      run.nanos += nanos ?? 0;
-      run.unpriced += nanos === null ? 1 : 0;
-      run.oldestMs = Math.min(run.oldestMs, stampMs);
-      run.newestMs = Math.max(run.newestMs, stampMs);
+      if (run === undefined) own.set(`${day} ${model}`, (run = runOf(place.context, model, call)));
+      addCall(run, call, this.#prices.nanosOf(model, call));
     }
-    const runs = [...own.values()];
-    if (range === ALL_TIME) this.#cache.keep(context, { state: stateOf(header), runs });
-    return runs;
+    cached.runs = [...own.values()];
+    if (range === ALL_TIME) this.#cache.keep(place.context, cached);
+    return cached.runs;
   }
 }
 
-/** Changes with each new call, with an erasure, and with the model that calls without one get. */
-function stateOf({ createdAt, costKeys, configRevision, restored }: ContextHeader): string {
-  return [createdAt, restored?.incarnation, costKeys?.from, costKeys?.end, configRevision].join();
+/** For the header's calls, still without their runs. */
+function noneCached({ createdAt, costKeys, restored }: ContextHeader): Cached {
+  const { from = 0, end = 0 } = costKeys ?? {};
+  const incarnation = restored?.incarnation;
+  return { createdAt, incarnation, from, end, presentModel: undefined, runs: [] };
+}
+
+function dayOf({ stampMs }: ModelCall): number {
+  return Math.floor(stampMs / DAY_MS);
+}
+
+/** The run to which a call belongs, still empty. */
+function runOf(context: string, model: string, call: ModelCall): Run {
+  const { stampMs } = call;
+  return { context, day: dayOf(call), model, oldestMs: stampMs, newestMs: stampMs, ...noCalls() };
+}
+
+function addCall(run: Run, { usage, stampMs }: ModelCall, nanos: number | null): void {
+  run.calls++;
+  run.input += usage.inputTokens;
+  run.cached += usage.cachedTokens;
+  run.written += usage.details?.cacheWriteTokens ?? 0;
+  run.output += usage.outputTokens;
+  run.nanos += nanos ?? 0;
+  run.unpriced += nanos === null ? 1 : 0;
+  run.oldestMs = Math.min(run.oldestMs, stampMs);
+  run.newestMs = Math.max(run.newestMs, stampMs);
 }
 
 function isWithin(ms: number, { since, until }: TimeRange): boolean {
