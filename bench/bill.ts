@@ -82,10 +82,11 @@ try {
   for (const node of cluster.nodes) node.start();
   for (const node of cluster.nodes) await node.ready(WAIT_MS);
   const [first, urls] = [cluster.node(0), cluster.nodes.map(({ url }) => url)];
+  // Early, so that the start of the browser's processes is not timed.
+  const page = await browser.newPage();
   const ledger = await replays.replay(urls, Number(values.conversations));
   console.log(`${values.conversations} conversations, ${ledger.length} calls`);
   await replays.assertSql(postgres.url, ledger, WAIT_MS);
-  const page = await browser.newPage();
   console.log(`the page at first:        ${await timePage(page, first)}`);
   for (let round = 1; round <= ROUNDS; round++) {
     ledger.push(...(await replays.replay(urls, NEW, Number(values.conversations) + round * NEW)));

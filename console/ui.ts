@@ -1,7 +1,7 @@
 /** Small parts that all pages share. */
 import { html } from 'htm/preact';
 import type { ComponentChildren, VNode } from 'preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { explain, whyUnready } from './api.ts';
 
 export type Html = VNode;
@@ -17,7 +17,8 @@ export interface Loaded<T> {
 export function useLoaded<T>(load: (signal: AbortSignal) => Promise<T>, keys: readonly unknown[], everyMs = 0): Loaded<T> {
   const [state, setState] = useState<{ data: T | null; error: string | null }>({ data: null, error: null });
   const [round, setRound] = useState(0);
-  useEffect(() => {
+  // A plain effect would wait for the next frame.
+  useLayoutEffect(() => {
     const controller = new AbortController();
     let timer = 0;
     const run = async (): Promise<void> => {

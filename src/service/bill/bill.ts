@@ -1,4 +1,5 @@
 /** GET /v1/costs: sums of model calls over all groups, wherever their replicas are. */
+import { groupOf } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { DAY_MS } from '../../base/time.ts';
@@ -122,10 +123,10 @@ export class Bill {
     const indexes = groups.map((group) => appliedIndex(group));
     const calls = await this.#loadCalls();
     const sums = new Sums(query);
+    const keyOf = keyReader(by, (id) => calls.configOf(groupOf(id), id)?.metadataText ?? null);
     await inTurns(groups, GROUPS_AT_ONCE, async (group, i) => {
       if (performance.now() > deadline) throw tooLong();
       const runs = await calls.runs(group, filter, indexes[i] ?? 0);
-      const keyOf = keyReader(by, (id) => calls.configOf(group, id)?.metadataText ?? null);
       let context = '';
       for (const run of runs) {
         // Only between contexts, because another group may trim the rows meanwhile.
@@ -148,15 +149,18 @@ function keyReader(
 ): (run: Run) => string | null {
   if (by === 'model') return ({ model }) => model || null;
   if (by === 'context') return ({ context }) => plainId(context);
-  const keys = new Map<string | number, string | null>();
-  const once = <K extends string | number>(of: K, read: (of: K) => string | null) => {
-    if (!keys.has(of)) keys.set(of, read(of));
-    return keys.get(of) ?? null;
-  };
-  const dayText = (day: number): string => new Date(day * DAY_MS).toISOString().slice(0, 10);
+  if (by === 'day') {
+    const texts: Record<number, string> = {};
+    return ({ day }) => (texts[day] ??= new Date(day * DAY_MS).toISOString().slice(0, 10));
+  }
   const field = by.slice(METADATA.length);
-  const valueOf = (id: string): string | null => indexedFields(metadataOf(id)).get(field) ?? null;
-  return by === 'day' ? ({ day }) => once(day, dayText) : ({ context }) => once(context, valueOf);
+  let last = { context: '', key: null as string | null };
+  return ({ context }) => {
+    if (context !== last.context) {
+      last = { context, key: indexedFields(metadataOf(context)).get(field) ?? null };
+    }
+    return last.key;
+  };
 }
 
 function renderSum({ calls, input, cached, written, output, nanos, unpriced }: Sum): object {
