@@ -79,7 +79,7 @@ test('a record above 256 MiB is refused with its line, within 300 MB', () => {
   assertRefused(packed('id,messages\n1,"[', `${RECORD.replaceAll('"', '""')},`, 260), expected);
 });
 
-test('a message with a role and more than 48 MiB is refused before it is parsed', () => {
+test('a message with a speaker and more than 48 MiB is refused before it is parsed', () => {
   const part = `${JSON.stringify({ type: 'text', text: TEXT })},`;
   for (const [start, filling, end] of [
     ['{"messages":[\n{"role":"tool","content":[', part, '{}]}]}'],
@@ -87,9 +87,24 @@ test('a message with a role and more than 48 MiB is refused before it is parsed'
     ['[\n{"content":{"rows":[', '123456789.25,', '0]},"role":"tool"}]'],
     ['\n{"role":"tool","content":"', '[INFO] started\\n', '"}'],
     ['role,content\ntool,"[', part.replaceAll('"', '""'), '{}]"'],
+    ['Sender,text\nbot,"[', part.replaceAll('"', '""'), '{}]"'],
+    ['{"conversations":[\n{"from": "gpt","value":"[', 'word ', '"}]}'],
+    ['\n{"sender":"assistant","content":[', part, '{}]}'],
+    ['[\n{"type":"ai","data":{"content":[', part, '{}]}}]'],
+    ['[\n{"parts":[', part, '{}],"kind":"response"}]'],
+    ['[\n{"message":{"author":{"role":"tool"},"content":{"parts":[', part, '{}]}}}]'],
   ] as const) {
     assertRefused(packed(start, filling, 54, end), /line 2: a message has more than 48 MiB/);
   }
+});
+
+test('a dry run refuses a message above 48 MiB that only its reader knows as one', async () => {
+  const texts = Array.from({ length: 49 }, () => ({ type: 'text', text: 'a b '.repeat(2 ** 18) }));
+  const messages = JSON.stringify([{ role: 'user', content: texts }]);
+  const args = ['import', '--dry-run', save(JSON.stringify([{ messages }]))];
+  const { code, err } = await execute('cli/fastpaca.js', args, { cwd: directory });
+  assert.match(err, /line 1.*: a message has more than 48 MiB/);
+  assert.equal(code, 1);
 });
 
 test('a record above 48 MiB passes if its messages fit a request', () => {
@@ -98,6 +113,8 @@ test('a record above 48 MiB passes if its messages fit a request', () => {
   for (const [start, filling, end] of [
     ['[{"messages":[{"role":"user","content":"Hi"},', call, '{}]}]'],
     ['[{"messages":[', `${RECORD},`, '{}],"role":"admin"}]'],
+    ['[{"from":"2026-01-01","author":"Ann","type":"chat","messages":[', call, '{}]}]'],
+    ['[{"author":{"role":"admin"},"messages":[', `${RECORD},`, '{}]}]'],
     ['{"role":"user","content":"', '\\u00e9', '"}'],
   ] as const) {
     assertRefused(packed(start, filling, 54, end), /of memory/);

@@ -1,8 +1,8 @@
 /** Forward cursor over UTF-8 text. It buffers one record and counts lines. */
 import { assertFits } from './memory.ts';
 import type { Meter } from './meters.ts';
-import { MAX_RECORD_BYTES, messageTooLarge, placeOf, textTooLong, tooLarge } from './records.ts';
-import type { TextFile } from './records.ts';
+import { MAX_RECORD_BYTES, MESSAGE_TOO_LARGE, placeOf, refusal } from './records.ts';
+import { textTooLong, tooLarge, type TextFile } from './records.ts';
 
 export const LF = 0x0a;
 export const CR = 0x0d;
@@ -84,7 +84,7 @@ export class Cursor {
       if (this.bytes.length === 0) return;
       this.take(meter.add(this.bytes));
       if (meter.hasLongText) throw textTooLong(place, this.offset - meter.end);
-      if (meter.hasLargeMessage) throw messageTooLarge(place);
+      if (meter.hasLargeMessage) throw refusal(`${place}: ${MESSAGE_TOO_LARGE}`);
       if (meter.end > MAX_RECORD_BYTES) throw tooLarge(place);
     }
   }

@@ -8,10 +8,21 @@ import { CR, LF } from './cursor.ts';
 import { CONTAINER_VALUES, MAX_BODY_BYTES, MAX_TEXT_BYTES, type Size } from './records.ts';
 
 const { QUOTE, BACKSLASH, COMMA, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT } = SIGNS;
-const [SPACE, LETTER_R, LETTER_U] = [0x20, 0x72, 0x75];
-const ROLE_KEY = '"role":';
+const [SPACE, LETTER_U] = [0x20, 0x75];
+/** A field that makes its object a message. But for `role`, the names also have other meanings. */
+const SPEAKER_FIELD =
+  /^"(?:role"\s*:|author"\s*:\s*\{\s*"role"|(?:from|sender|speaker|author|type|kind)"\s*:\s*"(?:system|user|human|assistant|ai|gpt|bot|model|tool|request|response)")/;
+const SPEAKER_INITIALS = new Set(Buffer.from('rfsatk'));
+export const SPEAKER_BYTES_MAX = 64;
+const SPEAKER_COLUMN = /^(?:role|from|sender|speaker)$/i;
 /** In base64, with the head of a data URL. */
 const MAX_FILE_BYTES = (MAX_TEXT_BYTES * 4) / 3 + 1024;
+
+/** Bytes of the field at `at` that show a speaker; 0 if they show none. */
+export function speakerLength(bytes: Buffer, at: number): number {
+  if (!SPEAKER_INITIALS.has(bytes[at + 1] ?? 0)) return 0;
+  return SPEAKER_FIELD.exec(bytes.toString('latin1', at, at + SPEAKER_BYTES_MAX))?.[0].length ?? 0;
+}
 
 export abstract class Meter implements Size {
   end = 0;
@@ -20,7 +31,7 @@ export abstract class Meter implements Size {
   isDone = false;
   /** Whether a string or a cell is longer than a message may have it. */
   hasLongText = false;
-  /** Whether a message exceeds a request. Only one with the field `role` is known as a message. */
+  /** Whether a message exceeds a request. Only one with a speaker is known as a message. */
   hasLargeMessage = false;
   /** Without indentation, and with an escape as one byte. */
   protected contentBytes = 0;
@@ -65,8 +76,8 @@ export class JsonMeter extends Meter {
   #isEscaped = false;
   /** The content before each open list or object, by its depth. */
   readonly #starts: number[] = [];
-  /** The last key `role`. Its depth is 0 unless its object is open and has no message in it. */
-  #role = { depth: 0, at: -1 };
+  /** The last speaker. Its depth is 0 unless its object is open and has no message in it. */
+  #role = { depth: 0, at: -1, end: 0 };
 
   constructor(depthMax: number) {
     super();
@@ -92,7 +103,7 @@ export class JsonMeter extends Meter {
       } else if (byte === QUOTE) {
         this.#isInString = true;
         this.startText();
-        if (bytes[at + 1] === LETTER_R) this.#readKey(bytes, at);
+        this.#readKey(bytes, at);
       } else if (byte === OPEN_ARRAY || byte === OPEN_OBJECT) {
         this.values += CONTAINER_VALUES;
         if (++this.#depth > this.#depthMax) return this.#fail('depth', at);
@@ -111,9 +122,11 @@ export class JsonMeter extends Meter {
   }
 
   #readKey(bytes: Buffer, at: number): void {
-    if (bytes.toString('latin1', at, at + ROLE_KEY.length) !== ROLE_KEY) return;
+    const length = this.end + at < this.#role.end ? 0 : speakerLength(bytes, at);
+    if (length === 0) return;
     const hasMessages = this.#role.at > (this.#starts[this.#depth] ?? 0);
-    this.#role = { depth: hasMessages ? 0 : this.#depth, at: this.contentBytes };
+    const depth = hasMessages && this.#role.depth !== this.#depth ? 0 : this.#depth;
+    this.#role = { depth, at: this.contentBytes, end: this.end + at + length };
   }
 
   #endMessage(): void {
@@ -137,7 +150,7 @@ export class RowMeter extends Meter {
 
   constructor(delimiter: number, header: readonly string[]) {
     super();
-    this.#isMessage = header.includes('role');
+    this.#isMessage = header.some((name) => SPEAKER_COLUMN.test(name));
     this.#delimiter = delimiter;
   }
 

@@ -81,12 +81,9 @@ export function textTooLong(place: string, offset: number): CliError {
   );
 }
 
-export function messageTooLarge(place: string): CliError {
-  return refusal(
-    `${place}: a message has more than ${MAX_BODY_BYTES / MIB} MiB. ` +
-      'Split it. If your nodes take more, set their FASTPACA_MAX_BODY_BYTES for this command too.',
-  );
-}
+export const MESSAGE_TOO_LARGE =
+  `a message has more than ${MAX_BODY_BYTES / MIB} MiB. ` +
+  'Split it. If your nodes take more, set their FASTPACA_MAX_BODY_BYTES for this command too.';
 
 /** Quotes text of a file for an error, without characters that a terminal would act on. */
 export function quoted(text: string): string {

@@ -6,6 +6,7 @@ import { isMessageId } from '../../../src/base/message-limits.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import { assertRoom, heapRoom } from '../files/memory.ts';
+import { MAX_BODY_BYTES, MESSAGE_TOO_LARGE } from '../files/records.ts';
 import {
   at,
   parseExactly,
@@ -208,8 +209,9 @@ export class Plan {
     const depth = depthOf(message);
     const { id, role } = message;
     const text = JSON.stringify(message);
-    const offset = this.#spool.add(text);
     const bytes = Buffer.byteLength(text);
+    if (bytes > MAX_BODY_BYTES) throw new Refusal(MESSAGE_TOO_LARGE);
+    const offset = this.#spool.add(text);
     for (const [measure, amount] of Object.entries({
       depth,
       bytes,
