@@ -102,7 +102,7 @@ test('a dry run refuses a message above 48 MiB that only its reader knows as one
   const texts = Array.from({ length: 49 }, () => ({ type: 'text', text: 'a b '.repeat(2 ** 18) }));
   const messages = JSON.stringify([{ role: 'user', content: texts }]);
   const args = ['import', '--dry-run', save(JSON.stringify([{ messages }]))];
-  const { code, err } = await execute('cli/fastpaca.js', args, { cwd: directory });
+  const { code, err } = await execute('cli/fastpaca.js', args, { cwd: directory, env: {} });
   assert.match(err, /line 1.*: a message has more than 48 MiB/);
   assert.equal(code, 1);
 });
