@@ -8,6 +8,7 @@ import { ApiError } from '../base/errors.ts';
 import { compareIds, comparePositions, type Position } from './cursor.ts';
 import type { ListSelection } from './queries.ts';
 import { inTurns } from '../base/in-turns.ts';
+import { TimeSlices } from '../base/time-slices.ts';
 
 /** Rows read for one page: if a filter matches few of them, the page ends early. */
 const SCAN_ROWS_MAX = 10_000;
@@ -19,6 +20,8 @@ const READ_ROWS_MAX = 64;
 export const SORTED_MAX = 20_000;
 /** Headers read in one turn of the event loop. */
 const HEADERS_AT_ONCE = 500;
+/** Of the reads by metadata, which are synchronous. An append waits for several slices. */
+const SLICE_MS = 0.5;
 
 interface IdRange {
   readonly after?: string;
@@ -73,7 +76,9 @@ async function findById(rows: ListedRows, groups: readonly number[], query: Scan
   const { after, limit, prefix, terms } = query;
   const first = Math.min(READ_ROWS_MAX, Math.ceil((limit * 1.5) / groups.length) + 2);
   const scans: GroupScan[] = [];
+  const slices = terms.length === 0 ? null : new TimeSlices(SLICE_MS);
   await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
+    while (slices?.isOver) await slices.next();
     let own = terms.length === 0 ? null : GroupTerms.read(rows, group, terms);
     // Pages end differently for each term, which would show which is rarer outside the prefix.
     if (own !== null && terms.length > 1 && plainId(prefix) !== '') own = (await own.rarestWithin(prefix, READ_ROWS_MAX)).match;
@@ -84,7 +89,10 @@ async function findById(rows: ListedRows, groups: readonly number[], query: Scan
   let through: Position | null = null;
   let seen = 0;
   for (;;) {
-    await inTurns(scans.filter(({ found, isEnded }) => found.length === 0 && !isEnded), GROUPS_AT_ONCE, (scan) => readMore(rows, scan, query));
+    await inTurns(scans.filter(({ found, isEnded }) => found.length === 0 && !isEnded), GROUPS_AT_ONCE, async (scan) => {
+      while (slices?.isOver) await slices.next();
+      await readMore(rows, scan, query);
+    });
     // Up to the first id at which the rows of a group run out, all ids are known.
     const known = scans.flatMap(({ found, isEnded }) => (isEnded ? [] : (found.at(-1)?.id ?? []))).reduce<string | null>((least, id) => (least === null || compare(id, least) < 0 ? id : least), null);
     const next = scans.flatMap(({ found }) => found.splice(0, known === null ? found.length : found.findLastIndex(({ id }) => compare(id, known) <= 0) + 1));

@@ -130,7 +130,7 @@ export class Bill {
       let context = '';
       for (const run of runs) {
         // Only between contexts, because another group may trim the rows meanwhile.
-        if (run.context !== context) while (calls.isSliceOver) await calls.nextSlice();
+        if (run.context !== context) while (calls.slices.isOver) await calls.slices.next();
         context = run.context;
         sums.add(keyOf(run), run);
         sums.count(run);

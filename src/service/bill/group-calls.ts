@@ -3,9 +3,9 @@
  * new ones are added as they are applied, so a sum seldom reads a call. Concurrent requests with the
  * same filters share a scan of the headers, if it began after their barrier.
  */
-import { setImmediate } from 'node:timers/promises';
 import { groupOf } from '../../base/constants.ts';
 import { LruCache } from '../../base/lru-cache.ts';
+import { TimeSlices } from '../../base/time-slices.ts';
 import { DAY_MS } from '../../base/time.ts';
 import {
   CostRows,
@@ -83,14 +83,14 @@ export interface GroupCallsOptions {
 const ALL_TIME = { since: null, until: null };
 
 export class GroupCalls {
+  /** Of all sums of this node. */
+  readonly slices = new TimeSlices(SLICE_MS);
   readonly #rows: ListedRows;
   readonly #appliedIndex: GroupCallsOptions['appliedIndex'];
   readonly #prices: Prices;
   /** Running scans, by group and filter. */
   readonly #scans = new Map<string, Scan>();
   readonly #cache = new LruCache<Cached>(RUNS_MAX, ({ runs }) => runs.length + 1);
-  #sliceEnd = 0;
-  #turn: Promise<void> | null = null;
 
   constructor({ rows, appliedIndex }: GroupCallsOptions, prices: Prices) {
     this.#rows = rows;
@@ -131,7 +131,7 @@ export class GroupCalls {
     const found: Run[] = [];
     for await (const contexts of contextsOf(this.#rows, group, filter)) {
       for (const { context, header: row } of contexts) {
-        while (this.isSliceOver) await this.nextSlice();
+        while (this.slices.isOver) await this.slices.next();
         const header = this.#headerOf({ group, context }, row);
         if (header?.costKeys === undefined) continue;
         if ((header.callMarks?.reportedAt ?? Infinity) < (filter.since ?? 0)) continue;
@@ -148,18 +148,6 @@ export class GroupCalls {
   configOf(group: number, context: string): ContextConfig | null {
     const row = this.#rows.get(group, 'config', context, '');
     return row === undefined ? null : decoded(decodeConfig(row));
-  }
-
-  /** All sums of this node share one slice of each turn. */
-  get isSliceOver(): boolean {
-    return performance.now() > this.#sliceEnd;
-  }
-
-  nextSlice(): Promise<void> {
-    return (this.#turn ??= setImmediate().then(() => {
-      this.#turn = null;
-      this.#sliceEnd = performance.now() + SLICE_MS;
-    }));
   }
 
   #headerOf(
@@ -207,7 +195,7 @@ export class GroupCalls {
     let run: Run | undefined;
     // The newest first and in the turn of the header, because a late report moves them.
     for (let key = calls.end - 1; key >= calls.first; key--) {
-      if (key < calls.end - LATER_CALLS_MAX && this.isSliceOver) await this.nextSlice();
+      if (key < calls.end - LATER_CALLS_MAX && this.slices.isOver) await this.slices.next();
       const call = calls.at(key)?.call;
       // Erased meanwhile.
       if (call === undefined) return [];

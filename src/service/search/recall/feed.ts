@@ -1,6 +1,6 @@
 /**
- * Sends the slices of one recall to the thread in batches. The scan reads the next batch while the
- * thread searches one, and a message for each small context would cost more than its search.
+ * Sends the slices of one recall to the thread in batches, because a message for each small context
+ * would cost more than its search.
  */
 import type { TimeRange } from '../../queries.ts';
 import type { Scanner } from '../scan.ts';
@@ -21,26 +21,22 @@ export class Feed {
     this.#task = { recall, range };
   }
 
-  /** Waits while the thread is more than a batch behind. */
+  /** Waits while the thread searches a batch, so that a recall takes one core at a time. */
   async add(context: string, lines: Uint8Array): Promise<void> {
     this.#slices.push({ context, lines });
     this.bytes += lines.length;
-    if (this.bytes - this.#sentBytes >= BATCH_BYTES) await this.#send();
-  }
-
-  async end(): Promise<void> {
-    await this.#send();
+    if (this.bytes - this.#sentBytes >= BATCH_BYTES) this.#send();
     await this.#searching;
   }
 
-  /** Resolves once the batch before is searched. */
-  #send(): Promise<unknown> {
-    const before = this.#searching;
+  async end(): Promise<void> {
+    this.#send();
+    await this.#searching;
+  }
+
+  #send(): void {
     this.#searching = this.#scanner.ask('add', { ...this.#task, slices: this.#slices });
-    // After a failed read, nothing awaits it.
-    this.#searching.catch(() => undefined);
     this.#slices = [];
     this.#sentBytes = this.bytes;
-    return before;
   }
 }

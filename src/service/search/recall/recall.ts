@@ -1,4 +1,5 @@
 /** GET /v1/recall and /v1/recall/read: finds the contexts of a scope, and scans them. */
+import { availableParallelism } from 'node:os';
 import { ApiError } from '../../../base/errors.ts';
 import { inTurns } from '../../../base/in-turns.ts';
 import { plainId, quotedId, storedId, storedTerms, tenantOf } from '../../../contexts/index.ts';
@@ -8,6 +9,7 @@ import type { Consistency, ReadAnswer, TimeRange } from '../../queries.ts';
 import { decodeSettings, decodeSlice } from '../../replica-reads.ts';
 import { freshnessAfter, scanOf, SPAN_MAX, type LogInfo, type Scanner } from '../scan.ts';
 import { Feed } from './feed.ts';
+import { Turns } from './turns.ts';
 
 /** A recall is incomplete after these contexts or bytes, or after these shares of its timeout. */
 const CONTEXTS_MAX = 10_000;
@@ -20,6 +22,8 @@ const CACHED_BYTES_MAX = 16 * 1024 * 1024;
 const WAIT_TIMEOUTS = 3;
 const PAGE_CONTEXTS = 1000;
 const CONTEXTS_AT_ONCE = 4;
+/** The event loop and the thread of the scan can keep these busy. */
+const CORES_USED = 2;
 
 /** In stored forms. No context is in two prefixes or ids. */
 export interface Scope {
@@ -71,6 +75,7 @@ export class Recall {
     waiting: 1024,
     waitingPerClient: 256,
   });
+  readonly #turns = availableParallelism() > CORES_USED ? null : new Turns();
   #started = 0;
 
   constructor(options: RecallOptions) {
@@ -87,6 +92,7 @@ export class Recall {
     const recall = this.#started++;
     const call = { ...query, client };
     const leave = await this.#queue.enterWithin(scanner.timeoutMs * WAIT_TIMEOUTS, client);
+    const endTurn = await this.#turns?.take();
     try {
       await scanner.ask('open', { recall, question });
       const { members, isAll } = await this.#members(call);
@@ -100,6 +106,7 @@ export class Recall {
       });
       return { body: Buffer.from(body), appliedIndex: null };
     } finally {
+      endTurn?.();
       leave();
       // A thread that has crashed holds nothing.
       scanner.ask('close', recall).catch(() => undefined);
