@@ -90,7 +90,8 @@ test('a message with a speaker and more than 48 MiB is refused before it is pars
     ['Sender,text\nbot,"[', part.replaceAll('"', '""'), '{}]"'],
     ['{"conversations":[\n{"from": "gpt","value":"[', 'word ', '"}]}'],
     ['\n{"sender":"assistant","content":[', part, '{}]}'],
-    ['[\n{"type":"ai","data":{"content":[', part, '{}]}}]'],
+    ['[\n{"type":"ai","data":{"content":[', part, '{}],"type":"ai"}}]'],
+    ['[\n{"role":"tool","content":[{"type":"user"},', part, '{}]}]'],
     ['[\n{"parts":[', part, '{}],"kind":"response"}]'],
     ['[\n{"message":{"author":{"role":"tool"},"content":{"parts":[', part, '{}]}}}]'],
   ] as const) {
@@ -113,8 +114,9 @@ test('a record above 48 MiB passes if its messages fit a request', () => {
   for (const [start, filling, end] of [
     ['[{"messages":[{"role":"user","content":"Hi"},', call, '{}]}]'],
     ['[{"messages":[', `${RECORD},`, '{}],"role":"admin"}]'],
-    ['[{"from":"2026-01-01","author":"Ann","type":"chat","messages":[', call, '{}]}]'],
-    ['[{"author":{"role":"admin"},"messages":[', `${RECORD},`, '{}]}]'],
+    ['[{"from":"2026-01-01","author":"Ann","content":[', call, '{}]}]'],
+    ['[{"type":"bot","text":"Title","messages":[', call, '{}]}]'],
+    ['id,from,messages\n1,bot,"[', call.replaceAll('"', '""'), '{}]"'],
     ['{"role":"user","content":"', '\\u00e9', '"}'],
   ] as const) {
     assertRefused(packed(start, filling, 54, end), /of memory/);

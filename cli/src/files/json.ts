@@ -18,7 +18,7 @@ import {
   type Scan,
 } from './json-syntax.ts';
 import { assertFits, heapFor, heapRoom } from './memory.ts';
-import { JsonMeter, SPEAKER_BYTES_MAX, speakerLength } from './meters.ts';
+import { FIELD_BYTES_MAX, fieldAt, JsonMeter } from './meters.ts';
 import { MAX_RECORD_BYTES, MIB, refusal, tooLarge } from './records.ts';
 import type { FileRecord, Size, TextFile } from './records.ts';
 
@@ -110,8 +110,8 @@ async function largestList(
   let hasRole = false;
   for (let more = await enter(cursor, '}'); more; more = await nextItem(cursor, '}')) {
     await expect(cursor, '"', 'a name');
-    await cursor.fill(SPEAKER_BYTES_MAX);
-    hasRole ||= speakerLength(cursor.bytes, 0) > 0;
+    await cursor.fill(FIELD_BYTES_MAX);
+    hasRole ||= fieldAt(cursor.bytes, 0) === 'speaker';
     const key = String(takeRecord(cursor, await scanRecord(cursor)).value);
     await expect(cursor, ':', 'a colon');
     cursor.take(1);

@@ -9,19 +9,31 @@ import { CONTAINER_VALUES, MAX_BODY_BYTES, MAX_TEXT_BYTES, type Size } from './r
 
 const { QUOTE, BACKSLASH, COMMA, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT } = SIGNS;
 const [SPACE, LETTER_U] = [0x20, 0x75];
-/** A field that makes its object a message. But for `role`, the names also have other meanings. */
+/** A message has a speaker and content. But for `role`, these names also have other meanings. */
 const SPEAKER_FIELD =
   /^"(?:role"\s*:|author"\s*:\s*\{\s*"role"|(?:from|sender|speaker|author|type|kind)"\s*:\s*"(?:system|user|human|assistant|ai|gpt|bot|model|tool|request|response)")/;
-const SPEAKER_INITIALS = new Set(Buffer.from('rfsatk'));
-export const SPEAKER_BYTES_MAX = 64;
-const SPEAKER_COLUMN = /^(?:role|from|sender|speaker)$/i;
+const CONTENT_FIELD = /^"(?:content|parts|text|value|tool_calls)"\s*:/;
+/** Spare most strings the patterns. */
+const FIELD_STARTS = new Set(
+  'ro au fr se sp ty ki co pa te va to'
+    .split(' ')
+    .map((start) => Buffer.from(start).readUint16BE()),
+);
+export const FIELD_BYTES_MAX = 64;
+const [SPEAKER_COLUMN, CONTENT_COLUMN] = [
+  /^(role|from|sender|speaker)$/i,
+  /^(content|parts|text)$/i,
+];
+const [HAS_SPEAKER, HAS_LARGE_CONTENT] = [1, 2];
 /** In base64, with the head of a data URL. */
 const MAX_FILE_BYTES = (MAX_TEXT_BYTES * 4) / 3 + 1024;
 
-/** Bytes of the field at `at` that show a speaker; 0 if they show none. */
-export function speakerLength(bytes: Buffer, at: number): number {
-  if (!SPEAKER_INITIALS.has(bytes[at + 1] ?? 0)) return 0;
-  return SPEAKER_FIELD.exec(bytes.toString('latin1', at, at + SPEAKER_BYTES_MAX))?.[0].length ?? 0;
+/** Null if the field at `at` is no sign of a message. */
+export function fieldAt(bytes: Buffer, at: number): 'speaker' | 'content' | null {
+  if (!FIELD_STARTS.has(((bytes[at + 1] ?? 0) << 8) | (bytes[at + 2] ?? 0))) return null;
+  const text = bytes.toString('latin1', at, at + FIELD_BYTES_MAX);
+  if (CONTENT_FIELD.test(text)) return 'content';
+  return SPEAKER_FIELD.test(text) ? 'speaker' : null;
 }
 
 export abstract class Meter implements Size {
@@ -31,7 +43,7 @@ export abstract class Meter implements Size {
   isDone = false;
   /** Whether a string or a cell is longer than a message may have it. */
   hasLongText = false;
-  /** Whether a message exceeds a request. Only one with a speaker is known as a message. */
+  /** Whether content beside a speaker exceeds a request. The plan measures all other messages. */
   hasLargeMessage = false;
   /** Without indentation, and with an escape as one byte. */
   protected contentBytes = 0;
@@ -74,10 +86,9 @@ export class JsonMeter extends Meter {
   #depth = 0;
   #isInString = false;
   #isEscaped = false;
-  /** The content before each open list or object, by its depth. */
-  readonly #starts: number[] = [];
-  /** The last speaker. Its depth is 0 unless its object is open and has no message in it. */
-  #role = { depth: 0, at: -1, end: 0 };
+  /** By the depth of each open object: what it has shown, and where its open content field began. */
+  readonly #signs: number[] = [];
+  readonly #contentStarts: number[] = [];
 
   constructor(depthMax: number) {
     super();
@@ -103,36 +114,41 @@ export class JsonMeter extends Meter {
       } else if (byte === QUOTE) {
         this.#isInString = true;
         this.startText();
-        this.#readKey(bytes, at);
+        this.#startField(fieldAt(bytes, at));
       } else if (byte === OPEN_ARRAY || byte === OPEN_OBJECT) {
         this.values += CONTAINER_VALUES;
         if (++this.#depth > this.#depthMax) return this.#fail('depth', at);
-        this.#starts[this.#depth] = this.contentBytes++;
+        this.#signs[this.#depth] = 0;
+        this.contentBytes += 1;
       } else if (byte === CLOSE_ARRAY || byte === CLOSE_OBJECT) {
-        if (this.#depth === this.#role.depth) this.#endMessage();
+        this.#endField();
         if (--this.#depth <= 0) return at + 1 + this.#depth;
       } else if (this.#depth === 0 && (byte === COMMA || isSpace(byte))) {
         return at;
       } else if (!isSpace(byte)) {
         this.contentBytes += 1;
-        if (byte === COMMA) this.values += 1;
+        if (byte !== COMMA) continue;
+        this.values += 1;
+        this.#endField();
       }
     }
     return -1;
   }
 
-  #readKey(bytes: Buffer, at: number): void {
-    const length = this.end + at < this.#role.end ? 0 : speakerLength(bytes, at);
-    if (length === 0) return;
-    const hasMessages = this.#role.at > (this.#starts[this.#depth] ?? 0);
-    const depth = hasMessages && this.#role.depth !== this.#depth ? 0 : this.#depth;
-    this.#role = { depth, at: this.contentBytes, end: this.end + at + length };
+  #startField(field: ReturnType<typeof fieldAt>): void {
+    if (field === 'content') this.#contentStarts[this.#depth] = this.contentBytes;
+    else if (field === 'speaker') this.#show(HAS_SPEAKER);
   }
 
-  #endMessage(): void {
-    const bytes = this.contentBytes - (this.#starts[this.#depth] ?? Infinity);
-    this.hasLargeMessage ||= bytes > MAX_BODY_BYTES;
-    this.#role.depth = 0;
+  #endField(): void {
+    const start = this.#contentStarts[this.#depth] ?? Infinity;
+    if (this.contentBytes - start > MAX_BODY_BYTES) this.#show(HAS_LARGE_CONTENT);
+    this.#contentStarts[this.#depth] = Infinity;
+  }
+
+  #show(sign: number): void {
+    const signs = (this.#signs[this.#depth] = (this.#signs[this.#depth] ?? 0) | sign);
+    this.hasLargeMessage ||= signs === HAS_SPEAKER + HAS_LARGE_CONTENT;
   }
 
   #fail(fault: JsonMeter['fault'], at: number): number {
@@ -150,7 +166,9 @@ export class RowMeter extends Meter {
 
   constructor(delimiter: number, header: readonly string[]) {
     super();
-    this.#isMessage = header.some((name) => SPEAKER_COLUMN.test(name));
+    this.#isMessage = [SPEAKER_COLUMN, CONTENT_COLUMN].every((column) =>
+      header.some((name) => column.test(name)),
+    );
     this.#delimiter = delimiter;
   }
 
