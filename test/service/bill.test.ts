@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { DAY_MS } from '../../src/base/time.ts';
-import { COMMAND_FORMAT, type Command } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, encodeHeader, type Command } from '../../src/contexts/index.ts';
 import { Bill } from '../../src/service/bill/bill.ts';
 import { append, message, put } from '../support/contexts-fixture.ts';
 import { SEED } from '../support/seed.ts';
@@ -95,6 +95,17 @@ test('added calls sum as read ones do, whatever happens between them', async () 
     }
   });
   await fc.assert(property, { seed: SEED, numRuns: 30 });
+});
+
+test('a context that was created again or restored has none of the cached calls', async () => {
+  for (const change of [{ createdAt: 1 }, { restored: { incarnation: 1, run: 1 } }]) {
+    const [{ rows, page, apply }, other] = [open(), open()];
+    for (const each of [rows, other.rows]) each.create('c');
+    await Promise.all([apply(modelCall(20)), other.apply(modelCall(300))]);
+    for (const [name, row] of other.rows.state.stored) rows.state.stored.set(name, row);
+    rows.state.stored.set('header|c|', encodeHeader({ ...rows.state.head, ...change }));
+    assert.equal((await page()).total.input_tokens, 300);
+  }
 });
 
 test('a later page leaves out newer calls', async () => {
