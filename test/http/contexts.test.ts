@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { test } from 'node:test';
 import { ApiError } from '../../src/base/errors.ts';
+import { timeOf } from '../../src/http/routes/time-range.ts';
 import { RecentSearch } from '../../src/service/index.ts';
 import { appFor } from '../support/http-double.ts';
 import { at, HI, list, play, range, startApi, talk, upTo, x } from './tables.ts';
@@ -535,4 +536,9 @@ test('input that is refused for its form never reaches Raft', async () => {
     POST ~/compact {} => 400 path: replacement`,
   );
   assert.equal(node.host.stats.proposals, proposals);
+});
+
+test('only a time that lost its plus sign gets the advice to escape it', () => {
+  assert.throws(() => timeOf('since', '2026-12-01T00:00:00 01:00'), { message: /as %2B\.$/ });
+  assert.throws(() => timeOf('since', 'now'), { message: /09:30:00Z\.$/ });
 });

@@ -22,8 +22,10 @@ export function timeOf(name: string, text: string | null): number | null {
   if (text === null) return null;
   const ms = parseTime(text);
   if (ms !== null) return ms;
+  // A URL's plus sign arrives as a space.
+  const hint = parseTime(text.replace(/ (?=[\d:]+$)/, '+')) === null ? '' : ' Write "+" as %2B.';
   throw invalid(
     name,
-    `The query parameter ${name} is ${JSON.stringify(shorten(text))}. It must be a day or a time with its zone: 2026-01-05 or 2026-01-05T09:30:00Z. Write "+" as %2B.`,
+    `The query parameter ${name} is ${JSON.stringify(shorten(text))}. It must be a day or a time with its zone: 2026-01-05 or 2026-01-05T09:30:00Z.${hint}`,
   );
 }
