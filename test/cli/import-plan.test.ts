@@ -258,3 +258,54 @@ test('a sample with a wrong value is read or refused, but causes no crash', asyn
     { numRuns: 100 },
   );
 });
+
+const entry = (uuid: string, content: string, more = {}): object => ({
+  sessionId: 's',
+  type: 'user',
+  uuid,
+  message: user(content),
+  ...more,
+});
+
+test('a record that only links others may follow a row', async () => {
+  const link = { sessionId: 's', type: 'system', subtype: 'x', uuid: 'b', parentUuid: 'a' };
+  assert.deepEqual(await texts([entry('a', 'Hi'), link]), { s: 'Hi' });
+});
+
+test('a log that gives one id to different messages gets a note', async () => {
+  const hasNote = async (second: string): Promise<boolean> => {
+    const records = ['Hi', second].map((text) => entry('a', text, { parentUuid: null }));
+    const plan = new Plan({});
+    await readFile(save(fileText(records), 'file'), plan, {});
+    assert.equal([...plan.conversations()][0]?.slots.length, 1);
+    plan.close();
+    return [...plan.notes.keys()].some((note) => note.includes('with one id'));
+  };
+  assert.deepEqual([await hasNote('Hi'), await hasNote('Bye')], [false, true]);
+});
+
+test('advice covers all sessions below a user, and a table without a header', async () => {
+  const sessions = { s1: { messages: [user('a')] }, s2: { messages: [user('b')] } };
+  await assert.rejects(texts([{ ann: sessions }]), /pass --map rows=ann to/);
+  const table = save('user,How are you?\nassistant,I am fine.\n', 'file');
+  const plan = new Plan({});
+  await assert.rejects(readFile(table, plan, {}), /add a header row/);
+  plan.close();
+});
+
+test('a span of the AI SDK around a model call is no second conversation', async () => {
+  const call = { type: 'GENERATION', input: [user('Hi')], output: 'Hello', traceId: 't' };
+  const observations = [
+    { ...call, id: 'outer', name: 'ai.generateText' },
+    { ...call, id: 'inner', name: 'ai.generateText.doGenerate', parentObservationId: 'outer' },
+  ];
+  assert.deepEqual(await texts([{ trace: { id: 't' }, observations }]), { inner: 'Hi Hello' });
+});
+
+test('the tags of Open WebUI become metadata', async () => {
+  const chat = { history: { messages: { a: user('Hi') } } };
+  const plan = new Plan({});
+  await readFile(save(fileText([{ id: 'c', chat, meta: { tags: ['work'] } }]), 'file'), plan, {});
+  assert.deepEqual([...plan.conversations()][0]?.settings.metadata, { tags: ['work'] });
+  plan.close();
+});

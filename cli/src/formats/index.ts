@@ -7,6 +7,7 @@ import { described, Fields, isJson, listIn, objectIn, unpacked, type Json } from
 import { Refusal, type Format, type ReadOptions } from './format.ts';
 import { geminiCli } from './gemini-cli.ts';
 import { BEDROCK_LOG, PREFERENCE, REQUEST } from './logs.ts';
+import { knownRole } from './chat-messages.ts';
 import { suggestedMap } from './map-advice.ts';
 import { mappedRows } from './mapped.ts';
 import { isMessage } from './messages.ts';
@@ -65,6 +66,7 @@ export function isMessageList(list: readonly unknown[], { map }: ReadOptions): b
 const AS_MESSAGES = 'Write each as {"messages": [{"role": …, "content": …}, …]}.';
 const NAME_FIELDS =
   'Remove it, or name its fields: --map role=FIELD,text=FIELD or --map question=FIELD,answer=FIELD. Split a transcript in one field into rows first.';
+const ADD_HEADER = 'If the first line is a message, add a header row such as role,content.';
 const WITH_REQUEST = 'Import the input file, or add each request to its result as "request".';
 
 /** Files that people take for conversations, by the fields that they all have. */
@@ -108,6 +110,11 @@ const LOOKALIKES: readonly (readonly [fields: string, name: string, remedy: stri
   ['name version', 'a package manifest', 'Leave the file out.'],
 ];
 
+/** A column is named after one speaker, and has another. */
+function lacksHeader(row: Json): boolean {
+  return Object.entries(row).some((cell) => cell.every((each) => knownRole(each) !== undefined));
+}
+
 /** The refusal of a record that no format recognises. */
 export class UnknownFormat extends Refusal {
   constructor(value: unknown) {
@@ -118,7 +125,8 @@ export class UnknownFormat extends Refusal {
     const map = isVague ? suggestedMap(objectIn(value)) : undefined;
     const general = isJson(value) ? NAME_FIELDS : 'Remove it from the file.';
     const known = name === undefined ? general : `It looks like ${name}. ${remedy}`;
-    const advice = map === undefined ? known : `If these fields are right, pass ${map} to read it.`;
+    const guess = map === undefined ? known : `If these fields are right, pass ${map} to read it.`;
+    const advice = lacksHeader(objectIn(value)) ? `${ADD_HEADER} ${guess}` : guess;
     super(
       `found no conversation or message, but ${described(value, Infinity)}. ${advice} 'fastpaca import --help' lists the formats.`,
     );

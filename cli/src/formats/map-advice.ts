@@ -63,7 +63,10 @@ function guess(record: Json): FieldMap | undefined {
     guessRow(fieldsOf(record, { isThroughLists: true }).filter(({ value }) => !isScalar(value))) ??
     guessList(own, conversation ?? idOf(record['id'])) ??
     guessByProse(own);
-  return map && { conversation, ...map };
+  // The list that was found may be one of many.
+  const around = own.filter(({ path }) => map?.messages?.startsWith(`${path}.`));
+  const [all] = around.flatMap(({ path, value }) => guessKeyed(objectIn(value), path) ?? []);
+  return all ?? (map && { conversation, ...map });
 }
 
 function conversationOf(fields: readonly Field[]): string | undefined {
@@ -73,15 +76,13 @@ function conversationOf(fields: readonly Field[]): string | undefined {
 }
 
 /** An object with ids as keys. */
-function guessKeyed(record: Json): FieldMap | undefined {
+function guessKeyed(record: Json, rows = '.'): FieldMap | undefined {
   const entries = Object.entries(record);
   if (!entries.every(([key, value]) => /\d/.test(key) && !isScalar(value))) return undefined;
   const [id, first] = entries[0] ?? [];
   const fields = fieldsOf(isJson(first) ? first : { messages: first }, { isThroughLists: false });
   const map = guessRow(fields) ?? guessList(fields, id);
-  return (
-    map && { rows: '.', ...map, messages: map.messages === 'messages' ? undefined : map.messages }
-  );
+  return map && { rows, ...map, messages: map.messages === 'messages' ? undefined : map.messages };
 }
 
 /** The longest list of messages. Without an `id` around it, its rows may name their own. */

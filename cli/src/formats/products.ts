@@ -78,13 +78,15 @@ export const OPEN_WEBUI: Format = {
       ...webUiEntry(message, reading),
       usage: usageIn(message),
     }));
+    const { metadata } = scalarsOf({ title: chat['title'], ...rest });
+    const { tags } = objectIn(unpacked(rest['meta']));
     return {
       id: idOf(id) ?? idOf(chat['id']),
       arrangement: 'tree',
       entries: [...systemEntry(objectIn(chat['params'])['system'] ?? chat['system']), ...entries],
       current: idOf(currentId),
       ...datesIn(rest, reading),
-      settings: scalarsOf({ title: chat['title'], ...rest }),
+      settings: { metadata: { ...metadata, ...(isFilled(tags) && { tags }) } },
     };
   },
 };

@@ -8,6 +8,8 @@ import { isMessage } from './messages.ts';
 /** Messages that are repeated before an input. */
 const EARLIER_MAX = 1000;
 const TURN = /^(system|developer|user|assistant|tool): /m;
+/** Spans of the AI SDK that add up the calls inside them. */
+export const ENCLOSING = /\bai\.(generate|stream)(Text|Object)$/;
 const UNLOGGED_CALLS = '\nassistant: None\n';
 
 /** The answers and tool results below one observation. */
@@ -38,7 +40,8 @@ export function withEarlierTurns(trace: Json, reading: Reading): unknown[] {
     if (call['type'] !== 'GENERATION') continue;
     // Two libraries have logged this call, and the outer one no messages.
     const isTwice = parent['type'] === 'GENERATION' && messagesIn(parent).length === 0;
-    if (isTwice) changed.set(parent, skip('log a call a second time', reading));
+    const isEnclosed = ENCLOSING.test(String(parent['name'])) && messagesIn(call).length > 0;
+    if (isTwice || isEnclosed) changed.set(parent, skip('log a call a second time', reading));
     const output = isTwice && call['output'] === 'None' ? parent['output'] : call['output'];
     const answer = answerIn(decoded(output)) ?? [];
     const text = decoded(call['input']);

@@ -20,7 +20,7 @@ import {
 import { Refusal, type Format, type Piece, type Reading } from './format.ts';
 import { readCall, requestOf, skip, type Call } from './logs.ts';
 import { readTime } from './times.ts';
-import { decoded, isJoined, turnsOf, withEarlierTurns } from './trace-threads.ts';
+import { decoded, ENCLOSING, isJoined, turnsOf, withEarlierTurns } from './trace-threads.ts';
 import { usageIn } from './usage.ts';
 
 interface TracedCall extends Omit<Call, 'request'> {
@@ -28,8 +28,6 @@ interface TracedCall extends Omit<Call, 'request'> {
 }
 
 const TRACE_METADATA = /^(name|model|(trace|session|user|thread|conversation)_?id)$/i;
-/** Spans of the AI SDK that add up the calls inside them. */
-const ENCLOSING = /\bai\.(generate|stream)(Text|Object)$/;
 
 export const LANGFUSE: Format = {
   name: 'Langfuse',

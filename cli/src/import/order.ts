@@ -48,12 +48,16 @@ export function* branchesOf(slots: readonly Slot[], ordering: Ordering): Generat
   const branches =
     arrangement === 'tree' || isTree(listed)
       ? treeBranches(listed, ordering)
-      : [{ slots: orderedWithFollowers(listed, ordering) }];
+      : [{ slots: orderedWithFollowers(listed.filter(hasMessage), ordering) }];
   for (const branch of branches) yield { ...branch, slots: first.concat(branch.slots, last) };
 }
 
 export function isRows(arrangement: Arrangement): boolean {
   return arrangement === 'rows' || arrangement === 'thread';
+}
+
+export function hasMessage({ offset }: Slot): boolean {
+  return offset !== undefined;
 }
 
 function orderedWithFollowers(slots: readonly Slot[], ordering: Ordering): readonly Slot[] {
@@ -143,7 +147,7 @@ function* treeBranches(slots: readonly Slot[], ordering: Ordering): Generator<Br
   const { current, arrangement, note } = ordering;
   const parents = parentsOf(slots, arrangement);
   const all = [...parents.keys()];
-  const said = all.filter(({ offset }) => offset !== undefined);
+  const said = all.filter(hasMessage);
   const inner = ancestorsOf(said, parents);
   const leaves = said.filter((slot) => !inner.has(slot));
   const newest =
@@ -153,7 +157,7 @@ function* treeBranches(slots: readonly Slot[], ordering: Ordering): Generator<Br
   const pathTo = (end: Slot | undefined): Slot[] => {
     const path: Slot[] = [];
     for (let slot = end; slot !== undefined; slot = parents.get(slot)) {
-      if (slot.offset !== undefined) path.push(slot);
+      if (hasMessage(slot)) path.push(slot);
     }
     return path.reverse();
   };

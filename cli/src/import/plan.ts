@@ -20,7 +20,8 @@ import { CallIds } from './call-ids.ts';
 import { continuesSeq, haveOtherOwners, isSameMessage, isUniqueId } from './comparison.ts';
 import { checkConversation, checkMessage, depthOf, fileBytesOf } from './limits.ts';
 import { Offsets } from './offsets.ts';
-import { branchesOf, isRows, type Branch, type OrderOptions, type Slot } from './order.ts';
+import { branchesOf, hasMessage, isRows } from './order.ts';
+import type { Branch, OrderOptions, Slot } from './order.ts';
 import { Spool } from './spool.ts';
 import { callsOf, type Call } from './usage.ts';
 import { withoutJson } from './unknown-parts.ts';
@@ -295,7 +296,7 @@ export class Plan {
     const prompt = slots.find(({ edge }) => edge === 'first');
     const keyOf = rowKeys(isJoined);
     const isNew = (slot: Slot): boolean => {
-      if (!isRows(arrangement)) return true;
+      if (!isRows(arrangement) || !hasMessage(slot)) return true;
       if (slot.edge === 'first') return slot === prompt;
       const key = keyOf(slot);
       if (key === undefined) return true;
@@ -315,6 +316,9 @@ export class Plan {
       );
     };
     const rows = slots.filter(isNew);
+    if (arrangement === 'log' && this.#reusesNode(rows)) {
+      note('of different messages with one id, only the first is stored');
+    }
     if (isJoined && arrangement === 'rows' && this.#options.join !== true && !isUniqueId(id)) {
       const stranger =
         this.#ofOtherOwner(slots) ??
@@ -329,6 +333,15 @@ export class Plan {
       }
     }
     return branchesOf(rows, { ...this.#options, arrangement, current, note });
+  }
+
+  #reusesNode(slots: readonly Slot[]): boolean {
+    const firsts = new Map<string | undefined, Slot>();
+    return slots.filter(hasMessage).some((slot) => {
+      const first = firsts.get(slot.node);
+      if (first === undefined && slot.node !== undefined) firsts.set(slot.node, slot);
+      return first !== undefined && !this.#isSame(first, slot);
+    });
   }
 
   /** Compares one question of each file with that of the first. */
