@@ -67,8 +67,8 @@ async function* largeObject(cursors: Cursors): AsyncGenerator<FileRecord, void> 
   const { scout, records } = cursors;
   const start = scout.offset;
   const place = scout.place();
-  const { list, rest, hasRole } = await largestList(scout);
-  const isMessage = hasRole && ['content', 'parts'].includes(list.key);
+  const { list, rest, hasSpeaker } = await largestList(scout);
+  const isMessage = hasSpeaker && ['content', 'parts'].includes(list.key);
   if (isMessage || list.size.end * 2 < scout.offset - start) {
     await records.seek(start);
     yield takeRecord(records, await scanRecord(records));
@@ -102,16 +102,16 @@ function rescan(bytes: Buffer, cursor: Cursor): Scan {
 /** Moves past an object. `rest`: the object without that list, whose size is 0 if it has none. */
 async function largestList(
   cursor: Cursor,
-): Promise<{ list: ListSpan; rest: Size; hasRole: boolean }> {
+): Promise<{ list: ListSpan; rest: Size; hasSpeaker: boolean }> {
   const place = cursor.place();
   const objectStart = cursor.offset;
   let largest: ListSpan = { key: '', start: 0, size: NO_SIZE };
   let all = NO_SIZE;
-  let hasRole = false;
+  let hasSpeaker = false;
   for (let more = await enter(cursor, '}'); more; more = await nextItem(cursor, '}')) {
     await expect(cursor, '"', 'a name');
     await cursor.fill(FIELD_BYTES_MAX);
-    hasRole ||= fieldAt(cursor.bytes, 0) === 'speaker';
+    hasSpeaker ||= fieldAt(cursor.bytes, 0) === 'speaker';
     const key = String(takeRecord(cursor, await scanRecord(cursor)).value);
     await expect(cursor, ':', 'a colon');
     cursor.take(1);
@@ -126,7 +126,7 @@ async function largestList(
   return {
     list: largest,
     rest: { ...all, end, values: all.values - largest.size.values },
-    hasRole,
+    hasSpeaker,
   };
 }
 

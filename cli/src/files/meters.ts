@@ -9,26 +9,28 @@ import { CONTAINER_VALUES, MAX_BODY_BYTES, MAX_TEXT_BYTES, type Size } from './r
 
 const { QUOTE, BACKSLASH, COMMA, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT } = SIGNS;
 const [SPACE, LETTER_U] = [0x20, 0x75];
-/** A message has a speaker and content. But for `role`, these names also have other meanings. */
-const SPEAKER_FIELD =
-  /^"(?:role"\s*:|author"\s*:\s*\{\s*"role"|(?:from|sender|speaker|author|type|kind)"\s*:\s*"(?:system|user|human|assistant|ai|gpt|bot|model|tool|request|response)")/;
-const CONTENT_FIELD = /^"(?:content|parts|text|value|tool_calls)"\s*:/;
-/** Spare most strings the patterns. */
+/** These fields name a speaker only if their value is one. `role` always does. */
+const SPEAKER_NAMES = 'from|sender|speaker|author|type|kind';
+const SPEAKERS = 'system|user|human|assistant|ai|gpt|bot|model|tool|request|response';
+const CONTENT_NAMES = 'content|parts|text|value|tool_calls';
+const SPEAKER_FIELD = new RegExp(
+  String.raw`^"(?:role"\s*:|author"\s*:\s*\{\s*"role"|(?:${SPEAKER_NAMES})"\s*:\s*"(?:${SPEAKERS})")`,
+);
+const CONTENT_FIELD = new RegExp(String.raw`^"(?:${CONTENT_NAMES})"\s*:`);
+/** The first two bytes of each name, which rule out most strings without decoding them. */
 const FIELD_STARTS = new Set(
-  'ro au fr se sp ty ki co pa te va to'
-    .split(' ')
-    .map((start) => Buffer.from(start).readUint16BE()),
+  `role|${SPEAKER_NAMES}|${CONTENT_NAMES}`
+    .split('|')
+    .map((name) => Buffer.from(name).readUint16BE()),
 );
 export const FIELD_BYTES_MAX = 64;
-const [SPEAKER_COLUMN, CONTENT_COLUMN] = [
-  /^(role|from|sender|speaker)$/i,
-  /^(content|parts|text)$/i,
-];
+const SPEAKER_COLUMN = /^(role|from|sender|speaker)$/i;
+const CONTENT_COLUMN = /^(content|parts|text)$/i;
 const [HAS_SPEAKER, HAS_LARGE_CONTENT] = [1, 2];
 /** In base64, with the head of a data URL. */
 const MAX_FILE_BYTES = (MAX_TEXT_BYTES * 4) / 3 + 1024;
 
-/** Null if the field at `at` is no sign of a message. */
+/** Classifies the field that begins at `at`. */
 export function fieldAt(bytes: Buffer, at: number): 'speaker' | 'content' | null {
   if (!FIELD_STARTS.has(((bytes[at + 1] ?? 0) << 8) | (bytes[at + 2] ?? 0))) return null;
   const text = bytes.toString('latin1', at, at + FIELD_BYTES_MAX);
@@ -86,7 +88,7 @@ export class JsonMeter extends Meter {
   #depth = 0;
   #isInString = false;
   #isEscaped = false;
-  /** By the depth of each open object: what it has shown, and where its open content field began. */
+  /** By depth: the HAS_ flags of the open object, and where its open content field began. */
   readonly #signs: number[] = [];
   readonly #contentStarts: number[] = [];
 

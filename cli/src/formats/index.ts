@@ -3,11 +3,11 @@
  * To add one, list it here and put a sample into test/cli/import-samples.ts.
  */
 import { CONVERSATION, ROW, THREAD, WRAPPER } from './conversations.ts';
+import { knownRole } from './chat-messages.ts';
 import { described, Fields, isJson, listIn, objectIn, unpacked, type Json } from './fields.ts';
 import { Refusal, type Format, type ReadOptions } from './format.ts';
 import { geminiCli } from './gemini-cli.ts';
 import { BEDROCK_LOG, PREFERENCE, REQUEST } from './logs.ts';
-import { knownRole } from './chat-messages.ts';
 import { suggestedMap } from './map-advice.ts';
 import { mappedRows } from './mapped.ts';
 import { isMessage } from './messages.ts';
@@ -110,7 +110,7 @@ const LOOKALIKES: readonly (readonly [fields: string, name: string, remedy: stri
   ['name version', 'a package manifest', 'Leave the file out.'],
 ];
 
-/** A column is named after one speaker, and has another. */
+/** Whether a column's name and its value are both roles. */
 function lacksHeader(row: Json): boolean {
   return Object.entries(row).some((cell) => cell.every((each) => knownRole(each) !== undefined));
 }
