@@ -20,7 +20,7 @@ const READ_ROWS_MAX = 64;
 export const SORTED_MAX = 20_000;
 /** Headers read in one turn of the event loop. */
 const HEADERS_AT_ONCE = 500;
-/** Of the reads by metadata, which are synchronous. An append waits for several slices. */
+/** Synchronous reads by metadata in one turn of the event loop. An append needs several turns. */
 const SLICE_MS = 0.5;
 
 interface IdRange {

@@ -91,7 +91,7 @@ export class Bill {
     return Buffer.from(`${JSON.stringify(answer)}\n`);
   }
 
-  /** Spares later sums the reading of a call that was just applied. Never rejects. */
+  /** Adds a call that was just applied to the cached sums. Never rejects. */
   async add(report: Report): Promise<void> {
     try {
       (await this.#loadCalls()).add(report);

@@ -26,7 +26,7 @@ import { noCalls, type Sum } from './sums.ts';
 const READ_IDS = 256;
 /** Work between two turns of the event loop. */
 const SLICE_MS = 3;
-/** Cached runs, of about 150 bytes each. A context counts as one more. */
+/** Cached runs, of about 260 bytes each. A context counts as one more. */
 const RUNS_MAX = 150_000;
 
 /** Prefixes, ids and terms are in their stored forms. No context is in two prefixes or ids. */
@@ -116,7 +116,7 @@ export class GroupCalls {
     const isFirst = calls.end - calls.first === 1;
     const cached = isFirst ? noneCached(header) : this.#cached(report, header, calls.end - 1);
     if (cached === undefined) return;
-    const model = calls.modelOf(call) || this.#presentModel(report, cached);
+    const model = calls.modelOf(call) || (cached.presentModel ??= this.#presentModel(report));
     const { runs } = cached;
     const own = runOf(context, model, call);
     const at = runs.findLastIndex((run) => run.day === own.day && run.model === model);
@@ -170,9 +170,8 @@ export class GroupCalls {
     return isCurrent ? cached : undefined;
   }
 
-  /** Notes the model in `cached`. */
-  #presentModel({ group, context }: Place, cached: Partial<Cached> = {}): string {
-    return (cached.presentModel ??= this.configOf(group, context)?.model ?? '');
+  #presentModel({ group, context }: Place): string {
+    return this.configOf(group, context)?.model ?? '';
   }
 
   #callsOf({ group, context }: Place, header: ContextHeader): CostRows {
@@ -200,7 +199,7 @@ export class GroupCalls {
       // Erased meanwhile.
       if (call === undefined) return [];
       if (!isWithin(call.stampMs, range)) continue;
-      const model = calls.modelOf(call) || this.#presentModel(place, cached);
+      const model = calls.modelOf(call) || (cached.presentModel ??= this.#presentModel(place));
       const day = dayOf(call);
       if (run?.day !== day || run.model !== model) run = own.get(`${day} ${model}`);
       if (run === undefined) own.set(`${day} ${model}`, (run = runOf(place.context, model, call)));
@@ -212,7 +211,7 @@ export class GroupCalls {
   }
 }
 
-/** For the header's calls, still without their runs. */
+/** A cache entry for this header, with no runs yet. */
 function noneCached({ createdAt, costKeys, restored }: ContextHeader): Cached {
   const { from = 0, end = 0 } = costKeys ?? {};
   const incarnation = restored?.incarnation;

@@ -22,7 +22,7 @@ const CACHED_BYTES_MAX = 16 * 1024 * 1024;
 const WAIT_TIMEOUTS = 3;
 const PAGE_CONTEXTS = 1000;
 const CONTEXTS_AT_ONCE = 4;
-/** The event loop and the thread of the scan can keep these busy. */
+/** Recalls can keep two cores busy: those of the event loop and of the search thread. */
 const CORES_USED = 2;
 
 /** In stored forms. No context is in two prefixes or ids. */

@@ -5,7 +5,7 @@
 
 /** After this, a long recall or one that waits for the archive goes on beside the next. */
 export const TURN_MS_MAX = 250;
-/** Of a turn's time, if another recall waits. */
+/** Pause before a waiting recall starts, as a share of the last turn. */
 const REST_SHARE = 1 / 2;
 
 export class Turns {
