@@ -6,13 +6,13 @@
 #   docker exec CONTAINER fastpaca ls                             # the command line, on this node
 #
 # To pin the bases by digest as well: --build-arg NODE_IMAGE=node@sha256:… --build-arg BASE_IMAGE=debian@sha256:…
-ARG NODE_IMAGE=default-node
-ARG BASE_IMAGE=default-base
-# Dependabot reads only FROM lines without arguments.
+ARG NODE_IMAGE
+ARG BASE_IMAGE
+# Dependabot reads only FROM lines without arguments. buildah 1.28 skips a stage that only the default of an ARG names.
 FROM node:26.10.0-trixie-slim AS default-node
 FROM debian:13.7-slim AS default-base
 
-FROM ${NODE_IMAGE} AS build
+FROM ${NODE_IMAGE:-default-node} AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
 COPY cli/package.json cli/
@@ -48,7 +48,7 @@ RUN install --directory --owner=10001 --group=10001 .compile-cache /tmp/first-ru
   && chmod --recursive a+rX .compile-cache
 
 # Only the node binary is taken along: no npm, no compiler, nothing to install more with. restic is for backups.
-FROM ${BASE_IMAGE}
+FROM ${BASE_IMAGE:-default-base}
 RUN apt-get update \
   && apt-get install --yes --no-install-recommends ca-certificates libatomic1 restic \
   && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/apt /var/log/dpkg.log \

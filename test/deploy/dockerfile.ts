@@ -22,7 +22,7 @@ export interface Stage {
   readonly instructions: readonly Instruction[];
 }
 
-/** Stages with instructions, in order; an ARG in FROM names an earlier stage. Comments and continuations are taken out. */
+/** Stages with instructions, in order; the fallback of an ARG in FROM names an earlier stage. Comments and continuations are taken out. */
 export function parseDockerfile(text: string): Stage[] {
   const lines = text.replace(/^\s*#.*\n/gm, '').replace(/\\\n/g, ' ').split('\n').map((line) => line.trim()).filter((line) => line !== '');
   const stages: { base: string; name: string; instructions: Instruction[] }[] = [];
@@ -31,7 +31,7 @@ export function parseDockerfile(text: string): Stage[] {
     const text = rest.replace(/\s+/g, ' ');
     if (name === 'FROM') {
       const [base = '', stage = ''] = text.split(' AS ');
-      const named = new RegExp(`^ARG ${base.slice(2, -1)}=(.*)`, 'm').exec(lines.join('\n'))?.[1];
+      const named = /:-(.*)\}$/.exec(base)?.[1];
       stages.push({ base: stages.find((one) => one.name === named)?.base ?? base, name: stage, instructions: [] });
     } else stages.at(-1)?.instructions.push({ name, text });
   }

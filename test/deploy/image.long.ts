@@ -1,7 +1,7 @@
 /** The container image: its Dockerfile is linted, built and run. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { existsSync, globSync, mkdtempSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, globSync, mkdirSync, mkdtempSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
@@ -37,6 +37,28 @@ test('the bases are pinned, and Node is the version that the tests run on', () =
   assert.equal(bases.length, 2);
   assert.match(bases[0] ?? '', new RegExp(`^node:${manifest.devDependencies.node}-trixie-slim$`));
   assert.match(bases[1] ?? '', /^debian:13\.\d+-slim$/);
+});
+
+test('buildah finds both bases without arguments, and arguments replace them', async (t) => {
+  const dir = mkdtempSync(join(tmpdir(), 'fastpaca-buildah-'));
+  t.after(() => remove(dir));
+  const store = ['--root', join(dir, 'root'), '--runroot', join(dir, 'run'), '--storage-driver', 'vfs'];
+  const context = join(dir, 'context');
+  mkdirSync(context);
+  const build = async (lines: readonly string[], ...flags: string[]): Promise<void> => {
+    writeFileSync(join(context, 'Dockerfile'), lines.join('\n'));
+    await run(tool('buildah'), [...store, 'build', '--pull-never', ...flags, context]);
+  };
+  // Each stand-in has one file, and a build fails if it copies that file from another base.
+  const standIn = (tag: string, file: string) => build(['FROM scratch', `COPY Dockerfile /${file}`], '--tag', tag);
+  const heads = text.match(/^(ARG|FROM) .*/gm) ?? [];
+  const stages = (node: string, base: string) => [...heads.slice(0, -1), `${heads.at(-1)} AS last`, 'FROM scratch', `COPY --from=build /${node} /`, `COPY --from=last /${base} /`];
+  await standIn('own', 'own');
+  await build(stages('own', 'own'), '--build-arg', 'NODE_IMAGE=own', '--build-arg', 'BASE_IMAGE=own');
+  const [node = '', base = ''] = heads.flatMap((line) => /^FROM (\w+:\S+)/.exec(line)?.[1] ?? []);
+  await standIn(node, 'node');
+  await standIn(base, 'base');
+  await build(stages('node', 'base'));
 });
 
 test('the declared port and stop signal are those of the server', () => {
