@@ -8,7 +8,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Members of the cluster. Before you lower it, drain and remove the member.
+# Members of the cluster. When it is lowered, helm upgrade first drains and removes the surplus ones: README.md, "Scale".
 replicas: 3
 # Members that found the cluster. Never change it after the first install.
 foundingMembers: 3

@@ -22,6 +22,12 @@ app.kubernetes.io/name: {{ .Chart.Name }}-backup
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{- define "fastpaca.hookLabels" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}-hook
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- with .Values.podLabels }}{{ toYaml . | nindent 0 }}{{ end }}
+{{- end }}
+
 {{- define "fastpaca.labels" -}}
 {{ include "fastpaca.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}

@@ -1,4 +1,4 @@
-{{- /* The parts that the pods of members and of backups have in common. */ -}}
+{{- /* The parts that the pods of members, backups and hooks have in common. */ -}}
 
 {{- define "fastpaca.pod" -}}
 automountServiceAccountToken: false
@@ -39,6 +39,36 @@ securityContext:
   value: /tls/tls.key
 - name: FASTPACA_TLS_CA
   value: /tls/ca.crt
+{{- end }}
+
+{{- /* For the command line. It calls the Service, unless the context has a url. */ -}}
+{{- define "fastpaca.clientVariables" -}}
+- name: FASTPACA_URL
+  value: {{ .url | default (printf "%s://%s.%s.svc:%d" (include "fastpaca.scheme" . | lower) (include "fastpaca.name" .) .Release.Namespace (int .Values.service.port)) }}
+{{- if .Values.auth.enabled }}
+- name: FASTPACA_API_KEY
+  valueFrom: {secretKeyRef: {name: {{ include "fastpaca.secret" . }}, key: api-key}}
+{{- end }}
+{{- if .Values.tls.existingSecret }}
+{{ include "fastpaca.tlsVariables" . }}
+{{- end }}
+{{- end }}
+
+{{- /* Runs files/hooks.js with the args of the context. */ -}}
+{{- define "fastpaca.hookPod" -}}
+restartPolicy: Never
+serviceAccountName: {{ include "fastpaca.name" . }}
+{{ include "fastpaca.pod" . }}
+containers:
+  - name: hook
+    {{- include "fastpaca.container" . | nindent 4 }}
+    command: {{ concat (list "node" "--input-type=module" "--eval" (.Files.Get "files/hooks.js")) .args | toJson }}
+    env: {{- include "fastpaca.clientVariables" . | nindent 6 }}
+    resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 512Mi}}
+{{- with .Values.tls.existingSecret }}
+    volumeMounts: [{name: tls, mountPath: /tls, readOnly: true}]
+volumes: [{name: tls, secret: {secretName: {{ . | quote }}, defaultMode: 288}}]
+{{- end }}
 {{- end }}
 
 {{- define "fastpaca.egress" -}}

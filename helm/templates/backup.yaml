@@ -41,18 +41,10 @@ spec:
               envFrom:
                 - secretRef: {name: {{ $backup.existingSecret | quote }}}
               env:
-                - name: FASTPACA_URL
-                  value: {{ include "fastpaca.scheme" . | lower }}://{{ include "fastpaca.name" . }}.{{ .Release.Namespace }}.svc:{{ .Values.service.port }}
-                {{- if .Values.auth.enabled }}
-                - name: FASTPACA_API_KEY
-                  valueFrom: {secretKeyRef: {name: {{ include "fastpaca.secret" . }}, key: api-key}}
-                {{- end }}
+                {{- include "fastpaca.clientVariables" . | nindent 16 }}
                 {{- with $backup.keep }}
                 - name: BACKUP_KEEP
                   value: {{ . | quote }}
-                {{- end }}
-                {{- if $tls }}
-                {{- include "fastpaca.tlsVariables" . | nindent 16 }}
                 {{- end }}
               {{- $resources := $backup.resources | default (dict "requests" (dict "cpu" "500m" "memory" "512Mi") "limits" (dict "memory" "2Gi")) }}
               {{- if not $storage.className }}

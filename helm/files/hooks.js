@@ -1,0 +1,90 @@
+/** The chart's hooks. They run in the release's image, and use only its command line. */
+import { spawn, spawnSync } from 'node:child_process';
+import { on } from 'node:events';
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+const TIMEOUT_MS = 60_000;
+const POLL_MS = 2000;
+const HEALTH_ATTEMPTS = 5;
+const NO_KEY = `This release has no API key for its hooks, because auth.enabled is false.
+See "Scale by hand" and "Check a release" in the chart's README.`;
+
+function fastpaca(...args) {
+  const options = { encoding: 'utf8', timeout: TIMEOUT_MS };
+  const { status, stdout, stderr } = spawnSync('fastpaca', ['--json', ...args], options);
+  if (status === 0) return JSON.parse(stdout);
+  if (stderr.includes('unauthorized') && !process.env.FASTPACA_API_KEY) throw new Error(NO_KEY);
+  throw new Error(`fastpaca ${args.join(' ')} failed: ${stderr || 'no answer in time'}`);
+}
+
+const isDown = ({ state, version }) => state !== 'removed' && version === null;
+
+function problemsOf(nodes, groups) {
+  const problems = nodes.filter(isDown).map(({ id }) => `${id} is unreachable.`);
+  const leaderless = groups.filter(({ leader }) => leader === null).length;
+  return leaderless === 0 ? problems : [...problems, `${leaderless} groups have no leader.`];
+}
+
+/** Retries, because a group has no leader for a moment while its leadership moves. */
+async function healthyStatus(isNeeded) {
+  for (let attempt = 1; ; attempt++) {
+    const status = fastpaca('cluster', 'status');
+    const problems = problemsOf(status.nodes.filter(isNeeded), status.groups);
+    if (problems.length === 0) return status;
+    if (attempt === HEALTH_ATTEMPTS) throw new Error(`Nothing was changed: ${problems.join(' ')}`);
+    await sleep(POLL_MS);
+  }
+}
+
+async function test() {
+  const { nodes, groups } = await healthyStatus(() => true);
+  console.log(`Members that answer: ${nodes.length}. Groups with a leader: ${groups.length}.`);
+  // An erased id stays reserved.
+  const id = `helm-test-${crypto.randomUUID()}`;
+  fastpaca('append', id, 'first', '--create');
+  const tail = spawn('fastpaca', ['--json', 'tail', id, '--follow'], { stdio: [0, 'pipe', 2] });
+  try {
+    const signal = AbortSignal.timeout(TIMEOUT_MS);
+    const lines = on(createInterface(tail.stdout), 'line', { signal, close: ['close'] });
+    for await (const [line] of lines) {
+      if (line.includes('"first"')) fastpaca('append', id, 'second');
+      if (line.includes('"second"')) return console.log('Append, read and stream work.');
+    }
+    throw new Error('The stream ended before it had both messages.');
+  } finally {
+    tail.kill();
+    fastpaca('rm', id, '--purge', '--yes');
+  }
+}
+
+/** Derives each step from the cluster's status, so that a second run continues the first. */
+async function scaleDown(name, replicas) {
+  const stays = ({ id }) => !(Number(id.match(`^${name}-(\\d+)$`)?.[1]) >= Number(replicas));
+  const { nodes, groups } = await healthyStatus(stays);
+  const active = nodes.filter((node) => stays(node) && node.state === 'active').length;
+  const needed = Math.min(3, groups.at(-1).replicas.length);
+  if (active < needed)
+    throw new Error(`Nothing was changed: ${needed} active members must remain, not ${active}.`);
+  for (let shown = ''; ; await sleep(POLL_MS)) {
+    const { nodes: members, waiting } = fastpaca('cluster', 'status');
+    const surplus = members.filter((node) => !stays(node));
+    if (surplus.length === 0) return console.log('All surplus members are removed.');
+    const states = surplus.map((node) => `${node.id} is ${node.state}: ${node.groups} groups left`);
+    const line = [...states, ...waiting].join('; ');
+    if (line !== shown) console.log((shown = line));
+    for (const { id, state } of surplus)
+      if (state === 'active' || state === 'unreachable') fastpaca('cluster', 'drain', id);
+    // A member that is down never shows as drained.
+    const isEmpty = (node) => node.state !== 'draining' || isDown(node);
+    if (surplus.every((node) => node.groups === 0 && isEmpty(node)))
+      for (const { id, state } of surplus)
+        if (state !== 'removed') fastpaca('cluster', 'remove', id);
+  }
+}
+
+const [task, ...args] = process.argv.slice(1);
+await { test, 'scale-down': scaleDown }[task](...args).catch((error) => {
+  console.error(error.message);
+  process.exitCode = 1;
+});
