@@ -61,25 +61,24 @@ async function test() {
 /** Derives each step from the cluster's status, so that a second run continues the first. */
 async function scaleDown(name, replicas) {
   const stays = ({ id }) => !(Number(id.match(`^${name}-(\\d+)$`)?.[1]) >= Number(replicas));
-  const { nodes, groups } = await healthyStatus(stays);
+  const { nodes } = await healthyStatus(stays);
   const active = nodes.filter((node) => stays(node) && node.state === 'active').length;
-  const needed = Math.min(3, groups.at(-1).replicas.length);
+  const needed = nodes.length < 3 ? 1 : 3;
   if (active < needed)
     throw new Error(`Nothing was changed: ${needed} active members must remain, not ${active}.`);
   for (let shown = ''; ; await sleep(POLL_MS)) {
     const { nodes: members, waiting } = fastpaca('cluster', 'status');
     const surplus = members.filter((node) => !stays(node));
     if (surplus.length === 0) return console.log('All surplus members are removed.');
-    const states = surplus.map((node) => `${node.id} is ${node.state}: ${node.groups} groups left`);
+    const states = surplus.map((node) => `${node.id}: ${node.state}, groups: ${node.groups}`);
     const line = [...states, ...waiting].join('; ');
     if (line !== shown) console.log((shown = line));
     for (const { id, state } of surplus)
       if (state === 'active' || state === 'unreachable') fastpaca('cluster', 'drain', id);
-    // A member that is down never shows as drained.
-    const isEmpty = (node) => node.state !== 'draining' || isDown(node);
-    if (surplus.every((node) => node.groups === 0 && isEmpty(node)))
-      for (const { id, state } of surplus)
-        if (state !== 'removed') fastpaca('cluster', 'remove', id);
+    // A member that is down never shows as drained. Each keeps the topology group until removed.
+    const isDrained = (node) => node.state === 'drained' || (isDown(node) && node.groups <= 1);
+    // One at a time: a removed member is listed until it has left the topology group.
+    if (surplus.every(isDrained)) fastpaca('cluster', 'remove', surplus[0].id);
   }
 }
 
