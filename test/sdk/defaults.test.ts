@@ -54,6 +54,44 @@ test('an attempt has 30 s, and forTenant keeps the chosen limits', async (t) => 
   }
 });
 
+test('appends and window reads leave six silent connections, unless the nodes are slow', async (t) => {
+  const pass = clockOf(t);
+  let latencyMs = 0;
+  let silent = 0;
+  const times: number[] = [];
+  const send: typeof fetch = (_url, init) =>
+    new Promise((resolve, reject) => {
+      times.push(Date.now());
+      init?.signal?.addEventListener('abort', () => reject(init.signal?.reason));
+      if (silent-- <= 0) setTimeout(() => resolve(Response.json({ messages: [] })), latencyMs);
+    });
+  /** When the attempts of a call began, if so many connections are silent. */
+  const attemptsOf = async (call: () => Promise<unknown>, count: number, ms: number) => {
+    [silent, times.length] = [count, 0];
+    await Promise.all([call(), pass(ms, 50)]);
+    return times.map((at) => Math.round((at - (times[0] ?? 0)) / 250) / 4);
+  };
+  const chat = createClient({ baseUrl, fetch: send }).context('c');
+  const append = () => chat.append(user('a'));
+  for (let i = 0; i < 10; i++) await attemptsOf(append, 0, 100);
+  assert.deepEqual(await attemptsOf(() => chat.window(), 1, 1000), [0, 0.75]);
+  const hasty = await attemptsOf(append, 7, 40_000);
+  assert.deepEqual(hasty.slice(0, 7), [0, 0.75, 1.5, 2.25, 3, 3.75, 4.5]);
+  assert.ok((hasty[7] ?? 0) >= 34.5);
+
+  const patient = createClient({ baseUrl, fetch: send, timeoutMs: 60_000 }).context('c');
+  latencyMs = 2000;
+  for (const call of [
+    () => chat.info(),
+    () => chat.append(user('a'.repeat(70_000))),
+    () => patient.append(user('a')),
+  ]) {
+    assert.deepEqual(await attemptsOf(call, 0, 3000), [0]);
+  }
+  for (let i = 0; i < 4; i++) await attemptsOf(append, 0, 15_000);
+  assert.deepEqual(await attemptsOf(append, 0, 3000), [0]);
+});
+
 test('only a write that is safe to repeat is repeated after a lost answer', async () => {
   const { client, chat, sent } = scripted(lost, { retries: 1 });
   for (const [call, attempts] of [

@@ -54,6 +54,36 @@ class RequestsTest(unittest.TestCase):
                 chat.compact([], **options)
             self.assertEqual((len(sent), raised.exception.outcome), (attempts, "unknown"), options)
 
+    def test_appends_and_window_reads_leave_six_silent_connections_unless_the_nodes_are_slow(self) -> None:
+        clock = mock.Mock(return_value=0.0)
+
+        def waits_of(call, latency):
+            """The time limit of each attempt, if an answer takes so long."""
+            waits.clear()
+            latencies.append(latency)
+            with mock.patch("time.monotonic", clock), mock.patch("time.sleep") as sleep:
+                call()
+            sleep.assert_not_called()
+            return list(waits)
+
+        def answer(request):
+            waits.append(request.extensions["timeout"]["read"])
+            clock.return_value += min(waits[-1], latencies[-1])
+            if latencies[-1] > waits[-1]:
+                raise httpx.ReadTimeout("silent")
+            return empty(request)
+
+        waits, latencies = [], []
+        http = httpx.Client(transport=httpx.MockTransport(answer))
+        chat = Client("http://127.0.0.1", http_client=http).context("c")
+        patient = Client("http://127.0.0.1", timeout=60, http_client=http).context("c")
+        for _ in range(10):
+            waits_of(chat.window, 0)
+        self.assertEqual(waits_of(lambda: chat.append({"role": "user", "content": "a"}), 2), [0.75] * 6 + [30])
+        self.assertEqual(waits_of(lambda: chat.append({"role": "user", "content": "a" * 70_000}), 2), [30])
+        self.assertEqual((waits_of(chat.info, 2), waits_of(patient.window, 2)), ([30], [60]))
+        self.assertEqual([len(waits_of(chat.window, 2)) for _ in range(4)], [7, 7, 1, 1])
+
     def test_a_list_waits_for_retry_after_and_follows_its_cursor_with_the_first_key(self) -> None:
         pages = [httpx.Response(200, json={"contexts": [n], "next_cursor": c}) for n, c in ((1, "next"), (2, None))]
         with mock.patch.dict(os.environ, FASTPACA_API_KEY="new,old"), mock.patch("time.sleep") as sleep:

@@ -24,6 +24,7 @@ export interface Request {
 
 export interface Abortable {
   onAbort: ((reason: unknown) => void) | null;
+  answered(): void;
 }
 
 interface Dispatcher {
@@ -67,6 +68,7 @@ export function dispatch(
 ): Promise<Answer> {
   return new Promise((resolve, reject) => {
     const exchange = new Exchange(url.href, resolve, reject);
+    exchange.onBegin = () => deadline.answered();
     deadline.onAbort = (reason) => exchange.abort(reason);
     // Those of `fetch`. Common firewalls refuse a request without them.
     const fields: Record<string, string> = { 'user-agent': 'node', accept: '*/*' };
@@ -80,6 +82,7 @@ export function dispatch(
 /** Handler of one request, in the interfaces of undici before and since version 7. */
 class Exchange implements Answer, BodyReader {
   status = 0;
+  onBegin: (() => void) | null = null;
   readonly url: string;
   readonly headers = {
     get: (name: string): string | null => this.#fields[name]?.toString() ?? null,
@@ -178,6 +181,7 @@ class Exchange implements Answer, BodyReader {
 
   #begin(status: number, resume: () => void): void {
     this.status = status;
+    this.onBegin?.();
     if (status !== 200 || !this.headers.get('content-type')?.startsWith('text/event-stream'))
       return;
     this.#resume = resume;

@@ -1,8 +1,9 @@
-/** Routing table: which configured address is which node, and which node leads which group. */
+/** Routing table: which address is which node, which node leads which group, and how fast they answer. */
 
 const GROUPS = 256;
 const PROBE_MS = 2000;
 const PROBE_MS_MAX = 300_000;
+const PATIENCE_MS_MIN = 750;
 
 interface Address {
   /** null until an answer names the node, and after a failure. */
@@ -18,10 +19,21 @@ export class Routes {
   readonly #leaders = new Map<number, string | null>();
   /** For calls without a known leader. Random at first, so that clients spread over the nodes. */
   #usual: number;
+  /** Moving average of short calls. It starts high, since the first call also connects. */
+  #latencyMs = 600;
 
   constructor(length: number) {
     this.#addresses = Array.from({ length }, () => ({ node: null, probeAt: 0, probeMs: PROBE_MS }));
     this.#usual = Math.floor(Math.random() * length);
+  }
+
+  /** Time after which a short call is probably on a dead connection. It grows when the nodes are slow. */
+  get patienceMs(): number {
+    return Math.max(PATIENCE_MS_MIN, 3 * this.#latencyMs);
+  }
+
+  measured(ms: number): void {
+    this.#latencyMs += (ms - this.#latencyMs) / 8;
   }
 
   /** The address to try first. `mayProbe`: the call can be repeated if that address fails. */

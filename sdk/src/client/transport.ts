@@ -13,7 +13,7 @@ export interface ClientOptions {
   readonly tenant?: string | undefined;
   /** Replaces the global `fetch`. */
   readonly fetch?: typeof globalThis.fetch | undefined;
-  /** An attempt without a complete answer is given up after this time. Default: 30,000. */
+  /** An attempt without a complete answer is given up after this time. Default: 30,000; appends and window reads then leave a silent connection after about a second. */
   readonly timeoutMs?: number | undefined;
   /** How often each node is asked again. Default: 20, which takes about 17 seconds. */
   readonly retries?: number | undefined;
@@ -46,6 +46,10 @@ export interface Call {
 
 /** For calls that readers of a draft wait for: a node that hangs is left soon. Above a node's own wait for a leader. */
 export const IMPATIENT = { timeoutMs: 6000 } as const;
+const TIMEOUT_MS = 30_000;
+/** A lost machine stays behind a load balancer for a while, and its connections are silent. A short call tries this many others. */
+const HASTY_ATTEMPTS = 6;
+const SHORT_BODY_LENGTH = 65_536;
 const TENANTS_MAX = 1000;
 const BACKOFF_MS = 100;
 const BACKOFF_MS_MAX = 2000;
@@ -85,7 +89,7 @@ export class Transport {
   readonly #tenants = new Map<string, Transport>();
 
   /** `routes`: those of a transport to the same addresses. */
-  constructor({ baseUrl = environment('FASTPACA_URL')?.split(','), apiKey = environment('FASTPACA_API_KEY')?.split(',')[0] ?? '', tenant, fetch = globalThis.fetch, timeoutMs = 30_000, retries = 20, onRetry, shareCalls = typeof apiKey !== 'function' && isNodesOwn(fetch) }: ClientOptions, routes?: Routes) {
+  constructor({ baseUrl = environment('FASTPACA_URL')?.split(','), apiKey = environment('FASTPACA_API_KEY')?.split(',')[0] ?? '', tenant, fetch = globalThis.fetch, timeoutMs = TIMEOUT_MS, retries = 20, onRetry, shareCalls = typeof apiKey !== 'function' && isNodesOwn(fetch) }: ClientOptions, routes?: Routes) {
     if (tenant === null || tenant === '') throw new TypeError(`tenant is ${JSON.stringify(tenant)}. Pass the name of a tenant, or leave the option out.`);
     this.urls = [baseUrl ?? []].flat().map((url) => url.trim().replace(/\/+(v1\/*)?$/, ''));
     for (const url of this.urls) if (!URL.canParse(url)) throw new TypeError(`baseUrl must be the address of a node, such as http://localhost:4000, not ${JSON.stringify(url)}.`);
@@ -149,6 +153,7 @@ export class Transport {
     if (/\/\.\.?(\/|$)/.test(call.path)) throw new FastpacaError(`An id in ${call.path} is "." or "..", which a URL cannot hold. Use another id.`, { code: 'invalid_request', status: 400 });
     // The caller may change its objects meanwhile, and a repeated call must be the same.
     const body = json ?? (call.body === undefined ? null : JSON.stringify(withBase64(call.body)));
+    const isShort = this.#timeoutMs === TIMEOUT_MS && isShortCall(call, body);
     /** When each node may be asked again. */
     const readyAt = new Map<string, number>();
     let isUnknown = false;
@@ -164,9 +169,13 @@ export class Transport {
       if (key !== '') headers['authorization'] = `Bearer ${key}`;
       if (body !== null) headers['content-type'] = 'application/json';
       const deadline = new Deadline(Math.min(this.#timeoutMs, timeoutMs), signal);
+      if (isShort && attempt < Math.min(HASTY_ATTEMPTS, retries)) deadline.expectAnswer(this.#routes.patienceMs);
+      const sentAt = performance.now();
       let waitMs = 0;
       try {
         const response = await this.#request(urlOf(url, call), { method: call.method ?? 'GET', headers, body }, deadline);
+        deadline.answered();
+        if (isShort) this.#routes.measured(performance.now() - sentAt);
         if (!TRANSIENT.includes(response.status)) this.#routes.answered(index, group, response.headers);
         if (response.status >= 200 && response.status < 300 && (response.status === 204 || ANSWERS.test(response.headers.get('content-type') ?? ''))) return await read(response, deadline);
         waitMs = 1000 * (Number(response.headers.get('retry-after')) || 0);
@@ -191,12 +200,17 @@ export class Transport {
         const isFinal = !isTransient || only !== undefined || attempt + 1 >= urls.length * (retries + 1) || waitMs > RETRY_AFTER_MS_MAX || (repeat === 'never' && isUnknown);
         // The last answer counts only if it is one, and if it is about all attempts.
         if (isFinal) throw isUnknown && (isTransient || repeat !== 'always') ? withUnknownOutcome(failure) : failure;
-        readyAt.set(url, performance.now() + waitMs + backoff(Math.floor(attempt / urls.length)));
+        readyAt.set(url, performance.now() + waitMs + (deadline.wasSilent ? 0 : backoff(Math.floor(attempt / urls.length))));
         const now = performance.now();
         this.#options.onRetry?.(failure, { elapsedMs: now - startedAt, pauseMs: Math.max(0, (readyAt.get(urls[(index + 1) % urls.length] ?? '') ?? 0) - now) });
       }
     }
   }
+}
+
+/** Window reads and small writes with a key: they take milliseconds, and an attempt that arrives late changes nothing. */
+function isShortCall({ method, path, headers }: Call, body: string | null): boolean {
+  return method === undefined ? path.endsWith('/context') : headers?.['idempotency-key'] !== undefined && (body?.length ?? 0) <= SHORT_BODY_LENGTH;
 }
 
 async function readWhole(answer: Answer, deadline: Deadline): Promise<string> {
@@ -209,9 +223,12 @@ async function readWhole(answer: Answer, deadline: Deadline): Promise<string> {
 export class Deadline {
   /** For requests without the signal, which is slow to create. */
   onAbort: ((reason: unknown) => void) | null = null;
+  /** True if the time of `expectAnswer` ran out. */
+  wasSilent = false;
   readonly #controller = new AbortController();
   readonly #caller: AbortSignal | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
+  #answerTimer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(ms: number, caller: AbortSignal | undefined) {
     this.#caller = caller;
@@ -226,7 +243,19 @@ export class Deadline {
 
   renew(ms: number): void {
     this.stop();
-    this.#timer = setTimeout(() => this.#fail(new DOMException(`There was no answer for ${ms} ms.`, 'TimeoutError')), ms);
+    this.#timer = setTimeout(() => this.#expire(ms), ms);
+  }
+
+  /** Aborts the request unless its answer begins within this time. */
+  expectAnswer(ms: number): void {
+    this.#answerTimer = setTimeout(() => {
+      this.wasSilent = true;
+      this.#expire(Math.round(ms));
+    }, ms);
+  }
+
+  answered(): void {
+    clearTimeout(this.#answerTimer);
   }
 
   /** Until `renew`, time does not count. */
@@ -237,12 +266,17 @@ export class Deadline {
   /** Releases the caller's signal. */
   end(): void {
     this.stop();
+    this.answered();
     this.#caller?.removeEventListener('abort', this.#abort);
   }
 
   readonly #abort = (): void => {
     this.#fail(this.#caller?.reason);
   };
+
+  #expire(ms: number): void {
+    this.#fail(new DOMException(`There was no answer for ${ms} ms.`, 'TimeoutError'));
+  }
 
   #fail(reason: unknown): void {
     this.#controller.abort(reason);

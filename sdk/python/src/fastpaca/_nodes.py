@@ -16,6 +16,7 @@ from urllib.parse import unquote_to_bytes
 GROUPS = 256
 PROBE = 2.0
 PROBE_MAX = 300.0
+PATIENCE_MIN = 0.75
 
 
 def group_of(path: str) -> int | None:
@@ -38,6 +39,16 @@ class Nodes:
         self._leaders: dict[int | None, str | None] = {}
         # Any node at first, so that clients spread over the nodes.
         self._usual = random.randrange(length)
+        # Moving average of short calls. It starts high, since the first call also connects.
+        self._latency = 0.6
+
+    @property
+    def patience(self) -> float:
+        """Time after which a short call is probably on a dead connection. It grows when the nodes are slow."""
+        return max(PATIENCE_MIN, 3 * self._latency)
+
+    def measured(self, seconds: float) -> None:
+        self._latency += (seconds - self._latency) / 8
 
     def first(self, group: int | None, *, may_probe: bool) -> int:
         """Index of the address to ask first. ``may_probe``: the call can be repeated if that address fails."""

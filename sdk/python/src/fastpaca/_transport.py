@@ -37,6 +37,11 @@ BACKOFF = 0.1
 BACKOFF_MAX = 2.0
 RETRY_AFTER_MAX = 60.0
 """A node that asks for a longer wait has refused the call."""
+TIMEOUT = 30
+HASTY_ATTEMPTS = 6
+"""A lost machine stays behind a load balancer for a while, and its connections are silent. A short call tries this many
+others."""
+SHORT_BODY_BYTES = 65_536
 IMPATIENT_TIMEOUT = 6.0
 """Above a node's own wait for a leader."""
 SILENCE_MAX = 40.0
@@ -60,6 +65,13 @@ class Request:
     body: bytes | None = None
     group: int | None = None
     is_stream: bool = False
+
+    @property
+    def is_short(self) -> bool:
+        """Window reads and small writes with a key: they take milliseconds, and a late attempt changes nothing."""
+        if self.method == "GET":
+            return self.target.partition("?")[0].endswith("/context")
+        return "idempotency-key" in self.headers and len(self.body or b"") <= SHORT_BODY_BYTES
 
 
 class AttemptFailed(Exception):
@@ -211,14 +223,16 @@ class Transport:
         urls, first = self.urls, self._nodes.first(request.group, may_probe=repeat == "always")
         ready_at: dict[str, float] = {}
         is_unknown = False
+        hasty = min(HASTY_ATTEMPTS, retries or 0) if self._timeout == TIMEOUT and request.is_short else 0
         for attempt in itertools.count():
+            patience = self._nodes.patience if attempt < hasty else None
             index = (first + attempt) % len(urls)
             url = urls[index]
             if (wait := ready_at.get(url, 0) - time.monotonic()) > 0:
                 await self.net.sleep(wait)
             try:
                 # A node may close an idle connection at any time, which looks like a lost answer.
-                return await self._attempt(index, request, read, is_new=repeat == "never")
+                return await self._attempt(index, request, read, is_new=repeat == "never", patience=patience)
             except AttemptFailed as failure:
                 error = failure.error
                 if error.status in NODE_FAILED:
@@ -232,12 +246,17 @@ class Transport:
                         error.outcome = "unknown"
                         error.args = (f"{error} An earlier attempt may have been applied.",)
                     raise error from failure.__cause__
-                ready_at[url] = time.monotonic() + failure.retry_after + backoff(attempt // len(urls))
+                was_silent = patience is not None and isinstance(failure.__cause__, httpx.TimeoutException)
+                pause = 0 if was_silent else backoff(attempt // len(urls))
+                ready_at[url] = time.monotonic() + failure.retry_after + pause
         raise AssertionError("unreachable")
 
-    async def _attempt(self, index: int, request: Request, read: Read[T], *, is_new: bool) -> T:
+    async def _attempt(
+        self, index: int, request: Request, read: Read[T], *, is_new: bool, patience: float | None = None
+    ) -> T:
         try:
-            return await self.net.within(self._timeout, self._ask(index, request, read, is_new=is_new))
+            asking = self._ask(index, request, read, is_new=is_new, patience=patience)
+            return await self.net.within(self._timeout, asking)
         except NETWORK_ERRORS as cause:
             reason = str(cause) or type(cause).__name__
             url = self.urls[index]
@@ -246,23 +265,27 @@ class Transport:
             error = FastpacaError(message, code="unreachable", outcome="unknown" if is_sent else "not_applied")
             raise AttemptFailed(error, is_transient=not _is_untrusted(cause)) from cause
 
-    async def _ask(self, index: int, request: Request, read: Read[T], *, is_new: bool) -> T:
+    async def _ask(self, index: int, request: Request, read: Read[T], *, is_new: bool, patience: float | None) -> T:
         url, deadline = self.urls[index], time.monotonic() + self._timeout
         headers = self._headers(request)
         pool = self._pools.current(self.net.is_async)
         http = pool.take(self._pools.tls(self._has_tls), is_new=is_new)
         # Connecting fails before the deadline, which tells that nothing was sent.
-        timeout = httpx.Timeout(self._timeout, connect=self._timeout * 0.9)
+        timeout = httpx.Timeout(self._timeout, connect=patience or self._timeout * 0.9, read=patience or self._timeout)
         sent = http.build_request(
             request.method, url + request.target, headers=headers, content=request.body, timeout=timeout
         )
+        sent_at = time.monotonic()
         answer = await exchange(self.net, pool, http, sent)
+        # httpx looks the limit up again when it begins to read the body.
+        sent.extensions["timeout"]["read"] = self._timeout
+        if request.is_short:
+            self._nodes.measured(time.monotonic() - sent_at)
         if answer.status not in TRANSIENT:
             self._nodes.answered(index, request.group, answer.headers)
         is_api = answer.status == 204 or answer.headers.get("content-type", "").startswith(ANSWERS)
         if answer.status < 300 and is_api:
             if request.is_stream:
-                # httpx looks the limit up again when it begins to read the body.
                 sent.extensions["timeout"]["read"] = SILENCE_MAX
             return await read(answer, deadline)
         error = refusal(url, answer.status, answer.headers.get("x-request-id"), await answer.body(deadline))
