@@ -40,8 +40,8 @@ const NO_MAJORITY = 'Too few nodes of the cluster are reachable, so conversation
 
 /** Why this node cannot serve conversations, in plain words; null if it is ready or does not say. Needs no key. */
 export async function whyUnready(signal: AbortSignal): Promise<string | null> {
-  const answer: { readonly status?: string } = await fetch(new URL('../health/ready', document.baseURI), { signal }).then((response) => response.json()).catch(() => ({}));
-  if (answer.status === 'cut_off') return NO_MAJORITY;
+  const answer: { readonly status?: string; readonly reason?: string } = await fetch(new URL('../health/ready', document.baseURI), { signal }).then((response) => response.json()).catch(() => ({}));
+  if (answer.status === 'cut_off' || (answer.status === 'ready' && answer.reason !== undefined)) return NO_MAJORITY;
   return answer.status === 'starting' ? 'This node is starting and waits for the other nodes. If this lasts, check that most of them run.' : null;
 }
 

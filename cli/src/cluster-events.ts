@@ -95,9 +95,10 @@ export function healthLine({ nodes, groups, damaged, waiting }: Status, jobs: Jo
   const leaderless = groups.filter(({ leader }) => leader === null).length;
   const problems = [
     ...(leaderless === 0 ? [] : [`Outage: ${counted(leaderless, 'group')} without a leader.`]),
-    ...nodes.flatMap(({ id, state, disk, version }) => {
+    ...nodes.flatMap(({ id, state, reason, disk, version }) => {
       const isDown = state === 'unreachable' || (state === 'draining' && version === null);
       if (isDown) return [`${id} is unreachable.`];
+      if (reason?.startsWith('not ready')) return [`${id} is not ready.`];
       return (disk?.state ?? 'ok') === 'ok' ? [] : [`The disk of ${id} is ${disk?.state}.`];
     }),
     ...(damaged.length === 0 ? [] : [`${counted(damaged.length, 'replica')} damaged.`]),

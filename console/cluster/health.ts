@@ -91,7 +91,8 @@ function background(jobs: Jobs | null): Finding[] {
 }
 
 function progress({ nodes, moves }: Cluster): Finding[] {
-  const out: Finding[] = nodes.flatMap(({ id, state, groups }): Finding[] => {
+  const out: Finding[] = nodes.flatMap(({ id, state, reason, groups }): Finding[] => {
+    if (reason?.startsWith('not ready')) return [{ level: 'warn', text: `${id} is ${reason}.`, remedy: 'Stop no other node until it is ready.' }];
     if (state === 'draining') return [{ level: 'quiet', text: `${id} is being drained: ${counted(groups, 'replica')} left.` }];
     return state === 'drained' ? [{ level: 'quiet', text: `${id} is drained and can be removed.` }] : [];
   });

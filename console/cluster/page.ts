@@ -81,7 +81,7 @@ function actionsOf(node: ClusterNode, isSpare: boolean): Action[] {
   const remove: Action = {
     name: 'Remove',
     title: `Remove ${id} for good?`,
-    effect: `Its data directory can never rejoin the cluster. A new node can use its name with an empty one.${groups > 0 ? ` Its ${numberOf(groups)} replicas are rebuilt on other nodes, if there are enough.` : ''}`,
+    effect: `Stop the node afterwards. If it starts again, it joins as a new member with an empty store.${groups > 0 ? ` Its ${numberOf(groups)} replicas are rebuilt on other nodes, if there are enough.` : ''}`,
     method: 'DELETE',
     path,
   };

@@ -4,6 +4,7 @@ import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
 import type { JobReport } from '../base/job.ts';
+import { shellWord } from '../base/shell-word.ts';
 import type { Router } from '../replication/index.ts';
 import type { PeerNetwork } from '../transport/index.ts';
 import { BACKUP_RECORD_FORMAT, backupJob } from './backup-records.ts';
@@ -13,7 +14,7 @@ import type { History } from './history.ts';
 import type { Membership } from './membership.ts';
 import type { NodeStatus, PeerStatuses } from './peer-status.ts';
 import type { Recorder } from './recorder.ts';
-import { hostsData, type Topology, type TopologyCommand, type TopologyNode } from './topology.ts';
+import { canSpare, hostsData, type Topology, type TopologyCommand, type TopologyNode } from './topology.ts';
 import type { TopologyView } from './topology-view.ts';
 
 /** An operator's call treats a node as down after this time without a sign of it. */
@@ -105,6 +106,7 @@ export class ClusterApi {
     if (topology === null) return { cluster_id: null, coordinator: null, formats: null, nodes: [], groups: [], moves: [], damaged: [], waiting: [], events: [] };
     const own = this.options.status();
     const peers = statuses.linked();
+    const all = new Map([...peers, [self, own]]);
     const leaderElsewhere = new Map([...peers].flatMap(([node, { leads }]) => leads.map((group) => [group, node] as const)));
     const groups = topology.groups.map(({ replicas }, id): GroupDescription => {
       const status = host.status(id);
@@ -122,17 +124,17 @@ export class ClusterApi {
         id: node.name,
         address: node.address,
         zone: node.zone ?? null,
-        ...this.stateOf(topology, node, peers),
+        ...this.stateOf(topology, node, peers, all.get(node.name)?.starting),
         groups: groups.filter(({ replicas }) => replicas.includes(node.name)).length,
         leaders: groups.filter(({ leader }) => leader === node.name).length,
-        ...machineOf(node.name === self ? own : peers.get(node.name)),
+        ...machineOf(all.get(node.name)),
       })),
       groups,
       moves: topology.groups.flatMap(({ replicas }, group) =>
         replicas.flatMap(({ id, node, phase }) => (phase === 'settled' ? [] : [{ group, node, replica: id, phase: phase === 'changing' ? ('joining' as const) : phase, waits_for: membership.mover.waitOf(group) }])),
       ),
-      damaged: [...peers, [self, own] as const].flatMap(([node, { damaged }]) => damaged.map(({ group, replica, reason }) => ({ node, group, replica, reason }))),
-      waiting: [...membership.planner.waiting(topology), ...membership.comparison.undecided()],
+      damaged: [...all].flatMap(([node, { damaged }]) => damaged.map(({ group, replica, reason }) => ({ node, group, replica, reason }))),
+      waiting: [...membership.planner.waiting(topology), ...this.absences(topology), ...membership.comparison.undecided()],
       events: events.list(),
     };
   }
@@ -168,7 +170,7 @@ export class ClusterApi {
   /** Removes a node for good, if it hosts nothing or is down. */
   async remove(name: NodeId): Promise<void> {
     const topology = await this.tableWith(name);
-    const isDown = name !== this.options.self && (this.options.membership.planner.silentMs(name) ?? 0) >= DOWN_MS;
+    const isDown = this.isDown(name);
     if (hostsData(topology, name)) {
       if (!isDown) throw notDrained(name);
       this.checkMajorities(topology, name);
@@ -201,7 +203,7 @@ export class ClusterApi {
     return at;
   }
 
-  private stateOf(topology: Topology, { name, state }: TopologyNode, peers: ReadonlyMap<NodeId, NodeStatus>): Pick<NodeDescription, 'state' | 'reason'> {
+  private stateOf(topology: Topology, { name, state }: TopologyNode, peers: ReadonlyMap<NodeId, NodeStatus>, starting?: string): Pick<NodeDescription, 'state' | 'reason'> {
     if (state === 'removed') return { state, reason: 'its last replicas are leaving their groups' };
     const refused = [...peers].flatMap(([by, status]) => status.refused.filter(({ node }) => node === name).map(({ reason }) => `node '${by}': ${reason}`));
     if (name !== this.options.self && !this.options.network.isUp(name)) {
@@ -210,7 +212,23 @@ export class ClusterApi {
       return { state: state === 'active' ? 'unreachable' : state, reason: [heard, ...refused].join('; ') };
     }
     if (state === 'draining') return hostsData(topology, name) ? { state, reason: 'its replicas are moving to other nodes' } : { state: 'drained', reason: null };
-    return { state, reason: refused.length === 0 ? null : refused.join('; ') };
+    const reasons = starting === undefined ? refused : [`not ready: ${starting}`, ...refused];
+    return { state, reason: reasons.length === 0 ? null : reasons.join('; ') };
+  }
+
+  private isDown(name: NodeId): boolean {
+    return name !== this.options.self && (this.options.membership.planner.silentMs(name) ?? 0) >= DOWN_MS;
+  }
+
+  /** The operator's next step for each member that is down, if the cluster is large enough to go on without it. */
+  private absences(topology: Topology): string[] {
+    const absent = topology.nodes.filter(({ name, state }) => state !== 'removed' && this.isDown(name) && canSpare(topology, name));
+    return absent.map(({ name }) => {
+      const start = 'start it again (in Kubernetes, raise replicas)';
+      const lost = this.groupsNeeding(topology, name).length;
+      if (lost > 0) return `node '${name}' is down, and ${lost} groups have no majority without it: ${start}; to retire it, drain and remove it first`;
+      return `node '${name}' is down and still a member: ${start}, or retire it with: fastpaca cluster remove ${shellWord(name)}`;
+    });
   }
 
   private async tableWith(name: NodeId): Promise<Topology> {
@@ -223,14 +241,19 @@ export class ClusterApi {
     return view.table;
   }
 
-  /** Throws would_lose_quorum if a group could not replace its replica on `name`, which is down. */
-  private checkMajorities(topology: Topology, name: NodeId): void {
+  /** The groups that have no majority of voters that are up beside `name`. */
+  private groupsNeeding(topology: Topology, name: NodeId): GroupId[] {
     const { network, self } = this.options;
-    const lost = topology.groups.flatMap(({ replicas }, group) => {
+    return topology.groups.flatMap(({ replicas }, group) => {
       const voters = replicas.filter(({ voter }) => voter);
       const left = voters.filter(({ node }) => node !== name && (node === self || network.isUp(node)));
       return voters.some(({ node }) => node === name) && left.length <= voters.length >> 1 ? [group] : [];
     });
+  }
+
+  /** Throws would_lose_quorum if a group could not replace its replica on `name`, which is down. */
+  private checkMajorities(topology: Topology, name: NodeId): void {
+    const lost = this.groupsNeeding(topology, name);
     if (lost.length === 0) return;
     const named = lost.slice(0, NAMED_MAX).join(', ') + (lost.length > NAMED_MAX ? ', …' : '');
     throw new ApiError('would_lose_quorum', `${lost.length} groups (${named}) have no majority of replicas that are up beside '${name}', so they could not replace the one there. Bring other nodes back first.`, { groups: lost.length });

@@ -169,7 +169,16 @@ export class ClusterNode {
     });
     this.recorder = new Recorder({ self: identity.name, config, host, network, view, statuses, status: () => this.status(), isReady: () => this.health.ready().ready, now: () => this.clock.now(), logger });
     this.api = new ClusterApi({ self: identity.name, host, network, router: this.router, view, membership, statuses, events: this.events, recorder: this.recorder, history: this.history, status: () => this.status(), jobs: () => this.jobs(), now: () => this.clock.now() });
-    this.health = new Health({ host, router: this.router, starting: () => this.startingReason(), hasSettledFormats: () => membership.hasSettledFormats(), logger });
+    this.health = new Health({
+      self: identity.name,
+      host,
+      cluster: () => (view.table === null ? null : { table: view.table, damaged: membership.damaged(), up: network.up() }),
+      unlinked: () => membership.unlinked(identity.name),
+      isStopped: (name) => network.isStopped(name),
+      starting: () => this.startingReason(),
+      hasSettledFormats: () => membership.hasSettledFormats(),
+      logger,
+    });
     this.founding = new Founding({
       facts: storage.facts,
       identity,
@@ -277,7 +286,7 @@ export class ClusterNode {
       dialer: this.dialer,
       self: () => ({ ...identity, clusterId: clusterId(), address, wireFormat: WIRE_FORMAT }),
       wireFormatInUse: () => this.view.table?.formats.wire ?? 0,
-      fence: new StoreFence({ facts: storage.facts, identity, promises: () => this.countPromises() }),
+      fence: new StoreFence({ facts: storage.facts, identity, promises: () => this.countPromises(), wasMember: () => this.health.wasMember }),
       registry: new PeerRegistry({
         facts: storage.facts,
         storeId: identity.storeId,
@@ -288,6 +297,7 @@ export class ClusterNode {
       onFrame: (from, frame) => this.host.receive(from, frame),
       onUp: (peer) => {
         this.host.peerUp(peer.name);
+        this.statuses.refresh(DISK_CHECK_MS);
         this.campaignIfPreferred();
       },
       onDown: (name) => {
@@ -363,6 +373,7 @@ export class ClusterNode {
     const { storage } = this.options;
     const { lastBatchMs, stalledMs, sizeBytes, freeBytes } = storage.stats();
     const leads = this.host.groups().filter((group) => this.host.isLeader(group));
+    const { status, reason } = this.health.ready();
     return {
       space: storage.spaceState,
       slow: Math.max(lastBatchMs, stalledMs) > SLOW_DISK_MS,
@@ -374,6 +385,7 @@ export class ClusterNode {
       storageBytes: sizeBytes,
       freeBytes,
       startedAt: this.startedAt,
+      ...(status === 'starting' && reason !== null ? { starting: reason } : {}),
     };
   }
 

@@ -1,16 +1,15 @@
 /**
- * Readiness. A node is ready once every replica on it has applied the commit index that a leader confirmed after the
- * start. Later it turns off only if the node stops, is fenced, has a full disk, or has no link to a majority of the
- * topology group. One failing group never turns it off.
+ * Readiness. A node is ready once it has caught up (catch-up.ts) and has a link to every member that is up. Later it turns
+ * off only if the node stops, is fenced, has a full disk, or is cut off. Failures of other nodes or of groups never turn it off.
  */
 import type { RaftHost } from '../../raft/host.ts';
-import type { GroupId } from '../../raft/types.ts';
-import type { Router } from '../replication/index.ts';
+import type { GroupId, NodeId } from '../../raft/types.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import type { Logger } from '../telemetry/log.ts';
+import { CatchUp, type ClusterFacts } from './catch-up.ts';
 
 const PROVE_MS = 100;
-/** The node counts as cut off after this time without proof of a topology majority. */
+/** The node counts as cut off after most members were silent for this time. */
 const CUT_OFF_MS = 5000;
 const CUT_OFF_CHECK_MS = 1000;
 /** Groups named in the reason while starting. */
@@ -20,8 +19,14 @@ export const READINESS_LEVELS = { ready: 'info', founding: 'info', joiner: 'info
 export type ReadinessStatus = keyof typeof READINESS_LEVELS;
 
 interface HealthOptions {
-  readonly host: RaftHost;
-  readonly router: Router;
+  readonly self: NodeId;
+  readonly host: Pick<RaftHost, 'readIndex'>;
+  /** Null before this node belongs to a cluster. */
+  readonly cluster: () => ClusterFacts | null;
+  /** Nodes that are up, and have no link to this one. */
+  readonly unlinked: () => readonly NodeId[];
+  /** True if the node's address answers that it does not run: the network to it works. */
+  readonly isStopped: (node: NodeId) => boolean;
   /** Why the node belongs to no cluster yet, or null. */
   readonly starting: () => { status: ReadinessStatus; reason: string } | null;
   /** The start waits for it, so that a ready node accepts all that its cluster can store. */
@@ -37,27 +42,34 @@ interface Readiness {
 
 export class Health {
   private readonly options: HealthOptions;
+  private readonly catchUp: CatchUp;
   /** Groups that have not caught up; null before the groups run. */
-  private pending: Set<GroupId> | null = null;
+  private pending: GroupId[] | null = null;
   /** Groups with a read barrier under way. */
   private readonly proving = new Set<GroupId>();
   private wasReady = false;
   private stopped: Readiness | null = null;
-  private majoritySeenAt = 0;
+  private connectedAt = 0;
+  private hasMajority = true;
   private logged = '';
   private starting: ReturnType<typeof setInterval> | undefined;
   private watching: ReturnType<typeof setInterval> | undefined;
 
   constructor(options: HealthOptions) {
     this.options = options;
+    this.catchUp = new CatchUp(options.self);
+  }
+
+  /** True once a majority has confirmed this node's topology table, in this run. */
+  get wasMember(): boolean {
+    return this.catchUp.proven.has(TOPOLOGY_GROUP);
   }
 
   /** The groups run. */
   open(): void {
-    this.pending = new Set(this.options.host.groups());
-    this.majoritySeenAt = performance.now();
+    this.connectedAt = performance.now();
     this.starting = setInterval(() => this.proveAll(), PROVE_MS);
-    this.watching = setInterval(() => this.prove(TOPOLOGY_GROUP), CUT_OFF_CHECK_MS);
+    this.watching = setInterval(() => this.watchLinks(), CUT_OFF_CHECK_MS);
     this.proveAll();
   }
 
@@ -74,10 +86,8 @@ export class Health {
   ready(): Readiness {
     if (this.stopped !== null) return this.stopped;
     if (!this.wasReady) return this.startingStatus();
-    if (this.options.router.hosts(TOPOLOGY_GROUP) && performance.now() - this.majoritySeenAt > CUT_OFF_MS) {
-      return { ready: false, status: 'cut_off', reason: 'the node cannot reach a majority of the topology group' };
-    }
-    return { ready: true, status: 'ready', reason: null };
+    if (performance.now() - this.connectedAt > CUT_OFF_MS) return { ready: false, status: 'cut_off', reason: 'most members do not answer this node' };
+    return { ready: true, status: 'ready', reason: this.hasMajority ? null : 'too few members are up for a majority' };
   }
 
   /** Logs readiness when it changes, so that the log explains a start that hangs. */
@@ -94,38 +104,52 @@ export class Health {
   private startingStatus(): Readiness {
     const blocked = this.options.starting();
     if (blocked !== null) return { ready: false, ...blocked };
-    if (this.pending?.size === 0) return { ready: false, status: 'starting', reason: 'the members are agreeing on formats' };
-    const waiting = [...(this.pending ?? [])];
-    const named = waiting.slice(0, NAMED_MAX).join(', ') + (waiting.length > NAMED_MAX ? ', …' : '');
-    return { ready: false, status: 'starting', reason: this.pending === null ? 'the groups are being opened' : `${waiting.length} groups have no leader or are catching up (${named})` };
+    const reason = this.pending === null ? 'the groups are being opened' : this.obstacle(this.pending);
+    return { ready: false, status: 'starting', reason: reason ?? 'the node is about to be ready' };
+  }
+
+  private obstacle(pending: readonly GroupId[]): string | null {
+    const unlinked = this.options.unlinked();
+    if (unlinked.length > 0) return `no link to ${unlinked.join(', ')}, which other members reach`;
+    const named = pending.slice(0, NAMED_MAX).join(', ') + (pending.length > NAMED_MAX ? ', …' : '');
+    if (pending.length > 0) return `${pending.length} groups have no leader or are catching up (${named})`;
+    return this.options.hasSettledFormats() ? null : 'the members are agreeing on formats';
   }
 
   private proveAll(): void {
-    if (this.pending === null || this.wasReady) return;
-    for (const group of this.pending) {
-      // A replica that was found damaged is no longer here.
-      if (this.options.host.status(group) === undefined) this.pending.delete(group);
-      else this.prove(group);
-    }
-    this.finishStart();
+    for (const group of this.checkStart()) this.prove(group);
   }
 
-  private finishStart(): void {
-    if (this.pending?.size !== 0 || !this.options.hasSettledFormats()) return;
-    this.wasReady = true;
-    clearInterval(this.starting);
+  /** Ends the start if nothing is missing. Returns the groups that have not caught up. */
+  private checkStart(): readonly GroupId[] {
+    const cluster = this.options.cluster();
+    if (cluster === null || this.wasReady) return [];
+    this.pending = this.catchUp.pending(cluster);
+    this.wasReady = this.obstacle(this.pending) === null;
+    if (this.wasReady) clearInterval(this.starting);
+    return this.pending;
   }
 
   /** A read barrier proves that a leader confirmed its commit index, and that this replica has applied it. */
   private prove(group: GroupId): void {
-    if (this.proving.has(group)) return;
+    if (this.proving.has(group) || this.catchUp.proven.has(group)) return;
     this.proving.add(group);
     this.options.host.readIndex(group, (index) => {
       this.proving.delete(group);
       if (index < 0) return;
-      if (group === TOPOLOGY_GROUP) this.majoritySeenAt = performance.now();
-      this.pending?.delete(group);
-      this.finishStart();
+      this.catchUp.proven.add(group);
+      if (this.proving.size === 0) this.checkStart();
     });
+  }
+
+  /** Silent members may be a majority that serves without this node. Stopped ones cannot. */
+  private watchLinks(): void {
+    const { self, cluster, isStopped } = this.options;
+    const facts = cluster();
+    if (facts === null) return;
+    const members = facts.table.nodes.filter(({ state }) => state !== 'removed');
+    const absent = members.filter(({ name }) => name !== self && !facts.up.includes(name));
+    this.hasMajority = absent.length * 2 < members.length;
+    if (absent.filter(({ name }) => !isStopped(name)).length * 2 <= members.length) this.connectedAt = performance.now();
   }
 }

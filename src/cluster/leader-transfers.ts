@@ -1,9 +1,9 @@
 /**
- * Moves leaderships: back to the preferred nodes of the topology table, and away from this node when it stops. Raft makes
- * sure that a group always finds a leader; this only decides where it should be.
+ * Moves leaderships: back to the preferred nodes of the topology table, and away from this node when it stops or when some
+ * members cannot reach it. Raft makes sure that a group always finds a leader; this only decides where it should be.
  */
 import type { RaftHost } from '../../raft/host.ts';
-import type { GroupId, NodeId } from '../../raft/types.ts';
+import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import type { Logger } from '../telemetry/log.ts';
 import type { PeerNetwork } from '../transport/index.ts';
 import { placedOn, type Topology } from './topology.ts';
@@ -18,22 +18,30 @@ const STEADY_ROUNDS = 4;
  * slow. It goes back only if the node is still up after this many rounds.
  */
 const HANDED_OVER_ROUNDS = 40;
+/** Rounds without a link to a member that others reach. Their statuses list a dead member for a second longer. */
+const UNREACHED_ROUNDS = 8;
 /** Raft has given up a transfer by then (12 ticks); it is retried, maybe with another target. */
 const TRANSFER_RETRY_MS = 700;
 
 interface LeaderTransfersOptions {
   readonly self: NodeId;
   readonly host: RaftHost;
-  readonly network: PeerNetwork;
-  readonly view: TopologyView;
+  readonly network: Pick<PeerNetwork, 'isUp'>;
+  readonly view: Pick<TopologyView, 'node'>;
+  /** True if every member that is up has a link to the node. Requests are forwarded to a leader over that link only. */
+  readonly isReached: (name: NodeId) => boolean;
   /** True for a node with a slow disk: its groups would wait for it. */
   readonly isSlow: (name: NodeId) => boolean;
-  readonly logger: Logger;
+  readonly logger: Pick<Logger, 'debug'>;
+  /** Monotonic milliseconds. */
+  readonly now: () => number;
 }
 
 export class LeaderTransfers {
   private readonly options: LeaderTransfersOptions;
   private rounds = 0;
+  /** Last round in which all members reached this node. */
+  private reachedAt = 0;
   /** Round since which a node has been up. */
   private readonly upSince = new Map<NodeId, number>();
   /** Term in which this node leads a group, and the round at which that was first seen. */
@@ -48,10 +56,13 @@ export class LeaderTransfers {
     this.options = options;
   }
 
-  /** Transfers every leadership to another live replica, before a stop. Returns how many are still here. */
-  handOver(): number {
-    const { host, network, view, logger } = this.options;
-    const now = performance.now();
+  /**
+   * Transfers every leadership to a replica that all members reach; before a stop, to any live one if there is none.
+   * Returns how many are still here.
+   */
+  handOver(isStopping = true): number {
+    const { host, network, view, isReached, logger } = this.options;
+    const now = this.options.now();
     let led = 0;
     for (const group of host.groups()) {
       const status = host.status(group);
@@ -60,7 +71,10 @@ export class LeaderTransfers {
       // A second target would split the vote with the first one.
       const begun = this.handedOver.get(group);
       if (begun?.term === status.term && now - begun.atMs < TRANSFER_RETRY_MS) continue;
-      const ready = status.progress.filter((p) => p.active && !p.learner && p.match >= status.commit && network.isUp(view.node(group, p.replica) ?? ''));
+      const nodeOf = (replica: ReplicaId): NodeId => view.node(group, replica) ?? '';
+      const live = status.progress.filter((p) => !p.learner && network.isUp(nodeOf(p.replica)));
+      const reached = live.filter((p) => isReached(nodeOf(p.replica)));
+      const ready = (isStopping && reached.length === 0 ? live : reached).filter((p) => p.active && p.match >= status.commit);
       const most = Math.max(...ready.map((p) => p.match));
       const best = ready.filter((p) => p.match === most);
       const target = best[group % best.length];
@@ -81,6 +95,8 @@ export class LeaderTransfers {
     const { host, self, logger } = this.options;
     this.rounds++;
     this.observe(topology);
+    if (this.options.isReached(self)) this.reachedAt = this.rounds;
+    if (this.rounds - this.reachedAt > UNREACHED_ROUNDS) return void this.handOver(false);
     let moved = 0;
     for (const group of host.groups()) {
       if (!host.isLeader(group)) {
@@ -117,7 +133,7 @@ export class LeaderTransfers {
   }
 
   private mayMove(group: GroupId, preferred: NodeId, ledSince: number): boolean {
-    if (!this.isSteady(preferred) || this.options.isSlow(preferred)) return false;
+    if (!this.isSteady(preferred) || this.options.isSlow(preferred) || !this.options.isReached(preferred)) return false;
     // The table was changed after this node became the leader.
     if ((this.preferred.get(group)?.since ?? 0) > ledSince) return true;
     return (this.upSince.get(preferred) ?? 0) >= ledSince || this.rounds - ledSince >= HANDED_OVER_ROUNDS;

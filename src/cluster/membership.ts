@@ -3,7 +3,7 @@
  * leaderships of the groups led here, and the replica plan while this node coordinates.
  */
 import type { RaftHost } from '../../raft/host.ts';
-import type { GroupId } from '../../raft/types.ts';
+import type { GroupId, NodeId } from '../../raft/types.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import { StartError } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';
@@ -12,9 +12,9 @@ import type { Storage } from '../storage/index.ts';
 import { PeerRequests, RequestKind, compareNames, encodeDocument, type Every, type FoundingRecord, type Member, type PeerLinks } from '../transport/index.ts';
 import { isSameFormats, OWN_FORMATS, raisableFormats, tooOldFor } from './formats.ts';
 import { LeaderTransfers } from './leader-transfers.ts';
-import type { PeerStatuses } from './peer-status.ts';
+import { unlinkedFrom, type PeerStatuses } from './peer-status.ts';
 import { ReplicaMover } from './replica-mover.ts';
-import { ReplicaPlanner } from './replica-planner.ts';
+import { ReplicaPlanner, type DamagedReplica } from './replica-planner.ts';
 import { Replicas } from './replicas.ts';
 import { readTableCopy, writeTableCopy, type TopologyMachine } from './topology-machine.ts';
 import type { TopologyView } from './topology-view.ts';
@@ -67,14 +67,15 @@ export class Membership {
     this.replicas = new Replicas({ self: self.name, storage, host, onRemoved: options.onReplicaRemoved, logger, fatal });
     this.comparison = new StateComparison({ host, storage, network: links, nodeOf: (group, replica) => view.node(group, replica), logger });
     this.requests = new PeerRequests(links, RequestKind.topology, () => ({ table: view.table }));
-    this.mover = new ReplicaMover({ host, propose, logger });
-    this.transfers = new LeaderTransfers({ self: self.name, host, network: links, view, isSlow: (name) => statuses.isSlow(name), logger });
+    const isReached = (name: NodeId): boolean => this.unlinked(name).length === 0;
+    this.mover = new ReplicaMover({ host, propose, isReached, logger });
+    this.transfers = new LeaderTransfers({ self: self.name, host, network: links, view, isReached, isSlow: (name) => statuses.isSlow(name), logger, now: () => performance.now() });
     this.planner = new ReplicaPlanner({
       self: self.name,
       deadAfterMs: options.deadAfterMs,
       up: () => links.up(),
       upElsewhere: () => new Set([...statuses.linked().values()].flatMap(({ up }) => up)),
-      damaged: () => [...this.replicas.damaged(), ...[...statuses.linked().values()].flatMap(({ damaged }) => damaged)],
+      damaged: () => this.damaged(),
       propose,
       logger,
       now: () => performance.now(),
@@ -93,6 +94,18 @@ export class Membership {
     this.comparison.open();
     this.stops.push(every(PLAN_MS, () => this.plan()), every(MAINTAIN_MS, () => this.maintain()), every(FETCH_MS, () => this.fetchTable()));
     this.correctTable();
+  }
+
+  /** Damaged replicas of this node and of its linked peers. */
+  damaged(): DamagedReplica[] {
+    return [...this.replicas.damaged(), ...[...this.options.statuses.linked().values()].flatMap(({ damaged }) => damaged)];
+  }
+
+  /** The nodes that are up and have no link to `name`, as far as this node knows. */
+  unlinked(name: NodeId): NodeId[] {
+    const { self, links, statuses } = this.options;
+    const peers = [...statuses.linked()].map(([peer, { up }]) => [peer, up] as const);
+    return unlinkedFrom(name, new Map([...peers, [self.name, links.up()]]));
   }
 
   /** Whether the table has this program's formats, and uses the highest that all members speak. */
@@ -208,6 +221,6 @@ export class Membership {
     writeTableCopy(storage.facts, topology).catch(() => undefined);
     if (this.isRemoved || !topology.retired.includes(self.storeId)) return;
     this.isRemoved = true;
-    onRemoved(`node '${self.name}' was removed from the cluster, or replaced by one with another data directory; it may come back with an empty one`);
+    onRemoved(`node '${self.name}' was removed from the cluster, or replaced by one with another data directory; stop it`);
   }
 }

@@ -20,6 +20,8 @@ export interface NodeStatus {
   readonly freeBytes: number;
   /** Tells one run of the node from the next. Older versions send none. */
   readonly startedAt?: number;
+  /** Why it is not ready yet, while it starts. Older versions send none. */
+  readonly starting?: string;
   /** Only in a detailed status. */
   readonly report?: NodeReport;
   readonly timeline?: unknown;
@@ -45,6 +47,12 @@ export interface DamagedStatus {
   readonly group: GroupId;
   readonly replica: ReplicaId;
   readonly reason: string;
+}
+
+/** The nodes that are up and have no link to `node`. `links`: the linked peers of each node that has told them. */
+export function unlinkedFrom(node: NodeId, links: ReadonlyMap<NodeId, readonly NodeId[]>): NodeId[] {
+  const live = new Set([...links].flatMap(([name, up]) => [name, ...up]));
+  return [...live].filter((other) => other !== node && links.get(node)?.includes(other) !== true);
 }
 
 export class PeerStatuses {

@@ -7,7 +7,7 @@
  */
 import type { RaftHost } from '../../raft/host.ts';
 import { ConfChangeType } from '../../raft/types.ts';
-import type { ConfChange, GroupId, RaftStatus, ReplicaId } from '../../raft/types.ts';
+import type { ConfChange, GroupId, NodeId, RaftStatus, ReplicaId } from '../../raft/types.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { REPLICATION_FACTOR } from './placement.ts';
 import type { PlacedReplica, Placement, SettledGroup, Topology, TopologyCommand } from './topology.ts';
@@ -27,8 +27,8 @@ export type Step =
   | { readonly type: 'transfer'; readonly to: ReplicaId }
   | { readonly type: 'settled'; readonly report: Omit<SettledGroup, 'group'> };
 
-/** The next step of a group's leader, whose status this is. Pure. */
-export function nextStep(status: RaftStatus, placement: Placement): Step {
+/** The next step of a group's leader, whose status this is. Pure. `isReached`: whether all other nodes reach a node. */
+export function nextStep(status: RaftStatus, placement: Placement, isReached: (node: NodeId) => boolean = () => true): Step {
   const { conf } = status;
   if (conf.votersOutgoing.length > 0) return wait('a membership change is under way');
   if (!conf.voters.includes(status.id)) return wait('this leader was removed and hands over');
@@ -44,7 +44,7 @@ export function nextStep(status: RaftStatus, placement: Placement): Step {
   // Until all have caught up only lost replicas leave.
   const kept = behind.length === 0 ? [] : placement.replicas.filter((replica) => replica.phase === 'leaving' && replica.lost !== true && conf.voters.includes(replica.id));
   const catchUp = behind.length === 0 ? null : wait(`replica ${behind.map(({ id }) => id).join(', ')} is catching up`);
-  const step = changeVoters(status, [...staying.filter((replica) => !behind.includes(replica)), ...kept]) ?? catchUp;
+  const step = changeVoters(status, [...staying.filter((replica) => !behind.includes(replica)), ...kept], isReached) ?? catchUp;
   if (step !== null && step.type !== 'wait') return step;
   // The wait may be for what the coordinator does after this report.
   return settledStep(status, placement) ?? step ?? { type: 'none' };
@@ -64,7 +64,7 @@ function isCaughtUp({ progress, commit }: RaftStatus, id: ReplicaId): boolean {
 }
 
 /** The joint change to the voters among `staying`, who are all members; null if these are the voters already. */
-function changeVoters({ conf, id: self, progress }: RaftStatus, staying: readonly PlacedReplica[]): Step | null {
+function changeVoters({ conf, id: self, progress }: RaftStatus, staying: readonly PlacedReplica[], isReached: (node: NodeId) => boolean): Step | null {
   const wanted = staying.filter(({ voter }) => voter).map(({ id }) => id);
   const promoted = wanted.filter((id) => !conf.voters.includes(id));
   const dropped = conf.voters.filter((id) => !wanted.includes(id));
@@ -75,7 +75,8 @@ function changeVoters({ conf, id: self, progress }: RaftStatus, staying: readonl
   if (answering <= wanted.length >> 1) return wait(`only ${answering} of the next ${wanted.length} voters answer`);
   if (dropped.includes(self)) {
     const successors = progress.filter(({ replica, active, state }) => active && state === 'replicate' && conf.voters.includes(replica) && wanted.includes(replica));
-    const [successor] = successors.sort((a, b) => b.match - a.match);
+    const reached = staying.filter(({ node }) => isReached(node)).map(({ id }) => id);
+    const [successor] = successors.filter(({ replica }) => reached.includes(replica)).sort((a, b) => b.match - a.match);
     if (successor !== undefined) return { type: 'transfer', to: successor.replica };
     // No voter that stays can lead: first make the new replicas voters, then hand over to one of them.
     if (promoted.length === 0) return wait('no voter that stays could lead');
@@ -99,6 +100,7 @@ function settledStep({ conf, isConfKnown }: RaftStatus, { replicas }: Placement)
 interface ReplicaMoverOptions {
   readonly host: RaftHost;
   readonly propose: (command: TopologyCommand) => Promise<boolean>;
+  readonly isReached: (node: NodeId) => boolean;
   readonly logger: Logger;
 }
 
@@ -164,7 +166,7 @@ export class ReplicaMover {
       const placement = this.topology.groups[group];
       const status = host.isLeader(group) && !this.changing.has(group) ? host.status(group) : undefined;
       if (status === undefined || placement === undefined) continue;
-      const step = nextStep(status, placement);
+      const step = nextStep(status, placement, this.options.isReached);
       if (step.type === 'wait') this.waits.set(group, step.reason);
       else if (step.type === 'transfer') host.transferLeadership(group, step.to);
       else if (step.type === 'change') this.changeMembership(group, step.change);

@@ -59,6 +59,11 @@ interface Context {
   isDamaged(group: GroupId, replica: PlacedReplica): boolean;
 }
 
+/** Two voters are no safer than one and fail twice as often: a cluster grows from one replica to three at once. */
+export function wantedReplicas({ nodes }: Topology): number {
+  return nodes.filter((node) => node.state !== 'removed').length >= REPLICATION_FACTOR ? REPLICATION_FACTOR : 0;
+}
+
 /** The next changes to the table. Pure; `rendezvous` only caches. */
 export function planReplicas(topology: Topology, observed: Observed, rendezvous: Rendezvous): Plan {
   const damaged = new Set(observed.damaged.map(({ group, replica }) => `${group}/${replica}`));
@@ -69,8 +74,7 @@ export function planReplicas(topology: Topology, observed: Observed, rendezvous:
     observed,
     rendezvous,
     eligible,
-    // Two voters are no safer than one and fail twice as often: a cluster grows from one replica to three at once.
-    wanted: topology.nodes.filter((node) => node.state !== 'removed').length >= REPLICATION_FACTOR ? REPLICATION_FACTOR : 0,
+    wanted: wantedReplicas(topology),
     isEligible: (node) => eligibleNames.has(node),
     isDamaged: (group, { id }) => damaged.has(`${group}/${id}`),
   };

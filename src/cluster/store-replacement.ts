@@ -1,7 +1,7 @@
 /**
  * Replaces the store of a node that was fenced for good (transport/fencing.ts). At the next start the old store is set
  * aside, not deleted, and an empty one takes its place. It has only what the node needs to join its cluster again, like a
- * node whose disk was replaced. A crash at any step is safe.
+ * node whose disk was replaced. Only the store of a member that was drained and removed is deleted. A crash at any step is safe.
  */
 import { access, mkdir, open, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -47,8 +47,10 @@ export async function openStore(directory: string, { open, prepare, onSetAside }
   const storage = await open();
   let name: string | null;
   let rejoin: Rejoin | null;
+  let isSpare: boolean;
   try {
     rejoin = rejoinOf(storage.facts);
+    isSpare = wasDrained(storage.facts);
     name = storedIdentity(storage.facts)?.name ?? null;
   } catch (error) {
     await storage.close();
@@ -71,7 +73,9 @@ export async function openStore(directory: string, { open, prepare, onSetAside }
   await rename(join(directory, LIVE), join(directory, SET_ASIDE));
   await syncDirectory(directory);
   await finishReplacement(directory);
-  onSetAside(join(directory, SET_ASIDE), rejoin.reason);
+  // Other nodes have all its rows, and later erasures would miss this copy.
+  if (isSpare) await rm(join(directory, SET_ASIDE), { recursive: true });
+  else onSetAside(join(directory, SET_ASIDE), rejoin.reason);
   return open();
 }
 
@@ -88,6 +92,12 @@ function rejoinOf(facts: NodeFacts): Rejoin | null {
     addresses: members.filter((member) => member.name !== name).map(({ address }) => address),
     reason: fenced.reason,
   };
+}
+
+/** True for a removed store that knows of its drain or removal. A member that was removed while it was down knows of neither. */
+function wasDrained(facts: NodeFacts): boolean {
+  const table = readFenced(facts)?.code === 'removed' ? readTableCopy(facts) : null;
+  return table !== null && !table.nodes.some(({ storeId, state }) => storeId === storedIdentity(facts)?.storeId && state === 'active');
 }
 
 /** After a crash between the two renames there is no live store, and the next one is complete. */

@@ -79,9 +79,9 @@ interface FencedState extends Refusal {
   readonly by: string;
 }
 
-/** True if the directory lost promises, so that only a new one can take its place. */
+/** True if the directory lost promises or was removed, so that only a new one can take its place. */
 export function isPermanent({ code }: Refusal): boolean {
-  return code === 'rolled_back' || code === 'duplicate';
+  return code === 'rolled_back' || code === 'duplicate' || code === 'removed';
 }
 
 /** Null if the directory was never fenced for good. Throws IdentityError. */
@@ -94,6 +94,8 @@ interface StoreFenceOptions {
   readonly identity: NodeIdentity;
   /** A number that changes with every write of Raft state, when it begins and when it is durable. */
   readonly promises: () => number;
+  /** True once this process has taken part in its cluster. */
+  readonly wasMember: () => boolean;
 }
 
 /** Checkpoints of this node's own directory, and whether it is fenced. */
@@ -153,11 +155,17 @@ export class StoreFence {
     return { code: 'rolled_back', reason: `checkpoint ${known.checkpoint} of node '${identity.name}' was seen by node '${by}', but this process has only ${this.#checkpoint}: its machine was rolled back` };
   }
 
-  /** Fences this node, until the next start if its directory may still be sound. Resolves when the mark is durable. */
-  async fence(by: string, refusal: Refusal): Promise<void> {
-    if (this.#fenced !== null) return;
+  /**
+   * Fences this node, until the next start if its directory may still be sound. Resolves when the mark is durable: to true if
+   * the directory is to be replaced now.
+   */
+  async fence(by: string, refusal: Refusal): Promise<boolean> {
+    if (this.#fenced !== null) return false;
     this.#fenced = { ...refusal, by };
-    if (refusal.code !== 'store_changed') await this.#options.facts.put(FENCED_FACT, encodeDocument(this.#fenced));
+    // A node that is removed while it runs must not join again at once: its operator is about to stop it.
+    if (refusal.code === 'store_changed' || (refusal.code === 'removed' && this.#options.wasMember())) return false;
+    await this.#options.facts.put(FENCED_FACT, encodeDocument(this.#fenced));
+    return isPermanent(refusal);
   }
 }
 

@@ -5,10 +5,14 @@ import { finished } from 'node:stream';
 import { WebSocket } from 'ws';
 import { NoCommonKeyError, type PeerDialer } from './channel.ts';
 import { DocumentError, asObject, asText, decodeDocument } from './documents.ts';
+import { compareNames } from './identity.ts';
 import { FRAME_BYTES_MAX } from './link-frames.ts';
 
 export const LINK_PATH = '/link';
 const DIAL_TIMEOUT_MS = 1000;
+const SECOND_DIAL_MS = 250;
+/** Answers of a machine, a proxy or DNS, as opposed to silence. */
+const STOPPED_CODES = ['ECONNREFUSED', 'ECONNRESET', 'ENOTFOUND'];
 const REFUSAL_BYTES_MAX = 64 * 1024;
 
 /** Options of every WebSocket between nodes. */
@@ -16,15 +20,26 @@ export const WEBSOCKET_OPTIONS = { perMessageDeflate: false, maxPayload: FRAME_B
 
 interface DialHandler {
   opened(ws: WebSocket, socket: Socket): void;
-  /** `isRefusal`: the peer answered, and does not accept this node. */
-  failed(reason: string, isRefusal: boolean): void;
+  failed(reason: string, failure: DialFailure): void;
+}
+
+interface DialFailure {
+  /** The peer answered, and does not accept this node. */
+  readonly isRefusal?: boolean;
+  /** The network works, but no member runs at the address. */
+  readonly isStopped?: boolean;
+}
+
+/** Both nodes of a pair dial, since either may have an outdated address of the other. The higher name waits, so that dials seldom cross. */
+export function dialDelayMs(self: string, peer: string): number {
+  return compareNames(self, peer) < 0 ? 0 : SECOND_DIAL_MS;
 }
 
 /** Calls one function of `handler` once, later. Returns a function that cancels the dial. */
 export function dialLink(dialer: PeerDialer, address: string, handler: DialHandler): () => void {
   const url = `ws://${address}${LINK_PATH}`;
   if (!URL.canParse(url)) {
-    setImmediate(() => handler.failed(`'${address}' is not an address`, false));
+    setImmediate(() => handler.failed(`'${address}' is not an address`, {}));
     return () => undefined;
   }
   const ws = new WebSocket(url, {
@@ -36,17 +51,17 @@ export function dialLink(dialer: PeerDialer, address: string, handler: DialHandl
   });
   let isDone = false;
   let socket: Socket | null = null;
-  const fail = (reason: string, isRefusal = false): void => {
+  const fail = (reason: string, failure: DialFailure = {}): void => {
     if (isDone) return;
     isDone = true;
     ws.terminate();
-    handler.failed(reason, isRefusal);
+    handler.failed(reason, failure);
   };
   ws.on('upgrade', (response) => {
     socket = response.socket;
   });
-  ws.on('unexpected-response', (_request, response) => readRefusal(response, (status, body) => fail(reasonOf(status, body), true)));
-  ws.on('error', (error) => fail(error.message, error instanceof NoCommonKeyError));
+  ws.on('unexpected-response', (_request, response) => readRefusal(response, (status, body) => fail(reasonOf(status, body), { isRefusal: true, isStopped: true })));
+  ws.on('error', (error) => fail(error.message, { isRefusal: error instanceof NoCommonKeyError, isStopped: 'code' in error && STOPPED_CODES.includes(String(error.code)) }));
   ws.on('close', () => fail('closed'));
   ws.on('open', () => {
     if (isDone || socket === null) return ws.terminate();

@@ -68,7 +68,7 @@ export interface LinkOwner {
 }
 
 export class Link {
-  /** Order of creation: the dialer wants the later of two links. */
+  /** Order of creation: a dialer wants the later of its two links. */
   readonly order: number;
   /** The node dialed, or null if the peer dialed this node. */
   readonly dialed: string | null;

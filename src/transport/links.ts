@@ -1,7 +1,7 @@
 /**
  * PeerNetwork over ws: one WebSocket per pair of nodes, on connections that have proved the cluster's key (channel.ts).
- * The node with the lower name dials. Links also carry the checkpoints of fencing.ts: a stale peer loses its link, and
- * a node that learns that it is stale itself ends all its links.
+ * Either node dials. Links also carry the checkpoints of fencing.ts: a stale peer loses its link, and a node that
+ * learns that it is stale itself ends all its links.
  */
 import type { IncomingMessage } from 'node:http';
 import { Socket } from 'node:net';
@@ -16,7 +16,7 @@ import type { Every, Turn } from './timers.ts';
 import { Checkpoints, isPermanent, type Announcement, type Refusal, type StoreFence } from './fencing.ts';
 import { compareNames } from './identity.ts';
 import { Link, type LinkOwner } from './link.ts';
-import { WEBSOCKET_OPTIONS, dialLink } from './link-dialer.ts';
+import { WEBSOCKET_OPTIONS, dialDelayMs, dialLink } from './link-dialer.ts';
 import type { PeerHello } from './link-frames.ts';
 import type { PeerNetwork, RequestDone, RequestHandler, RequestKind } from './peer-network.ts';
 import type { PeerRegistry } from './peer-registry.ts';
@@ -65,6 +65,8 @@ interface Target {
   dialAtMs: number;
   /** Why the last dial failed; logged when it changes. */
   failure: string | null;
+  /** The last dial showed that it does not run. */
+  isStopped: boolean;
 }
 
 export class PeerLinks implements PeerNetwork {
@@ -140,9 +142,9 @@ export class PeerLinks implements PeerNetwork {
       if (name === self) continue;
       const target = this.#targets.get(name);
       if (target === undefined) {
-        const added = { name, address, cancelDial: null, dialed: null, backoffMs: REDIAL_MS_MIN, dialAtMs: 0, failure: null };
+        const added = { name, address, cancelDial: null, dialed: null, backoffMs: REDIAL_MS_MIN, dialAtMs: 0, failure: null, isStopped: false };
         this.#targets.set(name, added);
-        this.#dial(added);
+        this.#dialSoon(added);
       } else if (target.address !== address) {
         target.address = address;
         target.dialAtMs = 0;
@@ -194,6 +196,11 @@ export class PeerLinks implements PeerNetwork {
     return [...this.#up.keys()];
   }
 
+  /** True if the node has no link because it does not run, and not because the network fails. */
+  isStopped(node: string): boolean {
+    return this.#targets.get(node)?.isStopped ?? false;
+  }
+
   /** Refusals in either direction, until a link to the node comes up. Of a fenced node only the reason for that. */
   refusals(): readonly { readonly node: string; readonly reason: string }[] {
     const { fenced } = this.#options.fence;
@@ -206,8 +213,8 @@ export class PeerLinks implements PeerNetwork {
     const { fence, onPermanentlyFenced } = this.#options;
     if (fence.fenced !== null) return;
     fence.fence(by, refusal).then(
-      () => {
-        if (isPermanent(refusal) && !this.#closed) onPermanentlyFenced();
+      (isReplaced) => {
+        if (isReplaced && !this.#closed) onPermanentlyFenced();
       },
       // A failed write stops the node elsewhere; the fence holds in memory.
       () => undefined,
@@ -265,21 +272,33 @@ export class PeerLinks implements PeerNetwork {
     const node = link.peer?.name ?? link.dialed ?? 'unknown';
     // Another cluster may have the same key, and knows nothing of this directory.
     const isMember = link.peer?.clusterId === this.#options.self().clusterId;
-    if (isMember && (isPermanent(refusal) || refusal.code === 'store_changed' || refusal.code === 'removed')) this.fence(node, refusal);
-    else this.#noteRefusal(node, `it refused this node: ${refusal.reason}`);
+    if (isMember && (isPermanent(refusal) || refusal.code === 'store_changed')) this.fence(node, refusal);
+    // An older version refuses the dials of higher names, also beside a link that is up.
+    else if (this.#up.get(node) === undefined || this.#up.get(node) === link) this.#noteRefusal(node, `it refused this node: ${refusal.reason}`);
+  }
+
+  #dialSoon(target: Target): void {
+    const delayMs = dialDelayMs(this.#options.self().name, target.name);
+    target.backoffMs = REDIAL_MS_MIN;
+    target.dialAtMs = performance.now() + delayMs;
+    if (delayMs > 0) return;
+    setImmediate(() => {
+      if (this.#targets.get(target.name) === target) this.#dial(target);
+    });
   }
 
   #dial(target: Target): void {
     if (target.cancelDial !== null || target.dialed !== null || this.#up.has(target.name) || this.#options.fence.fenced !== null) return;
-    const self = this.#options.self();
-    if (self.clusterId === '' || compareNames(self.name, target.name) > 0) return;
+    if (this.#options.self().clusterId === '') return;
     target.cancelDial = dialLink(this.#options.dialer, target.address, {
       opened: (ws, socket) => {
         target.cancelDial = null;
+        target.isStopped = false;
         target.dialed = this.#addLink(ws, socket, target.name);
       },
-      failed: (reason, isRefusal) => {
+      failed: (reason, { isRefusal = false, isStopped = false }) => {
         target.cancelDial = null;
+        target.isStopped = isStopped;
         if (isRefusal) this.#noteRefusal(target.name, `it refused this node: ${reason}`);
         this.#dialFailed(target, reason);
       },
@@ -333,24 +352,30 @@ export class PeerLinks implements PeerNetwork {
     // 'stale', not 'duplicate', which would fence the peer.
     if (peer.name === self.name) return { code: 'stale', reason: peer.storeId === self.storeId ? 'this node reached itself' : `two nodes are named '${self.name}' (stores ${self.storeId} and ${peer.storeId})` };
     if (link.dialed !== null && link.dialed !== peer.name) return { code: 'stale', reason: `node '${link.dialed}' was expected at this address, node '${peer.name}' answered` };
-    if (link.dialed === null && compareNames(self.name, peer.name) < 0) return { code: 'stale', reason: `'${self.name}' dials '${peer.name}', not the other way round` };
     return null;
   }
 
   #linkUp(link: Link, peer: PeerHello): boolean {
     const before = this.#up.get(peer.name);
-    // The later generation of a store wins, and of two links between the same processes the later one.
-    if (!this.#options.registry.isCurrent(peer) || (before !== undefined && before.peer?.nonce === peer.nonce && before.order > link.order)) return false;
+    // The later generation of a store wins.
+    if (!this.#options.registry.isCurrent(peer) || (before?.peer?.nonce === peer.nonce && this.#isKept(before, link))) return false;
     before?.end('a newer link of the same node took its place');
     this.#up.set(peer.name, link);
     this.#refusals.delete(peer.name);
     const target = this.#targets.get(peer.name);
-    if (target !== undefined) target.failure = null;
+    target?.cancelDial?.();
+    if (target !== undefined) Object.assign(target, { cancelDial: null, failure: null, isStopped: false });
     this.#options.logger.info({ type: 'peer', peer: peer.name, address: peer.address, generation: peer.generation }, 'peer link up');
     this.#options.onUp(peer);
     // Its hello may prove that other peers are stale.
     this.#refuseStalePeers();
     return true;
+  }
+
+  /** Of two links between the same processes, both keep the same: the one that the lower name dialed, else the later one. */
+  #isKept(link: Link, other: Link): boolean {
+    if (link.dialed === other.dialed) return link.order > other.order;
+    return (link.dialed !== null) === compareNames(this.#options.self().name, nameOf(link)) < 0;
   }
 
   #linkDown(link: Link, reason: string): void {
@@ -363,15 +388,11 @@ export class PeerLinks implements PeerNetwork {
       this.#options.logger.info({ type: 'peer', peer: name, reason }, 'peer link down');
       this.#options.onDown(name);
     }
-    const target = link.dialed === null ? undefined : this.#targets.get(link.dialed);
-    if (target === undefined || target.dialed !== link) return;
-    target.dialed = null;
-    if (!wasUp || performance.now() - link.upAtMs < STEADY_MS) return this.#dialFailed(target, reason);
-    target.backoffMs = REDIAL_MS_MIN;
-    target.dialAtMs = 0;
-    setImmediate(() => {
-      if (this.#targets.get(target.name) === target) this.#dial(target);
-    });
+    const target = this.#targets.get(link.dialed ?? name);
+    if (target === undefined || (target.dialed !== link && !wasUp)) return;
+    if (target.dialed === link) target.dialed = null;
+    if (wasUp && performance.now() - link.upAtMs >= STEADY_MS) this.#dialSoon(target);
+    else if (wasUp || !this.#up.has(target.name)) this.#dialFailed(target, reason);
   }
 
   #serve(link: Link, kind: number, body: Uint8Array, reply: (answer: Uint8Array | null) => void): void {

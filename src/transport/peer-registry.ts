@@ -122,7 +122,7 @@ export class PeerRegistry {
     // A store that is not retired has just joined, and the table here lags: 'store_changed' would fence it.
     if (member !== null && member !== storeId) return { code: isRetired ? 'store_changed' : 'stale', reason: `node '${name}' is a member with data directory ${member}; it came with another one (${storeId})` };
     if (!isRetired) return null;
-    return { code: 'removed', reason: `data directory ${storeId} of node '${name}' was removed from the cluster; the node may come back with an empty one` };
+    return { code: 'removed', reason: `data directory ${storeId} of node '${name}' was removed from the cluster; when the node starts, it joins as a new member` };
   }
 
   #checkLineage(peer: PeerHello): Refusal | null {

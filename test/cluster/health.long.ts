@@ -1,4 +1,4 @@
-/** Readiness over real hosts: it comes when every replica has caught up, stays through one sick group, goes when the node is cut off. */
+/** Readiness over real hosts: it comes when every replica has caught up, stays when others stop, goes when the node is cut off. */
 import assert from 'node:assert/strict';
 import { afterEach, describe, it } from 'node:test';
 import { LeaderTransfers } from '../../src/cluster/leader-transfers.ts';
@@ -30,22 +30,6 @@ describe('readiness', () => {
     await until('the second to be ready', () => second.health.ready().ready);
   });
 
-  it('does not hang on a replica that damage takes out, nor on a node of which nothing is left', async () => {
-    mesh = await Mesh.start(3, { groups: [GROUP, TOPOLOGY_GROUP] });
-    const [first, second, third] = [...mesh.nodes.values()];
-    assert.ok(first && second && third);
-    mesh.cut(first.name);
-    first.host.peerDown(second.name);
-    first.host.peerDown(third.name);
-    first.health.open();
-    assert.equal(first.health.ready().ready, false);
-    for (const group of [GROUP, TOPOLOGY_GROUP]) first.host.removeGroup(group);
-    await until('it to be ready', () => first.health.ready().ready);
-    for (const group of [GROUP, TOPOLOGY_GROUP]) second.host.removeGroup(group);
-    second.health.open();
-    assert.equal(second.health.ready().ready, true, 'everything is forwarded, nothing is awaited');
-  });
-
   it('asks a silent leader once, not once for every look', async () => {
     mesh = await Mesh.start(3, { groups: [GROUP, TOPOLOGY_GROUP] });
     const node = mesh.node('node-1');
@@ -54,10 +38,9 @@ describe('readiness', () => {
     const readIndex = host.readIndex.bind(host);
     let looks = 0;
     host.readIndex = (_group, done) => void questions.push(done);
-    host.groups = () => [GROUP, TOPOLOGY_GROUP];
-    // Counts the looks: every one asks the host about each group.
-    const status = host.status.bind(host);
-    host.status = (group) => (looks++, status(group));
+    // Counts the looks: every one asks for the links.
+    const up = node.network.up.bind(node.network);
+    node.network.up = () => (looks++, up());
     node.health.open();
     await until('some looks', () => looks > 10);
     assert.equal(questions.length, 2);
@@ -66,7 +49,7 @@ describe('readiness', () => {
     await until('it to be ready', () => node.health.ready().ready);
   });
 
-  it('goes when the majority of the topology is out of reach, and comes back with it', async () => {
+  it('goes when most members are silent, and comes back with them', async () => {
     mesh = await Mesh.start(3, { groups: [TOPOLOGY_GROUP] });
     const [first] = [...mesh.nodes.values()];
     assert.ok(first);
@@ -93,7 +76,7 @@ describe('leader transfers', () => {
   const start = (node: MeshNode): void => {
     const view = new TopologyView(node.name);
     view.update(mesh.topology);
-    const transfers = new LeaderTransfers({ self: node.name, host: node.host, network: node.network, view, isSlow: () => false, logger: SILENT });
+    const transfers = new LeaderTransfers({ self: node.name, host: node.host, network: node.network, view, isReached: () => true, isSlow: () => false, logger: SILENT, now: () => performance.now() });
     running.set(node, { transfers, timer: setInterval(() => transfers.round(mesh.topology), 250) });
   };
   const groups = [0, 1, 2, 3, 4, 5, 6, 7];

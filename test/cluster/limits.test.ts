@@ -4,7 +4,6 @@ import { test } from 'node:test';
 import { canServe } from '../../cli/src/server-node.ts';
 import { HOST_DEFAULTS } from '../../raft/options.ts';
 import { stopServing } from '../../src/cluster/graceful-stop.ts';
-import { Health } from '../../src/cluster/health.ts';
 import { DISK_SAMPLE_MS } from '../../src/cluster/advice.ts';
 import { SYNC_BYTES_MAX } from '../../src/ingest/ingest.ts';
 import { STOP_MS } from '../../src/lifecycle.ts';
@@ -19,20 +18,6 @@ test('the server runs on Node 22.19, 24 or newer, and not on Bun', () => {
   const serves = (node: string, more = {}) => canServe({ ...process.versions, node, ...more });
   const all = ['20.19.0', '22.18.9', '22.19.0', '23.19.0', '24.0.0'].filter((node) => serves(node));
   assert.deepEqual([all, serves('24.0.0', { bun: '1' })], [['22.19.0', '24.0.0'], false]);
-});
-
-test('a node is cut off after 5 s without a majority', (t) => {
-  let now = 0;
-  t.mock.method(performance, 'now', () => now);
-  const host = { groups: () => [] };
-  const parts = { host, router: { hosts: () => true }, hasSettledFormats: () => true };
-  const health = new Health(parts as unknown as ConstructorParameters<typeof Health>[0]);
-  health.open();
-  health.close();
-  now = 5000;
-  assert.equal(health.ready().status, 'ready');
-  now = 5001;
-  assert.equal(health.ready().status, 'cut_off');
 });
 
 test('a stop hands over, then finishes requests, and waits for neither beyond its time', async (t) => {

@@ -3,6 +3,7 @@
  * message is lost or repeated.
  */
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
@@ -111,9 +112,24 @@ describe('membership', () => {
     await settled('the table to be three again', 'node-1', three, (seen) => seen.nodes.length === 3);
     const refused = await call(`${node('node-2').url}/v1/cluster/nodes/node-3/drain`, 'POST');
     assert.deepEqual([refused.status, refused.json['error']], [409, 'would_lose_quorum'], refused.text);
+  });
+
+  test('a node that starts on the directory of a removed member joins as a new one', async () => {
     node('node-5').start();
-    await until('the removed data directory to be refused', async () => /removed from the cluster/.test((await node('node-5').readiness()).text));
-    await node('node-5').kill('SIGKILL');
+    await node('node-5').ready();
+    await settled('node-5 to have its share', 'node-5', ['node-1', 'node-2', 'node-3', 'node-5'], (seen) => stateOf(seen, 'node-5').groups > 150);
+    assert.equal(existsSync(join(node('node-5').dir, 'db.set-aside')), false);
+  });
+
+  test('of a member that only stopped, the cluster says what is left to do; once removed, it returns as a new one', async () => {
+    await node('node-5').kill('SIGTERM');
+    await until('the advice', async () => (await view('node-1')).waiting.some((line) => line.endsWith('fastpaca cluster remove node-5')));
+    assert.equal((await call(`${node('node-1').url}/v1/cluster/nodes/node-5`, 'DELETE')).status, 200);
+    const seen = await settled('the table to be three again', 'node-1', ['node-1', 'node-2', 'node-3'], ({ nodes }) => nodes.length === 3);
+    assert.deepEqual(seen.waiting, []);
+    node('node-5').start();
+    await node('node-5').ready();
+    assert.equal(existsSync(join(node('node-5').dir, 'db.set-aside')), true);
   });
 
   test('every acknowledged message is stored once and in order', async () => {

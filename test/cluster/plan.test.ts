@@ -441,6 +441,12 @@ describe('the leader of a group on the move', () => {
     assert.deepEqual(nextStep(silent, placement), { type: 'wait', reason: 'only 1 of the next 3 voters answer' });
   });
 
+  it('hands over only to a voter that all nodes reach', () => {
+    const progress = [2, 3, 4].map((replica) => ({ replica, match: 1000, next: 1001, state: 'replicate' as const, active: true, learner: false }));
+    const leaving = { ...status(1, true), commit: 1000, conf: { ...conf, voters: [1, 2, 3, 4] }, progress };
+    for (const { id, node } of placement.replicas.slice(1)) assert.deepEqual(nextStep(leaving, placement, (name) => name === node), { type: 'transfer', to: id });
+  });
+
   it('reports and changes nothing once it was removed itself', () => {
     assert.equal(nextStep(status(1, true), placement).type, 'wait');
   });

@@ -7,6 +7,8 @@ import { encodeDocument } from '../../src/transport/documents.ts';
 import { openIdentity, storedIdentity, writeFounded, type NodeIdentity } from '../../src/transport/identity.ts';
 import { type RefusalCode, StoreFence } from '../../src/transport/fencing.ts';
 import { openStore, readRejoin } from '../../src/cluster/store-replacement.ts';
+import { writeTableCopy } from '../../src/cluster/topology-machine.ts';
+import { foundingTopology } from '../../src/cluster/topology.ts';
 import { Storage } from '../../src/storage/storage.ts';
 import { newDirectory } from '../storage/stores.ts';
 
@@ -25,12 +27,12 @@ const openOrReplace = (prepare = (at: string): Promise<Storage> => Storage.open(
   openStore(directory, { open: () => Storage.open(directory), prepare, onSetAside: (path, reason) => setAside.push({ path, reason }) });
 
 /** A member's store, fenced by a peer. */
-async function fenced(code: RefusalCode): Promise<NodeIdentity> {
+async function fenced(code: RefusalCode, wasMember = false): Promise<NodeIdentity> {
   const storage = await openOrReplace();
   const identity = await openIdentity(storage.facts, 'c');
   await writeFounded(storage.facts, { clusterId: 'c0ffee', members: MEMBERS, mintedKey: 'beef' });
   await storage.facts.put('mine', encodeDocument({ of: identity.storeId }));
-  await new StoreFence({ facts: storage.facts, identity, promises: () => 0 }).fence('a', { code, reason: 'it forgot' });
+  await new StoreFence({ facts: storage.facts, identity, promises: () => 0, wasMember: () => wasMember }).fence('a', { code, reason: 'it forgot' });
   await storage.close();
   return identity;
 }
@@ -61,9 +63,25 @@ test('a store that was fenced for good is set aside, and the next one has its na
   assert.equal(setAside.length, 1, 'once');
 });
 
-test('sound stores, removed ones and unexpected ones are kept', async () => {
+test('a store that was removed while it was down is set aside', async () => {
+  await assertReplaces(await fenced('removed'));
+});
+
+test('a store that was drained and removed is deleted', async () => {
+  const old = await fenced('removed');
+  const storage = await Storage.open(directory);
+  const founded = foundingTopology({ clusterId: 'c0ffee', members: MEMBERS, mintedKey: '' });
+  await writeTableCopy(storage.facts, { ...founded, nodes: founded.nodes.map((node) => (node.name === 'c' ? { ...node, storeId: old.storeId, state: 'draining' } : node)) });
+  await storage.close();
+  const next = await openOrReplace();
+  assert.notEqual(storedIdentity(next.facts)?.storeId, old.storeId);
+  await next.close();
+  assert.deepEqual([setAside, await exists('db.set-aside')], [[], false]);
+});
+
+test('sound stores, unexpected ones and those that were removed while they ran are kept', async () => {
   for (const code of ['removed', 'store_changed'] as const) {
-    const old = await fenced(code);
+    const old = await fenced(code, true);
     const storage = await openOrReplace();
     assert.equal((await openIdentity(storage.facts, 'c')).storeId, old.storeId);
     await storage.close();
@@ -99,7 +117,7 @@ test('only the last store that was set aside is kept', async () => {
   await (await openOrReplace()).close();
   const second = await openOrReplace();
   const identity = await openIdentity(second.facts, 'c');
-  await new StoreFence({ facts: second.facts, identity, promises: () => 0 }).fence('a', { code: 'rolled_back', reason: 'again' });
+  await new StoreFence({ facts: second.facts, identity, promises: () => 0, wasMember: () => false }).fence('a', { code: 'rolled_back', reason: 'again' });
   await second.close();
   const third = await openOrReplace();
   assert.equal(readRejoin(third.facts)?.reason, 'again');

@@ -210,7 +210,12 @@ export class MeshNode {
       drafts: { bytesMax: 65_536, openMax: 16 },
       appliedIndex: (group) => this.host.status(group)?.applied ?? 0,
     });
-    this.health = new Health({ host: this.host, router: this.router, starting: () => null, hasSettledFormats: () => true, logger: { info: () => undefined, warn: () => undefined } });
+    const cluster = () => ({
+      table: { ...mesh.topology, groups: mesh.topology.groups.map((placement, group) => (mesh.options.groups.includes(group) ? placement : { ...placement, replicas: [] })) },
+      damaged: [],
+      up: this.network.up(),
+    });
+    this.health = new Health({ self: name, host: this.host, cluster, unlinked: () => [], isStopped: (other) => mesh.running(other) === undefined, starting: () => null, hasSettledFormats: () => true, logger: { info: () => undefined, warn: () => undefined } });
     for (const { group, replica, damaged } of storage.groups()) if (damaged === null) this.host.addGroup(group, replica);
     this.ticker = setInterval(() => this.host.tick(), TICK_MS);
   }

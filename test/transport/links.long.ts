@@ -20,6 +20,7 @@ import { type RequestFailure, RequestKind } from '../../src/transport/peer-netwo
 import { PeerRegistry } from '../../src/transport/peer-registry.ts';
 import { Turn } from '../../src/transport/timers.ts';
 import { FileFacts } from '../support/cluster-facts.ts';
+import { freePort } from '../support/ports.ts';
 import { until } from '../support/processes.ts';
 import { newDirectory } from '../storage/stores.ts';
 
@@ -77,7 +78,7 @@ class TestNode {
       },
       turn: new Turn(),
       wireFormatInUse: () => 1,
-      fence: (this.fence = new StoreFence({ facts, identity, promises: () => this.promises })),
+      fence: (this.fence = new StoreFence({ facts, identity, promises: () => this.promises, wasMember: () => false })),
       registry: (this.registry = new PeerRegistry({ facts, storeId: identity.storeId, clusterId: () => CLUSTER, memberStore: (name) => options.stores?.get(name) ?? null, isRetired: (store) => store === options.retired })),
       dialer: new PeerDialer(keys, null),
       clock: { reading: () => ({ clockMs: 7, agreedMs: 5 }), observe: (from, reading) => this.readings.push({ from, reading, frames: this.frames.length }) },
@@ -313,10 +314,45 @@ test('a stopped node is noticed at once and relinked when it returns on the same
   assert.equal(a.ups.at(-1)?.generation, 2);
 });
 
+test('either side of a link can dial, whichever has an outdated address', async () => {
+  for (const names of [['a', 'b'], ['b', 'a']] as const) {
+    const [moved, other] = [await TestNode.start({ name: names[0] }), await TestNode.start({ name: names[1] })];
+    other.links.setPeers(new Map([[names[0], `127.0.0.1:${await freePort()}`]]));
+    await until('the old address to refuse', () => other.links.isStopped(names[0]));
+    moved.links.setPeers(peerMap(other));
+    await until('up', () => moved.links.isUp(names[1]) && other.links.isUp(names[0]));
+    assert.equal(other.links.isStopped(names[0]), false);
+  }
+});
+
+test('of two links that both sides dialed at once, both keep the same', async (t) => {
+  for (const slow of ['a', 'b']) {
+    const [a, b] = [await TestNode.start({ name: 'a' }), await TestNode.start({ name: 'b' })];
+    // Admissions wait until both dials have arrived, and then pass in either order.
+    const waiting = new Map<TestNode, (() => void)[]>([[a, []], [b, []]]);
+    let isOpen = false;
+    for (const [node, queue] of waiting) {
+      const admit = node.registry.admit.bind(node.registry);
+      t.mock.method(node.registry, 'admit', async (peer: PeerHello) => {
+        if (!isOpen) await new Promise<void>((resolve) => queue.push(resolve));
+        return admit(peer);
+      });
+    }
+    introduce(a, b);
+    await until('both dials', () => [...waiting.values()].every((queue) => queue.length === 2));
+    isOpen = true;
+    for (const [node, queue] of waiting) for (const pass of node.identity.name === slow ? queue.reverse() : queue) pass();
+    // A link that is up carries four pings a second.
+    await until('a steady link', () => a.readings.length > 6 && b.readings.length > 6);
+    assert.ok(a.links.isUp('b') && b.links.isUp('a'));
+    assert.deepEqual([a, b].map(({ registry }) => (registry.admit as unknown as { mock: { callCount(): number } }).mock.callCount()), [2, 2], 'nobody dialed again');
+  }
+});
+
 test('a peer without the key gets no link; it says why once, and the other side counts', async () => {
   const a = await TestNode.start({ name: 'a', secret: 'wrong' });
   const b = await TestNode.start({ name: 'b', secret: 'right' });
-  introduce(a, b);
+  a.links.setPeers(peerMap(b));
   await until('some tries', () => b.refused.length >= 4);
   assert.match(a.links.refusals()[0]?.reason ?? '', /no key in common/);
   assert.deepEqual([a.warnings.length, b.warnings.length, b.links.refusals().length], [1, 0, 0]);
@@ -502,10 +538,10 @@ test('a peer that falls silent without closing is given up', async (t) => {
   const proxy = await FreezableProxy.start(b.port);
   t.after(() => proxy.stop());
   a.links.setPeers(new Map([['b', `127.0.0.1:${proxy.port}`]]));
-  b.links.setPeers(peerMap(a));
   await until('up', () => a.links.isUp('b') && b.links.isUp('a'));
   proxy.freeze();
   await until('both give up', () => a.downs.length === 1 && b.downs.length === 1);
+  assert.equal(a.links.isStopped('b'), false);
   proxy.thaw();
   await until('up again', () => a.links.isUp('b') && b.links.isUp('a'));
 });

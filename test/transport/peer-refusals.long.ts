@@ -110,9 +110,8 @@ test('a node with an older wire format', async () => {
   await refuses(['version'], async () => assert.match(await Visitor.introduce(helloOf({ wireFormat: WIRE_FORMAT_MIN - 1 })), /speaks wire format 0, node 'node-1' 1 to 1: upgrade it/));
 });
 
-test('the node itself, a node of the same name, or one that should have been dialed', async () => {
+test('a node of the same name', async () => {
   await refuses(['stale'], async () => assert.match(await Visitor.introduce(helloOf({ name: 'node-1' })), /two nodes are named 'node-1'/));
-  await refuses(['stale'], async () => assert.match(await Visitor.introduce(helloOf({ name: 'z-peer' })), /not the other way round/));
 });
 
 test('a stale data directory', async () => {

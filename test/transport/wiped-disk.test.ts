@@ -158,7 +158,7 @@ test('checkpoints announced during a write are stored by one more write', async 
 
 async function fenceOn(path: string, promises: () => number = () => 0): Promise<StoreFence> {
   const facts = new FileFacts(path);
-  return new StoreFence({ facts, identity: await openIdentity(facts, 'x'), promises });
+  return new StoreFence({ facts, identity: await openIdentity(facts, 'x'), promises, wasMember: () => false });
 }
 
 test('a checkpoint counts once it is durable, and the next generation keeps it in its lineage', async () => {
@@ -189,7 +189,7 @@ test('a checkpoint is due at first and after each promise, and not without one',
 test('a checkpoint that could not be written does not count', async () => {
   const path = join(directory, 'torn');
   const facts = new FileFacts(path, { put: 1, when: 'after' });
-  const fence = new StoreFence({ facts, identity: await openIdentity(facts, 'x'), promises: () => 0 });
+  const fence = new StoreFence({ facts, identity: await openIdentity(facts, 'x'), promises: () => 0, wasMember: () => false });
   await assert.rejects(fence.writeCheckpoint());
   assert.deepEqual([fence.checkpoint, fence.isDue], [0, false]);
 });
@@ -200,7 +200,7 @@ test('a node fences itself by what peers know of its directory, for good', async
   const nonce = first.lineage()[0]?.nonce ?? '';
   const facts = new FileFacts(path);
   const identity = await openIdentity(facts, 'x');
-  const fence = new StoreFence({ facts, identity, promises: () => 0 });
+  const fence = new StoreFence({ facts, identity, promises: () => 0, wasMember: () => false });
   const stores = (generation: number, nonce: string, checkpoint: number): StoreState[] => [{ storeId: identity.storeId, generation, nonce, checkpoint }];
   assert.equal(fence.check([], 'a'), null);
   assert.equal(fence.check(stores(1, nonce, 0), 'a'), null);

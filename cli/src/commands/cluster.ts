@@ -74,7 +74,7 @@ export function cluster(program: Command): void {
   };
   change('drain', 'move the leaderships and replicas of a node away', (path) => ({ method: 'POST', path: `${path}/drain` }), (node) => `Node ${node} is being drained; 'fastpaca cluster status' shows the progress.`).option('--wait', 'return when the node is drained');
   change('undrain', 'cancel that', (path) => ({ method: 'DELETE', path: `${path}/drain` }), (node) => `Node ${node} is active again; leaderships and replicas come back to it.`);
-  change('remove', 'remove a drained node, or one that is down, for good', (path) => ({ method: 'DELETE', path }), (node) => `Node ${node} is no longer part of the cluster. Its data directory cannot rejoin; a new node can use its name with an empty one.`);
+  change('remove', 'remove a drained node, or one that is down, for good', (path) => ({ method: 'DELETE', path }), (node) => `Node ${node} is no longer part of the cluster. Stop it: if it starts again, it joins as a new member with an empty store.`);
 
   const transfer = group.command('transfer').description('make a node the leader of a group').argument('<group>', 'number of a group', groupNumber).argument('<node>', 'name of one of its nodes');
   transfer.action(async (id: number, to: string) => {

@@ -80,7 +80,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, 
     id: 'removeNode',
     tag: 'cluster',
     summary: 'Remove a node that is drained or down, permanently',
-    description: 'Its data directory can never rejoin. A new node can use its name with an empty directory.',
+    description: 'Stop the node afterwards. If it starts again, it joins as a new member with an empty store.',
     params: NODE,
     success: { 200: NODE_STATE },
     errors: CHANGE_ERRORS,
@@ -187,10 +187,10 @@ export function mountNodeRoutes(api: Api, { health, metrics }: RouteDeps, checkM
     });
   }
   const notReady = closed({ status: { type: 'string', examples: ['starting'] }, reason: { type: ['string', 'null'] } });
-  api.get('/health/ready', { schema: describe('ready', 'Readiness: the node serves requests', { ...status, 503: notReady }) }, async (_request, reply) => {
+  api.get('/health/ready', { schema: describe('ready', 'Readiness: the node serves requests', { 200: { ...status[200], properties: { status: text, reason: text } }, 503: notReady }) }, async (_request, reply) => {
     const { ready, status, reason } = health.ready();
     if (!ready) reply.code(503).header('retry-after', '1');
-    return reply.header('content-type', JSON_TYPE).header('cache-control', 'no-store').send(toJson(ready ? { status: 'ready' } : { status, reason }));
+    return reply.header('content-type', JSON_TYPE).header('cache-control', 'no-store').send(toJson(ready && reason === null ? { status } : { status, reason }));
   });
 
   const exposition = { description: 'Text exposition format.', content: { 'text/plain': { schema: text } } };

@@ -6,6 +6,7 @@ import type { ConfState, GroupId, NodeId, ReplicaId } from '../../../raft/types.
 import { ConfChangeType, MessageType } from '../../../raft/types.ts';
 import { foundingConf, hostsData, type TopologyCommand } from '../../../src/cluster/topology.ts';
 import { TOPOLOGY_GROUP } from '../../../src/base/constants.ts';
+import { dialDelayMs } from '../../../src/transport/link-dialer.ts';
 import { Claims } from './claims.ts';
 import { Chance, Clock } from './clock.ts';
 import type { DiskFaults } from './disk.ts';
@@ -43,6 +44,10 @@ export interface RunResult {
 const TICK_MS = 50;
 const CONVERGE_TICKS_MAX = 1200;
 const NODES_MAX = 6;
+/** DNS gives out the old address of a restarted node for this long. */
+const DNS_MS = 30_000;
+/** Time for the links of a restarted node, and for leaders to leave a half-linked one. */
+const RELINK_TICKS = 60;
 
 /** Runs one seed to its end or to the first violation. */
 export function runSeed(options: RunOptions): RunResult {
@@ -119,6 +124,7 @@ class Run {
       this.#found();
       this.#storm(this.#chance.int(200, 360));
       this.#calm();
+      if (this.#chance.yes(0.3)) this.#halfLinks();
     } catch (error) {
       if (!(error instanceof Error)) throw error;
       violation = error instanceof Violation ? error.message : (error.stack ?? error.message);
@@ -195,6 +201,40 @@ class Run {
         this.#history.settled(group, state, replica);
       }
     }
+  }
+
+  /** In a sound cluster, a node restarts at a new address. Then one link fails for good. */
+  #halfLinks(): void {
+    const nodes = [...this.#nodes.values()];
+    const node = this.#chance.pick(nodes);
+    const other = this.#chance.pick(nodes.filter((each) => each !== node));
+    if (node === undefined || other === undefined) return;
+    const workFor = (ticks: number, check = (): void => {}): void => {
+      for (let tick = 0; tick < ticks; tick++) {
+        this.#work(1);
+        this.#runFor(TICK_MS);
+        check();
+      }
+    };
+    this.#crash(node);
+    this.#start(node, DNS_MS);
+    workFor(RELINK_TICKS);
+    const linked = node.life?.steward.linked() ?? [];
+    expect(linked.length === nodes.length - 1, `${node.id} has a new address, and links to ${linked.join(', ') || 'nobody'} only`);
+
+    this.#count('halfLinks');
+    this.#world.trace(() => `--- no link between ${node.id} and ${other.id}`);
+    this.#network.cut(node.id, other.id, Infinity);
+    this.#network.cut(other.id, node.id, Infinity);
+    workFor(RELINK_TICKS);
+    // Longer than a leader waits before it hands a group back.
+    workFor(2 * RELINK_TICKS, () => {
+      for (const group of this.#all) {
+        const leader = leaderOf(this.#world, group)?.node;
+        expect(leader !== node && leader !== other, `group ${group} is led by ${leader?.id}, which not all members reach`);
+      }
+    });
+    this.#calm();
   }
 
   #runFor(ms: number): void {
@@ -297,7 +337,7 @@ class Run {
     const group = chance.pick(this.#groups) ?? 1;
     if (node === undefined || other === undefined) return;
     if (chance.yes(odds.crash * 2)) this.#crash(node);
-    for (const down of nodes) if (down.life === null && chance.yes(odds.restart * (this.#clock.now < this.#longNightUntil ? 0.2 : 2))) this.#start(down);
+    for (const down of nodes) if (down.life === null && chance.yes(odds.restart * (this.#clock.now < this.#longNightUntil ? 0.2 : 2))) this.#start(down, chance.yes(0.3) ? DNS_MS : 0);
     if (chance.yes(0.002)) this.#longNightUntil = this.#clock.now + 8000;
     if (chance.yes(odds.cut * 2) && node !== other) {
       this.#count('cuts');
@@ -361,12 +401,17 @@ class Run {
     });
   }
 
-  #start(node: SimNode): void {
+  /** `outdatedMs`: for so long, the others dial an address that the node no longer has. */
+  #start(node: SimNode, outdatedMs = 0): void {
     if (node.life !== null) return;
+    if (outdatedMs > 0) this.#count('newAddresses');
     node.pausedUntil = 0;
     node.start();
     for (const peer of this.#nodes.values()) {
       if (peer === node) continue;
+      const ownDialMs = this.#mutant === 'one-side-dials' && node.id > peer.id ? Infinity : dialDelayMs(node.id, peer.id);
+      const unlinkedMs = Math.min(outdatedMs, ownDialMs);
+      if (unlinkedMs > 0) for (const [from, to] of [[node, peer], [peer, node]] as const) this.#network.cut(from.id, to.id, unlinkedMs);
       peer.host?.peerUp(node.id);
       node.host?.peerUp(peer.id);
     }

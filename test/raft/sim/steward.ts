@@ -1,10 +1,12 @@
 /**
- * The part of a simulated server that changes memberships: the real decisions (replica-planner.ts, replica-mover.ts, topology.ts) over
- * modelled links. Each node acts on what it has heard, as in production: it makes and drops its replicas as the table
+ * The part of a simulated server that changes memberships: the real decisions (replica-planner.ts, replica-mover.ts, topology.ts,
+ * leader-transfers.ts) over modelled links. Each node acts on what it has heard, as in production: it makes and drops its replicas as the table
  * says, leads its groups towards the table, records the coordinator or is it, and asks to be let in when its disk is new.
  */
 import type { GroupStatus } from '../../../raft/host.ts';
 import type { GroupId, NodeId } from '../../../raft/types.ts';
+import { LeaderTransfers } from '../../../src/cluster/leader-transfers.ts';
+import { unlinkedFrom } from '../../../src/cluster/peer-status.ts';
 import { planReplicas, type DamagedReplica, type Plan } from '../../../src/cluster/replica-planner.ts';
 import { nextStep } from '../../../src/cluster/replica-mover.ts';
 import { placedOn, type SettledGroup, type Topology, type TopologyCommand } from '../../../src/cluster/topology.ts';
@@ -26,6 +28,9 @@ export class Steward {
   readonly #world: World;
   readonly #bornAt: number;
   readonly #heardAt = new Map<NodeId, number>();
+  /** When a peer was last heard directly, and the links that it had then. */
+  readonly #statuses = new Map<NodeId, { readonly at: number; readonly up: readonly NodeId[] }>();
+  #transfers: LeaderTransfers | null = null;
   /** Until when an answer is waited for, by kind of command and by group with a change. */
   readonly #waits = new Map<string | GroupId, number>();
   #last: { readonly table: Topology; readonly key: string; readonly plan: Plan } | null = null;
@@ -40,6 +45,11 @@ export class Steward {
   up(): Set<NodeId> {
     const { now } = this.#world.clock;
     return new Set([this.#node.id, ...[...this.#heardAt].filter(([, at]) => now - at < DOWN_MS).map(([name]) => name)]);
+  }
+
+  /** Nodes with a link to this one. */
+  linked(): NodeId[] {
+    return [...this.#statuses].filter(([, { at }]) => this.#world.clock.now - at < DOWN_MS).map(([name]) => name);
   }
 
   /** Replicas that the table has here and that are not there. */
@@ -70,6 +80,7 @@ export class Steward {
     this.#keepReplicas(table);
     this.#lead(life, table);
     this.#coordinate(life, table);
+    (this.#transfers ??= this.#newTransfers(life)).round(table);
   }
 
   /** Proposes a command of the table where its leader is, if that can be reached; the answer may be lost. */
@@ -103,8 +114,29 @@ export class Steward {
       if (table !== null && table.revision > (node.table()?.revision ?? 0)) life.told = table;
       if (!node.admits(peer) || !peer.admits(node)) continue;
       this.#heardAt.set(peer.id, clock.now);
+      this.#statuses.set(peer.id, { at: clock.now, up: peer.life.steward.linked() });
       node.hearTime(life, peer.id, peer.life);
     }
+  }
+
+  readonly #isReached = (name: NodeId): boolean => {
+    if (this.#world.mutant === 'lead-half-linked') return true;
+    const linked = this.linked();
+    const peers = linked.map((peer) => [peer, this.#statuses.get(peer)?.up ?? []] as const);
+    return unlinkedFrom(name, new Map([...peers, [this.#node.id, linked]])).length === 0;
+  };
+
+  #newTransfers({ host }: Life): LeaderTransfers {
+    return new LeaderTransfers({
+      self: this.#node.id,
+      host,
+      network: { isUp: (name) => this.linked().includes(name) },
+      view: { node: (group, replica) => this.#node.table()?.groups[group]?.replicas.find(({ id }) => id === replica)?.node },
+      isReached: this.#isReached,
+      isSlow: () => false,
+      logger: { debug: () => undefined },
+      now: () => this.#world.clock.now,
+    });
   }
 
   #keepReplicas(table: Topology): void {
@@ -128,7 +160,7 @@ export class Steward {
       const placement = table.groups[group];
       const status = host.isLeader(group) && (this.#waits.get(group) ?? 0) <= clock.now ? host.status(group) : undefined;
       if (placement === undefined || status === undefined) continue;
-      const step = nextStep(mutant === 'remove-early' ? withoutPatience(status) : status, placement);
+      const step = nextStep(mutant === 'remove-early' ? withoutPatience(status) : status, placement, this.#isReached);
       if (step.type === 'settled') reports.push({ group, ...step.report });
       if (step.type === 'transfer') host.transferLeadership(group, step.to);
       if (step.type !== 'change') continue;

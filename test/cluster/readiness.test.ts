@@ -1,0 +1,157 @@
+/** Readiness: the groups and links that a start waits for, and the cut-off of a ready node. */
+import assert from 'node:assert/strict';
+import { test, type TestContext } from 'node:test';
+import { TOPOLOGY_GROUP } from '../../src/base/constants.ts';
+import { CatchUp, type ClusterFacts } from '../../src/cluster/catch-up.ts';
+import { Health } from '../../src/cluster/health.ts';
+import { Rendezvous } from '../../src/cluster/placement.ts';
+import { planReplicas } from '../../src/cluster/replica-planner.ts';
+import {
+  applyTopology,
+  foundingTopology,
+  placedOn,
+  type Topology,
+} from '../../src/cluster/topology.ts';
+
+const member = (name: string, storeId = name) => ({ name, storeId, address: name });
+
+function founded(names: string): Topology {
+  const members = names.split('').map((name) => member(name));
+  return foundingTopology({ clusterId: 'cluster', members, mintedKey: '' });
+}
+
+/** The node joins with an empty disk. */
+function joined(table: Topology, name: string): Topology {
+  const replaces = table.nodes.find((node) => node.name === name)?.storeId ?? null;
+  return applyTopology(table, { type: 'join', replaces, ...member(name, `new-${name}`) }).topology;
+}
+
+const factsOf = (table: Topology): ClusterFacts => ({
+  table,
+  damaged: [],
+  up: table.nodes.map(({ name }) => name),
+});
+
+/** One round of the coordinator, after which the new replicas on `nodes` have caught up. */
+function filled(table: Topology, nodes: string): Topology {
+  const observed = { up: new Set(factsOf(table).up), dead: new Set<string>(), damaged: [] };
+  const { command } = planReplicas(table, observed, new Rendezvous());
+  const planned = command === null ? table : applyTopology(table, command).topology;
+  const groups = planned.groups.map(({ replicas }, group) => {
+    const members = replicas.filter((one) => one.phase === 'changing' && nodes.includes(one.node));
+    const isReplaced = members.some(({ voter }) => voter);
+    return { group, members, gone: isReplaced ? replicas.map(({ id }) => id) : [] };
+  });
+  return applyTopology(planned, { type: 'settled', groups }).topology;
+}
+
+/** A starting node all of whose replicas pass their read barrier at once. */
+function starting(name: string): CatchUp {
+  const catchUp = new CatchUp(name);
+  for (let group = 0; group <= TOPOLOGY_GROUP; group++) catchUp.proven.add(group);
+  return catchUp;
+}
+
+const dataGroups = (table: Topology) => table.groups.slice(0, TOPOLOGY_GROUP);
+
+test('a restarted node waits for its own replicas, also while another is filled or down', () => {
+  const table = joined(founded('abcde'), 'e');
+  const own = [...table.groups.keys()].filter((group) => placedOn(table, group, 'a'));
+  assert.deepEqual(new CatchUp('a').pending(factsOf(table)), own);
+  assert.deepEqual(starting('a').pending({ ...factsOf(table), up: ['b', 'c'] }), []);
+});
+
+for (const names of ['abc', 'abcde']) {
+  test(`with an empty disk, one of ${names.length} waits until no replica is lost`, () => {
+    const catchUp = starting('c');
+    let table = joined(founded(names), 'c');
+    const left = (): number => catchUp.pending(factsOf(table)).length;
+    assert.ok(left() > 120);
+    for (let round = 0; round < 100 && left() > 0; round++) table = filled(table, names);
+    assert.equal(left(), 0);
+    for (const { replicas } of dataGroups(table)) {
+      assert.equal(replicas.filter(({ phase }) => phase === 'settled').length, 3);
+    }
+  });
+}
+
+test('after a restore, the third node waits for the second too, unless that is down', () => {
+  let table = joined(founded('a'), 'b');
+  assert.deepEqual(starting('b').pending(factsOf(table)), []);
+  table = joined(table, 'c');
+  const third = starting('c');
+  assert.equal(third.pending(factsOf(table)).length, 257);
+  const withoutSecond = (phase: 'changing' | 'settled'): Topology => ({
+    ...table,
+    groups: table.groups.map((placement) => ({
+      ...placement,
+      replicas: ['a', 'b', 'c'].map((node, i) => ({
+        id: i + 1,
+        node,
+        voter: true,
+        phase: node === 'b' ? phase : 'settled',
+      })),
+    })),
+  });
+  assert.equal(third.pending(factsOf(withoutSecond('changing'))).length, 257);
+  assert.deepEqual(third.pending({ ...factsOf(withoutSecond('changing')), up: ['a'] }), []);
+  assert.deepEqual(third.pending(factsOf(withoutSecond('settled'))), []);
+});
+
+test('a fourth node waits only for the table', () => {
+  const table = filled(joined(founded('abc'), 'd'), '');
+  assert.deepEqual(new CatchUp('d').pending(factsOf(table)), [TOPOLOGY_GROUP]);
+});
+
+test('a damaged replica is awaited only if its group can rebuild it', () => {
+  const pending = (names: string, replicas: number[]): number[] => {
+    const damaged = replicas.map((replica) => ({ group: 7, replica }));
+    return starting('a').pending({ ...factsOf(founded(names)), damaged });
+  };
+  assert.deepEqual([pending('abc', [1]), pending('abc', [1, 2]), pending('a', [1])], [[7], [], []]);
+});
+
+/** Node a of three, on a clock that the test moves. Its barriers pass at once. */
+function openHealth(t: TestContext, links: { up: string[]; unlinked: string[]; stopped: string }) {
+  t.mock.timers.enable({ apis: ['setInterval', 'Date'] });
+  t.mock.method(performance, 'now', () => Date.now());
+  const table = founded('abc');
+  const health = new Health({
+    self: 'a',
+    host: { readIndex: (_group, done) => done(1) },
+    cluster: () => ({ table, damaged: [], up: links.up }),
+    unlinked: () => links.unlinked,
+    isStopped: (name) => links.stopped.includes(name),
+    starting: () => null,
+    hasSettledFormats: () => true,
+    logger: { info: () => undefined, warn: () => undefined },
+  });
+  health.open();
+  t.after(() => health.close());
+  return health;
+}
+
+test('a starting node waits for a link to every member that others reach', (t) => {
+  const links = { up: ['b'], unlinked: ['c'], stopped: '' };
+  const health = openHealth(t, links);
+  assert.equal(health.ready().reason, 'no link to c, which other members reach');
+  links.unlinked = [];
+  t.mock.timers.tick(100);
+  assert.equal(health.ready().ready, true);
+  links.unlinked = ['c'];
+  t.mock.timers.tick(10_000);
+  assert.equal(health.ready().ready, true);
+});
+
+test('a node is cut off after most members were silent for 5 s, and not if they stopped', (t) => {
+  const links = { up: [], unlinked: [], stopped: '' };
+  const health = openHealth(t, links);
+  t.mock.timers.tick(5000);
+  assert.equal(health.ready().status, 'ready');
+  t.mock.timers.tick(1);
+  assert.equal(health.ready().status, 'cut_off');
+  links.stopped = 'b';
+  t.mock.timers.tick(10_000);
+  const reason = 'too few members are up for a majority';
+  assert.deepEqual(health.ready(), { ready: true, status: 'ready', reason });
+});
