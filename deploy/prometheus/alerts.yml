@@ -88,14 +88,20 @@ groups:
           summary: "{{ $labels.instance }} is connected to {{ $value }} peers only"
           description: A node is down, cut off or refused. The logs of both name the reason (type peer).
       - alert: FastpacaReplicasMissing
-        expr: sum by (job, cluster, namespace, service) (fastpaca_raft_groups{job="fastpaca"}) < 771
+        # The refill of a large disk takes longer than 15 minutes: it counts only when it stalls.
+        expr: |-
+          sum by (job, cluster, namespace, service) (fastpaca_raft_groups{job="fastpaca"}) < 771
+          unless sum by (job, cluster, namespace, service) (increase(fastpaca_raft_snapshots_installed_total{job="fastpaca"}[5m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} of 771 replicas are active"
           description: A node is down, or has damaged replicas (log type damage).
       - alert: FastpacaDiskFillsUp
-        expr: predict_linear(fastpaca_disk_free_bytes{job="fastpaca"}[6h], 86400) < 536870912
+        # A refill is no trend.
+        expr: |-
+          predict_linear(fastpaca_disk_free_bytes{job="fastpaca"}[6h], 86400) < 536870912
+          unless increase(fastpaca_raft_snapshots_installed_total{job="fastpaca"}[6h]) > 30
         for: 1h
         labels: {severity: warning}
         annotations:

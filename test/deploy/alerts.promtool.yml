@@ -55,6 +55,29 @@ tests:
         exp_alerts: [{exp_labels: {job: fastpaca, severity: warning}, exp_annotations: {summary: '514 of 771 replicas are active', description: 'A node is down, or has damaged replicas (log type damage).'}}]
       - {eval_time: 20m, alertname: FastpacaGroupsWithoutLeader}
 
+  - name: a refill of 100 GB in an hour fires nothing
+    interval: 1m
+    input_series:
+      - {series: 'fastpaca_raft_groups{job="fastpaca",instance="a:4000"}', values: '257x180'}
+      - {series: 'fastpaca_raft_groups{job="fastpaca",instance="b:4000"}', values: '257x180'}
+      - {series: 'fastpaca_raft_groups{job="fastpaca",instance="c:4000"}', values: '1+4x64 257x115'}
+      - {series: 'fastpaca_raft_snapshots_installed_total{job="fastpaca",instance="c:4000"}', values: '1+4x64 257x115'}
+      - {series: 'fastpaca_disk_free_bytes{job="fastpaca",instance="c:4000"}', values: '200000000000-1562500000x64 100000000000x115'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[3h])', eval_time: 3h}
+
+  - name: a refill that stalls is reported
+    interval: 1m
+    input_series:
+      - {series: 'fastpaca_raft_groups{job="fastpaca",instance="a:4000"}', values: '257x40'}
+      - {series: 'fastpaca_raft_groups{job="fastpaca",instance="b:4000"}', values: '257x40'}
+      - {series: 'fastpaca_raft_groups{job="fastpaca",instance="c:4000"}', values: '1+4x10 41x30'}
+      - {series: 'fastpaca_raft_snapshots_installed_total{job="fastpaca",instance="c:4000"}', values: '1+4x10 41x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples: [{labels: '{alertname="FastpacaReplicasMissing"}', value: 1}]
+
   - name: no quorum, no disk, bugs
     interval: 30s
     input_series:
