@@ -32,7 +32,8 @@ async function healthyStatus(isNeeded) {
     const status = fastpaca('cluster', 'status');
     const problems = problemsOf(status.nodes.filter(isNeeded), status.groups);
     if (problems.length === 0) return status;
-    if (attempt === HEALTH_ATTEMPTS) throw new Error(`Nothing was changed: ${problems.join(' ')}`);
+    if (attempt === HEALTH_ATTEMPTS)
+      throw new Error(`The cluster is not healthy: ${problems.join(' ')}`);
     await sleep(POLL_MS);
   }
 }

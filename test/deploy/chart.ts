@@ -201,14 +201,16 @@ export async function holdToKubernetes(named: Readonly<Record<string, readonly M
 }
 
 const RESOURCES: Readonly<Record<string, readonly (readonly [string, string])[]>> = {
-  v1: [['secrets', 'Secret'], ['services', 'Service'], ['serviceaccounts', 'ServiceAccount']],
+  v1: [['secrets', 'Secret'], ['services', 'Service'], ['configmaps', 'ConfigMap'], ['serviceaccounts', 'ServiceAccount']],
   'apps/v1': [['statefulsets', 'StatefulSet']],
+  'batch/v1': [['cronjobs', 'CronJob']],
+  'monitoring.coreos.com/v1': [['servicemonitors', 'ServiceMonitor'], ['prometheusrules', 'PrometheusRule']],
   'policy/v1': [['poddisruptionbudgets', 'PodDisruptionBudget']],
   'networking.k8s.io/v1': [['networkpolicies', 'NetworkPolicy']],
 };
 
-/** As much of Kubernetes' API as Helm asks when a template looks something up: one namespace with the given Secrets. */
-export async function startApiServer(secrets: Readonly<Record<string, Readonly<Record<string, string>>>>): Promise<{ server: Server; flags: readonly string[] }> {
+/** As much of Kubernetes' API as Helm asks when a template looks something up: one namespace with the given Secrets, and a StatefulSet if it has `replicas`. */
+export async function startApiServer(secrets: Readonly<Record<string, Readonly<Record<string, string>>>>, replicas?: number): Promise<{ server: Server; flags: readonly string[] }> {
   const answers: Record<string, unknown> = {
     '/version': { major: '1', minor: '34', gitVersion: 'v1.34.0' },
     '/api': { kind: 'APIVersions', versions: ['v1'] },
@@ -227,6 +229,7 @@ export async function startApiServer(secrets: Readonly<Record<string, Readonly<R
   // A Secret that outlived its release: only with these marks does Helm take it over again.
   const metadata = { namespace: 'chat', labels: { 'app.kubernetes.io/managed-by': 'Helm' }, annotations: { 'meta.helm.sh/release-name': 'demo', 'meta.helm.sh/release-namespace': 'chat' } };
   for (const [name, data] of Object.entries(secrets)) answers[`/api/v1/namespaces/chat/secrets/${name}`] = { apiVersion: 'v1', kind: 'Secret', metadata: { name, ...metadata }, data };
+  if (replicas !== undefined) answers['/apis/apps/v1/namespaces/chat/statefulsets/demo-fastpaca'] = { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: { name: 'demo-fastpaca', ...metadata }, spec: { replicas } };
   const server = createServer((request, response) => {
     const answer = answers[(request.url ?? '').split('?')[0] ?? ''];
     response.writeHead(answer === undefined ? 404 : 200, { 'content-type': 'application/json' });

@@ -1,7 +1,7 @@
 /**
  * A Kubernetes control plane on loopback: etcd, the API server and the controller manager, with
  * Pod Security `restricted` in every namespace. It has no kubelet and no storage driver, so this
- * file marks pods as ready and creates a volume object for each claim.
+ * file marks pods as ready or, for hooks, as succeeded. It creates a volume object for each claim.
  */
 import { execFile, spawn, type ChildProcess } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
@@ -37,7 +37,12 @@ const RESTRICTED = {
 };
 
 export interface Item {
-  readonly metadata: { readonly name: string; readonly namespace: string; readonly uid: string };
+  readonly metadata: {
+    readonly name: string;
+    readonly namespace: string;
+    readonly uid: string;
+    readonly labels?: Readonly<Record<string, string>>;
+  };
   readonly spec: {
     readonly storageClassName?: string;
     readonly resources?: { readonly requests: { readonly storage: string } };
@@ -198,12 +203,13 @@ export class ControlPlane {
       { type: 'Ready', status: 'True', lastTransitionTime: '2020-01-01T00:00:00Z' },
     ];
     for (const {
-      metadata: { name, namespace },
+      metadata: { name, namespace, labels },
       status,
     } of await this.list('pods')) {
       if (status.phase !== 'Pending') continue;
+      const isHook = labels?.['app.kubernetes.io/name'] === 'fastpaca-hook';
       await this.call('PATCH', `/api/v1/namespaces/${namespace}/pods/${name}/status`, {
-        status: { phase: 'Running', conditions },
+        status: isHook ? { phase: 'Succeeded' } : { phase: 'Running', conditions },
       });
     }
   }

@@ -107,6 +107,11 @@ test('members find each other before they are ready, keep name and disk, and are
   assert.equal(podSpec(manifests).topologySpreadConstraints[0]?.topologyKey, 'topology.kubernetes.io/zone');
 });
 
+test('the new pods of a release that began with one member found no cluster of their own', async () => {
+  const size = async (replicas: number) => podEnv(await render({ set: [`foundingMembers=1,replicas=${replicas}`] }), 0)['FASTPACA_CLUSTER_SIZE'];
+  assert.deepEqual([await size(1), await size(2), await size(5)], ['1', '3', '3']);
+});
+
 test('each documented value and default reaches its object', async () => {
   const expected: Record<string, readonly string[]> = {
     'replicas=3': [

@@ -45,7 +45,10 @@ describe('Kubernetes', () => {
 
   const claims = () => plane.list('persistentvolumeclaims');
   const sizes = async () => (await claims()).map(({ spec }) => spec.resources?.requests.storage);
-  const podIds = async () => (await plane.list('pods')).map(({ metadata }) => metadata.uid);
+  const podIds = async () =>
+    (await plane.list('pods')).flatMap(({ metadata, status }) =>
+      status.phase === 'Succeeded' ? [] : [metadata.uid],
+    );
   const keys = () => type(`${KUBECTL} get secret fastpaca --output jsonpath={.data}`);
 
   async function rolledOut(members = 3): Promise<void> {
@@ -79,7 +82,7 @@ describe('Kubernetes', () => {
   after(() => plane.close());
 
   test('the chart installs under the restricted policy, and an upgrade keeps the keys', async () => {
-    const [install, upgrade, single] = documented(CHART_PAGE, '# Helm chart');
+    const [install, , single] = documented(CHART_PAGE, '# Helm chart');
     await type(
       single,
       'kubectl rollout status statefulset/fastpaca',
@@ -94,8 +97,8 @@ describe('Kubernetes', () => {
     );
     assert.match(await type(`${/export KEY=.*/.exec(notes)?.[0]}; echo $KEY`), /^\w{40}\n$/);
     const generated = await keys();
-    await type(upgrade);
-    await rolledOut();
+    await type(...documented(CHART_PAGE, 'Upgrade'));
+    await type(...documented(CHART_PAGE, 'A pod is not ready'));
     assert.match(
       await type(...documented('docs/troubleshoot.md', 'Alerts')),
       /context-store:0\.2\.0/,
@@ -119,6 +122,34 @@ describe('Kubernetes', () => {
       }
     });
   }
+
+  test('the pods of both hooks are admitted, and only a lower replicas starts a Job', async () => {
+    const [grow, grown, ...shrink] = documented(CHART_PAGE, 'Scale');
+    const lastHooks = () => type('helm get hooks fastpaca --namespace chat');
+    await type(INSTALL, grow, grown);
+    assert.doesNotMatch(await lastHooks(), /kind: Job/);
+    await type(...shrink);
+    assert.match(await lastHooks(), /kind: Job/);
+    assert.equal((await claims()).length, 5);
+    assert.match(await type(...documented(CHART_PAGE, 'Check a release')), /Phase: +Succeeded/);
+  });
+
+  test('the notes and pages wait for a port or a pod before they use it', async () => {
+    const notes = await type(INSTALL);
+    assert.match(notes, /port-forward .*&\n(.*\n)? *curl .*--retry-all-errors/);
+    for (const text of [
+      notes,
+      read(CHART_PAGE),
+      read('docs/off-site.md'),
+      read('docs/backup.md'),
+    ]) {
+      assert.doesNotMatch(text, /logs statefulset\//, 'kubectl would choose a healthy pod');
+      for (const [, block = ''] of text.matchAll(/```sh\n(.*?)```/gs)) {
+        const [, between] = / (?:create job|apply) (.*?) (?:cp|exec|logs) /s.exec(block) ?? [];
+        if (between !== undefined) assert.match(between, / wait /);
+      }
+    }
+  });
 
   test('claims grow while their pods stay, also after a refused upgrade', async () => {
     const [patch, orphan, upgrade, show] = documented(CHART_PAGE, 'Enlarge the disks');
@@ -150,13 +181,12 @@ describe('Kubernetes', () => {
   });
 
   test('the restore pod is admitted, and a new or existing release takes its claim', async () => {
-    const [namespace, stop, erase, ...rest] = documented('docs/backup.md', 'Kubernetes');
-    const [install, scale] = rest.splice(-2);
+    const [namespace, account, stop, erase, ...rest] = documented('docs/backup.md', 'Kubernetes');
+    const [install, , scale] = rest.splice(-4);
     writeFileSync(
       join(plane.dir, 'restore.yml'),
       /```yaml\n(.*?)```/s.exec(read('docs/backup.md'))?.[1] ?? '',
     );
-    const account = `${KUBECTL} wait --for=create serviceaccount/default`;
     for (const [prepare, start] of [
       [[namespace, account], install],
       [[stop, erase], scale],
@@ -175,7 +205,7 @@ describe('Kubernetes', () => {
   test('pods with TLS and the authority of Postgres are admitted, with Secrets that exist', async () => {
     for (const name of ['tls.crt', 'tls.key', 'ca.crt', 'postgres-ca.pem'])
       writeFileSync(join(plane.dir, name), name);
-    const notes = await type(...documented(CHART_PAGE, 'TLS'));
+    const notes = await type(...documented(CHART_PAGE, 'TLS').slice(0, -1));
     assert.deepEqual(
       /needs these names:\s+(.*?)\n\n/s.exec(notes)?.[1]?.split(/\s+/),
       certificateNames(),
