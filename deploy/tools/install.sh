@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Installs the programs that the long tests need: Debian packages, conda-forge packages, the npm
 # and Python packages beside this file, the large frameworks, a tokenizer and chat templates.
-# Run it as root. A second run changes nothing.
+# Run it as root. A second run changes nothing. With the argument `kubernetes`, it installs only
+# the programs of the cluster that `npm run test:kubernetes` starts.
 set -euo pipefail
 cd "$(dirname "$0")"
 
@@ -84,6 +85,13 @@ install_models() {
 if ! command -v micromamba > /dev/null; then
   echo 'micromamba is not on PATH. Install it: https://mamba.readthedocs.io' >&2
   exit 1
+fi
+if [[ ${1-} == kubernetes ]]; then
+  debian=(buildah containerd containernetworking-plugins curl gcc iproute2 iptables libc6-dev mmdebstrap openssl runc)
+  conda=([kubernetes]="$(echo kubernetes-{server,node,client}=1.34.3) kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4 seaweedfs=4.18")
+  install_debian
+  install_conda
+  exit
 fi
 install_debian &
 apt=$!
