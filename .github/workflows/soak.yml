@@ -1,5 +1,5 @@
-# Runs what .ci/run leaves out, each week and before a release: the soaks, and the builds that need
-# Docker or an arm64 machine. The release publishes these builds.
+# Runs what .ci/run leaves out, each week and before a release: the soaks, the deployment on
+# Kubernetes, and the builds that need Docker or an arm64 machine. The release publishes these builds.
 name: Soak
 
 on:
@@ -27,6 +27,40 @@ jobs:
       - run: >-
           .github/in-container.sh
           'deploy/tools/install.sh && sdk/python/test.sh --install && npm ci && npm run test:soak'
+
+  kubernetes:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - run: npm ci
+      - name: Install kind, kubectl, Helm and SeaweedFS
+        run: |
+          docker build --target micromamba --tag micromamba - < .github/Dockerfile
+          docker cp "$(docker create micromamba):/bin/micromamba" "$RUNNER_TEMP/micromamba"
+          "$RUNNER_TEMP/micromamba" create --quiet --yes --prefix "$RUNNER_TEMP/tools" \
+            --override-channels --channel conda-forge \
+            kubernetes-kind=0.31.0 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 seaweedfs=4.18
+          echo "$RUNNER_TEMP/tools/bin" >> "$GITHUB_PATH"
+      - name: Start the cluster
+        run: |
+          sudo sysctl fs.inotify.max_user_instances=1024 fs.inotify.max_user_watches=524288
+          .github/kind.sh up
+      - run: npm run test:kubernetes
+        env:
+          TEST_KUBE_IMAGES: localhost/fastpaca
+          TEST_KUBE_MACHINE: ${{ github.workspace }}/.github/kind.sh
+      - uses: actions/upload-artifact@v6
+        if: failure()
+        with:
+          name: kubernetes-logs
+          path: /tmp/fastpaca-deployment-*/*.log
 
   platforms:
     strategy:
