@@ -129,7 +129,8 @@ describe('against real nodes', () => {
 
   test('the test passes twice, and leaves no conversation', async () => {
     const pod = testPod(await render());
-    for (const _ of [1, 2]) assert.match(await run(pod, 0), /Append, read and stream work/);
+    for (let round = 0; round < 2; round++)
+      assert.match(await run(pod, 0), /Append, read and stream work/);
     assert.equal(
       await terminal.run('fastpaca ls --json', {
         FASTPACA_URL: cluster.node(0).url,
