@@ -54,7 +54,7 @@ test('an attempt has 30 s, and forTenant keeps the chosen limits', async (t) => 
   }
 });
 
-test('appends and window reads leave six silent connections, unless the nodes are slow', async (t) => {
+test('appends and window reads are repeated early six times, unless the nodes are slow', async (t) => {
   const pass = clockOf(t);
   let latencyMs = 0;
   let silent = 0;
@@ -73,7 +73,7 @@ test('appends and window reads leave six silent connections, unless the nodes ar
   };
   const chat = createClient({ baseUrl, fetch: send }).context('c');
   const append = () => chat.append(user('a'));
-  for (let i = 0; i < 10; i++) await attemptsOf(append, 0, 100);
+  assert.deepEqual(await attemptsOf(append, 1, 2500), [0, 2]);
   assert.deepEqual(await attemptsOf(() => chat.window(), 1, 1000), [0, 0.75]);
   const hasty = await attemptsOf(append, 7, 40_000);
   assert.deepEqual(hasty.slice(0, 7), [0, 0.75, 1.5, 2.25, 3, 3.75, 4.5]);
@@ -88,8 +88,12 @@ test('appends and window reads leave six silent connections, unless the nodes ar
   ]) {
     assert.deepEqual(await attemptsOf(call, 0, 3000), [0]);
   }
-  for (let i = 0; i < 4; i++) await attemptsOf(append, 0, 15_000);
-  assert.deepEqual(await attemptsOf(append, 0, 3000), [0]);
+  assert.equal((await attemptsOf(append, 0, 8000)).length, 7);
+  // Fast calls between slow ones do not bring the short wait back, but five minutes without a slow one do.
+  for (latencyMs of [0, 0, 0, 2000, 0]) assert.deepEqual(await attemptsOf(append, 0, 3000), [0]);
+  await pass(300_000, 10_000);
+  await attemptsOf(append, 0, 100);
+  assert.deepEqual(await attemptsOf(append, 1, 1000), [0, 0.75]);
 });
 
 test('only a write that is safe to repeat is repeated after a lost answer', async () => {

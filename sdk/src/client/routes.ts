@@ -3,7 +3,11 @@
 const GROUPS = 256;
 const PROBE_MS = 2000;
 const PROBE_MS_MAX = 300_000;
-const PATIENCE_MS_MIN = 750;
+const PATIENCE_MS = 750;
+/** The first call also connects. */
+const FIRST_PATIENCE_MS = 2000;
+/** A slow answer is remembered for this long. */
+const SLOW_MS = 300_000;
 
 interface Address {
   /** null until an answer names the node, and after a failure. */
@@ -19,21 +23,25 @@ export class Routes {
   readonly #leaders = new Map<number, string | null>();
   /** For calls without a known leader. Random at first, so that clients spread over the nodes. */
   #usual: number;
-  /** Moving average of short calls. It starts high, since the first call also connects. */
-  #latencyMs = 600;
+  #patienceMs = FIRST_PATIENCE_MS;
+  #slowUntil = 0;
 
   constructor(length: number) {
     this.#addresses = Array.from({ length }, () => ({ node: null, probeAt: 0, probeMs: PROBE_MS }));
     this.#usual = Math.floor(Math.random() * length);
   }
 
-  /** Time after which a short call is probably on a dead connection. It grows when the nodes are slow. */
+  /** Time after which a short call is probably on a dead connection. */
   get patienceMs(): number {
-    return Math.max(PATIENCE_MS_MIN, 3 * this.#latencyMs);
+    return this.#patienceMs;
   }
 
+  /** A short call was answered. An answer that outlasted the patience shows a slow node or network. */
   measured(ms: number): void {
-    this.#latencyMs += (ms - this.#latencyMs) / 8;
+    const now = performance.now();
+    if (ms > this.#patienceMs) [this.#patienceMs, this.#slowUntil] = [2 * ms, now + SLOW_MS];
+    else if (ms > PATIENCE_MS) this.#slowUntil = now + SLOW_MS;
+    else if (now >= this.#slowUntil) this.#patienceMs = PATIENCE_MS;
   }
 
   /** The address to try first. `mayProbe`: the call can be repeated if that address fails. */

@@ -13,7 +13,7 @@ export interface ClientOptions {
   readonly tenant?: string | undefined;
   /** Replaces the global `fetch`. */
   readonly fetch?: typeof globalThis.fetch | undefined;
-  /** An attempt without a complete answer is given up after this time. Default: 30,000; appends and window reads then leave a silent connection after about a second. */
+  /** An attempt without a complete answer is given up after this time. Default: 30,000; with it, appends and window reads are repeated sooner if their connection is silent. */
   readonly timeoutMs?: number | undefined;
   /** How often each node is asked again. Default: 20, which takes about 17 seconds. */
   readonly retries?: number | undefined;
@@ -47,7 +47,7 @@ export interface Call {
 /** For calls that readers of a draft wait for: a node that hangs is left soon. Above a node's own wait for a leader. */
 export const IMPATIENT = { timeoutMs: 6000 } as const;
 const TIMEOUT_MS = 30_000;
-/** A lost machine stays behind a load balancer for a while, and its connections are silent. A short call tries this many others. */
+/** Attempts of a short call that end early without an answer. A load balancer may pick a lost machine several times. */
 const HASTY_ATTEMPTS = 6;
 const SHORT_BODY_LENGTH = 65_536;
 const TENANTS_MAX = 1000;
@@ -208,7 +208,7 @@ export class Transport {
   }
 }
 
-/** Window reads and small writes with a key: they take milliseconds, and an attempt that arrives late changes nothing. */
+/** Window reads and small writes with a key: they take milliseconds, and are safe to send twice at once. */
 function isShortCall({ method, path, headers }: Call, body: string | null): boolean {
   return method === undefined ? path.endsWith('/context') : headers?.['idempotency-key'] !== undefined && (body?.length ?? 0) <= SHORT_BODY_LENGTH;
 }

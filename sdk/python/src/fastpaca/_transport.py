@@ -39,8 +39,7 @@ RETRY_AFTER_MAX = 60.0
 """A node that asks for a longer wait has refused the call."""
 TIMEOUT = 30
 HASTY_ATTEMPTS = 6
-"""A lost machine stays behind a load balancer for a while, and its connections are silent. A short call tries this many
-others."""
+"""Attempts of a short call that end early without an answer. A load balancer may pick a lost machine several times."""
 SHORT_BODY_BYTES = 65_536
 IMPATIENT_TIMEOUT = 6.0
 """Above a node's own wait for a leader."""
@@ -68,7 +67,7 @@ class Request:
 
     @property
     def is_short(self) -> bool:
-        """Window reads and small writes with a key: they take milliseconds, and a late attempt changes nothing."""
+        """Window reads and small writes with a key: they take milliseconds, and are safe to send twice at once."""
         if self.method == "GET":
             return self.target.partition("?")[0].endswith("/context")
         return "idempotency-key" in self.headers and len(self.body or b"") <= SHORT_BODY_BYTES
