@@ -45,7 +45,7 @@ export class CatchUp {
       const votesHere = sound.some(({ node }) => node === this.#self);
       if (sound.length < wanted) {
         if (!votesHere && isPlacedHere(group)) this.#owed.add(group);
-        // The second node of a cluster was ready without replicas, so the third also waits for it.
+        // When one node grows to three, the second is ready without replicas. The third waits for both.
         if (this.#owed.has(group) && (!votesHere || areAllUp)) return true;
       }
       return (votesHere || group === TOPOLOGY_GROUP) && !this.proven.has(group);

@@ -14,11 +14,13 @@ import type { History } from './history.ts';
 import type { Membership } from './membership.ts';
 import type { NodeStatus, PeerStatuses } from './peer-status.ts';
 import type { Recorder } from './recorder.ts';
-import { canSpare, hostsData, type Topology, type TopologyCommand, type TopologyNode } from './topology.ts';
+import { canSpare, holdsData, hostsData, type Topology, type TopologyCommand, type TopologyNode } from './topology.ts';
 import type { TopologyView } from './topology-view.ts';
 
 /** An operator's call treats a node as down after this time without a sign of it. */
 const DOWN_MS = 3000;
+/** A node that is down for longer is probably not restarting. */
+const ABSENT_MS = 15_000;
 /** Groups named in an error. */
 const NAMED_MAX = 5;
 const JOBS_TIMEOUT_MS = 1000;
@@ -211,23 +213,24 @@ export class ClusterApi {
       const heard = silentMs === null ? 'never heard' : silentMs < 1000 ? 'heard by other nodes only' : `not heard for ${Math.round(silentMs / 1000)} s`;
       return { state: state === 'active' ? 'unreachable' : state, reason: [heard, ...refused].join('; ') };
     }
-    if (state === 'draining') return hostsData(topology, name) ? { state, reason: 'its replicas are moving to other nodes' } : { state: 'drained', reason: null };
+    if (state === 'draining') return holdsData(topology, name) ? { state, reason: 'its replicas are moving to other nodes' } : { state: 'drained', reason: null };
     const reasons = starting === undefined ? refused : [`not ready: ${starting}`, ...refused];
     return { state, reason: reasons.length === 0 ? null : reasons.join('; ') };
   }
 
-  private isDown(name: NodeId): boolean {
-    return name !== this.options.self && (this.options.membership.planner.silentMs(name) ?? 0) >= DOWN_MS;
+  private isDown(name: NodeId, ms = DOWN_MS): boolean {
+    return name !== this.options.self && (this.options.membership.planner.silentMs(name) ?? 0) >= ms;
   }
 
   /** The operator's next step for each member that is down, if the cluster is large enough to go on without it. */
   private absences(topology: Topology): string[] {
     const absent = topology.nodes.filter(({ name, state }) => state !== 'removed' && this.isDown(name) && canSpare(topology, name));
-    return absent.map(({ name }) => {
+    return absent.flatMap(({ name }) => {
       const start = 'start it again (in Kubernetes, raise replicas)';
       const lost = this.groupsNeeding(topology, name).length;
       if (lost > 0) return `node '${name}' is down, and ${lost} groups have no majority without it: ${start}; to retire it, drain and remove it first`;
-      return `node '${name}' is down and still a member: ${start}, or retire it with: fastpaca cluster remove ${shellWord(name)}`;
+      if (!this.isDown(name, ABSENT_MS)) return [];
+      return `node '${name}' is down and still a member, so stop no other node: ${start}, or retire it with: fastpaca cluster remove ${shellWord(name)}`;
     });
   }
 
@@ -241,7 +244,7 @@ export class ClusterApi {
     return view.table;
   }
 
-  /** The groups that have no majority of voters that are up beside `name`. */
+  /** The groups that have no majority of voters that are up, not counting `name`. */
   private groupsNeeding(topology: Topology, name: NodeId): GroupId[] {
     const { network, self } = this.options;
     return topology.groups.flatMap(({ replicas }, group) => {

@@ -1,6 +1,6 @@
 /**
  * Readiness. A node is ready once it has caught up (catch-up.ts) and has a link to every member that is up. Later it turns
- * off only if the node stops, is fenced, has a full disk, or is cut off. Failures of other nodes or of groups never turn it off.
+ * off only if the node stops, is fenced, has a full disk, or most members are silent. Members that stopped and groups that fail never turn it off.
  */
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId } from '../../raft/types.ts';
@@ -142,7 +142,7 @@ export class Health {
     });
   }
 
-  /** Silent members may be a majority that serves without this node. Stopped ones cannot. */
+  /** Silent members may form a majority without this node. Members that are known to be stopped do not count towards it. */
   private watchLinks(): void {
     const { self, cluster, isStopped } = this.options;
     const facts = cluster();

@@ -16,7 +16,7 @@ import { unlinkedFrom, type PeerStatuses } from './peer-status.ts';
 import { ReplicaMover } from './replica-mover.ts';
 import { ReplicaPlanner, type DamagedReplica } from './replica-planner.ts';
 import { Replicas } from './replicas.ts';
-import { readTableCopy, writeTableCopy, type TopologyMachine } from './topology-machine.ts';
+import { latestTable, writeTableCopy, type TopologyMachine } from './topology-machine.ts';
 import type { TopologyView } from './topology-view.ts';
 import { foundingTopology, type Topology, type TopologyCommand, type TopologyRefusal, type TopologyReply } from './topology.ts';
 
@@ -88,8 +88,7 @@ export class Membership {
     const isFounder = record.members.some((member) => member.name === self.name && member.storeId === self.storeId);
     // Never twice: a founder whose replicas all left must not found again.
     if (isFounder && !this.replicas.existed()) await this.replicas.found(foundingTopology(record));
-    const tables = [machine.table(), readTableCopy(storage.facts)].filter((table) => table !== null);
-    this.update(tables.sort((a, b) => b.revision - a.revision)[0] ?? foundingTopology(record));
+    this.update(latestTable(machine, storage.facts) ?? foundingTopology(record));
     if (view.table !== null) await this.replicas.open(view.table);
     this.comparison.open();
     this.stops.push(every(PLAN_MS, () => this.plan()), every(MAINTAIN_MS, () => this.maintain()), every(FETCH_MS, () => this.fetchTable()));

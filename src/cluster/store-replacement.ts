@@ -7,7 +7,8 @@ import { access, mkdir, open, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { NodeFacts, Storage } from '../storage/index.ts';
 import { asList, asObject, asString, asText, encodeDocument, isPermanent, openIdentity, readFact, readFenced, readFounded, storedIdentity } from '../transport/index.ts';
-import { readTableCopy } from './topology-machine.ts';
+import { latestTable, readTableCopy, TopologyMachine } from './topology-machine.ts';
+import { holdsData } from './topology.ts';
 
 export const REJOIN_FACT = 'rejoin';
 /** The store of a data directory, as Storage.open names it. */
@@ -50,8 +51,8 @@ export async function openStore(directory: string, { open, prepare, onSetAside }
   let isSpare: boolean;
   try {
     rejoin = rejoinOf(storage.facts);
-    isSpare = wasDrained(storage.facts);
     name = storedIdentity(storage.facts)?.name ?? null;
+    isSpare = readFenced(storage.facts)?.code === 'removed' && wasDrained(storage, name ?? '');
   } catch (error) {
     await storage.close();
     throw error;
@@ -94,10 +95,10 @@ function rejoinOf(facts: NodeFacts): Rejoin | null {
   };
 }
 
-/** True for a removed store that knows of its drain or removal. A member that was removed while it was down knows of neither. */
-function wasDrained(facts: NodeFacts): boolean {
-  const table = readFenced(facts)?.code === 'removed' ? readTableCopy(facts) : null;
-  return table !== null && !table.nodes.some(({ storeId, state }) => storeId === storedIdentity(facts)?.storeId && state === 'active');
+/** True if the store has seen all its data groups leave. Their rows may not be deleted yet. */
+function wasDrained(storage: Storage, name: string): boolean {
+  const table = latestTable(new TopologyMachine(storage, () => undefined), storage.facts);
+  return table !== null && !holdsData(table, name);
 }
 
 /** After a crash between the two renames there is no live store, and the next one is complete. */

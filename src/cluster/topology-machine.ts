@@ -72,6 +72,12 @@ export class TopologyMachine implements StateMachine {
   }
 }
 
+/** The later of a store's two tables: that of its replica, and the copy. Null if it has neither. */
+export function latestTable(machine: TopologyMachine, facts: NodeFacts): Topology | null {
+  const tables = [machine.table(), readTableCopy(facts)].filter((table) => table !== null);
+  return tables.sort((a, b) => b.revision - a.revision)[0] ?? null;
+}
+
 /** Tables come from this program's checksummed rows, or from an authenticated member. */
 export const asTopology: Decoder<Topology> = (value, path) => {
   const table = value as Topology | null;

@@ -200,6 +200,11 @@ export function hostsData(topology: Topology, name: NodeId): boolean {
   return topology.groups.some(({ replicas }, group) => group !== TOPOLOGY_GROUP && replicas.some(({ node, phase }) => node === name && phase !== 'leaving'));
 }
 
+/** True if the node has a replica of a data group, also one that is leaving and may still vote. */
+export function holdsData(topology: Topology, name: NodeId): boolean {
+  return topology.groups.some(({ replicas }, group) => group !== TOPOLOGY_GROUP && replicas.some(({ node }) => node === name));
+}
+
 /** True if without the node every data group can have as many voters as it has and should have. */
 export function canSpare(topology: Topology, name: NodeId): boolean {
   const members = topology.nodes.filter((node) => node.state !== 'removed').length;

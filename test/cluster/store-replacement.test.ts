@@ -67,16 +67,21 @@ test('a store that was removed while it was down is set aside', async () => {
   await assertReplaces(await fenced('removed'));
 });
 
-test('a store that was drained and removed is deleted', async () => {
-  const old = await fenced('removed');
-  const storage = await Storage.open(directory);
+test('a removed store is deleted only if its drain had ended', async () => {
   const founded = foundingTopology({ clusterId: 'c0ffee', members: MEMBERS, mintedKey: '' });
-  await writeTableCopy(storage.facts, { ...founded, nodes: founded.nodes.map((node) => (node.name === 'c' ? { ...node, storeId: old.storeId, state: 'draining' } : node)) });
-  await storage.close();
-  const next = await openOrReplace();
-  assert.notEqual(storedIdentity(next.facts)?.storeId, old.storeId);
-  await next.close();
-  assert.deepEqual([setAside, await exists('db.set-aside')], [[], false]);
+  for (const isDrained of [true, false]) {
+    const old = await fenced('removed');
+    const storage = await Storage.open(directory);
+    // Until the drain ends, one replica is still leaving.
+    const leaving = (group: number) => (isDrained || group !== 7 ? [] : [{ id: 3, node: 'c', voter: true, phase: 'leaving' as const }]);
+    const groups = founded.groups.map((placement, group) => ({ ...placement, replicas: [...placement.replicas.slice(0, 2), ...leaving(group)] }));
+    await writeTableCopy(storage.facts, { ...founded, groups });
+    await storage.close();
+    const next = await openOrReplace();
+    assert.notEqual(storedIdentity(next.facts)?.storeId, old.storeId);
+    await next.close();
+    assert.deepEqual([setAside.length, await exists('db.set-aside')], isDrained ? [0, false] : [1, true]);
+  }
 });
 
 test('sound stores, unexpected ones and those that were removed while they ran are kept', async () => {

@@ -57,9 +57,9 @@ test('events are asked for since a time, or all', async () => {
 });
 
 /** Node a of five. Group 0 has the voters a, b and c, and group 1 only b. Of the peers, `up` have a link. */
-function clusterApi(up: string, status: object = {}, events = new ClusterEvents()): ClusterApi {
+function clusterApi(up: string, status: object = {}, events = new ClusterEvents(), leaving = ''): ClusterApi {
   const states = { a: 'active', b: 'draining', c: 'active', d: 'draining', e: 'removed' };
-  const groups = ['abc', 'b'].map((names) => ({ replicas: [...names].map((node) => ({ node, voter: true, phase: 'settled' })) }));
+  const groups = ['abc', 'b'].map((names) => ({ replicas: [...names].map((node) => ({ node, voter: true, phase: node === leaving ? 'leaving' : 'settled' })) }));
   const table = { nodes: Object.entries(states).map(([name, state]) => ({ name, state })), groups };
   const planner = { silentMs: (name: string) => (up.includes(name) ? 0 : 60_000), waiting: () => [] };
   return new ClusterApi({
@@ -68,7 +68,7 @@ function clusterApi(up: string, status: object = {}, events = new ClusterEvents(
     host: { status: (group: number) => (group === 0 ? {} : undefined), serves: () => up !== '' },
     router: { barrier: async () => true },
     network: { isUp: (name: string) => up.includes(name) },
-    membership: { planner, comparison: { undecided: () => [] }, propose: async () => null },
+    membership: { planner, mover: { waitOf: () => null }, comparison: { undecided: () => [] }, propose: async () => null },
     // b has this version, and c an older one.
     statuses: { linked: () => new Map(), detailed: async () => new Map([['b', { jobs: [jobOff('archive')] }], ['c', {}]]) },
     jobs: () => [jobOff('webhook')],
@@ -87,6 +87,10 @@ test('the cluster names the state of each node, disk and replica, and its last 5
   const events = new ClusterEvents();
   for (let i = 0; i <= 51; i++) events.observe({ nodes: [{ id: 'a', state: `${i}` }], groups: [] }, i);
   assert.deepEqual(clusterApi('', {}, events).describe().events.map(({ text }) => text).slice(49), ['a is 2']);
+});
+
+test('a node is not drained while its last replicas leave', () => {
+  assert.equal(clusterApi('bcd', {}, undefined, 'b').describe().nodes[1]?.state, 'draining');
 });
 
 test('the jobs of all members are listed, and members without a report are named', async () => {
