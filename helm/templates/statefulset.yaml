@@ -78,7 +78,7 @@ spec:
             - name: FASTPACA_CLUSTER_SEED
               value: {{ include "fastpaca.peersHost" . }}:4000
             - name: FASTPACA_CLUSTER_SIZE
-              {{- /* With size 1, every pod with an empty disk would found its own cluster. */}}
+              {{- /* With size 1, a pod with an empty disk founds its own cluster if no member answers. */}}
               value: {{ and (eq (int .Values.foundingMembers) 1) (gt (int .Values.replicas) 1) | ternary 3 .Values.foundingMembers | quote }}
             - name: PORT
               value: "4000"

@@ -103,6 +103,14 @@ export class Discovery {
     void this.#poll();
   }
 
+  /** Polls the seeds once, without `onChange`. True if one of them belongs to a cluster. */
+  async findsCluster(): Promise<boolean> {
+    this.#open = true;
+    await Promise.all(this.#seeds.map((seed) => this.#resolve(seed)));
+    await Promise.all([...this.#targets.values()].map((target) => this.#pollTarget(target)));
+    return this.seen().some(({ founded }) => founded !== null);
+  }
+
   /** Polls slowly from now on. */
   settle(): void {
     this.#pollMs = POLL_SETTLED_MS;
@@ -179,7 +187,7 @@ export class Discovery {
     if (!this.#open) return;
     for (const target of [...this.#targets.values()]) {
       if (target.failures >= FAILURES_MAX && !this.#seeds.some((seed) => seed.addresses.includes(target.address))) this.#drop(target);
-      else if (!target.isPolled) void this.#pollTarget(target);
+      else if (!target.isPolled) void this.#pollTarget(target).then(() => this.#open && this.#options.onChange());
     }
     this.#timer = setTimeout(() => void this.#poll(), this.#pollMs);
   }
@@ -216,7 +224,6 @@ export class Discovery {
       target.isStranger = error instanceof NoCommonKeyError;
     }
     target.isPolled = false;
-    if (this.#open) this.#options.onChange();
   }
 
   #drop(target: Target): void {

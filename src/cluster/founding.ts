@@ -34,7 +34,7 @@ interface FoundingOptions {
   readonly identity: NodeIdentity;
   /** This node as the cluster should know it. */
   readonly self: Member;
-  /** Exact number of founding members. 1: founds at once, without a network. */
+  /** Exact number of founding members. 1: founds at once, unless a seed belongs to a cluster. */
   readonly clusterSize: number;
   readonly seeds: readonly string[];
   readonly keys: PeerKeys;
@@ -98,8 +98,10 @@ export class Founding {
       keys.setFounded(this.#rejoin.mintedKey);
       this.#state = 'joiner';
       this.#notAdmitted = `the store of this node was replaced, and it looks for its cluster to join it again (${this.#rejoin.reason})`;
-    } else if (clusterSize === 1 && promise === null) await this.#commit(this.#createRecord([]));
-    else if (keys.isOpen) logger.warn({ type: 'founding' }, 'founding is open: without FASTPACA_CLUSTER_SECRET any node that reaches this one can take part');
+    } else if (clusterSize === 1 && promise === null) {
+      if (await this.discovery.findsCluster()) this.#state = 'joiner';
+      else await this.#commit(this.#createRecord([]));
+    } else if (keys.isOpen) logger.warn({ type: 'founding' }, 'founding is open: without FASTPACA_CLUSTER_SECRET any node that reaches this one can take part');
     const isAlone = seeds.length === 0 && this.#rejoin === null && this.#record?.members.length === 1;
     if (!isAlone) this.discovery.open();
   }

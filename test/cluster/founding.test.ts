@@ -217,6 +217,15 @@ test('a node alone founds at once, without seeds, and is the same cluster after 
   assert.equal(node.records.length, 2);
 });
 
+test('a cluster of one is founded only if no seed belongs to a cluster', async () => {
+  const [first, second] = await group(['b', 'a'], { size: 1 });
+  first.admits = true;
+  await first.start();
+  await second.start();
+  await until(() => allFounded([first, second]), 'both to belong to a cluster');
+  assert.equal(second.founded?.clusterId, first.founded?.clusterId);
+});
+
 test('two of three wait, name who is missing, and found when the third comes', async () => {
   const nodes = await group(['a', 'b', 'c']);
   const [a, b, c] = nodes;
