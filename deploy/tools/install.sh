@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "$0")"
 
 debian=(
-  bubblewrap chromium curl e2fsprogs gcc iproute2 jq libc6-dev nginx-light openssl pgbouncer postgresql
+  bubblewrap buildah chromium curl e2fsprogs gcc iproute2 jq libc6-dev nginx-light openssl pgbouncer postgresql
   prometheus python3-pip python3-venv shellcheck strace systemd unzip
 )
 # One folder each, outside the checkout: Postgres runs as another user. test/support/tools.ts finds them.

@@ -22,6 +22,8 @@ const isDown = ({ state, version }) => state !== 'removed' && version === null;
 
 function problemsOf(nodes, groups) {
   const problems = nodes.filter(isDown).map(({ id }) => `${id} is unreachable.`);
+  for (const { id, reason } of nodes)
+    if (reason?.startsWith('not ready')) problems.push(`${id} is ${reason}.`);
   const leaderless = groups.filter(({ leader }) => leader === null).length;
   return leaderless === 0 ? problems : [...problems, `${leaderless} groups have no leader.`];
 }
