@@ -95,7 +95,7 @@ export const ARCHIVE_STEPS: readonly Step[] = [
     async run({ kube, documents }) {
       const variables = Object.entries(BUCKET).map(([name, value]) => `${name}=${value}\n`);
       kube.write('backup.env', variables.join(''));
-      await kube.shell(`${CLI} append support-17 'My parcel is late.'`);
+      await kube.shell(`${CLI} append --create support-17 'My parcel is late.'`);
       await documents.paste(code(OFF_SITE, 'Kubernetes', 'first-backup'));
       await jobSucceeded(kube, 'first-backup');
 

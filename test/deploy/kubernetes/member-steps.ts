@@ -89,8 +89,9 @@ export const MEMBER_STEPS: readonly Step[] = [
     async run(release) {
       const { kube, documents } = release;
       const { machine } = await release.victim('fastpaca-2');
-      const [lose = ''] = code(CHART, 'Enlarge the disks', 'delete pvc').split('\n');
-      await documents.paste(lose);
+      // A drain does not wait for the operator's `rollout status`.
+      const lose = code(CHART, 'Enlarge the disks', 'delete pvc');
+      await documents.paste(lose.replace(/\n.* rollout status .*/, ''));
       // By itself, `kubectl drain` would try only every 5 s.
       const isAllowed = `--for=jsonpath='{.status.disruptionsAllowed}'=1 --timeout=5m`;
       await kube.shell(`${KUBECTL} wait ${isAllowed} poddisruptionbudget/fastpaca`);

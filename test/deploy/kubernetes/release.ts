@@ -54,9 +54,12 @@ export class Release {
     this.load = await LoadPod.start(this.kube, this.loadMachine, isTls);
   }
 
-  /** The first member that does not share the load's machine. */
+  /**
+   * The last member that does not share the load's machine. A rollout restarts the first one last,
+   * which leaves it without streams.
+   */
   async victim(except = ''): Promise<{ pod: string; machine: string }> {
-    const found = (await this.kube.members()).find(
+    const found = (await this.kube.members()).findLast(
       ({ metadata, spec }) => metadata.name !== except && spec.nodeName !== this.loadMachine,
     );
     assert.ok(found?.spec.nodeName, 'every member is on the machine of the load');
