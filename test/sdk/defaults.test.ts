@@ -54,7 +54,7 @@ test('an attempt has 30 s, and forTenant keeps the chosen limits', async (t) => 
   }
 });
 
-test('appends and window reads are repeated early six times, unless the nodes are slow', async (t) => {
+test('appends and reads are repeated early six times, unless the nodes are slow', async (t) => {
   const pass = clockOf(t);
   let latencyMs = 0;
   let silent = 0;
@@ -74,7 +74,9 @@ test('appends and window reads are repeated early six times, unless the nodes ar
   const chat = createClient({ baseUrl, fetch: send }).context('c');
   const append = () => chat.append(user('a'));
   assert.deepEqual(await attemptsOf(append, 1, 2500), [0, 2]);
-  assert.deepEqual(await attemptsOf(() => chat.window(), 1, 1000), [0, 0.75]);
+  for (const read of [() => chat.window(), () => chat.info(), () => chat.get(1)]) {
+    assert.deepEqual(await attemptsOf(read, 1, 1000), [0, 0.75]);
+  }
   const hasty = await attemptsOf(append, 7, 40_000);
   assert.deepEqual(hasty.slice(0, 7), [0, 0.75, 1.5, 2.25, 3, 3.75, 4.5]);
   assert.ok((hasty[7] ?? 0) >= 34.5);
@@ -82,7 +84,7 @@ test('appends and window reads are repeated early six times, unless the nodes ar
   const patient = createClient({ baseUrl, fetch: send, timeoutMs: 60_000 }).context('c');
   latencyMs = 2000;
   for (const call of [
-    () => chat.info(),
+    () => chat.costs(),
     () => chat.append(user('a'.repeat(70_000))),
     () => patient.append(user('a')),
   ]) {

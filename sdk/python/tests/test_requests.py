@@ -54,7 +54,7 @@ class RequestsTest(unittest.TestCase):
                 chat.compact([], **options)
             self.assertEqual((len(sent), raised.exception.outcome), (attempts, "unknown"), options)
 
-    def test_appends_and_window_reads_are_repeated_early_six_times_unless_the_nodes_are_slow(self) -> None:
+    def test_appends_and_reads_are_repeated_early_six_times_unless_the_nodes_are_slow(self) -> None:
         clock = mock.Mock(return_value=0.0)
 
         def waits_of(call, latency):
@@ -77,10 +77,10 @@ class RequestsTest(unittest.TestCase):
         http = httpx.Client(transport=httpx.MockTransport(answer))
         chat = Client("http://127.0.0.1", http_client=http).context("c")
         patient = Client("http://127.0.0.1", timeout=60, http_client=http).context("c")
-        self.assertEqual([waits_of(chat.window, 0) for _ in range(2)], [[2], [0.75]])
+        self.assertEqual([waits_of(call, 0) for call in (chat.window, chat.info, chat.get_tail)], [[2], [0.75], [0.75]])
         self.assertEqual(waits_of(lambda: chat.append({"role": "user", "content": "a"}), 2), [0.75] * 6 + [30])
         self.assertEqual(waits_of(lambda: chat.append({"role": "user", "content": "a" * 70_000}), 2), [30])
-        self.assertEqual((waits_of(chat.info, 2), waits_of(patient.window, 2)), ([30], [60]))
+        self.assertEqual((waits_of(chat.costs, 2), waits_of(patient.window, 2)), ([30], [60]))
         # Fast calls between slow ones do not bring the short wait back, but five minutes without a slow one do.
         self.assertEqual([waits_of(chat.window, latency) for latency in (0, 0, 2, 0)], [[4]] * 4)
         clock.return_value += 300

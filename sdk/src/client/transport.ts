@@ -13,7 +13,7 @@ export interface ClientOptions {
   readonly tenant?: string | undefined;
   /** Replaces the global `fetch`. */
   readonly fetch?: typeof globalThis.fetch | undefined;
-  /** An attempt without a complete answer is given up after this time. Default: 30,000; with it, appends and window reads are repeated sooner if their connection is silent. */
+  /** An attempt without a complete answer is given up after this time. Default: 30,000; with it, appends and reads of a context are repeated sooner if their connection is silent. */
   readonly timeoutMs?: number | undefined;
   /** How often each node is asked again. Default: 20, which takes about 17 seconds. */
   readonly retries?: number | undefined;
@@ -49,6 +49,7 @@ export const IMPATIENT = { timeoutMs: 6000 } as const;
 const TIMEOUT_MS = 30_000;
 /** Attempts of a short call that end early without an answer. A load balancer may pick a lost machine several times. */
 const HASTY_ATTEMPTS = 6;
+const SHORT_READS = /^\/contexts\/[^/]+(\/(context|tail|messages)(\/.+)?)?$/;
 const SHORT_BODY_LENGTH = 65_536;
 const TENANTS_MAX = 1000;
 const BACKOFF_MS = 100;
@@ -208,9 +209,9 @@ export class Transport {
   }
 }
 
-/** Window reads and small writes with a key: they take milliseconds, and are safe to send twice at once. */
+/** Reads of a context and small writes with a key: they take milliseconds, and are safe to send twice at once. */
 function isShortCall({ method, path, headers }: Call, body: string | null): boolean {
-  return method === undefined ? path.endsWith('/context') : headers?.['idempotency-key'] !== undefined && (body?.length ?? 0) <= SHORT_BODY_LENGTH;
+  return method === undefined ? SHORT_READS.test(path) : headers?.['idempotency-key'] !== undefined && (body?.length ?? 0) <= SHORT_BODY_LENGTH;
 }
 
 async function readWhole(answer: Answer, deadline: Deadline): Promise<string> {

@@ -40,6 +40,7 @@ RETRY_AFTER_MAX = 60.0
 TIMEOUT = 30
 HASTY_ATTEMPTS = 6
 """Attempts of a short call that end early without an answer. A load balancer may pick a lost machine several times."""
+SHORT_READS = re.compile(r"/v1/contexts/[^/]+(/(context|tail|messages)(/.+)?)?")
 SHORT_BODY_BYTES = 65_536
 IMPATIENT_TIMEOUT = 6.0
 """Above a node's own wait for a leader."""
@@ -67,9 +68,9 @@ class Request:
 
     @property
     def is_short(self) -> bool:
-        """Window reads and small writes with a key: they take milliseconds, and are safe to send twice at once."""
+        """Reads of a context and small writes with a key: they take milliseconds, and are safe to send twice."""
         if self.method == "GET":
-            return self.target.partition("?")[0].endswith("/context")
+            return SHORT_READS.fullmatch(self.target.partition("?")[0]) is not None
         return "idempotency-key" in self.headers and len(self.body or b"") <= SHORT_BODY_BYTES
 
 
