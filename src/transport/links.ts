@@ -273,8 +273,8 @@ export class PeerLinks implements PeerNetwork {
     // Another cluster may have the same key, and knows nothing of this directory.
     const isMember = link.peer?.clusterId === this.#options.self().clusterId;
     if (isMember && (isPermanent(refusal) || refusal.code === 'store_changed')) this.fence(node, refusal);
-    // An older version refuses the dials of higher names, also beside a link that is up.
-    else if (this.#up.get(node) === undefined || this.#up.get(node) === link) this.#noteRefusal(node, `it refused this node: ${refusal.reason}`);
+    // Older versions refuse the dial of the higher name, and dial by themselves. That is no fault.
+    else if (!refusal.reason.endsWith('not the other way round')) this.#noteRefusal(node, `it refused this node: ${refusal.reason}`);
   }
 
   #dialSoon(target: Target): void {
