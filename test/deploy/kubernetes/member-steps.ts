@@ -89,6 +89,7 @@ export const MEMBER_STEPS: readonly Step[] = [
     async run(release) {
       const { kube, documents } = release;
       const { machine } = await release.victim('fastpaca-2');
+      const before = await claims(kube);
       // A drain does not wait for the operator's `rollout status`.
       const lose = code(CHART, 'Enlarge the disks', 'delete pvc');
       await documents.paste(lose.replace(/\n.* rollout status .*/, ''));
@@ -96,6 +97,7 @@ export const MEMBER_STEPS: readonly Step[] = [
       const isAllowed = `--for=jsonpath='{.status.disruptionsAllowed}'=1 --timeout=5m`;
       await kube.shell(`${KUBECTL} wait ${isAllowed} poddisruptionbudget/fastpaca`);
       await drain(release, machine);
+      assert.notEqual(await claims(kube), before);
     },
   },
   {
@@ -169,9 +171,8 @@ export const MEMBER_STEPS: readonly Step[] = [
       await kube.shell(`${KUBECTL} scale statefulset fastpaca --replicas 3`);
       await kube.rolledOut(3);
       await release.keepWriting();
-      // The exit code tells the cluster's health.
       await kube.until('the status to say what is left to do', async () =>
-        /Waiting:.*fastpaca-3/s.test(await kube.shell(`${STATUS} || true`)),
+        /Waiting:.*fastpaca-3/s.test(await kube.shell(STATUS)),
       );
       assert.equal(await claims(kube), before);
       await kube.shell(`${KUBECTL} scale statefulset fastpaca --replicas 4`);
