@@ -228,7 +228,7 @@ export class ClusterApi {
     return absent.flatMap(({ name }) => {
       const start = 'start it again (in Kubernetes, raise replicas)';
       const lost = this.groupsNeeding(topology, name).length;
-      if (lost > 0) return `node '${name}' is down, and ${lost} groups have no majority without it: ${start}; to retire it, drain and remove it first`;
+      if (lost > 0) return `node '${name}' is down, and ${lost} groups have no majority without it: ${start}; once it is up, you can drain and remove it`;
       if (!this.isDown(name, ABSENT_MS)) return [];
       return `node '${name}' is down and still a member, so stop no other node: ${start}, or retire it with: fastpaca cluster remove ${shellWord(name)}`;
     });
