@@ -78,8 +78,12 @@ spec:
             - name: FASTPACA_CLUSTER_SEED
               value: {{ include "fastpaca.peersHost" . }}:4000
             - name: FASTPACA_CLUSTER_SIZE
-              {{- /* With size 1, a pod with an empty disk founds its own cluster if no member answers. */}}
+              {{- /* With size 1, the first pod would found a second cluster after the loss of its disk, if no member answers. */}}
               value: {{ and (eq (int .Values.foundingMembers) 1) (gt (int .Values.replicas) 1) | ternary 3 .Values.foundingMembers | quote }}
+            {{- if eq (int .Values.foundingMembers) 1 }}
+            - name: FASTPACA_CLUSTER_FOUNDER
+              value: {{ include "fastpaca.name" . }}-0
+            {{- end }}
             - name: PORT
               value: "4000"
             - name: FASTPACA_RAFT_DATA_DIR

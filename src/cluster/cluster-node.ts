@@ -184,6 +184,7 @@ export class ClusterNode {
       identity,
       self: this.self,
       clusterSize: config.clusterSize,
+      founder: config.clusterFounder,
       seeds: config.clusterSeeds,
       keys,
       dialer: this.dialer,

@@ -36,6 +36,8 @@ interface FoundingOptions {
   readonly self: Member;
   /** Exact number of founding members. 1: founds at once, unless a seed belongs to a cluster. */
   readonly clusterSize: number;
+  /** The only node that may found a cluster of one; null: any. */
+  readonly founder: string | null;
   readonly seeds: readonly string[];
   readonly keys: PeerKeys;
   readonly dialer: PeerDialer;
@@ -89,7 +91,7 @@ export class Founding {
 
   /** Continues from what the disk says. Founding goes on after this resolves, until `onFounded`. */
   async open(): Promise<void> {
-    const { facts, keys, clusterSize, logger, seeds } = this.#options;
+    const { facts, keys, clusterSize, founder, identity, logger, seeds } = this.#options;
     const promise = readFact(facts, PROMISE_FACT, asFoundingRecord);
     if (promise !== null) this.#setPromise(promise);
     const record = readFounded(facts);
@@ -99,7 +101,8 @@ export class Founding {
       this.#state = 'joiner';
       this.#notAdmitted = `the store of this node was replaced, and it looks for its cluster to join it again (${this.#rejoin.reason})`;
     } else if (clusterSize === 1 && promise === null) {
-      if (await this.discovery.findsCluster()) this.#state = 'joiner';
+      if (founder !== null && founder !== identity.name) this.#notAdmitted = `waiting for the cluster that node '${founder}' founds (FASTPACA_CLUSTER_FOUNDER)`;
+      if (this.#notAdmitted !== null || (await this.discovery.findsCluster())) this.#state = 'joiner';
       else await this.#commit(this.#createRecord([]));
     } else if (keys.isOpen) logger.warn({ type: 'founding' }, 'founding is open: without FASTPACA_CLUSTER_SECRET any node that reaches this one can take part');
     const isAlone = seeds.length === 0 && this.#rejoin === null && this.#record?.members.length === 1;

@@ -59,6 +59,7 @@ export const VARIABLES = {
   FASTPACA_RAFT_DATA_DIR: { defaultText: 'data', meaning: 'Data directory. Every node needs its own.' },
   FASTPACA_CLUSTER_SEED: { defaultText: '', meaning: 'Comma-separated host:port of nodes of the cluster. Unset: a single-node cluster.' },
   FASTPACA_CLUSTER_SIZE: { defaultText: '', meaning: 'Number of founding members. Unset: 1 without seeds, else the larger of 3 and the number of seeds.' },
+  FASTPACA_CLUSTER_FOUNDER: { defaultText: '', meaning: 'With a cluster size of 1: the name of the node that founds. Other nodes with the same settings only join.' },
   FASTPACA_CLUSTER_SECRET: { defaultText: '', meaning: 'Comma-separated cluster secrets, 16 characters or more each. Nodes connect if they share one. Unset: the founding members generate a key, and no node can join later.', isSecret: true, refuseEmpty: true },
   FASTPACA_API_KEY: { defaultText: '', meaning: 'Comma-separated API keys, 16 characters or more each; clients send Authorization: Bearer KEY. Each has all rights. Without keys and JWT settings, the API is open.', isSecret: true, refuseEmpty: true },
   FASTPACA_KEYS_FILE: { defaultText: '', meaning: 'JSON file of named keys with their rights. It is read again when it changes.', refuseEmpty: true },
@@ -138,6 +139,7 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     dataDir,
     clusterSeeds: Object.freeze(clusterSeeds),
     clusterSize: clusterSize(from, clusterSeeds),
+    clusterFounder: from.optional('FASTPACA_CLUSTER_FOUNDER', NODE_NAME, 'the name of a node'),
     /** Empty: the cluster generates a key. */
     clusterSecrets: Object.freeze(from.secrets('FASTPACA_CLUSTER_SECRET')),
     apiKeys: Object.freeze(from.secrets('FASTPACA_API_KEY')),

@@ -31,6 +31,7 @@ class Member {
   readonly secrets: readonly string[];
   readonly server: Server = createServer();
   seeds: readonly string[] = [];
+  founder: string | null = null;
   /** Told to others instead of its address. */
   advertised: string | null = null;
   disk = join(newDirectory(), 'disk');
@@ -78,6 +79,7 @@ class Member {
       identity,
       self: { name: identity.name, storeId: identity.storeId, address: this.advertised ?? this.address },
       clusterSize: this.size,
+      founder: this.founder,
       seeds: this.seeds,
       keys,
       dialer: new PeerDialer(keys, null),
@@ -224,6 +226,17 @@ test('a cluster of one is founded only if no seed belongs to a cluster', async (
   await second.start();
   await until(() => allFounded([first, second]), 'both to belong to a cluster');
   assert.equal(second.founded?.clusterId, first.founded?.clusterId);
+});
+
+test('with a named founder, another node waits for it and joins', async () => {
+  const [founder, other] = await group(['b', 'a'], { size: 1 });
+  for (const member of [founder, other]) Object.assign(member, { founder: 'b', admits: true });
+  await other.start();
+  assert.match(other.missing, /waiting for the cluster that node 'b' founds/);
+  await until(() => other.asked > 2, 'it to have found only itself');
+  await founder.start();
+  await until(() => allFounded([founder, other]), 'both to belong to a cluster');
+  assert.deepEqual(other.founded?.members.map(({ name }) => name), ['b']);
 });
 
 test('two of three wait, name who is missing, and found when the third comes', async () => {

@@ -27,6 +27,7 @@ test('each variable sets its own field, and has the documented default if it is 
     ['FASTPACA_ZONE', 'zone', null, 'eu:1', 'eu:1'],
     ['FASTPACA_RAFT_DATA_DIR', 'dataDir', 'data', '/d', '/d'],
     ['FASTPACA_CLUSTER_SIZE', 'clusterSize', 1, '1'],
+    ['FASTPACA_CLUSTER_FOUNDER', 'clusterFounder', null, 'node-1', 'node-1'],
     ['FASTPACA_NODE_DEAD_AFTER_MS', 'nodeDeadAfterMs', 600_000, '1000'],
     ['FASTPACA_LOG_KEEP_BYTES', 'logKeepBytes', 4 * MiB, '65536'],
     ['FASTPACA_TOKEN_ESTIMATOR', 'tokenModel', 'gpt-4o', 'tiktoken:gpt-5.2', 'gpt-5.2'],

@@ -110,6 +110,8 @@ test('members find each other before they are ready, keep name and disk, and are
 test('the new pods of a release that began with one member found no cluster of their own', async () => {
   const size = async (replicas: number) => podEnv(await render({ set: [`foundingMembers=1,replicas=${replicas}`] }), 0)['FASTPACA_CLUSTER_SIZE'];
   assert.deepEqual([await size(1), await size(2), await size(5)], ['1', '3', '3']);
+  const first = podEnv(await render({ set: ['foundingMembers=1,replicas=1'] }), 0);
+  assert.equal(first['FASTPACA_CLUSTER_FOUNDER'], first['FASTPACA_NODE_NAME']);
 });
 
 test('each documented value and default reaches its object', async () => {

@@ -206,7 +206,7 @@ export const MEMBER_STEPS: readonly Step[] = [
 
 export const SINGLE_STEP: Step = {
   name: 'single',
-  title: 'Install a single member',
+  title: 'Install a single member, and scale it to 0 and to 3',
   async run(release) {
     const { kube, documents } = release;
     release.useChart();
@@ -214,5 +214,13 @@ export const SINGLE_STEP: Step = {
     // The command names no namespace.
     const command = `export HELM_NAMESPACE=chat\n${code(CHART, 'Helm chart', 'single-values')}`;
     await documents.pasteNotes(await documents.paste(command));
+    await kube.shell(`${KUBECTL} exec fastpaca-0 -- fastpaca append kept Hello --create`);
+    await kube.shell(`${KUBECTL} scale statefulset fastpaca --replicas 0`);
+    await kube.until('the pod to end', async () => (await kube.members()).length === 0);
+    await kube.shell(`${KUBECTL} scale statefulset fastpaca --replicas 3`);
+    await kube.rolledOut(3);
+    for (const pod of ['fastpaca-1', 'fastpaca-2']) {
+      assert.match(await kube.shell(`${KUBECTL} exec ${pod} -- fastpaca tail kept`), /Hello/);
+    }
   },
 };
