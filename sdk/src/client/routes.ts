@@ -6,8 +6,7 @@ const PROBE_MS_MAX = 300_000;
 const PATIENCE_MS = 750;
 /** The first call also connects. */
 const FIRST_PATIENCE_MS = 2000;
-/** A slow answer is remembered for this long. */
-const SLOW_MS = 300_000;
+const SLOW_MEMORY_MS = 300_000;
 
 interface Address {
   /** null until an answer names the node, and after a failure. */
@@ -36,11 +35,11 @@ export class Routes {
     return this.#patienceMs;
   }
 
-  /** A short call was answered. An answer that outlasted the patience shows a slow node or network. */
+  /** An answer that outlasted the patience shows a slow node or network. */
   measured(ms: number): void {
     const now = performance.now();
-    if (ms > this.#patienceMs) [this.#patienceMs, this.#slowUntil] = [2 * ms, now + SLOW_MS];
-    else if (ms > PATIENCE_MS) this.#slowUntil = now + SLOW_MS;
+    if (ms > this.#patienceMs) [this.#patienceMs, this.#slowUntil] = [2 * ms, now + SLOW_MEMORY_MS];
+    else if (ms > PATIENCE_MS) this.#slowUntil = now + SLOW_MEMORY_MS;
     else if (now >= this.#slowUntil) this.#patienceMs = PATIENCE_MS;
   }
 

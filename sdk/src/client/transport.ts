@@ -47,7 +47,7 @@ export interface Call {
 /** For calls that readers of a draft wait for: a node that hangs is left soon. Above a node's own wait for a leader. */
 export const IMPATIENT = { timeoutMs: 6000 } as const;
 const TIMEOUT_MS = 30_000;
-/** Attempts of a short call that end early without an answer. A load balancer may pick a lost machine several times. */
+/** A load balancer may pick a lost machine several times. */
 const HASTY_ATTEMPTS = 6;
 const SHORT_READS = /^\/contexts\/[^/]+(\/(context|tail|messages)(\/.+)?)?$/;
 const SHORT_BODY_LENGTH = 65_536;
