@@ -10,10 +10,10 @@ up() {
   local context
   context=$(mktemp --directory)
   cp --dereference "$(command -v weed)" "$context"
-  docker build --tag $images:servers --file $tests/cluster/servers.Dockerfile "$context"
+  docker build --tag "$images:servers" --file "$tests/cluster/servers.Dockerfile" "$context"
   rm -r "$context"
-  git archive "$(< $tests/previous-commit)" | docker build --tag $images:previous -
-  docker build --tag $images:current .
+  git archive "$(< "$tests/previous-commit")" | docker build --tag "$images:previous" -
+  docker build --tag "$images:current" .
 
   kind create cluster --wait 5m --config - <<'END'
 kind: Cluster
@@ -21,7 +21,7 @@ apiVersion: kind.x-k8s.io/v1alpha4
 nodes: [{role: control-plane}, {role: worker}, {role: worker}, {role: worker}, {role: worker}, {role: worker}]
 END
   kubectl wait --for=condition=Ready --timeout=5m nodes --all
-  kind load docker-image $images:{current,previous,servers}
+  kind load docker-image "$images":{current,previous,servers}
 
   # DNS caches the addresses of pods for 30 s, and runs on the machine that the test never loses.
   kubectl --namespace kube-system get configmap coredns --output yaml |

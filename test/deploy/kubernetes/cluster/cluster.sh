@@ -32,7 +32,7 @@ up() {
 
   echo "${SECONDS}s: starting the machines"
   mkdir -p "$STATE/log"
-  for machine in $(seq --format node-%g $MACHINES); do
+  for machine in $(seq --format node-%g "$MACHINES"); do
     # Machines share the files of images, but not containerd's databases.
     mkdir -p "$STATE/$machine/lib"
     cp --archive --link "$work/images/containerd" "$STATE/$machine/lib/"
@@ -44,7 +44,7 @@ up() {
     echo "/sys/fs/cgroup/${name:-unified}${path%/}/kube-$$"
   done < /proc/self/cgroup > "$STATE/cgroups"
   setsid "$here/machines.sh" start < /dev/null &> "$STATE/log/machines" &
-  for machine in $(seq --format node-%g $MACHINES); do
+  for machine in $(seq --format node-%g "$MACHINES"); do
     await "$self" run kubectl wait --for=condition=Ready "node/$machine"
   done
   volumes | "$self" run kubectl create --filename - > /dev/null
@@ -58,7 +58,7 @@ volumes() {
 {apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: kubernetes.io/no-provisioner,
   volumeBindingMode: WaitForFirstConsumer,
   metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}}'
-  for machine in $(seq --format node-%g $MACHINES); do
+  for machine in $(seq --format node-%g "$MACHINES"); do
     for disk in {1..20}; do
       # As on a new ext4 volume.
       install --directory --mode=700 "$STATE/$machine/lib/disks/$disk/lost+found"

@@ -30,7 +30,7 @@ control() {
   mount -t tmpfs tmpfs /run
   ip link set lo up
   ip link add lan up address 02:00:00:00:00:01 type bridge
-  ip address add $api/24 dev lan
+  ip address add "$api"/24 dev lan
   openssl req -x509 -newkey rsa:2048 -nodes -days 30 -subj /CN=kubernetes -addext "subjectAltName=IP:$api" -keyout key.pem -out cert.pem
   token=$(openssl rand -hex 16)
   echo "$token,admin,admin,system:masters" > tokens.csv
@@ -53,7 +53,7 @@ cluster.local:53 {
 }
 END
   etcd --data-dir /run/etcd &> log/etcd &
-  kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address $api --service-cluster-ip-range 10.96.0.0/16 \
+  kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address "$api" --service-cluster-ip-range 10.96.0.0/16 \
     --tls-cert-file cert.pem --tls-private-key-file key.pem --token-auth-file tokens.csv --authorization-mode RBAC \
     --service-account-issuer local --service-account-key-file key.pem --service-account-signing-key-file key.pem \
     --kubelet-preferred-address-types InternalIP &> log/apiserver &
@@ -108,7 +108,7 @@ machine() {
   ip link set lo up
   ip link set eth0 up
   ip address add "10.200.0.1$1/24" dev eth0
-  ip route add default via $api
+  ip route add default via "$api"
   for other in $(seq "$MACHINES"); do
     ((other != $1)) || continue
     ip route add "10.244.$other.0/24" via "10.200.0.1$other"
