@@ -14,7 +14,7 @@ import type { History } from './history.ts';
 import type { Membership } from './membership.ts';
 import type { NodeStatus, PeerStatuses } from './peer-status.ts';
 import type { Recorder } from './recorder.ts';
-import { canSpare, holdsData, hostsData, type Topology, type TopologyCommand, type TopologyNode } from './topology.ts';
+import { canSpare, hasDataReplica, hostsData, type Topology, type TopologyCommand, type TopologyNode } from './topology.ts';
 import type { TopologyView } from './topology-view.ts';
 
 /** An operator's call treats a node as down after this time without a sign of it. */
@@ -213,7 +213,7 @@ export class ClusterApi {
       const heard = silentMs === null ? 'never heard' : silentMs < 1000 ? 'heard by other nodes only' : `not heard for ${Math.round(silentMs / 1000)} s`;
       return { state: state === 'active' ? 'unreachable' : state, reason: [heard, ...refused].join('; ') };
     }
-    if (state === 'draining') return holdsData(topology, name) ? { state, reason: 'its replicas are moving to other nodes' } : { state: 'drained', reason: null };
+    if (state === 'draining') return hasDataReplica(topology, name) ? { state, reason: 'its replicas are moving to other nodes' } : { state: 'drained', reason: null };
     const reasons = starting === undefined ? refused : [`not ready: ${starting}`, ...refused];
     return { state, reason: reasons.length === 0 ? null : reasons.join('; ') };
   }

@@ -1,14 +1,14 @@
 /**
  * Replaces the store of a node that was fenced for good (transport/fencing.ts). At the next start the old store is set
- * aside, not deleted, and an empty one takes its place. It has only what the node needs to join its cluster again, like a
- * node whose disk was replaced. Only the store of a member that was drained and removed is deleted. A crash at any step is safe.
+ * aside, or deleted if it was drained, and an empty one takes its place. The new store has only what the node needs to join
+ * its cluster again, like a node whose disk was replaced. A crash at any step is safe.
  */
 import { access, mkdir, open, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { NodeFacts, Storage } from '../storage/index.ts';
 import { asList, asObject, asString, asText, encodeDocument, isPermanent, openIdentity, readFact, readFenced, readFounded, storedIdentity } from '../transport/index.ts';
 import { latestTable, readTableCopy, TopologyMachine } from './topology-machine.ts';
-import { holdsData } from './topology.ts';
+import { hasDataReplica } from './topology.ts';
 
 export const REJOIN_FACT = 'rejoin';
 /** The store of a data directory, as Storage.open names it. */
@@ -98,7 +98,7 @@ function rejoinOf(facts: NodeFacts): Rejoin | null {
 /** True if the store has seen all its data groups leave. Their rows may not be deleted yet. */
 function wasDrained(storage: Storage, name: string): boolean {
   const table = latestTable(new TopologyMachine(storage, () => undefined), storage.facts);
-  return table !== null && !holdsData(table, name);
+  return table !== null && !hasDataReplica(table, name);
 }
 
 /** After a crash between the two renames there is no live store, and the next one is complete. */

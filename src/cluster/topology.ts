@@ -201,7 +201,7 @@ export function hostsData(topology: Topology, name: NodeId): boolean {
 }
 
 /** True if the node has a replica of a data group, also one that is leaving and may still vote. */
-export function holdsData(topology: Topology, name: NodeId): boolean {
+export function hasDataReplica(topology: Topology, name: NodeId): boolean {
   return topology.groups.some(({ replicas }, group) => group !== TOPOLOGY_GROUP && replicas.some(({ node }) => node === name));
 }
 
