@@ -210,8 +210,8 @@ export class PeerDoor {
       if (!this.#handshakes.delete(this.#proving.get(socket) ?? '')) socket.destroy();
     });
     server.on('tlsClientError', (error) => {
-      // A node that stops during the handshake is not refused.
-      if (!('code' in error && error.code === 'ECONNRESET')) this.#onRefused();
+      // A node that stops or stalls during the handshake is not refused.
+      if ('code' in error && String(error.code).startsWith('ERR_SSL_')) this.#onRefused();
     });
     this.#server = server;
     return server;

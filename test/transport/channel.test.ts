@@ -169,3 +169,21 @@ test('strangers take no place from nodes, and are not kept', async () => {
   await Promise.all(sockets.map((socket) => socket.closed || once(socket.resume(), 'close')));
   assert.equal(node.door.handshakes, 0);
 });
+
+test('a handshake that stalls or breaks off is no refusal, and one with a wrong key is', async () => {
+  const keys = new PeerKeys(['a secret']);
+  const node = await place('b', keys);
+  const upgraded = async (): Promise<{ socket: Socket; identity: string }> => {
+    const socket = connect(node.port, '127.0.0.1').on('error', () => undefined);
+    socket.write(`GET ${PEER_PATH} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: fastpaca-peer\r\nx-fastpaca-keys: ${keys.all[0]?.id}\r\n\r\n`);
+    const [answer] = await once(socket, 'data');
+    return { socket, identity: /x-fastpaca-handshake: (\S+)/.exec(String(answer))?.[1] ?? '' };
+  };
+  (await upgraded()).socket.resetAndDestroy();
+  await once((await upgraded()).socket.resume(), 'close');
+  assert.equal(node.refused, 0);
+  const { socket, identity } = await upgraded();
+  const secured = connectTls({ socket, ciphers: 'TLS_AES_128_GCM_SHA256', pskCallback: () => ({ identity, psk: Buffer.alloc(32) }) });
+  await once(secured, 'error');
+  assert.equal(node.refused, 1);
+});
