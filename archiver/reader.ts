@@ -65,11 +65,14 @@ const IS_PURGED = `SELECT FROM contexts WHERE id = $1 AND status = 'purged'`;
 const NEXT_DELETE = `SELECT max(seq)::float8 AS upto FROM (SELECT seq FROM messages WHERE context_id = $1 AND seq > $2 ORDER BY seq LIMIT ${DELETE_ROWS}) AS step`;
 const DELETE_MESSAGES = `DELETE FROM messages WHERE context_id = $1 AND seq > $2 AND seq <= $3 AND EXISTS (${IS_PURGED})`;
 
+/** An erasure that arrives late spares what was restored since. */
+const isNotRestoredAfter = (incarnation: string): string => `NOT EXISTS (SELECT FROM contexts WHERE id = $1 AND incarnation > ${incarnation})`;
+
 /** Only messages without content have an empty role. A flush writes them with empty parts; only NULL deletes their words. */
-const NEXT_CONTENT = `SELECT seq::float8 AS seq, row_head AS "rowHead" FROM messages WHERE context_id = $1 AND seq BETWEEN $2 AND $3 AND (role IS DISTINCT FROM '' OR parts IS NOT NULL) ORDER BY seq LIMIT ${ERASE_ROWS}`;
+const NEXT_CONTENT = `SELECT seq::float8 AS seq, row_head AS "rowHead" FROM messages WHERE context_id = $1 AND seq BETWEEN $2 AND $3 AND (role IS DISTINCT FROM '' OR parts IS NOT NULL) AND ${isNotRestoredAfter('$4')} ORDER BY seq LIMIT ${ERASE_ROWS}`;
 const ERASE_MESSAGES = `
 UPDATE messages m SET role = '', id = NULL, parts = NULL, metadata = NULL, body = e.body, row_head = e.row_head
-FROM unnest($2::int8[], $3::bytea[], $4::bytea[]) AS e(seq, body, row_head) WHERE m.context_id = $1 AND m.seq = e.seq`;
+FROM unnest($2::int8[], $3::bytea[], $4::bytea[]) AS e(seq, body, row_head) WHERE m.context_id = $1 AND m.seq = e.seq AND ${isNotRestoredAfter('$5')}`;
 
 export class ArchiveReader {
   private readonly pool: pg.Pool;
@@ -132,28 +135,28 @@ export class ArchiveReader {
   }
 
   /** Replaces archived messages by rows without content. May be repeated. The value is the number of messages that had any. */
-  eraseMessages(context: string, { from, to }: { readonly from: number; readonly to: number }, render: (seq: number, row: MessageRow) => Uint8Array): Promise<ArchiveRead<number>> {
+  eraseMessages(context: string, { from, to, incarnation = 0 }: { readonly from: number; readonly to: number; readonly incarnation?: number }, render: (seq: number, row: MessageRow) => Uint8Array): Promise<ArchiveRead<number>> {
     return this.attempt(async () => {
       await this.checkOwner?.(this.pool);
       for (let erased = 0; ; ) {
-        const { rows } = await this.pool.query<{ seq: number; rowHead: Uint8Array }>(NEXT_CONTENT, [context, from, to]);
+        const { rows } = await this.pool.query<{ seq: number; rowHead: Uint8Array }>(NEXT_CONTENT, [context, from, to, incarnation]);
         if (rows.length === 0) return erased;
         const messages = rows.map(({ seq, rowHead }) => {
           const head = decodeMessageHead(rowHead);
           if (head === null) throw new Error(`archived message ${seq} has an invalid row head`);
           return splitRow(seq, erasedRow(head), render);
         });
-        await this.pool.query(ERASE_MESSAGES, [context, int8Array(messages.map(({ seq }) => seq)), bytesArray('bytea', messages.map(({ body }) => body)), bytesArray('bytea', messages.map(({ rowHead }) => rowHead))]);
+        await this.pool.query(ERASE_MESSAGES, [context, int8Array(messages.map(({ seq }) => seq)), bytesArray('bytea', messages.map(({ body }) => body)), bytesArray('bytea', messages.map(({ rowHead }) => rowHead)), incarnation]);
         erased += rows.length;
       }
     });
   }
 
   /** Deletes the model calls from before a context was cleared at `version`. May be repeated. */
-  eraseCalls(context: string, version: number): Promise<ArchiveRead<unknown>> {
+  eraseCalls(context: string, version: number, incarnation = 0): Promise<ArchiveRead<unknown>> {
     return this.attempt(async () => {
       await this.checkOwner?.(this.pool);
-      await this.pool.query('DELETE FROM model_calls WHERE context_id = $1 AND version < $2', [context, version]);
+      await this.pool.query(`DELETE FROM model_calls WHERE context_id = $1 AND version < $2 AND ${isNotRestoredAfter('$3')}`, [context, version, incarnation]);
     });
   }
 

@@ -83,7 +83,12 @@ GROUP BY i.context_id`;
 
 /** Rows that one statement marks as removed: far below its time limit, also with indexes that operators add. */
 const REMOVE_ROWS = 2000;
-const REMOVE = `SELECT fastpaca_remove($1::text[], $2::int8[], $3::int8[], $4::int8[]), ${DURABLE}`;
+/** Spares contexts that were restored since the batch. The locks keep that so while the function runs its statements. */
+const REMOVE = `
+SELECT fastpaca_remove(array_agg(id), array_agg(from_seq), array_agg(to_seq), array_agg(version)), ${DURABLE} FROM (
+  SELECT r.* FROM unnest($1::text[], $2::int8[], $3::int8[], $4::int8[], $5::int8[]) WITH ORDINALITY AS r(id, from_seq, to_seq, version, incarnation, place)
+  JOIN contexts c ON c.id = r.id AND c.incarnation = r.incarnation ORDER BY r.place FOR SHARE OF c) AS alive
+HAVING count(*) > 0`;
 const PURGED = `SELECT id FROM contexts WHERE id = ANY($1::text[]) AND status = 'purged'`;
 
 /** Throws errors of Postgres, except those about the data of single rows. */
@@ -97,19 +102,19 @@ export async function writeBatch(client: Client, batch: readonly ContextSlice[])
 
 /** Marks messages of earlier batches as removed. A long range takes several statements, so that none lasts long. */
 async function remove(client: Client, slices: readonly ContextSlice[]): Promise<void> {
-  const pieces: (RemovedRange & { readonly id: Uint8Array })[] = [];
+  const pieces: (RemovedRange & { readonly id: Uint8Array; readonly incarnation: number })[] = [];
   let rows = 0;
   const flush = async (): Promise<void> => {
     const columns = new Columns(pieces.splice(0));
     rows = 0;
-    await client.query(REMOVE, [columns.texts(({ id }) => id), columns.integers(({ fromSeq }) => fromSeq), columns.integers(({ toSeq }) => toSeq), columns.integers(({ version }) => version)]);
+    await client.query(REMOVE, [columns.texts(({ id }) => id), columns.integers(({ fromSeq }) => fromSeq), columns.integers(({ toSeq }) => toSeq), columns.integers(({ version }) => version), columns.integers(({ incarnation }) => incarnation)]);
   };
-  for (const { context, removed } of slices) {
+  for (const { context, state, removed } of slices) {
     const id = Buffer.from(context);
     for (const { fromSeq: start, toSeq: end, version } of removed) {
       for (let fromSeq = start; fromSeq <= end; ) {
         const toSeq = Math.min(end, fromSeq + REMOVE_ROWS - rows - 1);
-        pieces.push({ id, fromSeq, toSeq, version });
+        pieces.push({ id, fromSeq, toSeq, version, incarnation: state.restored?.incarnation ?? 0 });
         rows += toSeq - fromSeq + 1;
         fromSeq = toSeq + 1;
         if (rows === REMOVE_ROWS) await flush();

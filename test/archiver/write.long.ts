@@ -300,12 +300,14 @@ describe('erasure', () => {
     const { entry: old } = conversation('restored', [{}, {}, {}]);
     const { entry } = conversation('restored', [{}, {}]);
     const restored = (incarnation: number): ContextSlice => ({ ...entry, state: { ...entry.state, restored: { incarnation, run: 1 } } });
-    const state = () => database.query(`SELECT status, last_seq::int, (SELECT count(*)::int FROM messages WHERE context_id = c.id) AS messages FROM contexts c WHERE id = 'restored'`);
+    const state = () => database.query(`SELECT status, last_seq::int, (SELECT count(*)::int FROM messages WHERE context_id = c.id AND role <> '' AND replaced_at_version IS NULL) AS messages FROM contexts c WHERE id = 'restored'`);
     await writeBatch(client, [old]);
     await reader.erase('restored', 100);
     assert.equal((await writeBatch(client, [restored(101)])).rejected.size, 0);
     await writeBatch(client, [old]);
     await reader.erase('restored', 100);
+    await writeBatch(client, [{ ...old, removed: [{ fromSeq: 1, toSeq: 2, version: 4 }] }]);
+    await reader.eraseMessages('restored', { from: 1, to: 2, incarnation: 0 }, renderMessage);
     assert.deepEqual(await state(), [{ status: 'active', last_seq: 2, messages: 2 }]);
     await reader.erase('restored', 101);
     await writeBatch(client, [restored(101)]);
