@@ -241,6 +241,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
       streams.hub.changed(event);
       if (event.type === 'message' && leads(group)) archive?.flushes.noteAppended(1);
       if (event.type === 'purged' || event.type === 'erasing') erasure.check(group);
+      if (event.type === 'purged') webhook?.cancel(event.context);
       if (event.type !== 'context' || event.compactionTriggered === undefined || !leads(group)) return;
       webhook?.notify(group, { context: event.context, version: event.version, usedTokens: event.usedTokens, tokenBudget: event.compactionTriggered.tokenBudget });
     },

@@ -120,7 +120,6 @@ export class CompactionWebhook {
     const expiresAt = this.options.now() + this.bounds.ageMs;
     const known = this.pending.get(context);
     if (known !== undefined) {
-      if (known.body === body) return;
       known.body = body;
       known.expiresAt = expiresAt;
       return;
@@ -130,6 +129,13 @@ export class CompactionWebhook {
     this.pending.set(context, notice);
     this.job.setBacklog(this.pending.size);
     this.makeReady(notice);
+  }
+
+  /** The context was purged: its notice must not be retried into a later life. */
+  cancel(context: string): void {
+    const notice = this.pending.get(context);
+    if (notice?.isInFlight === true) notice.expiresAt = 0;
+    else if (notice !== undefined) this.forget(notice);
   }
 
   /** This node became leader of `group`: queues notices for all of its contexts that need compaction. */

@@ -127,3 +127,11 @@ test('one notice a context waits, the newest; beyond the bound the oldest goes',
   assert.deepEqual(told.map(({ body }) => [JSON.parse(body).context_id, JSON.parse(body).version]).sort(), [['b', 9], ['c', 7], ['d', 7]]);
   assert.deepEqual(counts, { sent: 3, failed: 0, dropped: 1 });
 });
+
+test('the notice of a purged context is not tried again, in flight or waiting', async (t) => {
+  const { webhook, told, settled } = await sink(t, ({ context }): number => (webhook.cancel(context), 500));
+  for (const context of ['flying', 'waiting']) webhook.notify(1, due(context));
+  webhook.cancel('waiting');
+  await settled();
+  assert.deepEqual(told.map(({ context }) => context), ['flying']);
+});
