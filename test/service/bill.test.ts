@@ -119,3 +119,14 @@ test('a later page leaves out newer calls', async () => {
   assert.deepEqual([second.rows[0].key, second.total], ['b', first.total]);
   assert.equal((await page()).total.input_tokens, 60);
 });
+
+test('a call from before an upgrade sums the same on a node that has cached it', async () => {
+  const { rows, page, apply } = open();
+  rows.state.format = 4;
+  rows.run(put({ model: 'gpt-4o' }));
+  const counts = { inputTokens: 9000, outputTokens: 0, cachedTokens: 0, toolTokens: 0 };
+  await apply({ type: 'model_call', context: 'c', version: 0, ...counts });
+  rows.state.format = COMMAND_FORMAT;
+  await apply(put({ model: 'gpt-4o-mini' }));
+  assert.deepEqual(await page(), await open({}, rows).page());
+});

@@ -64,8 +64,8 @@ interface Cached {
   readonly incarnation: number | undefined;
   readonly from: number;
   end: number;
-  /** The context's model, if a call got it for lack of its own. */
-  presentModel: string | undefined;
+  /** Of the settings, if a call got its model from them. */
+  revision: number | undefined;
   runs: readonly Run[];
 }
 
@@ -116,7 +116,7 @@ export class GroupCalls {
     const isFirst = calls.end - calls.first === 1;
     const cached = isFirst ? noneCached(header) : this.#cached(report, header, calls.end - 1);
     if (cached === undefined) return;
-    const model = calls.modelOf(call) || (cached.presentModel ??= this.#presentModel(report));
+    const model = this.#modelOf(call, calls, { ...report, cached });
     const { runs } = cached;
     const own = runOf(context, model, call);
     const at = runs.findLastIndex((run) => run.day === own.day && run.model === model);
@@ -166,12 +166,18 @@ export class GroupCalls {
       cached.from === header.costKeys?.from &&
       cached.createdAt === header.createdAt &&
       cached.incarnation === header.restored?.incarnation &&
-      (cached.presentModel === undefined || cached.presentModel === this.#presentModel(place));
+      (cached.revision ?? header.configRevision) === header.configRevision;
     return isCurrent ? cached : undefined;
   }
 
-  #presentModel({ group, context }: Place): string {
-    return this.configOf(group, context)?.model ?? '';
+  /** Later settings can change the model of a call that has stored none. */
+  #modelOf(
+    call: ModelCall,
+    calls: CostRows,
+    { group, context, header, cached }: Place & { header: ContextHeader; cached: Cached },
+  ): string {
+    if (!call.usage.details?.model && !call.contextModel) cached.revision = header.configRevision;
+    return calls.modelOf(call) || (this.configOf(group, context)?.model ?? '');
   }
 
   #callsOf({ group, context }: Place, header: ContextHeader): CostRows {
@@ -199,7 +205,7 @@ export class GroupCalls {
       // Erased meanwhile.
       if (call === undefined) return [];
       if (!isWithin(call.stampMs, range)) continue;
-      const model = calls.modelOf(call) || (cached.presentModel ??= this.#presentModel(place));
+      const model = this.#modelOf(call, calls, { ...place, header, cached });
       const day = dayOf(call);
       if (run?.day !== day || run.model !== model) run = own.get(`${day} ${model}`);
       if (run === undefined) own.set(`${day} ${model}`, (run = runOf(place.context, model, call)));
@@ -215,7 +221,7 @@ export class GroupCalls {
 function noneCached({ createdAt, costKeys, restored }: ContextHeader): Cached {
   const { from = 0, end = 0 } = costKeys ?? {};
   const incarnation = restored?.incarnation;
-  return { createdAt, incarnation, from, end, presentModel: undefined, runs: [] };
+  return { createdAt, incarnation, from, end, revision: undefined, runs: [] };
 }
 
 function dayOf({ stampMs }: ModelCall): number {
