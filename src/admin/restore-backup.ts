@@ -12,7 +12,7 @@ import type { Config } from '../config/config.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { messageOf } from '../base/errors.ts';
 import { countOf } from '../base/seq-ranges.ts';
-import { trimmedRanges } from '../contexts/index.ts';
+import { encodeHeader, LIFE_FORMAT, trimmedRanges, withUsedVersions } from '../contexts/index.ts';
 import { Storage } from '../storage/index.ts';
 import { openIdentity, ownAddress, writeFounded } from '../transport/index.ts';
 import { BackupFolder } from './backup-folder.ts';
@@ -26,6 +26,8 @@ const IGNORED: ReadonlySet<string> = new Set([BUILDING, 'lost+found']);
 /** Archived messages take at least this many times the size of their files in a store. */
 const STORED_FACTOR = 1.5;
 const MB = 1_000_000;
+/** Versions that a context is taken to have had after its backup. Clients may still hold them as cursors. */
+const LOST_VERSIONS = 1_000_000;
 
 export interface RestoredBackup extends Restored {
   readonly folder: string;
@@ -113,6 +115,7 @@ async function build(directory: string, { backup, config, archive }: { backup: B
     let archived = 0;
     for (let group = 0; group < GROUP_COUNT; group++) {
       await load(storage, group, backup);
+      if (manifest.formats.command >= LIFE_FORMAT) await skipLostVersions(storage, group);
       if (backup.hasArchivedMessages) archived += await new ArchivedRestore(storage, group, archive).run(backup);
       else for await (const { header } of visibleContexts(storage, group)) archived += countOf(trimmedRanges(header));
     }
@@ -120,6 +123,14 @@ async function build(directory: string, { backup, config, archive }: { backup: B
   } finally {
     await storage.close();
   }
+}
+
+async function skipLostVersions(storage: Storage, group: GroupId): Promise<void> {
+  for await (const { context, header } of visibleContexts(storage, group)) {
+    const value = encodeHeader(withUsedVersions(header, (header.skipTo ?? header.version) + LOST_VERSIONS));
+    storage.put(group, { table: 'header', context, key: '', value });
+  }
+  await new Promise<void>((resolve, reject) => storage.write([], (error) => (error === null ? resolve() : reject(error))));
 }
 
 async function load(storage: Storage, group: GroupId, backup: BackupFolder): Promise<void> {

@@ -136,6 +136,7 @@ export class ClusterNode {
       timeoutMs: config.requestTimeoutMs,
       isReadOnly: (group) => this.isReadOnly(group),
       placement: () => this.view.table,
+      screen: (group, command) => this.machine.screen(group, command),
       onApplied: (ms) => metrics.commitDuration.observe(ms),
       traces,
       now: () => this.clock.now(),

@@ -34,6 +34,10 @@ export const RESTORE_BODY = {
         description: 'Random, and the same in all steps, so that the last one can be repeated.',
       },
       first: { type: 'boolean' },
+      config: {
+        type: 'string',
+        description: 'As in `last`. With it, an erasure by metadata finds an unfinished restore.',
+      },
       rows: { type: 'array', maxItems: RESTORE_ROWS_MAX, items: ROW },
       last: closed({ header: STORED, config: STORED, erasures: STORED }),
     },
@@ -45,7 +49,7 @@ export const RESTORE_BODY = {
 /** Throws ApiError: invalid_json, invalid_request (with `path`), invalid_context_id. */
 export function parseRestoreStep(body: Buffer, depthMax: number): CommandOf<'restore'> {
   const { fields } = parseFields(body, RESTORE_BODY, depthMax);
-  const { id, tenant, source, run, first, rows, last } = fields;
+  const { id, tenant, source, run, first, config, rows, last } = fields;
   if (tenant !== undefined && !isTenantName(tenant)) {
     throw invalid('tenant', `tenant must be ${TENANT_NAMES}.`);
   }
@@ -55,6 +59,7 @@ export function parseRestoreStep(body: Buffer, depthMax: number): CommandOf<'res
     source,
     run,
     isFirst: first,
+    ...(config !== undefined && { config: bytesOf(config) }),
     rows: rows.map(({ table, key, value }) => ({
       table,
       key: RESTORED_TABLES[table]?.keys === 'number' && /^\d{1,15}$/.test(key) ? Number(key) : key,

@@ -7,7 +7,7 @@ import { Job, reasonOf, type JobReport } from '../base/job.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { ERASED_TABLES, PURGE_STEP_ROWS_MAX, encodeCommand, type ErasedRange, type RowKey, type Table, type MessageRow } from '../contexts/index.ts';
+import { ERASED_TABLES, LIFE_FORMAT, PURGE_STEP_ROWS_MAX, encodeCommand, incarnationOf, type Command, type ErasedRange, type RowKey, type Table, type MessageRow } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
@@ -38,6 +38,7 @@ export interface ErasureOptions {
   } & ErasedRows;
   readonly router: {
     barrier(group: GroupId): Promise<boolean>;
+    hasFormat(format: number): boolean;
     propose(group: GroupId, command: Uint8Array, urgency: 'essential'): Promise<unknown>;
   };
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
@@ -52,14 +53,14 @@ export interface ErasureOptions {
 
 interface ErasedArchive {
   erase(context: string, purgedAt: number): Promise<{ readonly ok: boolean }>;
-  eraseMessages(context: string, range: { readonly from: number; readonly to: number }, render: (seq: number, row: MessageRow) => Uint8Array): Promise<{ readonly ok: boolean }>;
-  eraseCalls(context: string, beforeVersion: number): Promise<{ readonly ok: boolean }>;
+  eraseMessages(context: string, range: { readonly from: number; readonly to: number; readonly incarnation: number }, render: (seq: number, row: MessageRow) => Uint8Array): Promise<{ readonly ok: boolean }>;
+  eraseCalls(context: string, beforeVersion: number, incarnation: number): Promise<{ readonly ok: boolean }>;
   /** Ends within seconds, and never rejects. */
   cleanIndex(): Promise<void>;
 }
 
-/** By context, the ranges of one that goes on; undefined for a purged one. */
-type Erasures = Map<string, readonly ErasedRange[] | undefined>;
+/** By context: the life that the erasure belongs to, and the ranges of one that goes on; none for a purged one. */
+type Erasures = Map<string, { readonly incarnation: number; readonly ranges?: readonly ErasedRange[] }>;
 
 interface Round {
   readonly trace: Trace;
@@ -149,7 +150,7 @@ export class Erasure {
 
   /** Returns true when there is nothing left to do for the group here. */
   private async step(group: GroupId): Promise<boolean> {
-    const { host, router, logger } = this.options;
+    const { host, logger } = this.options;
     const round = host.isLeader(group) ? (this.rounds.get(group) ?? (await this.begin(group))) : null;
     if (round === null) {
       this.rounds.delete(group);
@@ -160,7 +161,6 @@ export class Erasure {
     this.rounds.set(group, round);
     if (this.fresh.delete(group)) await this.takeLater(group, round);
     await this.eraseArchive(group, round.later);
-    const { contexts } = round.trace;
     if (!round.isArchiveErased && (await this.eraseArchive(group, round.inArchive))) {
       round.isArchiveErased = true;
       // Not awaited, so that many groups share one rebuild.
@@ -171,19 +171,18 @@ export class Erasure {
     if (!isClean || !round.isIndexClean) return false;
     // Never repeated: once a purge is done, its id may be restored and purged again.
     this.rounds.delete(group);
-    for (const context of contexts) {
-      const erasures = round.erasures.get(context);
-      await router.propose(group, encodeCommand(erasures === undefined ? { type: 'purge_done', context } : { type: 'erase_done', context, version: Math.max(0, ...erasures.map(({ version }) => version)) }), 'essential');
+    for (const [context, { incarnation, ranges }] of round.erasures) {
+      await this.propose(group, ranges === undefined ? { type: 'purge_done', context, incarnation } : { type: 'erase_done', context, incarnation, version: Math.max(0, ...ranges.map(({ version }) => version)) });
     }
     if (this.reported === '') this.job.succeeded();
-    logger.info({ type: 'erased', group, contexts: contexts.length }, 'purged contexts and erased messages are gone from all replicas');
+    logger.info({ type: 'erased', group, contexts: round.erasures.size }, 'purged contexts and erased messages are gone from all replicas');
     // The group may have more contexts than one round.
     return false;
   }
 
   /** Deletes all rows of the group's purged contexts; null if there are none. */
   private async begin(group: GroupId): Promise<Round | null> {
-    const { host, storage, router } = this.options;
+    const { host, router } = this.options;
     this.fresh.delete(group);
     if ((await this.listed(group)).length === 0) return null;
     // Rows can only be listed in full once all earlier commands are applied.
@@ -193,9 +192,9 @@ export class Erasure {
     const erasures: Erasures = new Map();
     const seen = new Set(contexts.map((context) => this.stateOf(group, context)));
     for (const context of contexts) {
-      const isPurged = headerOf(storage, group, context)?.status === 'purged';
-      if (isPurged) for (const table of ERASED_TABLES) await this.deleteRows(group, context, table);
-      erasures.set(context, isPurged ? undefined : await this.eraseMessages(group, context));
+      const erasure = await this.eraseMessages(group, context);
+      if (erasure.ranges === undefined) for (const table of ERASED_TABLES) await this.deleteRows(group, { context, incarnation: erasure.incarnation }, table);
+      erasures.set(context, erasure);
     }
     return { trace: { group, upTo: host.status(group)?.applied ?? 0, contexts }, erasures, inArchive: new Map(erasures), later: new Map(), seen, startedAt: performance.now(), isArchiveErased: false, isIndexClean: this.options.archive === null };
   }
@@ -205,8 +204,7 @@ export class Erasure {
     for (const context of await this.listed(group)) {
       const state = this.stateOf(group, context);
       if (seen.has(state)) continue;
-      const isPurged = headerOf(this.options.storage, group, context)?.status === 'purged';
-      later.set(context, isPurged ? undefined : await this.eraseMessages(group, context));
+      later.set(context, await this.eraseMessages(group, context));
       seen.add(state);
     }
   }
@@ -223,49 +221,58 @@ export class Erasure {
     return contexts;
   }
 
-  private eraseMessages(group: GroupId, context: string): Promise<readonly ErasedRange[]> {
-    return eraseMessages({ storage: this.options.storage, group, context, propose: (command) => this.proposeStep(group, command) });
+  /** No ranges if the context is purged. */
+  private async eraseMessages(group: GroupId, context: string): Promise<{ incarnation: number; ranges?: readonly ErasedRange[] }> {
+    const { storage } = this.options;
+    const header = headerOf(storage, group, context);
+    const incarnation = header === null ? 0 : incarnationOf(header);
+    if (header?.status === 'purged') return { incarnation };
+    return { incarnation, ranges: await eraseMessages({ storage, group, context, propose: (command) => this.proposeStep(group, { ...command, incarnation }) }) };
   }
 
-  private async deleteRows(group: GroupId, context: string, table: Table): Promise<void> {
+  private async deleteRows(group: GroupId, { context, incarnation }: { readonly context: string; readonly incarnation: number }, table: Table): Promise<void> {
     const { storage } = this.options;
     // Each step starts after the last one, so that none scans deleted rows.
     for (let after: RowKey | null = null; ; ) {
       const keys: readonly RowKey[] = (await storage.keys(group, table, context, { after, limit: PURGE_STEP_ROWS_MAX })).slice(0, PURGE_STEP_ROWS_MAX);
       const last = keys.at(-1);
       if (last === undefined) return;
-      await this.proposeStep(group, encodeCommand({ type: 'purge_step', context, rows: keys.map((key) => ({ table, key })) }));
+      await this.proposeStep(group, { type: 'purge_step', context, incarnation, rows: keys.map((key) => ({ table, key })) });
       after = last;
     }
   }
 
-  private async proposeStep(group: GroupId, command: Uint8Array): Promise<void> {
-    const { host, router } = this.options;
-    if (this.job.isClosed || !host.isLeader(group)) throw new ApiError('raft_unavailable', 'this node does not lead the group any more');
-    await router.propose(group, command, 'essential');
+  private async proposeStep(group: GroupId, command: Command): Promise<void> {
+    if (this.job.isClosed || !this.options.host.isLeader(group)) throw new ApiError('raft_unavailable', 'this node does not lead the group any more');
+    await this.propose(group, command);
+  }
+
+  private async propose(group: GroupId, command: Command): Promise<void> {
+    const { router } = this.options;
+    await router.propose(group, encodeCommand(command, router.hasFormat(LIFE_FORMAT) ? LIFE_FORMAT : undefined), 'essential');
   }
 
   /** Takes the contexts that are done out of `erasures`, and returns whether all are. */
   private async eraseArchive(group: GroupId, erasures: Erasures): Promise<boolean> {
     const { archive, storage } = this.options;
     if (archive === null) return true;
-    for (const [context, ranges] of erasures) {
+    for (const [context, { incarnation, ranges }] of erasures) {
       const header = headerOf(storage, group, context);
       // An unfinished fork was never archived, and the archive must not reserve its id.
       const isFork = ranges === undefined && header?.forkedFrom !== null;
       // Purged since: no flush will acknowledge it any more, and it is erased whole.
       const isOvertaken = ranges !== undefined && header?.status === 'purged';
       // Another leader has completed the purge, and the id was restored.
-      const isRestored = ranges === undefined && header?.status !== 'purged';
+      const isRestored = header !== null && (incarnationOf(header) !== incarnation || (ranges === undefined && header.status !== 'purged'));
       if (header === null || isFork || isOvertaken || isRestored) {
         erasures.delete(context);
         continue;
       }
-      if (ranges === undefined && !(await archive.erase(context, header.updatedAt)).ok) return false;
+      if (ranges === undefined && !(await archive.erase(context, incarnation)).ok) return false;
       let isDone = true;
       for (const { fromSeq, endSeq, version, sinceVersion } of ranges ?? []) {
-        if (sinceVersion === 0 && header.costKeys !== undefined && !(await archive.eraseCalls(context, version)).ok) return false;
-        if (fromSeq < endSeq && !(await archive.eraseMessages(context, { from: fromSeq, to: endSeq - 1 }, renderMessage)).ok) return false;
+        if (sinceVersion === 0 && header.costKeys !== undefined && !(await archive.eraseCalls(context, version, incarnation)).ok) return false;
+        if (fromSeq < endSeq && !(await archive.eraseMessages(context, { from: fromSeq, to: endSeq - 1, incarnation }, renderMessage)).ok) return false;
         // A flush under way may still write what it has read before.
         if (header.archivedSeq < endSeq - 1 || header.archivedVersion < version) isDone = false;
       }

@@ -7,7 +7,7 @@ import { Job, reasonOf } from '../base/job.ts';
 import { messageOf } from '../base/errors.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { decodeConfig, decodeHeader, draftDueAt, encodeCommand, FINGERPRINT_FORMAT, expiresAt, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
+import { decodeConfig, decodeHeader, draftDueAt, encodeCommand, FINGERPRINT_FORMAT, expiresAt, LIFE_FORMAT, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 
 const SCAN_INTERVAL_MS = 5000;
@@ -135,7 +135,7 @@ export class Expiry {
     if (this.options.now() < endsAt) return endsAt;
     const rows = { get: (table: Table, id: string, key: RowKey) => this.options.storage.get(group, table, id, key) };
     const isRenewed = (id: string): boolean => this.renewedUntil(context, id, readDraft(rows, context, id)) > this.options.now();
-    if (!listDrafts(rows, context).open.some(isRenewed)) await this.options.router.propose(group, encodeCommand({ type: 'expire', context }, this.options.router.hasFormat(FINGERPRINT_FORMAT) ? FINGERPRINT_FORMAT : undefined), 'essential');
+    if (!listDrafts(rows, context).open.some(isRenewed)) await this.options.router.propose(group, encodeCommand({ type: 'expire', context }, [LIFE_FORMAT, FINGERPRINT_FORMAT].find((format) => this.options.router.hasFormat(format))), 'essential');
     return endsAt;
   }
 

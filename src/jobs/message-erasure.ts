@@ -4,7 +4,7 @@
  */
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { GroupId } from '../../raft/types.ts';
-import { decodeErasures, decodeHeader, decodeMessageRow, encodeCommand, encodeErasures, erasedRow, formerKey, callIdsOf, PURGE_STEP_ROWS_MAX, replacementKey, type CommandOf, type ContextHeader, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
+import { decodeErasures, decodeHeader, decodeMessageRow, encodeErasures, erasedRow, formerKey, callIdsOf, PURGE_STEP_ROWS_MAX, replacementKey, type CommandOf, type ContextHeader, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
 
 /** Rows without content are small; those of messages with many tool results less so. */
 const STEP_BYTES_MAX = 256 * 1024;
@@ -23,7 +23,7 @@ interface MessageErasureOptions {
   readonly group: GroupId;
   readonly context: string;
   /** Rejects unless the command is committed. */
-  readonly propose: (command: Uint8Array) => Promise<unknown>;
+  readonly propose: (command: CommandOf<'erase_rows'>) => Promise<unknown>;
 }
 
 /** Header of a context; null if there is none. */
@@ -122,6 +122,6 @@ class MessageErasure {
     if (rows.length === 0) return;
     this.rows = [];
     this.bytes = 0;
-    await propose(encodeCommand({ type: 'erase_rows', context, rows }));
+    await propose({ type: 'erase_rows', context, rows });
   }
 }

@@ -186,6 +186,7 @@ export class ContextCache extends LruCache<CachedContext> {
       else if (table === 'keyedRing' && key === entry.ringRow?.key) entry.ringRow = null;
     }
     if (header === null) {
+      entry.heads?.dropAfter(entry.header?.lastSeq ?? 0);
       if (writes.some(({ table, value }) => table === 'header' && value === null)) this.delete(context);
       return;
     }

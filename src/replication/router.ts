@@ -32,6 +32,8 @@ interface RouterOptions {
   readonly isReadOnly: (group: GroupId) => boolean;
   /** Null before this node belongs to a cluster. */
   readonly placement: () => Placement | null;
+  /** The reply to a command that must stay out of the log, by the applied state; else null. */
+  readonly screen?: (group: GroupId, command: Uint8Array) => unknown;
   /** Milliseconds from a proposal on its leader, here, until it was applied here. */
   readonly onApplied?: (ms: number) => void;
   readonly traces?: CommandTraces | null;
@@ -209,13 +211,18 @@ export class Router {
     });
   }
 
-  private proposeHere({ group, command, urgency, trace }: Proposal, done: (outcome: Outcome) => void): void {
+  /** `isCurrent`: the applied state has every write that was acknowledged before the proposal. */
+  private proposeHere(proposal: Proposal, done: (outcome: Outcome) => void, isCurrent = false): void {
+    const { group, command, urgency, trace } = proposal;
     // A follower sends the caller on, whatever its own disk is like.
     if (urgency === 'normal' && this.host.isLeader(group) && this.options.isReadOnly(group)) return done({ status: 'not_applied', reason: 'read_only', leaderNode: null });
     if (group !== TOPOLOGY_GROUP) {
       // The proposer may know of a newer format before this node does. It retries.
       if (!this.hasFormat(formatOf(command))) return done({ status: 'not_applied', reason: 'format', leaderNode: null });
       setStamp(command, this.options.now());
+      const reply = this.host.isLeader(group) ? (this.options.screen?.(group, command) ?? null) : null;
+      if (reply !== null && isCurrent) return done({ status: 'applied', reply });
+      if (reply !== null) return this.host.readIndex(group, (index) => (index >= 0 ? this.proposeHere(proposal, done, true) : done({ status: 'not_applied', reason: 'no_leader', leaderNode: null })));
     }
     const span = trace === null ? null : (this.options.traces?.lead(group, trace) ?? null);
     const started = performance.now();

@@ -1,9 +1,9 @@
 /**
- * Attachments of messages. A write stores them piece by piece before its messages. Answers have them as base64, read piece by piece
+ * Attachments of messages. A write that was judged valid stores them piece by piece before its messages. Answers have them as base64, read piece by piece
  * while the client reads, or as links.
  */
 import { Readable } from 'node:stream';
-import { decodeCommand, decodePiece, decodeStoredAttachments, encodeCommand, formatOf, findLargeTexts, findReferences, INLINE_BYTES, LargeTexts, PIECE_BYTES, piecesOf, mediaTypeOf, plainId, type LargeText, type Reply, type Rows } from '../contexts/index.ts';
+import { decodeCommand, decodePiece, decodeStoredAttachments, encodeCommand, formatOf, findLargeTexts, findReferences, INLINE_BYTES, LargeTexts, LIFE_FORMAT, PIECE_BYTES, piecesOf, mediaTypeOf, plainId, type CommandOf, type LargeText, type Reply, type Rows } from '../contexts/index.ts';
 import { packCommand, unpackCommand, type LinkedAttachments, type MadeCommand } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { ReadAnswer, ReadVerb } from './queries.ts';
@@ -11,8 +11,8 @@ import { accepted, notApplied } from './reply-errors.ts';
 
 const QUOTE = 0x22;
 const DATA_URL = /^data:([^,]*);base64,/;
-/** Refusals of a context, whatever the command. */
-const NO_WRITES: ReadonlySet<string> = new Set(['context_not_found', 'context_tombstoned', 'context_purged']);
+/** Refusals of a piece after which the write is judged again. */
+const NO_WRITES: ReadonlySet<string> = new Set(['context_not_found', 'context_tombstoned', 'context_purged', 'attachment_missing']);
 
 /** How answers show attachments: as the base64 that was sent, or as links. */
 export type AttachmentForm = 'inline' | 'links';
@@ -22,6 +22,9 @@ interface Piece {
   readonly bytes: number;
   readonly content: Uint8Array;
 }
+
+/** The header for which a write was judged valid. */
+type Judged = Pick<CommandOf<'attach'>, 'incarnation' | 'erasedVersion'>;
 
 interface AttachmentAccess {
   readonly propose: (id: string, command: Uint8Array) => Promise<Reply>;
@@ -37,14 +40,14 @@ export class Attachments {
   }
 
   /** Stores the attachments of a write that the context lacks. If it refuses them, it will refuse the write too. Throws ApiError. */
-  async store(id: string, { attachments, command }: MadeCommand): Promise<void> {
+  async store(id: string, { attachments, command }: MadeCommand, judged?: Judged): Promise<void> {
     const stored = await this.findStored(id, attachments.map(({ sha }) => sha));
     for (const file of attachments) {
       if (stored.has(file.sha)) continue;
       const pieceAt = async (number: number): Promise<Piece> => ({ bytes: file.content.length, content: file.content.subarray(number * PIECE_BYTES, (number + 1) * PIECE_BYTES) });
-      if (await this.sendPieces(id, file.sha, pieceAt)) continue;
+      if (await this.sendPieces(id, file.sha, pieceAt, judged)) continue;
       // The context may be created by this write.
-      if (!(await this.create(id, command)) || !(await this.sendPieces(id, file.sha, pieceAt))) return;
+      if (!(await this.create(id, command)) || !(await this.sendPieces(id, file.sha, pieceAt, judged))) return;
     }
   }
 
@@ -134,11 +137,11 @@ export class Attachments {
   }
 
   /** Sends pieces as the context asks for them; false if it does not exist or takes no writes. */
-  private async sendPieces(id: string, sha: string, pieceAt: (number: number) => Promise<Piece | null>): Promise<boolean> {
+  private async sendPieces(id: string, sha: string, pieceAt: (number: number) => Promise<Piece | null>, judged?: Judged): Promise<boolean> {
     for (let number = 0; ; ) {
       const piece = await pieceAt(number);
       if (piece === null) throw new ApiError('conflict', 'An attachment was erased while it was copied. Nothing was applied.');
-      const reply = await this.access.propose(id, packCommand(encodeCommand({ type: 'attach', context: id, sha, piece: number, ...piece }))).catch((error: unknown) => {
+      const reply = await this.access.propose(id, packCommand(encodeCommand({ type: 'attach', context: id, sha, piece: number, ...piece, ...judged }, judged && LIFE_FORMAT))).catch((error: unknown) => {
         throw notApplied(error, 'A file could not be stored in time. Nothing was applied. Retry.');
       });
       if (!reply.ok && NO_WRITES.has(reply.code)) return false;

@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { encodeCommand, encodeConfig, FLOOR_FORMAT, quotedId, SAVINGS_FORMAT, UNDO_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
+import { encodeCommand, encodeConfig, FLOOR_FORMAT, formatOf, LIFE_FORMAT, quotedId, SAVINGS_FORMAT, UNDO_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, FairQueue, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type ClientName, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import type { Urgency } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
@@ -111,14 +111,14 @@ export class ContextService {
 
   /** Makes a deleted context active again; idempotent. `body`: the context. */
   async undelete(id: string): Promise<{ body: Buffer }> {
-    const deadline = await this.undoDeadline();
+    const deadline = await this.deadlineWith(UNDO_FORMAT);
     accepted(id, 'undelete', await this.propose({ type: 'undelete', context: id }, 'essential', deadline));
     return { body: await this.readBack(id) };
   }
 
   /** One step of restoring a context from a backup. */
   async restore(step: CommandOf<'restore'>, client: ClientName = NO_CLIENT): Promise<{ status: 'copying' | 'purging' | 'restored' }> {
-    const deadline = await this.undoDeadline();
+    const deadline = await this.deadlineWith(LIFE_FORMAT);
     const reply = await this.proposeInTurn(step.context, await this.encode(step, deadline), client, deadline);
     if (!reply.ok && reply.code === 'invalid_command') {
       throw new ApiError('invalid_request', `The rows of context ${quotedId(step.context)} are damaged or incomplete. It was not restored. Use another backup.`, { path: 'rows' });
@@ -134,7 +134,8 @@ export class ContextService {
 
   /** Copies the context into a new one. `body`: the new context. */
   async fork(id: string, request: ForkRequest, client: ClientName = NO_CLIENT): Promise<{ body: Buffer }> {
-    await fork({ reads: this.reads, attachments: this.attachments, propose: (to, command) => this.proposeInTurn(to, command, client) }, id, request, client);
+    const cancelCopy = (): Promise<Reply> => this.propose({ type: 'cancel_copy', context: request.id }, 'essential');
+    await fork({ reads: this.reads, attachments: this.attachments, cancelCopy, propose: (to, command) => this.proposeInTurn(to, command, client) }, id, request, client);
     return { body: await this.readBack(request.id) };
   }
 
@@ -173,8 +174,8 @@ export class ContextService {
     const current = await this.settings(id);
     if (current === null) throw await this.absent(id);
     const format = await this.options.commandFormat(this.newDeadline());
-    const { command } = await this.prepare(id, body, { kind: 'compact', model: current.config.model, idempotencyKey: null, format }, client);
-    const { version } = accepted(id, 'compact', await this.proposeInTurn(id, command, client));
+    const made = await this.prepare(id, body, { kind: 'compact', model: current.config.model, idempotencyKey: null, format }, client);
+    const { version } = accepted(id, 'compact', await this.proposeWithFiles(id, made, client, this.newDeadline()));
     return { body: Buffer.from(`{"version":${version}}\n`) };
   }
 
@@ -326,9 +327,8 @@ export class ContextService {
       const prepared = this.prepare(id, body, { ...request, model, format }, client);
       const made = prepared instanceof Promise ? await prepared : prepared;
       const window = windowRequest(made.window);
-      // Files take as long as they take: each of their pieces has a deadline.
       if (deadline === undefined || made.attachments.length > 0) deadline = this.newDeadline() - waitedMs;
-      const reply = await this.proposeInTurn(id, made.command, client, deadline);
+      const reply = await this.proposeWithFiles(id, made, client, deadline);
       if (reply.ok || attempt === WRITE_ATTEMPTS) return { reply, made, window };
       if (reply.code === 'model_mismatch') model = reply.model;
       // An erasure deletes files that no message refers to yet.
@@ -336,16 +336,25 @@ export class ContextService {
     }
   }
 
-  /**
-   * Encodes the command of a body and stores its attachments. Most appends are short: they are encoded at once, without a promise,
-   * and have no attachments.
-   */
+  /** Stores the files of a write only once nothing else keeps it from being applied. Older formats cannot tell that. */
+  private async proposeWithFiles(id: string, made: MadeCommand, client: ClientName, deadline: number): Promise<Reply> {
+    if (formatOf(made.command) < LIFE_FORMAT && made.attachments.length > 0) {
+      await this.attachments.store(id, made);
+    } else {
+      const reply = await this.proposeInTurn(id, made.command, client, deadline);
+      if (reply.ok || reply.code !== 'attachment_missing' || made.attachments.length === 0) return reply;
+      await this.attachments.store(id, made, { incarnation: reply.incarnation, erasedVersion: reply.erasedVersion });
+    }
+    // Files take as long as they take: each of their pieces has a deadline.
+    return this.proposeInTurn(id, made.command, client);
+  }
+
+  /** Encodes the command of a body. Most appends are short: they are encoded at once, without a promise. */
   private prepare(id: string, body: Buffer, request: Omit<CommandRequest, 'context' | 'linked'>, client: ClientName): MadeCommand | Promise<MadeCommand> {
     const { ingest } = this.options;
     const complete = { ...request, context: id };
     const links = linksIn(body);
-    const encoded = links.length === 0 ? ingest.command(body, complete, client) : this.attachments.findStored(id, links).then((linked) => ingest.command(body, { ...complete, linked }, client));
-    return encoded instanceof Promise ? encoded.then((command) => this.attachments.store(id, command).then(() => command)) : encoded;
+    return links.length === 0 ? ingest.command(body, complete, client) : this.attachments.findStored(id, links).then((linked) => ingest.command(body, { ...complete, linked }, client));
   }
 
   /** '' if this node does not know the context: the server's default model. */
@@ -363,10 +372,10 @@ export class ContextService {
     return this.proposeEncoded(command.context, await this.encode(command, deadline), urgency, deadline);
   }
 
-  /** The deadline of an undelete or restore. Throws ApiError while a node is too old to apply one. */
-  private async undoDeadline(): Promise<number> {
+  /** The deadline of a call that needs this command format. Throws ApiError while a node is too old for it. */
+  private async deadlineWith(format: number): Promise<number> {
     const deadline = this.newDeadline();
-    if ((await this.options.commandFormat(deadline)) >= UNDO_FORMAT) return deadline;
+    if ((await this.options.commandFormat(deadline)) >= format) return deadline;
     throw new ApiError('raft_unavailable', 'This call needs a newer version on every node. Nothing was applied. Finish the upgrade first.', { outcome: 'not_applied' });
   }
 

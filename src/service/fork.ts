@@ -14,14 +14,15 @@ interface ForkAccess {
   readonly reads: Pick<ContextReads, 'read'>;
   readonly propose: (id: string, command: Uint8Array) => Promise<Reply>;
   readonly attachments: Pick<Attachments, 'copy'>;
+  readonly cancelCopy: () => Promise<unknown>;
 }
 
 /** Resolves once readers find the new context. Throws ApiError context_exists, and those of reads and writes. */
-export async function fork({ reads, propose, attachments }: ForkAccess, source: string, { id, atSeq, metadata }: ForkRequest, client: ClientName): Promise<void> {
+export async function fork({ reads, propose, attachments, cancelCopy }: ForkAccess, source: string, { id, atSeq, metadata }: ForkRequest, client: ClientName): Promise<void> {
   const cancel = async (error: unknown): Promise<never> => {
     const code = error instanceof ApiError ? error.code : null;
     if (code !== 'conflict' && code !== 'context_not_found') throw error;
-    await propose(id, packCommand(encodeCommand({ type: 'cancel_copy', context: id })));
+    await cancelCopy();
     throw new ApiError(code, `Messages of context ${quotedId(source)} were erased during the copy. Nothing was copied. Fork again with another id.`);
   };
   const start: CopyQuery = { to: id, atSeq, version: null, fromSeq: 1, metadata };

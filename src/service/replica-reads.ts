@@ -1,7 +1,7 @@
 /** Reads over the rows of one replica: settings and pages of messages. Windows are in windows.ts. */
 import { TieredRows, type ColdSource } from '../../archiver/index.ts';
 import { countOf, firstOf, lastOf, within, type SeqRanges } from '../base/seq-ranges.ts';
-import { currentMessage, decodeConfig, encodeConfig, formerMessages, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isWhole, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
+import { currentMessage, decodeConfig, encodeConfig, formerMessages, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
@@ -204,7 +204,7 @@ function joined(page: readonly Uint8Array[]): Uint8Array[] {
 
 function attachmentPiece(rows: Rows, id: string, { sha, piece }: Extract<ReadVerb, { verb: 'attachment' }>): Buffer {
   const attachment = readAttachment(rows, id, sha);
-  if (attachment === null || !isWhole(attachment)) return Buffer.alloc(0);
+  if (!isReadable(attachment)) return Buffer.alloc(0);
   const content = rows.get('attachmentPiece', id, pieceKey(sha, piece));
   return content === undefined ? Buffer.alloc(0) : Buffer.from(encodePiece({ bytes: attachment.bytes, content }));
 }

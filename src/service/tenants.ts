@@ -176,7 +176,12 @@ async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): P
             id: context,
             matches: decoded(decodeListedHeader(header)).status !== 'purged',
           }))
-        : (await index.contexts(range)).map((id) => ({ id, matches: index.hasOthers(id) }));
+        : (await index.contexts(range)).map((id) => ({
+            id,
+            // Before LIFE_FORMAT, the purge of an unfinished fork left it in the index.
+            matches:
+              index.hasOthers(id) && (headerOf(rows, group, id)?.status ?? 'purged') !== 'purged',
+          }));
     ids.push(...read.filter(({ matches }) => matches).map(({ id }) => id));
     const last = read[READ_ROWS - 1];
     if (last === undefined || ids.length >= IDS_PER_GROUP) return ids.slice(0, IDS_PER_GROUP);

@@ -7,7 +7,7 @@
  * storage. If more than BEHIND_BYTES_MAX of changes accumulate and BEHIND_MS_MAX pass, it is closed with 1013.
  */
 import type { Shares } from '../access/index.ts';
-import { listDrafts, messageAt, tenantOf, type ContextEvent, type Rows } from '../contexts/index.ts';
+import { hadVersion, listDrafts, messageAt, tenantOf, type ContextEvent, type Rows } from '../contexts/index.ts';
 import type { ColdReads } from '../../archiver/index.ts';
 import { DraftFeed } from './draft-feed.ts';
 import { renderMessage } from '../service/index.ts';
@@ -65,6 +65,8 @@ interface Stream {
   readonly topic: Topic;
   readonly sink: Sink;
   readonly withMessages: boolean;
+  /** Of the context when the stream began. */
+  readonly incarnation: number | undefined;
   /** Everything up to this version was sent. */
   cursor: number;
   /** `draft`: it sends a draft instead of the log. */
@@ -175,9 +177,10 @@ export class StreamHub {
     // A client that resumes may hold the beginning of drafts that have ended since.
     const ended = withDrafts && cursor !== null ? (this.attempt(context, (rows) => listDrafts(rows, context).ended) ?? []) : [];
     const feeds = new Map(ended.map((id) => [id, new DraftFeed(id, { offset: Infinity, isOwnStream: false })]));
-    const stream = this.add({ context, group, sink }, { withMessages, cursor: Math.min(cursor ?? version, version), state: 'filling', feeds: withDrafts ? feeds : null });
+    const isVoid = cursor !== null && this.attempt(context, (rows) => hadVersion(rows, context, cursor)) !== true;
+    const stream = this.add({ context, group, sink }, { withMessages, cursor: isVoid ? version : (cursor ?? version), state: 'filling', feeds: withDrafts ? feeds : null });
     this.readDrafts(stream);
-    if (cursor !== null && cursor > version) this.send(stream, new Batch([versionFrame('reset', version)]));
+    if (isVoid) this.send(stream, new Batch([versionFrame('reset', version)]));
     if (cursor === null && header?.status === 'active') this.follow(stream);
     else this.fill(stream);
   }
@@ -191,7 +194,8 @@ export class StreamHub {
   private add({ context, group, sink }: Pick<Subscription, 'context' | 'group' | 'sink'>, fields: Pick<Stream, 'withMessages' | 'cursor' | 'state' | 'feeds'>): Stream {
     const topic = this.topics.get(context) ?? { context, group, streams: new Set(), pending: [], changedDrafts: new Set(), deliveries: 0 };
     this.topics.set(context, topic);
-    const stream: Stream = { topic, sink, ...fields, followsFrom: 0, replay: null, wasCurrent: false, isPaused: false, behindSinceMs: 0, behindBytes: 0, miss: null };
+    const incarnation = this.source.rows(context).header(context)?.restored?.incarnation;
+    const stream: Stream = { topic, sink, ...fields, incarnation, followsFrom: 0, replay: null, wasCurrent: false, isPaused: false, behindSinceMs: 0, behindBytes: 0, miss: null };
     topic.streams.add(stream);
     this.streams.add(stream);
     const drained = (): void => {
@@ -371,7 +375,10 @@ export class StreamHub {
   private readChunk(stream: Stream): void {
     if (stream.state !== 'filling' || stream.miss !== null) return;
     const { context } = stream.topic;
-    const chunk = this.attempt(context, (rows) => {
+    const chunk = this.attempt(context, (rows): Chunk => {
+      const header = rows.header(context);
+      // The stream has missed a purge and a restore. The next connection judges its cursor.
+      if (header?.status !== 'purged' && header?.restored?.incarnation !== stream.incarnation) return { frames: [], state: 'gone' };
       stream.replay ??= new LogReplay(rows, { context, cursor: stream.cursor, withMessages: stream.withMessages, hasArchive: this.source.archive.available });
       return stream.replay.next(CHUNK);
     });

@@ -116,7 +116,7 @@ export class LogReplay {
     const record = row === undefined ? null : decodeCompaction(row);
     const change = record === null ? this.editOf(version, header, limits) : compactionFrame(version, record.fromSeq, record.toSeq);
     if (change === undefined) return this.gap(version, header);
-    this.version = version;
+    this.version = Math.max(this.version, version);
     return change;
   }
 
@@ -127,8 +127,9 @@ export class LogReplay {
     switch (edit?.kind) {
       case undefined:
         return undefined;
-      // A tombstone that was taken back has no frame: clients would end their streams at it.
+      // A tombstone that was taken back has no frame: clients would end their streams at it. Nor do skipped versions.
       case 'status':
+        this.version = edit.version;
         return null;
       case 'removed':
         return removedFrame(edit.fromSeq, version);

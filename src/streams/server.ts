@@ -228,7 +228,7 @@ export class StreamServer {
 
   /** Whether the client already has the tombstone, or there is no such draft. Throws ApiError conflict. */
   private hasEnded({ status, version }: ContextHeader, { context, cursor, draft }: StreamRequest): boolean {
-    return draft === null ? status === 'tombstoned' && (cursor ?? -1) >= version : selectDraft(this.options.rows(context), context, draft) === null;
+    return draft === null ? status === 'tombstoned' && cursor === version : selectDraft(this.options.rows(context), context, draft) === null;
   }
 
   private sinkOf(socket: Duplex, sink: Sink): Sink {

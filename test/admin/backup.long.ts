@@ -184,4 +184,9 @@ test('the backup becomes a new cluster with equal answers', async () => {
   await assertReplayed(restored.url);
   assert.ok((await call(`${restored.url}/v1/cluster/jobs`)).text.includes(`"last_success_at":"${startedAt}"`), 'the alert on the age of backups goes on');
   for (const [id, texts] of acknowledged) assert.deepEqual((await textsOf(restored.url, id)).slice(0, texts.length), texts);
+  const [id = ''] = acknowledged.keys();
+  const context = `${restored.url}/v1/contexts/${id}`;
+  const version = Number((await call(context)).json['version']);
+  const { json } = await call(`${context}/messages`, 'POST', { message: { role: 'user', content: 'again' }, if_version: version });
+  assert.equal(json['version'], version + 1_000_002, 'no cursor of the lost cluster names the new message');
 });

@@ -2,15 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import {
-  encodeHeader,
-  ERASED_TABLES,
-  RESTORED_TABLES,
-  type Command,
-  type CommandOf,
-  type ContextHeader,
-  type Table,
-} from '../../src/contexts/index.ts';
+import type { Command, ContextHeader } from '../../src/contexts/index.ts';
 import {
   append,
   codeOf,
@@ -23,29 +15,10 @@ import {
   user,
 } from '../support/contexts-fixture.ts';
 import { edit, edits } from './models/edits.ts';
+import { completePurge, DONE, PURGE, rowsOf, stepOf, type Step } from './models/restores.ts';
 import { answered, CachingRows } from './models/windows.ts';
 
-type Step = CommandOf<'restore'>;
 const NOW = 1_800_000_000_000;
-const PURGE: Command = { type: 'purge', context: 'c' };
-const DONE: Command = { type: 'purge_done', context: 'c' };
-
-function rowsOf({ stored }: MemoryRows): Step['rows'] {
-  return [...stored].flatMap(([name, value]) => {
-    const [table, , ...key] = name.split('|') as [Table, string, ...string[]];
-    const keys = RESTORED_TABLES[table]?.keys;
-    if (keys === undefined) return [];
-    return [{ table, key: keys === 'number' ? Number(key[0]) : key.join('|'), value }];
-  });
-}
-
-/** The whole context in one step. */
-function stepOf(saved: MemoryRows, change: Partial<Step> = {}, header = saved.head): Step {
-  const row = (table: Table): Uint8Array => saved.get(table, 'c', '') ?? new Uint8Array();
-  const last = { header: encodeHeader(header), config: row('config'), erasures: row('purging') };
-  const names = { type: 'restore', context: 'c', source: 'a', run: 1 } as const;
-  return { ...names, isFirst: true, rows: rowsOf(saved), last, ...change };
-}
 
 function statusOf(rows: MemoryRows, step: Command, stampMs = NOW): string {
   const { reply } = rows.run(step, stampMs);
@@ -57,12 +30,6 @@ function lively(): MemoryRows {
   rows.run(compact([user()], { keepFromSeq: 3 }));
   rows.run({ ...usage(4, 50), type: 'model_call' } as Command);
   return rows;
-}
-
-function completePurge(rows: MemoryRows): void {
-  const left = rowsOf(rows).filter(({ table }) => ERASED_TABLES.includes(table));
-  rows.run({ type: 'purge_step', context: 'c', rows: left });
-  rows.run(DONE);
 }
 
 test('a context that is restored in any order goes on as the saved one does', () => {

@@ -19,6 +19,7 @@ class Store {
   /** Throws to simulate a node that fails. */
   before: (command: Command) => void = () => {};
   readonly attachments = new Attachments({ propose: (id, command) => this.propose(id, command), read: (id, verb) => this.read(id, verb) });
+  readonly forkAccess = { reads: this, attachments: this.attachments, propose: (id: string, command: Uint8Array) => this.propose(id, command), cancelCopy: async () => this.rows.run({ type: 'cancel_copy', context: 'copy' }) };
 
   async propose(_id: string, bytes: Uint8Array): Promise<Reply> {
     const command = decodeCommand(unpackCommand(bytes) ?? assert.fail()) ?? assert.fail();
@@ -38,17 +39,20 @@ const photo = (fill: number, bytes = 1000): MadeCommand['attachments'][number] =
 };
 const write = (file: MadeCommand['attachments'][number], fields: Partial<CommandOf<'append'>> = {}): MadeCommand => ({ command: encodeCommand({ ...append([user()]), ...fields }), roles: [], many: false, attachments: [file] });
 
+const showing = ({ sha }: { sha: string }): Command => append([message('user', [{ type: 'image', image: `AQEB\u0001${sha}` }])]);
+
 describe('files of a write', () => {
   it('are proposed only if the context lacks them', async () => {
     const store = new Store();
     store.rows.run(put());
     await store.attachments.store('c', write(photo(1, PIECE_BYTES + 1)));
+    store.rows.run(showing(photo(1, PIECE_BYTES + 1)));
     await store.attachments.store('c', write(photo(1, PIECE_BYTES + 1)));
     assert.deepEqual(store.proposed, ['attach', 'attach']);
     assert.deepEqual([...(await store.attachments.findStored('c', [photo(1, PIECE_BYTES + 1).sha, photo(2).sha])).values()], ['AQEBAQEBAQEBAQEB']);
   });
 
-  it('can be read once they are complete', async () => {
+  it('can be read once a message has them', async () => {
     const store = new Store();
     store.rows.run(put());
     const file = photo(1, PIECE_BYTES + 1);
@@ -56,7 +60,9 @@ describe('files of a write', () => {
     const during: Promise<boolean>[] = [];
     store.before = () => void during.push(isThere());
     await store.attachments.store('c', write(file));
-    assert.deepEqual([await Promise.all(during), await isThere()], [[false, false], true]);
+    assert.deepEqual([await Promise.all(during), await isThere()], [[false, false], false]);
+    store.rows.run(showing(file));
+    assert.equal(await isThere(), true);
   });
 
   it('leave it to the write to be refused', async () => {
@@ -80,7 +86,7 @@ it('a fork that was interrupted copies the files it had not reached', async () =
     // Longer than a slice of a fork.
     store.rows.run(append([message('user', [text('long '.repeat(80_000)), { type: 'image', image: `AQEB\u0001${file.sha}` }])]));
   }
-  const access = { reads: store, attachments: store.attachments, propose: (id: string, command: Uint8Array) => store.propose(id, command) };
+  const access = store.forkAccess;
   const request = { id: 'copy', atSeq: null, metadata: null };
   store.before = (command) => assert.ok(command.type !== 'attach' || command.sha !== files[1]?.sha, 'the node stops');
   await assert.rejects(fork(access, 'c', request, () => ''), /the node stops/);
@@ -104,7 +110,7 @@ it('a fork whose source loses a file meanwhile is erased', async () => {
   store.before = (command) => {
     if (command.type === 'copy') store.rows.stored.delete(`attachment|c|${file.sha}`);
   };
-  const access = { reads: store, attachments: store.attachments, propose: (id: string, command: Uint8Array) => store.propose(id, command) };
+  const access = store.forkAccess;
   await assert.rejects(fork(access, 'c', { id: 'copy', atSeq: null, metadata: null }, () => ''), { code: 'conflict' });
   assert.equal(store.rows.header('copy')?.status, 'purged');
 });

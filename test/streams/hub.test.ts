@@ -8,6 +8,7 @@ import { decodePeerFrame } from '../../src/streams/frames.ts';
 import { StreamHub } from '../../src/streams/hub.ts';
 import { BUFFERED_BYTES_MAX, type Sink, type SinkOwner } from '../../src/streams/sinks.ts';
 import { edit, rewind } from '../contexts/models/edits.ts';
+import { reborn, stepOf } from '../contexts/models/restores.ts';
 import { seededRandom } from '../raft/sim/clock.ts';
 import { append, compact, finishDraft, MemoryRows, message, put, text, TOMBSTONE } from '../support/contexts-fixture.ts';
 
@@ -484,5 +485,38 @@ describe('drafts', () => {
     world.rows.reads.clear();
     await turns();
     assert.deepEqual([sink.written.length, world.rows.reads.size], [0, 0]);
+  });
+});
+
+describe('a context that was purged and restored', () => {
+  /** Saved at version 2, continued to 4, purged at 5. Its next messages have the versions 7 to 9. */
+  function restore(world: World, between: () => void = () => undefined): void {
+    world.run(append([user('one'), user('two')]));
+    const step = stepOf(world.rows);
+    world.run(append([user('erased'), user('erased')]));
+    between();
+    reborn(world.rows, step);
+  }
+  const goOn = (world: World): void => world.run(append([user('a'), user('b'), user('c')]));
+
+  test('resets the cursors that only its earlier life had', async (t) => {
+    const world = new World(t);
+    restore(world);
+    const live = world.open(2);
+    await settled(world, [live]);
+    goOn(world);
+    const sinks = [live, ...upTo(0, 7).map((cursor) => world.open(cursor))];
+    await settled(world, sinks);
+    const got = sinks.map((sink) => (sink.frames[0]?.type === 'reset' ? 'reset' : sink.changes.join()));
+    assert.deepEqual(got, ['7,8,9', '1,2,7,8,9', '2,7,8,9', '7,8,9', 'reset', 'reset', 'reset', '7,8,9', '8,9']);
+  });
+
+  test('closes a stream that has missed both', async (t) => {
+    const world = new World(t);
+    const sinks: RecordingSink[] = [];
+    restore(world, () => sinks.push(world.open(4)));
+    goOn(world);
+    await settled(world, sinks);
+    assert.deepEqual([sinks[0]?.closed, sinks[0]?.changes], [1012, []]);
   });
 });

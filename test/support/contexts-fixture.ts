@@ -1,7 +1,7 @@
 /** Contexts in memory for the tests of src/contexts: every command goes through its bytes, as in the log. */
 import './seed.ts';
 import assert from 'node:assert/strict';
-import { COMMAND_FORMAT, RoleKind, apply, classifyPart, decodeCommand, decodeConfig, decodeHeader, encodeCommand, encodeHeader, explain, partType, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type Explanation, type NewMessage, type Outcome, type Policy, type Projection, type Reply, type RowKey, type Rows, type Table } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, RoleKind, apply, classifyPart, decodeCommand, decodeConfig, decodeHeader, encodeCommand, encodeHeader, explain, isVisible, partType, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type Explanation, type NewMessage, type Outcome, type Policy, type Projection, type Reply, type RowKey, type Rows, type Table } from '../../src/contexts/index.ts';
 import { withRules } from '../../src/contexts/records/context-record.ts';
 
 const encoder = new TextEncoder();
@@ -25,7 +25,7 @@ export class MemoryRows implements Rows {
   }
 
   config(context: string): ContextConfig | undefined {
-    const row = this.stored.get(`config|${context}|`);
+    const row = isVisible(this.header(context)) ? this.stored.get(`config|${context}|`) : undefined;
     return row === undefined ? undefined : (decodeConfig(row) ?? assert.fail('bad config row'));
   }
 

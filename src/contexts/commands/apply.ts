@@ -9,7 +9,7 @@ import { heldByOther, newClaim } from '../records/claims.ts';
 import { COMMAND_FORMAT } from '../records/commands.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { compact } from './compact.ts';
-import { encodeHeader, FLOOR_FORMAT, isVisible, STAMP_MAX, withRules, writtenAt } from '../records/context-record.ts';
+import { encodeHeader, FLOOR_FORMAT, incarnationOf, isVisible, LIFE_FORMAT, STAMP_MAX, withRules, writtenAt } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { copy } from './fork.ts';
@@ -21,6 +21,7 @@ import { changeSettings, create } from './put.ts';
 import { firstRules } from '../window/refill.ts';
 import { restore } from './restore.ts';
 import { restoreMessages } from './restore-messages.ts';
+import { skipVersions } from './skip-versions.ts';
 import { listing } from '../records/tables.ts';
 import type { Rows } from '../records/tables.ts';
 import { plainId } from '../records/tenants.ts';
@@ -38,16 +39,17 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   const { context } = command;
   if (context === '' || plainId(context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
   const before = stored.header(context);
+  if (command.incarnation !== undefined && command.incarnation !== (before === undefined ? 0 : incarnationOf(before))) return refuse('context_purged');
   // An ack is for many contexts, and changes none of their windows.
   const isUpgrade = format >= FLOOR_FORMAT && command.type !== 'ack_archived' && isVisible(before) && before.rules === undefined;
   const header = isUpgrade ? { ...before, rules: firstRules(stored, context, before) } : before;
   const rows = isUpgrade ? withHeader(stored, context, header) : stored;
   const stamp = Number.isSafeInteger(stampMs) && stampMs <= STAMP_MAX ? stampMs : 0;
-  const outcome = decide(rows, Math.max(stamp, header === undefined ? 0 : writtenAt(header)), command, { header, format });
+  const outcome = decideInLife(rows, Math.max(stamp, header === undefined ? 0 : writtenAt(header)), command, { header, format });
   const writes = [...outcome.writes];
-  if (outcome.header?.mayHaveAttachments === true) {
+  if (outcome.header !== null && (outcome.header.mayHaveAttachments || format >= LIFE_FORMAT)) {
     const references = referenceWrites(rows, command, writes);
-    if (references === null) return refuse('attachment_missing');
+    if (references === null) return answer({ ok: false, code: 'attachment_missing', incarnation: incarnationOf(outcome.header), erasedVersion: header?.erasedVersion ?? 0 });
     writes.push(...references);
   }
   const isNewlyPending = outcome.header !== null && isPending(outcome.header) && (header === undefined || !isPending(header));
@@ -57,7 +59,7 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   return { ...outcome, writes };
 }
 
-/** The rows with an upgraded header. The command's own change of the header stores it. */
+/** The rows with another header, and without the cache of message heads. The command's own change of the header stores it. */
 function withHeader(rows: Rows, context: string, header: ContextHeader | undefined): Rows {
   return {
     header: (id) => (id === context ? header : rows.header(id)),
@@ -67,12 +69,29 @@ function withHeader(rows: Rows, context: string, header: ContextHeader | undefin
   };
 }
 
-function decide(rows: Rows, stampMs: number, command: Command, { header, format }: { readonly header: ContextHeader | undefined; readonly format: number }): Outcome {
+interface Situation {
+  readonly header: ContextHeader | undefined;
+  readonly format: number;
+}
+
+/** Only a command that makes a version skips those of an earlier life, so it is decided twice. */
+function decideInLife(rows: Rows, stampMs: number, command: Command, { header, format }: Situation): Outcome {
+  if (header?.status !== 'active' || (header.skipTo ?? 0) <= header.version) return decide(rows, stampMs, command, { header, format });
+  const { context } = command;
+  const trial = decide(withHeader(rows, context, header), stampMs, command, { header, format });
+  if (trial.header === null || trial.header.version === header.version || trial.header.status === 'purged') return trial;
+  const skipped = skipVersions(header, command, stampMs);
+  const after = { ...withHeader(rows, context, skipped.header), get: withWrites(rows, [skipped.write]).get };
+  const outcome = decide(after, stampMs, skipped.command, { header: skipped.header, format });
+  return outcome.reply.ok ? { ...outcome, writes: [skipped.write, ...outcome.writes] } : outcome;
+}
+
+function decide(rows: Rows, stampMs: number, command: Command, { header, format }: Situation): Outcome {
   const { context } = command;
   if (command.type === 'ack_archived') return ackArchived(rows, command, stampMs);
   if (command.type === 'expire') return expire(rows, context, header, { stampMs, format });
   if (command.type === 'copy') return copy(rows, stampMs, command, header);
-  if (command.type === 'restore') return restore(rows, stampMs, command, header);
+  if (command.type === 'restore') return restore(rows, { stampMs, format }, command, header);
   if (header === undefined) {
     if (command.type === 'append' && command.create !== null) return createAndAppend(rows, stampMs, { ...command, create: command.create }, format);
     return command.type === 'put' ? create(rows, stampMs, command, format) : refuse('context_not_found');

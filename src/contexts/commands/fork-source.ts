@@ -14,7 +14,7 @@ import { countOf, gaps, holds, within, withRange } from '../../base/seq-ranges.t
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows } from '../records/tables.ts';
 import type { WindowRead } from '../window/window-changes.ts';
-import { Cuts, versionOfSeq, windowNow } from '../records/window-history.ts';
+import { Cuts, hadVersion, versionOfSeq, windowNow } from '../records/window-history.ts';
 import { EMPTY_WINDOW, withReduced, withShrink, withWholeParts } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
 
@@ -57,8 +57,8 @@ export function copyCommand(source: ForkSource, query: ForkQuery, mark = ({ row 
   const { to, fromSeq } = query;
   const seq = query.atSeq ?? header.lastSeq;
   const version = query.version ?? header.version;
-  // A copy must not keep what was erased meanwhile.
-  if (header.erasedVersion > version) return { ok: false, code: 'conflict', expected: version, found: header.version };
+  // A copy must not keep what was erased meanwhile, nor mix two lives of its source.
+  if (header.erasedVersion > version || !hadVersion(rows, id, version)) return { ok: false, code: 'conflict', expected: version, found: header.version };
   if (seq > header.lastSeq) return { ok: false, code: 'message_not_found', lastSeq: header.lastSeq };
   // Removed messages are left out: a message's seq in the copy is its rank among the current ones.
   const current = new Removals(rows, id).current(1, seq + 1, version);

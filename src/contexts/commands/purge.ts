@@ -4,7 +4,7 @@
  * them and deletes them in `purge_step`s. The table `purging` lists the context until no replica has any of them.
  */
 import type { CommandOf } from '../records/commands.ts';
-import { newHeader, writtenAt } from '../records/context-record.ts';
+import { decodeConfig, LIFE_FORMAT, newHeader, writtenAt } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { isDrafting } from '../records/draft-rows.ts';
 import { FINGERPRINT_FORMAT, indexWrites, termFingerprints } from '../records/metadata-index.ts';
@@ -19,7 +19,7 @@ export const PURGE_STEP_ROWS_MAX = 1000;
 const COPYING_MS_MAX = 3_600_000;
 
 /** Stamp and format of a command. */
-interface Proposal {
+export interface Proposal {
   readonly stampMs: number;
   readonly format: number;
 }
@@ -56,9 +56,17 @@ export function purgeDone(context: string, { forkedFrom }: ContextHeader): Outco
   return { ...answer({ ok: true, type: 'purge_done' }), writes };
 }
 
+/** Also of an unfinished fork or restore, whose settings `rows.config` hides. */
+export function indexedMetadata(rows: Rows, context: string): Uint8Array | null {
+  const row = rows.get('config', context, '');
+  return row === undefined ? null : (decodeConfig(row)?.metadataText ?? null);
+}
+
 function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, format }: Proposal, reply: Reply): Outcome {
-  const metadata = rows.config(context)?.metadataText ?? null;
-  const version = before.version + 1;
+  const metadata = format >= LIFE_FORMAT ? indexedMetadata(rows, context) : (rows.config(context)?.metadataText ?? null);
+  const version = Math.max(before.version, before.skipTo ?? 0) + 1;
+  // A late repetition of the restore must not bring the context back.
+  const restored = format >= LIFE_FORMAT && before.restored !== undefined && { restored: before.restored };
   return {
     reply,
     events: [{ type: 'purged', context, version }],
@@ -69,7 +77,7 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
       format >= FINGERPRINT_FORMAT ? { table: 'purging', context, key: '', value: termFingerprints(context, metadata) } : listing('purging', context, true),
       ...indexWrites(rows, context, metadata, null),
     ],
-    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
+    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
     config: null,
   };
 }

@@ -10,7 +10,10 @@ import type { CommandOf } from '../records/commands.ts';
 import {
   decodeConfig,
   decodeHeader,
+  DEFAULT_CONFIG,
+  encodeConfig,
   isVisible,
+  LIFE_FORMAT,
   newHeader,
   STAMP_MAX,
   validConfig,
@@ -26,7 +29,8 @@ import type { Rows, Table, Write } from '../records/tables.ts';
 import { decodeCompaction, decodeCut, decodeRevision } from '../records/window-history.ts';
 import { withWrites } from '../window/window-items.ts';
 import { decodeErasures } from './erase-messages.ts';
-import { expiresAt, purge } from './purge.ts';
+import { expiresAt, indexedMetadata, purge, type Proposal } from './purge.ts';
+import { withUsedVersions } from './skip-versions.ts';
 import { UNDO_FORMAT } from './tombstone.ts';
 
 export const RESTORE_ROWS_MAX = 1000;
@@ -67,13 +71,14 @@ const NO_SOURCE = { id: '', seq: 0, version: 0 };
 
 export function restore(
   rows: Rows,
-  stampMs: number,
+  proposal: Proposal,
   step: Step,
   before: ContextHeader | undefined,
 ): Outcome {
+  const { stampMs, format } = proposal;
   const { context, source } = step;
   const isContinued = before?.restoring?.source === source;
-  const obstacle = isContinued ? null : obstacleOf(rows, stampMs, step, before);
+  const obstacle = isContinued ? null : obstacleOf(rows, proposal, step, before);
   if (obstacle !== null) return obstacle;
   const restoring = withRows(
     before?.restoring ?? { source, message: [], cut: [], cost: [] },
@@ -81,19 +86,27 @@ export function restore(
   );
   if (restoring === null) return refuse('invalid_command');
   const writes = step.rows.map((row): Write => ({ ...row, context }));
-  if (step.last !== null) return finish(rows, stampMs, step, { restoring, writes });
+  const version = format >= LIFE_FORMAT ? (before?.version ?? 0) : 0;
+  if (step.last !== null) return finish(rows, stampMs, step, { restoring, writes, version });
+  if (format >= LIFE_FORMAT && !isContinued) {
+    // Indexed from the first row on, so that the erasure of its user or tenant finds it.
+    const config = step.config === undefined ? DEFAULT_CONFIG : decodeConfig(step.config);
+    if (config === null) return refuse('invalid_command');
+    writes.push({ table: 'config', context, key: '', value: encodeConfig(config) });
+    writes.push(...indexWrites(rows, context, null, config.metadataText));
+  }
   const forkedFrom = before === undefined ? NO_SOURCE : before.forkedFrom;
   return {
     ...progress('copying'),
     writes: [...writes, listing('expiring', context, true)],
-    header: { ...newHeader(stampMs), status: 'copying', forkedFrom, restoring },
+    header: { ...newHeader(stampMs), status: 'copying', version, forkedFrom, restoring },
   };
 }
 
 /** The answer to a step that continues no restore; null if it may begin one. */
 function obstacleOf(
   rows: Rows,
-  stampMs: number,
+  { stampMs, format }: Proposal,
   { context, run, isFirst }: Step,
   before: ContextHeader | undefined,
 ): Outcome | null {
@@ -106,7 +119,7 @@ function obstacleOf(
   }
   if (before.restoring === undefined || !isFirst) return refuse('context_exists');
   // Rows of another backup must not mix with these.
-  const purged = purge(rows, context, before, { stampMs, format: UNDO_FORMAT });
+  const purged = purge(rows, context, before, { stampMs, format: Math.max(format, UNDO_FORMAT) });
   return { ...purged, reply: progress('purging').reply };
 }
 
@@ -134,6 +147,8 @@ interface Received {
   readonly restoring: Restoring;
   /** Rows of this step. */
   readonly writes: readonly Write[];
+  /** The last one that the id has had. */
+  readonly version: number;
 }
 
 function finish(rows: Rows, stampMs: number, step: Step, received: Received): Outcome {
@@ -148,8 +163,9 @@ function finish(rows: Rows, stampMs: number, step: Step, received: Received): Ou
   const isDueSoon = expiresAt(saved, config) < stampMs + GRACE_MS;
   // The archive finds calls without marks only once after each start.
   const callMarks = saved.callMarks ?? { reportedAt: stampMs, archivedKey: 0 };
+  const marked = saved.costKeys === undefined ? saved : { ...saved, callMarks };
   const header: ContextHeader = {
-    ...unarchivedHeader(saved.costKeys === undefined ? saved : { ...saved, callMarks }),
+    ...unarchivedHeader(withUsedVersions(marked, received.version)),
     updatedAt: isDueSoon ? Math.max(stampMs, saved.updatedAt) : saved.updatedAt,
     claim: null,
     restored: { incarnation: stampMs + 1, run },
@@ -158,7 +174,7 @@ function finish(rows: Rows, stampMs: number, step: Step, received: Received): Ou
     ...received.writes,
     { table: 'config', context, key: '', value: last.config },
     listing('expiring', context, expires),
-    ...indexWrites(rows, context, null, config.metadataText),
+    ...indexWrites(rows, context, indexedMetadata(rows, context), config.metadataText),
   ];
   const events: ContextEvent[] = [];
   if (header.status === 'active') events.push(windowEvent(context, header, config, false));

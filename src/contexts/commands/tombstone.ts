@@ -1,8 +1,9 @@
 /** `tombstone` closes a context for writes, and `undelete` opens it again. Each takes one version. */
+import type { ContextHeader } from '../records/context-record.ts';
 import { answer, windowEvent } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
 import type { Write } from '../records/tables.ts';
-import { encodeCut } from '../records/window-history.ts';
+import { encodeCut, type CutRecord } from '../records/window-history.ts';
 
 /** The command format that brings `undelete` and the commands of restore.ts. */
 export const UNDO_FORMAT = 5;
@@ -25,23 +26,9 @@ export function tombstone({ context, header, stampMs }: Target): Outcome {
 export function undelete({ context, header: before, config, stampMs }: Target): Outcome {
   const outcome = answer({ ok: true, type: 'undelete' });
   if (before.status === 'active') return outcome;
-  const { version, cutCount, configRevision, lastSeq, leadingSeq, window } = before;
+  const { version, cutCount } = before;
   const writes = [before.updatedAt, stampMs].map((at, i): Write => {
-    const value = encodeCut({
-      kind: 'status',
-      version: version + i,
-      stampMs: at,
-      configRevision,
-      lastSeq,
-      leadingSeq,
-      fromSeq: 0,
-      toSeq: 0,
-      replacementCount: 0,
-      late: [],
-      countAfter: window.count,
-      tokensAfter: window.tokens,
-      before: window,
-    });
+    const value = encodeCut(statusCut(before, version + i, at));
     return { table: 'cut', context, key: cutCount + 1 + i, value };
   });
   const header = {
@@ -53,4 +40,24 @@ export function undelete({ context, header: before, config, stampMs }: Target): 
   };
   // A compaction that was due could not be made meanwhile, so it is announced again.
   return { ...outcome, writes, header, events: [windowEvent(context, header, config, false)] };
+}
+
+/** A cut that changes nothing. */
+export function statusCut(header: ContextHeader, version: number, stampMs: number): CutRecord {
+  const { configRevision, lastSeq, leadingSeq, window } = header;
+  return {
+    kind: 'status',
+    version,
+    stampMs,
+    configRevision,
+    lastSeq,
+    leadingSeq,
+    fromSeq: 0,
+    toSeq: 0,
+    replacementCount: 0,
+    late: [],
+    countAfter: window.count,
+    tokensAfter: window.tokens,
+    before: window,
+  };
 }

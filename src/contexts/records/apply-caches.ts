@@ -65,6 +65,13 @@ export class MessageHeads {
     this.#move(2 * (this.#used - from), from);
   }
 
+  /** Drops the messages after `seq`: a command may read its own, and then be refused. */
+  dropAfter(seq: number): void {
+    const count = Math.max(0, seq + 1 - this.#first);
+    this.#used = this.#starts[count] ?? this.#used;
+    this.#starts.length = Math.min(count, this.#starts.length);
+  }
+
   /** To a new array: heads that were handed out are views of the old one. */
   #move(capacity: number, from: number): void {
     const bytes = new Uint8Array(capacity);

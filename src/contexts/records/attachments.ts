@@ -1,7 +1,7 @@
 /**
  * Attachments: files inside messages, stored once per context. In the text of a message a file is a reference: the first characters
- * of its base64, an escaped control character and the SHA-256 of its content. The files come first, piece by piece; then the
- * messages that refer to them. Each attachment knows its messages, so that an erasure can tell whether it is still needed.
+ * of its base64, an escaped control character and the SHA-256 of its content. A write that lacks only its files is refused with
+ * `attachment_missing`. The files then come piece by piece, and the write again. Each attachment knows its messages, so that an erasure can tell whether it is still needed.
  *
  *   table attachment, key ''              attachments that no message refers to yet
  *   table attachment, key SHA             one attachment
@@ -10,7 +10,7 @@
 import { ASCENDING, BYTES, list, record, row, STRING, UINT } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
 import type { Command, CommandOf } from './commands.ts';
-import type { ContextHeader } from './context-record.ts';
+import { incarnationOf, type ContextHeader } from './context-record.ts';
 import { REPLACEMENT_SPAN } from './message.ts';
 import { answer, refuse } from './outcome.ts';
 import type { Outcome } from './outcome.ts';
@@ -49,11 +49,11 @@ const STORED_ATTACHMENT = record({ sha: STRING, start: BYTES });
 /** Answer to a read of which attachments are stored. */
 export const { encode: encodeStoredAttachments, decode: decodeStoredAttachments } = row(list(STORED_ATTACHMENT));
 
-/** Those of the attachments whose content is complete. */
+/** Those of the attachments that can be read. */
 export function storedAttachments(rows: Pick<Rows, 'get'>, context: string, shas: readonly string[]): ValueOf<typeof STORED_ATTACHMENT>[] {
   return shas.flatMap((sha) => {
     const attachment = readAttachment(rows, context, sha);
-    return attachment !== null && isWhole(attachment) ? [{ sha, start: attachment.start }] : [];
+    return isReadable(attachment) ? [{ sha, start: attachment.start }] : [];
   });
 }
 
@@ -71,11 +71,18 @@ export function isWhole({ bytes, pieceCount }: Attachment): boolean {
   return bytes > 0 && pieceCount * PIECE_BYTES >= bytes;
 }
 
+/** A file without a message belongs to a write that was not applied. */
+export function isReadable(attachment: Attachment | null): attachment is Attachment {
+  return attachment !== null && isWhole(attachment) && attachment.seqs.length + attachment.versions.length > 0;
+}
+
 /** Adds a piece, unless it is there or an earlier one is missing; answers which piece is next. */
 export function attach(rows: Rows, header: ContextHeader, stampMs: number, command: CommandOf<'attach'>): Outcome {
   const { context, sha, bytes, piece, content } = command;
   const isValid = SHA.test(sha) && bytes > 0 && bytes <= ATTACHMENT_BYTES_MAX && content.length === Math.min(PIECE_BYTES, bytes - piece * PIECE_BYTES);
   if (!isValid) return refuse('invalid_command');
+  // Another attempt may have stored the write since, and the erasure may have been of this file.
+  if ((command.erasedVersion ?? header.erasedVersion) !== header.erasedVersion) return answer({ ok: false, code: 'attachment_missing', incarnation: incarnationOf(header), erasedVersion: header.erasedVersion });
   const stored = readAttachment(rows, context, sha);
   const pieceCount = stored?.pieceCount ?? 0;
   if (piece !== pieceCount || (stored !== null && isWhole(stored))) return attachAnswer(stored, pieceCount);

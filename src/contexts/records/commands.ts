@@ -5,13 +5,13 @@
  *   byte 0      format
  *   byte 1      command type
  *   bytes 2-9   stamp, milliseconds since the epoch, big-endian double
- *   the rest    the context's id, then the fields of the command
+ *   the rest    the context's id, then the fields of the command, then its incarnation if it names one
  */
 import { USAGE } from './budget.ts';
 import { CLAIM_COMMAND } from './claims.ts';
 import { BOOL, BYTES, list, nullable, oneOf, Reader, record, STRING, UINT, UINT_OR_NONE, withOptional, Writer } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
-import { CONFIG, FORKED_FROM, RULES, SETTINGS } from './context-record.ts';
+import { CONFIG, FORKED_FROM, LIFE_FORMAT, RULES, SETTINGS } from './context-record.ts';
 import { NEW_MESSAGE, NEW_MESSAGES } from './message.ts';
 import type { NewMessage } from './message.ts';
 import { ERASED_TABLES } from './tables.ts';
@@ -163,16 +163,16 @@ const COMMANDS = {
   draft_stop: record({ draft: STRING }),
   draft_end: record({ draft: STRING, reason: oneOf('deleted', 'expired') }),
   draft_finish: record({ draft: STRING, append: APPEND }),
-  /** Adds a piece of an attachment; see attachments.ts. `bytes`: of all its content. */
-  attach: record({ sha: STRING, bytes: UINT, piece: UINT, content: BYTES }),
+  /** Adds a piece of an attachment; see attachments.ts. `bytes`: of all its content. `erasedVersion`: of the header that lacked it; needs LIFE_FORMAT. */
+  attach: withOptional(record({ sha: STRING, bytes: UINT, piece: UINT, content: BYTES }), 'erasedVersion', UINT),
   /** As `usage`, and stores the call (costs.ts). Needs SAVINGS_FORMAT. */
   model_call: USAGE,
   /** Records the lifetime of the cache marks that windows are read with. Needs FLOOR_FORMAT. */
   cache_marks: record({ isHour: BOOL }),
   /** Takes back the tombstone. Needs UNDO_FORMAT. */
   undelete: record({}),
-  /** Writes rows from a backup into a context that is hidden until the last of them. Needs UNDO_FORMAT. */
-  restore: record({
+  /** Writes rows from a backup into a context that is hidden until the last of them. Needs UNDO_FORMAT. `config`: its row, in the first step; needs LIFE_FORMAT. */
+  restore: withOptional(record({
     /** Names the backup and the context in it. Steps of one source can be repeated in any order. */
     source: STRING,
     /** Random, so that a repeated last step gets its first answer. */
@@ -181,18 +181,19 @@ const COMMANDS = {
     rows: list(record({ table: oneOf(...ERASED_TABLES), key: ROW_KEY, value: BYTES })),
     /** The rows of the tables header, config and purging; the last one is empty unless messages were being erased. */
     last: nullable(record({ header: BYTES, config: BYTES, erasures: BYTES })),
-  }),
+  }), 'config', BYTES),
 } as const;
 
 type CommandType = keyof typeof COMMANDS;
-export type CommandOf<T extends CommandType> = { readonly type: T; readonly context: string } & ValueOf<(typeof COMMANDS)[T]>;
+/** `incarnation`: of work that began earlier. From LIFE_FORMAT on, another life of the context refuses it. */
+export type CommandOf<T extends CommandType> = { readonly type: T; readonly context: string; readonly incarnation?: number } & ValueOf<(typeof COMMANDS)[T]>;
 export type Command = { [T in CommandType]: CommandOf<T> }[CommandType];
 
 const TYPES = Object.keys(COMMANDS);
 const CODECS: readonly Codec<object>[] = Object.values(COMMANDS);
 
 /** The formats of commands that this version writes and reads. */
-export const COMMAND_FORMAT = 5;
+export const COMMAND_FORMAT = 6;
 const COMMAND_FORMAT_MIN = 1;
 /** Type of a compressed command (src/ingest/ingest.ts), which is unpacked before it is decoded. */
 export const PACKED_COMMAND = 255;
@@ -230,6 +231,7 @@ export function encodeCommand(command: Command, format: number = COMMAND_FORMAT_
   writer.double(0);
   writer.string(command.context);
   CODECS[index]?.write(writer, command);
+  if (format >= LIFE_FORMAT && command.incarnation !== undefined) writer.uint(command.incarnation);
   return writer.done();
 }
 
@@ -240,8 +242,14 @@ export function decodeCommand(bytes: Uint8Array): Command | null {
   if (codec === undefined || formatOf(bytes) < COMMAND_FORMAT_MIN || formatOf(bytes) > COMMAND_FORMAT) return null;
   const reader = new Reader(bytes, BODY_AT);
   const context = reader.string();
-  const command = { type: TYPES[index], context, ...codec.read(reader) };
+  const fields = { type: TYPES[index], context, ...codec.read(reader) };
+  const command = formatOf(bytes) < LIFE_FORMAT || reader.atEnd ? fields : { ...fields, incarnation: reader.uint() };
   return reader.ok && reader.atEnd ? (command as Command) : null;
+}
+
+/** The context of an encoded command, without decoding its fields. */
+export function contextOfCommand(bytes: Uint8Array): string {
+  return new Reader(bytes, BODY_AT).string();
 }
 
 /** A close upper guess, so that encoding rarely grows its buffer. */

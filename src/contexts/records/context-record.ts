@@ -150,6 +150,9 @@ export function withRules(header: ContextHeader, change: Partial<Rules>): Contex
 const RESTORING = record({ source: STRING, message: ASCENDING, cut: ASCENDING, cost: ASCENDING });
 export interface Restoring extends ValueOf<typeof RESTORING> {}
 
+/** The command format that keeps the lives of an id apart, and that judges a write before its files are stored. */
+export const LIFE_FORMAT = 6;
+
 const RESTORED = record({
   /** A time after all earlier purges of the id, and not after the next. It fences late work on what the id held before. */
   incarnation: UINT,
@@ -160,9 +163,10 @@ const RESTORED = record({
 /** The latest append of an import: its last message, and its stamp. From FLOOR_FORMAT on. */
 const IMPORTED = record({ seq: UINT, stampMs: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED> }> {
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
-  return withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
+  const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
+  return withOptional(withOrigin, 'skipTo', UINT, 5);
 }
 
 const CALL_MARKS = record({
@@ -172,7 +176,7 @@ const CALL_MARKS = record({
   archivedKey: UINT,
 });
 
-/** `pace`: only under a policy with `cache`. `costKeys`: only after a `model_call` (model-calls.ts). `callMarks`: only with them, from FLOOR_FORMAT on. */
+/** `skipTo`: see skip-versions.ts. `pace`: only under a policy with `cache`. `costKeys`: only after a `model_call` (model-calls.ts). `callMarks`: only with them, from FLOOR_FORMAT on. */
 const HEADER = withTrailing(withTrailing(withOptionals(BASE_HEADER), 'costKeys', record({ from: UINT, end: UINT })), 'callMarks', CALL_MARKS);
 export interface ContextHeader extends ValueOf<typeof HEADER> {}
 export const { encode: encodeHeader, decode: decodeHeader } = row(HEADER);
@@ -182,6 +186,11 @@ export const decodeListedHeader = rowStart<ListedHeader>(withOptionals(record(LI
 /** Stamp of the last write. Expiry and later stamps follow it, since an import gives `updatedAt` an earlier time. */
 export function writtenAt({ updatedAt, imported }: ContextHeader): number {
   return Math.max(updatedAt, imported?.stampMs ?? 0);
+}
+
+/** Names the life of a context, or the purge that ended it. The archive stores the same number. */
+export function incarnationOf({ status, updatedAt, restored }: ContextHeader): number {
+  return status === 'purged' ? updatedAt : (restored?.incarnation ?? 0);
 }
 
 /** Whether readers find the context. */

@@ -7,7 +7,7 @@ import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
 
 /** Refusals without further fields. */
-type Refusal = 'context_not_found' | 'context_exists' | 'context_tombstoned' | 'context_purged' | 'idempotency_conflict' | 'erasures_pending' | 'invalid_command' | 'draft_not_found' | 'attachment_missing';
+type Refusal = 'context_not_found' | 'context_exists' | 'context_tombstoned' | 'context_purged' | 'idempotency_conflict' | 'erasures_pending' | 'invalid_command' | 'draft_not_found';
 
 /** Why a draft ended. `stopped`: without messages, after somebody asked for the end. */
 export type DraftEnd = 'finished' | 'deleted' | 'expired' | 'stopped';
@@ -37,6 +37,8 @@ export type Reply =
   | { readonly ok: false; readonly code: 'message_not_found'; readonly lastSeq: number }
   /** The change needs messages that only the archive has: restore them with `restore_messages` and repeat it. */
   | { readonly ok: false; readonly code: 'rows_needed'; readonly ranges: SeqRanges; /** For `restore_messages`. */ readonly erasedVersion: number; /** Only a refill needs them: `restore_messages` without messages postpones it. */ readonly isOptional?: boolean }
+  /** The write is valid: store its files with these fields of the header, and repeat it. */
+  | { readonly ok: false; readonly code: 'attachment_missing'; readonly incarnation: number; readonly erasedVersion: number }
   /** The claim was used, given back, or followed by another. */
   | { readonly ok: false; readonly code: 'claim_lost'; readonly version: number }
   | { readonly ok: false; readonly code: 'draft_conflict'; readonly offset: number }

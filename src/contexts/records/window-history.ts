@@ -68,7 +68,7 @@ export function revisionAt(rows: Rows, context: string, version: number): Revisi
  * Cause of a cut: a client's `compact`; the policy, named by its strategy; a late result, which leaves with the messages it is
  * joined to; a bound of WindowState. `recount` took nothing out, but the sums had to be computed again. Changes to earlier
  * messages are cuts too, also of messages outside the window: replaced, removed, rewound. `cache_…`: see cache-cuts.ts.
- * `refill` brought messages back (refill.ts). `status` changed nothing: its version is a tombstone that was taken back, or the undelete.
+ * `refill` brought messages back (refill.ts). `status` changed nothing: its version is a tombstone that was taken back, or the undelete, or skipped.
  */
 export type CutKind = 'compact' | 'last_n' | 'skip_parts' | 'late_result' | 'bounds' | 'recount' | EditKind | 'cache_cost' | 'cache_expired' | 'refill' | 'status';
 export type EditKind = 'replaced' | 'removed' | 'rewound';
@@ -78,7 +78,7 @@ export function isEdit(kind: CutKind): kind is EditKind {
   return EDIT_KINDS.includes(kind);
 }
 
-const CUT = record({
+const BASE_CUT = record({
   kind: oneOf<CutKind>('compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'recount', 'replaced', 'removed', 'rewound', 'cache_cost', 'cache_expired', 'refill', 'status'),
   /** Of the context after the command that cut. */
   version: UINT,
@@ -100,6 +100,8 @@ const CUT = record({
   /** The window before: for `compact` that of the version before, else as the append at work had let it grow. */
   before: WINDOW_STATE,
 });
+/** `firstSkipped`: the versions from this one to that of the cut changed nothing (skip-versions.ts). */
+const CUT = withOptional(BASE_CUT, 'firstSkipped', UINT);
 export interface CutRecord extends ValueOf<typeof CUT> {}
 export const { encode: encodeCut, decode: decodeCut } = row(CUT);
 
@@ -155,11 +157,16 @@ export class Cuts {
   }
 }
 
-/** The edit or change of status that made `version`; null if it was neither. */
+/** The edit or change of status that made or skipped `version`; null if it was neither. */
 export function editAt(rows: Rows, context: string, version: number): (CutRecord & { readonly kind: EditKind | 'status' }) | null {
   const cuts = new Cuts(rows, context);
   const cut = cuts.at(cuts.first((one) => one.version >= version));
-  return cut?.version === version && (isEdit(cut.kind) || cut.kind === 'status') ? { ...cut, kind: cut.kind } : null;
+  return cut !== null && (cut.firstSkipped ?? cut.version) <= version && (isEdit(cut.kind) || cut.kind === 'status') ? { ...cut, kind: cut.kind } : null;
+}
+
+/** False for a version that the context has not reached, or that only an earlier life had. */
+export function hadVersion(rows: Rows, context: string, version: number): boolean {
+  return version <= (rows.header(context)?.version ?? 0) && (editAt(rows, context, version)?.version ?? version) === version;
 }
 
 export interface CutsPage {
@@ -245,7 +252,7 @@ function windowBefore(cut: CutRecord | null, header: ContextHeader, version: num
 function newestBefore(cut: CutRecord | null, header: ContextHeader): number {
   // Each version since the cut before is a message, except the last when that is a change of status, a compact or an edit.
   const isMessage = cut === null ? header.status !== 'tombstoned' : cut.kind !== 'compact' && cut.kind !== 'status' && !isEdit(cut.kind);
-  return (cut ?? header).version - (isMessage ? 0 : 1);
+  return (cut?.firstSkipped ?? (cut ?? header).version) - (isMessage ? 0 : 1);
 }
 
 /** The version that added message `seq`, which storage need not have any more. */

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { append, codeOf, compact, textOf, type MemoryRows } from '../../support/contexts-fixture.ts';
 import { anyMessage, anyPut } from './windows.ts';
-import { PartRole, Removals, copyCommand, decodeCommand, decodeMessageRow, rowParts, type Command, type CommandOf, type NewMessage, type Outcome, type RowKey, type Table } from '../../../src/contexts/index.ts';
+import { PartRole, Removals, copyCommand, decodeMessageRow, rowParts, type Command, type CommandOf, type NewMessage, type Outcome, type RowKey, type Table } from '../../../src/contexts/index.ts';
 import { forEachSeq } from '../../../src/base/seq-ranges.ts';
 import { show } from '../../../src/contexts/window/skip-parts.ts';
 import { RowSource, readWindow, type WindowItem } from '../../../src/contexts/window/window-items.ts';
@@ -80,7 +80,7 @@ export async function erase(rows: MemoryRows): Promise<void> {
       return keys.filter((key) => after === null || key > after).sort((a, b) => (a < b ? -1 : 1)).slice(0, limit);
     },
   };
-  const ranges = await eraseMessages({ storage, group: 0, context: 'c', propose: async (command) => void rows.run(decodeCommand(command) ?? assert.fail()) });
+  const ranges = await eraseMessages({ storage, group: 0, context: 'c', propose: async (command) => void rows.run(command) });
   const { reply } = rows.run({ type: 'erase_done', context: 'c', version: Math.max(...ranges.map(({ version }) => version)) });
   assert.equal(codeOf(reply), 'ok');
   assert.deepEqual([rows.head.erasing, rows.stored.has('purging|c|')], [false, false]);
