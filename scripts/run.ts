@@ -18,6 +18,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'archive',
       'bill',
       'cost',
+      'erasure',
       'footprint',
       'hostile',
       'live',
