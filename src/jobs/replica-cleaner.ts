@@ -1,6 +1,6 @@
 /**
  * Removes the traces of purged contexts from this node's files, when the leader of a group requests it: truncates the
- * group's log and compacts storage. Compaction is expensive, so groups take turns, with pauses of four times the work.
+ * group's log and compacts storage. Groups share files, so they are compacted in batches. Steady erasures get a fifth of the time.
  */
 import { Job, reasonOf } from '../base/job.ts';
 import type { GroupId } from '../../raft/types.ts';
@@ -23,10 +23,13 @@ export interface ErasureQuestion extends Trace {
   readonly ask: 'applied' | 'clean';
 }
 
-const POLL_MS = 50;
-/** The work is given up, until it is requested again, if the log or a snapshot blocks it for this long. */
-const WAIT_MS_MAX = 10_000;
+/** A batch starts once no request has joined it for this long. Above the interval at which leaders ask. */
+const GATHER_MS = 600;
+/** Bounds the work that a shutdown waits for, and that an opened snapshot makes void. */
+const BATCH_GROUPS_MAX = 16;
 const PAUSE_FACTOR = 4;
+/** Work that needs no pause after a quiet time. */
+const BURST_MS = 30_000;
 const PAUSE_MS_MAX = 60_000;
 /** Not below the number of groups. */
 const TASKS_MAX = 512;
@@ -38,7 +41,7 @@ export interface ReplicaCleanerOptions {
   };
   readonly storage: {
     durableApplied(group: GroupId): number;
-    purgeDeleted(group: GroupId, contexts: readonly string[]): Promise<boolean>;
+    purgeDeleted(traces: readonly Trace[]): Promise<readonly GroupId[]>;
   };
   readonly logger: Pick<Logger, 'warn'>;
 }
@@ -55,6 +58,8 @@ export class ReplicaCleaner {
   /** The newest task of each group, oldest first. */
   private readonly tasks = new Map<GroupId, Task>();
   private readonly work = new WorkTimer();
+  /** When the work so far and its pauses would end, had none been skipped. */
+  private paidUntil = 0;
 
   constructor(options: ReplicaCleanerOptions) {
     this.options = options;
@@ -73,6 +78,7 @@ export class ReplicaCleaner {
   }
 
   private isClean(trace: Trace): boolean {
+    this.options.host.trimLog(trace.group, trace.upTo);
     const name = JSON.stringify([trace.upTo, trace.contexts]);
     const known = this.tasks.get(trace.group);
     if (known?.name === name) return known.isDone;
@@ -85,35 +91,47 @@ export class ReplicaCleaner {
   }
 
   private async run(): Promise<void> {
-    for (let task = this.next(); task !== undefined && !this.job.isClosed; task = this.next()) {
+    for (let batch = await this.gather(); batch.length > 0; batch = await this.gather()) {
       try {
-        task.isDone = await this.clean(task.trace);
-        if (task.isDone) this.job.succeeded();
+        await this.clean(batch);
       } catch (error) {
-        // The replica was removed or is damaged, or the disk failed, which ends the node.
-        this.options.logger.warn({ type: 'erasure_failed', group: task.trace.group, reason: String(error) }, 'could not remove traces of purged contexts, will retry');
-        this.job.failed(`cannot clean the files of group ${task.trace.group}: ${reasonOf(error)}`);
+        // A replica is damaged, or the disk failed, which ends the node.
+        const groups = batch.map(({ trace }) => trace.group);
+        this.options.logger.warn({ type: 'erasure_failed', groups, reason: String(error) }, 'could not remove traces of purged contexts, will retry');
+        this.job.failed(`cannot clean the files of group ${groups.join(', ')}: ${reasonOf(error)}`);
       }
       // The next request starts a failed task again.
-      if (!task.isDone && this.tasks.get(task.trace.group) === task) this.tasks.delete(task.trace.group);
-      await this.job.pause(Math.min(PAUSE_MS_MAX, this.work.take() * PAUSE_FACTOR));
+      for (const task of batch) if (!task.isDone && this.tasks.get(task.trace.group) === task) this.tasks.delete(task.trace.group);
+      await this.rest(this.work.take());
     }
   }
 
-  private next(): Task | undefined {
-    return [...this.tasks.values()].find(({ isDone }) => !isDone);
+  /** The oldest open tasks; none after `close`. */
+  private async gather(): Promise<Task[]> {
+    const open = (): Task[] => [...this.tasks.values()].filter(({ isDone }) => !isDone);
+    for (let count = 0; count < open().length && count < BATCH_GROUPS_MAX; ) {
+      count = open().length;
+      await this.job.pause(GATHER_MS);
+    }
+    return this.job.isClosed ? [] : open().slice(0, BATCH_GROUPS_MAX);
   }
 
-  private async clean({ group, upTo, contexts }: Trace): Promise<boolean> {
+  private async clean(batch: readonly Task[]): Promise<void> {
     const { host, storage } = this.options;
-    const deadline = performance.now() + WAIT_MS_MAX;
-    while (!this.job.isClosed && performance.now() < deadline) {
+    const ready = batch.filter(({ trace: { group, upTo } }) => {
       const status = host.status(group);
-      if (status === undefined) return false;
-      if (status.firstIndex <= upTo) host.trimLog(group, upTo);
-      else if (!status.fetchingSnapshot && (await this.work.measure(() => storage.purgeDeleted(group, contexts)))) return true;
-      await this.job.pause(POLL_MS);
-    }
-    return false;
+      return status !== undefined && status.firstIndex > upTo && !status.fetchingSnapshot;
+    });
+    const clean = await this.work.measure(() => storage.purgeDeleted(ready.map(({ trace }) => trace)));
+    for (const task of ready) task.isDone = clean.includes(task.trace.group);
+    if (clean.length > 0) this.job.succeeded();
+  }
+
+  private async rest(workedMs: number): Promise<void> {
+    const now = performance.now();
+    const aheadMs = BURST_MS * PAUSE_FACTOR;
+    this.paidUntil = Math.max(this.paidUntil + workedMs, now) + workedMs * PAUSE_FACTOR;
+    this.paidUntil = Math.min(this.paidUntil, now + aheadMs + PAUSE_MS_MAX);
+    await this.job.pause(this.paidUntil - now - aheadMs);
   }
 }

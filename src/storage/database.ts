@@ -1,6 +1,7 @@
 /** LevelDB as this room uses it: how it is opened, corruption as a value, and reads in batches. */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Level } from 'level';
 
 declare module 'level' {
@@ -12,17 +13,41 @@ declare module 'level' {
   }
 }
 
-export type Database = Level<Uint8Array, Uint8Array>;
+type Resource = Parameters<Level['attachResource']>[0];
 type Pair = [key: Uint8Array, value: Uint8Array];
 
 /** Above this, logs are not worth a list of all files. */
 const LARGE_BYTES = 1024 ** 3;
 const ROWS_PER_READ = 1000;
 const READ_AHEAD_BYTES = 1024 * 1024;
+const ITERATOR_POLL_MS = 5;
+
+/** Tracks its open iterators: each keeps the rows and the files that it can see. */
+export class Database extends Level<Uint8Array, Uint8Array> {
+  readonly #iterators = new Set<Resource>();
+
+  override attachResource(resource: Resource): void {
+    super.attachResource(resource);
+    if ('nextv' in resource) this.#iterators.add(resource);
+  }
+
+  override detachResource(resource: Resource): void {
+    super.detachResource(resource);
+    this.#iterators.delete(resource);
+  }
+
+  /** Waits for the open iterators, writes the memtable to a table, and deletes obsolete files. */
+  async flush(): Promise<void> {
+    const open = [...this.#iterators];
+    while (open.some((iterator) => this.#iterators.has(iterator))) await sleep(ITERATOR_POLL_MS);
+    // No key is in this range, so no table is rewritten.
+    await this.compactRange(Uint8Array.of(0), Uint8Array.of(0));
+  }
+}
 
 /** Both sizes are LevelDB's own defaults where absent. */
 export async function openDatabase(location: string, options: { cacheSize?: number; writeBufferSize?: number; createIfMissing: boolean }): Promise<Database> {
-  const db: Database = new Level(location, {
+  const db = new Database(location, {
     ...options,
     keyEncoding: 'view',
     valueEncoding: 'view',

@@ -109,28 +109,58 @@ export class GarbageCollector {
   }
 }
 
-const COMPACTION_PASSES = 2;
+/** Contexts (at least one) whose deleted rows must leave the files of a group's live slot. */
+export interface Purge {
+  readonly group: GroupId;
+  readonly slot: number;
+  readonly contexts: readonly string[];
+}
+
+interface KeyRange {
+  readonly gte: Uint8Array;
+  readonly lt: Uint8Array;
+}
+
+/** Each compaction flushes the memtable and rewrites whole tables, so closer ranges share one. */
+const GAP_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
- * Removes the deleted rows of the contexts (at least one), of the group's log and of its dead slots from LevelDB's files.
+ * Removes the deleted rows of the contexts, of their groups' logs and of dead slots from LevelDB's files.
  * A deletion only hides the row until a compaction merges both, which may never happen in a quiet range.
  *
- * CompactRange merges down to the deepest level that has the range, but rewrites no file that already lies there. So each
- * pass first writes new deletions at the bounds, which force that level to be rewritten. The first pass may itself
- * produce a file with a row beside its deletion; the second removes it.
+ * CompactRange merges down to the deepest level that has the range, but rewrites no file that already lies there. A flush
+ * can put a row beside its deletion into such a file. New deletions at the bounds, written after the flush, force its rewrite.
  */
-export async function compactDeletedRows(of: { db: Database; writer: DurableWriter; group: GroupId; slot: number; contexts: readonly string[] }): Promise<void> {
-  const { db, writer, group, slot, contexts } = of;
+export async function compactDeletedRows(db: Database, writer: DurableWriter, purges: readonly Purge[]): Promise<void> {
+  const ranges = purges.flatMap(rangesOf).sort((a, b) => Buffer.compare(a.gte, b.gte));
+  // The batch in flight may have the last deletions.
+  await writer.run(() => undefined);
+  await db.flush();
+  // No row has a bound for its key, so these delete nothing.
+  await writer.run((sink) => ranges.forEach(({ gte, lt }) => [gte, lt].forEach((key) => sink.del(key))));
+  const spans = await joinClose(db, ranges);
+  // LevelDB's own compactions can move a row below the level at which the first pass ends. Otherwise the second finds only new writes.
+  for (const { gte, lt } of [...spans, ...spans]) await db.compactRange(gte, lt);
+  await db.flush();
+}
+
+function rangesOf({ group, slot, contexts }: Purge): KeyRange[] {
   const sorted = contexts.toSorted((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
-  const ranges: { gte: Uint8Array; lt: Uint8Array }[] = [
+  return [
     { gte: slotKey(Space.log, group, 0), lt: slotKey(Space.log, group, slot + 1) },
     { gte: slotKey(Space.state, group, 0), lt: slotKey(Space.state, group, slot) },
     // The index of metadata is ordered by terms, and those of the contexts are not known any more.
     ...TABLES.map((table) => (table === 'metadata' ? tableRange(group, slot, table) : contextRange(group, slot, table, sorted[0] ?? '', sorted.at(-1)))),
   ];
-  for (let pass = 0; pass < COMPACTION_PASSES; pass++) {
-    // No row has a bound for its key, so these delete nothing.
-    await writer.run((sink) => ranges.forEach(({ gte, lt }) => [gte, lt].forEach((key) => sink.del(key))));
-    for (const { gte, lt } of ranges) await db.compactRange(gte, lt);
+}
+
+/** `ranges` are sorted and disjoint. */
+async function joinClose(db: Database, ranges: readonly KeyRange[]): Promise<KeyRange[]> {
+  const spans: { gte: Uint8Array; lt: Uint8Array }[] = [];
+  for (const { gte, lt } of ranges) {
+    const last = spans.at(-1);
+    if (last !== undefined && (await db.approximateSize(last.lt, gte)) < GAP_BYTES_MAX) last.lt = lt;
+    else spans.push({ gte, lt });
   }
+  return spans;
 }

@@ -16,6 +16,7 @@ import { DiskSpace } from './disk-space.ts';
 import type { SpaceState } from './disk-space.ts';
 import { DurableWriter } from './durable-writer.ts';
 import { compactDeletedRows, GarbageCollector } from './garbage-collector.ts';
+import type { Purge } from './garbage-collector.ts';
 import { GroupLog } from './group-log.ts';
 import { FlushQueue, GroupStore, RowEncoder } from './group-store.ts';
 import type { GroupChange, StateMark } from './group-store.ts';
@@ -385,21 +386,24 @@ export class Storage implements HostStorage {
   // ---- Erasure
 
   /**
-   * Removes deleted rows of `contexts`, and of the group's log, from the files. False while pending deletions or an open
-   * snapshot still keep them: try again.
+   * Removes deleted rows of the contexts, and of their groups' logs, from the files. Returns the groups that are clean.
+   * Pending deletions or an open snapshot still keep the rows of the others: try again.
    */
-  async purgeDeleted(group: GroupId, contexts: readonly string[]): Promise<boolean> {
-    const store = this.group(group);
-    const { slot } = store.record;
-    const isKept = (): boolean => this.garbage.has(group) || this.isSnapshotInTheWay() || store.staged !== null || store.record.slot !== slot || !store.isOpen;
+  async purgeDeleted(traces: readonly Omit<Purge, 'slot'>[]): Promise<GroupId[]> {
+    const purges = traces.map(({ group, contexts }) => {
+      const store = this.group(group);
+      return { group, contexts, store, slot: store.record.slot, deletedBy: store.appliedIndex };
+    });
+    type Pending = (typeof purges)[number];
+    const isFree = ({ group, store, slot }: Pending): boolean => !this.garbage.has(group) && !this.isSnapshotInTheWay() && store.staged === null && store.record.slot === slot && store.isOpen;
     // The deletions must be durable first.
-    const deletedBy = store.appliedIndex;
-    while (store.record.appliedIndex < deletedBy && !isKept() && this.writer.failure === null && !this.isClosing) await sleep(FLUSH_POLL_MS);
-    if (isKept() || store.record.appliedIndex < deletedBy) return false;
-    await compactDeletedRows({ db: this.db, writer: this.writer, group, slot, contexts });
-    if (isKept()) return false;
-    this.purgeHeldUpAtMs = Number.NEGATIVE_INFINITY;
-    return true;
+    const isDurable = ({ store, deletedBy }: Pending): boolean => store.record.appliedIndex >= deletedBy;
+    while (!purges.filter(isFree).every(isDurable) && this.writer.failure === null && !this.isClosing) await sleep(FLUSH_POLL_MS);
+    const ready = purges.filter(isFree).filter(isDurable);
+    if (ready.length > 0) await compactDeletedRows(this.db, this.writer, ready);
+    const clean = ready.filter(isFree).map(({ group }) => group);
+    if (clean.length > 0) this.purgeHeldUpAtMs = Number.NEGATIVE_INFINITY;
+    return clean;
   }
 
   /** True while a purge waits for open snapshots to close: open no others that can wait. */

@@ -254,19 +254,21 @@ describe('many purges at once', () => {
       host,
       storage: {
         durableApplied: () => 1000,
-        purgeDeleted: async (group) => {
+        purgeDeleted: async (traces) => {
           await pause();
-          cleaned.push(group);
+          cleaned.push(...traces.map(({ group }) => group));
           cleaner.answer({ ask: 'clean', group: 1, upTo: 100 + cleaned.length, contexts: ['c'] });
-          return true;
+          return traces.map(({ group }) => group);
         },
       },
       logger: QUIET,
     });
-    for (const group of [1, 2, 3]) cleaner.answer({ ask: 'clean', group, upTo: 1, contexts: ['c'] });
-    await until('a second turn', async () => cleaned.length >= 4);
+    // More than one batch.
+    const groups = Array.from({ length: 20 }, (_, i) => i + 1);
+    for (const group of groups) cleaner.answer({ ask: 'clean', group, upTo: 1, contexts: ['c'] });
+    await until('a second turn', async () => cleaned.length > groups.length);
     await cleaner.close();
-    assert.deepEqual(cleaned.slice(0, 4), [1, 2, 3, 1]);
+    assert.deepEqual(cleaned.slice(0, groups.length + 1), [...groups, 1]);
   });
 
   it('are not reported while disks are cleaned; a node that is away is reported once for all groups', async (t) => {
@@ -291,7 +293,7 @@ describe('many purges at once', () => {
       self: 'node-1',
       // The log never moves, so this replica never finishes.
       host: { isLeader: () => true, trimLog: () => undefined, status: () => ({ applied: 10, conf, firstIndex: 1, fetchingSnapshot: false }) },
-      storage: { listed: async () => ['c'], get: () => undefined, keys: async () => [], durableApplied: () => 10, purgeDeleted: async () => false },
+      storage: { listed: async () => ['c'], get: () => undefined, keys: async () => [], durableApplied: () => 10, purgeDeleted: async () => [] },
       router: { hasFormat: () => true, barrier: async () => true, propose: async () => undefined },
       network,
       nodeOf: (_group, replica) => `node-${replica}`,

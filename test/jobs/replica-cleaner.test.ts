@@ -1,65 +1,88 @@
-/** The rest between two cleanings follows the work, and neither a wait nor a pause of the process. */
+/** Groups are cleaned in batches. Only steady work earns a rest, and no pause of the process. */
 import assert from 'node:assert/strict';
 import { syncBuiltinESMExports } from 'node:module';
 import { test, type TestContext } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { ReplicaCleaner } from '../../src/jobs/replica-cleaner.ts';
 
+const TICK_MS = 50;
+const ASK_MS = 500;
+
 interface Story {
-  /** The first group's log cannot be trimmed for this long. */
-  readonly waitMs?: number;
+  /** For each group, the time from which its leader asks. */
+  readonly asksAtMs: readonly number[];
+  /** The log of this group cannot be trimmed for ten seconds. */
+  readonly blocked?: number;
   readonly workMs?: number;
-  /** The process stands still in the middle of the work. */
+  /** The process stands still in the middle of each batch. */
   readonly pausedMs?: number;
 }
 
-/** Cleans two groups on a simulated clock, and returns the time between them. */
-async function restAfter(t: TestContext, { waitMs = 0, workMs = 0, pausedMs = 0 }: Story) {
+/** Cleans groups on a simulated clock. Returns the batches, with the seconds of rest before each. */
+async function clean(t: TestContext, { asksAtMs, blocked, workMs = 0, pausedMs = 0 }: Story) {
   let now = 0;
+  let endedAt = 0;
   t.mock.timers.enable({ apis: ['setTimeout', 'setInterval'] });
   t.mock.method(performance, 'now', () => now);
   syncBuiltinESMExports();
-  const times: number[] = [];
+  const batches: { groups: number[]; rest: number }[] = [];
   const cleaner = new ReplicaCleaner({
     host: {
       trimLog: () => undefined,
-      status: () => ({ firstIndex: now < waitMs ? 1 : 2, fetchingSnapshot: false }),
+      status: (group) => ({
+        firstIndex: group === blocked && now < 10_000 ? 1 : 2,
+        fetchingSnapshot: false,
+      }),
     },
     storage: {
       durableApplied: () => 1,
-      purgeDeleted: async (group) => {
-        if (group === 1) {
-          now += pausedMs;
-          await new Promise((resolve) => setTimeout(resolve, workMs));
-        }
-        return times.push(now) > 0;
+      purgeDeleted: async (traces) => {
+        const groups = traces.map(({ group }) => group);
+        if (groups.length === 0) return [];
+        batches.push({ groups, rest: Math.floor((now - endedAt) / 1000) });
+        now += pausedMs;
+        await new Promise((resolve) => setTimeout(resolve, workMs));
+        endedAt = now;
+        return groups;
       },
     },
     logger: { warn: () => undefined },
   });
-  for (const group of [1, 2]) cleaner.answer({ ask: 'clean', group, upTo: 1, contexts: ['c'] });
-  while (times.length < 2) {
-    now += 10;
-    t.mock.timers.tick(10);
+  const isClean = (atMs: number, group: number): boolean =>
+    now >= atMs && cleaner.answer({ ask: 'clean', group, upTo: 1, contexts: ['c'] });
+  while (now % ASK_MS !== 0 || asksAtMs.map(isClean).includes(false)) {
+    now += TICK_MS;
+    t.mock.timers.tick(TICK_MS);
     await turn();
   }
   await cleaner.close();
   t.mock.reset();
   t.mock.timers.reset();
   syncBuiltinESMExports();
-  return (times[1] ?? NaN) - (times[0] ?? NaN);
+  return batches;
 }
 
-test('the rest is four times as long as the work', async (t) => {
-  assert.equal(await restAfter(t, { workMs: 1000 }), 4000);
+const atOnce = (groups: number): number[] => Array.from({ length: groups }, () => 0);
+
+test('groups whose leaders ask one after the other share a batch', async (t) => {
+  const batches = await clean(t, { asksAtMs: [0, 500, 1000] });
+  assert.deepEqual(batches, [{ groups: [0, 1, 2], rest: 1 }]);
 });
 
-test('a wait for the log earns no rest', async (t) => {
-  assert.equal(await restAfter(t, { waitMs: 5000, workMs: 100 }), 400);
+test('a log that cannot be trimmed holds up only its own group', async (t) => {
+  const [first, second] = await clean(t, { asksAtMs: atOnce(3), blocked: 0 });
+  assert.deepEqual([first, second?.groups], [{ groups: [1, 2], rest: 1 }, [0]]);
 });
 
-test('a pause of the process earns less than a second, however long it was', async (t) => {
-  assert.equal(await restAfter(t, { pausedMs: 8000, workMs: 10 }), 800);
+test('after 30 s of work, the rest is four times as long as the work', async (t) => {
+  const batches = await clean(t, { asksAtMs: atOnce(6 * 16), workMs: 10_000 });
+  const rests = batches.map(({ rest }) => rest);
+  assert.deepEqual(rests, [1, 0, 0, 0, 38, 40]);
+});
+
+test('a pause of the process earns no rest, however long it was', async (t) => {
+  const batches = await clean(t, { asksAtMs: atOnce(2 * 16), pausedMs: 80_000, workMs: 100 });
+  assert.equal(batches[1]?.rest, 0);
 });
 
 test('a replica that cannot clean its disk logs erasure_failed, and is not clean', async () => {

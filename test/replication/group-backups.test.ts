@@ -59,10 +59,11 @@ describe('streams of groups for backups', () => {
 
   it('wait for an erasure that their snapshots hold up', async () => {
     const running = await open(0);
-    assert.equal(await storage.purgeDeleted(1, ['c']), false);
+    const purge = () => storage.purgeDeleted([{ group: 1, contexts: ['c'] }]);
+    assert.deepEqual(await purge(), []);
     await assert.rejects(open(1), { code: 'overloaded', message: /erasure/ });
     await buffer(running);
-    await until('the purge', () => storage.purgeDeleted(1, ['c']));
+    await until('the purge', async () => (await purge()).length === 1);
     await buffer(await open(1));
   });
 });

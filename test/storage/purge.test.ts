@@ -4,6 +4,8 @@ import { randomBytes } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { Level } from 'level';
 import type { GroupWrite } from '../../raft/ports.ts';
 import { Storage } from '../../src/storage/storage.ts';
 import { until } from '../support/mesh.ts';
@@ -49,7 +51,8 @@ describe('purging deleted rows from the files', () => {
     return found;
   }
 
-  const purged = (contexts: readonly string[] = ['c']): Promise<void> => until('the purge', () => storage.purgeDeleted(GROUP, contexts));
+  const purge = (groups = [GROUP]): Promise<number[]> => storage.purgeDeleted(groups.map((group) => ({ group, contexts: ['c'] })));
+  const purged = (): Promise<void> => until('the purge', async () => (await purge()).length === 1);
 
   it('removes the rows of a context and its log entries', async () => {
     await say('c', 1, SECRET);
@@ -93,13 +96,66 @@ describe('purging deleted rows from the files', () => {
     assert.equal((await storage.rows(GROUP, 'message', 'z', { limit: 200 })).length, 96);
   });
 
-  it('returns false while a snapshot is open', async () => {
+  it('compacts small groups together, and not table by table', async (t) => {
+    await say('c', 1, SECRET);
+    await erase('c', 1, 1);
+    await write({});
+    const { mock } = t.mock.method(Level.prototype, 'compactRange');
+    assert.deepEqual(await purge([GROUP + 1, GROUP]), [GROUP + 1, GROUP]);
+    assert.equal(mock.callCount(), 4, 'two flushes and two passes');
+    assert.deepEqual(await filesWith(SECRET), []);
+  });
+
+  it('leaves most tables alone when it is repeated in a large database', async () => {
+    const value = randomBytes(1024 * 1024);
+    for (let key = 0; key < 160; key++) {
+      storage.put(GROUP, { table: 'message', context: 'b', key, value });
+      await write({});
+    }
+    let before: string[] = [];
+    const tables = async (): Promise<string[]> => (await readdir(join(directory, 'db'))).filter((name) => name.endsWith('.ldb'));
+    for (let key = 1; key <= 3; key++) {
+      before = await tables();
+      await say('c', key, SECRET);
+      await erase('c', key, key);
+      await purged();
+    }
+    const kept = (await tables()).filter((name) => before.includes(name));
+    assert.ok(kept.length > before.length / 2, `${kept.length} of ${before.length}`);
+    assert.deepEqual(await filesWith(SECRET), []);
+  });
+
+  for (const when of ['before the deletion', 'during the compaction']) {
+    it(`removes rows and files that a scan kept, which began ${when}`, async (t) => {
+      const scans = t.mock.method(Level.prototype, 'iterator');
+      await say('c', 1, SECRET);
+      await storage.rows(GROUP, 'message', 'c', { limit: 1 });
+      const db = scans.mock.calls[0]?.this as Level;
+      const { compactRange } = db;
+      let scan = when === 'before the deletion' ? db.iterator() : undefined;
+      await erase('c', 1, 1);
+      await write({});
+      t.mock.method(db, 'compactRange', async (start: string, end: string) => {
+        await compactRange.call(db, start, end);
+        // After the first flush, a table has the row.
+        scan ??= db.iterator();
+      });
+      // A purge that does not wait for the scan ends first.
+      const purging = purge();
+      await Promise.race([purging, delay(500)]);
+      await scan?.close();
+      assert.deepEqual(await purging, [GROUP]);
+      assert.deepEqual(await filesWith(SECRET), []);
+    });
+  }
+
+  it('cleans no group while a snapshot is open', async () => {
     await say('c', 1, SECRET);
     const snapshot = storage.openSnapshot(GROUP + 1);
     await erase('c', 1, 1);
     // Deletions of log entries ride along with writes.
     for (let i = 0; i < 3; i++) await write({});
-    for (let i = 0; i < 3; i++) assert.equal(await storage.purgeDeleted(GROUP, ['c']), false);
+    for (let i = 0; i < 3; i++) assert.deepEqual(await purge(), []);
     await snapshot.close();
     await purged();
     assert.deepEqual(await filesWith(SECRET), []);
