@@ -106,7 +106,7 @@ describe('erasure', () => {
     for (const kept of ['1-', '3-', '4-']) assert.ok((await nodesWith(`${SECRET}-${kept}`)).length >= 3, kept);
     const { body } = await leader.store.window('c', { budgetTokens: null, full: true, ifVersion: null, atVersion: null, provider: null, ifNoneMatch: null }, 'linearizable');
     assert.deepEqual(String(body).match(/"seq":\d+/g), ['"seq":1', '"seq":3', '"seq":4']);
-    assert.deepEqual(ranges.slice(0, 2), [['c', { from: 2, to: 2 }], ['c', { from: 5, to: 6 }]]);
+    assert.deepEqual(ranges.slice(0, 2), [['c', { incarnation: 0, from: 2, to: 2 }], ['c', { incarnation: 0, from: 5, to: 6 }]]);
     for (const node of mesh.nodes.values()) assert.deepEqual([node.fatals, node.damage], [[], []]);
   });
 
