@@ -193,3 +193,21 @@ test('an unknown part stays out of windows, and equals the one that an earlier v
   const { messages } = await client.context('fresh').window({ for: 'openai' });
   assert.deepEqual(messages, [{ role: 'user', content: 'Look.' }]);
 });
+
+test('an import adds the user that an earlier release left on the messages', async () => {
+  const said = { role: 'user', content: 'Hi', metadata: { userId: 'u-17' } };
+  await client.context('left', { metadata: { title: 'Kept' } }).append([said]);
+  const file = save('chat_id,userId,role,content\nleft,u-17,user,Hi\nnew,u-17,user,Hi\n', 'users');
+  assert.match(await output('import', file), /1 message added, 1 were there already/);
+  const info = await client.context('left').info();
+  assert.deepEqual(info.metadata, { title: 'Kept', user_id: 'u-17', userId: 'u-17' });
+  await output('import', file);
+  assert.deepEqual(await client.context('left').info(), info);
+  assert.equal((await client.context('new').get(1)).metadata['userId'], 'u-17');
+
+  await client.context('empty').update({ metadata: { user_id: 'u-18' } });
+  const other = await cli('import', save('chat_id,userId,role,content\nempty,u-17,user,Hi\n', 'e'));
+  assert.deepEqual([other.code, await countOf('empty')], [1, 0]);
+  assert.match(await output('erase', '-m', 'user_id=u-17', '-y'), /^left\nnew\nErased 2/);
+  assert.match((await cli('erase', '-m', 'user_id=u-17', '-y')).err, /not that of (its )?messages/);
+});

@@ -58,7 +58,7 @@ export const CLAUDE_AI: Format = {
       entries,
       current: idOf(current),
       ...datesIn(rest, reading),
-      settings: scalarsOf(rest),
+      settings: scalarsOf({ user_id: objectIn(rest['account'])['uuid'], ...rest }),
     };
   },
 };

@@ -26,6 +26,7 @@ const CONTAINERS = [
 ];
 const INPUTS = ['gen_ai.input.messages', 'llm.input_messages', 'gen_ai.prompt'];
 const OUTPUTS = ['gen_ai.output.messages', 'llm.output_messages', 'gen_ai.completion'];
+const USERS = ['user.id', 'enduser.id', 'langfuse.user.id'];
 const NUMBERED = /^\d+(\.|$)/;
 /** Levels of a dotted name that are read as nested fields. */
 const LEVELS_MAX = 12;
@@ -55,6 +56,7 @@ export const OPENTELEMETRY: Format = {
         model,
         trace_id: fields.get('traceid') ?? objectIn(record['context'])['trace_id'],
         conversation_id: first('gen_ai.conversation.id', 'session.id'),
+        user_id: first(...USERS, 'traceloop.association.properties.user_id'),
       },
     };
     return readTrace(call, reading);

@@ -14,6 +14,7 @@ import {
   Refusal,
   type Entry,
   type ForeignMessage,
+  type Json,
   type Piece,
 } from '../formats/index.ts';
 import { CallIds } from './call-ids.ts';
@@ -22,6 +23,7 @@ import { checkConversation, checkMessage, depthOf, fileBytesOf } from './limits.
 import { Offsets } from './offsets.ts';
 import { branchesOf, hasMessage, isRows } from './order.ts';
 import type { Branch, OrderOptions, Slot } from './order.ts';
+import { merged, ownerFields, type Owners } from './owners.ts';
 import { Spool } from './spool.ts';
 import { callsOf, type Call } from './usage.ts';
 import { withoutJson } from './unknown-parts.ts';
@@ -46,6 +48,7 @@ export interface Origin {
   readonly copy: number;
   /** Only of a copy that several files may share. */
   readonly file?: string | undefined;
+  readonly owners?: Owners;
 }
 
 /** A piece in the spool. */
@@ -57,9 +60,11 @@ interface Head
 /** Offsets of earlier links of the same conversation, and a piece. */
 type Link = readonly [before: readonly number[], head?: Head];
 
-export interface Conversation extends Omit<Origin, 'copy' | 'file'> {
+export interface Conversation extends Omit<Origin, 'copy' | 'file' | 'owners'> {
   readonly id: string;
   readonly settings: Settings;
+  /** The fields of its metadata that name its owner. */
+  readonly owner: Json;
   readonly slots: readonly Slot[];
   /** Empty if the file has no times. */
   readonly times: { readonly created_at?: string; readonly updated_at?: string };
@@ -141,6 +146,12 @@ export class Plan {
       const [id, formerId] = prefix === '' ? [name, head.formerId] : [prefix + name, undefined];
       const unbilled = callsOf(head.slots);
       const settings = { ...head.settings, ...this.#options.settings };
+      const own = settings.metadata ?? {};
+      // An export of this store keeps its metadata.
+      const owners = head.settings?.token_budget === undefined ? (head.owners ?? []) : [];
+      const owner = ownerFields(owners, own, (text) => this.note(place, text));
+      // The owner comes first, since only the first fields are indexed.
+      if (owners.length > 0) settings.metadata = { ...owner, ...own, ...owner };
       const branches = this.#branchesOf(name, head);
       for (;;) {
         const { done, value: branch } = at(place, () => branches.next());
@@ -161,7 +172,7 @@ export class Plan {
         }
         const times = timesOf(branch.slots, [createdAt, branch.name ? undefined : updatedAt]);
         const slots = this.#withUniqueIds(branch.slots, place);
-        yield { ...named, place, format, slots, times, calls };
+        yield { ...named, owner, place, format, slots, times, calls };
       }
     }
   }
@@ -279,7 +290,8 @@ export class Plan {
         slots.push(slot);
       }
       const settings = head.settings && (parseExactly(text) as Link)[1]?.settings;
-      copies.set(head.copy, { ...head, settings, slots });
+      const owners = merged(head.owners, copies.get(head.copy)?.owners);
+      copies.set(head.copy, { ...head, settings, slots, owners });
     }
     for (const { slots } of copies.values()) slots.reverse();
     return [...copies.values()].reverse();
@@ -371,7 +383,7 @@ export class Plan {
       );
     }
     for (const [index, slot] of long.entries()) slot.usage ??= short[index]?.usage;
-    return long === second ? b : a;
+    return { ...(long === second ? b : a), owners: merged(a.owners, b.owners) };
   }
 
   #withUniqueIds(slots: readonly Slot[], place: string): Slot[] {

@@ -6,6 +6,7 @@ import { assertFits } from '../files/memory.ts';
 import {
   at,
   createFormats,
+  filtered,
   idOf,
   isFilled,
   isJson,
@@ -21,6 +22,7 @@ import {
   type ReadOptions,
 } from '../formats/index.ts';
 import { depthOf } from './limits.ts';
+import { merged, ownersIn, ownersOf, PLACES, type Owners } from './owners.ts';
 import { UNNAMED, type Plan } from './plan.ts';
 
 export interface FileOptions extends ReadOptions {
@@ -62,15 +64,15 @@ interface LargeObject extends NonNullable<FileRecord['within']> {
   readonly gathered: unknown[] | null;
   /** The conversation that its first element began. */
   target?: Target;
-  /** Its first element was a row or a conversation of its own. */
-  isWrapper?: boolean;
-  settings?: Settings | undefined;
+  /** Set if its first element was a row or a conversation of its own. */
+  wrapper?: Enclosure;
 }
 
 /** The object around a record. */
 interface Enclosure {
   readonly large?: LargeObject;
   readonly settings?: Settings | undefined;
+  readonly owners?: Owners | undefined;
 }
 
 interface Target {
@@ -141,8 +143,7 @@ class SourceReader {
       place,
       gathered: this.#streams(within, value) ? null : listFor(within, place),
     });
-    if (large.isWrapper === true)
-      return this.#readValue(value, place, { settings: large.settings });
+    if (large.wrapper !== undefined) return this.#readValue(value, place, large.wrapper);
     if (large.gathered === null) {
       return this.#readValue({ ...fields, [key]: [value] }, place, { large });
     }
@@ -162,11 +163,11 @@ class SourceReader {
       this.#readValue({ ...large.fields, [large.key]: large.gathered }, large.place);
   }
 
-  #readValue(given: unknown, place: string, { large, settings }: Enclosure = {}): void {
+  #readValue(given: unknown, place: string, { large, settings, owners }: Enclosure = {}): void {
     const value = unpacked(given);
     if (Array.isArray(value)) {
-      if (isMessageList(value, this.#options)) return this.#readValue({ messages: value }, place);
-      return this.#readEach(value, place);
+      if (!isMessageList(value, this.#options)) return this.#readEach(value, place, { owners });
+      return this.#readValue({ messages: value }, place, { owners });
     }
     if (isEmptyRow(value)) return;
     const record = objectIn(value);
@@ -181,6 +182,8 @@ class SourceReader {
     const result = at(place, () =>
       format.read(record, { options: this.#options, isCsv: this.#isCsv, note }),
     );
+    // With --map, "user" may hold the question. If not, it is in the metadata by now.
+    const fields = this.#options.map === undefined ? record : filtered(record, isNoContent);
     if (result === null) {
       this.#skippedFormat = format.name;
     } else if ('records' in result) {
@@ -189,9 +192,11 @@ class SourceReader {
           `${place}: only some messages name a conversation. Give the object an "id".`,
         );
       }
-      if (large !== undefined) [large.isWrapper, large.settings] = [true, result.settings];
+      const around = merged(ownersIn(fields, PLACES.wrapper), owners);
+      const wrapper = { settings: result.settings, owners: around };
+      if (large !== undefined) large.wrapper = wrapper;
       this.isRecognised = wasRecognised;
-      this.#readEach(result.records, place, result.settings);
+      this.#readEach(result.records, place, wrapper);
     } else {
       at(place, () => {
         const count = this.#count;
@@ -201,16 +206,15 @@ class SourceReader {
         const formerId = this.#count > count ? this.#formerId(piece, record) : undefined;
         const file = copy === SHARED_COPY ? this.#source.label : undefined;
         const origin = { place, copy, file, formerId, format: format.name };
-        this.#plan.add(id, { settings, ...piece }, origin);
+        const named = merged(ownersOf(piece, fields), owners);
+        this.#plan.add(id, { settings, ...piece }, { ...origin, owners: named });
       });
     }
   }
 
-  #readEach(values: readonly unknown[], place: string, settings?: Settings): void {
+  #readEach(values: readonly unknown[], place: string, around: Enclosure): void {
     for (const [index, value] of values.entries()) {
-      this.#readValue(value, values.length === 1 ? place : `${place}: record ${index + 1}`, {
-        settings,
-      });
+      this.#readValue(value, values.length === 1 ? place : `${place}: record ${index + 1}`, around);
     }
   }
 
@@ -295,6 +299,10 @@ function withWholeIds(row: Json): Json {
     return [key, isId ? cell.replace(/^\s*(\d+)(?:\.0)?\s*$/, '$1') : cell] as const;
   });
   return Object.fromEntries(cells);
+}
+
+function isNoContent(value: unknown, key: string): boolean {
+  return /id$|meta/i.test(key) || (key === 'user' && isJson(value));
 }
 
 function hasPlace({ message, node, seq, time, edge }: Piece['entries'][number]): boolean {

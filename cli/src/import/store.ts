@@ -20,7 +20,7 @@ import type { Session } from '../connection.ts';
 import { isImported } from '../diagnostics/imported.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { refusal } from '../files/records.ts';
-import { Refusal } from '../formats/index.ts';
+import { filtered, isFilled, Refusal } from '../formats/index.ts';
 import { CALLS_MAX } from '../../../src/base/message-limits.ts';
 import { haveOtherOwners, isSameContent, isSameMessage } from './comparison.ts';
 import { isContextId } from './limits.ts';
@@ -134,7 +134,7 @@ export class Store {
     conversation: Conversation,
     onAdded: (messages: number) => void,
   ): Promise<Match['versions']> {
-    const { slots, settings, calls } = conversation;
+    const { slots, settings, calls, owner } = conversation;
     const info = await ifExists(() => context.info(), null);
     if (info?.status === 'tombstoned') {
       throw refusal(
@@ -149,6 +149,12 @@ export class Store {
     }
     if (info !== null && this.#settings !== null)
       await context.update(this.#changes(this.#settings, conversation, info.policy as Policy));
+    // Earlier versions left the owner of rows on their messages.
+    const metadata = filtered(owner, (_, key) => info !== null && !isFilled(info.metadata[key]));
+    if (Object.keys(metadata).length > 0) {
+      const path = `/contexts/${encodeURIComponent(context.id)}/metadata`;
+      await this.#client.request({ method: 'PATCH', path, body: { metadata } });
+    }
     // Answers that were written here keep their windows.
     const isImport = (info?.message_count ?? 0) === 0 || info?.imported_seq !== undefined;
     const imported = isImport ? { imported: conversation.times } : {};
@@ -232,7 +238,8 @@ export class Store {
 
   /** Null if another conversation is stored. */
   async #storedStart(conversation: Conversation, info: ContextInfo | null): Promise<Match | null> {
-    const { slots, place } = conversation;
+    const { slots, place, owner } = conversation;
+    if (haveOtherOwners(info?.metadata, owner)) return null;
     if (info === null || info.message_count === 0 || slots.length === 0) {
       return { count: 0, rest: this.#plan.messages(conversation), versions: new Map() };
     }

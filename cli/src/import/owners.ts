@@ -1,0 +1,77 @@
+/** Finds the owner of a conversation in its records: filters read only its own metadata. */
+import { speakerNamed } from '../../../src/base/roles.ts';
+import { metadataTerm } from '../../../src/contexts/index.ts';
+import { ExactNumber } from '../files/index.ts';
+import { idOf, isFilled, isJson, objectIn, quoted, unpacked } from '../formats/index.ts';
+import type { Json, Piece } from '../formats/index.ts';
+
+const FIELD =
+  /^(?:(?:metadata|end|trace|langfuse)[\s_.-]?)?(user|customer|owner|account)[\s_.-]?(id|uuid)?$/i;
+/** Fields that are searched too. Only the first kind may be JSON in a text: nobody typed it. */
+const PACKED = /^(meta|extra|(request_?)?metadata)$/i;
+const NESTED = /^(trace|data|(additional_)?kwargs|fastpaca|langchain)$/;
+const DEPTH_MAX = 3;
+/** A wrapper may name its exporter, and an answer a bot or an agent. */
+export const PLACES = { wrapper: 0, answer: 1, own: 2 } as const;
+
+/** `id` null: fields of this rank disagree. */
+type Owner = Readonly<{ kind: string; field: string; id: string | null; rank: number }>;
+export type Owners = readonly Owner[];
+
+export function ownersIn(record: Json, place: number, depth = 0): Owners {
+  return Object.entries(record).flatMap(([field, given]) => {
+    if (depth < DEPTH_MAX && (PACKED.test(field) || NESTED.test(field))) {
+      return ownersIn(objectIn(PACKED.test(field) ? unpacked(given) : given), place, depth + 1);
+    }
+    const [, kind, suffix] = FIELD.exec(field) ?? [];
+    if (kind === undefined) return [];
+    const value = unpacked(given);
+    const { id: inner, _id, uuid } = objectIn(value);
+    const id = idOf(inner ?? _id ?? uuid ?? value)?.trim() ?? '';
+    if (/^(|null|none|nan|\\N)$/i.test(id)) return [];
+    // A bare `user` may be a name, so an id wins wherever it stands.
+    const strength = suffix?.toLowerCase() === 'id' ? 2 : Number(isJson(value) || !!suffix);
+    const rank = strength * Object.keys(PLACES).length + place;
+    return [{ kind: kind.toLowerCase(), field, id: id.replace(/^(\d+)\.0$/, '$1'), rank }];
+  });
+}
+
+/** `record`: the one that the piece was read from. */
+export function ownersOf({ entries, settings, isPartial }: Piece, record: Json): Owners {
+  const placeOf = ({ message }: Piece['entries'][number]): number =>
+    speakerNamed(message?.role ?? '') === 'user' ? PLACES.own : PLACES.answer;
+  return [
+    ...ownersIn(settings?.metadata ?? {}, PLACES.own),
+    ...ownersIn(record, isPartial && entries[0] ? placeOf(entries[0]) : PLACES.own),
+    ...entries.flatMap((entry) => ownersIn(entry.message?.metadata ?? {}, placeOf(entry))),
+  ];
+}
+
+/** Keeps one of each kind: that of the highest rank. */
+export function merged(...lists: readonly (Owners | undefined)[]): Owners {
+  const best = new Map<string, Owner>();
+  for (const owner of lists.flatMap((list) => list ?? [])) {
+    const other = best.get(owner.kind);
+    const isTie = owner.rank === other?.rank && owner.id !== other.id;
+    if (isTie) best.set(owner.kind, { ...other, id: null });
+    else if (owner.rank > (other?.rank ?? -1)) best.set(owner.kind, owner);
+  }
+  return [...best.values()];
+}
+
+/** Fields for the metadata of a conversation: each as the file spells it, and `user_id`. */
+export function ownerFields(owners: Owners, own: Json, note: (text: string) => void): Json {
+  const fields: Record<string, unknown> = {};
+  for (const { kind, field, id } of owners) {
+    if (id === null || metadataTerm('user_id', id) === null) {
+      const cause = id === null ? 'several values' : 'too long a value';
+      note(`a conversation has ${cause} in ${quoted(field)}, so 'fastpaca erase' can miss it`);
+      continue;
+    }
+    for (const name of kind === 'user' ? ['user_id', field] : [field]) {
+      // Filters would miss a number that is too long for JavaScript.
+      fields[name] = isFilled(own[name]) && !(own[name] instanceof ExactNumber) ? own[name] : id;
+    }
+  }
+  return fields;
+}
