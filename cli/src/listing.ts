@@ -46,11 +46,10 @@ async function entryOf(
 ): Promise<ContextEntry | null> {
   const info = await ifExists(() => client.context(id).info({ signal }), null);
   if (info === null || (status !== undefined && info.status !== status)) return null;
-  for (const [key, wanted] of Object.entries(metadata)) {
-    const value = info.metadata[key];
-    const isIndexed = ['string', 'number', 'boolean'].includes(typeof value);
-    if (!isIndexed || String(value) !== String(wanted)) return null;
-  }
+  // It loads the state machine, which would slow down the start of every command.
+  const { indexedFields } = await import('../../src/contexts/index.ts');
+  const fields = indexedFields(Buffer.from(JSON.stringify(info.metadata)));
+  if (Object.entries(metadata).some(([key, value]) => fields.get(key) !== `${value}`)) return null;
   if (include === undefined) return info;
   const [last = null] = await client.context(id).getTail({ limit: 1, attachments: 'links' });
   return { ...info, last_message: last };

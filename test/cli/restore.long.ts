@@ -173,7 +173,7 @@ test('a damaged backup, one without archived messages and wrong options write no
   await output('restore damaged --context edited --as intact');
   await assertRefused('restore older --context long --as billed', /"long" has messages that/);
   await assertRefused('restore monday --context billed none', /has no conversation "none"/);
-  await assertRefused('restore monday --prefix a/', /no conversation that begins with "a\/"/);
+  await assertRefused('restore monday --prefix a/', /no conversation with the prefix a\//);
   await assertRefused('restore monday --as billed', /exactly one --context/, 2);
   await assertRefused(`restore monday --url ${url}`, /--url needs --context/, 2);
   await assertRefused('restore monday --prefix=', /is empty/, 2);

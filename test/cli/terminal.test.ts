@@ -30,7 +30,7 @@ test('only a yes confirms an erasure', async (t) => {
     const input = terminal().end(`${answer}\n`);
     t.mock.getter(process, 'stdin', () => input);
     const asked = assertConfirmed(new Command(), 'Erase?');
-    await (isSure ? asked : assert.rejects(asked, /nothing was deleted/));
+    await (isSure ? asked : assert.rejects(asked, /nothing was changed/));
   }
 });
 

@@ -1,11 +1,11 @@
 /** `fastpaca erase-tenant`: purges all conversations of a tenant, and waits until no disk has them. */
 import type { Command } from 'commander';
 import { coversAll, forbidden } from '../access.ts';
-import { authorize, isJson, tenantName, tenantOf, type Session } from '../connection.ts';
+import { authorize, isJson, tenantName, tenantOf } from '../connection.ts';
 import { eraseAll } from '../erasure.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { counted, print, printJson } from '../terminal.ts';
-import { assertConfirmed } from './rm.ts';
+import { confirmAll, idsOf } from './erase.ts';
 
 const HELP = `
 Remove the keys with which the tenant writes first. Only a restore from a backup can use the ids again.
@@ -19,7 +19,7 @@ export function eraseTenant(program: Command): void {
     .argument('<tenant>', 'its name', tenantName)
     .option('-y, --yes', 'do not ask')
     .addHelpText('after', HELP)
-    .action(async (tenant: string, { yes }: { readonly yes?: true }) => {
+    .action(async (tenant: string) => {
       if ((tenantOf(command) ?? tenant) !== tenant) {
         throw new CliError(ExitCode.usage, `--tenant is not ${tenant}: leave it out`);
       }
@@ -27,23 +27,13 @@ export function eraseTenant(program: Command): void {
       if (!coversAll(session.access)) {
         throw forbidden(session.access, 'does not cover all conversations of the tenant');
       }
-      const count = await countOf(session);
+      const ids = await idsOf(session, {});
+      const count = ids?.length ?? null;
       const what = count === null ? 'all conversations' : counted(count, 'conversation');
-      if (yes !== true) {
-        await assertConfirmed(command, `Erase ${what} of the tenant ${tenant} for good?`);
-      }
+      await confirmAll(command, ids ?? [], `Erase ${what} of the tenant ${tenant} for good?`);
       await eraseAll(session.client, { path: `/tenants/${encodeURIComponent(tenant)}` }, count);
       if (isJson(command)) printJson({ tenant, conversations: count, status: 'done' });
       else if (count === 0) print(`The tenant ${tenant} has no conversations. Check its name.`);
       else print(`Erased ${what} of the tenant ${tenant} from all replicas and the archive.`);
     });
-}
-
-/** null if the key may not list them. */
-async function countOf({ client, access }: Session): Promise<number | null> {
-  if (!access.rights.includes('read')) return null;
-  let count = 0;
-  const contexts = client.contexts();
-  while ((await contexts.next()).done !== true) count += 1;
-  return count;
 }

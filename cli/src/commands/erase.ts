@@ -4,9 +4,9 @@ import { coversAll, forbidden } from '../access.ts';
 import { authorize, isJson, type Session } from '../connection.ts';
 import { eraseAll } from '../erasure.ts';
 import { CliError, ExitCode } from '../errors.ts';
-import { scopeOf } from '../listing.ts';
+import { eachContext, scopeOf } from '../listing.ts';
 import { counted, note, oneLine, print, printJson } from '../terminal.ts';
-import { metadataField } from './ls.ts';
+import { metadataField, type Metadata } from './ls.ts';
 import { assertConfirmed } from './rm.ts';
 
 const HELP = `
@@ -17,27 +17,40 @@ Examples:
   fastpaca erase --metadata user_id=u-17
   fastpaca erase --prefix u-17/ --tenant acme --yes`;
 
-type Metadata = Readonly<Record<string, string>>;
+export const TENANTS_NOTE = 'tenants are left out: pass --tenant NAME for one';
+const IDS_SHOWN = 10;
 
-interface Options {
+export interface Filters {
   readonly metadata?: Metadata;
-  readonly prefix?: string;
+  readonly prefix?: string | undefined;
   readonly yes?: true;
 }
 
 export function erase(program: Command): void {
-  const command = program
-    .command('erase')
+  const command = addFilters(program.command('erase'))
     .summary('erase the conversations of a user')
     .description('Erase all conversations that match, and wait until they have left all disks.')
-    .option('-m, --metadata <key=value>', 'those with this field; all must match', addField)
-    .option('--prefix <text>', 'those whose id begins with it', onePrefix)
-    .option('-y, --yes', 'do not ask')
     .addHelpText('after', HELP)
-    .action((options: Options) => run(command, options));
+    .action((options: Filters) => run(command, options));
 }
 
-async function run(command: Command, { metadata = {}, prefix, yes }: Options): Promise<void> {
+/** `undelete` and `restore` share them, so that the line of a mistake can be used again. */
+export function addFilters(command: Command): Command {
+  return command
+    .option('-m, --metadata <key=value>', 'those with this field; all must match', addField)
+    .option('--prefix <text>', 'those whose id begins with it', onePrefix)
+    .option('-y, --yes', 'do not ask');
+}
+
+/** Shows the first matches and asks, unless the command has --yes. Throws CliError. */
+export async function confirmAll(command: Command, ids: string[], question: string): Promise<void> {
+  if (command.opts<Filters>().yes === true) return;
+  const more = ids.length > IDS_SHOWN ? ', …' : '';
+  if (ids.length > 0) note(`matching: ${ids.toSorted().slice(0, IDS_SHOWN).join(', ')}${more}`);
+  await assertConfirmed(command, question);
+}
+
+async function run(command: Command, { metadata = {}, prefix }: Filters): Promise<void> {
   const fields = Object.entries(metadata);
   if (prefix === undefined && fields.length === 0) {
     throw new CliError(ExitCode.usage, 'pass --metadata or --prefix; rm --purge erases by id');
@@ -45,12 +58,10 @@ async function run(command: Command, { metadata = {}, prefix, yes }: Options): P
   const session = await authorize(command, { rights: ['write'], patient: true });
   const { client, access } = session;
   const prefixes = prefixesOf(session, prefix);
-  const ids = access.rights.includes('read') ? await idsOf(session, prefixes, metadata) : null;
-  const which = describe({ metadata, prefix, tenant: access.tenant });
-  if (yes !== true) {
-    const what = ids === null ? 'all conversations' : counted(ids.length, 'conversation');
-    await assertConfirmed(command, `Erase ${what} ${which} for good?`);
-  }
+  const ids = await idsOf(session, { metadata, prefix });
+  const which = describe({ metadata, prefix }, access.tenant);
+  const what = ids === null ? 'all conversations' : counted(ids.length, 'conversation');
+  await confirmAll(command, ids ?? [], `Erase ${what}${which} for good?`);
   const filters = Object.fromEntries(fields.map(([key, value]) => [`metadata.${key}`, value]));
   let purged = 0;
   for (const each of prefixes) {
@@ -60,13 +71,15 @@ async function run(command: Command, { metadata = {}, prefix, yes }: Options): P
   }
   // A lost answer takes its number with it.
   const count = Math.max(purged, ids?.length ?? 0);
-  if (count === 0 && access.operator) note('tenants are left out: pass --tenant NAME for one');
+  if (count === 0 && access.operator) note(TENANTS_NOTE);
+  if (count === 0 && fields.length > 0)
+    note("--metadata reads a conversation's own metadata, not that of its messages");
   if (count === 0 && which.includes('*'))
     note('a * in a filter is an ordinary character: leave it out of a prefix');
   if (isJson(command)) return printJson({ conversations: count, ids, status: 'done' });
-  if (count === 0) return print(`There are no conversations ${which}.`);
+  if (count === 0) return print(`There are no conversations${which}.`);
   for (const id of ids ?? []) print(oneLine(id));
-  print(`Erased ${counted(count, 'conversation')} ${which} from all replicas and the archive.`);
+  print(`Erased ${counted(count, 'conversation')}${which} from all replicas and the archive.`);
 }
 
 /** The prefixes of the key that the erasure covers. A node takes one in a call. */
@@ -79,28 +92,20 @@ function prefixesOf({ access }: Session, asked: string | undefined): readonly st
   return prefixes;
 }
 
-async function idsOf(
-  { client }: Session,
-  prefixes: readonly string[],
-  metadata: Metadata,
-): Promise<string[]> {
+/** null if the key may not list them. */
+export async function idsOf(session: Session, query: Filters): Promise<string[] | null> {
+  if (!session.access.rights.includes('read')) return null;
   const ids: string[] = [];
-  for (const prefix of prefixes) {
-    for await (const { id } of client.contexts({ metadata, prefix })) ids.push(id);
-  }
+  for await (const { id } of eachContext(session, query)) ids.push(id);
   return ids;
 }
 
-/** Such as `with user_id=u-17 in the tenant acme`. */
-function describe(scope: {
-  readonly metadata: Metadata;
-  readonly prefix: string | undefined;
-  readonly tenant: string | null;
-}): string {
-  const filters = Object.entries(scope.metadata).map(([key, value]) => `${key}=${value}`);
-  if (scope.prefix !== undefined) filters.push(`the prefix ${scope.prefix}`);
-  const place = scope.tenant === null ? '' : ` in the tenant ${scope.tenant}`;
-  return `with ${filters.join(' and ')}${place}`;
+/** Such as ` with user_id=u-17 in the tenant acme`. */
+export function describe({ metadata = {}, prefix }: Filters, tenant: string | null): string {
+  const filters = Object.entries(metadata).map(([key, value]) => `${key}=${value}`);
+  if (prefix) filters.push(`the prefix ${prefix}`);
+  const place = tenant ? ` in the tenant ${tenant}` : '';
+  return filters.length === 0 ? place : ` with ${filters.join(' and ')}${place}`;
 }
 
 /** An empty value, as of an unset variable, names no user. A second one would replace the first. */

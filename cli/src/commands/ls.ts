@@ -4,7 +4,7 @@ import { authorize, isJson } from '../connection.ts';
 import { firstContexts } from '../listing.ts';
 import { ago, print, printJson, style, table } from '../terminal.ts';
 
-type Metadata = Readonly<Record<string, string>>;
+export type Metadata = Readonly<Record<string, string>>;
 
 /** For `--metadata KEY=VALUE`, which may be given several times. */
 export function addMetadataOption(command: Command): Command {

@@ -33,5 +33,5 @@ export function rm(program: Command): void {
 export async function assertConfirmed(command: Command, question: string): Promise<void> {
   const isSure = await confirm(question);
   if (isSure === null) throw new CliError(ExitCode.usage, `without a terminal, ${command.name()} needs --yes`);
-  if (!isSure) throw new CliError(ExitCode.refused, 'nothing was deleted');
+  if (!isSure) throw new CliError(ExitCode.refused, 'nothing was changed');
 }

@@ -1,33 +1,72 @@
 /** `fastpaca undelete`: takes back `fastpaca rm`. */
 import type { Command } from 'commander';
-import { authorize, isJson } from '../connection.ts';
+import { inTurns } from '../../../src/base/in-turns.ts';
+import { sinceOf } from '../cluster-events.ts';
+import { authorize, isJson, tenantOf, type Session } from '../connection.ts';
 import { CliError, ExitCode, failureOf } from '../errors.ts';
-import { counted, note, print, printJson } from '../terminal.ts';
+import { eachContext } from '../listing.ts';
+import { counted, note, oneLine, print, printJson } from '../terminal.ts';
 import { FastpacaError } from '../../../sdk/src/index.ts';
+import { addFilters, confirmAll, describe, TENANTS_NOTE, type Filters } from './erase.ts';
+
+const CALLS_AT_ONCE = 8;
+
+type Options = Filters & { readonly since?: string };
 
 export function undelete(program: Command): void {
-  const command = program
-    .command('undelete')
+  const command = addFilters(program.command('undelete'))
     .summary('make deleted conversations active again')
-    .description("Make deleted conversations active again. 'fastpaca ls --deleted' lists them.")
-    .argument('<id...>', 'conversations')
-    .action(async (ids: readonly string[]) => {
-      const { client } = await authorize(command, { rights: ['write'], ids });
-      let failed = 0;
-      for (const id of ids) {
-        try {
-          const info = await client.undeleteContext(id);
-          if (isJson(command)) printJson(info);
-          else print(`${id} is active, with ${counted(info.message_count, 'message')}.`);
-        } catch (error) {
-          // One that is gone must not hold up the others.
-          const isGone = error instanceof FastpacaError && [404, 409].includes(error.status);
-          if (!isGone || ids.length === 1) throw error;
-          note(failureOf(error)?.message ?? '');
-          failed++;
-        }
-      }
-      if (failed === 0) return;
-      throw new CliError(ExitCode.refused, `${failed} of ${ids.length} could not be undeleted`);
-    });
+    .description('Make deleted conversations active again: those named, or all that match.')
+    .argument('[id...]', "conversations; 'fastpaca ls --deleted' lists them")
+    .option('--since <time>', 'those deleted since, such as 2h or 2026-01-05T09:05', sinceOf)
+    .action((ids: readonly string[], options: Options) => run(command, ids, options));
+}
+
+async function run(command: Command, named: readonly string[], options: Options): Promise<void> {
+  const { metadata, prefix, since = '' } = options;
+  const hasFilter = Boolean(metadata ?? prefix ?? since);
+  if (named.length > 0 && !hasFilter) {
+    return undeleteAll(command, await authorize(command, { rights: ['write'], ids: named }), named);
+  }
+  if (named.length > 0 || (!hasFilter && tenantOf(command) === undefined)) {
+    throw new CliError(ExitCode.usage, 'pass ids or filters such as --since, but not both');
+  }
+  const session = await authorize(command, { rights: ['read', 'write'], patient: true });
+  const ids: string[] = [];
+  let older = 0;
+  for await (const entry of eachContext(session, { metadata, prefix, status: 'tombstoned' })) {
+    // Nothing changes a deleted conversation, so this is the time of its deletion.
+    if (entry.updated_at >= since) ids.push(entry.id);
+    else older++;
+  }
+  if (older > 0) note(`skipping ${counted(older, 'conversation')} deleted before ${since}`);
+  if (session.access.operator && session.access.tenant === null) note(TENANTS_NOTE);
+  const which = describe(options, session.access.tenant) + (since && ` since ${since}`);
+  if (ids.length === 0) {
+    const remedy = "'fastpaca restore' brings erased ones back from a backup";
+    throw new CliError(ExitCode.refused, `there is no deleted conversation${which}. ${remedy}`);
+  }
+  await confirmAll(command, ids, `Undelete ${counted(ids.length, 'conversation')}${which}?`);
+  await undeleteAll(command, session, ids);
+  if (!isJson(command)) print(`Undeleted ${counted(ids.length, 'conversation')}${which}.`);
+}
+
+async function undeleteAll(command: Command, { client }: Session, ids: readonly string[]) {
+  let failed = 0;
+  // Ids of the command line are answered in their order.
+  await inTurns(ids, command.args.length > 0 ? 1 : CALLS_AT_ONCE, async (id) => {
+    try {
+      const info = await client.undeleteContext(id);
+      if (isJson(command)) printJson(info);
+      else print(`${oneLine(id)} is active, with ${counted(info.message_count, 'message')}.`);
+    } catch (error) {
+      // One that is gone must not hold up the others.
+      const isGone = error instanceof FastpacaError && [404, 409].includes(error.status);
+      if (!isGone || ids.length === 1) throw error;
+      note(failureOf(error)?.message ?? '');
+      failed++;
+    }
+  });
+  if (failed === 0) return;
+  throw new CliError(ExitCode.refused, `${failed} of ${ids.length} could not be undeleted`);
 }

@@ -3,6 +3,7 @@ import { createHash, randomInt } from 'node:crypto';
 import type { Client } from '../../../sdk/src/index.ts';
 import { inTurns } from '../../../src/base/in-turns.ts';
 import { quotedId, trimmedRanges } from '../../../src/contexts/index.ts';
+import { describe, TENANTS_NOTE } from '../commands/erase.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { Progress } from '../progress.ts';
 import { counted, note, print, printJson } from '../terminal.ts';
@@ -42,6 +43,8 @@ interface RestoreOptions {
   /** Of the only selected conversation. */
   readonly newId: string | undefined;
   readonly isJson: boolean;
+  /** Throws CliError unless these conversations are wanted. */
+  readonly confirm: (ids: string[], question: string) => Promise<void>;
 }
 
 export class ContextsRestore {
@@ -65,7 +68,7 @@ export class ContextsRestore {
         await reading(() => folder.verify(group));
         this.#progress.add(1);
       }
-      await this.#assertSaved();
+      await this.#assertWanted();
       await inTurns(groupsOf(selection), GROUPS_AT_ONCE, async (group) => {
         if (this.#hasFailed) return;
         for await (const page of savedContexts(folder, group, selection)) {
@@ -82,28 +85,28 @@ export class ContextsRestore {
     this.#conclude();
   }
 
-  /** Names a missing id before anything is written. */
-  async #assertSaved(): Promise<void> {
-    const { folder, selection } = this.#options;
-    if (selection.ids === null) return;
-    const missing = new Set(selection.ids);
+  /** Reads only the start of each file. Names what is missing before anything is written. */
+  async #assertWanted(): Promise<void> {
+    const { folder, selection, confirm } = this.#options;
+    const found = new Set<string>();
     for (const group of groupsOf(selection)) {
       for await (const page of savedContexts(folder, group, selection)) {
-        for (const { id } of page.values()) missing.delete(id);
+        for (const { id } of page.values()) found.add(id);
       }
     }
-    if (missing.size > 0) throw this.#notSaved(` ${[...missing].map(quotedId).join(', ')}`);
-  }
-
-  #notSaved(which: string): CliError {
-    const { folder, selection } = this.#options;
+    const missing = [...(selection.ids ?? [])].filter((id) => !found.has(id));
     const { tenant } = selection;
-    const place =
-      tenant === '' ? 'outside tenants (--tenant names one)' : `in the tenant ${tenant}`;
-    return new CliError(
-      ExitCode.refused,
-      `the backup of ${folder.manifest.started_at} has no conversation${which} ${place}. Nothing was restored; try a backup of another day`,
-    );
+    if (missing.length > 0 || found.size === 0) {
+      const which = describe(selection, null) + missing.map((id) => ` ${quotedId(id)}`).join(',');
+      const place = tenant ? `in the tenant ${tenant}` : 'outside tenants (--tenant names one)';
+      const problem = `the backup of ${folder.manifest.started_at} has no conversation${which} ${place}. Nothing was restored; try a backup of another day`;
+      throw new CliError(ExitCode.refused, problem);
+    }
+    if (selection.ids !== null) return;
+    this.#progress.clear();
+    if (tenant === '') note(TENANTS_NOTE);
+    const what = counted(found.size, 'conversation') + describe(selection, tenant);
+    await confirm([...found], `Restore ${what}? Those that exist stay as they are.`);
   }
 
   /** A group's file is sorted by table, so the rows of its conversations come interleaved. */
@@ -155,8 +158,10 @@ export class ContextsRestore {
     const { selection, newId: id = savedId, isJson } = this.#options;
     const isAlone = selection.ids?.size === 1;
     const messages = header.lastSeq - header.removedCount;
-    const isLeft = outcome === 'exists' && selection.ids === null;
-    this.#counts[outcome === 'restored' || isLeft ? outcome : 'failed']++;
+    // One that was saved as deleted is restored as deleted, and a second run meets it so.
+    const isThere = outcome === 'exists' || (outcome === 'deleted' && header.status !== 'active');
+    const unrestored = isThere && selection.ids === null ? 'exists' : 'failed';
+    this.#counts[outcome === 'restored' ? outcome : unrestored]++;
     this.#progress.clear();
     if (isJson) printJson({ id, status: outcome, message_count: messages });
     if (outcome !== 'restored') {
@@ -171,12 +176,8 @@ export class ContextsRestore {
   }
 
   #conclude(): void {
-    const { folder, selection, isJson } = this.#options;
+    const { folder, isJson } = this.#options;
     const { restored, exists, failed } = this.#counts;
-    if (restored + exists + failed === 0) {
-      const { prefix } = selection;
-      throw this.#notSaved(prefix === '' ? '' : ` that begins with ${quotedId(prefix)}`);
-    }
     const left = exists === 0 ? '' : ` Left ${counted(exists, 'existing one')} unchanged.`;
     const from = `the backup of ${folder.manifest.started_at}`;
     if (!isJson) print(`Restored ${counted(restored, 'conversation')} from ${from}.${left}`);

@@ -2,7 +2,9 @@
 import { GROUP_COUNT, groupOf } from '../../../src/base/constants.ts';
 import { messageOf } from '../../../src/base/errors.ts';
 import {
+  decodeConfig,
   decodeHeader,
+  indexedFields,
   isVisible,
   plainId,
   storedId,
@@ -39,6 +41,7 @@ export interface Selection {
   /** null: all that begin with the prefix. */
   readonly ids: ReadonlySet<string> | null;
   readonly prefix: string;
+  readonly metadata: Readonly<Record<string, string>>;
 }
 
 export interface SavedContext {
@@ -83,7 +86,8 @@ export async function* savedContexts(
     let [seen, bytes] = [0, 0];
     for await (const { table, context, value } of rowsOf(folder, group)) {
       if (table === 'config') {
-        if (!isSelected(context, selection) || seen++ < skip || bytes >= PAGE_BYTES) continue;
+        if (!isSelected(context, value, selection) || seen++ < skip || bytes >= PAGE_BYTES)
+          continue;
         configs.set(context, Uint8Array.from(value));
         bytes += value.length + CONTEXT_BYTES;
         continue;
@@ -101,7 +105,11 @@ export async function* savedContexts(
   }
 }
 
-function isSelected(context: string, { tenant, ids, prefix }: Selection): boolean {
+function isSelected(context: string, config: Uint8Array, selection: Selection): boolean {
+  const { tenant, ids, prefix, metadata } = selection;
   if (tenantOf(context) !== tenant) return false;
-  return ids?.has(plainId(context)) ?? plainId(context).startsWith(prefix);
+  if (!(ids?.has(plainId(context)) ?? plainId(context).startsWith(prefix))) return false;
+  return Object.entries(metadata).every(
+    ([key, value]) => indexedFields(decodeConfig(config)?.metadataText ?? null).get(key) === value,
+  );
 }
