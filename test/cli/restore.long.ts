@@ -140,8 +140,12 @@ test('--tenant and --prefix select, and existing conversations are reported and 
 
 test('an interrupted restore shows nothing, and can be run again', async (t) => {
   let steps = 0;
+  // Only first steps have the settings, by which an erasure finds an unfinished restore.
+  let wrong = 0;
   const proxy = createServer(async (request, response) => {
     const body = await text(request);
+    const { first, config } = JSON.parse(body || '{}');
+    if (body !== '' && first !== (config !== undefined)) wrong++;
     if (body !== '' && ++steps > 4) return void response.writeHead(400).end();
     if (steps === 2) return void response.writeHead(503, { 'retry-after': '3' }).end();
     const answer = await call(url + request.url, request.method, body || undefined);
@@ -152,7 +156,7 @@ test('an interrupted restore shows nothing, and can be run again', async (t) => 
   const line = 'restore monday --context long --as again';
   const { port } = proxy.address() as AddressInfo;
   await assertRefused(`${line} --url http://127.0.0.1:${port}`, /waiting and trying again/);
-  assert.deepEqual([steps, await statusOf('again')], [5, 404]);
+  assert.deepEqual([steps, wrong, await statusOf('again')], [5, 0, 404]);
   assert.deepEqual(await Array.fromAsync(client.contexts({ prefix: 'again' })), []);
   await assert.rejects(client.context('again').append(said('Hi')), /unfinished fork or restore/);
   await output(line);

@@ -63,13 +63,12 @@ async function restoreContexts(command: Command, { path, ...wanted }: { readonly
   const reader = await loadEntry<{ BackupFolder: { open(path: string): Promise<Folder> } }>('backup');
   if (reader === null) return;
   // They load the state machine, which would slow down the start of every command.
-  const [{ UNDO_FORMAT }, { ContextsRestore }, { reading }] = await Promise.all([import('../../../src/contexts/index.ts'), import('../restore/restore-contexts.ts'), import('../restore/saved-contexts.ts')]);
+  const [{ LIFE_FORMAT }, { ContextsRestore }, { reading }] = await Promise.all([import('../../../src/contexts/index.ts'), import('../restore/restore-contexts.ts'), import('../restore/saved-contexts.ts')]);
   const folder = await reading(() => reader.BackupFolder.open(path));
   const client = await clientOf(command);
   const { formats } = await client.request<{ formats: { command: number } | null }>({ path: '/cluster', retries: RETRIES });
-  if (formats !== null && formats.command < UNDO_FORMAT) throw new CliError(ExitCode.refused, 'a restore into a running cluster needs a newer version on every node: finish the upgrade first');
+  if (formats !== null && formats.command < LIFE_FORMAT) throw new CliError(ExitCode.refused, 'a restore into a running cluster needs a newer version on every node: finish the upgrade first');
   // Scripts of earlier releases pass --prefix and --tenant without --yes.
   const asks = command.opts<Options>().metadata !== undefined || (process.stdin.isTTY && process.stderr.isTTY);
-  const confirm = async (ids: string[], question: string) => (asks ? confirmAll(command, ids, question) : undefined);
-  await new ContextsRestore({ client, folder, ...wanted, confirm, isJson: isJson(command) }).run();
+  await new ContextsRestore({ client, folder, ...wanted, confirm: async (ids, question) => (asks ? confirmAll(command, ids, question) : undefined), isJson: isJson(command) }).run();
 }

@@ -95,10 +95,12 @@ export class Upload {
   }
 
   /** Sends a step. True: it was not taken. */
-  async #isPurging(step: object): Promise<boolean> {
-    const { client, names } = this.#to;
-    const call = { method: 'POST', path: '/cluster/restore', body: { ...names, ...step } } as const;
-    const { status } = await client.request<{ status: string }>(call);
+  async #isPurging(step: { first: boolean; rows: readonly object[] }): Promise<boolean> {
+    // An erasure by metadata finds an unfinished restore by its settings.
+    const config = step.first ? base64Of(this.saved.rows.config) : undefined;
+    const body = { ...this.#to.names, ...step, config };
+    const call = { method: 'POST', path: '/cluster/restore', body } as const;
+    const { status } = await this.#to.client.request<{ status: string }>(call);
     if (status === 'restored') this.#result = status;
     return status === 'purging';
   }
