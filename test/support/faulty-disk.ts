@@ -1,7 +1,7 @@
-/** Slow or failing disk of a running server, by preloading faulty-disk.c. */
+/** Slow or failing disk of a running server, and its loss of power, by preloading faulty-disk.c. */
 import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
-import { writeFile } from 'node:fs/promises';
+import { readdir, readFile, realpath, stat, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { NodeProcess } from './processes.ts';
@@ -11,6 +11,8 @@ export interface FaultyDisk {
   env(node: NodeProcess): Record<string, string>;
   /** Every sync of the node's from now on: takes so many milliseconds longer, fails (`eio`), or is as it should be (``). */
   say(node: NodeProcess, sickness: string): Promise<void>;
+  /** Power loss of a killed node: LevelDB's files, which only grow, lose all that was written after their last sync. */
+  dropUnsynced(node: NodeProcess): Promise<void>;
 }
 
 /** Builds `name`.c of this folder into `dir` for LD_PRELOAD. Needs Linux and a C compiler. */
@@ -26,8 +28,17 @@ export async function buildFaultyDisk(dir: string): Promise<FaultyDisk> {
   return {
     env(node) {
       writeFileSync(file(node), '');
-      return { LD_PRELOAD: library, FAULTY_DISK: file(node) };
+      return { LD_PRELOAD: library, FAULTY_DISK: file(node), SYNCED_SIZES: `${node.dir}.synced` };
     },
     say: (node, sickness) => writeFile(file(node), sickness),
+    async dropUnsynced(node) {
+      const lines = (await readFile(`${node.dir}.synced`, 'utf8')).matchAll(/^(\d+) (.+)$/gm);
+      const synced = new Map(Array.from(lines, ([, size, path]) => [path, Number(size)]));
+      const db = await realpath(join(node.dir, 'db'));
+      for (const name of await readdir(db)) {
+        const path = join(db, name);
+        if (/^MANIFEST|\.(log|ldb)$/.test(name)) await truncate(path, Math.min(synced.get(path) ?? 0, (await stat(path)).size));
+      }
+    },
   };
 }

@@ -8,7 +8,9 @@ import { run } from 'node:test';
 import report from './reporter.ts';
 
 /** Folders with files of a minute or more. */
-const FIRST = 'cluster streams chat sdk replication deploy console storage transport'.split(' ');
+const FIRST = 'torture cluster streams chat sdk replication deploy console storage transport'.split(
+  ' ',
+);
 
 function rank(file: string): number {
   const index = FIRST.findIndex((folder) => file.startsWith(`test/${folder}/`));

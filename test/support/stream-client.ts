@@ -133,7 +133,8 @@ export class SseClient {
 
   static async open(url: string, headers: Record<string, string> = {}): Promise<SseClient> {
     const sent = request(url, { headers: { accept: 'text/event-stream', ...headers }, agent: false });
-    sent.end();
+    // A node that dies later resets the connection.
+    sent.on('error', () => undefined).end();
     const [response] = (await once(sent, 'response')) as [IncomingMessage];
     return new SseClient(response);
   }

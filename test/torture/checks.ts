@@ -1,0 +1,119 @@
+/** Comparisons with the model. Only a conversation's writer may call those that take a client. */
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { readdir, readFile } from 'node:fs/promises';
+import { storedId } from '../../src/contexts/index.ts';
+import type { Answer } from '../support/processes.ts';
+import type { Client } from './client.ts';
+import type { Event } from './journal.ts';
+import type { Marker } from './markers.ts';
+import { lineOf, linesOf, logIn, logOf, messagesIn } from './model.ts';
+import type { Conversation, State } from './model.ts';
+import type { Site } from './site.ts';
+
+const COUNTED = 'SELECT FROM messages WHERE context_id = $1 AND seq <= $2';
+const CURRENT = `SELECT convert_from(body, 'UTF8') AS text FROM messages
+  WHERE context_id = $1 AND replaced_at_version IS NULL ORDER BY seq`;
+const ALL_TEXTS = `SELECT encode(body, 'escape') || coalesce(parts::text, '') AS text FROM messages
+  UNION ALL SELECT words::text FROM message_words`;
+
+type Read = [Event, path: string, shows: (json: Answer['json'], state: State) => boolean];
+
+export function readsOf({ id, path, state }: Conversation) {
+  const word = state.messages[0]?.marker.text ?? 'nothing';
+  const isContext: Read[2] = (json, { status, version, lastSeq, messages }) =>
+    [json['status'], json['version'], json['last_seq'], json['message_count']].join() ===
+    [status, version, lastSeq, messages.length].join();
+  const isLog: Read[2] = (json, then) => logIn(json) === logOf(then);
+  // The choice of messages is not judged, only that each is current.
+  const isWindow: Read[2] = (json, then) =>
+    json['version'] === then.version &&
+    messagesIn(json).every((one) => one.seq === undefined || linesOf(then).includes(lineOf(one)));
+  const isRecall: Read[2] = (json, then) =>
+    then.status === 'tombstoned'
+      ? json['error'] === 'context_tombstoned'
+      : JSON.stringify(json['passages'])?.includes(word) === logOf(then).includes(word);
+  return {
+    context: ['context read', path, isContext],
+    log: ['log read', `${path}/messages?limit=1000&attachments=links`, isLog],
+    window: ['window read', `${path}/context?attachments=links`, isWindow],
+    recall: ['recall', `/v1/recall?context=${id}&q=${word}`, isRecall],
+  } satisfies Record<string, Read>;
+}
+
+export async function checkRead(client: Client, chat: Conversation, kind: 'context' | 'log') {
+  const [[event, path, shows], from] = [readsOf(chat)[kind], chat.floor];
+  const answer = await client.send(['GET', path]);
+  chat.judge(from, answer, (state) => shows(answer.json, state));
+  client.journal.count(event);
+  return answer.json;
+}
+
+/** Reads the context and checks its watermark. Returns whether its erasures are complete. */
+export async function checkContext(client: Client, chat: Conversation): Promise<boolean> {
+  const json = await checkRead(client, chat, 'context');
+  const { erasing, archived_seq: archived = 0, trimmed_seq: trimmed = 0 } = json;
+  if (!erasing) for (const { marker } of chat.erasing.splice(0)) marker.release(chat, false);
+  const rows = await client.site.query(COUNTED, storedId(client.tenant, chat.id), archived);
+  if (rows === null) return !erasing;
+  const marks = `archived to ${archived}, trimmed to ${trimmed}, ${rows.length} rows in Postgres`;
+  const isBehind = Number(trimmed) <= rows.length && archived === rows.length;
+  assert.ok(isBehind, `watermark ahead of the archive: ${chat.name} is ${marks}`);
+  if (rows.length > 0) client.journal.count('watermark');
+  return !erasing;
+}
+
+export function awaitErasures(client: Client, chat: Conversation): Promise<void> {
+  return client.journal.until(`the erasures of ${chat.name}`, () => checkContext(client, chat));
+}
+
+export async function checkFile(client: Client, chat: Conversation, marker: Marker): Promise<void> {
+  const isKept = chat.state.messages.some((entry) => entry.marker === marker);
+  const path = `${chat.path}/attachments/${createHash('sha256').update(marker.file).digest('hex')}`;
+  const { text } = await client.send(['GET', path], isKept ? 200 : 404);
+  assert.ok(!isKept || text === new TextDecoder().decode(marker.file), `${path} has other bytes`);
+  client.journal.count(isKept ? 'file read' : 'file gone');
+}
+
+export async function checkArchive(client: Client, chat: Conversation): Promise<void> {
+  await client.journal.until(`Postgres to hold ${chat.name}, ${logOf(chat.state)}`, async () => {
+    // This fails at once if the only copy of a message is wrong.
+    await checkRead(client, chat, 'log');
+    const rows = await client.site.query(CURRENT, storedId(client.tenant, chat.id));
+    return rows?.map(({ text }) => lineOf(JSON.parse(text))).join() === linesOf(chat.state).join();
+  });
+  client.journal.count('archive equals log');
+}
+
+/** A node answers a stale read from its own replica, if it has one. */
+export async function checkReplicas(client: Client, chat: Conversation): Promise<void> {
+  const [[, path], log] = [readsOf(chat).log, logOf(chat.state)];
+  for (const node of client.site.nodes) {
+    await client.journal.until(`${node.name} to hold ${chat.name}, ${log}`, async () => {
+      const answer = await client.ask(node, ['GET', `${path}&consistency=stale`]);
+      return typeof answer !== 'boolean' && logIn(answer.json) === log;
+    });
+    client.journal.count('replica equals log');
+  }
+}
+
+/** Searches all files of all nodes, and the rows of Postgres. The kept markers prove the search. */
+export async function checkStorage({ nodes, markers, journal, query }: Site): Promise<void> {
+  const since = performance.now();
+  const isGone = (marker: Marker): boolean => marker.isErased(since) && marker.resentTo.size === 0;
+  for (const { dir } of nodes) {
+    // A file or a whole disk may be deleted meanwhile.
+    for (const name of await readdir(dir, { recursive: true }).catch(() => [])) {
+      const bytes = await readFile(`${dir}/${name}`, 'latin1').catch(() => '');
+      for (const { word, marker } of markers.find(bytes)) {
+        assert.ok(!isGone(marker), `erased content on a disk: ${dir}/${name} has ${word}`);
+        journal.count(word === marker.text ? 'kept text on a disk' : 'kept file on a disk');
+      }
+    }
+  }
+  for (const { word, marker } of markers.find(JSON.stringify(await query(ALL_TEXTS)))) {
+    assert.ok(!marker.isErased(since), `erased content in Postgres: ${word}`);
+    journal.count('kept text in Postgres');
+  }
+  journal.count('erased marker sought', [...markers.values()].filter(isGone).length);
+}

@@ -1,0 +1,101 @@
+/** The faults. One is injected at a time, and the cluster recovers before the next. */
+import { rm } from 'node:fs/promises';
+import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
+import type { Dice } from '../providers/simulation/dice.ts';
+import type { NodeProcess } from '../support/processes.ts';
+import { viewOf, type Site } from './site.ts';
+
+interface Plan extends Site {
+  readonly victim: NodeProcess;
+  readonly dice: Dice;
+  /** Waits for as long as the fault lasts. */
+  readonly last: () => Promise<void>;
+}
+
+async function kill(plan: Plan, victims: readonly NodeProcess[], hasPower: boolean): Promise<void> {
+  await plan.stop(victims, 'SIGKILL');
+  if (!hasPower) for (const node of victims) await plan.disk.dropUnsynced(node);
+  if (victims.length === 1) await plan.last();
+  for (const node of victims) plan.start(node);
+}
+
+/** Each resolves when its cause has ended. */
+const INJECT = {
+  async upgrade({ nodes, start, stop, recovered, journal, phase }) {
+    for (const node of nodes) {
+      await stop([node], 'SIGTERM');
+      start(node);
+      await recovered();
+    }
+    await journal.until('all nodes to use the new command format', async () => {
+      const views = await Promise.all(nodes.map(viewOf));
+      return views.every(({ formats }) => Object(formats).command === COMMAND_FORMAT);
+    });
+    phase.isUpgraded = true;
+  },
+  'kill-one': (plan) => kill(plan, [plan.victim], true),
+  'kill-all': (plan) => kill(plan, plan.nodes, true),
+  'power-one': (plan) => kill(plan, [plan.victim], false),
+  'power-all': (plan) => kill(plan, plan.nodes, false),
+  async wipe({ victim, start, stop }) {
+    await stop([victim], 'SIGKILL');
+    await rm(victim.dir, { recursive: true });
+    start(victim);
+  },
+  async pause({ victim, last }) {
+    process.kill(victim.pid, 'SIGSTOP');
+    await last();
+    process.kill(victim.pid, 'SIGCONT');
+  },
+  async cut({ nodes, network, journal, victim, last, dice }) {
+    const [others, isDeaf] = [nodes.filter((node) => node !== victim), dice.chance(0.5)];
+    const peers = dice.chance(0.75) ? others : [dice.pick(others)];
+    journal.note(`CUT ${isDeaf ? 'from' : 'to'} ${peers.map(({ name }) => name).join()}`);
+    await network.cut(peers.map((peer) => (isDeaf ? [peer, victim] : [victim, peer])));
+    // Twice as long, so that requests at the node reach their timeout.
+    await last().then(last);
+    await network.cut([]);
+  },
+  async 'slow-disk'({ disk, victim, last, dice }) {
+    await disk.say(victim, dice.pick(['200', '2500'])).then(last);
+    await disk.say(victim, '');
+  },
+  async 'slow-postgres'({ archive, last, dice }) {
+    archive.delayMs = dice.between(300, 1500);
+    await last();
+    archive.delayMs = 0;
+  },
+  async 'no-postgres'({ postgres, last }) {
+    await postgres.stop('crash').then(last);
+    await postgres.run();
+  },
+  async 'late-flush'({ archive, journal, last }) {
+    const flush = archive.trap('INSERT INTO messages');
+    await journal.until('a flush', flush.isHeld).then(last);
+    await flush.deliver();
+  },
+} satisfies Record<string, (plan: Plan) => Promise<void>>;
+
+export type Fault = keyof typeof INJECT;
+export const FAULTS = Object.keys(INJECT) as Fault[];
+
+/** Injects the upgrade first, then every other kind once in each turn, in the seed's order. */
+export async function injectFaults(site: Site, kinds: Fault[], dice: Dice, isOver: () => boolean) {
+  const { journal, phase } = site;
+  let due: Fault[] = kinds.filter((kind) => kind === 'upgrade');
+  for (await journal.sleep(3000); !isOver(); await journal.sleep(dice.between(1500, 3500))) {
+    if (due.length === 0) due = kinds.filter((kind) => kind !== 'upgrade');
+    if (due.length === 0) continue;
+    const [kind, victim, ms] = [dice.pick(due), dice.pick(site.nodes), dice.between(2500, 4500)];
+    due = due.filter((other) => other !== kind);
+    phase.isCalm = false;
+    journal.beginFault(kind);
+    journal.note(`FAULT ${kind} at ${victim.name} for ${ms} ms`);
+    await INJECT[kind]({ ...site, victim, dice, last: () => journal.sleep(ms) });
+    const healed = performance.now();
+    await site.recovered();
+    journal.measure('recovery', healed);
+    journal.note('RECOVERED');
+    phase.isCalm = true;
+  }
+}

@@ -1,0 +1,96 @@
+/** Record of a round: its history as a file, its counts and stalls, and its first violation. */
+import { appendFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
+import { messageOf } from '../../src/base/errors.ts';
+import { until } from '../support/processes.ts';
+
+/** Bound of every wait. It only tells a hang from a slow machine: no duration is judged. */
+export const PATIENCE_MS = 180_000;
+
+const OPERATIONS = [
+  ...(['append', 'append with a file', 'contended append', 'edit', 'refused edit'] as const),
+  ...(['rewind', 'fork', 'compact', 'draft', 'delete and undelete', 'late retry'] as const),
+  ...(['retry after an erasure', 'erase a message', 'rewind with erase', 'keep_id'] as const),
+  ...(['purge', 'erase a user', 'backup and restore', 'erasure arrives after a restore'] as const),
+];
+const CHECKS = [
+  ...(['context read', 'log read', 'window read', 'recall', 'file read', 'file gone'] as const),
+  ...(['stream equals log', 'stream resumed', 'stream reset', 'watermark', 'listing'] as const),
+  ...(['archive equals log', 'replica equals log', 'marker in an answer'] as const),
+  ...(['erased marker sought', 'kept text on a disk', 'kept file on a disk'] as const),
+  'kept text in Postgres' as const,
+];
+export type Event = (typeof OPERATIONS)[number] | (typeof CHECKS)[number];
+
+export class Journal {
+  readonly counts = new Map<Event, number>([...OPERATIONS, ...CHECKS].map((event) => [event, 0]));
+  /** Longest times in milliseconds, from the start of a fault to that of the next. */
+  #figures = { count: 0, append: 0, call: 0, recovery: 0 };
+  readonly faults = new Map([['none', this.#figures]]);
+  /** Aborted by a violation, and at the end of the round. */
+  readonly ended = new AbortController();
+  violation: string | null = null;
+  readonly #file: string;
+
+  constructor(file: string) {
+    this.#file = file;
+  }
+
+  /** Operations and checks that have not occurred yet. */
+  get missing(): Event[] {
+    return [...this.counts.keys()].filter((event) => this.counts.get(event) === 0);
+  }
+
+  note(line: string): void {
+    if (!this.ended.signal.aborted) appendFileSync(this.#file, `${new Date().toJSON()} ${line}\n`);
+  }
+
+  count(event: Event, times = 1): void {
+    this.counts.set(event, (this.counts.get(event) ?? 0) + times);
+  }
+
+  beginFault(kind: string): void {
+    this.#figures = this.faults.get(kind) ?? { count: 0, append: 0, call: 0, recovery: 0 };
+    this.#figures.count++;
+    this.faults.set(kind, this.#figures);
+  }
+
+  measure(what: 'append' | 'call' | 'recovery', since: number): void {
+    this.#figures[what] = Math.max(this.#figures[what], performance.now() - since);
+  }
+
+  /** Any error of `work` is a violation. */
+  async watch(work: Promise<unknown>): Promise<void> {
+    await work.catch((error: unknown) => this.fail(messageOf(error)));
+  }
+
+  fail(violation: string): void {
+    this.note(`VIOLATION ${violation}`);
+    if (!this.ended.signal.aborted) this.violation = violation;
+    this.ended.abort();
+  }
+
+  /** Like `until`, throws once the round has ended. */
+  async sleep(ms: number): Promise<void> {
+    await delay(ms);
+    this.ended.signal.throwIfAborted();
+  }
+
+  until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
+    return until(what, () => this.sleep(0).then(condition), PATIENCE_MS);
+  }
+
+  report(): string {
+    const row = (...cells: unknown[]): string => `| ${cells.join(' | ')} |`;
+    const counted = (event: Event): string => row(event, this.counts.get(event));
+    const faults = [...this.faults].map(([kind, { count, append, call, recovery }]) =>
+      row(kind, count, ...[append, call, recovery].map((ms) => `${(ms / 1000).toFixed(1)} s`)),
+    );
+    const head = row('Fault', 'Injected', 'Longest append', 'Longest other call', 'Recovery');
+    return [
+      [head, '|---|--:|--:|--:|--:|', ...faults].join('\n'),
+      [row('Operation', 'Done'), '|---|--:|', ...OPERATIONS.map(counted)].join('\n'),
+      [row('Check', 'Passed'), '|---|--:|', ...CHECKS.map(counted)].join('\n'),
+    ].join('\n\n');
+  }
+}

@@ -1,0 +1,73 @@
+/**
+ * Markers: every message, summary, draft and file has a word that occurs nowhere else. Commands
+ * with a text are too short to be compressed, and files are random, so a plain search finds it.
+ */
+import { createHash } from 'node:crypto';
+
+/** `t` in a text, `f` in a file. */
+const WORD = /mark[tf]([0-9a-f]{20})/g;
+/** Above the size from which a file is stored apart from its message. */
+const FILE_BYTES = 52_000;
+
+export class Marker {
+  readonly id: string;
+  readonly tenant: string;
+  readonly hasFile: boolean;
+  /** Conversations that may have it. Add one before the request is sent. */
+  readonly holders = new Set<object>();
+  /**
+   * Conversations at which a request with it may arrive after its erasure. That changes nothing,
+   * but is judged in the Raft log, so the disks may have the text until the conversation is purged.
+   */
+  readonly resentTo = new Set<object>();
+  #releasedAt = 0;
+
+  constructor(id: string, tenant: string, hasFile: boolean) {
+    this.id = id;
+    this.tenant = tenant;
+    this.hasFile = hasFile;
+  }
+
+  get text(): string {
+    return `markt${this.id}`;
+  }
+
+  get file(): Buffer {
+    const bytes = createHash('shake256', { outputLength: FILE_BYTES }).update(this.id).digest();
+    bytes.write(`markf${this.id}`, FILE_BYTES / 2);
+    return bytes;
+  }
+
+  get message(): object {
+    const url = this.hasFile && `data:image/png;base64,${this.file.toString('base64')}`;
+    const files = url ? [{ type: 'file', mediaType: 'image/png', url }] : [];
+    return { role: 'user', parts: [{ type: 'text', text: this.text }, ...files] };
+  }
+
+  /** Call when the cluster has said that an erasure, or the purge, is complete. */
+  release(conversation: object, isPurged: boolean): void {
+    const wasResent = isPurged && this.resentTo.delete(conversation);
+    if (this.holders.delete(conversation) || wasResent) this.#releasedAt = performance.now();
+  }
+
+  isErased(since: number): boolean {
+    return this.holders.size === 0 && this.#releasedAt < since;
+  }
+}
+
+export class Markers extends Map<string, Marker> {
+  create(tenant: string, hasFile: boolean): Marker {
+    const id = createHash('sha256').update(String(this.size)).digest('hex').slice(0, 20);
+    const marker = new Marker(id, tenant, hasFile);
+    this.set(id, marker);
+    return marker;
+  }
+
+  *find(text: string): Generator<{ word: string; marker: Marker }> {
+    for (const [word, id = ''] of text.matchAll(WORD)) {
+      const marker = this.get(id);
+      // LevelDB may split a word between two blocks.
+      if (marker !== undefined) yield { word, marker };
+    }
+  }
+}

@@ -1,0 +1,76 @@
+/**
+ * The model. A conversation has one writer, so its states form a list. The writer adds a state
+ * before it sends the request, and acknowledges it after the answer. A read is linearizable if it
+ * shows a state between the newest that was acknowledged or read before it began, and the last.
+ */
+import assert from 'node:assert/strict';
+import type { Answer } from '../support/processes.ts';
+import type { Request } from './client.ts';
+import type { Marker } from './markers.ts';
+
+/** Content and its place. Summaries and chunks of drafts have the seq 0. */
+export type Entry = { readonly seq: number; readonly marker: Marker };
+export type KeyedWrite = { request: Request; markers: readonly Marker[]; version: number };
+export type Message = { seq?: number; parts: readonly { text?: string }[] };
+export type State = Readonly<typeof EMPTY>;
+
+export const EMPTY = {
+  status: 'active' as 'active' | 'tombstoned' | 'purged',
+  version: 0,
+  /** After a restore, the next change skips the versions up to this one. */
+  skipTo: 0,
+  lastSeq: 0,
+  messages: [] as readonly Entry[],
+  /** All that was not erased: also removed messages, former contents and summaries. */
+  stored: [] as readonly Entry[],
+  keyed: [] as readonly KeyedWrite[],
+};
+
+export const lineOf = ({ seq, parts }: Message): string => `${seq}:${parts[0]?.text ?? ''}`;
+export const linesOf = ({ messages }: State) => messages.map((m) => `${m.seq}:${m.marker.text}`);
+export const logOf = (state: State): string => `v${state.version} ${linesOf(state).join(' ')}`;
+export const messagesIn = (json: Answer['json']) => (json['messages'] ?? []) as Message[];
+export const logIn = (json: Answer['json']): string =>
+  `v${json['version']} ${messagesIn(json).map(lineOf).join(' ')}`;
+
+export class Conversation {
+  readonly id: string;
+  readonly name: string;
+  readonly path: string;
+  readonly states: State[] = [];
+  /** Markers that were ever sent to it. */
+  readonly markers = new Set<Marker>();
+  /** Erased, though the cluster has not confirmed it yet. */
+  readonly erasing: Entry[] = [];
+  /** Index of the oldest state that a new read may show. */
+  floor = 0;
+
+  constructor(tenant: string, id: string, first: Partial<State>) {
+    [this.id, this.name, this.path] = [id, `${tenant}/${id}`, `/v1/contexts/${id}`];
+    this.propose(first);
+  }
+
+  get state(): State {
+    return this.states.at(-1) ?? EMPTY;
+  }
+
+  propose(change: Partial<State>): void {
+    this.states.push({ ...this.state, ...change });
+    for (const { marker } of this.state.stored) this.markers.add(marker);
+    for (const { marker } of this.state.stored) marker.holders.add(this);
+  }
+
+  acknowledge(): void {
+    this.floor = this.states.length - 1;
+  }
+
+  /** Judges a read that began when the floor was `from`. `shows` is asked about visible states. */
+  judge(from: number, { json, text, headers }: Answer, shows: (state: State) => boolean): void {
+    const [allowed, isAbsent] = [this.states.slice(from), json['error'] === 'context_not_found'];
+    const index = allowed.findIndex((s) => (s.status === 'purged' ? isAbsent : shows(s)));
+    if (index !== -1) return void (this.floor = Math.max(this.floor, from + index));
+    const shown = `${headers.get('fastpaca-node')} shows\n${json['messages'] ? logIn(json) : text}`;
+    const states = allowed.map((state) => `${logOf(state)} (${state.status})`).join('\n');
+    assert.fail(`stale, lost or wrong: of ${this.name}, ${shown}\nin place of one of\n${states}`);
+  }
+}

@@ -1,0 +1,98 @@
+/** TCP relays on loopback, in front of each node's address for peers and in front of Postgres. */
+import { once } from 'node:events';
+import { readdir, readFile, readlink } from 'node:fs/promises';
+import { connect, createServer, type Socket } from 'node:net';
+import { setTimeout as delay } from 'node:timers/promises';
+import { freePort } from '../support/ports.ts';
+import type { NodeProcess } from '../support/processes.ts';
+
+/** Returns the address of a relay to `target`. It keeps no process alive. */
+async function relay(target: number, join: (from: Socket, to: Socket) => void): Promise<string> {
+  const port = await freePort();
+  const server = createServer((from) => {
+    const to = connect(target, '127.0.0.1');
+    for (const socket of [from, to]) socket.setNoDelay().on('error', () => undefined);
+    to.on('data', (bytes) => from.writable && from.write(bytes)).on('close', () => from.destroy());
+    join(from, to);
+  });
+  await once(server.listen(port, '127.0.0.1').unref(), 'listening');
+  return `127.0.0.1:${port}`;
+}
+
+/** Peers speak TLS, so only Linux knows which process has opened a connection. */
+async function isDialedBy({ pid }: NodeProcess, socket: Socket): Promise<boolean> {
+  const hex = (port = 0): string => `0100007F:${port.toString(16).toUpperCase().padStart(4, '0')}`;
+  const ends = `${hex(socket.remotePort)} ${hex(socket.localPort)}`;
+  const lines = (await readFile('/proc/net/tcp', 'latin1')).split('\n');
+  const fields = (lines.find((line) => line.includes(ends)) ?? '').trim().split(/ +/);
+  const target = (fd: string) => readlink(`/proc/${pid}/fd/${fd}`).catch(() => '');
+  const files = await Promise.all((await readdir(`/proc/${pid}/fd`)).map(target));
+  return files.includes(`socket:[${fields[9]}]`);
+}
+
+/** Network between nodes. Bytes wait in a cut direction, and arrive late when it is healed. */
+export class Network {
+  readonly #connections = new Map<Socket, { to: Socket; node: NodeProcess }>();
+  #cuts: readonly (readonly [sender: NodeProcess, receiver: NodeProcess])[] = [];
+
+  /** Returns the address at which peers reach `node`. */
+  connect(node: NodeProcess): Promise<string> {
+    return relay(node.port, (from, to) => {
+      this.#connections.set(from, { to, node });
+      from.on('close', () => this.#connections.delete(from) && to.destroy());
+      void this.#apply(from, to, node).then(() => from.on('data', (bytes) => to.write(bytes)));
+    });
+  }
+
+  /** Replaces all earlier cuts. */
+  async cut(cuts: readonly (readonly [NodeProcess, NodeProcess])[]): Promise<void> {
+    this.#cuts = cuts;
+    for (const [from, { to, node }] of this.#connections) await this.#apply(from, to, node);
+  }
+
+  async #apply(from: Socket, to: Socket, node: NodeProcess): Promise<void> {
+    const cuts = this.#cuts;
+    for (const socket of [from, to]) if (socket.isPaused()) socket.resume();
+    for (const [sender, receiver] of cuts.filter((ends) => ends.includes(node))) {
+      const [dialer, source] = receiver === node ? [sender, from] : [receiver, to];
+      const isCut = await isDialedBy(dialer, from).catch(() => false);
+      if (isCut && cuts === this.#cuts) source.pause();
+    }
+  }
+}
+
+/** Network between the nodes and Postgres. */
+export class ArchiveRelay {
+  /** Of each statement. */
+  delayMs = 0;
+  readonly #traps = new Set<(statement: string, deliver: () => Promise<unknown>) => boolean>();
+
+  connect(target: number): Promise<string> {
+    return relay(target, (from, to) => {
+      let queue: Promise<unknown> = Promise.resolve();
+      const close = (): void => void queue.then(() => to.end());
+      from.on('close', close).on('data', (bytes: Buffer) => {
+        const text = bytes.toString('latin1');
+        const deliver = async () =>
+          to.destroyed || new Promise((r) => to.end(bytes).on('close', r));
+        // Only a whole statement can run later. It ends with the message Sync.
+        const isHeld =
+          text.endsWith('S\0\0\0\x04') && [...this.#traps].some((t) => t(text, deliver));
+        if (isHeld) return void from.off('close', close).destroy();
+        const due = this.delayMs > 0 ? delay(this.delayMs) : null;
+        queue = queue.then(() => due).then(() => to.write(bytes));
+      });
+    });
+  }
+
+  /** Holds back the next statement with all these texts. Its node loses the connection. */
+  trap(...texts: string[]): { isHeld(): boolean; deliver(): Promise<unknown> } {
+    let held: (() => Promise<unknown>) | undefined;
+    const trap = (statement: string, deliver: () => Promise<unknown>): boolean => {
+      if (texts.every((text) => statement.includes(text))) held = deliver;
+      return held !== undefined && this.#traps.delete(trap);
+    };
+    this.#traps.add(trap);
+    return { isHeld: () => !!held, deliver: async () => this.#traps.delete(trap) || held?.() };
+  }
+}

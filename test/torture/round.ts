@@ -1,0 +1,120 @@
+/** One round: starts a site, runs clients and faults side by side, and compares all at the end. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { Dice } from '../providers/simulation/dice.ts';
+import { History } from '../support/history.ts';
+import type { NodeProcess } from '../support/processes.ts';
+import { checkOutRelease } from '../support/released.ts';
+import { createContexts } from '../support/retrying.ts';
+import { awaitErasures, checkArchive, checkReplicas, checkStorage, readsOf } from './checks.ts';
+import { injectFaults, type Fault } from './faults.ts';
+import { createSite, type Site } from './site.ts';
+import { write } from './workload.ts';
+import { Writer } from './writer.ts';
+
+const RELEASE = 'ed89718';
+const TENANTS = ['acme', 'globex'];
+const USERS = ['ann', 'bob', 'eve', 'joe'];
+/** A replica that differs or is damaged is rebuilt, so the last comparison would not show it. */
+const DAMAGE = /^.*"type":"(state_mismatch|damage|archive_incomplete)".*$/m;
+
+/** It goes on for up to `extraMinutes`, until every fault, operation and check has occurred. */
+type Round = { seed: number; minutes: number; faults: Fault[]; extraMinutes?: number };
+
+/** Reads at one node without retries, so that a node that is cut off is asked all the time. */
+async function read(node: NodeProcess, writer: Writer, dice: Dice): Promise<void> {
+  if (writer.followers.size === 0) return;
+  const chat = dice.pick([...writer.followers.keys()]);
+  const [[event, path, shows], from] = [dice.pick(Object.values(readsOf(chat))), chat.floor];
+  const answer = await writer.ask(node, ['GET', path]);
+  if (typeof answer === 'boolean') return;
+  chat.judge(from, answer, (state) => shows(answer.json, state));
+  writer.journal.count(event);
+}
+
+async function compareAtEnd(writer: Writer): Promise<void> {
+  for (const [chat, follower] of writer.followers) {
+    await awaitErasures(writer, chat);
+    await Promise.all([
+      checkReplicas(writer, chat),
+      checkArchive(writer, chat),
+      follower.caughtUp(),
+    ]);
+  }
+  const { json } = await writer.send(['GET', `/v1/contexts?metadata.user_id=${writer.user}`], 200);
+  const listed = (json['contexts'] as { id: string }[]).map(({ id }) => id);
+  assert.deepEqual(listed, [...writer.followers.keys()].map(({ id }) => id).sort());
+  writer.journal.count('listing');
+}
+
+async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Round): Promise<void> {
+  const { journal, nodes, phase } = site;
+  phase.isUpgraded = !faults.includes('upgrade');
+  const paths = ['src', 'raft', 'archiver', 'console', 'sdk', 'cli'];
+  const main = phase.isUpgraded ? undefined : `${checkOutRelease(paths, RELEASE)}/src/main.ts`;
+  for (const node of nodes) site.start(node, main);
+  await site.recovered();
+
+  // Each actor has its own dice, so that the faults do not depend on the timing of the clients.
+  let [actors, isOver] = [0, false];
+  const newDice = (): Dice => new Dice(seed * 1000 + ++actors);
+  const writers = TENANTS.flatMap((tenant) =>
+    USERS.map((user) => Object.assign(new Writer(site, tenant, newDice()), { user })),
+  );
+  // All nodes append to these at once, without keys and retries.
+  const contended = await createContexts(site.cluster.node(0).url, 'contended', 4);
+  const history = new History(contended);
+  const contend = async ({ url }: NodeProcess, dice: Dice): Promise<void> => {
+    await history.append(url, dice.pick(contended));
+    await history.read(url, dice.pick(contended));
+    assert.ok(history.staleReads.length === 0, `stale, lost or wrong: ${history.staleReads[0]}`);
+    journal.counts.set('contended append', history.acknowledged());
+  };
+  const end = performance.now() + minutes * 60_000;
+  const isDue = (): boolean => {
+    const isOpen = journal.missing.some((event) => !/^(replica|listing)/.test(event));
+    const isWhole = !isOpen && faults.every((kind) => journal.faults.has(kind));
+    return performance.now() > end + (isWhole ? 0 : extraMinutes * 60_000);
+  };
+  const repeat = async (ms: number, step: (dice: Dice) => Promise<unknown>): Promise<void> => {
+    for (const dice = newDice(); !isOver; await journal.sleep(ms)) await step(dice);
+  };
+  // Reads queue at a silent node, which answers them when others have replaced it as leader.
+  const reader = (node: NodeProcess) =>
+    repeat(60, (dice) => {
+      const reading = journal.watch(read(node, dice.pick(writers), dice));
+      return Promise.race([reading, journal.sleep(250)]);
+    });
+  await Promise.all([
+    injectFaults(site, faults, newDice(), isDue).then(() => (isOver = true)),
+    ...writers.map((writer) => write(writer, writer.user === USERS[0], () => isOver)),
+    ...nodes.map((node) => repeat(250, (dice) => contend(node, dice))),
+    ...nodes.map(reader),
+    repeat(5000, () => checkStorage(site)),
+  ]);
+
+  for (const writer of writers) await compareAtEnd(writer);
+  await checkStorage(site);
+  for (const node of nodes) {
+    await history.check(node.url);
+    const [line] = DAMAGE.exec(await node.log()) ?? [];
+    assert.ok(line === undefined, `${node.name} found damage: ${line}`);
+  }
+}
+
+export async function runRound(round: Round, signal: AbortSignal) {
+  const [{ seed, minutes, faults }, began] = [round, performance.now()];
+  const site = await createSite(3 + (seed % 3));
+  const { journal, nodes, cluster } = site;
+  signal.addEventListener('abort', () => journal.fail('the round was interrupted'));
+  await Promise.race([once(journal.ended.signal, 'abort'), journal.watch(run(site, round))]);
+  await site.close();
+  const kept = `Logs, disks and history.log are in ${cluster.dir}`;
+  const report = [
+    `Seed ${seed}: ${nodes.length} nodes for ${Math.round((performance.now() - began) / 1000)} s.`,
+    journal.report(),
+    journal.violation === null ? 'No violation.' : `VIOLATION: ${journal.violation}\n${kept}`,
+    `Repeat: npm run torture -- --minutes ${minutes} --seed ${seed} --faults ${faults.join()}`,
+  ];
+  return { journal, report: report.join('\n\n') };
+}

@@ -1,0 +1,86 @@
+/** Real servers and Postgres, with a relay on every connection and disks that can lose power. */
+import pg from 'pg';
+import { buildFaultyDisk } from '../support/faulty-disk.ts';
+import { PostgresServer } from '../support/postgres.ts';
+import { call, ClusterProcesses, type NodeProcess } from '../support/processes.ts';
+import { Journal, PATIENCE_MS } from './journal.ts';
+import { Markers } from './markers.ts';
+import { ArchiveRelay, Network } from './relays.ts';
+
+/** Little stays in hot storage and in the logs, so that archive and snapshots are always in use. */
+const SETTINGS = {
+  FASTPACA_CLUSTER_SECRET: 'secret-of-the-campaign',
+  FASTPACA_ARCHIVER_ENABLED: 'true',
+  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '300',
+  FASTPACA_TAIL_KEEP: '2',
+  FASTPACA_LOG_KEEP_BYTES: '65536',
+  DB_POOL_SIZE: '4',
+};
+
+export type Site = Awaited<ReturnType<typeof createSite>>;
+
+export async function viewOf({ url }: NodeProcess): Promise<Record<string, unknown>> {
+  return (await call(`${url}/v1/cluster`).catch(() => null))?.json ?? {};
+}
+
+/** Starts Postgres, but no node. */
+export async function createSite(count: number) {
+  const cluster = await ClusterProcesses.create(count, SETTINGS);
+  const { nodes, dir } = cluster;
+  const [disk, postgres] = [await buildFaultyDisk(dir), await PostgresServer.start()];
+  const [network, archive] = [new Network(), new ArchiveRelay()];
+  const journal = new Journal(`${dir}/history.log`);
+  const pool = new pg.Pool({ connectionString: postgres.url, max: 2 }).on('error', () => undefined);
+  const addresses = await Promise.all(nodes.map((node) => network.connect(node)));
+  const host = await archive.connect(postgres.port);
+  const DATABASE_URL = `postgres://postgres@${host}/postgres?sslmode=disable`;
+  for (const [i, node] of nodes.entries()) {
+    const peers = { FASTPACA_ADVERTISE: addresses[i], FASTPACA_CLUSTER_SEED: addresses.join() };
+    Object.assign(node.env, peers, { DATABASE_URL }, disk.env(node));
+  }
+  const stopped = new Set<NodeProcess>();
+
+  function start(node: NodeProcess, main?: string): void {
+    journal.ended.signal.throwIfAborted();
+    stopped.delete(node);
+    node.start({}, main);
+    void node.exited().then(async () => {
+      if (!stopped.has(node)) journal.fail(`${node.name} ended by itself: ${await node.logTail()}`);
+    });
+  }
+
+  async function stop(victims: readonly NodeProcess[], signal: NodeJS.Signals): Promise<void> {
+    for (const node of victims) stopped.add(node);
+    await Promise.all(victims.filter(({ running }) => running).map((node) => node.kill(signal)));
+  }
+
+  /** Waits until all nodes are ready and all groups have their replicas, as an operator would. */
+  async function recovered(): Promise<void> {
+    for (const node of nodes) {
+      await node.ready(PATIENCE_MS);
+      await journal.until(`${node.name} to see all replicas in place`, async () => {
+        const { moves, damaged } = await viewOf(node);
+        return JSON.stringify([moves, damaged]) === '[[],[]]';
+      });
+    }
+  }
+
+  /** Passes no relay. Returns null while Postgres is down. */
+  async function query(text: string, ...values: unknown[]): Promise<{ text: string }[] | null> {
+    return (await pool.query<{ text: string }>(text, values).catch(() => null))?.rows ?? null;
+  }
+
+  /** After a violation, logs, data directories and history stay. */
+  async function close(): Promise<void> {
+    journal.ended.abort();
+    await stop(nodes, 'SIGKILL');
+    await Promise.all([network.cut([]), pool.end()]);
+    await postgres.remove();
+    if (journal.violation === null) await cluster.stop();
+  }
+
+  // Calm ends with a fault, and returns when the cluster has recovered from it.
+  const phase = { isUpgraded: true, isCalm: true };
+  const parts = { cluster, nodes, postgres, disk, network, archive, journal, phase };
+  return { ...parts, markers: new Markers(), start, stop, recovered, query, close };
+}

@@ -1,0 +1,13 @@
+/** Two minutes of the campaign. On a slow machine it goes on until everything has occurred. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { FAULTS } from './faults.ts';
+import { runRound } from './round.ts';
+
+test('a round with every fault, operation and check ends without a violation', async (t) => {
+  const round = { seed: 3, minutes: 2, extraMinutes: 5, faults: FAULTS };
+  const { journal, report } = await runRound(round, t.signal);
+  assert.equal(journal.violation, null, report);
+  const absent = FAULTS.filter((kind) => !journal.faults.has(kind));
+  assert.deepEqual([...absent, ...journal.missing], [], report);
+});

@@ -1,0 +1,143 @@
+/** A writer's choice of operations, and the sequences of them that chance would seldom produce. */
+import assert from 'node:assert/strict';
+import { rm } from 'node:fs/promises';
+import { storedId } from '../../src/contexts/index.ts';
+import { execute } from '../support/programs.ts';
+import { awaitErasures, checkArchive, checkContext, checkFile } from './checks.ts';
+import type { Event } from './journal.ts';
+import type { Conversation } from './model.ts';
+import type { Writer } from './writer.ts';
+
+/** These bound a round's data, however long it runs. */
+const CONVERSATIONS_MAX = 3;
+const STATES_MAX = 30;
+
+type Step = (writer: Writer, chat: Conversation) => Promise<unknown>;
+
+const anySeq = ({ dice }: Writer, { state }: Conversation): number => dice.pick(state.messages).seq;
+const append: Step = (writer, chat) =>
+  writer.append(chat, Array(writer.dice.between(1, 3)).fill(false));
+
+async function readFiles(writer: Writer, chat: Conversation): Promise<void> {
+  const markers = chat.state.messages.map(({ marker }) => marker);
+  for (const marker of markers) if (marker.hasFile) await checkFile(writer, chat, marker);
+}
+
+/** Erases a file, and sends it again: with its key, and in an edit that is refused. */
+async function resendErased(writer: Writer, chat: Conversation): Promise<void> {
+  await writer.append(chat, [true]);
+  const sent = chat.state.keyed.at(-1) ?? assert.fail();
+  const [marker = assert.fail()] = sent.markers;
+  if (writer.dice.chance(0.5)) await writer.eraseMessage(chat, chat.state.lastSeq);
+  else await writer.rewind(chat, chat.state.lastSeq - 1, true);
+  await awaitErasures(writer, chat);
+  await writer.retry(chat, sent);
+  await checkFile(writer, chat, marker);
+  await writer.refusedEdit(chat, marker);
+}
+
+/** Runs the command line until it succeeds. A restore may have done so in an earlier run. */
+async function command(writer: Writer, ...args: string[]): Promise<void> {
+  const { site, journal, dice } = writer;
+  await journal.until(`fastpaca ${args.join(' ')}`, async () => {
+    const options = { cwd: site.cluster.dir, env: { FASTPACA_URL: dice.pick(site.nodes).url } };
+    const { code, out, err } = await execute('cli/fastpaca.js', args, options);
+    journal.note(`fastpaca ${args.join(' ')}: ${code} ${JSON.stringify(out + err)}`);
+    return code === 0 || /exists, and stays|holds a complete backup/.test(err);
+  });
+  // The command repeats requests by itself.
+  writer.doubts++;
+}
+
+/**
+ * Backs up while it writes, erases a message, purges and restores. The erasure's statement reaches
+ * Postgres only after that, and the stream returns with its cursor from before the purge.
+ */
+async function restore(writer: Writer, chat: Conversation): Promise<void> {
+  const { site, journal, tenant } = writer;
+  const follower = writer.followers.get(chat) ?? assert.fail();
+  const folder = `${site.cluster.dir}/backup-${tenant}`;
+  await awaitErasures(writer, chat);
+  const erasedSeq = chat.state.lastSeq + 1;
+  await writer.append(chat, [false, true, false, false, false, false, false, false]);
+  const [from, backup] = [chat.floor, journal.watch(command(writer, 'backup', folder))];
+  for (let i = 0; i < 4; i++) await journal.sleep(400).then(() => append(writer, chat));
+  const saved = await backup.then(() => chat.states.slice(from));
+  await checkArchive(writer, chat);
+
+  const erasure = site.archive.trap("UPDATE messages m SET role = ''", storedId(tenant, chat.id));
+  await writer.eraseMessage(chat, erasedSeq);
+  await follower.caughtUp();
+  follower.mode = 'offline';
+  await journal.until('the erasure', async () => erasure.isHeld() || checkContext(writer, chat));
+  // The purge takes one version, and one more stands for the restored state.
+  const skipTo = chat.state.version + 2;
+  await writer.purge(chat);
+
+  for (const state of saved) chat.propose(state);
+  await command(writer, 'restore', folder, '--tenant', tenant, '--context', chat.id);
+  const { json } = await writer.send(['GET', chat.path], 200);
+  const restored = saved.find(({ version }) => version === json['version']);
+  assert.ok(restored, `${chat.name} is restored at v${json['version']}, which it was not saved at`);
+  chat.propose({ ...restored, skipTo });
+  chat.acknowledge();
+  await checkArchive(writer, chat);
+  if (erasure.isHeld()) journal.count('erasure arrives after a restore');
+  await erasure.deliver();
+  while (chat.state.version <= skipTo) await append(writer, chat);
+  follower.mode = 'online';
+  await checkArchive(writer, chat).then(() => readFiles(writer, chat));
+  await Promise.all([follower.caughtUp(), rm(folder, { recursive: true })]);
+}
+
+async function retryAny(writer: Writer, chat: Conversation): Promise<void> {
+  await append(writer, chat);
+  await writer.retry(chat, writer.dice.pick(chat.state.keyed));
+}
+
+/** Steps for a conversation with messages, by their weight. */
+const STEPS: readonly (readonly [number, Event, Step])[] = [
+  [14, 'append', append],
+  [5, 'append with a file', (w, chat) => w.append(chat, [true]).then(() => readFiles(w, chat))],
+  [5, 'edit', (writer, chat) => writer.edit(chat, anySeq(writer, chat))],
+  [2, 'rewind', (writer, chat) => writer.rewind(chat, anySeq(writer, chat) - 1, false)],
+  [2, 'rewind with erase', (writer, chat) => writer.rewind(chat, anySeq(writer, chat) - 1, true)],
+  [3, 'erase a message', (writer, chat) => writer.eraseMessage(chat, anySeq(writer, chat))],
+  [2, 'compact', (writer, chat) => writer.compact(chat)],
+  [2, 'draft', (writer, chat) => writer.draft(chat)],
+  [2, 'fork', (writer, chat) => writer.fork(chat)],
+  [2, 'delete and undelete', (writer, chat) => writer.deleteAndUndelete(chat)],
+  [1, 'keep_id', (writer, chat) => writer.keepId(chat)],
+];
+/** The further ones meet faults that the release is known to have. */
+const UPGRADED_STEPS: typeof STEPS = [
+  ...STEPS,
+  [2, 'retry after an erasure', resendErased],
+  [2, 'refused edit', (writer, chat) => writer.refusedEdit(chat, writer.marker(true))],
+  [4, 'append', retryAny],
+];
+
+/** A backup reads all groups, so only some writers restore. */
+export async function write(writer: Writer, restores: boolean, isOver: () => boolean) {
+  const { site, journal, dice, followers } = writer;
+  for (let turn = 0, purges = 0; !isOver(); await journal.sleep(dice.between(0, 150))) {
+    const { isUpgraded } = site.phase;
+    const chat = followers.size < 2 ? await writer.create() : dice.pick([...followers.keys()]);
+    if (followers.size > CONVERSATIONS_MAX || chat.states.length > STATES_MAX) {
+      await Promise.all([followers.get(chat)?.caughtUp(), checkArchive(writer, chat)]);
+      await writer.purge(isUpgraded && purges++ % 3 === 0 ? null : chat);
+      for (const [each, follower] of followers) {
+        if (each.state.status === 'purged' && followers.delete(each)) follower.mode = 'stopped';
+      }
+      continue;
+    }
+    const steps = isUpgraded ? UPGRADED_STEPS : STEPS;
+    let [, event, step] = dice.pick(steps.flatMap((row) => Array<typeof row>(row[0]).fill(row)));
+    if (chat.state.messages.length === 0) [event, step] = ['append', append];
+    if (restores && isUpgraded && turn++ % 20 === 2)
+      [event, step] = ['backup and restore', restore];
+    await step(writer, chat);
+    journal.count(event);
+    await checkContext(writer, chat);
+  }
+}

@@ -1,0 +1,181 @@
+/** A user, and each write to that user's conversations with its effect on the model. */
+import assert from 'node:assert/strict';
+import { checkContext, checkFile } from './checks.ts';
+import { Client, type Request } from './client.ts';
+import { Follower } from './follower.ts';
+import type { Marker } from './markers.ts';
+import { Conversation, EMPTY, type Entry, type KeyedWrite, type State } from './model.ts';
+
+/** A short window, so that most messages are only in the archive. */
+const POLICY = { strategy: 'last_n', config: { limit: 4, pin: false } };
+
+export class Writer extends Client {
+  user = '';
+  readonly followers = new Map<Conversation, Follower>();
+
+  marker(hasFile = false): Marker {
+    return this.site.markers.create(this.tenant, hasFile);
+  }
+
+  /** Both tenants count alike, so they use the same ids. */
+  async create(): Promise<Conversation> {
+    const [id, metadata] = [this.dice.name(this.user), { user_id: this.user }];
+    await this.send(['PUT', `/v1/contexts/${id}`, { policy: POLICY, metadata }], 200, 201);
+    return this.#follow(new Conversation(this.tenant, id, {}));
+  }
+
+  async append(chat: Conversation, files: readonly boolean[], route = 'messages'): Promise<void> {
+    const markers = files.map((hasFile) => this.marker(hasFile));
+    const base = { ...chat.state, version: Math.max(chat.state.version, chat.state.skipTo) };
+    await this.#keyed(chat, ['POST', `${chat.path}/${route}`], markers, base);
+  }
+
+  async rewind(chat: Conversation, toSeq: number, erases: boolean): Promise<void> {
+    const stored = erases ? await this.#erase(chat, ({ seq }) => seq > toSeq) : chat.state.stored;
+    const messages = chat.state.messages.filter(({ seq }) => seq <= toSeq);
+    const base = { ...chat.state, version: chat.state.version + 1, messages, stored };
+    const path = `${chat.path}/rewind?erase=${erases}`;
+    await this.#keyed(chat, ['POST', path, { to_seq: toSeq }], [this.marker()], base);
+  }
+
+  async edit(chat: Conversation, seq: number): Promise<void> {
+    const entry = { seq, marker: this.marker(this.dice.chance(0.2)) };
+    const body = { message: entry.marker.message, if_version: chat.state.version };
+    const messages = chat.state.messages.map((old) => (old.seq === seq ? entry : old));
+    const stored = [...chat.state.stored, entry];
+    await this.#write(chat, ['PUT', `${chat.path}/messages/${seq}`, body], { messages, stored });
+  }
+
+  async compact(chat: Conversation): Promise<void> {
+    const marker = this.marker();
+    const body = { replacement: [marker.message], if_version: chat.state.version };
+    const stored = [...chat.state.stored, { seq: 0, marker }];
+    await this.#write(chat, ['POST', `${chat.path}/compact`, body], { stored });
+  }
+
+  async draft(chat: Conversation): Promise<void> {
+    const [marker, path, doubts] = [this.marker(), `${chat.path}/drafts`, this.doubts];
+    chat.propose({ stored: [...chat.state.stored, { seq: 0, marker }] });
+    await this.send(['POST', path, { id: marker.id, ttl_seconds: 3600 }], 201);
+    for (const offset of [0, 1, 2]) {
+      const body = { offset, chunks: [marker.text] };
+      const { json } = await this.send(['POST', `${path}/${marker.id}`, body], 200);
+      assert.equal(json['offset'], offset + 1, `a draft of ${chat.name} lost or repeated a chunk`);
+    }
+    if (this.doubts > doubts) marker.resentTo.add(chat);
+    await this.append(chat, [false], `drafts/${marker.id}/finish`);
+  }
+
+  async fork({ path, state }: Conversation): Promise<void> {
+    const id = this.dice.name(this.user);
+    const { json } = await this.send(['POST', `${path}/fork`, { id }], 201);
+    await this.settle();
+    const messages = state.messages.map(({ marker }, i) => ({ seq: i + 1, marker }));
+    // The copy may have a summary, which takes a version.
+    const stored = [...messages, ...state.stored.filter(({ seq }) => seq === 0)];
+    const [version, lastSeq] = [Number(json['version']), messages.length];
+    this.#follow(new Conversation(this.tenant, id, { version, lastSeq, messages, stored }));
+  }
+
+  async deleteAndUndelete(chat: Conversation): Promise<void> {
+    await this.#writeAlone(chat, ['DELETE', chat.path], { status: 'tombstoned' });
+    await checkContext(this, chat);
+    await this.#writeAlone(chat, ['POST', `${chat.path}/undelete`], { status: 'active' });
+  }
+
+  async eraseMessage(chat: Conversation, seq: number): Promise<void> {
+    const stored = await this.#erase(chat, (entry) => entry.seq === seq);
+    const messages = chat.state.messages.filter((entry) => entry.seq !== seq);
+    const path = `${chat.path}/messages/${seq}?erase=true&if_version=${chat.state.version}`;
+    await this.#write(chat, ['DELETE', path], { messages, stored });
+  }
+
+  async keepId(chat: Conversation): Promise<void> {
+    const change = { messages: [], keyed: [], stored: await this.#erase(chat, () => true) };
+    await this.#writeAlone(chat, ['DELETE', `${chat.path}?purge=true&keep_id=true`], change);
+  }
+
+  /** Purges one conversation by its id, or all of the user by their metadata. */
+  async purge(one: Conversation | null): Promise<void> {
+    const chats = one ? [one] : [...this.followers.keys()];
+    const path = `${one ? `${one.path}?` : `/v1/contexts?metadata.user_id=${this.user}&`}purge=true`;
+    await this.settle();
+    for (const chat of chats) chat.propose({ ...EMPTY, status: 'purged' });
+    await this.journal.until(`DELETE ${path} of ${this.tenant} to be complete`, async () => {
+      const { status } = await this.send(['DELETE', path], 202, 204);
+      if (one || status === 204) for (const chat of chats) chat.acknowledge();
+      // A filter asks all groups each time.
+      if (status === 202) await this.journal.sleep(one ? 100 : 500);
+      return status === 204;
+    });
+    for (const chat of chats) for (const marker of chat.markers) marker.release(chat, true);
+    for (const chat of chats) await checkContext(this, chat);
+    await this.settle();
+    this.journal.count(one ? 'purge' : 'erase a user');
+  }
+
+  /** Sends an earlier write again. It must get its first answer, and change nothing. */
+  async retry(chat: Conversation, { request, markers, version }: KeyedWrite): Promise<void> {
+    for (const marker of markers) marker.resentTo.add(chat);
+    const { json } = await this.send(request, 200, 201);
+    assert.equal(json['version'], version, `a retry in ${chat.name} was applied again`);
+    this.journal.count('late retry');
+  }
+
+  /** Sends an edit that must be refused, with a file that the conversation does not have. */
+  async refusedEdit(chat: Conversation, marker: Marker): Promise<void> {
+    marker.resentTo.add(chat);
+    chat.markers.add(marker);
+    const body = { message: marker.message, if_version: chat.state.version + 1000 };
+    await this.send(['PUT', `${chat.path}/messages/${chat.state.lastSeq}`, body], 404, 409);
+    await checkFile(this, chat, marker);
+  }
+
+  #follow(chat: Conversation): Conversation {
+    const follower = new Follower(this, chat);
+    this.followers.set(chat, follower);
+    void this.journal.watch(follower.run());
+    return chat;
+  }
+
+  /** Notes the entries as being erased, and returns the others. */
+  async #erase(chat: Conversation, isErased: (entry: Entry) => boolean): Promise<Entry[]> {
+    // In the release, a late write brings its erased file back.
+    if (!this.site.phase.isUpgraded) await this.settle();
+    chat.erasing.push(...chat.state.stored.filter(isErased));
+    return chat.state.stored.filter((entry) => !isErased(entry));
+  }
+
+  /** Appends the markers to `base`, with an idempotency key. */
+  async #keyed(chat: Conversation, [method, path, rest]: Request, markers: Marker[], base: State) {
+    const body = { ...rest, messages: markers.map(({ message }) => message) };
+    const request: Request = [method, path, body, `key-${markers[0]?.id}`];
+    const added = markers.map((marker, i) => ({ seq: base.lastSeq + 1 + i, marker }));
+    const [version, lastSeq] = [base.version + added.length, base.lastSeq + added.length];
+    const [messages, stored] = [base.messages.concat(added), base.stored.concat(added)];
+    const keyed = [...base.keyed, { request, markers, version }];
+    await this.#write(chat, request, { version, lastSeq, messages, stored, keyed });
+  }
+
+  async #write(chat: Conversation, request: Request, change: Partial<State>): Promise<void> {
+    const [before, doubts, [method, path, , key]] = [chat.state, this.doubts, request];
+    chat.propose({ version: before.version + 1, ...change });
+    const [{ status, json, text }, { version, stored }] = [await this.send(request), chat.state];
+    const isRepeated = this.doubts > doubts;
+    const added = stored.filter((entry) => !before.stored.includes(entry));
+    if (isRepeated) for (const { marker } of added) marker.resentTo.add(chat);
+    // Without a key, the repetition of an applied write meets the version that it made.
+    const isApplied = status < 300 || (isRepeated && !key && json['error'] === 'conflict');
+    const isRight = isApplied && (json['version'] ?? json['found'] ?? version) === version;
+    const problem = `${method} ${path} of ${this.tenant} should make v${version}`;
+    assert.ok(isRight, `write lost or repeated: ${problem}, and is answered ${status} ${text}`);
+    chat.acknowledge();
+  }
+
+  /** For a write that has neither a key nor `if_version`. */
+  async #writeAlone(chat: Conversation, request: Request, change: Partial<State>): Promise<void> {
+    await this.settle();
+    await this.#write(chat, request, change);
+    await this.settle();
+  }
+}
