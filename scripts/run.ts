@@ -27,7 +27,6 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'recovery',
       'rolling',
       'scale',
-      'stall',
       'streams',
       'tenants',
     ],

@@ -1,10 +1,10 @@
-/** Three nodes: founding, calls to any node, kill -9, restart of all, empty disks and damage. */
+/** Three nodes: founding, calls to any node, snapshots, loss of quorum, empty disks and damage. */
 import assert from 'node:assert/strict';
 import { open, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { type Answer, call, ClusterProcesses, noise, until } from '../support/processes.ts';
-import { assertNothingLost, createContexts, textsOf, Writers } from '../support/retrying.ts';
+import { createContexts, textsOf } from '../support/retrying.ts';
 
 const message = (text: string) => ({ message: { role: 'user', parts: [{ type: 'text', text }] } });
 
@@ -43,22 +43,6 @@ describe('three nodes', () => {
     });
   });
 
-  test('kill -9 of each node in turn under load loses and repeats nothing', async () => {
-    const contexts = await createContexts(urls()[0] ?? '', 'kill', 24);
-    const writers = new Writers(urls(), contexts);
-    for (const node of cluster.nodes) {
-      const before = writers.count;
-      await until('appends to flow', () => writers.count > before + 200);
-      await node.kill('SIGKILL');
-      const killedAt = writers.count;
-      await until('appends to flow without the killed node', () => writers.count > killedAt + 200);
-      node.start();
-      await node.ready();
-    }
-    await writers.stop();
-    for (const url of urls()) await assertNothingLost(writers, url);
-  });
-
   test('a node behind the start of the log catches up by snapshot', async () => {
     const [a] = urls() as [string];
     const away = cluster.node(2);
@@ -83,19 +67,6 @@ describe('three nodes', () => {
     const metrics = (await call(`${away.url}/metrics`)).text;
     const installed = /^fastpaca_raft_snapshots_installed_total(?:\{[^}]*\})? (\d+)/m.exec(metrics);
     assert.ok(Number(installed?.[1]) >= 1, 'at least one snapshot was installed');
-  });
-
-  test('a restart of all nodes keeps every acknowledged write', async () => {
-    const contexts = await createContexts(urls()[0] ?? '', 'restart', 12);
-    const writers = new Writers(urls(), contexts);
-    await until('appends to flow', () => writers.count > 300);
-    await Promise.all(cluster.nodes.map((node) => node.kill('SIGKILL')));
-    for (const node of cluster.nodes) node.start();
-    await cluster.ready();
-    const resumed = writers.count;
-    await until('appends to flow again', () => writers.count > resumed + 50);
-    await writers.stop();
-    for (const url of urls()) await assertNothingLost(writers, url);
   });
 
   test('without a quorum writes answer 503 not_applied, stale reads work, and the cluster recovers', async () => {

@@ -1,4 +1,7 @@
-/** Power loss on ext4: filesystems are shut down under appends and lose all unsynced data. */
+/**
+ * Power loss on ext4: the filesystem is shut down under appends and loses all unsynced data.
+ * test/torture cuts the power of clusters.
+ */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readdirSync } from 'node:fs';
@@ -18,7 +21,7 @@ const ENV = { FASTPACA_LOG_KEEP_BYTES: String(256 * 1024) };
 
 interface Round {
   readonly characters: number;
-  /** The load first runs until each node begins a new table file. */
+  /** The load first runs until the node begins a new table file. */
   readonly awaitsTable?: boolean;
   /** Acknowledged appends from then until the cut. */
   readonly appends: number;
@@ -98,21 +101,21 @@ class Writer {
 }
 
 interface Site {
-  readonly cluster: ClusterProcesses;
-  readonly disks: readonly SmallDisk[];
+  readonly node: NodeProcess;
+  readonly disk: SmallDisk;
 }
 
-/** Stopped nodes, each on an ext4 image of its own. */
-async function createSite(t: TestContext, nodes: number): Promise<Site> {
-  const cluster = await ClusterProcesses.create(nodes, ENV);
-  const disks: SmallDisk[] = [];
+/** A stopped node on an ext4 image. */
+async function createSite(t: TestContext): Promise<Site> {
+  const cluster = await ClusterProcesses.create(1, ENV);
+  const node = cluster.node(0);
+  const disk = await SmallDisk.mount(node.dir, DISK_MIB);
   t.after(async () => {
-    for (const node of cluster.nodes) if (node.running) await node.kill('SIGKILL');
-    for (const disk of disks) await disk.unmount();
+    if (node.running) await node.kill('SIGKILL');
+    await disk.unmount();
     await cluster.stop();
   });
-  for (const node of cluster.nodes) disks.push(await SmallDisk.mount(node.dir, DISK_MIB));
-  return { cluster, disks };
+  return { node, disk };
 }
 
 const total = (writers: readonly Writer[]): number =>
@@ -124,40 +127,26 @@ function newestLog({ dir }: NodeProcess): number {
   return Math.max(...logs.map((name) => Number.parseInt(name, 10)));
 }
 
-async function untilCut(round: Round, victims: readonly NodeProcess[], writers: readonly Writer[]) {
-  const logs = victims.map(newestLog);
-  const haveTables = (): boolean => victims.every((node, i) => newestLog(node) !== logs[i]);
-  if (round.awaitsTable) await until('new table files', haveTables, ROUND_MS_MAX);
+async function untilCut(round: Round, node: NodeProcess, writers: readonly Writer[]) {
+  const log = newestLog(node);
+  if (round.awaitsTable) await until('a new table', () => newestLog(node) !== log, ROUND_MS_MAX);
   const target = total(writers) + round.appends;
   await until(`${target} appends`, () => total(writers) >= target, ROUND_MS_MAX);
 }
 
-async function survive(
-  { cluster, disks }: Site,
-  writers: readonly Writer[],
-  round: Round & { victims: readonly NodeProcess[] },
-): Promise<void> {
-  const { victims, characters } = round;
-  const lost = disks.filter(({ dir }) => victims.some((node) => node.dir === dir));
+async function survive({ node, disk }: Site, writers: readonly Writer[], round: Round) {
   const stop = new AbortController();
-  const writing = writers.map((writer, i) =>
-    writer.write(cluster.node(i % cluster.nodes.length).url, characters, stop.signal),
-  );
-  const cutting = untilCut(round, victims, writers)
-    .then(() =>
-      SmallDisk.cutPower(
-        lost,
-        victims.map(({ pid }) => pid),
-      ),
-    )
+  const writing = writers.map((writer) => writer.write(node.url, round.characters, stop.signal));
+  const cutting = untilCut(round, node, writers)
+    .then(() => SmallDisk.cutPower([disk], [node.pid]))
     .finally(() => stop.abort());
   await Promise.all([cutting, ...writing]);
-  for (const node of victims) await node.exited();
-  for (const disk of lost) await disk.remount();
-  for (const node of victims) node.start();
-  await cluster.ready();
-  for (const writer of writers) await writer.retry(cluster.node(0).url);
-  for (const node of cluster.nodes) for (const writer of writers) await writer.check(node);
+  await node.exited();
+  await disk.remount();
+  node.start();
+  await node.ready();
+  for (const writer of writers) await writer.retry(node.url);
+  for (const writer of writers) await writer.check(node);
 }
 
 /** Proves that the rounds were long enough: logs are compacted only behind flushed state. */
@@ -175,7 +164,7 @@ async function assertCompacted(node: NodeProcess, ids: readonly string[]): Promi
 }
 
 test('the cut keeps synced data and loses the rest', async (t) => {
-  const disk = (await createSite(t, 1)).disks[0] ?? assert.fail();
+  const { disk } = await createSite(t);
   const file = join(disk.dir, 'file');
   await writeFile(file, 'synced', { flush: true });
   await writeFile(file, ', not synced', { flag: 'a' });
@@ -184,16 +173,12 @@ test('the cut keeps synced data and loses the rest', async (t) => {
   assert.equal(await readFile(file, 'utf8'), 'synced');
 });
 
-for (const nodes of [1, 3]) {
-  test(`acknowledged messages survive power loss of ${nodes} of ${nodes} nodes`, async (t) => {
-    const site = await createSite(t, nodes);
-    const { cluster } = site;
-    for (const node of cluster.nodes) node.start();
-    await cluster.ready();
-    const ids = await createContexts(cluster.node(0).url, 'power', CONTEXTS);
-    const writers = ids.map((id) => new Writer(id));
-    for (const round of ROUNDS) await survive(site, writers, { ...round, victims: cluster.nodes });
-    await survive(site, writers, { characters: 400, appends: 50, victims: [cluster.node(0)] });
-    await assertCompacted(cluster.node(0), ids);
-  });
-}
+test('acknowledged messages survive power loss', async (t) => {
+  const site = await createSite(t);
+  site.node.start();
+  await site.node.ready();
+  const ids = await createContexts(site.node.url, 'power', CONTEXTS);
+  const writers = ids.map((id) => new Writer(id));
+  for (const round of ROUNDS) await survive(site, writers, round);
+  await assertCompacted(site.node, ids);
+});
