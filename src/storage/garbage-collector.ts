@@ -121,8 +121,8 @@ interface KeyRange {
   readonly lt: Uint8Array;
 }
 
-/** Each compaction flushes the memtable and rewrites whole tables, so closer ranges share one. */
-const GAP_BYTES_MAX = 8 * 1024 * 1024;
+/** Closer ranges share a compaction: each one flushes the memtable, and may rewrite ten tables of a level around its range. */
+const GAP_BYTES_MAX = 40 * 1024 * 1024;
 
 /**
  * Removes the deleted rows of the contexts, of their groups' logs and of dead slots from LevelDB's files.
