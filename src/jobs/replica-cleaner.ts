@@ -5,7 +5,6 @@
 import { Job, reasonOf } from '../base/job.ts';
 import type { GroupId } from '../../raft/types.ts';
 import type { Logger } from '../telemetry/log.ts';
-import { WorkTimer } from './work-timer.ts';
 
 /** Data to remove: all rows of the contexts, and the group's log up to an entry behind all commands about them. */
 export interface Trace {
@@ -57,7 +56,6 @@ export class ReplicaCleaner {
   private readonly options: ReplicaCleanerOptions;
   /** The newest task of each group, oldest first. */
   private readonly tasks = new Map<GroupId, Task>();
-  private readonly work = new WorkTimer();
   /** When the work so far and its pauses would end, had none been skipped. */
   private paidUntil = 0;
 
@@ -92,6 +90,7 @@ export class ReplicaCleaner {
 
   private async run(): Promise<void> {
     for (let batch = await this.gather(); batch.length > 0; batch = await this.gather()) {
+      const startedAt = performance.now();
       try {
         await this.clean(batch);
       } catch (error) {
@@ -102,7 +101,7 @@ export class ReplicaCleaner {
       }
       // The next request starts a failed task again.
       for (const task of batch) if (!task.isDone && this.tasks.get(task.trace.group) === task) this.tasks.delete(task.trace.group);
-      await this.rest(this.work.take());
+      await this.rest(startedAt);
     }
   }
 
@@ -122,16 +121,16 @@ export class ReplicaCleaner {
       const status = host.status(group);
       return status !== undefined && status.firstIndex > upTo && !status.fetchingSnapshot;
     });
-    const clean = await this.work.measure(() => storage.purgeDeleted(ready.map(({ trace }) => trace)));
+    const clean = await storage.purgeDeleted(ready.map(({ trace }) => trace));
     for (const task of ready) task.isDone = clean.includes(task.trace.group);
     if (clean.length > 0) this.job.succeeded();
   }
 
-  private async rest(workedMs: number): Promise<void> {
+  private async rest(startedAt: number): Promise<void> {
     const now = performance.now();
-    const aheadMs = BURST_MS * PAUSE_FACTOR;
-    this.paidUntil = Math.max(this.paidUntil + workedMs, now) + workedMs * PAUSE_FACTOR;
-    this.paidUntil = Math.min(this.paidUntil, now + aheadMs + PAUSE_MS_MAX);
-    await this.job.pause(this.paidUntil - now - aheadMs);
+    const creditMs = BURST_MS * PAUSE_FACTOR;
+    const paidUntil = Math.max(this.paidUntil, startedAt) + (now - startedAt) * (1 + PAUSE_FACTOR);
+    this.paidUntil = Math.min(paidUntil, now + creditMs + PAUSE_MS_MAX);
+    await this.job.pause(this.paidUntil - now - creditMs);
   }
 }

@@ -1,4 +1,4 @@
-/** Groups are cleaned in batches. Only steady work earns a rest, and no pause of the process. */
+/** Groups are cleaned in batches. Only steady work earns a rest. */
 import assert from 'node:assert/strict';
 import { syncBuiltinESMExports } from 'node:module';
 import { test, type TestContext } from 'node:test';
@@ -22,7 +22,7 @@ interface Story {
 async function clean(t: TestContext, { asksAtMs, blocked, workMs = 0, pausedMs = 0 }: Story) {
   let now = 0;
   let endedAt = 0;
-  t.mock.timers.enable({ apis: ['setTimeout', 'setInterval'] });
+  t.mock.timers.enable({ apis: ['setTimeout'] });
   t.mock.method(performance, 'now', () => now);
   syncBuiltinESMExports();
   const batches: { groups: number[]; rest: number }[] = [];
@@ -80,9 +80,10 @@ test('after 30 s of work, the rest is four times as long as the work', async (t)
   assert.deepEqual(rests, [1, 0, 0, 0, 38, 40]);
 });
 
-test('a pause of the process earns no rest, however long it was', async (t) => {
-  const batches = await clean(t, { asksAtMs: atOnce(2 * 16), pausedMs: 80_000, workMs: 100 });
-  assert.equal(batches[1]?.rest, 0);
+test('a short pause of the process earns no rest, and a long one at most a minute', async (t) => {
+  const restAfter = async (pausedMs: number) =>
+    (await clean(t, { asksAtMs: atOnce(2 * 16), pausedMs }))[1]?.rest;
+  assert.deepEqual([await restAfter(8000), await restAfter(3_600_000)], [0, 60]);
 });
 
 test('a replica that cannot clean its disk logs erasure_failed, and is not clean', async () => {
