@@ -26,7 +26,10 @@ const IGNORED: ReadonlySet<string> = new Set([BUILDING, 'lost+found']);
 /** Archived messages take at least this many times the size of their files in a store. */
 const STORED_FACTOR = 1.5;
 const MB = 1_000_000;
-/** Versions that a context is taken to have had after its backup. Clients may still hold them as cursors. */
+/**
+ * Versions that a context is taken to have had after its backup: clients may still hold them as cursors. One more for each second
+ * since then covers those of an earlier restore of the same backup.
+ */
 const LOST_VERSIONS = 1_000_000;
 
 export interface RestoredBackup extends Restored {
@@ -112,10 +115,11 @@ async function build(directory: string, { backup, config, archive }: { backup: B
     const backups = manifest.formats.command >= BACKUP_RECORD_FORMAT && { backups: [{ at: Date.parse(manifest.started_at), error: null }] };
     await writeTableCopy(storage.facts, { ...foundingTopology(record), formats: manifest.formats, ...backups });
     await storage.createGroups(manifest.files.map((_, group) => ({ group, replica: 1, conf: NO_CONF, index: 0, term: 0 })));
+    const lostVersions = LOST_VERSIONS + Math.max(0, Math.floor((Date.now() - Date.parse(manifest.started_at)) / 1000));
     let archived = 0;
     for (let group = 0; group < GROUP_COUNT; group++) {
       await load(storage, group, backup);
-      if (manifest.formats.command >= LIFE_FORMAT) await skipLostVersions(storage, group);
+      if (manifest.formats.command >= LIFE_FORMAT) await skipLostVersions(storage, group, lostVersions);
       if (backup.hasArchivedMessages) archived += await new ArchivedRestore(storage, group, archive).run(backup);
       else for await (const { header } of visibleContexts(storage, group)) archived += countOf(trimmedRanges(header));
     }
@@ -125,9 +129,9 @@ async function build(directory: string, { backup, config, archive }: { backup: B
   }
 }
 
-async function skipLostVersions(storage: Storage, group: GroupId): Promise<void> {
+async function skipLostVersions(storage: Storage, group: GroupId, count: number): Promise<void> {
   for await (const { context, header } of visibleContexts(storage, group)) {
-    const value = encodeHeader(withUsedVersions(header, (header.skipTo ?? header.version) + LOST_VERSIONS));
+    const value = encodeHeader(withUsedVersions(header, (header.skipTo ?? header.version) + count));
     storage.put(group, { table: 'header', context, key: '', value });
   }
   await new Promise<void>((resolve, reject) => storage.write([], (error) => (error === null ? resolve() : reject(error))));

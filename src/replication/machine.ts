@@ -5,18 +5,16 @@
 import { crc32 } from 'node:zlib';
 import type { StateMachine } from '../../raft/ports.ts';
 import type { ConfState, Entry, GroupId, SnapshotMeta } from '../../raft/types.ts';
-import { COMMAND_FORMAT, apply, contextOfCommand, decodeCommand, decodeConfig, decodeHeader, formatOf, isTrimmed, replacementKey, stampOf, isVisible, type Command, type ContextConfig, type ContextEvent, type ContextHeader, type MessageHeads, type MessageIds, type ModelCall, type Reply, type RowKey, type Rows, type Table } from '../contexts/index.ts';
+import { COMMAND_FORMAT, apply, decodeCommand, decodeConfig, decodeHeader, formatOf, isTrimmed, replacementKey, stampOf, isVisible, type Command, type ContextConfig, type ContextEvent, type ContextHeader, type MessageHeads, type MessageIds, type ModelCall, type Reply, type RowKey, type Rows, type Table } from '../contexts/index.ts';
 import { commandBytes, unpackCommand } from '../ingest/index.ts';
 import { DamageError, type Storage } from '../storage/index.ts';
 import { ContextCache } from './context-cache.ts';
 import { isFiltered } from './key-filter.ts';
+import { screen } from './screen.ts';
 import { groupOf } from '../base/constants.ts';
 
 /** Rows with the content of clients. */
 const CONTENT_TABLES: ReadonlySet<Table> = new Set(['message', 'draftChunk', 'attachmentPiece']);
-
-/** Commands that a repetition or a late arrival can fill with erased content. */
-const SCREENED: ReadonlySet<Command['type']> = new Set(['append', 'edit', 'compact', 'attach', 'draft_add', 'draft_finish', 'restore_messages', 'restore']);
 
 /** Subscriber to changes of the state. */
 export interface MachineListener {
@@ -190,22 +188,10 @@ export class Machine implements StateMachine {
     return rows;
   }
 
-  /**
-   * The reply to a command that would write nothing now, if its context has had an erasure; else null. Changes nothing.
-   * An entry would put the erased content of a retry on the disk of every replica again.
-   */
+  /** The reply to a command that must stay out of the log (screen.ts); else null. Changes nothing. */
   screen(group: GroupId, data: Uint8Array): Reply | null {
-    const plain = unpackCommand(data);
-    if (plain === null) return null;
-    const stored = this.rows(group);
     try {
-      const header = stored.header(contextOfCommand(plain));
-      const command = header?.status === 'purged' || (header?.erasedVersion ?? 0) > 0 || header?.restored !== undefined ? decodeCommand(plain) : null;
-      if (command === null || !SCREENED.has(command.type)) return null;
-      // Without `heads`, which would cache the command's messages.
-      const rows: Rows = { header: (id) => stored.header(id), config: (id) => stored.config(id), get: (table, id, key) => stored.get(table, id, key), ids: (id) => stored.ids(id) };
-      const { reply, writes } = apply(rows, stampOf(data), command, formatOf(data));
-      return writes.length === 0 ? reply : null;
+      return screen(this.rows(group), data);
     } catch (error) {
       // The replica is taken out, so the proposal goes to another.
       if (error instanceof DamageError) return null;

@@ -52,9 +52,9 @@ export class Attachments {
   }
 
   /** Copies the attachments that JSON text of context `from` refers to. */
-  async copy(from: string, to: string, text: Uint8Array): Promise<void> {
+  async copy(from: string, to: string, text: Uint8Array, judged?: Judged): Promise<void> {
     for (const sha of new Set(findReferences(text).map((reference) => reference.sha))) {
-      await this.sendPieces(to, sha, (number) => this.piece(from, sha, number));
+      await this.sendPieces(to, sha, (number) => this.piece(from, sha, number), judged);
     }
   }
 

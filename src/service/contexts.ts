@@ -134,8 +134,8 @@ export class ContextService {
 
   /** Copies the context into a new one. `body`: the new context. */
   async fork(id: string, request: ForkRequest, client: ClientName = NO_CLIENT): Promise<{ body: Buffer }> {
-    const cancelCopy = (): Promise<Reply> => this.propose({ type: 'cancel_copy', context: request.id }, 'essential');
-    await fork({ reads: this.reads, attachments: this.attachments, cancelCopy, propose: (to, command) => this.proposeInTurn(to, command, client) }, id, request, client);
+    const format = await this.options.commandFormat(this.newDeadline());
+    await fork({ reads: this.reads, attachments: this.attachments, format, propose: (to, command) => this.proposeInTurn(to, command, client) }, id, request, client);
     return { body: await this.readBack(request.id) };
   }
 

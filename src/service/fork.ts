@@ -2,7 +2,7 @@
  * Forks: reads the source in slices, all as of one version, and proposes each slice to the group of the new context. Readers find
  * that context after the last slice. A fork that was interrupted is continued by the next call with the same id.
  */
-import { decodeCommand, encodeCommand, findReferences, quotedId, type CommandOf, type Reply } from '../contexts/index.ts';
+import { decodeCommand, encodeCommand, findReferences, LIFE_FORMAT, quotedId, type CommandOf, type Reply } from '../contexts/index.ts';
 import { packCommand, type ClientName, type ForkRequest } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Attachments } from './attachments.ts';
@@ -10,19 +10,23 @@ import type { ContextReads } from './reads.ts';
 import type { CopyQuery } from './queries.ts';
 import { accepted, notApplied } from './reply-errors.ts';
 
+/** A late piece of a file must not reach a fork that has had an erasure since. */
+const UNTOUCHED = { incarnation: 0, erasedVersion: 0 };
+
 interface ForkAccess {
   readonly reads: Pick<ContextReads, 'read'>;
   readonly propose: (id: string, command: Uint8Array) => Promise<Reply>;
   readonly attachments: Pick<Attachments, 'copy'>;
-  readonly cancelCopy: () => Promise<unknown>;
+  /** Command format of the cluster. */
+  readonly format: number;
 }
 
 /** Resolves once readers find the new context. Throws ApiError context_exists, and those of reads and writes. */
-export async function fork({ reads, propose, attachments, cancelCopy }: ForkAccess, source: string, { id, atSeq, metadata }: ForkRequest, client: ClientName): Promise<void> {
+export async function fork({ reads, propose, attachments, format }: ForkAccess, source: string, { id, atSeq, metadata }: ForkRequest, client: ClientName): Promise<void> {
   const cancel = async (error: unknown): Promise<never> => {
     const code = error instanceof ApiError ? error.code : null;
     if (code !== 'conflict' && code !== 'context_not_found') throw error;
-    await cancelCopy();
+    await propose(id, encodeCommand({ type: 'cancel_copy', context: id }, format));
     throw new ApiError(code, `Messages of context ${quotedId(source)} were erased during the copy. Nothing was copied. Fork again with another id.`);
   };
   const start: CopyQuery = { to: id, atSeq, version: null, fromSeq: 1, metadata };
@@ -44,10 +48,10 @@ export async function fork({ reads, propose, attachments, cancelCopy }: ForkAcce
     if (forkedFrom.id !== source || (atSeq !== null && forkedFrom.seq !== atSeq)) {
       throw new ApiError('context_exists', `Context ${quotedId(id)} is another fork: of ${quotedId(forkedFrom.id)} at seq ${forkedFrom.seq}. Use another id.`);
     }
+    if (complete) return;
     // An earlier call began the copy, maybe from another version. It may have copied messages, but not their attachments.
     const isResumed = slice !== null && slice.plan !== null && slice.plan.forkedFrom.version !== forkedFrom.version;
-    if (hasReferences && !isResumed) await attachments.copy(source, id, body).catch(cancel);
-    if (complete) return;
+    if (hasReferences && !isResumed) await attachments.copy(source, id, body, format < LIFE_FORMAT ? undefined : UNTOUCHED).catch(cancel);
     const copiedSeq = slice === null ? lastSeq : isResumed ? 0 : Math.min(lastSeq, slice.fromSeq + slice.rows.length - 1);
     query = { to: id, atSeq: forkedFrom.seq, version: forkedFrom.version, fromSeq: copiedSeq + 1, metadata: null };
   }

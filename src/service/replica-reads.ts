@@ -1,7 +1,7 @@
 /** Reads over the rows of one replica: settings and pages of messages. Windows are in windows.ts. */
 import { TieredRows, type ColdSource } from '../../archiver/index.ts';
 import { countOf, firstOf, lastOf, within, type SeqRanges } from '../base/seq-ranges.ts';
-import { currentMessage, decodeConfig, encodeConfig, formerMessages, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
+import { currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
@@ -272,6 +272,9 @@ export function decodeSlice(body: Buffer): { lastSeq: number; nextSeq: number | 
 /** Smallest seq of a message with a higher version, by binary search: versions ascend with seqs. Throws ColdMiss. */
 function firstSeqAfter({ rows, id, header, fetched }: Log, version: number): number {
   if (version >= header.version) return header.lastSeq + 1;
+  if (!hadVersion(rows, id, version)) {
+    throw new ApiError('conflict', `after_version is ${version}, which this context lost when it was restored from a backup. Read its messages from the beginning.`, { expected: version, found: header.version });
+  }
   const hot = header.trimmedSeq + 1;
   const hotVersion = hot > header.lastSeq ? header.version + 1 : messageRow(storedRow(rows, id, 'message', hot)).version;
   if (hot > 1 && version < hotVersion - 1) {

@@ -49,7 +49,7 @@ async function restoreOrPostpone(id: string, needed: Needed, options: RestoreOpt
   }
 }
 
-async function restoreAll(id: string, { ranges, erasedVersion }: Needed, { cold, restore, deadline }: RestoreOptions): Promise<void> {
+async function restoreAll(id: string, { ranges, erasedVersion, incarnation }: Needed, { cold, restore, deadline }: RestoreOptions): Promise<void> {
   const count = countOf(ranges);
   if (count > MESSAGES_MAX) {
     throw new ApiError('payload_too_large', `This change needs ${count} archived messages in hot storage again, and at most ${MESSAGES_MAX} are restored. Nothing was applied. Choose a later message, or use a new context.`, { outcome: 'not_applied' });
@@ -67,10 +67,10 @@ async function restoreAll(id: string, { ranges, erasedVersion }: Needed, { cold,
       }
       from += page.value.length;
       if (messages.length < COMMAND_MESSAGES && bytes < COMMAND_BYTES && from === end) continue;
-      await restore({ messages, erasedVersion });
+      await restore({ messages, erasedVersion, incarnation });
       messages = [];
       bytes = 0;
     }
   }
-  if (messages.length > 0) await restore({ messages, erasedVersion });
+  if (messages.length > 0) await restore({ messages, erasedVersion, incarnation });
 }

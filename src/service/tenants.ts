@@ -1,10 +1,13 @@
 /** Operations on many contexts of a tenant: counting all, and erasing all or those of a filter. */
 import {
+  decodeConfig,
   decodeListedHeader,
   FINGERPRINT_FORMAT,
   mayHaveHadTerms,
   storedId,
+  storedTerms,
   TENANT_FORMAT,
+  tenantOf,
   tenantTerm,
 } from '../contexts/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
@@ -167,6 +170,13 @@ function unlessGone(error: unknown): void {
 async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): Promise<string[]> {
   const index = GroupTerms.read(rows, group, terms);
   if (index === null && terms.length > 0) return [];
+  // Before LIFE_FORMAT, a purged unfinished fork stayed in the index, and its id can be reused.
+  const hasTerms = (id: string): boolean => {
+    const row = rows.get(group, 'config', id, '');
+    if (row === undefined) return false;
+    const own = storedTerms(tenantOf(id), decoded(decodeConfig(row)).metadataText);
+    return terms.every((term) => own.has(term));
+  };
   const ids: string[] = [];
   for (let from: { after?: string } = {}; ;) {
     const range = { ...from, prefix, descending: false, limit: READ_ROWS };
@@ -176,12 +186,7 @@ async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): P
             id: context,
             matches: decoded(decodeListedHeader(header)).status !== 'purged',
           }))
-        : (await index.contexts(range)).map((id) => ({
-            id,
-            // Before LIFE_FORMAT, the purge of an unfinished fork left it in the index.
-            matches:
-              index.hasOthers(id) && (headerOf(rows, group, id)?.status ?? 'purged') !== 'purged',
-          }));
+        : (await index.contexts(range)).map((id) => ({ id, matches: hasTerms(id) }));
     ids.push(...read.filter(({ matches }) => matches).map(({ id }) => id));
     const last = read[READ_ROWS - 1];
     if (last === undefined || ids.length >= IDS_PER_GROUP) return ids.slice(0, IDS_PER_GROUP);

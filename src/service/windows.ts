@@ -1,5 +1,5 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
-import { ANSWER_BYTES_MAX, explain, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
+import { ANSWER_BYTES_MAX, explain, hadVersion, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { dialectOf, NO_DIALECT, type Dialect } from '../base/dialects.ts';
 import { omittedFor, promptCacheKey, Prompts } from '../providers/index.ts';
@@ -91,6 +91,7 @@ function selected(rows: Rows, id: string, header: ContextHeader, query: WindowSe
   const view = atVersion === null ? windowNow(rows, id) : windowAt(rows, id, atVersion);
   if (view === null) throw new Error(`context ${JSON.stringify(id)} has a header and no settings`);
   if ('code' in view) {
+    if (atVersion !== null && atVersion < header.version && !hadVersion(rows, id, atVersion)) throw new ApiError('invalid_request', `Version ${atVersion} was skipped when this context was restored from a backup.`, { path: 'at_version' });
     const available = view.from === view.version ? `only version ${view.version}` : `versions ${view.from} to ${view.version}`;
     throw new ApiError('invalid_request', `Version ${atVersion} is not available; this context has ${available}.`, { path: 'at_version' });
   }

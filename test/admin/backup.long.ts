@@ -188,5 +188,5 @@ test('the backup becomes a new cluster with equal answers', async () => {
   const context = `${restored.url}/v1/contexts/${id}`;
   const version = Number((await call(context)).json['version']);
   const { json } = await call(`${context}/messages`, 'POST', { message: { role: 'user', content: 'again' }, if_version: version });
-  assert.equal(json['version'], version + 1_000_002, 'no cursor of the lost cluster names the new message');
+  assert.ok(Number(json['version']) > version + 1_000_002, 'no cursor of the lost cluster names the new message');
 });

@@ -306,7 +306,7 @@ describe('erasure', () => {
     assert.equal((await writeBatch(client, [restored(101)])).rejected.size, 0);
     await writeBatch(client, [old]);
     await reader.erase('restored', 100);
-    await writeBatch(client, [{ ...old, removed: [{ fromSeq: 1, toSeq: 2, version: 4 }] }]);
+    await writeBatch(client, [{ ...old, messages: [], removed: [{ fromSeq: 1, toSeq: 2, version: 4 }] }]);
     await reader.eraseMessages('restored', { from: 1, to: 2, incarnation: 0 }, renderMessage);
     assert.deepEqual(await state(), [{ status: 'active', last_seq: 2, messages: 2 }]);
     await reader.erase('restored', 101);

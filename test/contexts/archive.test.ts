@@ -169,7 +169,7 @@ describe('trimming', () => {
     const whole = long();
     rows.run(ackAll(rows));
     const needed = rows.run(edit(20, assistant()));
-    assert.deepEqual(needed.reply, { ok: false, code: 'rows_needed', ranges: [20, 21], erasedVersion: 0 });
+    assert.deepEqual(needed.reply, { ok: false, code: 'rows_needed', ranges: [20, 21], erasedVersion: 0, incarnation: 0 });
     const messages = [19, 20].map((seq) => ({ seq, row: whole.get('message', 'c', seq) ?? assert.fail() }));
     const restore: Command = { type: 'restore_messages', context: 'c', messages, erasedVersion: 0 };
     const startMs = rows.head.updatedAt;

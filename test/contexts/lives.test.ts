@@ -157,6 +157,21 @@ test('the steps of an erasure and of a purge change no later life', () => {
   assert.equal(codeOf(rows.run({ ...DONE, incarnation: incarnationOf(rows.head) }).reply), 'ok');
 });
 
+test('archived messages that were read for the earlier life do not return', () => {
+  const rows = restored();
+  const incarnation = incarnationOf(rows.head);
+  rows.run(put({ policy: policy({ limit: 2, pin: false }) }));
+  rows.run(append(Array.from({ length: 6 }, () => user())));
+  const ack = { context: 'c', upto: 8, version: rows.head.version, configRevision: 1, incarnation };
+  rows.run({ type: 'ack_archived', context: 'c', acks: [ack], tailKeep: 1 });
+  const { reply } = rows.run(edit(1, user(3)));
+  assert.ok(!reply.ok && reply.code === 'rows_needed' && reply.incarnation === incarnation);
+  const messages = [{ seq: 1, row: created({}, [user()]).get('message', 'c', 1) ?? assert.fail() }];
+  const late = { type: 'restore_messages', context: 'c', messages, erasedVersion: 0 } as const;
+  assert.deepEqual(rows.run({ ...late, incarnation: 0 }).writes, []);
+  assert.notDeepEqual(rows.run({ ...late, incarnation }).writes, []);
+});
+
 test('a late repetition of a restore does not undo the next purge', () => {
   const rows = new MemoryRows();
   const step = stepOf(created({}, [user()]));
@@ -196,10 +211,10 @@ test('a write that is refused after its cut leaves nothing in the cache', () => 
   const [plain, cached] = [new MemoryRows(), new CachingRows()];
   const commands = [
     put({ tokenBudget: 100, policy: policy({ pin: false }) }),
-    append([user(), user(), user()]),
-    append([photo(60)]),
+    append([user(30), user(30)]),
+    append([photo(20)]),
     append([user(5)]),
-    append([user(50)]),
+    append([user(10)]),
   ];
   for (const command of commands) for (const rows of [plain, cached]) rows.run(command);
   assert.deepEqual(

@@ -119,3 +119,15 @@ test('an expiry is proposed in the format that leaves fingerprints', async () =>
   await expiry.close();
   assert.equal(formatOf(command), COMMAND_FORMAT);
 });
+
+test('an index entry that an earlier release left behind matches nothing', async () => {
+  const rows = new OneGroup();
+  rows.create('reused', { user: 'ann' });
+  for (const table of ['header', 'config']) rows.state.stored.delete(`${table}|reused|`);
+  const router = { ...ALONE.router, hasFormat: () => true };
+  const tenants = new Tenants({ ...ALONE, rows, router, purge: (id) => assert.fail(id) });
+  const erase = () => tenants.erase('', { prefix: '', terms: [metadataTerm('user', 'ann') ?? ''] });
+  assert.equal((await erase()).complete, true);
+  rows.create('reused', { user: 'bob' });
+  assert.equal((await erase()).complete, true);
+});

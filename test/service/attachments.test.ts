@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
-import { decodeCommand, DEFAULT_CONFIG, encodeCommand, findReferences, PIECE_BYTES, readAttachment, type Command, type CommandOf, type Reply } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, decodeCommand, DEFAULT_CONFIG, encodeCommand, findReferences, PIECE_BYTES, readAttachment, type Command, type CommandOf, type Reply } from '../../src/contexts/index.ts';
 import { unpackCommand, type MadeCommand } from '../../src/ingest/index.ts';
 import { ColdPages } from '../../archiver/index.ts';
 import { Attachments } from '../../src/service/attachments.ts';
@@ -19,7 +19,7 @@ class Store {
   /** Throws to simulate a node that fails. */
   before: (command: Command) => void = () => {};
   readonly attachments = new Attachments({ propose: (id, command) => this.propose(id, command), read: (id, verb) => this.read(id, verb) });
-  readonly forkAccess = { reads: this, attachments: this.attachments, propose: (id: string, command: Uint8Array) => this.propose(id, command), cancelCopy: async () => this.rows.run({ type: 'cancel_copy', context: 'copy' }) };
+  readonly forkAccess = { reads: this, attachments: this.attachments, propose: (id: string, command: Uint8Array) => this.propose(id, command), format: COMMAND_FORMAT };
 
   async propose(_id: string, bytes: Uint8Array): Promise<Reply> {
     const command = decodeCommand(unpackCommand(bytes) ?? assert.fail()) ?? assert.fail();

@@ -3,7 +3,11 @@ import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { test } from 'node:test';
 import { groupOf } from '../../src/base/constants.ts';
-import { play, startApi } from '../http/tables.ts';
+import { COMMAND_FORMAT, encodeCommand, type Command } from '../../src/contexts/index.ts';
+import { eraseMessages } from '../../src/jobs/message-erasure.ts';
+import { DONE, PURGE, stepOf } from '../contexts/models/restores.ts';
+import { HI, play, startApi, talk } from '../http/tables.ts';
+import { created, user } from '../support/contexts-fixture.ts';
 
 const { app, node } = await startApi();
 
@@ -71,6 +75,57 @@ test('after an erasure, repeated and refused writes get their answers without an
     DELETE ~?purge=true => 202`,
   );
   const purged = entriesOf('erased');
-  await play(app, 'erased', `${sent} => 409 error: context_purged`);
+  await play(
+    app,
+    'erased',
+    `${sent} => 409 error: context_purged
+    PUT ~ {metadata: {name: Ann}} => 409
+    POST ~/drafts {metadata: {name: Ann}} => 409`,
+  );
   assert.equal(entriesOf('erased'), purged);
+});
+
+test('a repeated fork brings no erased file back, and a refused one enters no log', async () => {
+  const { message, sha } = photo(3);
+  await play(
+    app,
+    'source',
+    `
+    POST ~/messages {message: ${message}, create: true} => 201
+    POST ~/fork {id: copy} => 201
+    DELETE /contexts/copy/messages/1?erase=true => 200
+    PUT /contexts/taken {} => 201`,
+  );
+  const propose = (command: Command) =>
+    node.router.propose(groupOf('copy'), encodeCommand(command), 'normal');
+  await eraseMessages({ storage: node.storage, group: groupOf('copy'), context: 'copy', propose });
+  const entries = ['copy', 'taken'].map(entriesOf);
+  await play(
+    app,
+    'source',
+    `
+    POST ~/fork {id: copy} => 201
+    POST ~/fork {id: taken} => 409`,
+  );
+  assert.equal(node.machine.rowsOf('copy').get('attachment', 'copy', sha), undefined);
+  assert.deepEqual(['copy', 'taken'].map(entriesOf), entries);
+});
+
+test('versions that a restore skipped are refused by name', async () => {
+  const run = (command: Command) =>
+    node.router.propose(groupOf('c'), encodeCommand(command, COMMAND_FORMAT), 'normal');
+  const step = stepOf(created({}, [user()]));
+  await play(app, 'c', `POST ~/messages {${talk(3)}, create: true} => 201`);
+  for (const command of [PURGE, DONE, step]) await run(command);
+  await play(
+    app,
+    'c',
+    `
+    POST ~/messages {message: ${HI}} => 201 version: 6
+    GET ~/messages?after_version=1 => 200 messages.seq: [2]
+    GET ~/messages?after_version=3 => 409 error: conflict
+    GET ~/context?at_version=3 => 400 message: "Version 3 was skipped when this context was restored from a backup."
+    POST ~/usage {version: 3, input_tokens: 9} => 400
+    POST ~/usage {version: 5, input_tokens: 9} => 200`,
+  );
 });

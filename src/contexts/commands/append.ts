@@ -8,7 +8,7 @@ import { equalBytes, textOf } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { cutWindow, isFull, needsTexts, removeLateResults, SHRUNK_BYTES_STEP } from '../window/cut-window.ts';
 import type { CutInput, CutWindow } from '../window/cut-window.ts';
-import type { ContextHeader } from '../records/context-record.ts';
+import { incarnationOf, type ContextHeader } from '../records/context-record.ts';
 import { afterStep, removeMessage, replaceMessage, rewind, versionWith } from './edit-messages.ts';
 import type { Step } from './edit-messages.ts';
 import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
@@ -192,7 +192,7 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   const isDue = isNew && isRefillDue(target);
   // Late results must leave first: the refill waits for the next append.
   const refilled = isDue && growth.late.length === 0 ? refill(target, { ...input, early: null }, { plain: plain?.window ?? grown, writes }) : null;
-  if (refilled !== null && 'needed' in refilled) return answer({ ok: false, code: 'rows_needed', ranges: refilled.needed, erasedVersion: before.erasedVersion, isOptional: true });
+  if (refilled !== null && 'needed' in refilled) return answer({ ok: false, code: 'rows_needed', ranges: refilled.needed, erasedVersion: before.erasedVersion, incarnation: incarnationOf(before), isOptional: true });
   const cut = refilled?.cut ?? plain;
   const window = cut?.window ?? grown;
   if (cut !== null && !sameWindow(grown, window)) {

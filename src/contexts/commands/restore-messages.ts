@@ -4,7 +4,7 @@
  */
 import { isTrimmed } from '../records/archive-marks.ts';
 import type { CommandOf } from '../records/commands.ts';
-import { withRules } from '../records/context-record.ts';
+import { incarnationOf, withRules } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { erasedRow } from '../records/message.ts';
 import { erasuresOf } from './erase-messages.ts';
@@ -55,7 +55,7 @@ export class HotRows implements Rows {
     const ofWindow = minus(logRanges(window, trimmedSeq), untrimmed);
     let ranges = rangesOf([...this.#missed].sort((a, b) => a - b));
     for (let i = 0; i < ofWindow.length; i += 2) ranges = withRange(ranges, ofWindow[i] ?? 0, ofWindow[i + 1] ?? 0);
-    return ranges.length === 0 ? null : answer({ ok: false, code: 'rows_needed', ranges, erasedVersion: this.#before.erasedVersion });
+    return ranges.length === 0 ? null : answer({ ok: false, code: 'rows_needed', ranges, erasedVersion: this.#before.erasedVersion, incarnation: incarnationOf(this.#before) });
   }
 }
 

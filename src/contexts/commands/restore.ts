@@ -111,7 +111,9 @@ function obstacleOf(
   before: ContextHeader | undefined,
 ): Outcome | null {
   if (before === undefined) return isFirst ? null : refuse('context_not_found');
-  if (before.restored?.run === run) return progress('restored');
+  if (before.restored?.run === run) {
+    return before.status === 'purged' ? refuse('context_purged') : progress('restored');
+  }
   if (before.status === 'tombstoned') return refuse('context_tombstoned');
   if (before.status === 'purged') {
     if (!isFirst) return refuse('context_purged');

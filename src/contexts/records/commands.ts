@@ -247,9 +247,9 @@ export function decodeCommand(bytes: Uint8Array): Command | null {
   return reader.ok && reader.atEnd ? (command as Command) : null;
 }
 
-/** The context of an encoded command, without decoding its fields. */
-export function contextOfCommand(bytes: Uint8Array): string {
-  return new Reader(bytes, BODY_AT).string();
+/** Type and context of an encoded command, without decoding its fields. */
+export function commandHead(bytes: Uint8Array): { readonly type: string | undefined; readonly context: string } {
+  return { type: TYPES[typeCodeOf(bytes) - 1], context: new Reader(bytes, BODY_AT).string() };
 }
 
 /** A close upper guess, so that encoding rarely grows its buffer. */

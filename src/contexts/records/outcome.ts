@@ -36,7 +36,7 @@ export type Reply =
   | { readonly ok: false; readonly code: 'message_exists'; readonly seq: number; readonly id: string }
   | { readonly ok: false; readonly code: 'message_not_found'; readonly lastSeq: number }
   /** The change needs messages that only the archive has: restore them with `restore_messages` and repeat it. */
-  | { readonly ok: false; readonly code: 'rows_needed'; readonly ranges: SeqRanges; /** For `restore_messages`. */ readonly erasedVersion: number; /** Only a refill needs them: `restore_messages` without messages postpones it. */ readonly isOptional?: boolean }
+  | { readonly ok: false; readonly code: 'rows_needed'; readonly ranges: SeqRanges; /** For `restore_messages`. */ readonly erasedVersion: number; readonly incarnation: number; /** Only a refill needs them: `restore_messages` without messages postpones it. */ readonly isOptional?: boolean }
   /** The write is valid: store its files with these fields of the header, and repeat it. */
   | { readonly ok: false; readonly code: 'attachment_missing'; readonly incarnation: number; readonly erasedVersion: number }
   /** The claim was used, given back, or followed by another. */

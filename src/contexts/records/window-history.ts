@@ -234,6 +234,7 @@ export function windowAt(rows: Rows, context: string, version: number, needsSums
   if (settings === null || !Number.isSafeInteger(version) || version < 0 || version > header.version) return notKept;
   const cuts = new Cuts(rows, context);
   const next = cuts.first((cut) => cut.version > version);
+  if (version >= (cuts.at(next)?.firstSkipped ?? Number.POSITIVE_INFINITY)) return notKept;
   const last = cuts.at(next - 1);
   const { window: grown, lastSeq } = windowBefore(cuts.at(next), header, version);
   const sums = version === last?.version ? { tokens: last.tokensAfter, count: last.countAfter } : grownSums(rows, context, version, lastSeq);

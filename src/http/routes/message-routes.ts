@@ -126,7 +126,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
       }, ['messages', 'version', 'next_seq']),
     },
     lines: ref('Message'),
-    errors: [...READ_ERRORS, 'payload_too_large', 'archive_unavailable'],
+    errors: [...READ_ERRORS, 'conflict', 'payload_too_large', 'archive_unavailable'],
   });
   api.get('/contexts/:id/messages', { schema: getMessages }, async (request, reply) => {
     const { from_seq: fromSeq, to_seq: toSeq, after_version: afterVersion, include, replaced_before: replacedBefore, parts, limit, attachments, consistency } = request.query;

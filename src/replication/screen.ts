@@ -1,0 +1,59 @@
+/**
+ * Keeps refused and repeated writes out of the log where no later erasure would remove them. An
+ * entry puts its content on the disk of every replica, even if it changes nothing. So the leader
+ * tries such a command on its applied state first.
+ */
+import {
+  apply,
+  commandHead,
+  decodeCommand,
+  formatOf,
+  stampOf,
+  type Command,
+  type ContextHeader,
+  type Reply,
+  type Rows,
+} from '../contexts/index.ts';
+import { unpackCommand } from '../ingest/index.ts';
+
+/** Commands with content of clients. */
+const WITH_CONTENT = new Set<string | undefined>([
+  'put',
+  'append',
+  'edit',
+  'compact',
+  'attach',
+  'draft_open',
+  'draft_add',
+  'draft_finish',
+  'restore_messages',
+] satisfies Command['type'][]);
+
+/** The reply to a command that may have erased content and would write nothing; else null. */
+export function screen(stored: Rows, data: Uint8Array): Reply | null {
+  const plain = unpackCommand(data);
+  if (plain === null) return null;
+  const { type, context } = commandHead(plain);
+  const isSuspect =
+    type === 'copy' || type === 'restore'
+      ? // Their content is another context's, whose erasure does not clean this group.
+        stored.header(context)?.status !== 'copying'
+      : WITH_CONTENT.has(type) && hadErasure(stored.header(context));
+  const command = isSuspect ? decodeCommand(plain) : null;
+  if (command === null) return null;
+  // Without `heads`, which would cache the command's messages.
+  const rows: Rows = {
+    header: (id) => stored.header(id),
+    config: (id) => stored.config(id),
+    get: (table, id, key) => stored.get(table, id, key),
+    ids: (id) => stored.ids?.(id),
+  };
+  const { reply, writes } = apply(rows, stampOf(data), command, formatOf(data));
+  // The entry alone renews a draft.
+  return writes.length > 0 || (type === 'draft_open' && reply.ok) ? null : reply;
+}
+
+function hadErasure(header: ContextHeader | undefined): boolean {
+  if (header === undefined) return false;
+  return header.status === 'purged' || header.erasedVersion > 0 || header.restored !== undefined;
+}
