@@ -2,7 +2,7 @@
  * Preloaded into a server under test (LD_PRELOAD): makes its fsync and fdatasync as slow as, or fail when, the file
  * named by FAULTY_DISK says: "250" delays each by 250 ms, "eio" fails each with EIO, an empty file does nothing.
  * The file is read at every call, so that a running server's disk can fall ill and recover.
- * After each sync, a line with the file's size and path is added to the file named by SYNCED_SIZES.
+ * After each sync, a line with the file's size, inode and path is added to the file named by SYNCED_SIZES.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -32,14 +32,14 @@ static int sick(void) {
   return 0;
 }
 
-static void record(int file, off_t size) {
+static void record(int file, const struct stat *before) {
   const char *sizes = getenv("SYNCED_SIZES");
   char link[32], path[PATH_MAX] = {0};
   snprintf(link, sizeof link, "/proc/self/fd/%d", file);
   if (sizes == NULL || readlink(link, path, sizeof path - 1) < 0) return;
   int out = open(sizes, O_WRONLY | O_APPEND | O_CREAT, 0600);
   /* A sync that is not recorded would look like a loss by the server. */
-  if (dprintf(out, "%lld %s\n", (long long)size, path) < 0) abort();
+  if (dprintf(out, "%lld %llu %s\n", (long long)before->st_size, (unsigned long long)before->st_ino, path) < 0) abort();
   close(out);
 }
 
@@ -51,7 +51,7 @@ static int synced(const char *name, int file) {
   int (*real)(int) = (int (*)(int))dlsym(RTLD_NEXT, name);
   struct stat before;
   if (fstat(file, &before) != 0 || real(file) != 0) return -1;
-  record(file, before.st_size);
+  record(file, &before);
   return 0;
 }
 

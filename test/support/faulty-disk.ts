@@ -1,7 +1,7 @@
 /** Slow or failing disk of a running server, and its loss of power, by preloading faulty-disk.c. */
 import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
-import { readdir, readFile, realpath, stat, truncate, writeFile } from 'node:fs/promises';
+import { readdir, readFile, stat, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { NodeProcess } from './processes.ts';
@@ -32,12 +32,13 @@ export async function buildFaultyDisk(dir: string): Promise<FaultyDisk> {
     },
     say: (node, sickness) => writeFile(file(node), sickness),
     async dropUnsynced(node) {
-      const lines = (await readFile(`${node.dir}.synced`, 'utf8')).matchAll(/^(\d+) (.+)$/gm);
-      const synced = new Map(Array.from(lines, ([, size, path]) => [path, Number(size)]));
-      const db = await realpath(join(node.dir, 'db'));
-      for (const name of await readdir(db)) {
-        const path = join(db, name);
-        if (/^MANIFEST|\.(log|ldb)$/.test(name)) await truncate(path, Math.min(synced.get(path) ?? 0, (await stat(path)).size));
+      const lines = (await readFile(`${node.dir}.synced`, 'utf8')).matchAll(/^(\d+) (\d+) .*\/(.+)$/gm);
+      // Folders are renamed, and both inodes and names are used again.
+      const synced = new Map(Array.from(lines, ([, size, inode, name]) => [`${inode} ${name}`, Number(size)]));
+      for (const name of await readdir(join(node.dir, 'db'))) {
+        const path = join(node.dir, 'db', name);
+        const { ino, size } = await stat(path);
+        if (/^MANIFEST|\.(log|ldb)$/.test(name)) await truncate(path, Math.min(synced.get(`${ino} ${name}`) ?? 0, size));
       }
     },
   };

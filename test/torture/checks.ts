@@ -100,13 +100,13 @@ export async function checkReplicas(client: Client, chat: Conversation): Promise
 /** Searches all files of all nodes, and the rows of Postgres. The kept markers prove the search. */
 export async function checkStorage({ nodes, markers, journal, query }: Site): Promise<void> {
   const since = performance.now();
-  const isGone = (marker: Marker): boolean => marker.isErased(since) && marker.resentTo.size === 0;
   for (const { dir } of nodes) {
     // A file or a whole disk may be deleted meanwhile.
     for (const name of await readdir(dir, { recursive: true }).catch(() => [])) {
       const bytes = await readFile(`${dir}/${name}`, 'latin1').catch(() => '');
       for (const { word, marker } of markers.find(bytes)) {
-        assert.ok(!isGone(marker), `erased content on a disk: ${dir}/${name} has ${word}`);
+        const problem = `erased content on a disk: ${dir}/${name} has ${word}`;
+        assert.ok(!marker.isOffDisks(word, since), problem);
         journal.count(word === marker.text ? 'kept text on a disk' : 'kept file on a disk');
       }
     }
@@ -115,5 +115,6 @@ export async function checkStorage({ nodes, markers, journal, query }: Site): Pr
     assert.ok(!marker.isErased(since), `erased content in Postgres: ${word}`);
     journal.count('kept text in Postgres');
   }
-  journal.count('erased marker sought', [...markers.values()].filter(isGone).length);
+  const sought = [...markers.values()].filter((marker) => marker.isOffDisks(marker.text, since));
+  journal.counts.set('erased marker sought', sought.length);
 }

@@ -20,6 +20,8 @@ export class Marker {
    * but is judged in the Raft log, so the disks may have the text until the conversation is purged.
    */
   readonly resentTo = new Set<object>();
+  /** An attempt that was given up may also send its file late. An answered write never does. */
+  isFileInDoubt = false;
   #releasedAt = 0;
 
   constructor(id: string, tenant: string, hasFile: boolean) {
@@ -52,6 +54,11 @@ export class Marker {
 
   isErased(since: number): boolean {
     return this.holders.size === 0 && this.#releasedAt < since;
+  }
+
+  isOffDisks(word: string, since: number): boolean {
+    const mayBeLogged = this.resentTo.size > 0 && (word === this.text || this.isFileInDoubt);
+    return this.isErased(since) && !mayBeLogged;
   }
 }
 

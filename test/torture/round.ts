@@ -9,14 +9,13 @@ import { createContexts } from '../support/retrying.ts';
 import { awaitErasures, checkArchive, checkReplicas, checkStorage, readsOf } from './checks.ts';
 import { injectFaults, type Fault } from './faults.ts';
 import { createSite, type Site } from './site.ts';
-import { write } from './workload.ts';
+import { USERS, write } from './workload.ts';
 import { Writer } from './writer.ts';
 
 const RELEASE = 'ed89718';
 const TENANTS = ['acme', 'globex'];
-const USERS = ['ann', 'bob', 'eve', 'joe'];
-/** A replica that differs or is damaged is rebuilt, so the last comparison would not show it. */
-const DAMAGE = /^.*"type":"(state_mismatch|damage|archive_incomplete)".*$/m;
+/** A replica or disk that differs, is damaged or went back is rebuilt, which would hide it. */
+const DAMAGE = /^.*"type":"(state_mismatch|damage|set_aside|archive_incomplete)".*$/m;
 
 /** It goes on for up to `extraMinutes`, until every fault, operation and check has occurred. */
 type Round = { seed: number; minutes: number; faults: Fault[]; extraMinutes?: number };
@@ -30,6 +29,14 @@ async function read(node: NodeProcess, writer: Writer, dice: Dice): Promise<void
   if (typeof answer === 'boolean') return;
   chat.judge(from, answer, (state) => shows(answer.json, state));
   writer.journal.count(event);
+}
+
+async function checkFiles(site: Site): Promise<void> {
+  await checkStorage(site);
+  for (const node of site.nodes) {
+    const [line] = DAMAGE.exec(await node.log()) ?? [];
+    assert.ok(line === undefined, `${node.name} has lost or damaged data: ${line}`);
+  }
 }
 
 async function compareAtEnd(writer: Writer): Promise<void> {
@@ -87,19 +94,15 @@ async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Roun
     });
   await Promise.all([
     injectFaults(site, faults, newDice(), isDue).then(() => (isOver = true)),
-    ...writers.map((writer) => write(writer, writer.user === USERS[0], () => isOver)),
+    ...writers.map((writer) => write(writer, () => isOver)),
     ...nodes.map((node) => repeat(250, (dice) => contend(node, dice))),
     ...nodes.map(reader),
-    repeat(5000, () => checkStorage(site)),
+    repeat(5000, () => checkFiles(site)),
   ]);
 
   for (const writer of writers) await compareAtEnd(writer);
-  await checkStorage(site);
-  for (const node of nodes) {
-    await history.check(node.url);
-    const [line] = DAMAGE.exec(await node.log()) ?? [];
-    assert.ok(line === undefined, `${node.name} found damage: ${line}`);
-  }
+  await checkFiles(site);
+  for (const { url } of nodes) await history.check(url);
 }
 
 export async function runRound(round: Round, signal: AbortSignal) {

@@ -8,9 +8,13 @@ import type { Event } from './journal.ts';
 import type { Conversation } from './model.ts';
 import type { Writer } from './writer.ts';
 
+/** A backup reads all groups, so only one user restores. One seldom waits for an erasure. */
+const [RESTORER, STEADY] = ['ann', 'sue'];
+export const USERS = [RESTORER, STEADY, 'bob', 'eve', 'joe'];
 /** These bound a round's data, however long it runs. */
 const CONVERSATIONS_MAX = 3;
 const STATES_MAX = 30;
+const STEADY_STATES_MAX = 150;
 
 type Step = (writer: Writer, chat: Conversation) => Promise<unknown>;
 
@@ -96,15 +100,18 @@ async function retryAny(writer: Writer, chat: Conversation): Promise<void> {
 }
 
 /** Steps for a conversation with messages, by their weight. */
-const STEPS: readonly (readonly [number, Event, Step])[] = [
+const STEADY_STEPS: readonly (readonly [number, Event, Step])[] = [
   [14, 'append', append],
   [5, 'append with a file', (w, chat) => w.append(chat, [true]).then(() => readFiles(w, chat))],
   [5, 'edit', (writer, chat) => writer.edit(chat, anySeq(writer, chat))],
   [2, 'rewind', (writer, chat) => writer.rewind(chat, anySeq(writer, chat) - 1, false)],
-  [2, 'rewind with erase', (writer, chat) => writer.rewind(chat, anySeq(writer, chat) - 1, true)],
-  [3, 'erase a message', (writer, chat) => writer.eraseMessage(chat, anySeq(writer, chat))],
   [2, 'compact', (writer, chat) => writer.compact(chat)],
   [2, 'draft', (writer, chat) => writer.draft(chat)],
+];
+const STEPS: typeof STEADY_STEPS = [
+  ...STEADY_STEPS,
+  [2, 'rewind with erase', (writer, chat) => writer.rewind(chat, anySeq(writer, chat) - 1, true)],
+  [3, 'erase a message', (writer, chat) => writer.eraseMessage(chat, anySeq(writer, chat))],
   [2, 'fork', (writer, chat) => writer.fork(chat)],
   [2, 'delete and undelete', (writer, chat) => writer.deleteAndUndelete(chat)],
   [1, 'keep_id', (writer, chat) => writer.keepId(chat)],
@@ -117,13 +124,14 @@ const UPGRADED_STEPS: typeof STEPS = [
   [4, 'append', retryAny],
 ];
 
-/** A backup reads all groups, so only some writers restore. */
-export async function write(writer: Writer, restores: boolean, isOver: () => boolean) {
-  const { site, journal, dice, followers } = writer;
+export async function write(writer: Writer, isOver: () => boolean): Promise<void> {
+  const { site, journal, dice, followers, user } = writer;
+  const [restores, isSteady] = [user === RESTORER, user === STEADY];
+  const statesMax = isSteady ? STEADY_STATES_MAX : STATES_MAX;
   for (let turn = 0, purges = 0; !isOver(); await journal.sleep(dice.between(0, 150))) {
     const { isUpgraded } = site.phase;
     const chat = followers.size < 2 ? await writer.create() : dice.pick([...followers.keys()]);
-    if (followers.size > CONVERSATIONS_MAX || chat.states.length > STATES_MAX) {
+    if (followers.size > CONVERSATIONS_MAX || chat.states.length > statesMax) {
       await Promise.all([followers.get(chat)?.caughtUp(), checkArchive(writer, chat)]);
       await writer.purge(isUpgraded && purges++ % 3 === 0 ? null : chat);
       for (const [each, follower] of followers) {
@@ -131,7 +139,7 @@ export async function write(writer: Writer, restores: boolean, isOver: () => boo
       }
       continue;
     }
-    const steps = isUpgraded ? UPGRADED_STEPS : STEPS;
+    const steps = isSteady ? STEADY_STEPS : isUpgraded ? UPGRADED_STEPS : STEPS;
     let [, event, step] = dice.pick(steps.flatMap((row) => Array<typeof row>(row[0]).fill(row)));
     if (chat.state.messages.length === 0) [event, step] = ['append', append];
     if (restores && isUpgraded && turn++ % 20 === 2)

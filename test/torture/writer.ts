@@ -163,7 +163,10 @@ export class Writer extends Client {
     const [{ status, json, text }, { version, stored }] = [await this.send(request), chat.state];
     const isRepeated = this.doubts > doubts;
     const added = stored.filter((entry) => !before.stored.includes(entry));
-    if (isRepeated) for (const { marker } of added) marker.resentTo.add(chat);
+    for (const { marker } of isRepeated ? added : []) {
+      marker.resentTo.add(chat);
+      marker.isFileInDoubt = true;
+    }
     // Without a key, the repetition of an applied write meets the version that it made.
     const isApplied = status < 300 || (isRepeated && !key && json['error'] === 'conflict');
     const isRight = isApplied && (json['version'] ?? json['found'] ?? version) === version;
