@@ -15,13 +15,8 @@ export class Marker {
   readonly hasFile: boolean;
   /** Conversations that may have it. Add one before the request is sent. */
   readonly holders = new Set<object>();
-  /**
-   * Conversations at which a request with it may arrive after its erasure. That changes nothing,
-   * but is judged in the Raft log, so the disks may have the text until the conversation is purged.
-   */
-  readonly resentTo = new Set<object>();
-  /** An attempt that was given up may also send its file late. An answered write never does. */
-  isFileInDoubt = false;
+  /** Conversations that do not hold it, and whose disks may rightly have its text until a purge. */
+  readonly excused = new Set<object>();
   #releasedAt = 0;
 
   constructor(id: string, tenant: string, hasFile: boolean) {
@@ -48,8 +43,8 @@ export class Marker {
 
   /** Call when the cluster has said that an erasure, or the purge, is complete. */
   release(conversation: object, isPurged: boolean): void {
-    const wasResent = isPurged && this.resentTo.delete(conversation);
-    if (this.holders.delete(conversation) || wasResent) this.#releasedAt = performance.now();
+    const wasExcused = isPurged && this.excused.delete(conversation);
+    if (this.holders.delete(conversation) || wasExcused) this.#releasedAt = performance.now();
   }
 
   isErased(since: number): boolean {
@@ -57,8 +52,7 @@ export class Marker {
   }
 
   isOffDisks(word: string, since: number): boolean {
-    const mayBeLogged = this.resentTo.size > 0 && (word === this.text || this.isFileInDoubt);
-    return this.isErased(since) && !mayBeLogged;
+    return this.isErased(since) && (word !== this.text || this.excused.size === 0);
   }
 }
 

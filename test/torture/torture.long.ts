@@ -7,6 +7,7 @@ import { runRound } from './round.ts';
 test('a round with every fault, operation and check ends without a violation', async (t) => {
   const round = { seed: 3, minutes: 2, extraMinutes: 5, faults: FAULTS };
   const { journal, report } = await runRound(round, t.signal);
+  t.diagnostic(report);
   assert.equal(journal.violation, null, report);
   const absent = FAULTS.filter((kind) => !journal.faults.has(kind));
   assert.deepEqual([...absent, ...journal.missing], [], report);

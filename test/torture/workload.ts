@@ -120,7 +120,7 @@ const STEPS: typeof STEADY_STEPS = [
 const UPGRADED_STEPS: typeof STEPS = [
   ...STEPS,
   [2, 'retry after an erasure', resendErased],
-  [2, 'refused edit', (writer, chat) => writer.refusedEdit(chat, writer.marker(true))],
+  [2, 'refused edit', (writer, chat) => writer.refusedEdit(chat)],
   [4, 'append', retryAny],
 ];
 

@@ -62,7 +62,8 @@ export class Writer extends Client {
       const { json } = await this.send(['POST', `${path}/${marker.id}`, body], 200);
       assert.equal(json['offset'], offset + 1, `a draft of ${chat.name} lost or repeated a chunk`);
     }
-    if (this.doubts > doubts) marker.resentTo.add(chat);
+    // After an erasure, late attempts would open the draft and fill it again.
+    if (this.doubts > doubts) marker.excused.add(chat);
     await this.append(chat, [false], `drafts/${marker.id}/finish`);
   }
 
@@ -115,16 +116,17 @@ export class Writer extends Client {
   }
 
   /** Sends an earlier write again. It must get its first answer, and change nothing. */
-  async retry(chat: Conversation, { request, markers, version }: KeyedWrite): Promise<void> {
-    for (const marker of markers) marker.resentTo.add(chat);
+  async retry(chat: Conversation, { request, version }: KeyedWrite): Promise<void> {
     const { json } = await this.send(request, 200, 201);
     assert.equal(json['version'], version, `a retry in ${chat.name} was applied again`);
     this.journal.count('late retry');
   }
 
   /** Sends an edit that must be refused, with a file that the conversation does not have. */
-  async refusedEdit(chat: Conversation, marker: Marker): Promise<void> {
-    marker.resentTo.add(chat);
+  async refusedEdit(chat: Conversation, erased?: Marker): Promise<void> {
+    const marker = erased ?? this.marker(true);
+    // The Raft log may have the text of a refused write, unless it was erased.
+    if (erased === undefined) marker.excused.add(chat);
     chat.markers.add(marker);
     const body = { message: marker.message, if_version: chat.state.version + 1000 };
     await this.send(['PUT', `${chat.path}/messages/${chat.state.lastSeq}`, body], 404, 409);
@@ -158,15 +160,10 @@ export class Writer extends Client {
   }
 
   async #write(chat: Conversation, request: Request, change: Partial<State>): Promise<void> {
-    const [before, doubts, [method, path, , key]] = [chat.state, this.doubts, request];
-    chat.propose({ version: before.version + 1, ...change });
-    const [{ status, json, text }, { version, stored }] = [await this.send(request), chat.state];
+    const [doubts, [method, path, , key]] = [this.doubts, request];
+    chat.propose({ version: chat.state.version + 1, ...change });
+    const [{ status, json, text }, { version }] = [await this.send(request), chat.state];
     const isRepeated = this.doubts > doubts;
-    const added = stored.filter((entry) => !before.stored.includes(entry));
-    for (const { marker } of isRepeated ? added : []) {
-      marker.resentTo.add(chat);
-      marker.isFileInDoubt = true;
-    }
     // Without a key, the repetition of an applied write meets the version that it made.
     const isApplied = status < 300 || (isRepeated && !key && json['error'] === 'conflict');
     const isRight = isApplied && (json['version'] ?? json['found'] ?? version) === version;
