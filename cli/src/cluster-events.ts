@@ -17,12 +17,13 @@ const JOB_STYLES = { ok: 'green', behind: 'yellow', failing: 'red', off: 'dim' }
 
 /** A time such as `2h`, `09:05` or `2026-01-05T09:05`, in RFC 3339. */
 export function sinceOf(text: string): string {
-  const [, hour, minute] = /^([01]?\d|2[0-3]):([0-5]\d)$/.exec(text) ?? [];
+  const [, hour, minute, second = 0] =
+    /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/.exec(text) ?? [];
   let time = new Date(
     parseLocalTime(text) ?? Math.max(0, Date.now() - (parseDuration(text) ?? NaN)),
   );
   if (hour !== undefined) {
-    time = new Date(new Date().setHours(Number(hour), Number(minute), 0, 0));
+    time = new Date(new Date().setHours(Number(hour), Number(minute), Number(second), 0));
     if (time.getTime() > Date.now()) time.setDate(time.getDate() - 1);
   }
   if (Number.isNaN(time.getTime())) {

@@ -31,6 +31,11 @@ function readings(text: string): unknown[] {
   });
 }
 
+test('a time of day may have seconds', () => {
+  const time = new Date(sinceOf('09:05:07'));
+  assert.deepEqual([time.getHours(), time.getMinutes(), time.getSeconds()], [9, 5, 7]);
+});
+
 test('queries, bodies, keys, flags and imports agree on a time', () => {
   const cases = {
     '2096-02-29T09:30:00.000Z': [

@@ -138,3 +138,9 @@ test("what somebody said names no user, and this store's exports stay as they ar
     assert.deepEqual((await read(text, map)).users, [undefined], text);
   }
 });
+
+test('other names of a person become metadata of the conversation as they are spelt', async () => {
+  for (const field of ['uid', 'username', 'User Email', 'author_id', 'senderId']) {
+    assert.deepEqual((await read(csv(field, 'ada', 'bot'))).fields, [{ [field]: 'ada' }]);
+  }
+});

@@ -7,6 +7,8 @@ import type { Json, Piece } from '../formats/index.ts';
 
 const FIELD =
   /^(?:(?:metadata|end|trace|langfuse)[\s_.-]?)?(user|customer|owner|account)[\s_.-]?(id|uuid)?$/i;
+/** Other names of a person. Each is kept under its own name only. */
+const PERSON = /^(uid|user[\s_.-]?(?:name|e-?mail)|(?:author|sender)[\s_.-]?id)$/i;
 /** Fields that are searched too. Only the first kind may be JSON in a text: nobody typed it. */
 const PACKED = /^(meta|extra|(request_?)?metadata)$/i;
 const NESTED = /^(trace|data|(additional_)?kwargs|fastpaca|langchain)$/;
@@ -23,7 +25,7 @@ export function ownersIn(record: Json, place: number, depth = 0): Owners {
     if (depth < DEPTH_MAX && (PACKED.test(field) || NESTED.test(field))) {
       return ownersIn(objectIn(PACKED.test(field) ? unpacked(given) : given), place, depth + 1);
     }
-    const [, kind, suffix] = FIELD.exec(field) ?? [];
+    const [, kind, suffix] = FIELD.exec(field) ?? PERSON.exec(field) ?? [];
     if (kind === undefined) return [];
     const value = unpacked(given);
     const { id: inner, _id, uuid } = objectIn(value);
