@@ -271,10 +271,10 @@ export function decodeSlice(body: Buffer): { lastSeq: number; nextSeq: number | 
 
 /** Smallest seq of a message with a higher version, by binary search: versions ascend with seqs. Throws ColdMiss. */
 function firstSeqAfter({ rows, id, header, fetched }: Log, version: number): number {
-  if (version >= header.version) return header.lastSeq + 1;
-  if (!hadVersion(rows, id, version)) {
+  if (version > header.version ? version < (header.skipTo ?? 0) : !hadVersion(rows, id, version)) {
     throw new ApiError('conflict', `after_version is ${version}, which this context lost when it was restored from a backup. Read its messages from the beginning.`, { expected: version, found: header.version });
   }
+  if (version >= header.version) return header.lastSeq + 1;
   const hot = header.trimmedSeq + 1;
   const hotVersion = hot > header.lastSeq ? header.version + 1 : messageRow(storedRow(rows, id, 'message', hot)).version;
   if (hot > 1 && version < hotVersion - 1) {

@@ -121,6 +121,7 @@ test('versions that a restore skipped are refused by name', async () => {
     app,
     'c',
     `
+    GET ~/messages?after_version=3 => 409 error: conflict
     POST ~/messages {message: ${HI}} => 201 version: 6
     GET ~/messages?after_version=1 => 200 messages.seq: [2]
     GET ~/messages?after_version=3 => 409 error: conflict
