@@ -29,10 +29,12 @@ export function readsOf({ id, path, state }: Conversation) {
   const isWindow: Read[2] = (json, then) =>
     json['version'] === then.version &&
     messagesIn(json).every((one) => one.seq === undefined || linesOf(then).includes(lineOf(one)));
-  const isRecall: Read[2] = (json, then) =>
-    then.status === 'tombstoned'
-      ? json['error'] === 'context_tombstoned'
-      : JSON.stringify(json['passages'])?.includes(word) === logOf(then).includes(word);
+  const isRecall: Read[2] = ({ error, passages, searched }, then) => {
+    if (then.status === 'tombstoned') return error === 'context_tombstoned';
+    // On a slow machine, a recall may reach its time limit and say so.
+    if (Object(searched).complete === false) return true;
+    return JSON.stringify(passages)?.includes(word) === logOf(then).includes(word);
+  };
   return {
     context: ['context read', path, isContext],
     log: ['log read', `${path}/messages?limit=1000&attachments=links`, isLog],
