@@ -52,6 +52,8 @@ export class Follower {
         const frame = JSON.parse(data) as StreamFrame;
         if (frame.type === 'reset') journal.count('stream reset');
         if (frame.type === 'reset' || frame.type === 'purged') {
+          const wasPurged = this.#chat.states.some(({ status }) => status === 'purged');
+          assert.ok(wasPurged, `${what} got ${frame.type} without a purge`);
           return void (this.#held = { messages: new Map(), version: 0, lastEventId: '' });
         }
         frames.push(frame);

@@ -116,6 +116,7 @@ export async function runRound(round: Round, signal: AbortSignal) {
   const report = [
     `Seed ${seed}: ${nodes.length} nodes for ${Math.round((performance.now() - began) / 1000)} s.`,
     journal.report(),
+    `Did not occur: ${journal.missing.join(', ') || 'nothing'}.`,
     journal.violation === null ? 'No violation.' : `VIOLATION: ${journal.violation}\n${kept}`,
     `Repeat: npm run torture -- --minutes ${minutes} --seed ${seed} --faults ${faults.join()}`,
   ];

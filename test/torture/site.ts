@@ -67,7 +67,11 @@ export async function createSite(count: number) {
 
   /** Passes no relay. Returns null while Postgres is down. */
   async function query(text: string, ...values: unknown[]): Promise<{ text: string }[] | null> {
-    return (await pool.query<{ text: string }>(text, values).catch(() => null))?.rows ?? null;
+    const result = await pool.query<{ text: string }>(text, values).catch((error: unknown) => {
+      // A wrong statement would skip its check for ever. Tables are missing only at the start.
+      if (/^42(?!P01)/.test(Object(error).code)) throw error;
+    });
+    return result?.rows ?? null;
   }
 
   /** After a violation, logs, data directories and history stay. */

@@ -40,6 +40,17 @@ async function resendErased(writer: Writer, chat: Conversation): Promise<void> {
   await writer.refusedEdit(chat, marker);
 }
 
+/** Erases a file in a fork, repeats the fork, and erases the file in the source. */
+async function forkAgain(writer: Writer, chat: Conversation): Promise<void> {
+  await writer.append(chat, [true]);
+  const copy = await writer.fork(chat);
+  await writer.eraseMessage(copy, copy.state.lastSeq);
+  await awaitErasures(writer, copy);
+  await writer.send(['POST', `${chat.path}/fork`, { id: copy.id }], 201);
+  await writer.settle();
+  await writer.eraseMessage(chat, chat.state.lastSeq);
+}
+
 /** Runs the command line until it succeeds. A restore may have done so in an earlier run. */
 async function command(writer: Writer, ...args: string[]): Promise<void> {
   const { site, journal, dice } = writer;
@@ -120,6 +131,7 @@ const STEPS: typeof STEADY_STEPS = [
 const UPGRADED_STEPS: typeof STEPS = [
   ...STEPS,
   [2, 'retry after an erasure', resendErased],
+  [1, 'fork', forkAgain],
   [2, 'refused edit', (writer, chat) => writer.refusedEdit(chat)],
   [4, 'append', retryAny],
 ];

@@ -67,7 +67,7 @@ export class Writer extends Client {
     await this.append(chat, [false], `drafts/${marker.id}/finish`);
   }
 
-  async fork({ path, state }: Conversation): Promise<void> {
+  async fork({ path, state }: Conversation): Promise<Conversation> {
     const id = this.dice.name(this.user);
     const { json } = await this.send(['POST', `${path}/fork`, { id }], 201);
     await this.settle();
@@ -75,7 +75,7 @@ export class Writer extends Client {
     // The copy may have a summary, which takes a version.
     const stored = [...messages, ...state.stored.filter(({ seq }) => seq === 0)];
     const [version, lastSeq] = [Number(json['version']), messages.length];
-    this.#follow(new Conversation(this.tenant, id, { version, lastSeq, messages, stored }));
+    return this.#follow(new Conversation(this.tenant, id, { version, lastSeq, messages, stored }));
   }
 
   async deleteAndUndelete(chat: Conversation): Promise<void> {
