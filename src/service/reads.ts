@@ -80,7 +80,8 @@ export class ContextReads {
       if (verb.verb === 'slice') await this.nextSlice();
       if (!router.hosts(group)) return null;
       if (!isFresh && afterVersion !== undefined) checkReached(afterVersion, this.versionOf(id));
-      const answer = await readThrough(machine.rowsOf(id), id, verb, { cache: this.cache, cold, isHere: () => router.hosts(group), deadline, long: { reads: longReads, client } });
+      const catchUp = async (): Promise<unknown> => consistency !== 'stale' && router.barrier(group, Math.max(1, deadline - performance.now()));
+      const answer = await readThrough(machine.rowsOf(id), id, verb, { cache: this.cache, cold, catchUp, isHere: () => router.hosts(group), deadline, long: { reads: longReads, client } });
       return answer === null ? null : { ...answer, appliedIndex: consistency === 'stale' ? this.options.appliedIndex(group) : null };
     } catch (error) {
       // This read found the damage. The replica is removed already, and others hold the same rows.
@@ -110,6 +111,8 @@ function checkReached(expected: number, found: number): void {
 interface ReadAccess {
   readonly cache: RenderCache;
   readonly cold: ColdReads;
+  /** Awaited after a fetch: the archive may have an edit or an erasure that this replica has not applied yet. */
+  readonly catchUp?: () => Promise<unknown>;
   /** Whether the rows may still be read. Checked after each wait. */
   readonly isHere: () => boolean;
   /** performance.now() at which the archive must have answered. */
@@ -119,7 +122,7 @@ interface ReadAccess {
 }
 
 /** Runs a read, with messages from the archive; null if the rows may no longer be read here. Throws what `read` throws, and ApiError archive_unavailable. */
-export async function readThrough(rows: Rows, id: string, verb: ReadVerb, { cache, cold, isHere, deadline, long }: ReadAccess): Promise<ReadResult | null> {
+export async function readThrough(rows: Rows, id: string, verb: ReadVerb, { cache, cold, catchUp, isHere, deadline, long }: ReadAccess): Promise<ReadResult | null> {
   const fetched = new ColdPages();
   let isLong = false;
   let missed = '';
@@ -152,6 +155,7 @@ export async function readThrough(rows: Rows, id: string, verb: ReadVerb, { cach
       // Archived messages cost too, and are not metered.
       isLong ||= verb.verb === 'messages' && verb.query.asItems === true;
       const failure = await cold.fetch(id, error.need, fetched, deadline - performance.now());
+      if (failure === null) await catchUp?.();
       if (!isHere()) return null;
       // If the context was purged meanwhile, the next round answers context_not_found.
       if (failure !== null && rows.config(id) !== undefined) throw new ApiError(failure.code, failure.message, {}, failure.retryAfterSeconds);

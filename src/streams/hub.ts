@@ -39,6 +39,8 @@ export interface HubSource {
   readonly rows: (context: string) => Rows;
   /** Whether the local replica of the group knows a leader. */
   readonly isLed: (group: number) => boolean;
+  /** Resolves to true once the local replica has every write acknowledged before the call; false if there is none. Throws ApiError. */
+  readonly barrier: (group: number) => Promise<boolean>;
   /** Whether the server accepted a connection since the last call; more may be waiting. */
   readonly takeAccepted: () => boolean;
   readonly archive: ColdReads;
@@ -411,15 +413,17 @@ export class StreamHub {
   }
 
   private async fetchMiss(stream: Stream): Promise<void> {
-    const { miss, topic: { context } } = stream;
+    const { miss, topic: { context, group } } = stream;
     const failure = miss === null ? null : await this.source.archive.fetch(context, miss.need, miss.fetched, COLD_MS_MAX);
     this.coldReads--;
+    this.readArchive();
+    // The archive may have an edit that this replica has not applied yet.
+    if (failure === null && !(await this.source.barrier(group).catch(() => false))) return this.end(stream, CloseCode.restart, 'this replica cannot reach its leader');
     stream.miss = null;
     // If the context was purged meanwhile, filling ends the stream.
     const exists = failure !== null && this.attempt(context, (rows) => rows.config(context)) !== undefined;
     if (exists) this.end(stream, CloseCode.later, 'the next changes are in the archive, which cannot be reached');
     else this.fill(stream);
-    this.readArchive();
   }
 
   // ---- Drafts

@@ -44,8 +44,6 @@ interface StreamServerOptions extends HubSource {
   readonly hosts: (group: number) => boolean;
   /** host:port of the nodes with a replica of the group, the most likely to answer first. */
   readonly hostAddresses: (group: number) => readonly string[];
-  /** Resolves to true once the local replica has every write acknowledged before the call; false if there is none. Throws ApiError. */
-  readonly barrier: (group: number) => Promise<boolean>;
   /** Connects to another node and authenticates with the key of the cluster. */
   readonly createConnection: typeof createConnection;
   readonly connectionsMax: number;

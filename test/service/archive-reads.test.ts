@@ -190,6 +190,21 @@ describe('a read across the seam', () => {
     }
   });
 
+  it('catches up with an archive that is ahead of its replica', async () => {
+    const pair = new Pair();
+    pair.run(put({ policy: policy({ limit: 2 }) }));
+    talk(pair, 20);
+    pair.trim(5);
+    const [stale, change] = [new MemoryRows(), edit(5, message('user', [text('instead')]))];
+    for (const [name, row] of pair.trimmed.stored) stale.stored.set(name, row);
+    pair.run(change);
+    pair.trim(5);
+    const catchUp = async (): Promise<void> => pair.trimmed.stored.forEach((row, name) => stale.stored.set(name, row));
+    const access = { cache: new RenderCache(), cold: new ColdReads(pair.archive), isHere: () => true, deadline: performance.now() + 10_000, catchUp };
+    const found = await readThrough(stale, 'c', { verb: 'messages', query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 20 } }, access);
+    assert.match(found?.body.toString() ?? '', /instead.*\],"version":21,/);
+  });
+
   it('does not wait longer for an archive that is silent than the request has', async () => {
     const pair = new Pair();
     pair.run(put({ policy: policy({ limit: 2 }) }));

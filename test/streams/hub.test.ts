@@ -85,11 +85,12 @@ class World {
   readonly failures: unknown[] = [];
   isAccepting = false;
   isLed = true;
+  barrier = async (): Promise<boolean> => true;
   /** In place of `rows` for the hub. */
   seen: Rows = this.rows;
 
   constructor(t: TestContext, archive = new ColdReads(null)) {
-    this.hub = new StreamHub({ rows: () => this.seen, isLed: () => this.isLed, takeAccepted: () => this.isAccepting, archive, readFailed: (_context, error) => this.failures.push(error) });
+    this.hub = new StreamHub({ barrier: () => this.barrier(), rows: () => this.seen, isLed: () => this.isLed, takeAccepted: () => this.isAccepting, archive, readFailed: (_context, error) => this.failures.push(error) });
     t.after(() => this.hub.close());
     this.run(put({ tokenBudget: 1_000_000 }));
   }
@@ -417,6 +418,18 @@ test('a replay that needs an archive that is down closes with 1013', async (t) =
   const sink = world.open(0);
   await settled(world, [sink]);
   assert.deepEqual([sink.closed, sink.frames], [1013, []]);
+});
+
+test('a replay sends nothing from the archive before its replica has caught up', async (t) => {
+  const found = async () => ({ ok: true, value: [] }) as never;
+  const world = new World(t, new ColdReads({ readRange: found, firstSeqAfter: found }));
+  world.barrier = () => Promise.reject(new Error('no leader'));
+  world.run(append([user('a'), user('b')]));
+  world.run(compact([]));
+  world.rows.run({ type: 'ack_archived', context: 'c', acks: [{ context: 'c', upto: 2, version: 3, configRevision: 0 }], tailKeep: 0 }, 1_800_000_000_000);
+  const sink = world.open(0);
+  await settled(world, [sink]);
+  assert.deepEqual([sink.closed, sink.frames], [1012, []]);
 });
 
 describe('drafts', () => {
