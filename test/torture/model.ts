@@ -66,7 +66,10 @@ export class Conversation {
 
   /** Judges a read that began when the floor was `from`. `shows` is asked about visible states. */
   judge(from: number, { json, text, headers }: Answer, shows: (state: State) => boolean): void {
-    const [allowed, isAbsent] = [this.states.slice(from), json['error'] === 'context_not_found'];
+    const allowed = this.states.slice(from);
+    // A recall skips a conversation that is purged while it runs.
+    const isAbsent =
+      json['error'] === 'context_not_found' || Object(json['searched']).contexts === 0;
     const index = allowed.findIndex((s) => (s.status === 'purged' ? isAbsent : shows(s)));
     if (index !== -1) return void (this.floor = Math.max(this.floor, from + index));
     const shown = `${headers.get('fastpaca-node')} shows\n${json['messages'] ? logIn(json) : text}`;
