@@ -16,6 +16,7 @@ const asked: Stored = ['user', said('hi')];
 function windowOf(stored: readonly Stored[]): MemoryRows {
   const rows = new MemoryRows();
   rows.run(put({ tokenBudget: 1_000_000 }));
+  rows.run({ type: 'attach', context: 'c', sha: 'a'.repeat(64), bytes: 1, piece: 0, content: Uint8Array.of(0) });
   for (const [role, ...parts] of stored) rows.run(append([message(role, parts)]));
   return rows;
 }
