@@ -85,7 +85,7 @@ export async function injectFaults(site: Site, kinds: Fault[], dice: Dice, isOve
   let due: Fault[] = kinds.filter((kind) => kind === 'upgrade');
   for (await journal.sleep(3000); !isOver(); await journal.sleep(dice.between(1500, 3500))) {
     if (due.length === 0) due = kinds.filter((kind) => kind !== 'upgrade');
-    if (due.length === 0) continue;
+    if (due.length === 0 || journal.isOverdue) continue;
     const [kind, victim, ms] = [dice.pick(due), dice.pick(site.nodes), dice.between(2500, 4500)];
     due = due.filter((other) => other !== kind);
     phase.isCalm = false;

@@ -6,6 +6,8 @@ import { until } from '../support/processes.ts';
 
 /** Bound of every wait. It only tells a hang from a slow machine: no duration is judged. */
 export const PATIENCE_MS = 180_000;
+/** An erasure needs all replicas, so faults in a row could delay it for ever. */
+const OVERDUE_MS = 45_000;
 
 const OPERATIONS = [
   ...(['append', 'append with a file', 'contended append', 'edit', 'refused edit'] as const),
@@ -31,6 +33,7 @@ export class Journal {
   readonly ended = new AbortController();
   violation: string | null = null;
   readonly #file: string;
+  readonly #waits = new Set<{ readonly since: number }>();
 
   constructor(file: string) {
     this.#file = file;
@@ -39,6 +42,11 @@ export class Journal {
   /** Operations and checks that have not occurred yet. */
   get missing(): Event[] {
     return [...this.counts.keys()].filter((event) => this.counts.get(event) === 0);
+  }
+
+  /** Somebody has waited so long that no fault may begin. */
+  get isOverdue(): boolean {
+    return [...this.#waits].some(({ since }) => performance.now() - since > OVERDUE_MS);
   }
 
   note(line: string): void {
@@ -77,7 +85,10 @@ export class Journal {
   }
 
   until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
-    return until(what, () => this.sleep(0).then(condition), PATIENCE_MS);
+    const wait = { since: performance.now() };
+    this.#waits.add(wait);
+    const ended = until(what, () => this.sleep(0).then(condition), PATIENCE_MS);
+    return ended.finally(() => this.#waits.delete(wait));
   }
 
   report(): string {
