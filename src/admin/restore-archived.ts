@@ -47,6 +47,13 @@ export async function* visibleContexts(
   }
 }
 
+/** Writes the rows that were put so far. */
+export function flushRows(storage: Storage): Promise<void> {
+  return new Promise((resolve, reject) => {
+    storage.write([], (error) => (error === null ? resolve() : reject(error)));
+  });
+}
+
 /** For one group, whose snapshot is in `storage`. */
 export class ArchivedRestore {
   readonly #storage: Storage;
@@ -109,9 +116,7 @@ export class ArchivedRestore {
     const byContext = Map.groupBy(this.#batch.splice(0), ({ context }) => context);
     const slices = [...byContext].map(([context, messages]) => this.#slice(context, messages));
     if (slices.length > 0) await this.#archive?.write(slices);
-    await new Promise<void>((resolve, reject) => {
-      this.#storage.write([], (error) => (error === null ? resolve() : reject(error)));
-    });
+    await flushRows(this.#storage);
   }
 
   #slice(context: string, stored: readonly { key: number; value: Uint8Array }[]): ContextSlice {

@@ -16,7 +16,7 @@ import { encodeHeader, LIFE_FORMAT, trimmedRanges, withUsedVersions } from '../c
 import { Storage } from '../storage/index.ts';
 import { openIdentity, ownAddress, writeFounded } from '../transport/index.ts';
 import { BackupFolder } from './backup-folder.ts';
-import { ArchivedRestore, visibleContexts, type ArchiveTarget } from './restore-archived.ts';
+import { ArchivedRestore, flushRows, visibleContexts, type ArchiveTarget } from './restore-archived.ts';
 import { restoreDirectory, RestoreError, type Restored } from './restore.ts';
 
 /** The store while it is built. */
@@ -134,7 +134,7 @@ async function skipLostVersions(storage: Storage, group: GroupId, count: number)
     const value = encodeHeader(withUsedVersions(header, (header.skipTo ?? header.version) + count));
     storage.put(group, { table: 'header', context, key: '', value });
   }
-  await new Promise<void>((resolve, reject) => storage.write([], (error) => (error === null ? resolve() : reject(error))));
+  await flushRows(storage);
 }
 
 async function load(storage: Storage, group: GroupId, backup: BackupFolder): Promise<void> {

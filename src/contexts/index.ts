@@ -2,7 +2,7 @@
  * Pure state machine of conversations: a command in; rows, events and a reply out. Imports only itself and src/base.
  */
 export * from './records/index.ts';
-export { apply } from './commands/apply.ts';
+export { apply, withHeader } from './commands/apply.ts';
 export { KEPT_MAX } from './commands/compact.ts';
 export { listCosts } from './window/costs.ts';
 export type { CostPosition, CostsQuery } from './window/costs.ts';

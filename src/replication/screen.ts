@@ -9,6 +9,7 @@ import {
   decodeCommand,
   formatOf,
   stampOf,
+  withHeader,
   type Command,
   type ContextHeader,
   type Reply,
@@ -34,20 +35,15 @@ export function screen(stored: Rows, data: Uint8Array): Reply | null {
   const plain = unpackCommand(data);
   if (plain === null) return null;
   const { type, context } = commandHead(plain);
-  const isSuspect =
-    type === 'copy' || type === 'restore'
-      ? // Their content is another context's, whose erasure does not clean this group.
-        stored.header(context)?.status !== 'copying'
-      : WITH_CONTENT.has(type) && hadErasure(stored.header(context));
+  // A copy or a restore has another context's content, whose erasure does not clean this group.
+  const isCopy = type === 'copy' || type === 'restore';
+  if (!isCopy && !WITH_CONTENT.has(type)) return null;
+  const header = stored.header(context);
+  const isSuspect = isCopy ? header?.status !== 'copying' : hadErasure(header);
   const command = isSuspect ? decodeCommand(plain) : null;
   if (command === null) return null;
-  // Without `heads`, which would cache the command's messages.
-  const rows: Rows = {
-    header: (id) => stored.header(id),
-    config: (id) => stored.config(id),
-    get: (table, id, key) => stored.get(table, id, key),
-    ids: (id) => stored.ids?.(id),
-  };
+  // Without the cache of heads, which would keep the command's messages.
+  const rows = withHeader(stored, context, header);
   const { reply, writes } = apply(rows, stampOf(data), command, formatOf(data));
   // The entry alone renews a draft.
   return writes.length > 0 || (type === 'draft_open' && reply.ok) ? null : reply;

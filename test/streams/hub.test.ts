@@ -409,14 +409,20 @@ describe('closes by the clock', () => {
   });
 });
 
-test('a replay that needs an archive that is down closes with 1013', async (t) => {
-  const down = async () => ({ ok: false, code: 'archive_unavailable', message: 'down', retryAfterSeconds: 1 }) as const;
-  const world = new World(t, new ColdReads({ readRange: down, firstSeqAfter: down }));
+/** Replays two messages that only the archive has. */
+async function replayTrimmed(world: World): Promise<RecordingSink> {
   world.run(append([user('a'), user('b')]));
   world.run(compact([]));
   world.rows.run({ type: 'ack_archived', context: 'c', acks: [{ context: 'c', upto: 2, version: 3, configRevision: 0 }], tailKeep: 0 }, 1_800_000_000_000);
   const sink = world.open(0);
   await settled(world, [sink]);
+  return sink;
+}
+
+test('a replay that needs an archive that is down closes with 1013', async (t) => {
+  const down = async () => ({ ok: false, code: 'archive_unavailable', message: 'down', retryAfterSeconds: 1 }) as const;
+  const world = new World(t, new ColdReads({ readRange: down, firstSeqAfter: down }));
+  const sink = await replayTrimmed(world);
   assert.deepEqual([sink.closed, sink.frames], [1013, []]);
 });
 
@@ -424,11 +430,7 @@ test('a replay sends nothing from the archive before its replica has caught up',
   const found = async () => ({ ok: true, value: [] }) as never;
   const world = new World(t, new ColdReads({ readRange: found, firstSeqAfter: found }));
   world.barrier = () => Promise.reject(new Error('no leader'));
-  world.run(append([user('a'), user('b')]));
-  world.run(compact([]));
-  world.rows.run({ type: 'ack_archived', context: 'c', acks: [{ context: 'c', upto: 2, version: 3, configRevision: 0 }], tailKeep: 0 }, 1_800_000_000_000);
-  const sink = world.open(0);
-  await settled(world, [sink]);
+  const sink = await replayTrimmed(world);
   assert.deepEqual([sink.closed, sink.frames], [1012, []]);
 });
 

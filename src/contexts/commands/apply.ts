@@ -60,7 +60,7 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
 }
 
 /** The rows with another header, and without the cache of message heads. The command's own change of the header stores it. */
-function withHeader(rows: Rows, context: string, header: ContextHeader | undefined): Rows {
+export function withHeader(rows: Rows, context: string, header: ContextHeader | undefined): Rows {
   return {
     header: (id) => (id === context ? header : rows.header(id)),
     config: (id) => rows.config(id),

@@ -166,7 +166,10 @@ export function editAt(rows: Rows, context: string, version: number): (CutRecord
 
 /** False for a version that the context has not reached, or that only an earlier life had. */
 export function hadVersion(rows: Rows, context: string, version: number): boolean {
-  return version <= (rows.header(context)?.version ?? 0) && (editAt(rows, context, version)?.version ?? version) === version;
+  const newest = rows.header(context)?.version ?? 0;
+  // Most cursors are current, and need no search of the cuts.
+  if (version >= newest) return version === newest;
+  return (editAt(rows, context, version)?.version ?? version) === version;
 }
 
 export interface CutsPage {
