@@ -3,7 +3,7 @@
  * costs one lookup. Only a new JWT or token is verified, off the event loop.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { FairQueue } from '../ingest/index.ts';
+import { FairQueue } from '../base/fair-queue.ts';
 import { LruCache } from '../base/lru-cache.ts';
 import { isOpen, type Config } from '../config/config.ts';
 import { ApiError, StartError } from '../base/errors.ts';

@@ -5,7 +5,7 @@
 import type { JWTVerifyResult, JWTPayload } from 'jose';
 import { isTenantName, TENANT_NAMES } from '../base/tenant-names.ts';
 import { isObject } from '../base/json.ts';
-import { validate } from '../ingest/index.ts';
+import { validate } from '../base/validation.ts';
 import { messageOf, StartError } from '../base/errors.ts';
 import { coversPattern, RIGHTS } from '../base/rights.ts';
 import { ALL_CONTEXTS, asList, checkPatterns, CONTEXTS, type Grant } from './grant.ts';

@@ -1,5 +1,5 @@
 /** Grants: the holder of a credential, its rights, and the contexts that they apply to. */
-import { invalid } from '../ingest/index.ts';
+import { invalid } from '../base/validation.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../base/constants.ts';
 import { coversPattern, hasInnerStar, hasRight, PATTERNS_MAX, STAR_RULE } from '../base/rights.ts';
 import type { Right } from '../base/rights.ts';

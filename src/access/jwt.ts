@@ -5,7 +5,7 @@
 import { createLocalJWKSet, decodeProtectedHeader, errors, jwtVerify } from 'jose';
 import type { CryptoKey, JSONWebKeySet, JWTVerifyGetKey } from 'jose';
 import type { JWTVerifyOptions, JWTVerifyResult } from 'jose';
-import { shorten } from '../ingest/index.ts';
+import { shorten } from '../base/validation.ts';
 import type { Config } from '../config/config.ts';
 import { ApiError, messageOf } from '../base/errors.ts';
 import { grantOf, type Mapping } from './claims.ts';

@@ -2,7 +2,8 @@
 import { hash } from 'node:crypto';
 import { isTenantName, TENANT_NAMES } from '../base/tenant-names.ts';
 import { isObject } from '../base/json.ts';
-import { closed, parseFields } from '../ingest/index.ts';
+import { closed } from '../base/validation.ts';
+import { parseFields } from '../ingest/index.ts';
 import { messageOf } from '../base/errors.ts';
 import { parseTime } from '../base/time.ts';
 import { RIGHTS } from '../base/rights.ts';

@@ -6,7 +6,7 @@
 import timers from 'node:timers/promises';
 import { limitsOf, type TenantLimits } from '../config/access-settings.ts';
 import { ApiError } from '../base/errors.ts';
-import { FairQueue } from '../ingest/index.ts';
+import { FairQueue } from '../base/fair-queue.ts';
 import { LruCache } from '../base/lru-cache.ts';
 
 const SHARE_PERCENT_DEFAULT = 10;

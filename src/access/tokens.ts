@@ -5,7 +5,7 @@
  */
 import { hkdfSync } from 'node:crypto';
 import { base64url, decodeJwt, SignJWT } from 'jose';
-import { closed, invalid, type ValueOf } from '../ingest/index.ts';
+import { closed, invalid, type ValueOf } from '../base/validation.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Right } from '../base/rights.ts';
 import { checkPatterns, CONTEXTS, covers, type Grant, type Key } from './grant.ts';

@@ -5,7 +5,7 @@
  */
 import { elementsOf, isObject, type JsonObject } from '../base/json.ts';
 import { CHAT_FIELDS } from '../contexts/index.ts';
-import { invalid } from './validation.ts';
+import { invalid } from '../base/validation.ts';
 
 const REASONING_TEXTS = ['reasoning_content', 'reasoning'] as const;
 /** Of OpenRouter, LiteLLM and Gemini. They return with the reasoning. */

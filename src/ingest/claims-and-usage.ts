@@ -2,7 +2,8 @@
 import { randomFillSync } from 'node:crypto';
 import { parseTime } from '../base/time.ts';
 import { CLAIM_TOKEN_BYTES, CLAIM_TTL_SECONDS_MAX, USAGE_TOKENS_MAX, type Usage } from '../contexts/index.ts';
-import { closed, invalid, parseFields } from './validation.ts';
+import { closed, invalid } from '../base/validation.ts';
+import { parseFields } from './scanner.ts';
 
 export interface ClaimRequest {
   /** 0 releases the claim. */

@@ -1,7 +1,7 @@
 /** The request body that adds chunks to several drafts. */
 import { checkDraftId, CHUNKS_BODY, linesOf, type ChunksRequest } from './drafts.ts';
-import { JsonScanner } from './scanner.ts';
-import { closed, parseFields } from './validation.ts';
+import { closed } from '../base/validation.ts';
+import { JsonScanner, parseFields } from './scanner.ts';
 
 const ADDS_MAX = 256;
 export const ADDS_BODY_BYTES_MAX = 1024 * 1024;

@@ -3,7 +3,8 @@ import { elementsOf } from '../base/json.ts';
 import { randomUUID } from 'node:crypto';
 import { DRAFT_METADATA_BYTES_MAX, DRAFT_TTL_SECONDS_MAX, isDraftId } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
-import { closed, invalid, parseFields } from './validation.ts';
+import { closed, invalid } from '../base/validation.ts';
+import { parseFields } from './scanner.ts';
 
 /** Chunks of one call. */
 const CHUNKS_MAX = 1000;

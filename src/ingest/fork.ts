@@ -1,7 +1,8 @@
 /** The body of POST /v1/contexts/:id/fork. */
 import { checkContextId, CONTEXT_ID_BYTES_MAX } from '../base/constants.ts';
 import { checkMetadata } from './settings.ts';
-import { closed, parseFields } from './validation.ts';
+import { closed } from '../base/validation.ts';
+import { parseFields } from './scanner.ts';
 
 export interface ForkRequest {
   /** Of the new context. */

@@ -2,7 +2,7 @@
 import { parseTime } from '../base/time.ts';
 import { isGivenTime, type OriginalTimes } from '../contexts/index.ts';
 import type { JsonObject } from '../base/json.ts';
-import { closed, invalid, validate } from './validation.ts';
+import { closed, invalid, validate } from '../base/validation.ts';
 
 const IMPORTED = closed({ created_at: { type: 'string' }, updated_at: { type: 'string' } }, []);
 

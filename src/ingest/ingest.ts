@@ -10,14 +10,14 @@ import { ATTACHMENT_CHARS_MIN } from '../base/message-limits.ts';
 import { detach, escapeReferences, NO_ATTACHMENTS, referencesInText, type Attachment, type LinkedAttachments } from './attachments.ts';
 import { decodeClaimToken } from './claims-and-usage.ts';
 import { Encodings, estimate, type SharedTable } from './tokenizer/estimate.ts';
-import { FairQueue, type ClientName } from './fair-queue.ts';
+import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { moveTexts, withStandIns } from './large-texts.ts';
 import { parseAppend, parseCompact, parseEdit, parseRewind, withoutTime, type IngestLimits, type MessageDraft } from './messages.ts';
 import { encodingOf, type EncodingName } from './tokenizer/models.ts';
 import { OUTLINE_SYNC_BYTES_MAX, outlineOf } from './outline.ts';
 import { assertStorable } from './settings.ts';
 import type { JsonObject } from '../base/json.ts';
-import { ServiceThread } from './threads.ts';
+import { ServiceThread } from '../base/threads.ts';
 
 /** Largest body for the main thread: 3 ms for the worst text (random characters of rare scripts) on a busy core. */
 export const SYNC_BYTES_MAX = 10 * 1024;

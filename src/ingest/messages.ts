@@ -13,7 +13,7 @@ import { givenTime, originalTimes } from './given-time.ts';
 import { isObject, SIGNS, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
 import { mergeSettings, parsePut } from './settings.ts';
-import { invalid, shorten } from './validation.ts';
+import { invalid, shorten } from '../base/validation.ts';
 
 /** Soft limits, from configuration. */
 export interface IngestLimits {

@@ -8,7 +8,8 @@ import {
   type CommandOf,
   type Table,
 } from '../contexts/index.ts';
-import { closed, invalid, parseFields } from './validation.ts';
+import { closed, invalid } from '../base/validation.ts';
+import { parseFields } from './scanner.ts';
 
 const STORED = { type: 'string', description: 'As it is stored, in base64.' } as const;
 const ROW = closed({

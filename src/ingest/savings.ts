@@ -1,6 +1,6 @@
 /** The settings of a policy that lower the model's bill: `cache`, `mask`, `max_result_tokens`. */
 import { KEEP_TOOLS_MAX, type CachePrices, type Policy, type Savings } from '../contexts/index.ts';
-import { closed, invalid, validate, type ValueOf } from './validation.ts';
+import { closed, invalid, validate, type ValueOf } from '../base/validation.ts';
 
 /** Sources and dates are in docs/prompt-caches.md. A context keeps the numbers that it was given. */
 export const CACHE_PRESETS = {

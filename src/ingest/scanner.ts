@@ -5,6 +5,7 @@
 import { isUtf8 } from 'node:buffer';
 import { ApiError, messageOf } from '../base/errors.ts';
 import { afterSpace, SIGNS, TOO_DEEP, valueEnd } from '../base/json.ts';
+import { invalid, shorten, validate, type Schema, type ValueOf } from '../base/validation.ts';
 
 const { BACKSLASH, CLOSE_ARRAY, CLOSE_OBJECT, COLON, COMMA, OPEN_ARRAY, OPEN_OBJECT, QUOTE } = SIGNS;
 
@@ -23,6 +24,35 @@ export function parseJson(body: Buffer, scan: () => void): unknown {
   } catch (error) {
     throw invalidJson(messageOf(error));
   }
+}
+
+/**
+ * Parses and validates a body; `texts` has the bytes of each field. Refuses repeated fields.
+ * Throws ApiError: invalid_json, invalid_request (with `path`), payload_too_large (nesting).
+ */
+export function parseFields<S extends Schema>(body: Buffer, schema: S, depthMax: number): { fields: ValueOf<S>; texts: ReadonlyMap<string, Buffer> } {
+  const texts = new Map<string, Buffer>();
+  const repeated: string[] = [];
+  const scanner = new JsonScanner(body, depthMax);
+  const fields = parseJson(body, () => {
+    if (scanner.peekIsObject()) {
+      scanner.open();
+      while (scanner.nextMember()) {
+        const key = scanner.key();
+        const start = scanner.position;
+        scanner.skipValue();
+        if (texts.has(key)) repeated.push(key);
+        texts.set(key, body.subarray(start, scanner.position));
+      }
+    } else {
+      scanner.skipValue();
+    }
+    scanner.end();
+  });
+  const [name] = repeated;
+  if (name !== undefined) throw invalid(name, `${shorten(name)} is given twice.`);
+  validate(schema, fields, '');
+  return { fields: fields as ValueOf<S>, texts };
 }
 
 export class JsonScanner {

@@ -5,7 +5,8 @@ import { DIALECTS } from '../base/dialects.ts';
 import { ApiError } from '../base/errors.ts';
 import { MASK_FIELDS, parseSavings, SAVINGS_FIELDS } from './savings.ts';
 import { isObject, type JsonObject } from '../base/json.ts';
-import { closed, invalid, parseFields, shorten, validate, type Schema, type ValueOf } from './validation.ts';
+import { closed, invalid, shorten, validate, type Schema, type ValueOf } from '../base/validation.ts';
+import { parseFields } from './scanner.ts';
 
 /** PUT body after validation; absent fields do not change. */
 export interface PutSettings {

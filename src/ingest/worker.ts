@@ -2,7 +2,7 @@
 import { Encodings } from './tokenizer/estimate.ts';
 import { makeCommand, type ThreadAnswer, type ThreadRequest } from './ingest.ts';
 import { outlineOf } from './outline.ts';
-import { serveRequests } from './threads.ts';
+import { serveRequests } from '../base/threads.ts';
 
 const encodings = new Encodings();
 

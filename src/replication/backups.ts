@@ -12,7 +12,7 @@ import { ARCHIVED_HEADER, END, frame, WITH_ARCHIVED, type RoundEnd } from '../ba
 import { GROUP_COUNT } from '../base/constants.ts';
 import { ApiError, messageOf } from '../base/errors.ts';
 import type { Rows } from '../contexts/index.ts';
-import { FairQueue, type ClientName } from '../ingest/index.ts';
+import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { rowsOfChunk, type Storage } from '../storage/index.ts';
 import type { PeerDialer } from '../transport/index.ts';
 import { ArchivedCopy, CopyError, TrimmedContexts } from './archived-copy.ts';

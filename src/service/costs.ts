@@ -8,7 +8,7 @@ import {
   type CostSum,
   type Rows,
 } from '../contexts/index.ts';
-import { invalid } from '../ingest/index.ts';
+import { invalid } from '../base/validation.ts';
 import { ApiError } from '../base/errors.ts';
 import { timestamp } from './render.ts';
 

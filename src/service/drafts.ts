@@ -1,7 +1,8 @@
 /** Operations on drafts: messages under way, which a writer adds to chunk by chunk. Streams read them from the replicas. */
 import { listDrafts, readDraft, type Command, type Reply, type Rows } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
-import type { ChunksRequest, ClientName, DraftRequest } from '../ingest/index.ts';
+import type { ChunksRequest, DraftRequest } from '../ingest/index.ts';
+import type { ClientName } from '../base/fair-queue.ts';
 import type { Urgency } from '../replication/index.ts';
 import type { Consistency, ReadAnswer } from './queries.ts';
 import { timestamp } from './render.ts';

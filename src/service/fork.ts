@@ -3,7 +3,8 @@
  * that context after the last slice. A fork that was interrupted is continued by the next call with the same id.
  */
 import { decodeCommand, encodeCommand, findReferences, LIFE_FORMAT, quotedId, type CommandOf, type Reply } from '../contexts/index.ts';
-import { packCommand, type ClientName, type ForkRequest } from '../ingest/index.ts';
+import { packCommand, type ForkRequest } from '../ingest/index.ts';
+import type { ClientName } from '../base/fair-queue.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Attachments } from './attachments.ts';
 import type { ContextReads } from './reads.ts';

@@ -3,7 +3,7 @@
  * the one before, so nothing that stays in its place is skipped or repeated. Groups are not read at one moment.
  */
 import { decodeConfig, decodeHeader, needsCompaction, Removals, type ContextConfig, type ContextHeader, type ContextStatus, type Rows } from '../contexts/index.ts';
-import { FairQueue, type ClientName } from '../ingest/index.ts';
+import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { groupOf } from '../base/constants.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';

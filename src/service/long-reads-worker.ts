@@ -5,7 +5,7 @@
 import { receiveMessageOnPort, type MessagePort } from 'node:worker_threads';
 import type { ArchivedMessage, ColdSource } from '../../archiver/index.ts';
 import { decodeConfig, decodeHeader, type ContextConfig, type ContextHeader, type RowKey, type Rows, type Table } from '../contexts/index.ts';
-import { serveRequests } from '../ingest/index.ts';
+import { serveRequests } from '../base/threads.ts';
 import type { ReadResult, ReadVerb } from './queries.ts';
 import { RenderCache } from './render-cache.ts';
 import { read } from './replica-reads.ts';

@@ -5,7 +5,8 @@
 import { MessageChannel } from 'node:worker_threads';
 import { TieredRows, type ColdSource } from '../../archiver/index.ts';
 import { encodeConfig, encodeHeader, type ContextConfig, type ContextHeader, type RowKey, type Rows, type Table } from '../contexts/index.ts';
-import { FairQueue, ServiceThread, type ClientName } from '../ingest/index.ts';
+import { FairQueue, type ClientName } from '../base/fair-queue.ts';
+import { ServiceThread } from '../base/threads.ts';
 import { stopping } from '../base/errors.ts';
 import type { Answer, LongAnswer, LongRead, Question } from './long-reads-worker.ts';
 import type { ReadResult, ReadVerb } from './queries.ts';

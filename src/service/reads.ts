@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ColdMiss, ColdPages, type ColdReads } from '../../archiver/index.ts';
 import { isVisible, type Rows } from '../contexts/index.ts';
-import type { ClientName } from '../ingest/index.ts';
+import type { ClientName } from '../base/fair-queue.ts';
 import type { Machine, Router } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';

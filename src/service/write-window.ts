@@ -1,6 +1,6 @@
 /** The window that a write asks for with its answer, which saves the read after every question. */
 import { DIALECTS } from '../base/dialects.ts';
-import { closed, invalid, validate, type ValueOf } from '../ingest/index.ts';
+import { closed, invalid, validate, type ValueOf } from '../base/validation.ts';
 import { PROVIDERS, type CacheTtl } from '../providers/index.ts';
 
 /** Parameters that a window takes both in a query and in the body of a write. */

@@ -1,7 +1,8 @@
 /** Parses requests for streams, of clients and of other nodes. Both transports send the same path, query and headers. */
 import type { IncomingHttpHeaders } from 'node:http';
 import { plainId } from '../contexts/index.ts';
-import { checkDraftId, invalid, LATEST_DRAFT, shorten } from '../ingest/index.ts';
+import { checkDraftId, LATEST_DRAFT } from '../ingest/index.ts';
+import { invalid, shorten } from '../base/validation.ts';
 import { checkContextId } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
 

@@ -14,7 +14,7 @@ import {
 } from '../../access/index.ts';
 import { isTenantName, TENANT_NAMES } from '../../base/tenant-names.ts';
 import { storedId } from '../../contexts/index.ts';
-import { invalid } from '../../ingest/index.ts';
+import { invalid } from '../../base/validation.ts';
 import type { TenantApi } from '../../service/index.ts';
 import { checkContextId } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';

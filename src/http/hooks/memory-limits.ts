@@ -3,7 +3,7 @@
  * SMALL_BYTES are not counted: the number of connections bounds them.
  */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { FairQueue, type ClientName } from '../../ingest/index.ts';
+import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { ApiError } from '../../base/errors.ts';
 import { isReading } from './rights.ts';
 import { unsupportedMediaType } from '../error-answers.ts';

@@ -4,7 +4,7 @@
  */
 import type { FastifyRequest, RouteOptions } from 'fastify';
 import { ANY_TENANT, isOperator, type Grant } from '../../access/index.ts';
-import { invalid, shorten } from '../../ingest/index.ts';
+import { invalid, shorten } from '../../base/validation.ts';
 import { ApiError } from '../../base/errors.ts';
 import { coversContext, coversPattern, hasRight } from '../../base/rights.ts';
 import type { CallNeeds, Right } from '../../base/rights.ts';

@@ -1,6 +1,7 @@
 /** Calls about access: the caller's own rights, tokens for browsers, and the erasure of a tenant. */
 import { isOperator, TOKEN_BODY } from '../../access/index.ts';
-import { closed, parseFields } from '../../ingest/index.ts';
+import { closed } from '../../base/validation.ts';
+import { parseFields } from '../../ingest/index.ts';
 import { RIGHTS } from '../../base/rights.ts';
 import { TENANT_PATTERN } from '../../base/tenant-names.ts';
 import { limitsOf } from '../../config/access-settings.ts';

@@ -1,6 +1,8 @@
 /** Calls for contexts: list, search, create, update, read, delete, undelete, erase by filter. */
 import type { Grant } from '../../access/index.ts';
-import { closed, FairQueue, invalid, parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
+import { closed, invalid } from '../../base/validation.ts';
+import { FairQueue } from '../../base/fair-queue.ts';
+import { parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
 import { metadataTerm, TERM_LENGTH_MAX, storedId } from '../../contexts/index.ts';
 import { LIST_ORDERS, RecentSearch } from '../../service/index.ts';
 import { CONTEXT_ID_BYTES_MAX, FILTERS_MAX } from '../../base/constants.ts';

@@ -2,7 +2,7 @@
 import type { Grant } from '../../access/index.ts';
 import { scopeWithin } from '../../base/rights.ts';
 import { MISS_CAUSES, storedId } from '../../contexts/index.ts';
-import { closed, invalid, shorten } from '../../ingest/index.ts';
+import { closed, invalid, shorten } from '../../base/validation.ts';
 import { parseCostsCursor } from '../../service/index.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import { metadataTerms, PREFIX, storedPrefix } from './context-routes.ts';

@@ -1,6 +1,7 @@
 /** Calls for drafts: answers that are stored while they are written. Their streams are in src/streams. */
 import { ApiError } from '../../base/errors.ts';
-import { ADDS_BODY, ADDS_BODY_BYTES_MAX, checkDraftId, CHUNKS_BODY, closed, DRAFT_BODY, parseAdds, parseChunks, parseDraft } from '../../ingest/index.ts';
+import { ADDS_BODY, ADDS_BODY_BYTES_MAX, checkDraftId, CHUNKS_BODY, DRAFT_BODY, parseAdds, parseChunks, parseDraft } from '../../ingest/index.ts';
+import { closed } from '../../base/validation.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { isAppendOnly } from '../hooks/rights.ts';
 import { PRICE_MS } from '../hooks/tenant-shares.ts';

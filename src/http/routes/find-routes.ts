@@ -1,5 +1,5 @@
 /** The call that finds a text in one context. */
-import { closed } from '../../ingest/index.ts';
+import { closed } from '../../base/validation.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import {
   CONTEXT,

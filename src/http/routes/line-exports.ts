@@ -5,7 +5,7 @@
 import { Readable } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { FairQueue } from '../../ingest/index.ts';
+import { FairQueue } from '../../base/fair-queue.ts';
 import type { Consistency, ExportQuery, MessageExport } from '../../service/index.ts';
 import type { ApiRouteDeps } from '../operation.ts';
 

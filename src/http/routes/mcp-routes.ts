@@ -1,6 +1,6 @@
 /** /mcp: the calls of recall as tools for MCP clients. It is not in the OpenAPI document. */
 import type { FastifyRequest } from 'fastify';
-import { invalid } from '../../ingest/index.ts';
+import { invalid } from '../../base/validation.ts';
 import { SMALL_BYTES } from '../hooks/memory-limits.ts';
 import { bodyOf, operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import { toolRunner } from './mcp-tools.ts';

@@ -2,7 +2,7 @@
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Grant } from '../../access/index.ts';
 import { ApiError } from '../../base/errors.ts';
-import { closed, expected, invalid, matches, type Schema } from '../../ingest/index.ts';
+import { closed, expected, invalid, matches, type Schema } from '../../base/validation.ts';
 import { parseText, type ApiRouteDeps } from '../operation.ts';
 import { READ_QUERY, RECALL_QUERY, recallCalls, scopeOf } from './recall-routes.ts';
 

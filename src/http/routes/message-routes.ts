@@ -1,6 +1,7 @@
 /** Calls for the message log: append, read, replace, remove, rewind. */
 import { ID_BYTES_MAX, MESSAGES_MAX } from '../../base/message-limits.ts';
-import { closed, invalid, type MessageName } from '../../ingest/index.ts';
+import { closed, invalid } from '../../base/validation.ts';
+import type { MessageName } from '../../ingest/index.ts';
 import { acceptsLines, isAppendOnly } from '../hooks/rights.ts';
 import { LineExports } from './line-exports.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';

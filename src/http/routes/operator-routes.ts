@@ -1,7 +1,8 @@
 /** Calls for operators: cluster changes under /v1; probes and metrics of this node outside it. */
 import type { FastifyRequest } from 'fastify';
 import { ARCHIVED_HEADER } from '../../base/backup-stream.ts';
-import { closed, invalid, parseFields, parseRestoreStep, RESTORE_BODY } from '../../ingest/index.ts';
+import { closed, invalid } from '../../base/validation.ts';
+import { parseFields, parseRestoreStep, RESTORE_BODY } from '../../ingest/index.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { JSON_TYPE } from '../error-answers.ts';
 import { limitStalls } from '../hooks/memory-limits.ts';

@@ -4,7 +4,7 @@ import type { Grant } from '../../access/index.ts';
 import { checkContextId } from '../../base/constants.ts';
 import { coversPattern } from '../../base/rights.ts';
 import { storedId } from '../../contexts/index.ts';
-import { closed, invalid } from '../../ingest/index.ts';
+import { closed, invalid } from '../../base/validation.ts';
 import type { Consistency, ReadAnswer, Scope } from '../../service/index.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';

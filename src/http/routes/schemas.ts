@@ -2,7 +2,8 @@
 import { CONTENT_MEMBERS } from '../../base/native-parts.ts';
 import { TOOL_MEMBERS } from '../../contexts/index.ts';
 import { ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../../base/message-limits.ts';
-import { CHAT_MESSAGE_FIELDS, closed, POLICIES, PUT_BODY } from '../../ingest/index.ts';
+import { CHAT_MESSAGE_FIELDS, POLICIES, PUT_BODY } from '../../ingest/index.ts';
+import { closed } from '../../base/validation.ts';
 import type { Consistency, Freshness } from '../../service/index.ts';
 import { OMISSIONS } from '../../providers/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/constants.ts';

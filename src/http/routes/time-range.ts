@@ -1,6 +1,6 @@
 /** The query parameters `since` and `until`. */
 import { parseTime } from '../../base/time.ts';
-import { invalid, shorten } from '../../ingest/index.ts';
+import { invalid, shorten } from '../../base/validation.ts';
 import type { TimeRange } from '../../service/index.ts';
 
 export const TIME_RANGE = {

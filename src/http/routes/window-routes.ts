@@ -1,6 +1,7 @@
 /** Calls for the LLM window: read it, explain it, compact it, calibrate its token counts. */
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
-import { CLAIM_BODY, CLAIM_PATTERN, closed, invalid, parseClaim, parseUsage, USAGE_BODY } from '../../ingest/index.ts';
+import { CLAIM_BODY, CLAIM_PATTERN, parseClaim, parseUsage, USAGE_BODY } from '../../ingest/index.ts';
+import { closed, invalid } from '../../base/validation.ts';
 import { assertDialect, assertUiSteps, cacheTtlOf, WINDOW_OPTIONS } from '../../service/index.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { calibration, CONSISTENCY, CONTEXT, count, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, pageOf, pageSize, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';

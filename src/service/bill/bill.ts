@@ -5,7 +5,7 @@ import { inTurns } from '../../base/in-turns.ts';
 import { DAY_MS } from '../../base/time.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
 import { FLOOR_FORMAT, indexedFields, plainId } from '../../contexts/index.ts';
-import { FairQueue, type ClientName } from '../../ingest/index.ts';
+import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from '../all-groups.ts';
 import { readCursor, writeCursor } from '../cursor.ts';

@@ -1,5 +1,5 @@
 /** GET …/find: scans one log backwards for a text. */
-import type { ClientName } from '../../ingest/index.ts';
+import type { ClientName } from '../../base/fair-queue.ts';
 import type { Freshness, ReadAnswer } from '../queries.ts';
 import { scanOf, type LogInfo, type Scanner } from './scan.ts';
 import type { FoundMessage, SliceSearch } from './snippets.ts';

@@ -2,7 +2,8 @@
  * The one scan of logs, for `find`, the recent search and recall. It reads the slices of an export,
  * newest first, which every replica serves from hot storage or the archive. A thread searches them.
  */
-import { FairQueue, ServiceThread, type ClientName } from '../../ingest/index.ts';
+import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
+import { ServiceThread } from '../../base/threads.ts';
 import type { Freshness } from '../queries.ts';
 import type { ContextReads } from '../reads.ts';
 import { decodeSlice } from '../replica-reads.ts';

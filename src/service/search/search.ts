@@ -1,7 +1,7 @@
 /** GET /v1/search: full text of the archive, as pages of JSON. */
 import type { SearchAnswer, SearchHit, SearchQuery } from '../../../archiver/index.ts';
 import { plainId } from '../../contexts/index.ts';
-import { FairQueue, type ClientName } from '../../ingest/index.ts';
+import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { ApiError, ARCHIVE_UNUSABLE, PERMANENT_SECONDS } from '../../base/errors.ts';
 import { phrasesIn } from '../../base/phrases.ts';
 import { readCursor, writeCursor } from '../cursor.ts';

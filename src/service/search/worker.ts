@@ -1,5 +1,6 @@
 /** Thread of scan.ts. It keeps the pieces of a recall from its first slice to its answer. */
-import { Encodings, serveRequests, type SharedTable } from '../../ingest/index.ts';
+import { Encodings, type SharedTable } from '../../ingest/index.ts';
+import { serveRequests } from '../../base/threads.ts';
 import type { Slice } from './lines.ts';
 import { Corpus } from './recall/corpus.ts';
 import { readAnswer, recallAnswer, type ReadOn, type Searched } from './recall/passages.ts';

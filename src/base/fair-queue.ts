@@ -1,5 +1,5 @@
 /** Bounded queue that serves clients in turn, so that many requests of one client delay only that client. */
-import { ApiError, type ErrorFields } from '../base/errors.ts';
+import { ApiError, type ErrorFields } from './errors.ts';
 
 /**
  * Returns the name of the client that sent the request; a function, because only requests that queue need it. For reads it

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ApiError } from '../../src/base/errors.ts';
-import { FairQueue } from '../../src/ingest/fair-queue.ts';
+import { FairQueue } from '../../src/base/fair-queue.ts';
 
 const BOUNDS = { what: 'things', running: 2, runningPerClient: 2, waiting: 8, waitingPerClient: 4 };
 

@@ -4,7 +4,7 @@
  */
 import { setPriority } from 'node:os';
 import { parentPort, Worker, type Transferable } from 'node:worker_threads';
-import { ApiError, messageOf } from '../base/errors.ts';
+import { ApiError, messageOf } from './errors.ts';
 
 /** `refusal` is the body of an ApiError, because errors lose their class between threads. */
 type Answer = { readonly value: unknown } | { readonly refusal: unknown } | { readonly failure: string };

@@ -2,9 +2,8 @@
  * Validation of client values against JSON Schema. The same schemas type the values and make the OpenAPI document.
  * Supports the keywords of `Schema`; `pattern` and `oneOf` are left to the code that decodes the value.
  */
-import { ApiError } from '../base/errors.ts';
-import { isObject, type JsonObject } from '../base/json.ts';
-import { JsonScanner, parseJson } from './scanner.ts';
+import { ApiError } from './errors.ts';
+import { isObject, type JsonObject } from './json.ts';
 
 type Type = 'integer' | 'number' | 'string' | 'boolean' | 'array' | 'object';
 
@@ -40,35 +39,6 @@ export type ValueOf<S> = S extends { enum: readonly (infer V)[] } ? V
 /** Schema of an object with these fields and no others. */
 export function closed<const P, const R extends readonly (keyof P)[] = readonly (keyof P)[]>(properties: P, required?: R): { readonly type: 'object'; readonly additionalProperties: false; readonly properties: P; readonly required: R } {
   return { type: 'object', additionalProperties: false, properties, required: required ?? (Object.keys(Object(properties)) as unknown as R) };
-}
-
-/**
- * Parses and validates a body; `texts` has the bytes of each field. Refuses repeated fields.
- * Throws ApiError: invalid_json, invalid_request (with `path`), payload_too_large (nesting).
- */
-export function parseFields<S extends Schema>(body: Buffer, schema: S, depthMax: number): { fields: ValueOf<S>; texts: ReadonlyMap<string, Buffer> } {
-  const texts = new Map<string, Buffer>();
-  const repeated: string[] = [];
-  const scanner = new JsonScanner(body, depthMax);
-  const fields = parseJson(body, () => {
-    if (scanner.peekIsObject()) {
-      scanner.open();
-      while (scanner.nextMember()) {
-        const key = scanner.key();
-        const start = scanner.position;
-        scanner.skipValue();
-        if (texts.has(key)) repeated.push(key);
-        texts.set(key, body.subarray(start, scanner.position));
-      }
-    } else {
-      scanner.skipValue();
-    }
-    scanner.end();
-  });
-  const [name] = repeated;
-  if (name !== undefined) throw invalid(name, `${shorten(name)} is given twice.`);
-  validate(schema, fields, '');
-  return { fields: fields as ValueOf<S>, texts };
 }
 
 /** Throws ApiError invalid_request, with the path of the first value that the schema refuses. */
