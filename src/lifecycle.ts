@@ -100,7 +100,7 @@ class Runner {
     this.logger = logger;
     process.on('uncaughtException', (error) => this.fail(error, 'uncaught_exception'));
     process.on('unhandledRejection', (error) => this.fail(error, 'unhandled_rejection'));
-    this.running = import('./storage/index.ts').then(({ tuneNativeCode }) => tuneNativeCode()).then(() => this.run());
+    this.running = this.run();
     this.running.catch((error: unknown) => this.fail(error, 'start_failed'));
   }
 

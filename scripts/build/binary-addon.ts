@@ -3,7 +3,6 @@
  * that of a file in memory: no folder has to be writable or executable.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { createRequire, Module } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { getRawAsset } from 'node:sea';
@@ -31,21 +30,14 @@ export function loadAddon(): unknown {
 }
 
 function fromMemory(bytes: Uint8Array): unknown {
-  const { emitWarning } = process;
-  // The module's notice that it is experimental would break a log of JSON lines.
-  process.emitWarning = () => undefined;
-  try {
-    const { functions } = process.getBuiltinModule('node:ffi').dlopen(null, {
-      memfd_create: { arguments: ['string', 'uint32'], return: 'int32' },
-    });
-    // Stays open, so that its path never names another file.
-    const descriptor = functions.memfd_create(NAME, MFD_CLOEXEC);
-    if (descriptor < 0) throw new Error('memfd_create failed');
-    writeFileSync(descriptor, bytes);
-    return open(`/proc/self/fd/${descriptor}`);
-  } finally {
-    process.emitWarning = emitWarning;
-  }
+  const { functions } = process.getBuiltinModule('node:ffi').dlopen(null, {
+    memfd_create: { arguments: ['string', 'uint32'], return: 'int32' },
+  });
+  // Stays open, so that its path never names another file.
+  const descriptor = functions.memfd_create(NAME, MFD_CLOEXEC);
+  if (descriptor < 0) throw new Error('memfd_create failed');
+  writeFileSync(descriptor, bytes);
+  return open(`/proc/self/fd/${descriptor}`);
 }
 
 /** The folder is new, has a random name, and admits only this user. */
@@ -60,10 +52,8 @@ function fromFolder(bytes: Uint8Array): unknown {
 }
 
 function open(path: string): unknown {
-  const addon = Object.assign(new Module(NAME), { filename: path });
+  const addon = { exports: {} };
   process.dlopen(addon, path);
   setEnvironmentData(NAME, path);
-  // src/storage/native-tuning.ts looks for it there.
-  createRequire(import.meta.url).cache[NAME] = addon;
   return addon.exports;
 }

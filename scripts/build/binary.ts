@@ -42,6 +42,8 @@ async function buildBinary(arch: string): Promise<string> {
       executable: join(node, 'bin/node'),
       output: 'fastpaca',
       disableExperimentalSEAWarning: true,
+      // The notice that node:ffi is experimental would break a log of JSON lines.
+      execArgv: ['--disable-warning=ExperimentalWarning'],
       assets: Object.fromEntries(names.map((name) => [name, `assets/${name}`])),
     };
     fs.writeFileSync(join(cwd, 'sea.json'), JSON.stringify(config));

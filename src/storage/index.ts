@@ -3,7 +3,6 @@
  * on disk before an append is acknowledged: durable-writer.ts.
  */
 export { DamageError } from './disk-format.ts';
-export { tuneNativeCode } from './native-tuning.ts';
 export type { NodeFacts } from './node-facts.ts';
 export { OfflineStore } from './offline-store.ts';
 export type { FreshGroup, KeptGroup, SoundGroup, Survey } from './offline-store.ts';
