@@ -1,6 +1,7 @@
 /**
  * Connections to Postgres and their pools. Adds to the driver what libpq does on connecting: a
- * second try with the other transport, and channel binding that can be required.
+ * second try with the other transport, and channel binding that can be required. Both use private
+ * members of pg, so package.json allows only the minor version that the tests have run with.
  */
 import { EventEmitter } from 'node:events';
 import pg from 'pg';
