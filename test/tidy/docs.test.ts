@@ -112,6 +112,17 @@ test('no page but the references and the changelog has more than 2,500 words', (
   assert.deepEqual(long, [], 'a page answers one question: split it by task');
 });
 
+test('the changelog has at most 1,500 words', () => {
+  const words = page('CHANGELOG.md').trim().split(/\s+/).length;
+  assert.ok(words <= 1500, `${words} words: list what is new and what an upgrade needs, and move details to their pages`);
+});
+
+test('docs/code-map.md names only files and folders that exist', () => {
+  const paths = [...page('docs/code-map.md').matchAll(/(?<=\| `)[\w/.-]+\/[\w.-]*(?=` \|)/g)].map(([path]) => path);
+  assert.ok(paths.length > 100);
+  assert.deepEqual(paths.filter((path) => !existsSync(new URL(path, ROOT))), []);
+});
+
 /** Commands of a page: code blocks, and what stands between backticks. */
 function commands(path: string): string[] {
   return [...page(path).matchAll(/^```.*\n([\s\S]*?)^```|`([^`\n]+)`/gm)].map(([, block, inline]) => block ?? inline ?? '');
