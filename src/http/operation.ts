@@ -16,13 +16,14 @@ import type { Logger } from '../telemetry/log.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { JSON_TYPE } from './error-answers.ts';
 import { limitStalls, type LargeAnswers } from './hooks/memory-limits.ts';
+import type { DeclaredCall } from './hooks/rights.ts';
 
 const MEANING: Readonly<Record<string, string>> = { 200: 'Done.', 201: 'Created.', 202: 'Accepted.', 204: 'Done; no body.', 304: 'Not modified.', 503: 'Not ready.' };
 
 type Properties = Readonly<Record<string, Schema>>;
 
 interface OperationOptions<P, Q, R> {
-  readonly id: string;
+  readonly call: DeclaredCall;
   readonly tag?: 'contexts' | 'access' | 'cluster' | 'node';
   readonly summary: string;
   readonly description?: string;
@@ -47,9 +48,10 @@ interface OperationOptions<P, Q, R> {
 
 /** The schema of a route. */
 export function operation<const P extends Properties = {}, const Q extends Properties = {}, const R extends keyof Q = never>(options: OperationOptions<P, Q, R>) {
-  const { id, tag = 'contexts', summary, description, params, query, required = [], headers, body, isBodyOptional, errors = [] } = options;
+  const { call, tag = 'contexts', summary, description, params, query, required = [], headers, body, isBodyOptional, errors = [] } = options;
   return {
-    operationId: id,
+    call,
+    operationId: call.name,
     summary,
     ...(description === undefined ? {} : { description }),
     tags: [tag],

@@ -26,6 +26,7 @@ const INBOUND_BYTES_MAX = 4 * 1024;
 const INBOUND_FRAGMENTS_MAX = 32;
 /** A connection is cut this long after closing began. */
 const CLOSE_TIMEOUT_MS = 5_000;
+const STREAM_CALL = { rights: ['read'], lasting: 'stream', takesQueryToken: true } as const;
 const WEB_SOCKETS = {
   noServer: true,
   clientTracking: false,
@@ -145,13 +146,13 @@ export class StreamServer {
   mount(api: FastifyInstance, onOpen?: OnOpen): void {
     this.onOpen = onOpen;
     this.route = (request, response) => api.routing(request, response);
-    api.get<{ Params: { id: string } }>('/contexts/:id/stream', { schema: { hide: true, operationId: 'streamContext' }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
+    api.get<{ Params: { id: string } }>('/contexts/:id/stream', { schema: { hide: true, call: { name: 'streamContext', ...STREAM_CALL } }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
       const head = this.upgrades.get(request.raw);
       // The parameter is the stored id, with the caller's tenant.
       const stream = { ...(head === undefined ? parseEventsRequest(request) : parseStreamRequest(request.url, request.headers)), context: request.params.id };
       return head === undefined ? this.openEvents(request, reply, stream) : this.openSocket(reply, stream, head);
     });
-    api.get<{ Params: { id: string; draft: string } }>('/contexts/:id/drafts/:draft/stream', { schema: { hide: true, operationId: 'streamDraft' }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
+    api.get<{ Params: { id: string; draft: string } }>('/contexts/:id/drafts/:draft/stream', { schema: { hide: true, call: { name: 'streamDraft', ...STREAM_CALL } }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
       return this.openEvents(request, reply, parseDraftStreamRequest(request.params, request.raw.url ?? '', request.headers));
     });
   }

@@ -34,7 +34,9 @@ export function endless(): Readable {
   return stream;
 }
 
-const schema = { operationId: 'streamContext' };
+const schema = {
+  call: { name: 'streamContext', rights: ['read'], lasting: 'stream', takesQueryToken: true },
+} as const;
 const streams: NonNullable<AppDeps['streams']> = {
   max: 8,
   revoke: () => false,

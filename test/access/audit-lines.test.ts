@@ -148,6 +148,8 @@ test('of 61 calls, only those that anyone can repeat and that change nothing los
   ] as const) {
     trail.take();
     await times(61, () => ask(credential, line));
-    assert.equal(trail.take().length, count, `${line} with ${credential}`);
+    // A timer writes the line that counts the others.
+    const written = trail.take().filter(({ what }) => what !== 'omitted');
+    assert.equal(written.length, count, `${line} with ${credential}`);
   }
 });

@@ -7,6 +7,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
+import type { FastifyInstance } from 'fastify';
 import { exportJWK, generateKeyPair } from 'jose';
 import { Authenticator } from '../../src/access/index.ts';
 import { loadConfig } from '../../src/config/config.ts';
@@ -320,5 +321,19 @@ test('a key set with a private or a shared key stops the start', async () => {
       FASTPACA_JWT_AUDIENCE: 'store',
     };
     await assert.rejects(startApp(env), /public keys only/);
+  }
+});
+
+test('a route without its rights or its subject keeps the node from starting', async () => {
+  const routes = [
+    ['/contexts/:id/new', { operationId: 'new' }],
+    ['/contexts/:id/new', { call: { name: 'new' } }],
+    ['/new', { call: { name: 'new', rights: ['read'] } }],
+  ] as const;
+  for (const [url, schema] of routes) {
+    const mount = (api: FastifyInstance) =>
+      void api.get(url, { schema: schema as object }, () => '');
+    const streams = { max: 1, revoke: () => false, mount };
+    await assert.rejects(startApp({}, { streams }), /new must declare call\.rights/);
   }
 });

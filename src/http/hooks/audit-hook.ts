@@ -52,8 +52,7 @@ export function auditCalls(api: FastifyInstance, audit: AuditLog, deps: AuditDep
 
 function isCovered(request: FastifyRequest, status: number, reads: Config['auditReads']): boolean {
   const { call, byOperator } = request;
-  // The lines that open and end a draft stand for its chunks.
-  if (!isRead(request)) return status >= 400 || !/^addToDrafts?$/.test(call.name);
+  if (!isRead(request)) return status >= 400 || call.audit !== 'failures';
   // MCP clients ask for a stream on each connect, and get 405.
   if (status >= 400 && status < 500 && status !== 404 && status !== 405) return true;
   if (isExport(request)) return true;

@@ -20,7 +20,7 @@ import { checkContextId } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
 import { bearerOf, checking } from './guards.ts';
 import { assertContext, assertMayCall, describeCall, forbidden, lastingOf } from './rights.ts';
-import type { Call } from './rights.ts';
+import type { Call, DeclaredCall } from './rights.ts';
 
 declare module 'fastify' {
   interface FastifyRequest {
@@ -37,6 +37,9 @@ declare module 'fastify' {
     queriedContext: string | null;
     /** The credential is an operator's, in whichever tenant it acts. */
     byOperator: boolean | null;
+  }
+  interface FastifySchema {
+    call?: DeclaredCall;
   }
   interface FastifyContextConfig {
     call?: Call;

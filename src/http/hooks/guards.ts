@@ -19,7 +19,6 @@ import { isMcpUrl } from './rights.ts';
 const PRIVATE_DOMAINS = ['localhost', 'local', 'internal', 'home.arpa', 'test', 'alt', 'svc', 'lan', 'corp', 'home'];
 const HOST = /^(\[[^\]]*\]|[^:]*)(?::\d*)?$/;
 const READING: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS']);
-const STREAM_ROUTE = /\/stream$/;
 
 type AccessConfig = Pick<Config, 'allowedHosts' | 'corsOrigins' | 'advertise' | 'clusterSeeds' | 'tls'>;
 
@@ -66,7 +65,7 @@ export class Access {
   private mayCall({ method, routeOptions }: FastifyRequest, origin: string, host: string | undefined): boolean {
     const isMcp = isMcpUrl(routeOptions.url ?? '');
     const isReading = isMcp || READING.has(method);
-    if (isReading && !isMcp && !STREAM_ROUTE.test(routeOptions.url ?? '')) return true;
+    if (isReading && !isMcp && routeOptions.config.call?.lasting !== 'stream') return true;
     if (this.origins.includes(origin) || (isReading && this.origins.includes('*'))) return true;
     return URL.canParse(origin) && new URL(origin).host === host?.toLowerCase();
   }

@@ -1,7 +1,4 @@
-/**
- * The rights that each call of the API needs. A call about one context needs `read` for GET and
- * `write` otherwise, unless it is listed here. Any other call must be listed here, or the node does not start.
- */
+/** The declaration of a call, which stands on its route, and the checks of a caller against it. */
 import type { FastifyRequest, RouteOptions } from 'fastify';
 import { ANY_TENANT, isOperator, type Grant } from '../../access/index.ts';
 import { invalid, shorten } from '../../base/validation.ts';
@@ -12,6 +9,14 @@ import type { CallNeeds, Right } from '../../base/rights.ts';
 export interface Call extends CallNeeds {
   /** Its operation id. */
   readonly name: string;
+  /** It works long for a short answer, so it pays its duration. Absent: the lane depends on size. */
+  readonly lane?: 'long';
+  /** Like a call on a context, it makes busy tenants yield even if its caller has no tenant. */
+  readonly isInteractive?: true;
+  /** Only its failures are audited: the lines that open and end a draft stand for its chunks. */
+  readonly audit?: 'failures';
+  /** It is an export if the client accepts lines. */
+  readonly exportsLines?: true;
   /** It runs for as long as the client reads. */
   readonly lasting?: 'stream' | 'export';
   /** Browsers make it without headers, so it takes `?access_token=`. */
@@ -22,57 +27,15 @@ export interface Call extends CallNeeds {
   readonly isReadOnly?: true;
 }
 
-const STREAM = { lasting: 'stream', takesQueryToken: true } as const;
-const APPEND = { rights: ['append'] } as const;
-const CLUSTER = { on: 'cluster', rights: ['admin'] } as const;
+/** A call with `:id` in its path is on that context. Any other must name its subject. */
+export type DeclaredCall = Omit<Call, 'on'> & { readonly on?: Exclude<Call['on'], 'context'> };
 
-const SPECIAL: Readonly<Record<string, Partial<Call>>> = {
-  listContexts: { on: 'prefix' },
-  eraseContexts: { on: 'prefix' },
-  sumCosts: { on: 'prefix' },
-  searchMessages: { on: 'prefix' },
-  searchRecent: { on: 'prefix' },
-  recall: { on: 'prefix' },
-  readRecalled: { on: 'prefix' },
-  createConversation: { ...APPEND, on: 'prefix', creates: 'another' },
-  mcp: { on: 'prefix', rights: ['read'], isReadOnly: true },
-  getAccess: { on: 'caller', rights: [] },
-  createToken: { on: 'key', rights: [] },
-  eraseTenant: { on: 'tenant', rights: ['admin'] },
-  // These three need `write` to change what is there: the handler tells the store.
-  putContext: { ...APPEND, creates: 'this' },
-  appendMessages: { ...APPEND, creates: 'this' },
-  finishDraft: { ...APPEND, creates: 'this' },
-  createItems: APPEND,
-  openDraft: APPEND,
-  addToDraft: APPEND,
-  addToDrafts: { ...APPEND, on: 'prefix' },
-  stopDraft: APPEND,
-  deleteDraft: APPEND,
-  reportUsage: APPEND,
-  forkContext: { rights: ['read', 'write'], creates: 'another' },
-  getAttachment: { takesQueryToken: true },
-  streamContext: STREAM,
-  streamDraft: STREAM,
-  getCluster: CLUSTER,
-  getClusterEvents: CLUSTER,
-  getClusterHistory: CLUSTER,
-  getClusterJobs: CLUSTER,
-  drainNode: CLUSTER,
-  undrainNode: CLUSTER,
-  removeNode: CLUSTER,
-  transferGroup: CLUSTER,
-  recordBackup: CLUSTER,
-  restoreContext: { on: 'cluster', rights: ['admin', 'write'] },
-  backupGroup: { on: 'cluster', rights: ['admin', 'read'], lasting: 'export' },
-};
-
-export function describeCall({ method, url, schema }: RouteOptions): Call {
-  const name = schema?.operationId ?? '';
-  const on = url.includes('/:id') ? 'context' : SPECIAL[name]?.on;
-  if (name === '' || on === undefined)
-    throw new Error(`${url} has no rights in src/http/hooks/rights.ts`);
-  return { name, on, rights: isReading(String(method)) ? ['read'] : ['write'], ...SPECIAL[name] };
+/** Throws for a route without rights or subject, so that the node does not start. */
+export function describeCall({ url, schema }: RouteOptions): Call {
+  const call = schema?.call;
+  const on = url.includes('/:id') ? 'context' : call?.on;
+  if (call?.rights !== undefined && on !== undefined) return { ...call, on };
+  throw new Error(`${url} must declare call.rights and, without :id in its path, call.on`);
 }
 
 export function isReading(method: string): boolean {
@@ -99,7 +62,7 @@ export function acceptsLines(accept: string | undefined): boolean {
 }
 
 export function lastingOf({ call, headers }: FastifyRequest): Call['lasting'] {
-  return call.name === 'getMessages' && acceptsLines(headers.accept) ? 'export' : call.lasting;
+  return call.exportsLines && acceptsLines(headers.accept) ? 'export' : call.lasting;
 }
 
 /** Throws ApiError forbidden. */
@@ -119,7 +82,7 @@ export function assertRight(grant: Grant, right: Right): void {
   throw forbidden(grant, `lacks the right ${right === 'append' ? '"write" or ' : ''}"${right}"`);
 }
 
-/** Whether the caller may add to a context, but not change what it has. */
+/** Whether the caller may add to a context, but not change what it has. Handlers tell the store. */
 export function isAppendOnly({ grant }: FastifyRequest): boolean {
   return !hasRight(grant, 'write');
 }

@@ -12,9 +12,6 @@ export const PRICE_MS = { call: 0.3, add: 0.05, bodyByte: 0.0001, sentByte: 0.00
 /** A long call pays its duration at its end, and until then this, so that few start at once. */
 const DEPOSIT_MS = 10;
 const LARGE_KINDS_MAX = 10_000;
-/** Calls that work long for a short answer. */
-const SCANS =
-  /^(listContexts|sumCosts|eraseContexts|searchMessages|searchRecent|recall|mcp|findMessages|forkContext)$/;
 
 /** Covers every route registered on `api` afterwards. `waitMs`: longest wait for a share. */
 export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number): void {
@@ -22,7 +19,7 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
   // Calls of unknown size that were large, and likely will be again.
   const large = new Set<string>();
   const laneOf = (request: FastifyRequest, bytes: number | null): Lane => {
-    if (SCANS.test(request.call.name) || lastingOf(request) === 'export') return 'long';
+    if (request.call.lane === 'long' || lastingOf(request) === 'export') return 'long';
     const isKnown = bytes !== null && !isReading(request.method);
     return (isKnown ? bytes > SMALL_BYTES : large.has(kindOf(request))) ? 'long' : 'short';
   };
@@ -30,7 +27,7 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
   api.addHook('onRequest', (request, reply, done) => {
     const { tenant } = request.grant;
     hasTenants ||= tenant !== '';
-    const isShort = request.call.on === 'context' || request.call.name === 'addToDrafts';
+    const isShort = request.call.on === 'context' || request.call.isInteractive;
     if (tenant !== '' || (hasTenants && isShort)) shares.touch(tenant);
     if (tenant === '') return done();
     const bytes = announcedBytes(request);
@@ -66,7 +63,7 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
     const isLarge = Buffer.isBuffer(sized) ? sized.length > SMALL_BYTES : sized instanceof Readable;
     if (large.size >= LARGE_KINDS_MAX) large.clear();
     if (isLarge && call.lane === 'short') large.add(kindOf(request));
-    if (isLarge || SCANS.test(request.call.name)) shares.pay(tenant, call.lane, 0, call.start);
+    if (isLarge || request.call.lane === 'long') shares.pay(tenant, call.lane, 0, call.start);
     done(null, payload instanceof Readable ? paced(payload, tenant, shares) : payload);
   });
 }

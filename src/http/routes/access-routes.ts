@@ -29,7 +29,7 @@ export function mountAccessRoutes(api: Api, deps: ApiRouteDeps): void {
   const { authenticator, tenants, sender, config } = deps;
 
   const getAccess = operation({
-    id: 'getAccess',
+    call: { name: 'getAccess', on: 'caller', rights: [] },
     tag: 'access',
     summary: 'Read the rights of the caller',
     success: { 200: ACCESS },
@@ -48,7 +48,7 @@ export function mountAccessRoutes(api: Api, deps: ApiRouteDeps): void {
   );
 
   const createToken = operation({
-    id: 'createToken',
+    call: { name: 'createToken', on: 'key', rights: [] },
     tag: 'access',
     summary: 'Sign a token for a browser',
     description: "It has some of the key's rights, is valid on every node, and ends with the key.",
@@ -65,7 +65,7 @@ export function mountAccessRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const eraseTenant = operation({
-    id: 'eraseTenant',
+    call: { name: 'eraseTenant', on: 'tenant', rights: ['admin'] },
     tag: 'access',
     summary: 'Purge all contexts of a tenant',
     description: 'Each call purges contexts for a few seconds. Repeat it until it answers 204.',

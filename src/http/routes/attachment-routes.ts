@@ -12,7 +12,7 @@ const SHA = /^[0-9a-f]{64}$/;
 
 export function mountAttachmentRoutes(api: Api, { store: { attachments }, metrics }: ApiRouteDeps): void {
   const getAttachment = operation({
-    id: 'getAttachment',
+    call: { name: 'getAttachment', rights: ['read'], takesQueryToken: true },
     summary: 'Read a file of a message',
     description: 'Answers with attachments=links link to it. It never changes.',
     params: { ...CONTEXT, sha256: { type: 'string', description: 'SHA-256 of the content, in lower-case hex.' } },

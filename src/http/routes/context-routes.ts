@@ -20,7 +20,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store, listing, search, tenants, answers, sender, config } = deps;
 
   const listContexts = operation({
-    id: 'listContexts',
+    call: { name: 'listContexts', on: 'prefix', rights: ['read'], lane: 'long' },
     summary: 'List contexts',
     description: 'Pages neither skip nor repeat a context that does not change meanwhile. A page may have fewer entries than limit, even none, and still have a next_cursor.',
     query: {
@@ -47,7 +47,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
 
   const erasures = new FairQueue(ERASURES);
   const eraseContexts = operation({
-    id: 'eraseContexts',
+    call: { name: 'eraseContexts', on: 'prefix', rights: ['write'], lane: 'long' },
     summary: 'Purge the contexts with some metadata or prefix',
     description: 'Needs at least one filter, and all must hold. Each call purges contexts for a few seconds, tombstoned ones too. Repeat it until it answers 204.',
     query: {
@@ -81,7 +81,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const searchMessages = operation({
-    id: 'searchMessages',
+    call: { name: 'searchMessages', on: 'prefix', rights: ['read'], lane: 'long' },
     summary: 'Search the text of archived messages',
     description: 'Best matches first, the newest of equal ones. Messages are found once they are archived and indexed, some seconds after the append.',
     query: {
@@ -104,7 +104,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const searchRecent = operation({
-    id: 'searchRecent',
+    call: { name: 'searchRecent', on: 'prefix', rights: ['read'], lane: 'long' },
     summary: 'Search the contexts that changed last, without an archive',
     description: 'Searches one context after the other, newest first. A page may have no results and still have a next_cursor.',
     query: {
@@ -131,7 +131,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const putContext = operation({
-    id: 'putContext',
+    call: { name: 'putContext', rights: ['append'], creates: 'this' },
     summary: 'Create or update a context',
     description: 'An update changes only the fields it sends. A target_ratio that it does not send follows trigger_ratio down.',
     params: CONTEXT,
@@ -145,13 +145,13 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     return sender.send(reply, created ? 201 : 200, body);
   });
 
-  const getContext = operation({ id: 'getContext', summary: 'Read a context', params: CONTEXT, query: FRESHNESS, success: { 200: ref('Context') }, errors: [...READ_ERRORS, 'conflict'] });
+  const getContext = operation({ call: { name: 'getContext', rights: ['read'] }, summary: 'Read a context', params: CONTEXT, query: FRESHNESS, success: { 200: ref('Context') }, errors: [...READ_ERRORS, 'conflict'] });
   api.get('/contexts/:id', { schema: getContext }, async (request, reply) => {
     return sender.sendRead(reply, await answers.hold(request, reply, () => store.get(request.params.id, freshnessOf(request.query))));
   });
 
   const deleteContext = operation({
-    id: 'deleteContext',
+    call: { name: 'deleteContext', rights: ['write'] },
     summary: 'Tombstone or purge a context',
     description: 'A tombstoned context can be read, but appends answer 409 until it is undeleted. Purge erases the content: 202 while that is in progress, 204 once it is complete. Both can be repeated.',
     params: CONTEXT,
@@ -173,7 +173,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const undeleteContext = operation({
-    id: 'undeleteContext',
+    call: { name: 'undeleteContext', rights: ['write'] },
     summary: 'Make a tombstoned context active again',
     description: 'An active context stays as it is. A purged one can only be restored from a backup.',
     params: CONTEXT,
@@ -185,7 +185,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const patchMetadata = operation({
-    id: 'patchMetadata',
+    call: { name: 'patchMetadata', rights: ['write'] },
     summary: 'Change metadata by JSON merge patch (RFC 7396)',
     params: CONTEXT,
     body: PATCH_BODY,

@@ -70,7 +70,7 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
   const { store, sender, config, clientOf } = deps;
 
   const createConversation = operation({
-    id: 'createConversation',
+    call: { name: 'createConversation', on: 'prefix', rights: ['append'], creates: 'another' },
     summary: 'Create a conversation (OpenAI)',
     description: "A context whose id begins with conv_, after the caller's prefix if it has one.",
     body: CREATE_BODY,
@@ -87,11 +87,11 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     return sender.send(reply, 200, await readConversation(deps, id));
   });
 
-  const getConversation = operation({ id: 'getConversation', summary: 'Read a conversation (OpenAI)', params: CONTEXT, success: { 200: CONVERSATION }, errors: READ_ERRORS });
+  const getConversation = operation({ call: { name: 'getConversation', rights: ['read'] }, summary: 'Read a conversation (OpenAI)', params: CONTEXT, success: { 200: CONVERSATION }, errors: READ_ERRORS });
   api.get('/conversations/:id', { schema: getConversation }, async (request, reply) => sender.send(reply, 200, await readConversation(deps, request.params.id)));
 
   const updateConversation = operation({
-    id: 'updateConversation',
+    call: { name: 'updateConversation', rights: ['write'] },
     summary: 'Replace the metadata of a conversation (OpenAI)',
     params: CONTEXT,
     body: UPDATE_BODY,
@@ -109,7 +109,7 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
   });
 
   const deleteConversation = operation({
-    id: 'deleteConversation',
+    call: { name: 'deleteConversation', rights: ['write'] },
     summary: 'Delete a conversation (OpenAI)',
     description: 'Its context is tombstoned, until POST /v1/contexts/:id/undelete. To erase the content, use DELETE /v1/contexts/:id?purge=true.',
     params: CONTEXT,
@@ -135,7 +135,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
   };
 
   const createItems = operation({
-    id: 'createItems',
+    call: { name: 'createItems', rights: ['append'] },
     summary: 'Append items to a conversation (OpenAI)',
     params: CONTEXT,
     query: INCLUDE,
@@ -155,7 +155,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
   });
 
   const listItems = operation({
-    id: 'listItems',
+    call: { name: 'listItems', rights: ['read'] },
     summary: 'List the items of a conversation (OpenAI)',
     params: CONTEXT,
     query: {
@@ -195,7 +195,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
     return send(reply, id, listOfItems(items.slice(start, start + limit), items.length > start + limit || next !== null));
   });
 
-  const getItem = operation({ id: 'getItem', summary: 'Read an item (OpenAI)', params: { ...CONTEXT, ...ITEM }, query: INCLUDE, success: { 200: anyObject }, errors: [...READ_ERRORS, 'message_not_found'] });
+  const getItem = operation({ call: { name: 'getItem', rights: ['read'] }, summary: 'Read an item (OpenAI)', params: { ...CONTEXT, ...ITEM }, query: INCLUDE, success: { 200: anyObject }, errors: [...READ_ERRORS, 'message_not_found'] });
   api.get('/conversations/:id/items/:item', { schema: getItem }, async (request, reply) => {
     const { id, item } = request.params;
     const found = findItem(await readMessage(id, item), item);
@@ -204,7 +204,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
   });
 
   const deleteItem = operation({
-    id: 'deleteItem',
+    call: { name: 'deleteItem', rights: ['write'] },
     summary: 'Delete an item (OpenAI)',
     description: 'Removes the message that holds it.',
     params: { ...CONTEXT, ...ITEM },

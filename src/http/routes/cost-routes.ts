@@ -76,7 +76,7 @@ export function mountCostRoutes(
   { store, bill, answers, sender, clientOf }: ApiRouteDeps,
 ): void {
   const sumCosts = operation({
-    id: 'sumCosts',
+    call: { name: 'sumCosts', on: 'prefix', rights: ['read'], lane: 'long' },
     summary: 'Sum the model calls of all contexts that the caller may read',
     description: 'The costliest row first, days in order. total covers all pages.',
     query: {
@@ -131,7 +131,7 @@ export function mountCostRoutes(
   });
 
   const listCosts = operation({
-    id: 'listCosts',
+    call: { name: 'listCosts', rights: ['read'] },
     summary: 'List reported model calls and their cache misses, oldest first',
     description: 'total and by_cause cover all calls, on every page.',
     params: CONTEXT,

@@ -20,7 +20,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store: { drafts }, answers, sender, config, clientOf, shares } = deps;
 
   const openDraft = operation({
-    id: 'openDraft',
+    call: { name: 'openDraft', rights: ['append'] },
     summary: 'Open a draft: a message that is stored while it is written',
     description: 'A repeated call with the same id and settings returns the current offset, and renews the ttl.',
     params: CONTEXT,
@@ -35,7 +35,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const listDrafts = operation({
-    id: 'listDrafts',
+    call: { name: 'listDrafts', rights: ['read'] },
     summary: 'List the open drafts of a context, oldest first',
     params: CONTEXT,
     query: CONSISTENCY,
@@ -47,7 +47,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const addToDraft = operation({
-    id: 'addToDraft',
+    call: { name: 'addToDraft', rights: ['append'], audit: 'failures' },
     summary: 'Add chunks to a draft',
     description: 'The same chunks sent again at the same offset change nothing. Another offset answers 409 with the right one, so only one writer can go on.',
     params: DRAFT,
@@ -62,7 +62,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const addToDrafts = operation({
-    id: 'addToDrafts',
+    call: { name: 'addToDrafts', on: 'prefix', rights: ['append'], isInteractive: true, audit: 'failures' },
     summary: 'Add chunks to several drafts',
     description: 'Results are in the order of the adds. An invalid or forbidden add refuses the whole call.',
     body: ADDS_BODY,
@@ -79,7 +79,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const finishDraft = operation({
-    id: 'finishDraft',
+    call: { name: 'finishDraft', rights: ['append'], creates: 'this' },
     summary: 'Append the final message and end the draft, in one step',
     description: 'Body, header and answer are those of an append.',
     params: DRAFT,
@@ -97,7 +97,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const stopDraft = operation({
-    id: 'stopDraft',
+    call: { name: 'stopDraft', rights: ['append'] },
     summary: 'Ask the writer of a draft to stop',
     description: 'The next answer to the writer has stop: true. The writer then finishes or deletes the draft.',
     params: DRAFT,
@@ -111,7 +111,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const deleteDraft = operation({
-    id: 'deleteDraft',
+    call: { name: 'deleteDraft', rights: ['append'] },
     summary: 'End a draft without a message',
     description: 'Can be repeated.',
     params: DRAFT,

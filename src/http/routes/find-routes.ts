@@ -18,7 +18,7 @@ const LIMIT_MAX = 100;
 
 export function mountFindRoutes(api: Api, { store, sender, answers }: ApiRouteDeps): void {
   const findMessages = operation({
-    id: 'findMessages',
+    call: { name: 'findMessages', rights: ['read'], lane: 'long' },
     summary: 'Find a text in one context, newest messages first',
     description: 'Searches texts, tool inputs and tool results, in the window or not.',
     params: CONTEXT,

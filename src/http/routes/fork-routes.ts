@@ -8,7 +8,7 @@ import { CONTEXT, ref, WRITE_ERRORS } from './schemas.ts';
 export function mountForkRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store, sender, config, clientOf } = deps;
   const forkContext = operation({
-    id: 'forkContext',
+    call: { name: 'forkContext', rights: ['read', 'write'], lane: 'long', creates: 'another' },
     summary: 'Copy a context into a new one',
     description: 'The new context has the messages, settings and window that the source had at at_seq. It appears complete or not at all. A repeated call returns the same context.',
     params: CONTEXT,

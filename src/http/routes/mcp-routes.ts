@@ -8,7 +8,12 @@ import { BUDGET, SCOPE } from './recall-routes.ts';
 
 export function mountMcpRoutes(api: Api, deps: ApiRouteDeps): void {
   const runTool = toolRunner(deps);
-  const mcp = operation({ id: 'mcp', summary: 'MCP', query: { ...SCOPE, ...BUDGET }, success: {} });
+  const mcp = operation({
+    call: { name: 'mcp', on: 'prefix', rights: ['read'], lane: 'long', isReadOnly: true },
+    summary: 'MCP',
+    query: { ...SCOPE, ...BUDGET },
+    success: {},
+  });
   api.route({
     method: ['POST', 'GET', 'DELETE'],
     url: '/mcp',

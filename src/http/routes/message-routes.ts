@@ -44,7 +44,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   api.addHook('preClose', async () => exports.close());
 
   const appendMessages = operation({
-    id: 'appendMessages',
+    call: { name: 'appendMessages', rights: ['append'], creates: 'this' },
     summary: 'Append one message or several',
     description: 'Answers once the entry is synced on a majority of its group. A list is appended completely or not at all.',
     params: CONTEXT,
@@ -65,7 +65,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const rewindMessages = operation({
-    id: 'rewindMessages',
+    call: { name: 'rewindMessages', rights: ['write'] },
     summary: 'Take back all messages after one, and append others',
     description: 'One step: regenerate an answer, edit and send again, undo, clear (to_seq 0). The window is again as it was before the first of the messages came; to_seq 0 empties it, summaries included.',
     params: CONTEXT,
@@ -88,7 +88,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   mountNamedMessages(api, deps, 'id');
 
   const getTail = operation({
-    id: 'getTail',
+    call: { name: 'getTail', rights: ['read'] },
     summary: 'Read the newest messages, oldest first',
     params: CONTEXT,
     query: { offset: { type: 'integer', minimum: 0, default: 0, description: 'Newest messages to skip.' }, ...LIMIT, ...ATTACHMENTS, ...FRESHNESS },
@@ -103,7 +103,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const getMessages = operation({
-    id: 'getMessages',
+    call: { name: 'getMessages', rights: ['read'], exportsLines: true },
     summary: 'Read messages by seq',
     description: 'With Accept: application/x-ndjson the answer is the whole range, one message per line, and limit is refused. An interrupted answer lacks the last chunk.',
     params: CONTEXT,
@@ -157,7 +157,7 @@ function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): voi
   const nameOf = ({ message }: { readonly message: string }): MessageName => (by === 'seq' ? { seq: checkSeq(message), id: '' } : { seq: 0, id: checkMessageId(message) });
 
   const getMessage = operation({
-    id: `getMessage${suffix}`,
+    call: { name: `getMessage${suffix}`, rights: ['read'] },
     summary: `Read one current message by its ${by}`,
     params,
     query: { ...ATTACHMENTS, ...FRESHNESS },
@@ -171,7 +171,7 @@ function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): voi
   });
 
   const replaceMessage = operation({
-    id: `replaceMessage${suffix}`,
+    call: { name: `replaceMessage${suffix}`, rights: ['write'] },
     summary: `Replace a message by its ${by}`,
     description: 'It keeps its seq and place. Earlier windows keep the former content.',
     params,
@@ -185,7 +185,7 @@ function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): voi
   });
 
   const removeMessage = operation({
-    id: `removeMessage${suffix}`,
+    call: { name: `removeMessage${suffix}`, rights: ['write'] },
     summary: `Remove a message by its ${by}`,
     description: 'The log keeps it; reads, windows and streams show it no longer. Results that only answer its tool calls leave the window too.',
     params,

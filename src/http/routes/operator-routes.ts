@@ -10,6 +10,7 @@ import { bodyOf, operation, toJson, type Api, type RouteDeps, type ApiRouteDeps 
 import { instant, ref, text, WRITE_ERRORS } from './schemas.ts';
 import { timeOf } from './time-range.ts';
 
+const OPERATORS = { on: 'cluster', rights: ['admin'] } as const;
 const CHANGE_ERRORS: readonly ErrorCode[] = ['not_found', 'conflict', 'would_lose_quorum', 'timeout'];
 const NODE = { node: { type: 'string', minLength: 1 } } as const;
 const NODE_STATE = closed({ node: text, state: text });
@@ -22,7 +23,7 @@ const BACKUP_BODY = {
 
 export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, metrics, clientOf, config }: ApiRouteDeps): void {
   const getCluster = operation({
-    id: 'getCluster',
+    call: { name: 'getCluster', ...OPERATORS },
     tag: 'cluster',
     summary: 'Nodes and groups, as known to this node',
     success: { 200: ref('Cluster') },
@@ -30,7 +31,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, 
   api.get('/cluster', { schema: getCluster }, async (_request, reply) => sender.sendValue(reply, 200, cluster.describe()));
 
   const getEvents = operation({
-    id: 'getClusterEvents',
+    call: { name: 'getClusterEvents', ...OPERATORS },
     tag: 'cluster',
     summary: 'Outages, restarts, elections and moves, and whether a node can be restarted',
     description: 'Events are folded, the latest first, and survive restarts. The advice holds for one restart: ask again before the next.',
@@ -40,7 +41,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, 
   api.get('/cluster/events', { schema: getEvents }, async ({ query: { since } }, reply) => sender.sendValue(reply, 200, await cluster.events(timeOf('since', since) ?? 0)));
 
   const getHistory = operation({
-    id: 'getClusterHistory',
+    call: { name: 'getClusterHistory', ...OPERATORS },
     tag: 'cluster',
     summary: 'Metrics of all nodes over the last hour',
     description: 'Nodes sample their metrics every 10 seconds and keep them in memory. Every list has one value for each sample from `from` on, or null.',
@@ -49,7 +50,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, 
   api.get('/cluster/history', { schema: getHistory }, async (_request, reply) => sender.sendValue(reply, 200, await cluster.metrics()));
 
   const getJobs = operation({
-    id: 'getClusterJobs',
+    call: { name: 'getClusterJobs', ...OPERATORS },
     tag: 'cluster',
     summary: 'Background jobs of all nodes, and their health',
     description: 'A restart of a node clears its times and errors.',
@@ -58,7 +59,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, 
   api.get('/cluster/jobs', { schema: getJobs }, async (_request, reply) => sender.sendValue(reply, 200, await cluster.jobs()));
 
   const drainNode = operation({
-    id: 'drainNode',
+    call: { name: 'drainNode', ...OPERATORS },
     tag: 'cluster',
     summary: 'Move leaderships and replicas off a node',
     description: 'GET /v1/cluster shows the progress. A node without replicas is `drained` and can be removed.',
@@ -71,14 +72,14 @@ export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, 
     return sender.sendValue(reply, 202, { node, state: 'draining' });
   });
 
-  const undrainNode = operation({ id: 'undrainNode', tag: 'cluster', summary: 'Cancel a drain: the node hosts groups again', params: NODE, success: { 200: NODE_STATE }, errors: CHANGE_ERRORS });
+  const undrainNode = operation({ call: { name: 'undrainNode', ...OPERATORS }, tag: 'cluster', summary: 'Cancel a drain: the node hosts groups again', params: NODE, success: { 200: NODE_STATE }, errors: CHANGE_ERRORS });
   api.delete('/cluster/nodes/:node/drain', { schema: undrainNode }, async ({ params: { node } }, reply) => {
     await cluster.drain(node, false);
     return sender.sendValue(reply, 200, { node, state: 'active' });
   });
 
   const removeNode = operation({
-    id: 'removeNode',
+    call: { name: 'removeNode', ...OPERATORS },
     tag: 'cluster',
     summary: 'Remove a node that is drained or down, permanently',
     description: 'Stop the node afterwards. If it starts again, it joins as a new member with an empty store.',
@@ -92,7 +93,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, 
   });
 
   const transferGroup = operation({
-    id: 'transferGroup',
+    call: { name: 'transferGroup', ...OPERATORS },
     tag: 'cluster',
     summary: 'Transfer the leadership of a group',
     params: { group: { type: 'integer', minimum: 0 } },
@@ -109,7 +110,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, 
   });
 
   const recordBackup = operation({
-    id: 'recordBackup',
+    call: { name: 'recordBackup', ...OPERATORS },
     tag: 'cluster',
     summary: 'Record that a backup finished or failed',
     description: 'The record becomes an event and a metric on every node. `fastpaca backup` makes this call.',
@@ -126,7 +127,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, 
   });
 
   const restoreContext = operation({
-    id: 'restoreContext',
+    call: { name: 'restoreContext', on: 'cluster', rights: ['admin', 'write'] },
     tag: 'cluster',
     summary: 'Write rows of a backup into a context',
     description: '`fastpaca restore --context` calls it in steps, which can be repeated. Readers find the context after the step with `last`. 202: a purge of the id is under way, and nothing was written.',
@@ -143,7 +144,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, 
   });
 
   const backupGroup = operation({
-    id: 'backupGroup',
+    call: { name: 'backupGroup', on: 'cluster', rights: ['admin', 'read'], lasting: 'export' },
     tag: 'cluster',
     summary: 'Copy the state of a group, for a backup',
     description: 'Contains every message that was acknowledged before the call. `fastpaca backup` calls it for all groups.',
@@ -178,8 +179,8 @@ export function mountNodeRoutes(api: Api, { health, metrics }: RouteDeps, checkM
   });
   const status = { 200: closed({ status: text }) };
   const alive = toJson({ status: 'ok' });
-  const describe = (id: string, summary: string, success: Readonly<Record<number, object>> = status): object => {
-    const { querystring: _ignored, ...schema } = operation({ id, tag: 'node', summary, success });
+  const describe = (name: string, summary: string, success: Readonly<Record<number, object>> = status): object => {
+    const { querystring: _ignored, ...schema } = operation({ call: { name, rights: [] }, tag: 'node', summary, success });
     return schema;
   };
   for (const [name, summary] of [['live', 'Liveness: the process answers'], ['ping', 'Same as live']] as const) {

@@ -102,7 +102,7 @@ export function recallCalls({ recall, answers }: ApiRouteDeps) {
 export function mountRecallRoutes(api: Api, deps: ApiRouteDeps): void {
   const calls = recallCalls(deps);
   const recall = operation({
-    id: 'recall',
+    call: { name: 'recall', on: 'prefix', rights: ['read'], lane: 'long' },
     summary: 'Find passages that answer a question, the best first',
     description: 'Needs a scope: context, prefix, metadata, or a credential for some contexts.',
     query: {
@@ -131,7 +131,7 @@ export function mountRecallRoutes(api: Api, deps: ApiRouteDeps): void {
   );
 
   const readRecalled = operation({
-    id: 'readRecalled',
+    call: { name: 'readRecalled', on: 'prefix', rights: ['read'] },
     summary: 'Read a context of a scope as text, within a budget',
     query: READ_QUERY,
     required: ['id'],

@@ -10,7 +10,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store, answers, sender, config, clientOf } = deps;
 
   const getWindow = operation({
-    id: 'getWindow',
+    call: { name: 'getWindow', rights: ['read'] },
     summary: 'Read the LLM window: the messages to send to the model',
     description: 'With explain=true the answer explains the window instead, and with for also what that format leaves out. at_version excludes if_version.',
     params: CONTEXT,
@@ -60,7 +60,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const compact = operation({
-    id: 'compact',
+    call: { name: 'compact', rights: ['write'] },
     summary: 'Replace the LLM window',
     description: 'The message log does not change.',
     params: CONTEXT,
@@ -82,7 +82,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const claimCompaction = operation({
-    id: 'claimCompaction',
+    call: { name: 'claimCompaction', rights: ['write'] },
     summary: 'Claim the exclusive right to compact for a limited time',
     description: 'Until the claim ends, compact answers 409 claim_held to clients that do not send it. Appends continue.',
     params: CONTEXT,
@@ -96,7 +96,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const listCompactions = operation({
-    id: 'listCompactions',
+    call: { name: 'listCompactions', rights: ['read'] },
     summary: 'List compactions, oldest first',
     params: CONTEXT,
     query: { ...LIMIT, ...CURSOR, ...CONSISTENCY },
@@ -110,7 +110,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const reportUsage = operation({
-    id: 'reportUsage',
+    call: { name: 'reportUsage', rights: ['append'] },
     summary: "Calibrate token counts with the provider's figures",
     params: CONTEXT,
     body: USAGE_BODY,
