@@ -133,7 +133,7 @@ test('a large object streams its largest list, with the fields around it', async
   assert.deepEqual(await values(JSON.stringify(nested)), [nested]);
 });
 
-test('records that are measured before they are read end where the scanners say', async () => {
+test('records that span many reads are read whole, or refused with their cause', async () => {
   const text = `é \\"]},\n${'x'.repeat(2 * MIB)}\\`;
   const large = [text, { a: [text, {}] }, 7];
   assert.deepEqual(await values(JSON.stringify(large)), large);

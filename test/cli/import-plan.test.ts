@@ -5,7 +5,6 @@ import fc from 'fast-check';
 import { Refusal } from '../../cli/src/formats/index.ts';
 import { readTime } from '../../cli/src/formats/times.ts';
 import type { ImportOptions } from '../../cli/src/import/index.ts';
-import { Offsets } from '../../cli/src/import/offsets.ts';
 import { Plan, type PlannedMessage } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
 import { Spool } from '../../cli/src/import/spool.ts';
@@ -55,18 +54,6 @@ test('rows in any order are grouped and sorted', async () => {
     }),
     { numRuns: 20 },
   );
-});
-
-test('the index of conversations keeps ids, order and offsets beyond its memory', () => {
-  const [offsets, expected] = [new Offsets(10), new Map<string, number>()];
-  // Among 10,000 ids, some share a position in the table.
-  for (let i = 0; i < 12_000; i++) {
-    const id = `é\ud800${i % 10_000}`;
-    assert.equal(offsets.get(id), expected.get(id));
-    for (const index of [offsets, expected]) index.set(id, i * 2 ** 30);
-  }
-  assert.deepEqual([offsets.size, ...offsets], [expected.size, ...expected]);
-  offsets.close();
 });
 
 const [a, b, c] = [user('a'), user('b'), user('c')];

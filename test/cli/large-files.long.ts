@@ -53,90 +53,35 @@ test(`${MB} MB of interleaved rows in one JSON value are imported`, async () => 
   assert.match(out.slice(-200), new RegExp(`5,000 conversations with ${MB / 2},000 messages`));
 });
 
-const PEAK =
-  'data:text/javascript,process.on("exit",()=>console.log(process.resourceUsage().maxRSS>>10))';
-
 /** A gzip file with `start`, `mib` MiB of `filling`, and `end`. */
 function packed(start: string, filling: string, mib: number, end = ''): Buffer {
   const block = gzipSync(filling.repeat(Math.ceil(2 ** 20 / filling.length)));
   return Buffer.concat([gzipSync(start), ...Array<Buffer>(mib).fill(block), gzipSync(end)]);
 }
 
-function assertRefused(content: Buffer, expected: RegExp, settings = {}): void {
-  const args = [HEAP, '--import', PEAK, 'cli/fastpaca.js', 'import', '--dry-run', '-'];
+function dryRun(input: Buffer, settings: NodeJS.ProcessEnv) {
+  const args = ['cli/fastpaca.js', 'import', '--dry-run', '-'];
   const env = { ...process.env, ...settings };
-  const options = { cwd: ROOT, env, input: content, encoding: 'utf8' } as const;
-  const { status, stdout, stderr } = spawnSync(process.execPath, args, options);
-  assert.match(stderr, expected);
-  assert.deepEqual([status, stderr.trim().split('\n').length], [1, 1], stderr);
-  assert.ok(Number(stdout) < 300e6 / 2 ** 20, `${stdout} MiB`);
+  return spawnSync(process.execPath, args, { cwd: ROOT, env, input, encoding: 'utf8' });
 }
 
-test('a record above 256 MiB is refused with its line, within 300 MB', () => {
-  const expected = /line 2: a record is larger than 256 MiB/;
-  assertRefused(packed('\n{"content":"[', 'x', 260), expected);
-  assertRefused(packed('\n{"chat":{"messages":[', `${RECORD},`, 260), expected);
-  assertRefused(packed('id,messages\n1,"[', `${RECORD.replaceAll('"', '""')},`, 260), expected);
-});
-
-test('a message with a speaker and more than 48 MiB is refused before it is parsed', () => {
-  const part = `${JSON.stringify({ type: 'text', text: TEXT })},`;
-  for (const [start, filling, end] of [
-    ['{"messages":[\n{"role":"tool","content":[', part, '{}]}]}'],
-    ['\n{"role":"tool","content":[', part, '{}]}'],
-    ['[\n{"content":{"rows":[', '123456789.25,', '0]},"role":"tool"}]'],
-    ['\n{"role":"tool","content":"', '[INFO] started\\n', '"}'],
-    ['role,content\ntool,"[', part.replaceAll('"', '""'), '{}]"'],
-    ['Sender,text\nbot,"[', part.replaceAll('"', '""'), '{}]"'],
-    ['{"conversations":[\n{"from": "gpt","value":"[', 'word ', '"}]}'],
-    ['\n{"sender":"assistant","content":[', part, '{}]}'],
-    ['[\n{"type":"ai","data":{"content":[', part, '{}],"type":"ai"}}]'],
-    ['[\n{"role":"tool","content":[{"type":"user"},', part, '{}]}]'],
-    ['[\n{"parts":[', part, '{}],"kind":"response"}]'],
-    ['[\n{"message":{"author":{"role":"tool"},"content":{"parts":[', part, '{}]}}}]'],
+test('a record above 256 MiB is refused with its line, before it is parsed', () => {
+  for (const [start, filling] of [
+    ['\n{"content":"[', 'x'],
+    ['\n{"chat":{"messages":[', `${RECORD},`],
+    ['id,messages\n1,"[', `${RECORD.replaceAll('"', '""')},`],
   ] as const) {
-    assertRefused(packed(start, filling, 54, end), /line 2: a message has more than 48 MiB/);
+    const { status, stderr } = dryRun(packed(start, filling, 260), { NODE_OPTIONS: HEAP });
+    assert.match(stderr, /^.*line 2: a record is larger than 256 MiB.*\n$/);
+    assert.equal(status, 1);
   }
 });
 
-test('a dry run refuses a message above 48 MiB that only its reader knows as one', async () => {
-  const texts = Array.from({ length: 49 }, () => ({ type: 'text', text: 'a b '.repeat(2 ** 18) }));
-  const messages = JSON.stringify([{ role: 'user', content: texts }]);
-  const args = ['import', '--dry-run', save(JSON.stringify([{ messages }]))];
-  const { code, err } = await execute('cli/fastpaca.js', args, { cwd: directory, env: {} });
-  assert.match(err, /line 1.*: a message has more than 48 MiB/);
-  assert.equal(code, 1);
-});
-
-test('a record above 48 MiB passes if its messages fit a request', () => {
-  const call = `${JSON.stringify({ type: 'function_call_output', output: TEXT })},`;
-  // These fail only for the small heap of the test.
-  for (const [start, filling, end] of [
-    ['[{"messages":[{"role":"user","content":"Hi"},', call, '{}]}]'],
-    ['[{"messages":[', `${RECORD},`, '{}],"role":"admin"}]'],
-    ['[{"from":"2026-01-01","author":"Ann","content":[', call, '{}]}]'],
-    ['[{"type":"bot","text":"Title","messages":[', call, '{}]}]'],
-    ['id,from,messages\n1,bot,"[', call.replaceAll('"', '""'), '{}]"'],
-    ['{"role":"user","content":"', '\\u00e9', '"}'],
-  ] as const) {
-    assertRefused(packed(start, filling, 54, end), /of memory/);
-  }
-  const message = packed('[{"role":"tool","content":[', call, 54, '{}]}]');
-  assertRefused(message, /of memory/, { FASTPACA_MAX_BODY_BYTES: String(64 * 2 ** 20) });
-});
-
-test('a text or a file that nodes refuse is refused before it is parsed', () => {
-  assertRefused(packed('[{},\n{"content":"', 'a b', 33, '"}]'), /line 2: .*byte 5 .*32 MiB/);
-  assertRefused(packed('role,content\nuser,', 'x', 44), /line 2: .*text or file .*32 MiB/);
-  // These pass, and fail only for the small heap of the test.
-  assertRefused(packed('{"content":"', 'AAAAAAA\\/', 47, '"}'), /of memory/);
-  assertRefused(packed('{"content":"', '\\u00e9 ', 40, '"}'), /of memory/);
-});
-
-test('input that the heap has no room for is refused with its place', () => {
-  const needs = (subject: string): RegExp =>
-    new RegExp(`line \\d+: ${subject} needs about \\d+ MiB of memory; .*--max-old-space-size`);
-  assertRefused(packed('{"role":"user","content":"', 'x', 40, '"}'), needs('the record'));
-  assertRefused(packed('role,content\nuser,', 'x', 40), needs('the record'));
-  assertRefused(packed('{"role":"user","parts":{"a":[', '{},', 6, '{}]}}'), needs('the record'));
+test('a message must fit a request, and a record with several need not', () => {
+  const part = `${JSON.stringify({ type: 'text', text: TEXT.repeat(20) })},`;
+  const message = packed('\n{"role":"user","content":[', part, 49, '"."]}');
+  assert.match(dryRun(message, {}).stderr, /line 2: a message has more than 48 MiB/);
+  assert.equal(dryRun(message, { FASTPACA_MAX_BODY_BYTES: String(64 * 2 ** 20) }).status, 0);
+  const record = packed('[{"messages":[', `${RECORD},`, 54, `${RECORD}]}]`);
+  assert.match(dryRun(record, {}).stdout, /Would import 1 conversation/);
 });

@@ -3,8 +3,7 @@
  * quoted cell must end properly: a lenient parser would merge the rows after a stray quote.
  */
 import { CR, Cursor, LF, startsWithByteOrderMark } from './cursor.ts';
-import { RowMeter } from './meters.ts';
-import { MIB, quoted, refusal } from './records.ts';
+import { MAX_RECORD_BYTES, quoted, refusal, tooLarge } from './records.ts';
 import type { FileRecord, TextFile } from './records.ts';
 
 const QUOTE = 0x22;
@@ -67,11 +66,13 @@ function headerCandidates(head: Buffer, from: number, delimiter: number): Table[
 export async function* csvRecords(file: TextFile, table: Table): AsyncGenerator<FileRecord, void> {
   const names = columnNames(table, file.label);
   const cursor = new Cursor(file);
+  const scan = (bytes: Buffer, ended: boolean) => scanRow(bytes, ended, table.delimiter);
   try {
     await cursor.seek(table.start);
     while (!cursor.ended || cursor.bytes.length > 0) {
       const place = cursor.place();
-      const row = await nextRow(cursor, table);
+      const row = await cursor.find(scan, MAX_RECORD_BYTES);
+      if (row === null) throw tooLarge(place);
       if (row.fault !== undefined) throw refusal(`${place}: ${row.fault}`);
       const isTerminated = isLineEnd(cursor.take(row.end).at(-1));
       const { cells } = row;
@@ -91,18 +92,6 @@ export async function* csvRecords(file: TextFile, table: Table): AsyncGenerator<
   } finally {
     await cursor.close();
   }
-}
-
-/** Scans the row at the cursor without moving. */
-async function nextRow(cursor: Cursor, { delimiter, header }: Table): Promise<Row> {
-  const scan = (bytes: Buffer, ended: boolean): Row | null => scanRow(bytes, ended, delimiter);
-  // A scan makes strings of the cells, so only a short row is scanned before it is measured.
-  const short = await cursor.find(scan, MIB);
-  if (short !== null) return short;
-  const meter = new RowMeter(delimiter, header);
-  await cursor.measure(meter);
-  await cursor.load(meter);
-  return scan(cursor.bytes, cursor.ended) ?? (scan(cursor.bytes, true) as Row);
 }
 
 function columnNames({ header }: Table, label: string): readonly string[] {

@@ -1,8 +1,5 @@
 /** Forward cursor over UTF-8 text. It buffers one record and counts lines. */
-import { assertFits } from './memory.ts';
-import type { Meter } from './meters.ts';
-import { MAX_RECORD_BYTES, MESSAGE_TOO_LARGE, placeOf, refusal } from './records.ts';
-import { textTooLong, tooLarge, type TextFile } from './records.ts';
+import { placeOf, type TextFile } from './records.ts';
 
 export const LF = 0x0a;
 export const CR = 0x0d;
@@ -31,8 +28,6 @@ export class Cursor {
   line = 1;
   #previous: number | undefined;
   #chunks: AsyncIterator<Buffer> | undefined;
-  /** Runs ahead through large records. */
-  #scout: Cursor | undefined;
 
   constructor(file: TextFile) {
     this.file = file;
@@ -76,32 +71,6 @@ export class Cursor {
     }
   }
 
-  /** Moves past a record without buffering it. Throws CliError if it is too large. */
-  async pass(meter: Meter): Promise<void> {
-    const place = this.place();
-    while (!meter.isDone) {
-      await this.fill(1);
-      if (this.bytes.length === 0) return;
-      this.take(meter.add(this.bytes));
-      if (meter.hasLongText) throw textTooLong(place, this.offset - meter.end);
-      if (meter.hasLargeMessage) throw refusal(`${place}: ${MESSAGE_TOO_LARGE}`);
-      if (meter.end > MAX_RECORD_BYTES) throw tooLarge(place);
-    }
-  }
-
-  /** Measures the record at the cursor without moving. Throws CliError if it is too large. */
-  async measure(meter: Meter): Promise<void> {
-    this.#scout ??= new Cursor(this.file);
-    await this.#scout.seek(this.offset);
-    await this.#scout.pass(meter);
-  }
-
-  /** Buffers a record that was measured, and what shows its end. Throws CliError without room. */
-  async load(meter: Meter): Promise<void> {
-    assertFits(`${this.place()}: the record`, meter);
-    await this.fill(meter.end + 2);
-  }
-
   /** Moves past buffered bytes and returns them. */
   take(length: number): Buffer {
     const taken = this.bytes.subarray(0, length);
@@ -128,6 +97,5 @@ export class Cursor {
 
   async close(): Promise<void> {
     await this.#chunks?.return?.();
-    await this.#scout?.close();
   }
 }

@@ -7,7 +7,6 @@ import { decompress, headOf, openBytes } from './bytes.ts';
 import { csvRecords, findTable } from './csv.ts';
 import { decodeText, toUtf8, type Encoding } from './encoding.ts';
 import { jsonRecords } from './json.ts';
-import { assertFits } from './memory.ts';
 import { MAX_RECORD_BYTES, MIB, refusal, type FileRecord, type TextFile } from './records.ts';
 import { EXPORT_AGAIN, packingOf, refuseKnownBinary, refuseKnownText } from './signatures.ts';
 import type { StoredFile } from './zip.ts';
@@ -66,7 +65,6 @@ export async function readInput(name: string): Promise<{ text: string; encoding:
       const limit = `${MAX_RECORD_BYTES / MIB} MiB`;
       throw refusal(`${name} is larger than ${limit}. Shorten it, or use 'fastpaca import'.`);
     }
-    assertFits(name, { end: size, values: 0, isAscii: false });
     return await decodeText(await headOf(() => bytes.read(0, size), size), label);
   } finally {
     await bytes.close();

@@ -7,12 +7,11 @@ import { randomUUID } from 'node:crypto';
 import { isSpace, SIGNS } from '../../../src/base/json.ts';
 import { CR, LF } from './cursor.ts';
 import { ExactNumber, fitsDouble } from './exact-number.ts';
-import { CONTAINER_VALUES } from './records.ts';
 
 /** Readers and JSON.stringify recurse. */
-export const MAX_DEPTH = 2000;
-export const TOO_DEEP = `it is nested deeper than ${MAX_DEPTH} levels. Flatten it.`;
-export const OPEN_STRING = 'it ends inside a string. Complete it, or write line breaks as \\n.';
+const MAX_DEPTH = 2000;
+const TOO_DEEP = `it is nested deeper than ${MAX_DEPTH} levels. Flatten it.`;
+const OPEN_STRING = 'it ends inside a string. Complete it, or write line breaks as \\n.';
 const NUMBER = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
 const { QUOTE, BACKSLASH, COMMA, COLON, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT } =
   SIGNS;
@@ -43,8 +42,6 @@ interface Repair {
 
 export interface Scan {
   readonly end: number;
-  /** Counted by commas and opening brackets. */
-  readonly values: number;
   readonly repairs: readonly Repair[];
 }
 
@@ -84,7 +81,6 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
   const repairs: Repair[] = [];
   let expected: 'a value' | 'a name' | 'a colon' | 'a comma' = 'a value';
   let previous = 0;
-  let values = 0;
   for (let at = 0; at < bytes.length;) {
     const start = at++;
     const byte = bytes[start];
@@ -95,7 +91,6 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
       closers.pop();
       expected = 'a comma';
     } else if (expected === 'a comma' && byte === COMMA) {
-      values += 1;
       expected = closer === CLOSE_OBJECT ? 'a name' : 'a value';
     } else if (expected === 'a colon' && byte === COLON) {
       expected = 'a value';
@@ -108,7 +103,6 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
       if (closers.push(byte === OPEN_ARRAY ? CLOSE_ARRAY : CLOSE_OBJECT) > MAX_DEPTH) {
         throw new JsonFault(start, TOO_DEEP);
       }
-      values += CONTAINER_VALUES;
       expected = byte === OPEN_ARRAY ? 'a value' : 'a name';
     } else if (byte === QUOTE) {
       at = stringEnd(bytes, at);
@@ -121,7 +115,7 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
       if (kind !== null) repairs.push({ kind, start, end: at });
       expected = 'a comma';
     }
-    if (closers.length === 0 && at !== INCOMPLETE) return { end: at, values, repairs };
+    if (closers.length === 0 && at !== INCOMPLETE) return { end: at, repairs };
     previous = start;
   }
   return null;

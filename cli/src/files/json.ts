@@ -2,30 +2,16 @@
  * Splits JSON into records: top-level values, or the elements of one array or of a large object's
  * list. One cursor scouts the shape and others follow it, so that memory holds one record.
  */
-import { isAscii } from 'node:buffer';
 import { isSpace } from '../../../src/base/json.ts';
 import type { CliError } from '../errors.ts';
 import { Cursor, startsWithByteOrderMark } from './cursor.ts';
-import {
-  JsonFault,
-  MAX_DEPTH,
-  OPEN_STRING,
-  parseValue,
-  scanValue,
-  TOO_DEEP,
-  trailingComma,
-  unexpected,
-  type Scan,
-} from './json-syntax.ts';
-import { assertFits, heapFor, heapRoom } from './memory.ts';
-import { FIELD_BYTES_MAX, fieldAt, JsonMeter } from './meters.ts';
+import { JsonFault, parseValue, scanValue, trailingComma, unexpected } from './json-syntax.ts';
+import type { Scan } from './json-syntax.ts';
 import { MAX_RECORD_BYTES, MIB, refusal, tooLarge } from './records.ts';
-import type { FileRecord, Size, TextFile } from './records.ts';
+import type { FileRecord, TextFile } from './records.ts';
 
 /** A larger top-level object has its main list streamed. */
 const WHOLE_OBJECT_BYTES = 16 * MIB;
-/** A larger record is measured before it is parsed. */
-const SMALL_BYTES = MIB;
 /** Between top-level values: a comma, the separator of RFC 7464, the end mark of DOS. */
 const SEPARATORS: readonly string[] = [',', '\x1e', '\x1a'];
 
@@ -35,10 +21,8 @@ type Cursors = Readonly<Record<'scout' | 'fields' | 'records', Cursor>>;
 interface ListSpan {
   readonly key: string;
   readonly start: number;
-  readonly size: Size;
+  readonly bytes: number;
 }
-
-const NO_SIZE: Size = { end: 0, values: 0, isAscii: true };
 
 export async function* jsonRecords(file: TextFile): AsyncGenerator<FileRecord, void> {
   const scout = new Cursor(file);
@@ -46,7 +30,7 @@ export async function* jsonRecords(file: TextFile): AsyncGenerator<FileRecord, v
   try {
     if ((await nextValue(scout)) === '[') yield* leadingArray(cursors);
     for (let first = await nextValue(scout); first !== null; first = await nextValue(scout)) {
-      const scan = await (first === '{' ? scanObject(scout) : scanRecord(scout));
+      const scan = await (first === '{' ? scanUpTo(scout, WHOLE_OBJECT_BYTES) : scanRecord(scout));
       if (scan === null) yield* largeObject(cursors);
       else yield takeRecord(scout, scan);
     }
@@ -66,68 +50,54 @@ async function* leadingArray({ scout, records }: Cursors): AsyncGenerator<FileRe
 async function* largeObject(cursors: Cursors): AsyncGenerator<FileRecord, void> {
   const { scout, records } = cursors;
   const start = scout.offset;
-  const place = scout.place();
-  const { list, rest, hasSpeaker } = await largestList(scout);
-  const isMessage = hasSpeaker && ['content', 'parts'].includes(list.key);
-  if (isMessage || list.size.end * 2 < scout.offset - start) {
+  const list = await largestList(scout);
+  // The content of one message is no list of records.
+  if (['content', 'parts'].includes(list.key) || list.bytes * 2 < scout.offset - start) {
     await records.seek(start);
     yield takeRecord(records, await scanRecord(records));
     return;
   }
-  assertFits(`${place}: the record`, rest);
   const withoutList = Buffer.concat([
     await cursors.fields.slice(start, list.start),
     Buffer.from('[]'),
-    await cursors.fields.slice(list.start + list.size.end, scout.offset),
+    await cursors.fields.slice(list.start + list.bytes, scout.offset),
   ]);
   const scan = rescan(withoutList, records);
   const fields = parseValue(withoutList, scan, scout.file.note) as Record<string, unknown>;
   Reflect.deleteProperty(fields, list.key);
   await records.seek(list.start);
-  yield* elements(records, { key: list.key, fields, size: list.size });
+  yield* elements(records, { key: list.key, fields, bytes: list.bytes });
 }
 
-/** The scout passed these bytes, but it only measured large values. */
+/** The scout has validated each value, but it skips byte order marks between them. */
 function rescan(bytes: Buffer, cursor: Cursor): Scan {
   try {
-    const scan = scanValue(bytes, true);
-    if (scan === null) throw truncated(cursor.place());
-    return scan;
+    return scanValue(bytes, true) as Scan;
   } catch (error) {
     if (!(error instanceof JsonFault)) throw error;
     throw refusal(`${cursor.file.label} is not JSON: ${error.message}`);
   }
 }
 
-/** Moves past an object. `rest`: the object without that list, whose size is 0 if it has none. */
-async function largestList(
-  cursor: Cursor,
-): Promise<{ list: ListSpan; rest: Size; hasSpeaker: boolean }> {
+/** Moves past an object. The span is empty if the object has no list. */
+async function largestList(cursor: Cursor): Promise<ListSpan> {
   const place = cursor.place();
   const objectStart = cursor.offset;
-  let largest: ListSpan = { key: '', start: 0, size: NO_SIZE };
-  let all = NO_SIZE;
-  let hasSpeaker = false;
+  let largest: ListSpan = { key: '', start: 0, bytes: 0 };
   for (let more = await enter(cursor, '}'); more; more = await nextItem(cursor, '}')) {
     await expect(cursor, '"', 'a name');
-    await cursor.fill(FIELD_BYTES_MAX);
-    hasSpeaker ||= fieldAt(cursor.bytes, 0) === 'speaker';
     const key = String(takeRecord(cursor, await scanRecord(cursor)).value);
     await expect(cursor, ':', 'a colon');
     cursor.take(1);
     const isList = (await peek(cursor)) === '[';
     const start = cursor.offset;
-    const size = await (isList ? skipList(cursor) : skipValue(cursor));
-    if (isList && size.end > largest.size.end) largest = { key, start, size };
-    all = sumOf(all, size);
-    if (cursor.offset - objectStart - largest.size.end > MAX_RECORD_BYTES) throw tooLarge(place);
+    if (isList) await skipList(cursor);
+    else cursor.take((await scanRecord(cursor)).end);
+    const bytes = cursor.offset - start;
+    if (isList && bytes > largest.bytes) largest = { key, start, bytes };
+    if (cursor.offset - objectStart - largest.bytes > MAX_RECORD_BYTES) throw tooLarge(place);
   }
-  const end = cursor.offset - objectStart - largest.size.end;
-  return {
-    list: largest,
-    rest: { ...all, end, values: all.values - largest.size.values },
-    hasSpeaker,
-  };
+  return largest;
 }
 
 async function* elements(
@@ -147,36 +117,10 @@ async function* elements(
   }
 }
 
-async function skipList(cursor: Cursor): Promise<Size> {
-  const start = cursor.offset;
-  let size = NO_SIZE;
+async function skipList(cursor: Cursor): Promise<void> {
   for (let more = await enter(cursor, ']'); more; more = await nextItem(cursor, ']')) {
-    size = sumOf(size, await skipValue(cursor));
+    cursor.take((await scanRecord(cursor)).end);
   }
-  return { ...size, end: cursor.offset - start };
-}
-
-/** A large value is only measured. The cursor that parses it validates it. */
-async function skipValue(cursor: Cursor): Promise<Size> {
-  const scan = await scanUpTo(cursor, SMALL_BYTES);
-  if (scan !== null) {
-    return { end: scan.end, values: scan.values, isAscii: isAscii(cursor.take(scan.end)) };
-  }
-  const meter = new JsonMeter(MAX_DEPTH);
-  const place = cursor.place();
-  await cursor.pass(meter);
-  checkMeasured(meter, place);
-  return meter;
-}
-
-function sumOf(a: Size, b: Size): Size {
-  return { end: a.end + b.end, values: a.values + b.values + 1, isAscii: a.isAscii && b.isAscii };
-}
-
-function checkMeasured({ fault, isDone }: JsonMeter, place: string): void {
-  if (!isDone) throw truncated(place);
-  if (fault === null) return;
-  throw refusal(`${place} is not JSON: ${fault === 'depth' ? TOO_DEEP : OPEN_STRING}`);
 }
 
 /** Moves past an opening bracket to the first item; false after the closing bracket. */
@@ -231,23 +175,9 @@ async function peek(cursor: Cursor): Promise<string | null> {
 }
 
 async function scanRecord(cursor: Cursor): Promise<Scan> {
-  const small = await scanUpTo(cursor, SMALL_BYTES);
-  if (small !== null) return small;
-  const meter = new JsonMeter(MAX_DEPTH);
-  await cursor.measure(meter);
-  checkMeasured(meter, cursor.place());
-  await cursor.load(meter);
   const scan = await scanUpTo(cursor, MAX_RECORD_BYTES);
   if (scan === null) throw tooLarge(cursor.place());
   return scan;
-}
-
-/** Null for an object that is too large to be parsed whole. */
-async function scanObject(cursor: Cursor): Promise<Scan | null> {
-  const scan = await scanUpTo(cursor, WHOLE_OBJECT_BYTES);
-  if (scan === null || scan.end <= SMALL_BYTES) return scan;
-  const size = { ...scan, isAscii: isAscii(cursor.bytes.subarray(0, scan.end)) };
-  return heapFor(size) > heapRoom() ? null : scan;
 }
 
 /** Scans the value at the cursor without moving; null if it is larger than `limit`. */

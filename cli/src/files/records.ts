@@ -1,32 +1,10 @@
 /** The records that a file yields, their limit, and the error for a file that cannot be read. */
 import { messageOf } from '../../../src/base/errors.ts';
-import { BODY_BYTES_DEFAULT } from '../../../src/base/message-limits.ts';
 import { CliError, ExitCode } from '../errors.ts';
 
 export const MIB = 1024 * 1024;
 /** A record is parsed from one string, and V8 allows strings of 512 MiB. */
 export const MAX_RECORD_BYTES = 256 * MIB;
-/** Of a text or a file in a message. Nodes take a longer text only with this setting. */
-export const MAX_TEXT_BYTES = Math.max(
-  32 * MIB,
-  Number(process.env['FASTPACA_MAX_MESSAGE_BYTES']) || 0,
-);
-/** Of a request, which a message must fit. */
-export const MAX_BODY_BYTES = Math.max(
-  BODY_BYTES_DEFAULT,
-  Number(process.env['FASTPACA_MAX_BODY_BYTES']) || 0,
-);
-
-/** An object or a list counts as this many values: it may become a message. */
-export const CONTAINER_VALUES = 4;
-
-/** The measures that decide how much memory a record takes. */
-export interface Size {
-  /** Its length in bytes. */
-  readonly end: number;
-  readonly values: number;
-  readonly isAscii: boolean;
-}
 
 export interface FileRecord {
   readonly value: unknown;
@@ -44,7 +22,8 @@ export interface FileRecord {
   readonly within?: {
     readonly key: string;
     readonly fields: Record<string, unknown>;
-    readonly size: Size;
+    /** Of the list. */
+    readonly bytes: number;
   };
 }
 
@@ -73,17 +52,6 @@ export function tooLarge(place: string): CliError {
   const limit = `${MAX_RECORD_BYTES / MIB} MiB`;
   return refusal(`${place}: a record is larger than ${limit}. Write one message a line.`);
 }
-
-export function textTooLong(place: string, offset: number): CliError {
-  return refusal(
-    `${place}: the value at byte ${offset} has a text or file of more than ${MAX_TEXT_BYTES / MIB} MiB. ` +
-      'Shorten it. If your nodes take more, set their FASTPACA_MAX_MESSAGE_BYTES for this command too.',
-  );
-}
-
-export const MESSAGE_TOO_LARGE =
-  `a message has more than ${MAX_BODY_BYTES / MIB} MiB. ` +
-  'Split it. If your nodes take more, set their FASTPACA_MAX_BODY_BYTES for this command too.';
 
 /** Quotes text of a file for an error, without characters that a terminal would act on. */
 export function quoted(text: string): string {

@@ -2,10 +2,15 @@
 import * as limit from '../../../src/base/message-limits.ts';
 import { classifyPart, PartRole, partType } from '../../../src/contexts/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
+import { MIB } from '../files/records.ts';
 import { quoted, Refusal, type ForeignMessage } from '../formats/index.ts';
 
 /** Keeps recursive readers within the stack. Nodes allow 64 by default. */
 const DEPTH_MAX = 1000;
+const BODY_BYTES_MAX = Math.max(
+  limit.BODY_BYTES_DEFAULT,
+  Number(process.env['FASTPACA_MAX_BODY_BYTES']) || 0,
+);
 
 export function isContextId(id: string): boolean {
   return id !== '' && limit.isMessageId(id) && !/\p{Cc}/u.test(id);
@@ -45,6 +50,15 @@ export function checkMessage({ role, parts, token_count: tokens = 0 }: ForeignMe
   }
 }
 
+/** A message must fit a request. */
+export function checkBytes(bytes: number): void {
+  if (bytes <= BODY_BYTES_MAX) return;
+  throw new Refusal(
+    `a message has more than ${BODY_BYTES_MAX / MIB} MiB. Split it. ` +
+      'If your nodes take more, set their FASTPACA_MAX_BODY_BYTES for this command too.',
+  );
+}
+
 /** Levels of nesting. Throws Refusal above DEPTH_MAX. */
 export function depthOf(value: unknown, above = 0): number {
   if (typeof value !== 'object' || value === null) return above;
@@ -72,6 +86,6 @@ export function fileBytesOf(value: unknown): number {
   );
 }
 
-function checkCount(count: number, max: number, unit: string): void {
+export function checkCount(count: number, max: number, unit: string): void {
   if (count > max) throw new Refusal(`it has ${count} ${unit}; the limit is ${max}. Shorten it.`);
 }

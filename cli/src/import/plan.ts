@@ -1,12 +1,10 @@
 /**
  * The conversations of an import, between reading and storing. Messages and their index are in a
- * spool. Memory holds the index of the conversations being stored.
+ * spool. Memory holds the ids, and the index of the conversations being stored.
  */
 import { isMessageId } from '../../../src/base/message-limits.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
-import { assertRoom, heapRoom } from '../files/memory.ts';
-import { MAX_BODY_BYTES, MESSAGE_TOO_LARGE } from '../files/records.ts';
 import {
   at,
   parseExactly,
@@ -19,8 +17,8 @@ import {
 } from '../formats/index.ts';
 import { CallIds } from './call-ids.ts';
 import { continuesSeq, haveOtherOwners, isSameMessage, isUniqueId } from './comparison.ts';
-import { checkConversation, checkMessage, depthOf, fileBytesOf } from './limits.ts';
-import { Offsets } from './offsets.ts';
+import { checkBytes, checkConversation, checkCount, checkMessage } from './limits.ts';
+import { depthOf, fileBytesOf } from './limits.ts';
 import { branchesOf, hasMessage, isRows } from './order.ts';
 import type { Branch, OrderOptions, Slot } from './order.ts';
 import { merged, ownerFields, type Owners } from './owners.ts';
@@ -30,8 +28,6 @@ import { withoutJson } from './unknown-parts.ts';
 
 const CONVERSATIONS_MAX = 10_000_000;
 const MESSAGES_MAX = 10_000_000;
-/** Heap for one message of a conversation being stored. */
-const SLOT_BYTES = 350;
 /** Different notes that are kept. */
 const NOTES_MAX = 100;
 const APART = 'Import files of different people one by one, each with its own --prefix.';
@@ -91,12 +87,10 @@ export class Plan {
   readonly #options: PlanOptions;
   readonly #spool: Spool;
   /** Offset of the newest link by id. */
-  readonly #links = new Offsets();
-  #unnamed: number | undefined;
+  readonly #links = new Map<string, number>();
   /** By measure, the message that has most of it. */
   readonly #extremes = new Map<string, { amount: number; place: string; offset: number }>();
   #copies = 0;
-  #slotCount = 0;
 
   constructor(options: PlanOptions, spool = new Spool()) {
     this.#options = options;
@@ -120,7 +114,6 @@ export class Plan {
       const name = `message ${index + (entries[0]?.edge === 'first' ? 0 : 1)}`;
       return at(name, () => this.#slotOf(entry, `${origin.place}: ${name}`));
     });
-    this.#slotCount += slots.length;
     this.#link(id, [id], {
       ...origin,
       arrangement,
@@ -134,7 +127,7 @@ export class Plan {
 
   nameRows(id: string): void {
     this.#link(id, [id, UNNAMED]);
-    this.#unnamed = undefined;
+    this.#links.delete(UNNAMED);
   }
 
   /** In the order of their first records. Throws Refusal, so one pass checks them all. */
@@ -212,7 +205,6 @@ export class Plan {
 
   close(): void {
     this.#spool.close();
-    this.#links.close();
   }
 
   #slotOf({ message, ...position }: Entry, place: string): Slot {
@@ -222,7 +214,7 @@ export class Plan {
     const { id, role } = message;
     const text = JSON.stringify(message);
     const bytes = Buffer.byteLength(text);
-    if (bytes > MAX_BODY_BYTES) throw new Refusal(MESSAGE_TOO_LARGE);
+    checkBytes(bytes);
     const offset = this.#spool.add(text);
     for (const [measure, amount] of Object.entries({
       depth,
@@ -238,12 +230,9 @@ export class Plan {
   }
 
   #link(id: string, earlier: readonly string[], head?: Head): void {
-    const before = earlier.flatMap(
-      (key) => (key === UNNAMED ? this.#unnamed : this.#links.get(key)) ?? [],
-    );
+    const before = earlier.flatMap((key) => this.#links.get(key) ?? []);
     const offset = this.#spool.add(JSON.stringify(head === undefined ? [before] : [before, head]));
-    if (id === UNNAMED) this.#unnamed = offset;
-    else this.#links.set(id, offset);
+    this.#links.set(id, offset);
     if (this.#links.size > CONVERSATIONS_MAX) {
       throw new Refusal(
         `an import takes ${CONVERSATIONS_MAX} conversations at most. Split the files.`,
@@ -262,26 +251,8 @@ export class Plan {
     }
   }
 
-  /** Counts first, so that a conversation beyond a limit is never in memory. */
-  #checkSize(newest: number): void {
-    const counts = new Map<number, number>();
-    let total = 0;
-    for (const { head } of this.#piecesAt(newest)) {
-      const count = (counts.get(head.copy) ?? 0) + head.slots.length;
-      counts.set(head.copy, count);
-      total += head.slots.length;
-      if (count > MESSAGES_MAX) {
-        throw new Refusal(
-          `${head.place}: a conversation takes ${MESSAGES_MAX} messages at most. Split it.`,
-        );
-      }
-      assertRoom(`${head.place}: the conversation`, { heap: total * SLOT_BYTES }, 'Split it');
-    }
-  }
-
   /** Joins the pieces of each copy. */
   #copiesAt(newest: number): Head[] {
-    if (this.#slotCount > Math.min(MESSAGES_MAX, heapRoom() / SLOT_BYTES)) this.#checkSize(newest);
     const copies = new Map<number, Head>();
     for (const { head, text } of this.#piecesAt(newest)) {
       const slots = copies.get(head.copy)?.slots ?? [];
@@ -289,6 +260,7 @@ export class Plan {
         if (head.file !== undefined) slot.file = head.file;
         slots.push(slot);
       }
+      at(head.place, () => checkCount(slots.length, MESSAGES_MAX, 'messages'));
       const settings = head.settings && (parseExactly(text) as Link)[1]?.settings;
       const owners = merged(head.owners, copies.get(head.copy)?.owners);
       copies.set(head.copy, { ...head, settings, slots, owners });

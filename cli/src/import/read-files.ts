@@ -2,7 +2,7 @@
 import type { Settings } from '../../../sdk/src/index.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { MAX_RECORD_BYTES, openSources, type FileRecord, type Source } from '../files/index.ts';
-import { assertFits } from '../files/memory.ts';
+import { tooLarge } from '../files/records.ts';
 import {
   at,
   createFormats,
@@ -285,10 +285,8 @@ class SourceReader {
 }
 
 /** For a list that its reader needs whole. */
-function listFor({ key, size }: NonNullable<FileRecord['within']>, place: string): unknown[] {
-  const subject = `${place}: the list ${quoted(key)}`;
-  if (size.end > MAX_RECORD_BYTES) throw new Refusal(`${subject} exceeds 256 MiB. Split it.`);
-  assertFits(subject, size);
+function listFor({ key, bytes }: NonNullable<FileRecord['within']>, place: string): unknown[] {
+  if (bytes > MAX_RECORD_BYTES) throw tooLarge(`${place}: the list ${quoted(key)}`);
   return [];
 }
 

@@ -1,6 +1,6 @@
 /** Append-only store of texts: in memory while it is small, then in a temporary file. */
 import { randomUUID } from 'node:crypto';
-import { closeSync, openSync, readSync, unlinkSync, writeSync } from 'node:fs';
+import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { messageOf } from '../../../src/base/errors.ts';
@@ -49,49 +49,32 @@ export class Spool {
     return textAt(whole, 0);
   }
 
-  *texts(): Generator<string, void> {
-    for (let offset = 0; offset < this.#flushed + this.#buffered;) {
-      const text = this.read(offset);
-      yield text;
-      offset += LENGTH_BYTES + Buffer.byteLength(text);
-    }
-  }
-
   close(): void {
     if (this.#file !== null) closeSync(this.#file);
   }
 
   #flush(): void {
-    this.#file = writeTemporary(
-      this.#file,
-      this.#buffer.subarray(0, this.#buffered),
-      this.#flushed,
-    );
+    try {
+      this.#file ??= temporaryFile();
+      writeFileSync(this.#file, this.#buffer.subarray(0, this.#buffered));
+    } catch (error) {
+      throw new CliError(
+        ExitCode.refused,
+        `cannot write a temporary file in ${tmpdir()}: ${messageOf(error)}. ` +
+          'Set TMPDIR to a folder with room for three times the unpacked files.',
+      );
+    }
     this.#flushed += this.#buffered;
     this.#buffered = 0;
   }
 }
 
-/** Returns the file, which it creates for null. Throws CliError. */
-export function writeTemporary(opened: number | null, bytes: Buffer, position: number): number {
-  try {
-    let file = opened;
-    if (file === null) {
-      const path = join(tmpdir(), `fastpaca-import-${randomUUID()}`);
-      file = openSync(path, 'wx+', 0o600);
-      // Without a name, no conversation stays on the disk after a kill.
-      unlinkSync(path);
-    }
-    for (let at = 0; at < bytes.length;)
-      at += writeSync(file, bytes, at, bytes.length - at, position + at);
-    return file;
-  } catch (error) {
-    throw new CliError(
-      ExitCode.refused,
-      `cannot write a temporary file in ${tmpdir()}: ${messageOf(error)}. ` +
-        'Set TMPDIR to a folder with room for three times the unpacked files.',
-    );
-  }
+/** Without a name, no conversation stays on the disk after a kill. */
+function temporaryFile(): number {
+  const path = join(tmpdir(), `fastpaca-import-${randomUUID()}`);
+  const file = openSync(path, 'wx+', 0o600);
+  unlinkSync(path);
+  return file;
 }
 
 function textAt(buffer: Buffer, offset: number): string {
