@@ -352,6 +352,10 @@ test('the refusal of unknown rows has a --map that reads them', async () => {
     ],
     [[{ c1: { messages: [question, answer] }, c2: [question] }], { c1: PLAIN, c2: `user:${Q}` }],
     [[{ u1: [{ q: Q, a: A }] }], { u1: PLAIN }],
+    [[{ header: 'An App', title: Q, products: ['An App'], item: [{ html: A }] }], { file: PLAIN }],
+    [[{ trace_id: 't', query: Q, reply: A }], { file: PLAIN }],
+    [[{ custom_id: 'c', prompt: Q, response: A }], { file: PLAIN }],
+    [said.map(({ who, said }) => ({ role: who, content: { said } })), { file: SAID }],
     [
       [{ post: [{ inputs: { messages: [question] } }], patch: [{ outputs: answer }] }],
       { file: PLAIN },
@@ -517,12 +521,113 @@ test('a row of a tool is its call and result, or is refused', async () => {
   assert.match((await read([row({ content: 'ok' })])).chats['file'] ?? '', /^tool:ok$/);
 });
 
-test('a prompt beside the messages is the system prompt of Chatbot UI, and else reported', async () => {
-  const chat = { id: 'c', prompt: 'S', messages: [question, answer] };
-  const expected = { c: `system:S ${PLAIN}` };
-  assert.deepEqual((await read([{ history: [{ ...chat, folderId: null }] }])).chats, expected);
-  assert.match((await read([chat])).notes, /--map messages=FIELD,system=prompt/);
-  const map = parseMap('messages=messages,system=prompt');
-  assert.deepEqual((await read([chat], { map })).chats, expected);
-  assert.equal((await read([{ ...chat, prompt: Q }])).notes, '');
+test('a prompt beside the messages is the system prompt, unless it may be a question', async () => {
+  const chat = { id: 'c', prompt: 'Be brief.', messages: [question, answer] };
+  for (const record of [
+    { history: [chat] },
+    { ...chat, prompt: null, systemMessage: 'Be brief.' },
+  ]) {
+    assert.deepEqual((await read([record])).chats, { c: `system:Be brief. ${PLAIN}` });
+  }
+  assert.deepEqual(await read([{ ...chat, prompt: Q }]), { chats: { c: PLAIN }, notes: '' });
+  for (const record of [
+    { ...chat, prompt: `Human: ${Q}` },
+    { ...chat, response: 'Yes.' },
+    { id: 'c', prompt: 'And now?', history: chat.messages },
+  ]) {
+    const { chats, notes } = await read([record]);
+    assert.deepEqual(chats, { c: PLAIN });
+    assert.match(notes, /--map messages=FIELD,system=prompt/);
+  }
+});
+
+test('the thinking that ChatGPT exports as a tool is reasoning of the assistant', async () => {
+  const node = (parent: string | null, author: object, text: string, metadata = {}) => ({
+    parent,
+    message: { author, content: { content_type: 'text', parts: [text] }, metadata },
+  });
+  const mapping = {
+    q: node(null, { role: 'user' }, Q),
+    t: node('q', { role: 'tool', name: 'a8km123' }, 'Hm', { initial_text: 'Reasoning' }),
+    a: node('t', { role: 'assistant' }, A),
+  };
+  assert.deepEqual((await read([{ id: 'c', current_node: 'a', mapping }])).chats, {
+    c: `user:${Q} assistant:<reasoning> assistant:${A}`,
+  });
+});
+
+test('a session in the layout of Claude Code may have the messages of another provider', async () => {
+  const entry = (uuid: string, parent: string | null, type: string, role: string, part: object) =>
+    claude(uuid, parent, '', { type, message: { role, parts: [part] } });
+  const { chats } = await read([
+    entry('q', null, 'user', 'user', { text: Q }),
+    entry('c', 'q', 'assistant', 'model', { functionCall: { id: 'c', name: 'find', args: {} } }),
+    entry('r', 'c', 'tool_result', 'user', { functionResponse: { id: 'c', response: {} } }),
+    entry('a', 'r', 'assistant', 'model', { text: A }),
+  ]);
+  assert.deepEqual(chats, { s: `user:${Q} model:call(c) user:result(c) model:${A}` });
+  const odd = claude('q', null, '', { message: { utterance: Q } });
+  await assert.rejects(read([odd]), /"message" is a record with "utterance"\. .*--map .*role=type,/);
+});
+
+test('different messages with one id are all stored, and a repeated one once', async () => {
+  const log = [claude('q', null, Q), claude('a', 'q', A), claude('q', 'a', 'Why?')];
+  const header = { sessionId: 's', projectHash: 'p' };
+  const gemini = [Q, Q, A, 'Why?'].map((content) => ({
+    id: 'x',
+    type: content === A ? 'gemini' : 'user',
+    content,
+  }));
+  const tree = [Q, A, 'Why?'].map((text, index) => ({
+    uuid: 'x',
+    parent_message_uuid: index === 0 ? 'root' : 'x',
+    sender: text === A ? 'assistant' : 'human',
+    text,
+  }));
+  for (const records of [
+    log,
+    [...log, ...log],
+    [header, ...gemini],
+    [{ uuid: 's', current_leaf_message_uuid: 'x', chat_messages: tree }],
+  ]) {
+    assert.deepEqual((await read(records)).chats, { s: `${PLAIN} user:Why?` });
+  }
+});
+
+test('a trace that is too large to be parsed at once still has each call once', async () => {
+  const padding = 'x'.repeat(9 * 1024 * 1024);
+  const observations = [
+    generation(Q, A, { id: 'outer', name: 'ai.generateText', padding }),
+    generation(Q, A, { id: 'inner', parentObservationId: 'outer', padding }),
+  ];
+  assert.deepEqual((await read([{ trace: { id: 't' }, observations }])).chats, { inner: PLAIN });
+});
+
+test('a call without an id that two files have is stored once', async () => {
+  const logged = (minute: number) =>
+    generation(Q, A, { id: undefined, startTime: `2025-03-14T09:3${minute}:00Z` });
+  const plan = new Plan({});
+  await readFile(save(fileText([1, 2].map(logged)), 'early'), plan, {});
+  await readFile(save(fileText([2, 3].map(logged)), 'late'), plan, {});
+  const ids = [...plan.conversations()].map(({ id }) => id);
+  plan.close();
+  assert.deepEqual(ids, ['early', 'early-2', 'late-2']);
+});
+
+test('settings of a chat product that are not stored get a note', async () => {
+  const history = { messages: { q: question } };
+  const notesOf = async (params: object) => (await read([{ chat: { history, params } }])).notes;
+  assert.match(await notesOf({ system: 'S', temperature: 1 }), /the field "params" is not stored/);
+  assert.equal(await notesOf({ system: 'S' }), '');
+  const project = { uuid: 'c', chat_messages: [], project: { name: 'Shop' } };
+  assert.match((await read([project])).notes, /the field "project" is not stored/);
+});
+
+test('a refusal names no kind of file that the record only resembles', async () => {
+  for (const record of [
+    { choices: ['a', 'b'], label: 1 },
+    { name: 'shop', version: 2 },
+  ]) {
+    await assert.rejects(read([record]), ({ message }: Error) => !message.includes('looks like'));
+  }
 });

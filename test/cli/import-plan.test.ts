@@ -259,18 +259,6 @@ test('a record that only links others may follow a row', async () => {
   assert.deepEqual(await texts([entry('a', 'Hi'), link]), { s: 'Hi' });
 });
 
-test('a log that gives one id to different messages gets a note', async () => {
-  const hasNote = async (second: string): Promise<boolean> => {
-    const records = ['Hi', second].map((text) => entry('a', text, { parentUuid: null }));
-    const plan = new Plan({});
-    await readFile(save(fileText(records), 'file'), plan, {});
-    assert.equal([...plan.conversations()][0]?.slots.length, 1);
-    plan.close();
-    return [...plan.notes.keys()].some((note) => note.includes('with one id'));
-  };
-  assert.deepEqual([await hasNote('Hi'), await hasNote('Bye')], [false, true]);
-});
-
 test('advice covers all sessions below a user, and a table without a header', async () => {
   const sessions = { s1: { messages: [user('a')] }, s2: { messages: [user('b')] } };
   await assert.rejects(texts([{ ann: sessions }]), /pass --map rows=ann to/);

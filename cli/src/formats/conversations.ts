@@ -71,7 +71,7 @@ const WRAPPER_FIELDS = [
   'observations',
   'traces',
 ];
-const SYSTEM_FIELDS = ['system', 'systemprompt', 'systeminstruction', 'instructions'];
+const SYSTEM_FIELDS = 'system systemprompt systeminstruction instructions systemmessage'.split(' ');
 const ANSWER_FIELDS = ['output', 'response', 'completion', 'choices', 'candidates'];
 
 export const CONVERSATION: Format = {
@@ -115,6 +115,8 @@ export const WRAPPER: Format = {
 
 /** Whether an object can be read with each element of this list by itself. */
 export function isStreamable(key: string, others: Json): boolean {
+  // The observations of a trace complete each other.
+  if (key === 'observations' && ('trace' in others || 'input' in others)) return false;
   if (plainName(key) === 'messages') return true;
   const isKnown = [...LIST_FIELDS, ...WRAPPER_FIELDS].includes(plainName(key));
   return isKnown && !CONVERSATION.recognises(others) && !WRAPPER.recognises(others);
@@ -177,8 +179,16 @@ export function answerIn(value: unknown): readonly unknown[] | null {
 }
 
 /** Other tools have no settings, but fields such as a title, by which `fastpaca ls` finds a conversation. */
-export function scalarsOf(record: Json): Settings {
+export function scalarsOf(record: Json, reading: Reading): Settings {
+  noteOthers(record, reading);
   return { metadata: filtered(record, isScalar) };
+}
+
+export function noteOthers(record: Json, { note }: Reading): void {
+  for (const [key, value] of Object.entries(record)) {
+    const isLost = !isScalar(value) && Object.keys(value ?? {}).length > 0;
+    if (isLost) note(`the field ${quoted(key)} is not stored`);
+  }
 }
 
 function readListOrRows(record: Json, reading: Reading): Result {
@@ -247,20 +257,30 @@ export function chatOf(record: Json, { options: { groupBy }, isCsv }: Reading): 
   return /^\s*(|null|\\N)\s*$/i.test(id) ? undefined : id.trim();
 }
 
+/** Data sets repeat the question in `prompt`, and logs have the newest one there. */
+function isPromptOfSystem(fields: Fields, [first]: readonly Entry[]): boolean {
+  const [prompt, question] = [fields.get('prompt'), first?.message?.parts[0]?.['text']];
+  if (!isText(prompt) || !isText(question) || first?.message?.role !== 'user') return false;
+  const isRepeated = prompt.includes(question.trim()) || question.includes(prompt.trim());
+  return !isRepeated && fields.has('messages') && !fields.has(...ANSWER_FIELDS);
+}
+
 function takeSystem(fields: Fields, entries: readonly Entry[], { note }: Reading): Entry[] {
   const [first] = entries;
-  // Only in Chatbot UI is `prompt` known to be the system's. Data sets repeat the question in it.
-  const names = fields.has('folderid') ? [...SYSTEM_FIELDS, 'prompt'] : SYSTEM_FIELDS;
+  const prompt = fields.get('prompt');
+  const isSaid = entries.some(({ message }) => message?.parts.some(({ text }) => text === prompt));
+  // Chatbot UI has folders.
+  const names =
+    fields.has('folderid') || (!isSaid && isPromptOfSystem(fields, entries))
+      ? [...SYSTEM_FIELDS, 'prompt']
+      : SYSTEM_FIELDS;
   const isPrompt = (value: unknown): boolean =>
     isText(value) || listIn(value).length > 0 || new Fields(objectIn(value)).has('parts', 'text');
   const configured = new Fields(objectIn(fields.get('config'))).get('systeminstruction');
   const parts = at('system prompt', () =>
     readParts(fields.take(fields.find(names, isPrompt)) ?? configured),
   );
-  const prompt = fields.get('prompt');
-  const hasPrompt = ({ message }: Entry): boolean =>
-    message?.parts.some(({ text }) => text === prompt) === true;
-  if (parts.length === 0 && isText(prompt) && !entries.some(hasPrompt)) {
+  if (parts.length === 0 && isText(prompt) && !isSaid) {
     note('"prompt" stays in the metadata; --map messages=FIELD,system=prompt makes it a message');
   }
   const isListed =
@@ -317,14 +337,7 @@ function readSettings(fields: Fields, reading: Reading): Settings {
       metadata,
     } as Settings;
   }
-  noteOthers(rest, reading);
-  return { metadata: { ...filtered(rest, isScalar), ...metadata } };
-}
-
-function noteOthers(rest: Json, { note }: Reading): void {
-  for (const [key, value] of Object.entries(rest)) {
-    if (!isScalar(value) && isFilled(value)) note(`the field ${quoted(key)} is not stored`);
-  }
+  return { metadata: { ...scalarsOf(rest, reading).metadata, ...metadata } };
 }
 
 function isRecordList(value: unknown): boolean {

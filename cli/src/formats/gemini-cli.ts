@@ -2,6 +2,7 @@
  * Sessions of the Gemini CLI: one object, or a log that lists a message again when it has grown.
  * Each listing adds only what is new, so a session that continues can be imported again.
  */
+import { createHash } from 'node:crypto';
 import { readChatMessage } from './chat-messages.ts';
 import { scalarsOf } from './conversations.ts';
 import {
@@ -40,7 +41,7 @@ export function geminiCli(): Format {
       );
       // A log keeps its first `lastUpdated` in the header.
       const { createdAt } = datesIn(header, reading);
-      return { ...piece, createdAt, entries, settings: scalarsOf(header) };
+      return { ...piece, createdAt, entries, settings: scalarsOf(header, reading) };
     },
   };
 }
@@ -49,6 +50,8 @@ class Session {
   readonly id: string | undefined;
   /** By message, the node before it. */
   readonly #before = new Map<string, string | null>();
+  /** By message, a digest of its newest content. */
+  readonly #contents = new Map<string, string>();
   readonly #calls = new Set<string>();
   #last: string | null = null;
   #count = 0;
@@ -73,8 +76,14 @@ class Session {
     const id = idOf(record['id']) ?? String(++this.#count);
     const isNew = !this.#before.has(id);
     if (isNew) this.#before.set(id, this.#last);
+    const digest = createHash('sha256')
+      .update(JSON.stringify([type, content, parts]))
+      .digest('hex');
+    const isChanged = this.#contents.get(id) !== digest;
+    this.#contents.set(id, digest);
     const said = [
-      ...(isNew ? [...listIn(thoughts).map(thoughtPart), ...this.#text(content ?? parts)] : []),
+      ...(isNew ? listIn(thoughts).map(thoughtPart) : []),
+      ...(isChanged ? this.#text(content ?? parts) : []),
       ...listIn(toolCalls).flatMap((call) => this.#call(objectIn(call))),
     ];
     const usage = usageIn(record);

@@ -5,10 +5,10 @@
 import { CONVERSATION, ROW, THREAD, WRAPPER } from './conversations.ts';
 import { knownRole } from './chat-messages.ts';
 import { described, Fields, isJson, listIn, objectIn, unpacked, type Json } from './fields.ts';
-import { Refusal, type Format, type ReadOptions } from './format.ts';
+import { Refusal, type Format, type Reading, type ReadOptions, type Result } from './format.ts';
 import { geminiCli } from './gemini-cli.ts';
 import { BEDROCK_LOG, PREFERENCE, REQUEST } from './logs.ts';
-import { suggestedMap } from './map-advice.ts';
+import { adviceOf, guessMap } from './map-advice.ts';
 import { mappedRows } from './mapped.ts';
 import { isMessage } from './messages.ts';
 import { CHATGPT, CLAUDE_AI, LIBRECHAT, OPEN_WEBUI } from './products.ts';
@@ -54,7 +54,23 @@ export function createFormats({ map }: ReadOptions = {}): readonly Format[] {
 /** Its list has messages of an unknown layout, for which there is advice. */
 function needsMap(record: Json): boolean {
   const [first] = listIn(unpacked(record['messages']));
-  return isJson(first) && !isMessage(first) && suggestedMap(record) !== undefined;
+  return isJson(first) && !isMessage(first) && guessMap(record) !== undefined;
+}
+
+/** Reads a record. Its refusal offers a map if one reads the record. */
+export function readRecord(format: Format, record: Json, reading: Reading): Result {
+  try {
+    return format.read(record, reading);
+  } catch (error) {
+    const map = reading.options.map === undefined ? guessMap(record) : undefined;
+    if (!(error instanceof Refusal) || map === undefined) throw error;
+    try {
+      mappedRows(map).read(record, { ...reading, note: () => {} });
+    } catch {
+      throw error;
+    }
+    throw new Refusal(`${error.message} ${adviceOf(map)}`);
+  }
 }
 
 /** Whether a list is one conversation, and not a list of records. */
@@ -63,13 +79,12 @@ export function isMessageList(list: readonly unknown[], { map }: ReadOptions): b
   return list.length > 0 && map.role !== undefined && map.messages === undefined;
 }
 
-const AS_MESSAGES = 'Write each as {"messages": [{"role": …, "content": …}, …]}.';
 const NAME_FIELDS =
   'Remove it, or name its fields: --map role=FIELD,text=FIELD or --map question=FIELD,answer=FIELD. Split a transcript in one field into rows first.';
 const ADD_HEADER = 'If the first line is a message, add a header row such as role,content.';
 const WITH_REQUEST = 'Import the input file, or add each request to its result as "request".';
 
-/** Files that people take for conversations, by the fields that they all have. */
+/** Files that people take for conversations, by their fields. `a|b` is either field. */
 const LOOKALIKES: readonly (readonly [fields: string, name: string, remedy: string])[] = [
   ['customid response', 'a result of an OpenAI batch, which lacks the question', WITH_REQUEST],
   [
@@ -79,20 +94,27 @@ const LOOKALIKES: readonly (readonly [fields: string, name: string, remedy: stri
   ],
   ['key response', 'a result of a Gemini batch, which lacks the question', WITH_REQUEST],
   ['customid body', 'a batch request that is no chat', 'Remove it from the file.'],
-  ['choices', 'a response of OpenAI without its request', 'Add the "messages" of the request.'],
-  ['candidates', 'a response of Gemini without its request', 'Add the "contents" of the request.'],
+  [
+    'choices object|model|usage',
+    'a response of OpenAI without its request',
+    'Add the "messages" of the request.',
+  ],
+  [
+    'candidates usagemetadata|modelversion',
+    'a response of Gemini without its request',
+    'Add the "contents" of the request.',
+  ],
   [
     'object toolresources',
     'an OpenAI thread or assistant without messages',
     'Save GET /v1/threads/ID/messages.',
   ],
-  ['header products', 'activity from Google Takeout, which has no chats of Gemini', AS_MESSAGES],
   [
     'modelid operation',
     'a Bedrock log without its request',
     'Put the body from S3 into "input.inputBodyJson".',
   ],
-  ['traceid', 'a trace without input and output', 'Export it with both.'],
+  ['traceid type|spanid', 'a trace without input and output', 'Export it with both.'],
   ['sessionid ts text', 'the prompt history of Codex', 'Import the files in ~/.codex/sessions.'],
   [
     'id timestamp instructions',
@@ -107,7 +129,7 @@ const LOOKALIKES: readonly (readonly [fields: string, name: string, remedy: stri
   ['role content', 'a message with an empty role', 'Fill it in with text, such as "user".'],
   ['role', 'a message without content', 'Put its text into "content".'],
   ['content', 'a message without a role', 'Add "role".'],
-  ['name version', 'a package manifest', 'Leave the file out.'],
+  ['name version type|scripts|dependencies', 'a package manifest', 'Leave the file out.'],
 ];
 
 /** Whether a column's name and its value are both roles. */
@@ -120,12 +142,16 @@ export class UnknownFormat extends Refusal {
   constructor(value: unknown) {
     const fields = new Fields(objectIn(value));
     const [, name, remedy] =
-      LOOKALIKES.find(([names]) => names.split(' ').every((each) => fields.has(each))) ?? [];
+      LOOKALIKES.find(([names]) =>
+        names.split(' ').every((each) => fields.has(...each.split('|'))),
+      ) ?? [];
     const isVague = name === undefined || name.startsWith('a message');
-    const map = isVague ? suggestedMap(objectIn(value)) : undefined;
+    const map = guessMap(objectIn(value), { byProse: isVague });
     const general = isJson(value) ? NAME_FIELDS : 'Remove it from the file.';
     const known = name === undefined ? general : `It looks like ${name}. ${remedy}`;
-    const guess = map === undefined ? known : `If these fields are right, pass ${map} to read it.`;
+    // A map of single messages also fits a response that lacks its question.
+    const isExplained = map === undefined || (!isVague && map.role !== undefined);
+    const guess = [isExplained && known, map && adviceOf(map)].filter(Boolean).join(' ');
     const advice = lacksHeader(objectIn(value)) ? `${ADD_HEADER} ${guess}` : guess;
     super(
       `found no conversation or message, but ${described(value, Infinity)}. ${advice} 'fastpaca import --help' lists the formats.`,

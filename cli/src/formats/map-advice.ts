@@ -45,24 +45,26 @@ const ANSWERS = [
 ];
 const LABEL = /(name|title|summary|description|agent|date|time|timestamp)$/;
 
-/** The option, quoted for a shell; undefined without a guess. */
-export function suggestedMap(record: Json): string | undefined {
-  const pairs = Object.entries(guess(record) ?? {}).filter(([, path]) => path !== undefined);
-  return pairs.length === 0
-    ? undefined
-    : `--map ${shellWord(pairs.map((pair) => pair.join('=')).join(','))}`;
+/** The sentence of a refusal that offers a map. */
+export function adviceOf(map: FieldMap): string {
+  const pairs = Object.entries(map).filter(([, path]) => path !== undefined);
+  const option = shellWord(pairs.map((pair) => pair.join('=')).join(','));
+  return `If these fields are right, pass --map ${option} to read it.`;
 }
 
-function guess(record: Json): FieldMap | undefined {
+/** `byProse`: any two fields with sentences may be a question and its answer. */
+export function guessMap(record: Json, { byProse = true } = {}): FieldMap | undefined {
   const keyed = guessKeyed(record);
   if (keyed !== undefined) return keyed;
   const own = fieldsOf(record, { isThroughLists: false });
+  const deep = fieldsOf(record, { isThroughLists: true });
   const conversation = conversationOf(own);
   const map =
     guessRow(own) ??
-    guessRow(fieldsOf(record, { isThroughLists: true }).filter(({ value }) => !isScalar(value))) ??
+    guessRow(deep.filter(({ value }) => !isScalar(value))) ??
     guessList(own, conversation ?? idOf(record['id'])) ??
-    guessByProse(own);
+    guessPair(deep, [...QUESTIONS, /^title$/], [...ANSWERS, /^html$/]) ??
+    (byProse ? guessByProse(own) : undefined);
   // The list that was found may be one of many.
   const around = own.filter(({ path }) => map?.messages?.startsWith(`${path}.`));
   const [all] = around.flatMap(({ path, value }) => guessKeyed(objectIn(value), path) ?? []);
@@ -100,30 +102,40 @@ function guessList(fields: readonly Field[], id: string | undefined): FieldMap |
   return undefined;
 }
 
+/** The first field of the first pattern that has text, or what `isWhole` accepts. */
+function named(
+  fields: readonly Field[],
+  patterns: readonly RegExp[],
+  isWhole?: (value: unknown) => unknown,
+): Field | undefined {
+  const filled = fields.filter(({ value }) => typeof value === 'string' || isWhole?.(value));
+  return patterns.flatMap((pattern) => filled.filter(({ name }) => pattern.test(name)))[0];
+}
+
+function guessPair(
+  fields: readonly Field[],
+  asked = QUESTIONS,
+  answered = ANSWERS,
+): FieldMap | undefined {
+  const [question, answer] = [named(fields, asked, requestOf), named(fields, answered, answerIn)];
+  if (!question || !answer || question.path.startsWith(`${answer.path}.`)) return undefined;
+  const isAlpaca = question.path === 'instruction' && named(fields, [/^input$/])?.path === 'input';
+  return {
+    system: named(fields, [/^system(prompt|message)?$/])?.path,
+    question: isAlpaca ? 'instruction+input' : question.path,
+    answer: answer.path,
+    time: timeOf(fields),
+  };
+}
+
 function guessRow(fields: readonly Field[]): FieldMap | undefined {
-  const named = (patterns: readonly RegExp[], isWhole?: (value: unknown) => unknown) =>
-    patterns.flatMap((pattern) =>
-      fields.filter(
-        ({ name, value }) => pattern.test(name) && (typeof value === 'string' || isWhole?.(value)),
-      ),
-    )[0];
-  const [question, answer] = [named(QUESTIONS, requestOf), named(ANSWERS, answerIn)];
-  const time = timeOf(fields);
-  if (question && answer && !question.path.startsWith(`${answer.path}.`)) {
-    const isAlpaca = question.path === 'instruction' && named([/^input$/])?.path === 'input';
-    const system = named([/^system(prompt|message)?$/])?.path;
-    return {
-      system,
-      question: isAlpaca ? 'instruction+input' : question.path,
-      answer: answer.path,
-      time,
-    };
-  }
+  const pair = guessPair(fields);
+  if (pair !== undefined) return pair;
   const role =
     fields.find(({ value }) => knownRole(value) !== undefined) ??
     fields.find(({ name, value }) => ROLE.test(name) && isScalar(value));
-  const text = named([TEXT]) ?? proseIn(fields).find((field) => field !== role);
-  return role && text && { role: role.path, text: text.path, time };
+  const text = named(fields, [TEXT]) ?? proseIn(fields).find((field) => field !== role);
+  return role && text && { role: role.path, text: text.path, time: timeOf(fields) };
 }
 
 /** Names in another language: the first two fields with sentences. */

@@ -1,11 +1,12 @@
 /** Exports of chat products. Each is a tree, in which an edit or another answer begins a branch. */
 import { readChatMessage } from './chat-messages.ts';
-import { scalarsOf } from './conversations.ts';
+import { noteOthers, scalarsOf } from './conversations.ts';
 import {
   filtered,
   idOf,
   isFilled,
   isJson,
+  isScalar,
   isText,
   listIn,
   objectIn,
@@ -41,7 +42,7 @@ export const CHATGPT: Format = {
       entries,
       current: idOf(current),
       ...datesIn(rest, reading),
-      settings: scalarsOf(rest),
+      settings: scalarsOf(rest, reading),
     };
   },
 };
@@ -58,7 +59,10 @@ export const CLAUDE_AI: Format = {
       entries,
       current: idOf(current),
       ...datesIn(rest, reading),
-      settings: scalarsOf({ user_id: objectIn(rest['account'])['uuid'], ...rest }),
+      settings: scalarsOf(
+        { user_id: objectIn(rest['account'])['uuid'], ...rest, account: idOf(rest['account']) },
+        reading,
+      ),
     };
   },
 };
@@ -78,12 +82,14 @@ export const OPEN_WEBUI: Format = {
       ...webUiEntry(message, reading),
       usage: usageIn(message),
     }));
-    const { metadata } = scalarsOf({ title: chat['title'], ...rest });
+    const metadata = filtered({ title: chat['title'], ...rest }, isScalar);
+    const { system, ...params } = objectIn(chat['params']);
+    noteOthers({ params, files: chat['files'] }, reading);
     const { tags } = objectIn(unpacked(rest['meta']));
     return {
       id: idOf(id) ?? idOf(chat['id']),
       arrangement: 'tree',
-      entries: [...systemEntry(objectIn(chat['params'])['system'] ?? chat['system']), ...entries],
+      entries: [...systemEntry(system ?? chat['system']), ...entries],
       current: idOf(currentId),
       ...datesIn(rest, reading),
       settings: { metadata: { ...metadata, ...(isFilled(tags) && { tags }) } },
@@ -115,7 +121,7 @@ export const LIBRECHAT: Format = {
     return {
       ...piece,
       entries: [...systemEntry(objectIn(options)['promptPrefix']), ...entries],
-      settings: scalarsOf(rest),
+      settings: scalarsOf(rest, reading),
     };
   },
 };
@@ -141,7 +147,7 @@ function chatGptMessage(
   reading: Reading,
 ): ForeignMessage | null {
   const { role, name } = objectIn(author);
-  const { model_slug: model, attachments } = objectIn(metadata);
+  const { model_slug: model, attachments, initial_text: progress } = objectIn(metadata);
   const documents = listIn(attachments)
     .map(objectIn)
     .filter((file) => !String(file['mime_type']).startsWith('image/'));
@@ -150,6 +156,11 @@ function chatGptMessage(
     ...documents.map((file) => namedFile(file['name'], reading)),
   ];
   if (said.length === 0) return null;
+  // The export of o1 and o3 has their thinking as the message of a tool.
+  if (role === 'tool' && (name === 'a8km123' || /^(Thinking|Reasoning)$/.test(String(progress)))) {
+    const parts = said.map((part) => ('text' in part ? { ...part, type: 'reasoning' } : part));
+    return { id: idOf(id), role: 'assistant', parts, metadata: filtered({ model }, isFilled) };
+  }
   const isCall = role === 'assistant' && isText(recipient) && recipient !== 'all';
   return {
     id: idOf(id),

@@ -3,9 +3,11 @@ import { messageOfItem } from '../../../src/providers/index.ts';
 import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
 import { splitEntry } from '../../../sdk/src/adapters/claude-agent-sdk/claude-entries.ts';
 import { scalarsOf } from './conversations.ts';
-import { idOf, isJson, isText, objectIn, quoted, type Json } from './fields.ts';
-import { Refusal, type Entry, type Format, type Piece } from './format.ts';
-import { isMessage } from './messages.ts';
+import { described, idOf, isJson, isText, objectIn, quoted, type Json } from './fields.ts';
+import { Refusal } from './format.ts';
+import type { Entry, ForeignMessage, Format, Piece, Reading } from './format.ts';
+import { isMessage, readMessage } from './messages.ts';
+import { classifyPart, PartRole } from '../../../src/contexts/index.ts';
 import { textPart } from './parts.ts';
 import { readTime } from './times.ts';
 import { usageIn } from './usage.ts';
@@ -40,12 +42,11 @@ export function claudeCode(): Format {
     read({ toolUseResult: _copy, ...record }, reading) {
       hasBegun = true;
       const { type, uuid, parentUuid, sessionId, isSidechain, agentId, timestamp } = record;
-      const { role, parts, claude } = splitEntry({ ...record, type: String(type) });
+      const { role, parts, metadata } = messageIn(record, reading);
       const isSaid = role !== 'entry';
       if (!isSaid && (type === 'user' || type === 'assistant')) {
-        throw new Refusal(
-          'this message of Claude Code has no text or blocks in "message.content". Remove the line.',
-        );
+        const found = described(record['message']);
+        throw new Refusal(`its "message" is ${found}. Put its text into "content" there.`);
       }
       if (!isSaid) reading.note(`records of the type ${quoted(type)} are not stored`);
       if (!('parentUuid' in record)) return null;
@@ -57,21 +58,16 @@ export function claudeCode(): Format {
       const isPrompt =
         role === 'user' &&
         !isNotice &&
-        !parts.some((part) => part.type === 'tool_result') &&
-        !LOCAL_COMMAND.test(String(objectIn(parts[0])['text']));
+        !parts.some((part) => classifyPart(part).role === PartRole.result) &&
+        !LOCAL_COMMAND.test(String(parts[0]?.['text']));
       if (isSidechain === true) {
         const isFirst = agent === undefined || (isPrompt && hasParents && parentUuid === null);
         agent = idOf(agentId) ?? agents.get(parentUuid) ?? (isFirst ? idOf(uuid) : agent);
         if (!isText(agentId) && isText(uuid)) agents.set(uuid, agent);
       }
-      const message = {
-        id: idOf(uuid),
-        role,
-        parts: parts.map(objectIn),
-        metadata: { [LAYOUT]: { claude } },
-      };
+      const message = { id: idOf(uuid), role, parts, metadata };
       // Tools that rewrite a session may leave all parents empty.
-      if (role === 'assistant') hasParents = parentUuid !== null;
+      if (type === 'assistant') hasParents = parentUuid !== null;
       const parent = isPrompt && hasParents ? (idOf(parentUuid) ?? null) : undefined;
       const id = isSidechain === true ? `${idOf(sessionId)}~agent-${agent ?? 1}` : idOf(sessionId);
       return logPiece(id, {
@@ -83,6 +79,16 @@ export function claudeCode(): Format {
       });
     },
   };
+}
+
+/** Other agents write such logs too, with the messages of their provider. */
+function messageIn(record: Json, reading: Reading): ForeignMessage {
+  const { role, parts, claude } = splitEntry({ ...record, type: String(record['type']) });
+  const isForeign = role === 'entry' && isMessage(record['message']);
+  const [foreign] = isForeign ? readMessage(record['message'], reading) : [];
+  return (
+    foreign?.message ?? { role, parts: parts.map(objectIn), metadata: { [LAYOUT]: { claude } } }
+  );
 }
 
 export function codex(): Format {
@@ -108,7 +114,7 @@ export function codex(): Format {
         [session, count, turns] = [idOf(id), 0, []];
         const text = objectIn(base)['text'] ?? instructions;
         const message = isText(text) ? { role: 'system', parts: [textPart(text)] } : null;
-        return { ...next({ message, time }), settings: scalarsOf(rest) };
+        return { ...next({ message, time }), settings: scalarsOf(rest, reading) };
       }
       if (record['type'] === 'response_item' && isMessage(payload)) {
         if (payload['role'] === 'user') turns.push(String(count));

@@ -5,6 +5,8 @@ import { quoted, Refusal, type Arrangement, type Position } from '../formats/ind
 
 /** Each branch repeats the messages before it. */
 const BRANCHES_MAX = 1000;
+/** Different messages with one id that a further one is compared with. */
+const LISTINGS_MAX = 8;
 
 /** A message without its content. */
 export interface Slot extends Position {
@@ -30,6 +32,8 @@ interface Ordering extends OrderOptions {
   readonly arrangement: Arrangement;
   readonly current: string | undefined;
   readonly note: (text: string) => void;
+  /** Whether two slots have the same message. */
+  readonly isSame: (a: Slot, b: Slot) => boolean;
 }
 
 export interface Branch {
@@ -145,7 +149,7 @@ function isTree(slots: readonly Slot[]): boolean {
 
 function* treeBranches(slots: readonly Slot[], ordering: Ordering): Generator<Branch, void> {
   const { current, arrangement, note } = ordering;
-  const parents = parentsOf(slots, arrangement);
+  const parents = parentsOf(slots, ordering);
   const all = [...parents.keys()];
   const said = all.filter(hasMessage);
   const inner = ancestorsOf(said, parents);
@@ -161,7 +165,9 @@ function* treeBranches(slots: readonly Slot[], ordering: Ordering): Generator<Br
     }
     return path.reverse();
   };
-  const main = pathTo(all.find(({ node }) => current !== undefined && node === current) ?? newest);
+  const main = pathTo(
+    all.findLast(({ node }) => current !== undefined && node === current) ?? newest,
+  );
   yield { slots: main };
   const others = leaves.filter((leaf) => leaf !== main.at(-1));
   if (others.length === 0) return;
@@ -174,26 +180,37 @@ function* treeBranches(slots: readonly Slot[], ordering: Ordering): Generator<Br
   note(
     'other branches are stored as conversations named ID~MESSAGE; --no-branches leaves them out',
   );
+  const names = new Set<string>();
   for (const [index, leaf] of others.entries()) {
-    yield { name: leaf.node ?? String(index + 1), slots: pathTo(leaf) };
+    const name = leaf.node ?? String(index + 1);
+    yield { name: names.has(name) ? `${name}-${index + 1}` : name, slots: pathTo(leaf) };
+    names.add(name);
   }
 }
 
-/** The parent of each slot. A node that is listed again, as in a resumed session, counts once. */
-function parentsOf(slots: readonly Slot[], arrangement: Arrangement): Map<Slot, Slot | undefined> {
-  const nodes = new Map<string, Slot>();
-  for (const slot of slots) {
-    if (slot.node !== undefined && !nodes.has(slot.node)) nodes.set(slot.node, slot);
-  }
+/**
+ * The parent of each slot. A message that is listed again, as in a resumed session, counts once.
+ * Of different messages with one id, a child means the last before it.
+ */
+function parentsOf(slots: readonly Slot[], ordering: Ordering): Map<Slot, Slot | undefined> {
+  const nodes = new Map(slots.toReversed().map((slot) => [slot.node, slot]));
+  const listings = new Map<string | undefined, Slot[]>();
   const parents = new Map<Slot, Slot | undefined>();
   let previous: Slot | undefined;
   for (const listed of slots) {
-    const slot = nodes.get(listed.node ?? '') ?? listed;
-    const named = nodes.get(slot.parent ?? '');
+    const { node, parent } = listed;
+    const earlier = listings.get(node) ?? [];
+    const slot = earlier.find((each) => ordering.isSame(each, listed)) ?? listed;
+    const named = typeof parent === 'string' ? nodes.get(parent) : undefined;
     const isLost =
-      arrangement === 'log' && slot.parent !== null && (named === undefined || !parents.has(named));
-    if (slot === listed) parents.set(slot, slot.parent === undefined || isLost ? previous : named);
-    previous = slot;
+      ordering.arrangement === 'log' &&
+      parent !== null &&
+      (named === undefined || !parents.has(named));
+    if (slot === listed) {
+      parents.set(slot, parent === undefined || isLost ? previous : named);
+      if (node !== undefined) listings.set(node, [slot, ...earlier].slice(0, LISTINGS_MAX));
+    }
+    nodes.set(node, (previous = slot));
   }
   refuseCycles(parents);
   return parents;

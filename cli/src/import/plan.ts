@@ -2,6 +2,7 @@
  * The conversations of an import, between reading and storing. Messages and their index are in a
  * spool. Memory holds the ids, and the index of the conversations being stored.
  */
+import { createHash } from 'node:crypto';
 import { isMessageId } from '../../../src/base/message-limits.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
@@ -90,6 +91,8 @@ export class Plan {
   readonly #links = new Map<string, number>();
   /** By measure, the message that has most of it. */
   readonly #extremes = new Map<string, { amount: number; place: string; offset: number }>();
+  /** By the digest of a conversation without an id: the first file that has it. */
+  readonly #digests = new Map<string, string>();
   #copies = 0;
 
   constructor(options: PlanOptions, spool = new Spool()) {
@@ -104,6 +107,14 @@ export class Plan {
 
   newCopy(): number {
     return ++this.#copies;
+  }
+
+  /** Whether an earlier file has this conversation. */
+  isInOtherFile(piece: Piece, file: string): boolean {
+    const digest = createHash('sha256').update(JSON.stringify(piece)).digest('base64');
+    const first = this.#digests.get(digest) ?? file;
+    this.#digests.set(digest, first);
+    return first !== file;
   }
 
   /** Throws Refusal. */
@@ -300,9 +311,6 @@ export class Plan {
       );
     };
     const rows = slots.filter(isNew);
-    if (arrangement === 'log' && this.#reusesNode(rows)) {
-      note('of different messages with one id, only the first is stored');
-    }
     if (isJoined && arrangement === 'rows' && this.#options.join !== true && !isUniqueId(id)) {
       const stranger =
         this.#ofOtherOwner(slots) ??
@@ -316,15 +324,12 @@ export class Plan {
         );
       }
     }
-    return branchesOf(rows, { ...this.#options, arrangement, current, note });
-  }
-
-  #reusesNode(slots: readonly Slot[]): boolean {
-    const firsts = new Map<string | undefined, Slot>();
-    return slots.filter(hasMessage).some((slot) => {
-      const first = firsts.get(slot.node);
-      if (first === undefined && slot.node !== undefined) firsts.set(slot.node, slot);
-      return first !== undefined && !this.#isSame(first, slot);
+    return branchesOf(rows, {
+      ...this.#options,
+      arrangement,
+      current,
+      note,
+      isSame: (a, b) => this.#isSame(a, b),
     });
   }
 
@@ -372,10 +377,8 @@ export class Plan {
   }
 
   #isSame(a: Slot, b: Slot): boolean {
-    return (
-      a.role === b.role &&
-      JSON.stringify(this.#messageAt(a).parts) === JSON.stringify(this.#messageAt(b).parts)
-    );
+    const partsOf = (slot: Slot) => hasMessage(slot) && JSON.stringify(this.#messageAt(slot).parts);
+    return a.role === b.role && partsOf(a) === partsOf(b);
   }
 
   #messageAt({ offset }: Slot): ForeignMessage {

@@ -6,6 +6,7 @@ import { tooLarge } from '../files/records.ts';
 import {
   at,
   createFormats,
+  Fields,
   filtered,
   idOf,
   isFilled,
@@ -14,6 +15,7 @@ import {
   isStreamable,
   objectIn,
   quoted,
+  readRecord,
   Refusal,
   UnknownFormat,
   unpacked,
@@ -180,7 +182,7 @@ class SourceReader {
     this.isRecognised = true;
     const note = (text: string): void => this.#plan.note(place, (this.#lastNote = text));
     const result = at(place, () =>
-      format.read(record, { options: this.#options, isCsv: this.#isCsv, note }),
+      readRecord(format, record, { options: this.#options, isCsv: this.#isCsv, note }),
     );
     // With --map, "user" may hold the question. If not, it is in the metadata by now.
     const fields = this.#options.map === undefined ? record : filtered(record, isNoContent);
@@ -203,6 +205,12 @@ class SourceReader {
         const piece = large?.target === undefined ? result : continued(result);
         const { id, copy } = large?.target ?? this.#targetOf(piece, record, place);
         if (large !== undefined) large.target = { id, copy };
+        else if (
+          isLoggedCall(piece, record) &&
+          this.#plan.isInOtherFile(piece, this.#source.label)
+        ) {
+          return note('conversations without an id that an earlier file has are stored once');
+        }
         const formerId = this.#count > count ? this.#formerId(piece, record) : undefined;
         const file = copy === SHARED_COPY ? this.#source.label : undefined;
         const origin = { place, copy, file, formerId, format: format.name };
@@ -301,6 +309,12 @@ function withWholeIds(row: Json): Json {
 
 function isNoContent(value: unknown, key: string): boolean {
   return /id$|meta/i.test(key) || (key === 'user' && isJson(value));
+}
+
+/** Without an id, only a time or a trace tells that two equal conversations are one. */
+function isLoggedCall({ id, isPartial, entries }: Piece, record: Json): boolean {
+  if (id !== undefined || isPartial === true) return false;
+  return entries.some(({ time }) => time !== undefined) || new Fields(record).has('traceid');
 }
 
 function hasPlace({ message, node, seq, time, edge }: Piece['entries'][number]): boolean {

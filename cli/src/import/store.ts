@@ -245,8 +245,11 @@ export class Store {
     }
     const match = await this.#match(conversation, info, 0);
     const hasPrompt = slots.length > 1 && slots[0]?.edge === 'first';
-    if (match !== null || !hasPrompt || info.imported_seq !== undefined) return match;
-    // Version 0.1.0 left out a system prompt that stands beside the list.
+    if (match !== null || !hasPrompt) return match;
+    // Earlier versions left out a system prompt beside the list, or kept it as metadata.
+    const text = this.#plan.messages(conversation).next().value?.parts[0]?.['text'];
+    if (info.imported_seq !== undefined && !Object.values(info.metadata).includes(text))
+      return null;
     const withoutPrompt = await this.#match(conversation, info, 1);
     if (withoutPrompt !== null) {
       this.#plan.note(
