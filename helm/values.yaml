@@ -44,7 +44,7 @@ auth:
     tenant: ""
     rights: ""
 
-# Limits of each tenant, and of named ones: {requests: 6000, contexts: 10000, acme: {requests: 60000}}
+# Limits for every tenant, with overrides for named tenants: {requests: 6000, contexts: 10000, acme: {requests: 60000}}
 tenantLimits: {}
 # Origins whose pages may call the API. Empty: pages of any origin, with a token or JWT only.
 corsOrigins: []

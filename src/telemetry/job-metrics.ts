@@ -8,12 +8,12 @@ const GAUGES: readonly (readonly [string, string, (job: JobReport) => number])[]
   ['backlog', 'Work that waits for the job.', ({ backlog }) => backlog],
   [
     'last_success_seconds',
-    'Time of its last success, in seconds since 1970; 0 without one.',
+    'Time of the last success of the job, in seconds since 1970; 0 without one.',
     ({ succeededAt }) => (succeededAt ?? 0) / 1000,
   ],
   [
     'last_error_seconds',
-    'Time of its last error, in seconds since 1970; 0 without one.',
+    'Time of the last error of the job, in seconds since 1970; 0 without one.',
     ({ error }) => (error?.at ?? 0) / 1000,
   ],
 ];

@@ -214,10 +214,10 @@ function createArchiveMetrics(registry: Registry) {
     bytesAttempted: counter('fastpaca_archive_bytes_attempted_total', 'Bytes sent to the archive.'),
     bytesInserted: counter('fastpaca_archive_bytes_inserted_total', 'Bytes that were new to the archive.'),
     jsonRefused: counter('fastpaca_archive_json_refused_total', 'Messages archived as bytes only, because Postgres refuses them as jsonb.'),
-    trimmed: counter('fastpaca_archive_trimmed_total', 'Archived messages removed from hot storage.'),
+    trimmed: counter('fastpaca_archive_trimmed_total', 'Archived messages removed from the nodes.'),
     /** The archive resets these three and bounds the number of contexts. */
-    lag: byContext('fastpaca_archive_lag', 'Messages that are not archived yet, for the contexts with most.'),
-    tailSize: byContext('fastpaca_archive_tail_size', 'Messages in hot storage, for the contexts with most lag.'),
+    lag: byContext('fastpaca_archive_lag', 'Messages that are not archived yet, for the contexts with most lag.'),
+    tailSize: byContext('fastpaca_archive_tail_size', 'Messages stored on the nodes, for the contexts with most lag.'),
     llmTokenCount: byContext('fastpaca_archive_llm_token_count', 'Tokens in the LLM window, for the contexts with most lag.'),
   };
 }

@@ -21,7 +21,7 @@ export function createTenantMetrics(registry: Registry): (tenant: string) => Ten
   const registers: Registry[] = [];
   const requests = new Counter({
     name: 'fastpaca_tenant_requests_total',
-    help: 'Ended requests that a tenant had the right to make, by status.',
+    help: 'Completed requests of a tenant that were authorised, by status.',
     labelNames: ['tenant', 'status'],
     registers,
     collect() {
