@@ -117,8 +117,8 @@ test('the changelog has at most 1,500 words', () => {
   assert.ok(words <= 1500, `${words} words: list what is new and what an upgrade needs, and move details to their pages`);
 });
 
-test('docs/code-map.md names only files and folders that exist', () => {
-  const paths = [...page('docs/code-map.md').matchAll(/(?<=\| `)[\w/.-]+\/[\w.-]*(?=` \|)/g)].map(([path]) => path);
+test('CODEMAP.md names only files and folders that exist', () => {
+  const paths = [...page('CODEMAP.md').matchAll(/(?<=\| `)[\w/.-]+\/[\w.-]*(?=` \|)/g)].map(([path]) => path);
   assert.ok(paths.length > 100);
   assert.deepEqual(paths.filter((path) => !existsSync(new URL(path, ROOT))), []);
 });
