@@ -8,7 +8,6 @@ import { shellWord } from '../base/shell-word.ts';
 import type { Router } from '../replication/index.ts';
 import type { PeerNetwork } from '../transport/index.ts';
 import { BACKUP_RECORD_FORMAT, backupJob } from './backup-records.ts';
-import type { ClusterEvent, ClusterEvents } from './cluster-events.ts';
 import type { Formats } from './formats.ts';
 import type { History } from './history.ts';
 import type { Membership } from './membership.ts';
@@ -38,8 +37,6 @@ interface ClusterDescription {
   readonly damaged: readonly { readonly node: NodeId; readonly group: GroupId; readonly replica: ReplicaId; readonly reason: string }[];
   /** Changes that are needed but not possible, one line each. */
   readonly waiting: readonly string[];
-  /** Changes that this node has seen, latest first. */
-  readonly events: readonly ClusterEvent[];
 }
 
 interface GroupDescription {
@@ -84,7 +81,6 @@ interface ClusterApiOptions {
   readonly view: TopologyView;
   readonly membership: Membership;
   readonly statuses: PeerStatuses;
-  readonly events: ClusterEvents;
   readonly recorder: Recorder;
   readonly history: History;
   /** Status of this node. */
@@ -102,10 +98,14 @@ export class ClusterApi {
     this.options = options;
   }
 
-  describe(): ClusterDescription {
-    const { self, view, host, membership, statuses, events } = this.options;
+  describe() {
+    return { ...this.state(), events: this.options.recorder.latest() };
+  }
+
+  state(): ClusterDescription {
+    const { self, view, host, membership, statuses } = this.options;
     const topology = view.table;
-    if (topology === null) return { cluster_id: null, coordinator: null, formats: null, nodes: [], groups: [], moves: [], damaged: [], waiting: [], events: [] };
+    if (topology === null) return { cluster_id: null, coordinator: null, formats: null, nodes: [], groups: [], moves: [], damaged: [], waiting: [] };
     const own = this.options.status();
     const peers = statuses.linked();
     const all = new Map([...peers, [self, own]]);
@@ -137,7 +137,6 @@ export class ClusterApi {
       ),
       damaged: [...all].flatMap(([node, { damaged }]) => damaged.map(({ group, replica, reason }) => ({ node, group, replica, reason }))),
       waiting: [...membership.planner.waiting(topology), ...this.absences(topology), ...membership.comparison.undecided()],
-      events: events.list(),
     };
   }
 

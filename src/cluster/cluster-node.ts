@@ -19,7 +19,6 @@ import type { CommandTraces } from '../telemetry/tracing.ts';
 import { ClusterClock, MACHINE_TIME, PeerDialer, PeerDoor, PeerKeys, PeerLinks, PeerRegistry, StoreFence, Ticker, Turn, type FoundingRecord, type Member, type NodeIdentity, type NodeTls } from '../transport/index.ts';
 import { admitNode } from './admission.ts';
 import { ClusterApi } from './cluster-api.ts';
-import { ClusterEvents } from './cluster-events.ts';
 import { FormatGate } from './format-gate.ts';
 import { FOUNDING_FORMATS, tooOldFor } from './formats.ts';
 import { Founding } from './founding.ts';
@@ -98,7 +97,6 @@ export class ClusterNode {
   private readonly receiver: SnapshotReceiver;
   private readonly founding: Founding;
   private readonly statuses: PeerStatuses;
-  private readonly events = new ClusterEvents();
   private readonly recorder: Recorder;
   private readonly startedAt = Date.now();
   private readonly listeners: ClusterListener[] = [];
@@ -169,7 +167,7 @@ export class ClusterNode {
       now: () => this.clock.now(),
     });
     this.recorder = new Recorder({ self: identity.name, config, host, network, view, statuses, status: () => this.status(), isReady: () => this.health.ready().ready, now: () => this.clock.now(), logger });
-    this.api = new ClusterApi({ self: identity.name, host, network, router: this.router, view, membership, statuses, events: this.events, recorder: this.recorder, history: this.history, status: () => this.status(), jobs: () => this.jobs(), now: () => this.clock.now() });
+    this.api = new ClusterApi({ self: identity.name, host, network, router: this.router, view, membership, statuses, recorder: this.recorder, history: this.history, status: () => this.status(), jobs: () => this.jobs(), now: () => this.clock.now() });
     this.health = new Health({
       self: identity.name,
       host,
@@ -348,10 +346,8 @@ export class ClusterNode {
   }
 
   private watch(): void {
-    const description = this.api.describe();
-    this.events.observe(description, this.clock.now());
     // The groups of a stopping or halted node say nothing about the cluster.
-    if (!this.closing && !this.halted) this.recorder.observe(description);
+    if (!this.closing && !this.halted) this.recorder.observe(this.api.state());
   }
 
   /** In groups without a leader the preferred node campaigns first, without waiting for an election timeout. */

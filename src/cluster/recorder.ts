@@ -28,6 +28,7 @@ import type { TopologyView } from './topology-view.ts';
 const START_MS = 10_000;
 /** Without changes the file is written this often; the time of a crash is known as exactly. */
 const SAVE_MS = 60_000;
+const LATEST_MAX = 50;
 const REPORT_TIMEOUT_MS = 1000;
 /** The last write must not hold up a stop on a disk that hangs. */
 const CLOSE_MS = 500;
@@ -134,6 +135,12 @@ export class Recorder {
     const diskFullInDays = daysUntilFull(this.disk, status.freeBytes - config.diskSoftFreeBytes);
     const report = { isReady: isReady(), needs: [...new Set(needs)], diskFullInDays };
     return { ...status, report, timeline: this.timeline.entries };
+  }
+
+  /** The events of GET /v1/cluster, from this node's timeline alone. */
+  latest(): { at: string; text: string }[] {
+    const events = eventsOf(this.timeline.entries, this.options.now());
+    return events.slice(0, LATEST_MAX).map(({ at, text }) => ({ at, text }));
   }
 
   /** Events that lasted until `since` or later, and advice from answers that nodes give now. */

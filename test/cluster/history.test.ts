@@ -1,7 +1,6 @@
-/** Metrics of the last hour, and the list of events, as the console shows them. */
+/** Metrics of the last hour, as the console shows them. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ClusterEvents } from '../../src/cluster/cluster-events.ts';
 import { align, quantile, SampleRing, SERIES, type Sample } from '../../src/cluster/history.ts';
 
 const sample = (messages: number): Sample => ({ ...Object.fromEntries(SERIES.map((name) => [name, 0])), messages_per_second: messages }) as Sample;
@@ -46,24 +45,4 @@ test('samples of all nodes have the same times, also of one that is down or has 
   assert.deepEqual(align(new Map([['first', ringOf(100, 101)], ['next', ringOf(100)]])).nodes.map((node) => node.messages_per_second), [[100.1], [100.1]]);
   // A node that was down for hours is not shown, and does not shift the others.
   assert.deepEqual(align(new Map([['a', ringOf(5000)], ['old', ringOf(1)]])).nodes.map((node) => node.messages_per_second.filter((value) => value !== null)), [[5000], []]);
-});
-
-test('changes of many groups are one event', () => {
-  const events = new ClusterEvents();
-  const look = (second: number, state: string, leaderOf: (group: number) => string | null, hosts = ['a', 'b']): void =>
-    events.observe({ nodes: [{ id: 'a', state: 'active' }, { id: 'b', state }], groups: [0, 1, 2].map((id) => ({ id, leader: leaderOf(id), replicas: hosts })) }, second * 1000);
-  look(0, 'active', (group) => (group === 0 ? 'a' : 'b'));
-  assert.deepEqual(events.list(), []);
-  look(1, 'unreachable', () => null);
-  look(2, 'unreachable', (group) => (group === 1 ? 'a' : null));
-  look(3, 'unreachable', () => 'a');
-  look(300, 'active', (group) => (group === 2 ? 'b' : 'a'), ['a', 'c']);
-  assert.deepEqual(events.list().map(({ at, text }) => `${Date.parse(at) / 1000} ${text}`), [
-    '300 b leads group 2 instead of a',
-    '300 b gives up its replica of 3 groups',
-    '300 c gets a replica of 3 groups',
-    '300 b is active',
-    '2 a leads 2 groups instead of b',
-    '1 b is unreachable',
-  ]);
 });

@@ -9,6 +9,7 @@ import {
   restartAdvice,
   type ReportedStatus,
 } from '../../src/cluster/advice.ts';
+import { Recorder } from '../../src/cluster/recorder.ts';
 import { loadTimeline, saveTimeline } from '../../src/cluster/timeline-file.ts';
 import { eventsOf, withPeers } from '../../src/cluster/timeline-text.ts';
 import { Timeline, type Entry } from '../../src/cluster/timeline.ts';
@@ -108,6 +109,27 @@ test('a damaged file, entry or foreign cluster is ignored', async () => {
     await writeFile(join(directory, 'events.json'), text);
     assert.equal(await loadTimeline(directory, 'one'), null, text);
   }
+});
+
+test('GET /v1/cluster gets the last 50 events of the timeline, latest first', async () => {
+  let now = 0;
+  const recorder = new Recorder({
+    self: 'n0',
+    config: { dataDir: newDirectory() },
+    network: { isUp: () => true },
+    statuses: { linked: () => new Map() },
+    status: () => ({ space: 'hard' }),
+    isReady: () => true,
+    now: () => now,
+  } as unknown as ConstructorParameters<typeof Recorder>[0]);
+  await recorder.open('cluster');
+  for (; now <= 60; now++) {
+    const nodes = Array.from({ length: now + 1 }, (_, i) => ({ id: `n${i}`, state: 'active' }));
+    recorder.observe({ nodes, groups: [] });
+  }
+  const events = recorder.latest();
+  assert.equal(events.length, 50);
+  assert.deepEqual(events[0], { at: '1970-01-01T00:00:00.060Z', text: 'n60 joined the cluster.' });
 });
 
 test('a leader needs every current voter while another one lags, copies or has no link', () => {

@@ -5,7 +5,6 @@ import type { FastifyInstance } from 'fastify';
 import { ApiError } from '../../src/base/errors.ts';
 import { jobOff } from '../../src/base/job.ts';
 import { ClusterApi } from '../../src/cluster/cluster-api.ts';
-import { ClusterEvents } from '../../src/cluster/cluster-events.ts';
 import { startApp } from '../support/http-double.ts';
 
 let app: FastifyInstance;
@@ -57,7 +56,7 @@ test('events are asked for since a time, or all', async () => {
 });
 
 /** Node a of five. Group 0 has the voters a, b and c, and group 1 only b. Of the peers, `up` have a link. */
-function clusterApi(up: string, status: object = {}, events = new ClusterEvents(), leaving = ''): ClusterApi {
+function clusterApi(up: string, status: object = {}, leaving = ''): ClusterApi {
   const states = { a: 'active', b: 'draining', c: 'active', d: 'draining', e: 'removed' };
   const groups = ['abc', 'b'].map((names) => ({ replicas: [...names].map((node) => ({ node, voter: true, phase: node === leaving ? 'leaving' : 'settled' })) }));
   const table = { nodes: Object.entries(states).map(([name, state]) => ({ name, state })), groups };
@@ -74,23 +73,20 @@ function clusterApi(up: string, status: object = {}, events = new ClusterEvents(
     jobs: () => [jobOff('webhook')],
     now: () => 0,
     status: () => ({ damaged: [], ...status }),
-    events,
+    recorder: { latest: () => [] },
   } as unknown as ConstructorParameters<typeof ClusterApi>[0]);
 }
 
-test('the cluster names the state of each node, disk and replica, and its last 50 changes', () => {
+test('the cluster names the state of each node, disk and replica', () => {
   assert.deepEqual(clusterApi('bd').describe().nodes.map(({ state }) => state), ['active', 'draining', 'unreachable', 'drained', 'removed']);
   const disks = [{}, { slow: true }, { slow: true, space: 'soft' }, { space: 'hard' }].map((status) => clusterApi('', status).describe().nodes[0]?.disk?.state);
   assert.deepEqual(disks, ['ok', 'slow', 'low', 'full']);
   const replicas = [clusterApi('b'), clusterApi(''), clusterApi('b', { damaged: [{ group: 0 }] })].map((api) => api.describe().groups.map(({ state }) => state).join());
   assert.deepEqual(replicas, ['ok,remote', 'joining,remote', 'damaged,remote']);
-  const events = new ClusterEvents();
-  for (let i = 0; i <= 51; i++) events.observe({ nodes: [{ id: 'a', state: `${i}` }], groups: [] }, i);
-  assert.deepEqual(clusterApi('', {}, events).describe().events.map(({ text }) => text).slice(49), ['a is 2']);
 });
 
 test('a node is not drained while its last replicas leave', () => {
-  assert.equal(clusterApi('bcd', {}, undefined, 'b').describe().nodes[1]?.state, 'draining');
+  assert.equal(clusterApi('bcd', {}, 'b').describe().nodes[1]?.state, 'draining');
 });
 
 test('the jobs of all members are listed, and members without a report are named', async () => {

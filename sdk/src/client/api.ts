@@ -531,7 +531,7 @@ export interface components {
             }[];
             /** Changes that are due but blocked. */
             waiting: string[];
-            /** The last 50 changes of nodes, leaders and replicas that this node saw, latest first. */
+            /** The last 50 events that this node saw, latest first. GET /v1/cluster/events has more. */
             events: {
                 /**
                  * RFC 3339, UTC, milliseconds.

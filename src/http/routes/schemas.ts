@@ -327,7 +327,7 @@ export const COMPONENTS: readonly Component[] = [
       moves: { ...listOf(closed({ group: count, node: text, replica: count, phase: { type: 'string', enum: ['joining', 'leaving'] }, waits_for: textOrNull })), description: 'Replicas that are joining or leaving a group.' },
       damaged: { ...listOf(closed({ node: text, group: count, replica: count, reason: text })), description: 'Damaged replicas that will be replaced.' },
       waiting: { ...listOf(text), description: 'Changes that are due but blocked.' },
-      events: { ...listOf(closed({ at: instant, text })), description: 'The last 50 changes of nodes, leaders and replicas that this node saw, latest first.' },
+      events: { ...listOf(closed({ at: instant, text })), description: 'The last 50 events that this node saw, latest first. GET /v1/cluster/events has more.' },
     }),
   },
   {
