@@ -70,6 +70,8 @@ async function start(environment: Environment, pretty: boolean): Promise<void> {
     : createLogger({ level: config.logLevel, node: config.nodeName });
   for (const file of environment.files) logger.info({ type: 'env_file', file }, 'environment file read');
   for (const reason of environment.warnings) logger.warn({ type: 'setting_overridden', reason }, 'setting overridden');
+  // OpenTelemetry's SDK reads its settings from there.
+  Object.assign(process.env, config.traces.variables);
   warnIfOpen(config, logger, process.env['NODE_ENV'] === 'production');
   const runner = new Runner(config, logger);
   process.on('SIGTERM', () => runner.stop('SIGTERM'));

@@ -68,10 +68,10 @@ export class Node {
       const identity = await openIdentity(storage.facts, config.nodeName);
       logger.setNode(identity.name);
       for (const warning of jwtWarnings(config.jwt)) logger.warn({ type: 'jwt_setting' }, warning);
-      const { settings, warnings } = config.traces;
+      const { url, warnings } = config.traces;
       if (warnings.length > 0) logger.warn({ type: 'traces_setting', warnings }, 'unsupported trace settings ignored');
       // Loaded only if configured: it takes 50 ms.
-      const traces = settings === null ? null : new (await import('./telemetry/tracing.ts')).OtlpTraces(settings, { node: identity.name, logger, counters: metrics.spans });
+      const traces = url === null ? null : new (await import('./telemetry/tracing.ts')).OtlpTraces(url, { node: identity.name, logger, counters: metrics.spans });
       const tls = config.tls === null ? null : await NodeTls.open(config.tls, { logger, reachedAt: config.clusterSeeds.length === 0 ? null : address });
       const base: Base = { config, logger, metrics, storage, identity, tls, traces, prices };
       cluster = new ClusterNode({ ...base, address, fatal, restart });

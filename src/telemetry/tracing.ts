@@ -6,15 +6,15 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { ROOT_CONTEXT, SpanKind, SpanStatusCode, trace, TraceFlags } from '@opentelemetry/api';
 import type { Context, Span, SpanContext, Tracer } from '@opentelemetry/api';
+import { getNumberFromEnv, getStringFromEnv, parseKeyPairsIntoRecord } from '@opentelemetry/core';
 import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http';
 import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto';
 import { resourceFromAttributes } from '@opentelemetry/resources';
-import { AlwaysOnSampler, BasicTracerProvider, BatchSpanProcessor, ParentBasedSampler, TraceIdRatioBasedSampler } from '@opentelemetry/sdk-trace-base';
+import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base';
 import type { SpanExporter, SpanProcessor } from '@opentelemetry/sdk-trace-base';
 import type { StateMachine } from '../../raft/ports.ts';
 import type { Logger } from './log.ts';
 import type { Metrics } from './metrics.ts';
-import type { TraceSettings } from '../config/trace-settings.ts';
 
 export interface RequestTraces {
   /** `route` is the registered path, with parameter names. `traceparent` is the header as sent. */
@@ -66,13 +66,14 @@ export class OtlpTraces implements RequestTraces, CommandTraces {
   private applyStarted = 0;
   private applyEnded = 0;
 
-  constructor(settings: TraceSettings, options: TraceOptions) {
-    const { attributes, sampleRatio, followsParent } = settings;
-    const root = sampleRatio === 1 ? new AlwaysOnSampler() : new TraceIdRatioBasedSampler(sampleRatio);
+  /** The SDK reads the sampler and the options of the export from the environment; see config/trace-settings.ts. */
+  constructor(url: string, options: TraceOptions) {
+    // The SDK's detector would drop all attributes if one has more than 255 characters.
+    const attributes = parseKeyPairsIntoRecord(getStringFromEnv('OTEL_RESOURCE_ATTRIBUTES'));
+    const service = getStringFromEnv('OTEL_SERVICE_NAME')?.trim() ?? attributes['service.name'] ?? 'fastpaca';
     this.provider = new BasicTracerProvider({
-      resource: resourceFromAttributes({ 'service.instance.id': options.node, ...attributes }),
-      sampler: followsParent ? new ParentBasedSampler({ root }) : root,
-      spanProcessors: [createExportQueue(settings, options)],
+      resource: resourceFromAttributes({ 'service.instance.id': options.node, ...attributes, 'service.name': service }),
+      spanProcessors: [createExportQueue(url, options)],
     });
     this.tracer = this.provider.getTracer('fastpaca');
   }
@@ -139,18 +140,12 @@ export class OtlpTraces implements RequestTraces, CommandTraces {
   }
 }
 
-function createExporter({ protocol, url, headers, compression, timeoutMs }: TraceSettings): SpanExporter {
-  // The SDK types the names of compressions as an enum, which these packages do not export.
-  type Options = ConstructorParameters<typeof JsonExporter>[0];
-  const options = { url, headers, compression, timeoutMillis: timeoutMs } as Options;
-  return protocol === 'http/json' ? new JsonExporter(options) : new ProtobufExporter(options);
-}
-
 /** The SDK's batch processor, with a count and a log line for the spans that it would lose silently. */
-function createExportQueue(settings: TraceSettings, { logger, counters }: TraceOptions): SpanProcessor {
-  const exporter = createExporter(settings);
+function createExportQueue(url: string, { logger, counters }: TraceOptions): SpanProcessor {
+  const exporter = getStringFromEnv('OTEL_EXPORTER_OTLP_TRACES_PROTOCOL') === 'http/protobuf' ? new ProtobufExporter({ url }) : new JsonExporter({ url });
+  const maxQueueSize = getNumberFromEnv('OTEL_BSP_MAX_QUEUE_SIZE') ?? 0;
   // The rest of the URL may hold secrets.
-  const collector = new URL(settings.url).origin;
+  const collector = new URL(url).origin;
   const warn = (reason: string): void => logger.warn({ type: 'traces_dropped', collector, reason }, 'spans dropped');
   let queued = 0;
   let hasOverflowed = false;
@@ -167,15 +162,11 @@ function createExportQueue(settings: TraceSettings, { logger, counters }: TraceO
     },
     shutdown: () => exporter.shutdown(),
   };
-  const batches = new BatchSpanProcessor(counting, {
-    maxQueueSize: settings.queueSpansMax,
-    scheduledDelayMillis: settings.intervalMs,
-    exportTimeoutMillis: settings.timeoutMs,
-  });
+  const batches = new BatchSpanProcessor(counting, { maxQueueSize });
   return {
     onStart: (span, parent) => batches.onStart(span, parent),
     onEnd(span) {
-      if (queued < settings.queueSpansMax) {
+      if (queued < maxQueueSize) {
         queued++;
         batches.onEnd(span);
       } else {

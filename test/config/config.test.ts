@@ -53,9 +53,9 @@ test('each variable sets its own field, and has the documented default if it is 
   }
   for (const level of ['trace', 'debug', 'info', 'warn', 'error', 'silent']) assert.equal(loadConfig({ FASTPACA_LOG_LEVEL: level }).logLevel, level);
   const config = loadConfig({});
-  assert.deepEqual([config.apiKeys, config.archiver, config.traces.settings], [[], null, null]);
+  assert.deepEqual([config.apiKeys, config.archiver, config.traces.url], [[], null, null]);
   assert.ok(Object.isFrozen(config) && Object.isFrozen(config.apiKeys) && Object.isFrozen(config.clusterSeeds));
-  assert.equal(loadConfig({ OTEL_EXPORTER_OTLP_ENDPOINT: 'http://collector:4318' }).traces.settings?.url, 'http://collector:4318/v1/traces');
+  assert.equal(loadConfig({ OTEL_EXPORTER_OTLP_ENDPOINT: 'http://collector:4318' }).traces.url, 'http://collector:4318/v1/traces');
 });
 
 test('the founding size is 1 alone, else the larger of 3 and the seeds listed, unless given', () => {

@@ -30,17 +30,18 @@ async function openCollector(
   return { url: `http://127.0.0.1:${port}`, first: () => received[0] ?? assert.fail('no export') };
 }
 
-function openTraces(t: TestContext, url: string, env: Env = {}) {
-  const { settings, warnings } = loadConfig({
-    OTEL_EXPORTER_OTLP_ENDPOINT: url,
-    OTEL_BSP_SCHEDULE_DELAY: '1',
-    ...env,
-  }).traces;
-  assert.deepEqual(warnings, []);
+function openTraces(t: TestContext, url: string, env: Env = {}, warnings = 0) {
+  const given = { OTEL_EXPORTER_OTLP_ENDPOINT: url, OTEL_BSP_SCHEDULE_DELAY: '1', ...env };
+  const config = loadConfig(given).traces;
+  assert.equal(config.warnings.length, warnings);
+  // As src/lifecycle.ts does.
+  for (const name of Object.keys(process.env))
+    if (name.startsWith('OTEL_')) delete process.env[name];
+  Object.assign(process.env, given, config.variables);
   const log: string[] = [];
   const logger = createLogger({ level: 'info', node: null }, { write: (line) => log.push(line) });
   const counters = createMetrics().spans;
-  const traces = new OtlpTraces(settings ?? assert.fail('off'), {
+  const traces = new OtlpTraces(config.url ?? assert.fail('off'), {
     node: 'node-1',
     logger,
     counters,
@@ -142,34 +143,40 @@ test("each sampler decides by the trace id, the caller's decision, or neither", 
   }
 });
 
+test('values arrive whole that the SDK alone would cut or drop, and an unsupported one does no harm', async (t) => {
+  const collector = await openCollector(t);
+  const env = {
+    OTEL_EXPORTER_OTLP_HEADERS: 'cookie=a=1; b=2,x-share=5%',
+    OTEL_EXPORTER_OTLP_TRACES_HEADERS: 'key=line%0A',
+    OTEL_EXPORTER_OTLP_COMPRESSION: 'GZIP',
+    OTEL_RESOURCE_ATTRIBUTES: `args=--port=1,long=${'a'.repeat(300)}`,
+  };
+  assert.deepEqual(await openTraces(t, collector.url, env, 1).send(), { sent: 1, dropped: 0 });
+  const { request, body } = collector.first();
+  assert.deepEqual([request.headers.cookie, request.headers['x-share']], ['a=1; b=2', '5%']);
+  assert.match(String(gunzipSync(body)), /"--port=1".*"a{300}".*"fastpaca"/);
+});
+
 test('an endpoint alone gives the documented defaults', () => {
-  const settingsOf = (env: Env) => loadConfig({ ...ON, ...env }).traces.settings;
-  assert.deepEqual(settingsOf({ OTEL_TRACES_SAMPLER_ARG: '0.5' }), {
-    url: 'http://collector:4318/v1/traces',
-    protocol: 'http/json',
-    headers: {},
-    compression: 'none',
-    timeoutMs: 5000,
-    intervalMs: 1000,
-    queueSpansMax: 4096,
-    attributes: { 'service.name': 'fastpaca' },
-    sampleRatio: 1,
-    followsParent: true,
+  const { url, variables } = loadConfig(ON).traces;
+  assert.equal(url, 'http://collector:4318/v1/traces');
+  assert.partialDeepStrictEqual(variables, {
+    OTEL_EXPORTER_OTLP_TIMEOUT: '5000',
+    OTEL_BSP_SCHEDULE_DELAY: '1000',
+    OTEL_BSP_MAX_QUEUE_SIZE: '4096',
   });
-  assert.equal(settingsOf({ OTEL_TRACES_SAMPLER: 'traceidratio' })?.sampleRatio, 1);
-  assert.equal(settingsOf({ OTEL_TRACES_SAMPLER: 'parentbased_always_off' })?.sampleRatio, 0);
-  assert.equal(settingsOf({ OTEL_EXPORTER_OTLP_TRACES_COMPRESSION: 'gzip' })?.compression, 'gzip');
 });
 
 test('either endpoint turns traces on, and either switch off', () => {
   const url = 'http://collector/own';
-  assert.equal(loadConfig({ OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: url }).traces.settings?.url, url);
+  assert.equal(loadConfig({ OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: url }).traces.url, url);
   for (const env of [
     {},
     { ...ON, OTEL_SDK_DISABLED: 'True' },
     { ...ON, OTEL_TRACES_EXPORTER: 'none' },
   ]) {
-    assert.deepEqual(loadConfig(env).traces, { settings: null, warnings: [] });
+    const { url: found, warnings } = loadConfig(env).traces;
+    assert.deepEqual([found, warnings], [null, []]);
   }
   assert.match(
     loadConfig({ OTEL_TRACES_EXPORTER: 'otlp' }).traces.warnings.join(),
@@ -193,8 +200,10 @@ test('an unsupported value counts as unset, and is named without its secrets', (
     OTEL_EXPORTER_OTLP_TRACES_HEADERS: 'key=hunter2%0A',
   };
   for (const [name, value] of Object.entries(unsupported)) {
-    const { settings, warnings } = loadConfig({ ...base, [name]: value }).traces;
-    assert.deepEqual(settings, loadConfig(base).traces.settings, name);
+    const { url, variables, warnings } = loadConfig({ ...base, [name]: value }).traces;
+    const unset = loadConfig({ ...base, [name]: '' }).traces;
+    assert.deepEqual([url, variables], [unset.url, unset.variables], name);
+    assert.ok(name in variables, 'it replaces the value in the environment');
     assert.match(warnings.join('\n'), new RegExp(`^${name} is ignored: .*; allowed: .*$`));
     assert.doesNotMatch(warnings.join(), /hunter2/);
   }
