@@ -5,13 +5,11 @@ import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest }
 import type { AuditLog } from '../access/index.ts';
 import type { Ingest } from '../ingest/index.ts';
 import type { NodeTls } from '../transport/index.ts';
-import { limitsOf } from '../config/access-settings.ts';
 import { PEER_PROTOCOL } from '../base/constants.ts';
-import { ApiError } from '../base/errors.ts';
 import type { RequestSpan, RequestTraces } from '../telemetry/tracing.ts';
 import { mountAccessRoutes } from './routes/access-routes.ts';
 import { Access, checking, requireCertificates } from './hooks/guards.ts';
-import { limitRate } from './hooks/rate-limit.ts';
+import { limitRate, MinuteCounter } from './hooks/rate-limit.ts';
 import { mountAttachmentRoutes } from './routes/attachment-routes.ts';
 import { auditCalls, type Recorder } from './hooks/audit-hook.ts';
 import { authorizeCallers, clientOf, identifyCallers } from './hooks/callers.ts';
@@ -22,7 +20,7 @@ import { mountContextRoutes } from './routes/context-routes.ts';
 import { allowOrigins } from './hooks/cors.ts';
 import { mountCostRoutes } from './routes/cost-routes.ts';
 import { mountDraftRoutes } from './routes/draft-routes.ts';
-import { answerClientError, sendError } from './error-answers.ts';
+import { answerClientError, sendError, unknownCall } from './error-answers.ts';
 import { acceptOnlyJson, LargeAnswers, limitBodies } from './hooks/memory-limits.ts';
 import { mountFindRoutes } from './routes/find-routes.ts';
 import { mountForkRoutes } from './routes/fork-routes.ts';
@@ -84,11 +82,11 @@ export async function buildApp(deps: AppDeps): Promise<FastifyInstance> {
   if (deps.tls != null) requireCertificates(app, deps.tls);
   await mountOpenApi(app);
   // Answers preflights, which carry no key, before the hooks that check keys.
-  allowOrigins(app, config.corsOrigins, deps.authenticator);
+  await allowOrigins(app, deps);
   app.register(async (unknown) => {
     // As a hook too, so that the body is not read.
     const notFound = (request: FastifyRequest): void => {
-      throw new ApiError('not_found', `There is no ${request.method} at this path. GET /openapi.json lists every call.`);
+      throw unknownCall(request);
     };
     unknown.addHook('onRequest', checking(notFound));
     unknown.setNotFoundHandler(notFound);
@@ -102,19 +100,19 @@ export async function buildApp(deps: AppDeps): Promise<FastifyInstance> {
 }
 
 /** Everything under /v1, and /mcp. Hooks run in the order of their registration. */
-async function mountApi(api: FastifyInstance, deps: AppDeps): Promise<void> {
+function mountApi(api: FastifyInstance, deps: AppDeps): void {
   const { config, streams } = deps;
   const pages = new Access([], config);
   const callers = { ...deps, checkPage: (request: FastifyRequest) => pages.check(request), endStream: (socket: Duplex) => streams?.revoke(socket) ?? false };
   if (deps.traces != null) traceRequests(api, deps.traces);
   const record = deps.audit == null ? undefined : auditCalls(api, deps.audit, deps);
   identifyCallers(api, callers);
-  // Before refusals, so that guesses count. A tenant's own limit replaces this one.
-  const isExempt = ({ grant: { tenant }, failure }: FastifyRequest): boolean => tenant !== '' && failure === null && limitsOf(config.tenantLimits, tenant).requests !== undefined;
-  if (config.rateLimit !== null) await limitRate(api, config.rateLimit, isExempt);
+  const counter = new MinuteCounter();
+  // Before refusals, so that guesses count.
+  limitRate(api, counter, config);
   authorizeCallers(api, callers);
   // No tenant can take all streams.
-  limitTenants(api, { ...deps, streamsMax: Math.ceil((streams?.max ?? 0) / 2) });
+  limitTenants(api, { ...deps, counter, streamsMax: Math.ceil((streams?.max ?? 0) / 2) });
   shareTime(api, deps.shares, config.requestTimeoutMs);
   // After keys are checked: names of nodes are not public.
   if (deps.leaders !== undefined) nameLeaders(api, deps.leaders);

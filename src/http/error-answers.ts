@@ -85,6 +85,10 @@ function isFrameworkError(error: unknown): error is FastifyError {
   return error instanceof Error && 'code' in error && typeof error.code === 'string';
 }
 
+export function unknownCall({ method }: FastifyRequest): ApiError {
+  return new ApiError('not_found', `There is no ${method} at this path. GET /openapi.json lists every call.`);
+}
+
 export function unsupportedMediaType(): ApiError {
   return new ApiError('unsupported_media_type', 'Send the body as Content-Type: application/json, in UTF-8 and not compressed.');
 }

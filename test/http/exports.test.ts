@@ -37,7 +37,7 @@ test('lines are answered to a client that asks for them and not for JSON', async
     const call = store.calls.at(-1);
     assert.deepEqual([response.statusCode, call?.verb, response.headers['content-type']], [200, verb, type], accept);
     assert.equal(response.headers['x-applied-index'], '42');
-    assert.equal(response.headers['vary'], 'accept');
+    assert.equal(response.headers['vary'], 'Origin, Accept');
     if (call?.verb === 'export') assert.deepEqual(call.query, { fromSeq: 3, toSeq: 9, afterVersion: 1, attachmentForm: 'inline' });
   }
   const head = await app.inject({ method: 'HEAD', url: PATH, headers: LINES });

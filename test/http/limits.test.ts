@@ -22,7 +22,7 @@ test('a client past its limit gets 429 rate_limited with Retry-After, and nothin
   const seen = answers.map(({ statusCode, headers }) => `${statusCode} ${headers['x-ratelimit-limit']} ${headers['x-ratelimit-remaining']}`);
   assert.deepEqual([...seen, Number(answers[0]?.headers['x-ratelimit-reset'])], ['200 2 1', '200 2 0', '429 2 0', 60]);
   const refused = await app.inject({ method: 'POST', url: '/v1/contexts/c/messages', headers: { 'content-type': 'application/json' }, payload: '{' });
-  assert.deepEqual([refused.statusCode, refused.json().error], [429, 'rate_limited']);
+  assert.deepEqual([refused.statusCode, refused.json().error, refused.json().limit], [429, 'rate_limited', undefined]);
   const wait = Number(refused.headers['retry-after']);
   assert.ok(wait >= 1 && wait <= 60, String(wait));
   assert.match(refused.json().message, new RegExp(`Retry in ${wait} s`));
@@ -70,6 +70,8 @@ test('without configured origins no answer carries a CORS header', async (t) => 
   assert.deepEqual(Object.keys(get.headers).filter((name) => name.startsWith('access-control')), []);
   const preflight = await app.inject({ method: 'OPTIONS', url: '/v1/contexts/c', headers: { origin: 'https://a.example', 'access-control-request-method': 'GET' } });
   assert.deepEqual([preflight.statusCode, preflight.json().error], [404, 'not_found']);
+  const unread = await app.inject({ method: 'OPTIONS', url: '/v1/contexts/c', headers: { 'content-type': 'application/json', 'content-length': '1000000000' }, payload: '{}' });
+  assert.equal(unread.statusCode, 404, 'the body is not read');
 });
 
 test('pages of a configured origin may read; preflights need no key', async (t) => {

@@ -7,10 +7,7 @@ import { join } from 'node:path';
 const RELEASE = '36119e7';
 const ROOT = join(import.meta.dirname, '../..');
 
-/**
- * A folder with these paths of the release and today's packages, until this process ends. Its server
- * needs @fastify/cors, which is a dev dependency for that.
- */
+/** A folder with these paths of the release and today's packages, until this process ends. */
 export function checkOutRelease(paths: readonly string[], release = RELEASE): string {
   if (spawnSync('git', ['cat-file', '-e', release], { cwd: ROOT }).status !== 0) {
     throw new Error(`this clone lacks the released commit ${release}: run git fetch --unshallow`);

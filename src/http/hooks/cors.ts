@@ -1,53 +1,46 @@
 /**
  * CORS. A page with a token or JWT may make every call, because the token limits it. Without one,
  * only pages of FASTPACA_CORS_ORIGINS can read answers. That list, if set, holds for tokens too.
- * @fastify/cors can decide by request too, but then costs every call of a server about 1%.
  */
+import cors, {
+  type FastifyCorsOptions,
+  type FastifyCorsOptionsDelegateCallback,
+} from '@fastify/cors';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import type { Authenticator } from '../../access/index.ts';
+import { unknownCall } from '../error-answers.ts';
+import type { RouteDeps } from '../operation.ts';
 import { credentialOf } from './callers.ts';
 import { isMcpUrl } from './rights.ts';
 
-/** How long browsers cache the answer to a preflight. */
-const PREFLIGHT_SECONDS = 600;
-const READING_METHODS = 'GET, HEAD, OPTIONS';
-const ALL_METHODS = `${READING_METHODS}, POST, PUT, PATCH, DELETE`;
-const READING_HEADERS = 'Authorization, If-None-Match, Last-Event-ID';
-const EXPOSED_HEADERS =
-  'ETag, X-Applied-Index, Retry-After, X-Request-Id, Fastpaca-Node, Fastpaca-Leader, Idempotent-Replayed, WWW-Authenticate';
-
-type Tokens = Pick<Authenticator, 'isForPages'>;
+const READING: FastifyCorsOptions = {
+  methods: 'GET, HEAD, OPTIONS',
+  allowedHeaders: 'Authorization, If-None-Match, Last-Event-ID',
+  exposedHeaders:
+    'ETag, X-Applied-Index, Retry-After, X-Request-Id, Fastpaca-Node, Fastpaca-Leader, Idempotent-Replayed, WWW-Authenticate',
+  maxAge: 600,
+  strictPreflight: false,
+};
 
 /** Answers preflights, and adds the headers to all other answers of `app`. */
-export function allowOrigins(
-  app: FastifyInstance,
-  origins: readonly string[],
-  tokens: Tokens,
-): void {
-  const isListed = origins.length > 0 && !origins.includes('*');
-  app.addHook('onRequest', (request, reply, done) => {
-    const { origin, 'access-control-request-headers': asked } = request.raw.headers;
-    const hasToken = origin !== undefined && mayHaveToken(request, tokens);
-    if (!hasToken && origins.length === 0) return done();
-    if (isListed) reply.header('vary', 'Origin');
-    if (!isListed || origins.includes(origin ?? '')) {
-      reply.header('access-control-allow-origin', isListed ? origin : '*');
-    }
-    reply.header('access-control-expose-headers', EXPOSED_HEADERS);
-    if (request.method !== 'OPTIONS') return done();
+export async function allowOrigins(app: FastifyInstance, { config, authenticator }: RouteDeps) {
+  const { corsOrigins: origins } = config;
+  const reading = { ...READING, origin: origins.length === 0 ? '*' : [...origins] };
+  const { allowedHeaders: _asAsked, ...anyCall } = {
+    ...reading,
+    methods: `${READING.methods}, POST, PUT, PATCH, DELETE`,
+  };
+  const delegator: FastifyCorsOptionsDelegateCallback = (request, done) => {
+    const hasToken = request.headers.origin !== undefined && mayHaveToken(request, authenticator);
     // MCP reads with POST, and its headers differ between versions.
-    const isAnyAllowed = hasToken || isMcpUrl(request.url);
-    reply.code(204).headers({
-      'access-control-allow-methods': isAnyAllowed ? ALL_METHODS : READING_METHODS,
-      'access-control-allow-headers': (isAnyAllowed && asked) || READING_HEADERS,
-      'access-control-max-age': PREFLIGHT_SECONDS,
-      'content-length': 0,
-    });
-    void reply.send();
-  });
+    if (hasToken || origins.length > 0)
+      return done(null, hasToken || isMcpUrl(request.url) ? anyCall : reading);
+    // The plugin's route for OPTIONS would read the body before it refuses.
+    done(request.method === 'OPTIONS' ? unknownCall(request) : null, { origin: false });
+  };
+  await app.register(cors, { delegator });
 }
 
-function mayHaveToken(request: FastifyRequest, tokens: Tokens): boolean {
+function mayHaveToken(request: FastifyRequest, tokens: RouteDeps['authenticator']): boolean {
   const isToken = tokens.isForPages(credentialOf(request));
   // Routes outside the API ignore tokens, so a forged one must not open them.
   if (request.method !== 'OPTIONS')

@@ -1,63 +1,67 @@
-/** The limit of FASTPACA_RATE_LIMIT: requests a minute for each client. */
-import rateLimit, { type FastifyRateLimitStore } from '@fastify/rate-limit';
-import type { FastifyInstance, FastifyRequest } from 'fastify';
-import { ApiError } from '../../base/errors.ts';
+/** The counter of requests and bytes a minute, for FASTPACA_RATE_LIMIT and the limits of tenants. */
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { ApiError, type ErrorFields } from '../../base/errors.ts';
 import { LruCache } from '../../base/lru-cache.ts';
+import { limitsOf } from '../../config/access-settings.ts';
+import type { Config } from '../../config/config.ts';
 import { clientOf } from './callers.ts';
+import { checking } from './guards.ts';
 
-const RATE_WINDOW_MS = 60_000;
-/** Beyond it, the rate limit forgets the client that has been silent for longest. */
-const CLIENTS_MAX = 10_000;
+export const MINUTE_MS = 60_000;
+/** Beyond it, the counter forgets the client that has been silent for longest. */
+const COUNTS_MAX = 100_000;
 
-/** Limits every route registered on `api` afterwards to `max` requests a minute per client. */
-export async function limitRate(
-  api: FastifyInstance,
-  max: number,
-  isExempt: (request: FastifyRequest) => boolean,
-): Promise<void> {
-  // Not `global`: that would count after the hooks of `api`, so refused keys would not count.
-  await api.register(rateLimit, {
-    global: false,
-    store: RequestCounts,
-    max,
-    timeWindow: RATE_WINDOW_MS,
-    keyGenerator: clientOf,
-    allowList: isExempt,
-    errorResponseBuilder: (_request, { ttl }) => {
-      const seconds = Math.max(1, Math.ceil(ttl / 1000));
-      return new ApiError(
-        'rate_limited',
-        `This client has used its ${max} requests of this minute. Retry in ${seconds} s.`,
-        {},
-        seconds,
-      );
-    },
-  });
-  api.addHook('onRequest', api.rateLimit());
+export interface Allowance {
+  readonly client: string;
+  readonly unit: 'requests' | 'bytes';
+  readonly max: number;
+  /** Begins the refusal. */
+  readonly who: string;
 }
 
-/** The store of the plugin uses the wall clock, which would refuse clients for long after a jump back. */
-class RequestCounts implements FastifyRateLimitStore {
-  private readonly windows = new LruCache<{ count: number; readonly endsMs: number }>(
-    CLIENTS_MAX,
-    () => 1,
-  );
+/** A minute begins with its first request. The clock is monotonic, so setting it refuses nobody. */
+export class MinuteCounter {
+  readonly #counts = new LruCache<{ used: number; readonly endsMs: number }>(COUNTS_MAX, () => 1);
 
-  incr(
-    client: string,
-    done: (error: null, result: { current: number; ttl: number }) => void,
-    windowMs: number,
-  ): void {
-    const now = performance.now();
-    const known = this.windows.get(client);
-    const window =
-      known === undefined || known.endsMs <= now ? { count: 0, endsMs: now + windowMs } : known;
-    window.count++;
-    this.windows.keep(client, window);
-    done(null, { current: window.count, ttl: window.endsMs - now });
+  /** Adds `amount` to all allowances or to none. Returns the refund. Throws ApiError rate_limited. */
+  charge(allowances: readonly Allowance[], amount: number, fields: ErrorFields = {}): () => void {
+    const counts = allowances.map((allowance) => {
+      const { who, max, unit } = allowance;
+      const { count, seconds } = this.read(allowance);
+      if (count.used + amount <= max) return count;
+      const message = `${who} ${max} ${unit} of this minute. Retry in ${seconds} s.`;
+      throw new ApiError('rate_limited', message, fields, seconds);
+    });
+    for (const count of counts) count.used += amount;
+    return () => counts.forEach((count) => (count.used -= amount));
   }
 
-  child(): this {
-    return this;
+  /** The count of the current minute, and the seconds until it ends. */
+  read({ unit, client }: Allowance) {
+    const [name, now] = [`${unit} ${client}`, performance.now()];
+    let count = this.#counts.get(name);
+    if (count === undefined || count.endsMs <= now) {
+      count = { used: 0, endsMs: Math.floor(now) + MINUTE_MS };
+      this.#counts.keep(name, count);
+    }
+    return { count, seconds: Math.ceil((count.endsMs - now) / 1000) };
   }
+}
+
+/** Applies FASTPACA_RATE_LIMIT to every route registered on `api` afterwards. */
+export function limitRate(api: FastifyInstance, counter: MinuteCounter, config: Config): void {
+  const { rateLimit: max, tenantLimits } = config;
+  if (max === null) return;
+  const admit = (request: FastifyRequest, reply: FastifyReply): void => {
+    const tenant = request.failure === null ? request.grant.tenant : '';
+    // A tenant's own limit replaces this one.
+    if (tenant !== '' && limitsOf(tenantLimits, tenant).requests !== undefined) return;
+    const who = 'This client has used its';
+    const allowance = { client: clientOf(request), unit: 'requests', max, who } as const;
+    const { count, seconds } = counter.read(allowance);
+    reply.header('x-ratelimit-limit', max).header('x-ratelimit-reset', seconds);
+    reply.header('x-ratelimit-remaining', Math.max(0, max - count.used - 1));
+    counter.charge([allowance], 1);
+  };
+  api.addHook('onRequest', checking(admit));
 }

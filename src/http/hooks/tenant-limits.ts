@@ -8,25 +8,20 @@ import { clientOf, isUser, onceEnded } from './callers.ts';
 import { isReading } from './rights.ts';
 import { ContextQuota } from './context-quota.ts';
 import { announcedBytes } from './memory-limits.ts';
+import { MINUTE_MS, type Allowance, type MinuteCounter } from './rate-limit.ts';
 import { bodyOf, type RouteDeps } from '../operation.ts';
 
-const MINUTE_MS = 60_000;
 /** All users of a tenant together get its `requests` and `bytes` so many times. */
 const USERS_TIMES = 10;
 /** The node turns these away. Other errors come after the work, and would be free without end. */
 const REFUSALS: ReadonlySet<number> = new Set([413, 429, 503]);
 
-type Counted = 'requests' | 'bytes';
-/** Of one minute. It may reach `times` the limit; `who` begins the refusal. */
-type Count = Record<Counted, number> & { readonly who: string; readonly times: number };
-
 interface Usage {
   readonly limits: Limits;
   readonly quota: ContextQuota | null;
   readonly counts: ReturnType<RouteDeps['metrics']['ofTenant']>;
-  /** End of the minute that `requests` and `bytes` count, in performance.now(). */
-  endsMs: number;
-  readonly minute: Map<string, Count>;
+  /** Time of its last request, in performance.now(). */
+  usedMs: number;
   streams: number;
   /** Open streams of each user who has some. */
   readonly userStreams: Map<string, number>;
@@ -37,6 +32,7 @@ interface Usage {
 type LimitDeps = Pick<RouteDeps, 'config' | 'metrics' | 'tenants' | 'store'> & {
   /** Open streams of a tenant without a limit of its own. */
   readonly streamsMax: number;
+  readonly counter: MinuteCounter;
 };
 
 /** Limits every route registered on `api` afterwards. Call it after the hooks of callers. */
@@ -70,15 +66,15 @@ class TenantUsages {
       usage.open--;
       usage.counts.answered(raw.statusCode);
     });
-    if (usage.limits.requests !== undefined || usage.limits.bytes !== undefined) {
-      const counts = countsOf(usage, request);
-      const refund = charge(usage, counts, ['requests', 1]);
+    const refund = this.#charge(usage, request, ['requests', 1]);
+    if (refund !== null) {
       onceEnded(reply, () => {
         const isUnsent = announcedBytes(request) !== 0 && request.body === undefined;
         if (isUnsent || REFUSALS.has(raw.statusCode)) refund();
       });
-      assertRoom(usage, counts, ['bytes', announcedBytes(request) ?? 0]);
     }
+    // Refunded at once: a body counts when it has arrived.
+    this.#charge(usage, request, ['bytes', announcedBytes(request) ?? 0])?.();
     if (request.call.lasting === 'stream') this.#admitStream(usage, request, reply);
   }
 
@@ -110,8 +106,8 @@ class TenantUsages {
     const usage = this.#usageOf(grant.tenant);
     const bytes = bodyOf(request).length;
     usage.counts.bytes += bytes;
-    if (usage.limits.bytes !== undefined) {
-      const refund = charge(usage, countsOf(usage, request), ['bytes', bytes]);
+    const refund = this.#charge(usage, request, ['bytes', bytes]);
+    if (refund !== null) {
       onceEnded(reply, () => {
         if (REFUSALS.has(reply.raw.statusCode)) refund();
       });
@@ -120,6 +116,24 @@ class TenantUsages {
     if (quota === null || call.creates === undefined) return;
     const id = call.creates === 'this' ? (params as { id: string }).id : null;
     onceEnded(reply, await quota.admit(id));
+  }
+
+  /** Returns the refund; null without a limit. Throws ApiError rate_limited, payload_too_large. */
+  #charge({ limits }: Usage, request: FastifyRequest, [unit, amount]: [Allowance['unit'], number]) {
+    const max = limits[unit];
+    if (max === undefined || amount === 0) return null;
+    if (amount > max) {
+      const message = `The body has ${amount} bytes, and this tenant may send ${max} in a minute.`;
+      throw new ApiError('payload_too_large', message);
+    }
+    const [{ grant }, { counter }] = [request, this.#deps];
+    const own = { client: clientOf(request), unit, max, who: 'This tenant has used its' };
+    if (!isUser(grant)) return counter.charge([own], amount, { limit: unit });
+    const who = 'The users of this tenant have used their';
+    const all = { client: `users ${grant.tenant}`, unit, max: max * USERS_TIMES, who };
+    return counter.charge([{ ...own, who: 'This user has used its' }, all], amount, {
+      limit: unit,
+    });
   }
 
   #usageOf(tenant: string): Usage {
@@ -131,57 +145,18 @@ class TenantUsages {
       const max = limits.contexts;
       const quota = max === undefined ? null : new ContextQuota({ ...this.#deps, tenant, max });
       const counts = this.#deps.metrics.ofTenant(tenant);
-      const [minute, userStreams] = [new Map(), new Map()];
-      usage = { limits, quota, counts, endsMs: 0, minute, streams: 0, userStreams, open: 0 };
+      usage = { limits, quota, counts, usedMs: now, streams: 0, userStreams: new Map(), open: 0 };
       this.#usages.set(tenant, usage);
     }
-    if (now >= usage.endsMs) {
-      usage.endsMs = now + MINUTE_MS;
-      usage.minute.clear();
-    }
+    usage.usedMs = now;
     return usage;
   }
 
   /** Forgets the tenants that have been silent for a minute. */
   #sweep(now: number): void {
     this.#sweepMs = now + MINUTE_MS;
-    for (const [tenant, { open, endsMs }] of this.#usages) {
-      if (open === 0 && endsMs <= now) this.#usages.delete(tenant);
+    for (const [tenant, { open, usedMs }] of this.#usages) {
+      if (open === 0 && usedMs + MINUTE_MS <= now) this.#usages.delete(tenant);
     }
   }
-}
-
-/** The counts that a request adds to: of its client, and for a user also of all users together. */
-function countsOf({ minute }: Usage, request: FastifyRequest): Count[] {
-  const countOf = (name: string, who: string, times: number): Count => {
-    const count = minute.get(name) ?? { who, times, requests: 0, bytes: 0 };
-    minute.set(name, count);
-    return count;
-  };
-  if (!isUser(request.grant)) return [countOf('keys', 'This tenant has used its', 1)];
-  const users = countOf('users', 'The users of this tenant have used their', USERS_TIMES);
-  return [countOf(clientOf(request), 'This user has used its', 1), users];
-}
-
-/** Throws ApiError rate_limited, payload_too_large. */
-function assertRoom(usage: Usage, counts: Count[], [limit, amount]: [Counted, number]): void {
-  const max = usage.limits[limit] ?? Infinity;
-  if (amount > max) {
-    const message = `The body has ${amount} bytes, and this tenant may send ${max} in a minute.`;
-    throw new ApiError('payload_too_large', message);
-  }
-  const full = counts.find((count) => count[limit] + amount > max * count.times);
-  if (full === undefined) return;
-  const seconds = Math.max(1, Math.ceil((usage.endsMs - performance.now()) / 1000));
-  const message = `${full.who} ${max * full.times} ${limit} of this minute. Retry in ${seconds} s.`;
-  throw new ApiError('rate_limited', message, { limit }, seconds);
-}
-
-/** Returns a function that takes it back. Throws as assertRoom. */
-function charge(usage: Usage, counts: Count[], [limit, amount]: [Counted, number]): () => void {
-  assertRoom(usage, counts, [limit, amount]);
-  for (const count of counts) count[limit] += amount;
-  return () => {
-    for (const count of counts) count[limit] -= amount;
-  };
 }

@@ -135,7 +135,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
     const range = { fromSeq, toSeq, afterVersion };
     if (replacedBefore !== null && include !== 'all') throw invalid('replaced_before', 'replaced_before selects former contents. Add include=all.');
     // Caches must not answer one form with the other.
-    reply.header('vary', 'accept');
+    reply.header('vary', 'Origin, Accept');
     if (!acceptsLines(request.headers.accept)) {
       const query = { ...range, all: include === 'all', asItems: parts === 'items', limit: pageSize(limit), ...(replacedBefore === null ? {} : { replacedBefore }) };
       const answer = await answers.hold(request, reply, (client) => store.messages(id, query, consistency, client));
