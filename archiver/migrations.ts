@@ -7,7 +7,7 @@ import type { Client } from 'pg';
 import { CALLS_SCHEMA } from './model-calls.ts';
 import { ArchiveSetupError } from './postgres.ts';
 import { LISTED_TEXTS, SEARCH_SCHEMA } from './search.ts';
-import { NESTED_ERRORS, TYPELESS_VIEWS, VIEWS } from './views.ts';
+import { TOOL_VIEWS, VIEWS } from './views.ts';
 
 /** Arbitrary number that no other program is likely to lock. */
 const LOCK_KEY = 7_310_579_205_118_464;
@@ -93,8 +93,8 @@ const INCARNATION = `
 ALTER TABLE contexts ADD incarnation bigint NOT NULL DEFAULT 0;
 COMMENT ON COLUMN contexts.incarnation IS 'Time of the last purge or restore of this id, in milliseconds. Older writes are refused'`;
 
-/** The index + 1 is the schema version. */
-const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, `${LISTED_TEXTS};${TYPELESS_VIEWS}`, NESTED_ERRORS, CALLS_SCHEMA, INCARNATION];
+/** The index + 1 is the schema version. Version 3 changed only the tool views. */
+export const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, LISTED_TEXTS, '', CALLS_SCHEMA, INCARNATION, TOOL_VIEWS];
 
 export const SCHEMA_VERSION = MIGRATIONS.length;
 

@@ -7,20 +7,15 @@ import {
   type ModelCall,
   type Rows,
 } from '../src/contexts/records/index.ts';
-import { ROLES, type Speaker } from '../src/base/roles.ts';
 import { bytesArray, int8Array, textOfLiteral } from './parameters.ts';
 
 /** Calls of one context in a flush. They are read in one turn, because a late report moves them. */
 const CALLS_MAX = 1000;
 
 /** Anthropic, Gemini, Bedrock and Pydantic AI put tool results into messages of the user. */
-const isQuestion = (table: string): string => `${table}.role IN (${rolesOf('user')})
+const isQuestion = (table: string): string => `${table}.role IN ('user', 'human')
     AND ${table}.parts @? '$[*] ? (@.type == "tool_result" || exists(@.functionResponse) || exists(@.toolResult)
       || @.part_kind == "tool-return" || @.part_kind == "retry-prompt")' IS NOT TRUE`;
-
-function rolesOf(speaker: Speaker): string {
-  return [...ROLES].flatMap(([role, its]) => (its === speaker ? `'${role}'` : [])).join(', ');
-}
 
 /**
  * The view joins by equal keys only, so that it stays fast over the views of a tenant. `late` is a
@@ -61,7 +56,7 @@ LEFT JOIN messages late ON late.context_id = k.context_id AND late.seq = k.last_
   AND asked.question_seq IS DISTINCT FROM k.last_seq AND ${isQuestion('late')}
 LEFT JOIN messages q ON q.context_id = k.context_id AND q.seq = coalesce(late.seq, asked.question_seq)
 LEFT JOIN messages a ON a.context_id = k.context_id AND a.seq = coalesce(late.seq, k.last_seq) + 1
-  AND a.role IN (${rolesOf('assistant')});
+  AND a.role IN ('assistant', 'model', 'ai', 'bot');
 COMMENT ON VIEW model_call_messages IS 'Each call with its question and the first message of its answer, removed or not'`;
 
 /** Part of the writer's statement, whose `touched` has the contexts that are not purged. */

@@ -1,6 +1,9 @@
 /** Finds messages that providers refuse or models misread, and removes those that say nothing of their own. */
+import { CallPairs } from '../../src/base/parts/call-pairs.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
-import { classifyPart, PartRole, partType } from '../../src/contexts/index.ts';
+import { partType } from '../../src/base/parts/part-types.ts';
+import { classifyPart } from '../../src/base/parts/tool-parts.ts';
+import { PartRole } from '../../src/contexts/index.ts';
 import { isEmptyText } from '../../src/providers/index.ts';
 import { collect } from '../../sdk/src/adapters/history.ts';
 import type { Context, Message, NewPart } from '../../sdk/src/index.ts';
@@ -35,8 +38,8 @@ export async function mend({ context, version: examined, found }: Examined): Pro
 
 function findProblems(id: string, messages: readonly Message[]): readonly Found[] {
   const found: Found[] = [];
-  /** Seqs of the unanswered calls of each id, the newest last. */
-  const calls = new Map<string, number[]>();
+  /** A call is known by its seq. */
+  const pairs = new CallPairs<number>();
   /** The last message that stays. */
   let before: Message | undefined;
   for (const message of messages) {
@@ -51,21 +54,18 @@ function findProblems(id: string, messages: readonly Message[]): readonly Found[
       if (!kept) continue;
     }
     before = message;
+    pairs.beginMessage(message.role);
     let hasOrphan = false;
     for (const part of parts) {
-      const { role, callId } = classifyPart(part);
-      if (role === PartRole.none) continue;
-      const open = calls.get(callId);
-      if (role === PartRole.call) calls.set(callId, [...(open ?? []), seq]);
-      else if (role === PartRole.both) calls.set(callId, open ?? []);
-      else if (open === undefined) hasOrphan = true;
-      else open.pop();
+      const { role, callId } = classifyPart(part, message);
+      if (role === PartRole.call || role === PartRole.both) pairs.addCall(callId, '', seq);
+      if (role === PartRole.result || role === PartRole.both) hasOrphan = pairs.addResult(callId) === undefined || hasOrphan;
     }
     if (hasOrphan) found.push({ id, seq, problem: 'orphan', kept: true });
   }
   // Tools may still run for calls that nothing was said after.
   const lastSpoken = messages.findLast(({ parts }) => parts.some(isSpoken))?.seq ?? 0;
-  for (const seq of new Set([...calls.values()].flat())) if (seq < lastSpoken) found.push({ id, seq, problem: 'unanswered', kept: true });
+  for (const seq of new Set(pairs.unanswered())) if (seq < lastSpoken) found.push({ id, seq, problem: 'unanswered', kept: true });
   return found.sort((a, b) => a.seq - b.seq);
 }
 

@@ -1,6 +1,8 @@
 /** Whole conversations in the formats of other tools. Windows, which fit a budget, come from the server. */
+import { CallPairs } from '../../src/base/parts/call-pairs.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
-import { itemsOfMessage } from '../../src/providers/index.ts';
+import { classifyPart, PartRole } from '../../src/base/parts/tool-parts.ts';
+import { itemsOfMessage, UNANSWERED } from '../../src/providers/index.ts';
 import { isFromLangChain, toStored } from '../../sdk/src/adapters/langchain/langchain-messages.ts';
 import type { Message } from '../../sdk/src/index.ts';
 import { fileNote, Transcript, type Call, type Turn } from './transcript.ts';
@@ -14,24 +16,44 @@ export type Format = 'fastpaca' | 'openai' | 'responses' | 'langchain' | 'ai-sdk
 export const FORMATS: Readonly<Record<Format, (messages: readonly Message[]) => readonly object[]>> = {
   fastpaca: (messages) => messages,
   openai: (messages) => turnsOf(messages).flatMap(chatMessages),
-  responses: (messages) => messages.flatMap(({ role, parts }) => itemsOfMessage({ role, parts })),
+  responses: responsesItems,
   langchain: (messages) => (messages.every(isFromLangChain) ? messages.map(toStored) : turnsOf(messages).flatMap(langChainMessages)),
   'ai-sdk': (messages) => turnsOf(messages).flatMap(uiMessages),
 };
 
-const NO_RESULT = 'No result was recorded for this call.';
+/** Gives each call an id of its own. */
+function idIssuer(): (id: string) => string {
+  const uses = new Map<string, number>();
+  return (id) => {
+    const count = (uses.get(id) ?? 0) + 1;
+    uses.set(id, count);
+    return count === 1 && id !== '' ? id : `${id || 'call'}_${count}`;
+  };
+}
+
+function responsesItems(messages: readonly Message[]): object[] {
+  const issue = idIssuer();
+  const pairs = new CallPairs<string>();
+  return messages.flatMap(({ role, parts }) => {
+    pairs.beginMessage(role);
+    return itemsOfMessage({ role, parts }).map((item) => {
+      const { call_id: stored, name } = item;
+      const { role: kind, callId } = classifyPart(item);
+      if (typeof stored !== 'string') return item;
+      if (kind !== PartRole.call) return { ...item, call_id: pairs.addResult(callId) ?? stored };
+      const id = issue(stored);
+      pairs.addCall(callId, String(name), id);
+      return { ...item, call_id: id };
+    });
+  });
+}
 
 /** Calls have their results, and ids of their own. Messages that held only results are gone. */
 function turnsOf(messages: readonly Message[]): readonly Turn[] {
   const transcript = new Transcript();
   const turns = messages.map((message) => transcript.add(message)).filter(({ text, calls, files, orphans }) => text !== '' || calls.length + files.length + orphans.length > 0);
-  const uses = new Map<string, number>();
-  const named = ({ id, ...call }: Call): Call => {
-    const count = (uses.get(id) ?? 0) + 1;
-    uses.set(id, count);
-    return { ...call, id: count === 1 && id !== '' ? id : `${id || 'call'}_${count}` };
-  };
-  return turns.map((turn) => ({ ...turn, calls: turn.calls.map(named) }));
+  const issue = idIssuer();
+  return turns.map((turn) => ({ ...turn, calls: turn.calls.map((call) => ({ ...call, id: issue(call.id) })) }));
 }
 
 function roleOf(turn: Turn): 'system' | 'user' | 'assistant' {
@@ -45,7 +67,7 @@ function wholeText({ text, orphans }: Turn): string {
 }
 
 function resultOf({ results }: Call): string {
-  return results.length === 0 ? NO_RESULT : results.join('\n');
+  return results.length === 0 ? UNANSWERED.text : results.join('\n');
 }
 
 function chatMessages(turn: Turn): [{ readonly content: unknown }, ...object[]] {

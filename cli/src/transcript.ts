@@ -1,6 +1,8 @@
 /** Messages as people read them: text, and tool calls beside their results, whatever format they are stored in. */
-import { asTyped } from '../../src/base/native-parts.ts';
+import { CallPairs } from '../../src/base/parts/call-pairs.ts';
+import { asTyped } from '../../src/base/parts/native-parts.ts';
 import { ROLES } from '../../src/base/roles.ts';
+import { classifyPart, INPUT_FIELDS, PartRole, roleOfType, toolNameOf } from '../../src/base/parts/tool-parts.ts';
 import { itemsOfMessage } from '../../src/providers/index.ts';
 import type { Message, WindowMessage } from '../../sdk/src/index.ts';
 import { ago, oneLine, paragraph, plain, style, terminalColumns, truncated } from './terminal.ts';
@@ -33,8 +35,7 @@ export interface Turn {
 
 /** Finds the calls of results, across any number of messages. */
 export class Transcript {
-  /** Newest call of each id. */
-  readonly #calls = new Map<string, Call>();
+  readonly #pairs = new CallPairs<Call>();
 
   add(message: Message | WindowMessage): Turn {
     const texts: string[] = [];
@@ -42,22 +43,23 @@ export class Transcript {
     const calls: Call[] = [];
     const answers: { call: Call; result: string }[] = [];
     const orphans: string[] = [];
+    this.#pairs.beginMessage(message.role);
     for (const item of itemsOfMessage({ role: message.role, parts: message.parts })) {
       const type = String(item['type']);
       if (type === 'message') {
         const parts = item['content'] as readonly Item[];
         texts.push(textOf(parts.filter((part) => !isFile(part))));
         files.push(...parts.filter(isFile));
-      } else if (type.endsWith('_output')) {
-        const call = this.#calls.get(String(item['call_id']));
+      } else if (roleOfType(type) === PartRole.result) {
+        const call = this.#pairs.addResult(classifyPart(item).callId);
         const result = textOf(item['output']);
         call?.results.push(result);
         if (call === undefined) orphans.push(result);
         else if (!calls.includes(call)) answers.push({ call, result });
-      } else if (type.endsWith('_call')) {
+      } else if (roleOfType(type) === PartRole.call) {
         const call = callOf(type, item);
         calls.push(call);
-        this.#calls.set(call.id, call);
+        if (!call.isHosted) this.#pairs.addCall(classifyPart(item).callId, call.name, call);
       }
     }
     const text = texts.filter((each) => each.trim() !== '').join('\n');
@@ -68,9 +70,9 @@ export class Transcript {
 
 function callOf(type: string, item: Item): Call {
   const isHosted = item['call_id'] === undefined;
-  const { id, status: _status, type: _type, name, ...rest } = item;
-  const input = item['arguments'] ?? item['input'] ?? item['action'] ?? rest;
-  return { id: String(item['call_id'] ?? id ?? ''), name: typeof name === 'string' ? name : type.slice(0, -'_call'.length), input: typeof input === 'string' ? input : JSON.stringify(input), results: [], isHosted };
+  const { id, status: _status, type: _type, name: _name, ...rest } = item;
+  const input = INPUT_FIELDS.map((field) => item[field]).find((value) => value != null) ?? rest;
+  return { id: String(item['call_id'] ?? id ?? ''), name: toolNameOf(type, item) || type, input: typeof input === 'string' ? input : JSON.stringify(input), results: [], isHosted };
 }
 
 /** Text of content parts, with a note for each file. */

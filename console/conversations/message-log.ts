@@ -1,6 +1,7 @@
 /** The messages of one conversation: pages that were shown, and every change since. */
 import type { Frame, Message } from 'client/types.ts';
 import { signal } from '@preact/signals';
+import { CallPairs } from '../../src/base/parts/call-pairs.ts';
 import { call, contextPath, explain } from '../api.ts';
 import { blocksOf, textOfChunk, type Block, type CallBlock, type ResultBlock } from './message-parts.ts';
 
@@ -38,6 +39,7 @@ export class MessageLog {
   /** Changes during the reading of a page, which it may lack. */
   #recent: Frame[] = [];
   #isChanged = false;
+  #paired: ReadonlyMap<Block, readonly Answer[]> | null = null;
 
   constructor(id: string, lastSeq: number) {
     this.#id = id;
@@ -80,7 +82,7 @@ export class MessageLog {
         if (frame.type === 'message' && seq % PAGE === 1 && !this.#pages.has(page)) this.#pages.set(page, 'loaded');
         if (this.#pages.get(page) !== 'loaded') break;
         const former = old === undefined ? [] : [...old.former, { ...old.message, replaced_at_version: version }];
-        this.#entries.set(seq, { message, blocks: blocksOf(message.parts), former, isRemoved: false });
+        this.#entries.set(seq, { message, blocks: blocksOf(message.parts, message.role), former, isRemoved: false });
         break;
       }
       case 'message_removed':
@@ -107,25 +109,36 @@ export class MessageLog {
   }
 
   /** Results of a call in the messages after it. */
-  answersOf(seq: number, { id }: CallBlock): readonly Answer[] {
-    if (id === '') return [];
-    const answers: Answer[] = [];
-    for (let next = seq + 1; next <= seq + NEAR; next++) {
-      const entry = this.#entries.get(next);
-      if (entry === undefined || entry.isRemoved) continue;
-      if (entry.blocks.some((block) => block.type === 'call' && block.id === id)) break;
-      for (const block of entry.blocks) if (block.type === 'result' && block.id === id) answers.push({ seq: next, result: block });
-    }
-    return answers;
+  answersOf(block: CallBlock): readonly Answer[] {
+    return this.#pairs.get(block) ?? [];
   }
 
-  /** The message with the call of a result, if the result is shown there. */
-  callOf(seq: number, { id }: ResultBlock): number | null {
-    for (let before = seq - 1; id !== '' && before >= seq - NEAR && before > 0; before--) {
-      const entry = this.#entries.get(before);
-      if (entry?.isRemoved === false && entry.blocks.some((block) => block.type === 'call' && block.id === id)) return before;
+  /** Whether a result is shown beside its call. */
+  hasCall(block: ResultBlock): boolean {
+    return this.#pairs.has(block);
+  }
+
+  /** The answers of each call, by the call and by each of its results. */
+  get #pairs(): ReadonlyMap<Block, readonly Answer[]> {
+    if (this.#paired !== null) return this.#paired;
+    const paired = new Map<Block, Answer[]>();
+    const pairs = new CallPairs<{ readonly seq: number; readonly answers: Answer[] }>();
+    for (const [seq, { message, blocks, isRemoved }] of [...this.#entries].sort(([a], [b]) => a - b)) {
+      if (isRemoved) continue;
+      pairs.beginMessage(message.role);
+      for (const block of blocks) {
+        if (block.type === 'call' && block.id !== '' && block.output === null) {
+          const answers: Answer[] = [];
+          paired.set(block, answers);
+          pairs.addCall(block.id, block.name, { seq, answers });
+        }
+        const call = block.type === 'result' ? pairs.addResult(block.id) : undefined;
+        if (block.type !== 'result' || call === undefined || seq - call.seq > NEAR) continue;
+        call.answers.push({ seq, result: block });
+        paired.set(block, call.answers);
+      }
     }
-    return null;
+    return (this.#paired = paired);
   }
 
   #remove(seq: number, version: number): void {
@@ -152,7 +165,7 @@ export class MessageLog {
       }
       for (const [i, message] of read.entries()) {
         const isLast = read[i + 1]?.seq !== message.seq;
-        if (isLast) this.#entries.set(message.seq, { message, blocks: blocksOf(message.parts), former: read.slice(0, i).filter(({ seq }) => seq === message.seq), isRemoved: message.replaced_at_version !== undefined });
+        if (isLast) this.#entries.set(message.seq, { message, blocks: blocksOf(message.parts, message.role), former: read.slice(0, i).filter(({ seq }) => seq === message.seq), isRemoved: message.replaced_at_version !== undefined });
       }
       this.#pages.set(page, 'loaded');
       this.error.value = null;
@@ -165,6 +178,7 @@ export class MessageLog {
   }
 
   #changed(): void {
+    this.#paired = null;
     if (this.#isChanged) return;
     this.#isChanged = true;
     requestAnimationFrame(() => {

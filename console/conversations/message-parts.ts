@@ -1,10 +1,12 @@
 /**
  * Reads messages for display, in the layouts of OpenAI, Anthropic, the AI SDK, LangChain and others. It is lenient: what it does not
- * know is shown as data. src/providers/ reads the same layouts exactly, for models.
+ * know is shown as data. src/base/parts/tool-parts.ts says which parts are calls and results.
  */
 import { isObject, type JsonObject as Fields } from '../../src/base/json.ts';
-import { isStartNote, parseExactly, textsOf } from '../../src/base/message-texts.ts';
-import { asTyped } from '../../src/base/native-parts.ts';
+import { isStartNote, parseExactly, textsOf } from '../../src/base/parts/message-texts.ts';
+import { asTyped } from '../../src/base/parts/native-parts.ts';
+import { FILE_BLOCK, isPydanticFile, isPydanticPart } from '../../src/base/parts/part-types.ts';
+import { classifyPart, INPUT_FIELDS, NESTING, OUTPUT_FIELDS, pairType, PartRole, roleOfType, toolNameOf } from '../../src/base/parts/tool-parts.ts';
 
 export interface FileBlock {
   readonly type: 'file';
@@ -36,22 +38,22 @@ export type Block =
   | CallBlock
   | ResultBlock;
 
-/** Parts whose fields are in a member named like their type, which some layouts leave out. */
-const NESTING = ['function', 'custom', 'functionCall', 'functionResponse', 'toolUse', 'toolResult', 'toolInvocation'];
-const CALL_IDS = ['toolCallId', 'tool_call_id', 'tool_use_id', 'toolUseId', 'call_id', 'callId', 'id'];
-const NAMES = ['toolName', 'name', 'tool_name'];
-const INPUTS = ['input', 'rawInput', 'args', 'arguments', 'parameters', 'action', 'actions', 'operation', 'code', 'queries'];
-const OUTPUTS = ['output', 'outputs', 'result', 'results', 'content', 'response', 'value', 'errorText', 'error', 'text', 'tools'];
-const CALL = /^(function|custom|functionCall|toolUse|tool-call|builtin-tool-call|dynamic-tool|function\.call|(server_|mcp_)?tool_use)$|_call$/;
-const RESULT = /^(functionResponse|toolResult|tool-(result|error|return))$|_(result|output)$/;
-const MEDIA = /^(input_|output_)?(image|file|audio|document|media|video)([_-](url|data|id))?$|^computer_screenshot$/;
 const REASONING = /^(redacted[_-])?(reasoning|thinking)(_content)?$/;
 const SOURCE = /^(source(-url|-document)?|(web_)?search_result)$/;
 const UNSEEN = ['step-start', 'data-cache-point', 'data-empty'];
-const PYDANTIC_FILE = /^(binary|uploaded-file|(image|audio|video|document)-url)$/;
 
-export function blocksOf(parts: readonly object[]): readonly Block[] {
-  return parts.flatMap((part) => blocksOfPart(withType(part as Fields)));
+/** `role`: of their message. */
+export function blocksOf(parts: readonly object[], role = ''): readonly Block[] {
+  return (parts as Fields[]).flatMap((part) => {
+    // AI SDK 4 has the fields of a call in a member.
+    const whole = isObject(part['toolInvocation']) ? { ...part, ...part['toolInvocation'] } : part;
+    return blocksOfPart(withType(whole), classifyPart(whole, { role, parts }).callId);
+  });
+}
+
+/** Also the files that no provider takes in a result. */
+function isFileType(type: string): boolean {
+  return FILE_BLOCK.test(type.replace(/^output_|[_-]id$/g, '').replace('video', 'file'));
 }
 
 /** The adapter of Google ADK gives Gemini's parts the name of their member as `type`. */
@@ -70,17 +72,19 @@ export function partsOfRequest(message: Fields): readonly object[] {
   return [thought === '' ? null : { type: 'reasoning', text: thought }, said, calls].flat().filter(isObject);
 }
 
-function blocksOfPart(part: Fields): readonly Block[] {
-  if (typeof part['part_kind'] === 'string' && (part['type'] ?? part['part_kind']) === part['part_kind']) return pydanticBlocks(part['part_kind'], part);
-  const type = typeof part['type'] === 'string' ? part['type'] : (NESTING.find((name) => isObject(part[name])) ?? '');
-  const nested = NESTING.includes(type) ? part[type] : part['toolInvocation'];
+/** `id`: of the call that the part makes or answers. */
+function blocksOfPart(part: Fields, id = ''): readonly Block[] {
+  const type = String(pairType(part) ?? '');
+  if (isPydanticPart(part)) return pydanticBlocks(type, part, id);
+  const nested = NESTING.has(type) ? part[type] : undefined;
   const fields = isObject(nested) ? { ...part, ...nested } : part;
   const text = textIn(fields, 'text');
   if (isStartNote(part)) return [];
   if (SOURCE.test(type)) return sourceBlocks(isObject(fields['source']) ? fields['source'] : fields);
+  const role = roleOfType(textIn(part, 'type') || type);
+  if (role === PartRole.call) return [callOf(type, fields, id)];
   // The text of a chat tool message names its call.
-  if (RESULT.test(type) || (/text$/.test(type) && textIn(fields, 'tool_call_id', 'toolCallId') !== '')) return [resultOf(fields)];
-  if (CALL.test(type) || (type.startsWith('tool-') && !type.startsWith('tool-approval'))) return [callOf(type, fields)];
+  if (role === PartRole.result || (id !== '' && /text$/.test(type))) return [resultOf(fields, id)];
   if (REASONING.test(type)) return [{ type: 'reasoning', text: thinkingIn(fields) || 'Not readable: only the provider can decrypt it.' }];
   if (UNSEEN.includes(type)) return [];
   if (typeof fields['text'] === 'string' && /text$/.test(type)) return text.trim() === '' ? [] : [{ type: 'text', text }];
@@ -88,7 +92,7 @@ function blocksOfPart(part: Fields): readonly Block[] {
   if (type === 'message' || type === 'steering-message') return blocksOf(partsOfRequest({ content: fields['content'] ?? fields['parts'] }));
   if (typeof fields['encrypted_content'] === 'string') return [{ type: 'text', text: `Encrypted ${type}` }];
   if (type === 'document' && isObject(fields['source']) && fields['source']['type'] === 'text') return blocksOfPart({ type: 'text', text: [textIn(fields, 'title'), fields['source']['data']].join('\n\n').trim() });
-  return [(MEDIA.test(type) ? fileOf(type, fields) : null) ?? { type: 'json', value: part }];
+  return [(isFileType(type) ? fileOf(type, fields) : null) ?? { type: 'json', value: part }];
 }
 
 /** Some layouts have the text only in a further list. */
@@ -103,16 +107,16 @@ function sourceBlocks(source: Fields): readonly Block[] {
   return [{ type: 'text', text }, ...blocksOfValue(source['content'])];
 }
 
-function pydanticBlocks(kind: string, part: Fields): readonly Block[] {
-  if (CALL.test(kind)) return [callOf(kind, part)];
+function pydanticBlocks(kind: string, part: Fields, id: string): readonly Block[] {
+  if ('args' in part) return [callOf(kind, part, id)];
   const content = part['content'] ?? part['transcript'] ?? part['audio'] ?? null;
   if (kind === 'thinking') return blocksOfPart({ type: kind, text: content });
   if (kind === 'system-prompt' && typeof content === 'string') return [{ type: 'text', text: content, isSystem: true }];
   const items = [content].flat();
   if (typeof part['tool_name'] !== 'string') return content === null ? [{ type: 'json', value: part }] : items.flatMap(pydanticContent);
-  const hasFile = items.some((item) => isObject(item) && PYDANTIC_FILE.test(textIn(item, 'kind')));
+  const hasFile = items.some(isPydanticFile);
   const isError = kind === 'retry-prompt' || (part['outcome'] ?? 'success') !== 'success';
-  return [{ type: 'result', id: idIn(part), blocks: hasFile ? items.flatMap(pydanticContent) : blocksOfValue(content), isError }];
+  return [{ type: 'result', id, blocks: hasFile ? items.flatMap(pydanticContent) : blocksOfValue(content), isError }];
 }
 
 function pydanticContent(item: unknown): readonly Block[] {
@@ -123,20 +127,17 @@ function pydanticContent(item: unknown): readonly Block[] {
   // Pydantic writes URL-safe base64, which data URLs do not allow. A link to an attachment stays as it is.
   const stored = textIn(item, 'data');
   const data = stored.includes('/') ? stored : stored.replaceAll('-', '+').replaceAll('_', '/');
-  return [(PYDANTIC_FILE.test(kind) ? fileOf(kind, { ...item, data }) : null) ?? { type: 'json', value: item }];
+  return [(isPydanticFile(item) ? fileOf(kind, { ...item, data }) : null) ?? { type: 'json', value: item }];
 }
 
-function callOf(type: string, fields: Fields): CallBlock {
-  const input = INPUTS.map((name) => fields[name]).find((value) => value !== undefined && value !== null);
-  const named = textIn(fields, ...NAMES) || type.replace(/^tool-|_call$/g, '');
+function callOf(type: string, fields: Fields, id: string): CallBlock {
+  const input = INPUT_FIELDS.map((name) => fields[name]).find((value) => value != null);
   const hasOutput = fields['output'] !== undefined || fields['state'] === 'result' || ['errorText', 'results', 'outputs'].some((name) => fields[name] != null);
-  // Calls that the provider runs itself have no result apart from them.
-  const isHosted = type.endsWith('_call') && !/^((server_|invalid_)?tool|function)_call$/.test(type);
-  return { type: 'call', id: isHosted ? textIn(fields, 'call_id', 'callId') : idIn(fields), name: named, input: parsed(input), output: hasOutput ? resultOf(fields) : null };
+  return { type: 'call', id, name: toolNameOf(type, fields) || type, input: parsed(input), output: hasOutput ? resultOf(fields, id) : null };
 }
 
-function resultOf(fields: Fields): ResultBlock {
-  const name = OUTPUTS.find((one) => fields[one] !== undefined && fields[one] !== null);
+function resultOf(fields: Fields, id: string): ResultBlock {
+  const name = [...OUTPUT_FIELDS, 'text'].find((one) => fields[one] !== undefined && fields[one] !== null);
   const output = name === undefined ? '' : fields[name];
   // The AI SDK says what the value is.
   const typed = isObject(output) && typeof output['type'] === 'string' && ('value' in output || output['type'] === 'execution-denied') ? output : null;
@@ -144,19 +145,14 @@ function resultOf(fields: Fields): ResultBlock {
   // Gemini has the files beside the response.
   const files = 'functionResponse' in fields && Array.isArray(fields['parts']) ? blocksOf(fields['parts'].filter(isObject)) : [];
   const blocks = 'toolResult' in fields && Array.isArray(output) && output.every(isObject) ? output.flatMap((one) => ('json' in one ? [{ type: 'json', value: one['json'] } as const] : blocksOf([one]))) : blocksOfValue(typed === null ? output : (typed['value'] ?? typed['reason']));
-  return { type: 'result', id: idIn(fields), blocks: [...blocks, ...files], isError };
-}
-
-/** Gemini may name a call only by its function. */
-function idIn(fields: Fields): string {
-  return textIn(fields, ...CALL_IDS) || ('functionCall' in fields || 'functionResponse' in fields ? textIn(fields, 'name') : '');
+  return { type: 'result', id, blocks: [...blocks, ...files], isError };
 }
 
 /** A text, a list of parts, or any other JSON. */
 function blocksOfValue(value: unknown): readonly Block[] {
   if (Array.isArray(value) && value.length > 0 && value.every((one) => isObject(one) && typeof one['type'] === 'string')) return blocksOf(value as object[]);
   if (isObject(value) && value['type'] === 'text' && typeof value['text'] === 'string') return blocksOfValue(value['text']);
-  if (isObject(value) && typeof value['type'] === 'string' && (MEDIA.test(value['type']) || typeof value['text'] === 'string')) return blocksOf([value]);
+  if (isObject(value) && typeof value['type'] === 'string' && (isFileType(value['type']) || typeof value['text'] === 'string')) return blocksOf([value]);
   const json = parsed(value);
   return typeof json === 'string' ? (json === '' ? [] : [{ type: 'text', text: json }]) : [{ type: 'json', value: json }];
 }

@@ -54,7 +54,7 @@ export function MessageView({ context, seq, entry, log, isSelected, previousAt, 
     </header>
     ${opened === 'json' ? html`<div class="source"><${Copy} text=${() => JSON.stringify(message, null, 2)}>Copy<//><${Json} value=${message} /></div>` : null}
     ${opened === 'former' ? former.map((one) => html`<${Former} message=${one} />`) : null}
-    ${opened === 'json' ? null : shown.map((block) => html`<${BlockView} block=${block} context=${context} seq=${seq} log=${log} isSelected=${isSelected} calibration=${calibration} />`)}
+    ${opened === 'json' ? null : shown.map((block) => html`<${BlockView} block=${block} context=${context} log=${log} isSelected=${isSelected} calibration=${calibration} />`)}
   </article>`;
 }
 
@@ -63,22 +63,22 @@ function Former({ message }: { readonly message: Message }): Html {
 }
 
 /** A block in the log, where calls have their results beside them. */
-function BlockView({ block, context, seq, log, isSelected, calibration }: Pick<MessageProps, 'context' | 'seq' | 'log' | 'isSelected' | 'calibration'> & { readonly block: Block }): Html | null {
+function BlockView({ block, context, log, isSelected, calibration }: Pick<MessageProps, 'context' | 'log' | 'isSelected' | 'calibration'> & { readonly block: Block }): Html | null {
   if (block.type === 'call') {
-    const answers = log.answersOf(seq, block).map((answer) => {
+    const answers = log.answersOf(block).map((answer) => {
       // Only whole messages have a count.
       const { message, blocks } = log.entry(answer.seq) ?? {};
       return { ...answer, tokens: blocks?.length === 1 && message !== undefined ? Math.round(message.token_count * calibration) : undefined };
     });
     return html`<${Call} call=${block} context=${context} answers=${answers} />`;
   }
-  if (block.type === 'result' && !isSelected && log.callOf(seq, block) !== null) return null;
+  if (block.type === 'result' && !isSelected && log.hasCall(block)) return null;
   return html`<${Content} block=${block} />`;
 }
 
 /** Whether the message has nothing but results that are shown beside their calls. */
-export function isShownElsewhere({ blocks }: Entry, seq: number, log: MessageLog): boolean {
-  return blocks.length > 0 && blocks.every((block) => block.type === 'result' && log.callOf(seq, block) !== null);
+export function isShownElsewhere({ blocks }: Entry, log: MessageLog): boolean {
+  return blocks.length > 0 && blocks.every((block) => block.type === 'result' && log.hasCall(block));
 }
 
 export function Content({ block }: { readonly block: Block }): Html {

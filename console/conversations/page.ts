@@ -113,7 +113,7 @@ function Row({ seq, revision, info, log, cuts, isSelected, isAll }: RowProps): H
     if (entry === null) return html`<p class="pending quiet">#${seq}</p>`;
     const before = log.entry(seq - 1);
     const isHidden = entry.isRemoved && !isAll && !isSelected;
-    const isElsewhere = !isSelected && isShownElsewhere(entry, seq, log);
+    const isElsewhere = !isSelected && isShownElsewhere(entry, log);
     return html`
       ${isHidden && before?.isRemoved !== true ? html`<p class="event"><a href=${linkTo(['conversations', context], { all: 1, seq })}>${removedText(log, seq)}</a></p>` : null}
       ${isHidden || isElsewhere ? null : html`<${MessageView} context=${context} seq=${seq} entry=${entry} log=${log} isSelected=${isSelected} previousAt=${before?.message.inserted_at ?? null} calibration=${calibration} isImported=${isImported(seq, info)} />`}

@@ -1,10 +1,11 @@
 /** Tokens that the calls and results of each tool take in windows. Has no IO. */
 import type { WindowMessage } from 'client/types.ts';
+import { CallPairs } from '../../src/base/parts/call-pairs.ts';
+import { toolNameOf } from '../../src/base/parts/tool-parts.ts';
 import { blocksOf, type Block } from '../conversations/message-parts.ts';
 
 /** Name of results whose call is not in the window, and that name no tool themselves. */
 const UNNAMED = 'unknown tool';
-const NAME_FIELDS = ['toolName', 'name', 'tool_name'];
 
 export interface ToolSum {
   readonly name: string;
@@ -51,17 +52,18 @@ export function resultNames(messages: readonly WindowMessage[]): string[][] {
 
 /** For each message, one entry for each of its calls and results. */
 function toolsByMessage(context: string, messages: readonly WindowMessage[]): ToolSum[][] {
-  // Some providers use an id again in a later turn, so the latest call of an id counts.
-  const names = new Map<string, string>();
+  const names = new CallPairs<string>();
   return messages.map((message) => {
     const found: ToolSum[] = [];
+    names.beginMessage(message.role);
     for (const { part, block, tokens } of weighedBlocks(message)) {
       const result = { results: 1, tokens, largest: { context, seq: message.seq, tokens } };
       if (block.type === 'result') {
-        found.push({ ...result, name: names.get(block.id) ?? nameIn(part) });
+        const name = names.addResult(block.id) ?? (toolNameOf('', { ...part }) || UNNAMED);
+        found.push({ ...result, name });
       } else if (block.type === 'call') {
         const name = block.name || UNNAMED;
-        if (block.id !== '') names.set(block.id, name);
+        if (block.id !== '' && block.output === null) names.addCall(block.id, name, name);
         const call = block.output === null ? { results: 0, tokens, largest: null } : result;
         found.push({ ...call, name });
       }
@@ -73,17 +75,16 @@ function toolsByMessage(context: string, messages: readonly WindowMessage[]): To
 /** A window has token counts only for whole messages. Their blocks share them by length. */
 function weighedBlocks(message: WindowMessage): { part: object; block: Block; tokens: number }[] {
   const blocks = message.parts.flatMap((part) =>
-    blocksOf([part]).map((block) => ({ part, block, length: JSON.stringify(block).length })),
+    blocksOf([part], message.parts.length === 1 ? message.role : '').map((block) => ({
+      part,
+      block,
+      length: JSON.stringify(block).length,
+    })),
   );
   const whole = blocks.reduce((sum, { length }) => sum + length, 0);
   return blocks.map(({ part, block, length }) => {
     return { part, block, tokens: Math.round((message.token_count * length) / whole) };
   });
-}
-
-function nameIn(part: object): string {
-  const names = NAME_FIELDS.map((field): unknown => Reflect.get(part, field));
-  return names.find((name): name is string => typeof name === 'string' && name !== '') ?? UNNAMED;
 }
 
 function sumByName(tools: readonly ToolSum[]): ToolSum[] {

@@ -3,7 +3,7 @@ import type { ContextInfo, Message, Window } from 'client/types.ts';
 import { isImported } from 'diagnostics/imported.ts';
 import { html } from 'htm/preact';
 import { speakerNamed } from '../../src/base/roles.ts';
-import { keepSpelling as reviver } from '../../src/base/message-texts.ts';
+import { keepSpelling as reviver } from '../../src/base/parts/message-texts.ts';
 import { textWith } from '../../src/base/phrases.ts';
 import { call, contextPath } from '../api.ts';
 import { previewOf } from '../conversations/previews.ts';

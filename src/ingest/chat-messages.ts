@@ -4,7 +4,7 @@
  * CHAT_FIELDS, from which src/providers/chat-fields.ts reads them.
  */
 import { elementsOf, isObject, type JsonObject } from '../base/json.ts';
-import { CHAT_FIELDS } from '../contexts/index.ts';
+import { CHAT_FIELDS } from '../base/parts/part-types.ts';
 import { invalid } from '../base/validation.ts';
 
 const REASONING_TEXTS = ['reasoning_content', 'reasoning'] as const;
@@ -61,7 +61,8 @@ export function chatParts(
   const { content, tool_calls: calls } = message;
   const thoughts = reasoningJson(message, textOf).map((json) => part('reasoning', json));
   const parts = [...thoughts];
-  if (has('tool_call_id')) {
+  // Some servers give their calls empty ids.
+  if (has('tool_call_id') || (message['tool_call_id'] === '' && message['role'] === 'tool')) {
     const output = Array.isArray(content)
       ? `"tool_result",${member('content')}`
       : `"text","text":${has('content') ? textOf('content') : '""'}`;
@@ -138,10 +139,9 @@ function assertValid(message: JsonObject, path: string): void {
   check('function_call', () => false, 'null. Send tool_calls, which replace it');
   const isCall = (call: unknown): boolean =>
     isObject(call) &&
-    isString(call['id']) &&
-    call['id'] !== '' &&
+    isString(call['id'] ?? '') &&
     isObject(call[call['type'] === 'custom' ? 'custom' : 'function']);
   const isCalls = (value: unknown): boolean => Array.isArray(value) && value.every(isCall);
-  check('tool_calls', isCalls, 'a list of calls, each with an "id" and a "function"');
-  check('tool_call_id', (id) => isString(id) && id !== '', 'the id of a call');
+  check('tool_calls', isCalls, 'a list of calls, each with a "function" and a string as "id"');
+  check('tool_call_id', isString, 'the id of a call');
 }

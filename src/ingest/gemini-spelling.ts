@@ -3,8 +3,8 @@
  * as the API returns them, so that all readers know one spelling.
  */
 import { elementsOf, forEachMember, isObject, type JsonObject } from '../base/json.ts';
-import { GEMINI_MEMBERS } from '../base/native-parts.ts';
-import { partType } from '../contexts/index.ts';
+import { GEMINI_MEMBERS } from '../base/parts/native-parts.ts';
+import { partType } from '../base/parts/part-types.ts';
 
 /** Members whose keys are the application's. */
 const DATA: readonly string[] = ['args', 'response', 'partMetadata'];
@@ -28,8 +28,10 @@ export function inApiSpelling(message: JsonObject, textOf: () => string): string
 
 function isSnakeCase(part: unknown): part is JsonObject {
   if (!isObject(part) || 'type' in part || 'part_kind' in part) return false;
-  // Earlier releases stored these as they came.
-  if (String(partType(part)).startsWith('function')) return false;
+  // Earlier releases stored these as they came. Readers would miss only the files of a result.
+  const { parts: files } = Object(part['functionResponse']);
+  if (String(partType(part)).startsWith('function'))
+    return Array.isArray(files) && files.some(isSnakeCase);
   const isGemini = (name: string): boolean => name.includes('_') && GEMINI_MEMBERS.has(camel(name));
   const { inlineData, fileData } = part;
   return (

@@ -3,9 +3,11 @@
  * check, and the stored text is what the client sent. Replicas can apply everything that passes.
  */
 import { CALLS_MAX, exceeds, ID_BYTES_MAX, isMessageId, MESSAGES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../base/message-limits.ts';
-import { unknownMember } from '../base/native-parts.ts';
+import { unknownMember } from '../base/parts/native-parts.ts';
 import { STORED_ROLES } from '../base/roles.ts';
-import { PartRole, RoleKind, classifyPart, partType, type ContextConfig, type OriginalTimes, type PartInfo } from '../contexts/index.ts';
+import { partType } from '../base/parts/part-types.ts';
+import { classifyPart } from '../base/parts/tool-parts.ts';
+import { PartRole, RoleKind, type ContextConfig, type OriginalTimes, type PartInfo } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { CHAT_MESSAGE_FIELDS, chatParts } from './chat-messages.ts';
 import { inApiSpelling } from './gemini-spelling.ts';
@@ -311,6 +313,7 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
   // The count of a large text that was read from here may be higher.
   const countMax = value['inserted_at'] === undefined ? TOKEN_COUNT_MAX : Number.MAX_SAFE_INTEGER;
   const tokenCount = integer(value['token_count'], `${path}.token_count`, { min: 0, max: countMax, absent: -1 });
+  const drafted = chat?.parts ?? (typeof content === 'string' ? [textDraft(content, spans.text(body, 'content').length)] : partDrafts(spans, content === undefined ? 'parts' : 'content', content ?? parts, path));
   return {
     path,
     partPath: (index) => chat?.paths[index] ?? (typeof content === 'string' ? `${path}.content` : `${path}.${content === undefined ? 'parts' : 'content'}[${index}]`),
@@ -320,7 +323,7 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
     idText: id === undefined || id === '' ? EMPTY : idLiteral(id, spans.text(body, 'id')),
     partsText: chat?.text ?? (typeof content === 'string' ? Buffer.concat([TEXT_PART[0], spans.text(body, 'content'), TEXT_PART[1]]) : spans.text(body, content === undefined ? 'parts' : 'content')),
     metadataText: metadata === undefined ? EMPTY_OBJECT : spans.text(body, 'metadata'),
-    parts: chat?.parts ?? (typeof content === 'string' ? [textDraft(content, spans.text(body, 'content').length)] : partDrafts(spans, content === undefined ? 'parts' : 'content', content ?? parts, path)),
+    parts: role === 'tool' ? drafted.map((part) => ({ ...part, ...classifyPart(part.value, { role, parts: drafted }) })) : drafted,
     // A message that was read from here has the count of the text that it had then.
     tokenCount: value['inserted_at'] === undefined ? tokenCount : -1,
     givenMs: givenTime(value),

@@ -2,7 +2,7 @@
  * Reads the fields of Chat Completions that a part keeps (src/ingest/chat-messages.ts), and
  * OpenRouter's `reasoning_details` in their other places.
  */
-import { CHAT_FIELDS } from '../contexts/index.ts';
+import { CHAT_FIELDS } from '../base/parts/part-types.ts';
 import { membersOf, objectOf, objectsOf, partOf, quote, stringOf } from './json.ts';
 import { memberText, type JsonObject, type StoredPart } from './json.ts';
 

@@ -14,3 +14,4 @@ export { Prompts } from './prompts.ts';
 export { omittedFor, PROVIDERS, ProviderWindow } from './provider-formats.ts';
 export type { Provider } from './provider-formats.ts';
 export { shownRow } from './result-notes.ts';
+export { UNANSWERED } from './tools.ts';

@@ -3,7 +3,8 @@
  * in other layouts become messages, function calls and their outputs.
  */
 import { speakerNamed } from '../base/roles.ts';
-import { classifyPart, PartRole } from '../contexts/index.ts';
+import { classifyPart, roleOfType } from '../base/parts/tool-parts.ts';
+import { PartRole } from '../contexts/index.ts';
 import { mediaNote } from './conversation.ts';
 import type { Content, Output } from './conversation.ts';
 import { readContent } from './content.ts';
@@ -97,7 +98,7 @@ export function itemsOfMessage({ role: storedRole, parts, metadata = {} }: ItemM
     const part = readPart(stored, JSON.stringify(stored));
     const { kind, value } = part;
     const whole = !isPlain && isItem(value) ? [value] : innerItems(part, { isPlain });
-    const tool = whole === null ? toolItems(part) : null;
+    const tool = whole === null ? toolItems(part, { role: storedRole, parts }) : null;
     if (whole !== null) {
       endContent();
       endStep();
@@ -105,7 +106,7 @@ export function itemsOfMessage({ role: storedRole, parts, metadata = {} }: ItemM
     } else if (tool !== null) {
       endContent();
       if (tool.call !== null) items.push(tool.call);
-      if (tool.output !== null) addOutput(outputs, tool.output);
+      if (tool.output !== null) addOutput(outputs, tool.output, roleOfType(kind) === PartRole.none);
     } else {
       const shown = ITEM.test(kind) ? [] : contentParts(part, role, { isPlain });
       if (shown.length > 0 || kind === 'step-start') endStep();
@@ -160,9 +161,9 @@ interface OutputItem extends JsonObject {
 }
 
 /** Function call and output of a part; null for content. */
-function toolItems(part: StoredPart): { readonly call: JsonObject | null; readonly output: OutputItem | null } | null {
+function toolItems(part: StoredPart, message: ItemMessage): { readonly call: JsonObject | null; readonly output: OutputItem | null } | null {
   const { kind, value } = part;
-  const { role, callId } = kind === 'mcp_call' ? { role: PartRole.both, callId: stringOf(value, 'id') } : classifyPart(value);
+  const { role, callId } = kind === 'mcp_call' ? { role: PartRole.both, callId: stringOf(value, 'id') } : classifyPart(value, message);
   if (role === PartRole.none || callId === '' || kind.includes('approval')) return null;
   const { name, input } = readCall(part);
   const call = { type: 'function_call', call_id: callId, name, arguments: input, status: 'completed' };
@@ -176,9 +177,9 @@ function outputItem(callId: string, output: Output): OutputItem {
 }
 
 /** Each part of a tool message names the call. Together they are one output, which grows in place: there can be thousands. */
-function addOutput(outputs: OutputItem[], item: OutputItem): void {
+function addOutput(outputs: OutputItem[], item: OutputItem, isContent: boolean): void {
   const last = outputs.at(-1);
-  if (last?.call_id !== item.call_id) return void outputs.push(item);
+  if (!isContent || last?.call_id !== item.call_id) return void outputs.push(item);
   const output = outputParts(last);
   for (const part of outputParts(item)) output.push(part);
   outputs.splice(-1, 1, { ...item, output });

@@ -2,7 +2,7 @@
  * Members of JSON objects as text, so that tool inputs and outputs keep their digits and key order. Works on text that
  * JSON.parse has accepted.
  */
-import { elementsOf, forEachMember, isObject, TOO_DEEP, valueEnd, type JsonObject } from '../base/json.ts';
+import { afterSpace, elementsOf, forEachMember, isObject, SIGNS, stringEnd, TOO_DEEP, valueEnd, type JsonObject } from '../base/json.ts';
 
 export { isObject, type JsonObject };
 
@@ -52,6 +52,23 @@ export function quote(text: string): string {
 
 export function textBlock(text: string): string {
   return `{"type":"text","text":${quote(text)}}`;
+}
+
+/** One spelling of a JSON text, however it was spaced or escaped. Numbers keep their digits, and keys their order. */
+export function canonical(json: string): string {
+  const hasEscapes = /\\[u/]/.test(json);
+  let done = '';
+  let from = 0;
+  for (let at = 0; at < json.length; ) {
+    const isString = json.charCodeAt(at) === SIGNS.QUOTE;
+    const end = isString ? stringEnd(json, at) : afterSpace(json, at);
+    if (end > at && (hasEscapes || !isString)) {
+      done += json.slice(from, at) + (isString ? JSON.stringify(JSON.parse(json.slice(at, end))) : '');
+      from = end;
+    }
+    at = Math.max(end, at + 1);
+  }
+  return done + json.slice(from);
 }
 
 /** Text of a member of the JSON object `text`; of the last one if the name is repeated, like JSON.parse. */

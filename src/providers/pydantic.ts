@@ -1,7 +1,8 @@
 /**
  * Translates parts of Pydantic AI into layouts that the other readers know. Source: pydantic_ai/messages.py of pydantic-ai 2.82.
  */
-import { isPydanticFile, isPydanticPart, pydanticText } from '../contexts/index.ts';
+import { isPydanticFile, isPydanticPart, pydanticText } from '../base/parts/part-types.ts';
+import { PAIR_RULES, PartRole } from '../base/parts/tool-parts.ts';
 import { isObject, memberText, objectOf, partOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 
@@ -11,12 +12,9 @@ const UNSENT = { type: 'data-pydantic' };
 /** A part that implies its speaker becomes a `message` with that role. Calls, and parts of other layouts, return unchanged. */
 export function fromPydantic(part: StoredPart): StoredPart {
   const { kind, value } = part;
-  if (!isPydanticPart(value)) return part;
+  if (!isPydanticPart(value) || PAIR_RULES.get(kind)?.role === PartRole.call) return part;
   const { content } = value;
   switch (kind) {
-    case 'tool-call':
-    case 'builtin-tool-call':
-      return part;
     case 'tool-return':
     case 'builtin-tool-return':
       return toolReturn(value, outputText(part), (value['outcome'] ?? 'success') !== 'success');

@@ -3,16 +3,15 @@
  * It keeps the stored layout, so every format renders such a result as it renders any other.
  * src/contexts/window/shrink-results.ts chooses the results.
  */
+import { FILE_BLOCK, isPydanticFile, pydanticText } from '../base/parts/part-types.ts';
 import {
   documentText,
   FILE_CHARS_MIN,
   FILE_TOKENS,
   hasTextResult,
   INPUT_MEMBERS,
-  isPydanticFile,
   NOTE_TOKENS,
   PartRole,
-  pydanticText,
   replaceFiles,
   rowParts,
   splicedRow,
@@ -25,8 +24,7 @@ import {
   type Splice,
 } from '../contexts/index.ts';
 import { membersOf } from '../base/json.ts';
-import { FILE_BLOCK } from '../base/message-texts.ts';
-import { asTyped } from '../base/native-parts.ts';
+import { asTyped } from '../base/parts/native-parts.ts';
 import { readContent } from './content.ts';
 import type { ProviderFormat } from './conversation.ts';
 import { FILE, headAndTail, type Allowance } from './head-and-tail.ts';

@@ -1,15 +1,15 @@
 /** Parses the parts, the speaker and the metadata of a stored message. */
 import { speakerNamed, type Speaker } from '../base/roles.ts';
+import { pairType } from '../base/parts/tool-parts.ts';
 import {
   RoleKind,
-  pairType,
   rowParts,
   type MessageRow,
   type PartInfo,
   type PartRole,
 } from '../contexts/index.ts';
 import { fromDetail } from './chat-fields.ts';
-import { isObject } from './json.ts';
+import { canonical, isObject } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 import { fromNative } from './native.ts';
 import { fromPydantic } from './pydantic.ts';
@@ -36,7 +36,11 @@ export function partAt(
   const stored = textOf(row.bytes, row.partsStart + start, row.partsStart + end);
   const parsed: unknown = JSON.parse(stored);
   if (!isObject(parsed)) throw new Error('a stored part is not an object');
-  const { kind, value, text, native } = readPart(parsed, stored, isLegacy);
+  const { kind, value, text, native } = readPart(
+    parsed,
+    isLegacy ? stored : canonical(stored),
+    isLegacy,
+  );
   return { kind, value, text, native, index, role, callId };
 }
 

@@ -1,8 +1,9 @@
 /**
  * Reads name, input and output of calls and results from stored parts. Which part is a call or a result, and its id, is
- * decided when it is appended (classifyPart in src/contexts).
+ * decided when it is appended (src/base/parts/tool-parts.ts).
  */
-import { NAME_FIELDS, NESTING } from '../contexts/index.ts';
+import { FILE_BLOCK } from '../base/parts/part-types.ts';
+import { INPUT_FIELDS, isUiTool, NESTING, OUTPUT_FIELDS, toolNameOf } from '../base/parts/tool-parts.ts';
 import { isBlank, textContent } from './conversation.ts';
 import type { Call, Content, Decision, Output } from './conversation.ts';
 import { optionsOf, readContent } from './content.ts';
@@ -10,12 +11,6 @@ import { isObject, memberText, objectOf, objectText, partOf, quote, stringOf } f
 import type { JsonObject, StoredPart } from './json.ts';
 
 const NAMELESS = 'unknown_tool';
-
-const INPUT_FIELDS: readonly string[] = ['input', 'args', 'arguments', 'parameters', 'action', 'operation', 'code'];
-const OUTPUT_FIELDS: readonly string[] = ['output', 'result', 'content', 'response', 'value', 'tools', 'error'];
-
-/** Calls with text instead of JSON as input. */
-const FREEFORM: ReadonlySet<string> = new Set(['custom', 'custom_tool_call']);
 
 function unwrapped(part: StoredPart): StoredPart {
   const { kind } = part;
@@ -25,9 +20,10 @@ function unwrapped(part: StoredPart): StoredPart {
 
 export function readCall(part: StoredPart): Pick<Call, 'name' | 'input' | 'freeform' | 'options' | 'decision'> {
   const { kind, value: fields, text } = unwrapped(part);
-  const freeform = FREEFORM.has(kind) && typeof fields['input'] === 'string' ? fields['input'] : null;
+  // Custom tools of OpenAI take text instead of JSON.
+  const freeform = kind.startsWith('custom') && typeof fields['input'] === 'string' ? fields['input'] : null;
   return {
-    name: nameOf(kind, fields),
+    name: toolNameOf(kind, fields) || NAMELESS,
     input: freeform === null ? inputOf(fields, text) : `{"input":${quote(freeform)}}`,
     freeform,
     options: optionsOf(part),
@@ -39,16 +35,6 @@ export function readCall(part: StoredPart): Pick<Call, 'name' | 'input' | 'freef
 export function decisionOf(answer: JsonObject, request = answer): Decision | null {
   const { approved } = answer;
   return typeof approved === 'boolean' ? { approved, reason: stringOf(answer, 'reason'), approvalId: stringOf(request, 'approvalId') || stringOf(request, 'id'), request } : null;
-}
-
-function nameOf(kind: string, fields: JsonObject): string {
-  for (const field of NAME_FIELDS) {
-    const name = fields[field];
-    if (typeof name === 'string' && !isBlank(name)) return name;
-  }
-  // UI parts carry the name in their type; the built-in tools of the Responses API are named by theirs.
-  if (kind.startsWith('tool-') && kind !== 'tool-call' && kind.length > 'tool-'.length) return kind.slice('tool-'.length);
-  return kind.endsWith('_call') && kind !== 'tool_call' && kind !== 'function_call' && kind !== 'custom_tool_call' ? kind.slice(0, -'_call'.length) : NAMELESS;
 }
 
 /** Always an object, as every provider requires: one in a string is unpacked, other values go under `value`. */
@@ -81,7 +67,7 @@ export function readOutput(stored: StoredPart): Output {
     case 'web_search_tool_result':
       return searchOutput(part) ?? rest(part, failed);
   }
-  return kind === 'dynamic-tool' || kind.startsWith('tool-') ? uiOutput(part) : rest(part, failed);
+  return isUiTool(kind) ? uiOutput(part) : rest(part, failed);
 }
 
 function uiOutput(part: StoredPart): Output {
@@ -97,7 +83,7 @@ function uiOutput(part: StoredPart): Output {
 /** Output in any of the known fields, or else the content of the part. */
 function rest(part: StoredPart, failed: boolean): Output {
   for (const field of OUTPUT_FIELDS) {
-    const output = fieldOutput(part, field, failed || field === 'error');
+    const output = fieldOutput(part, field, failed || field.startsWith('error'));
     if (output !== null) return output;
   }
   if (part.kind.endsWith('result') || part.kind.endsWith('_output')) return { form: 'text', text: '', failed };
@@ -142,28 +128,10 @@ function modelOutput(part: StoredPart): Output | null {
 }
 
 /** Content blocks in tool results of any provider. A list with other values stays JSON. */
-const BLOCK_TYPES: ReadonlySet<unknown> = new Set([
-  'text',
-  'input_text',
-  'output_text',
-  'image',
-  'image_url',
-  'input_image',
-  'document',
-  'file',
-  'input_file',
-  'input_audio',
-  'media',
-  'image-data',
-  'image-url',
-  'file-data',
-  'file-url',
-]);
-
 function isBlock(value: unknown): value is JsonObject & { readonly type: string } {
-  if (!isObject(value) || !BLOCK_TYPES.has(value['type'])) return false;
-  const { type } = value;
-  return type === 'text' || type === 'input_text' || type === 'output_text' ? typeof value['text'] === 'string' : true;
+  if (!isObject(value)) return false;
+  const type = stringOf(value, 'type');
+  return /^(input_|output_)?text$/.test(type) ? typeof value['text'] === 'string' : FILE_BLOCK.test(type);
 }
 
 /** Whether a list is content and not data: its blocks are all known, or some must not become JSON text. */

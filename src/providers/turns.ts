@@ -2,7 +2,7 @@
  * Arranges the messages of a window into turns in which every result follows its call, whatever order they were stored in.
  *
  * 1. Calls and reasoning belong to the assistant, results to their call, and all else to the role of its message.
- * 2. A result belongs to the call that the log paired it with. If the window does not hold that call, it becomes text.
+ * 2. A result belongs to the step that the log paired it with (src/base/parts/call-pairs.ts). If the window lacks its call, it becomes text.
  * 3. Calls share a turn while none of them is answered: parallel calls, in one message or in several. Text that follows an
  *    answer in the same message begins a turn, as does an AI SDK `step-start`.
  * 4. A call that the provider runs itself keeps its result in the answer. If the conversation goes on without that result, it
@@ -10,8 +10,10 @@
  * 5. Reasoning shares a turn with the message that it led to. Any other message is one turn; an empty one is none.
  * 6. A system note keeps its place. Where a format has no system messages, it is text of the user.
  */
+import { fitsWithoutId } from '../base/parts/call-pairs.ts';
 import { speakerNamed, type Speaker } from '../base/roles.ts';
-import { PartRole, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement, type WindowRead } from '../contexts/index.ts';
+import { NO_ID } from '../base/parts/tool-parts.ts';
+import { PartRole, RoleKind, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement, type WindowRead } from '../contexts/index.ts';
 import { isBlank, isClientCall, isSigned, noteText, textContent } from './conversation.ts';
 import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, ProviderFormat, ReasoningContent, SystemTurn, Turn, UiStep, UserTurn } from './conversation.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
@@ -69,6 +71,9 @@ export class TurnBuilder {
   private firstUnsettled = 0;
   /** Calls of `turns` by message and part. */
   private readonly calls = new Map<Place, Map<number, Answered<Call>>>();
+  /** The calls of the current step by stored id, and for each call those of its id and step. */
+  private readonly step = new Map<string, Answered<Call>[]>();
+  private readonly parallel = new WeakMap<Call, readonly Answered<Call>[]>();
   /** Calls that the provider has yet to run. */
   private readonly serving = new Set<Answered<Call>>();
   /** Newest call of each stored id, and the question of each approval. */
@@ -91,6 +96,7 @@ export class TurnBuilder {
   /** `unchanged`: see Prompts.unchanged. */
   add({ source, seq, position, row, kept, isLegacy = false }: WindowElement, unchanged: ReadonlySet<number>, read?: WindowRead): void {
     this.opening.beginMessage(seq, row, read);
+    if (row.roleKind === RoleKind.user) this.step.clear();
     const infos = rowParts(row);
     const shown = kept === null ? null : new Set(kept);
     const speaker = speakerOf(row);
@@ -185,6 +191,7 @@ export class TurnBuilder {
     } else if (role === PartRole.none) {
       this.addOther(message, part, origin);
     } else if (role === PartRole.result) {
+      this.step.clear();
       if (isApproval(kind)) this.addDecision(part, callId);
       else this.addResult(message, part, origin);
     } else if (role === PartRole.call && isApproval(kind)) {
@@ -289,6 +296,10 @@ export class TurnBuilder {
     this.push(message, call, turn);
     if (role === PartRole.both) this.addOutput(message, call, part);
     this.newest.set(storedId, call);
+    const parallel = this.step.get(storedId) ?? [];
+    parallel.push(call);
+    this.step.set(storedId, parallel);
+    this.parallel.set(call, parallel);
     // Claude may think between the calls of one step.
     const isInStep = isKept || (message.isOfClaude && message.hasSteps && part.value['providerExecuted'] !== true);
     if (role === PartRole.both && !isInStep) turn.state = 'answered';
@@ -296,13 +307,16 @@ export class TurnBuilder {
   }
 
   private addResult(message: Message, part: MessagePart, origin: Origin): void {
-    const call = this.callOf(message, part) ?? this.callNamedBy(part);
+    const call = this.callOf(message, part) ?? this.callWithoutId(part);
+    // A tool's text needs no call.
+    if (call === undefined && part.kind === 'text' && part.callId === NO_ID && !message.links.has(part.index)) return this.addOther(message, part, origin);
     if (call === undefined) {
       this.isStale ||= this.firstUnsettled > 0;
       this.thinking.alter();
       this.userTurn().content.push(textContent(`[tool result without its call] ${part.text}`));
       return;
     }
+    this.isStale ||= call.turn.number < this.firstUnsettled;
     call.results.push(part);
     this.addOutput(message, call, part);
     if (this.serving.has(call) && this.format.serves?.(call, part) === true) {
@@ -322,17 +336,17 @@ export class TurnBuilder {
     const calls = this.calls.get(link?.target ?? place);
     const named = calls?.get(link?.targetPart ?? -1);
     const ofId = [...(calls?.values() ?? [])].filter(({ storedId }) => storedId === callId);
-    // Calls of one message that share an id are answered in their order. An edit may have moved the call within its message.
-    const call = ofId.find(({ results }) => results.length === 0) ?? (named?.storedId === callId ? named : ofId[0]);
+    // An edit may have moved the call within its message.
+    const linked = named?.storedId === callId ? named : (ofId.find(isOpen) ?? ofId[0]);
+    // Links of earlier command formats name the calls of a step in reverse order.
+    const call = linked && (this.parallel.get(linked)?.find(isOpen) ?? ofId.find(isOpen) ?? linked);
     const takesMore = link !== undefined && call?.isServed === false;
     return takesMore || call?.results.length === 0 ? call : undefined;
   }
 
-  /** Gemini takes a response without the id of its call, and its SDKs make such ones. */
-  private callNamedBy({ value }: StoredPart): Answered<Call> | undefined {
-    const { id, name } = objectOf(value, 'functionResponse') ?? {};
-    const last = name === undefined || id ? undefined : this.turns.at(-1);
-    return last?.role === 'assistant' ? last.items.filter(isClientCall).find((call) => call.name === name && call.results.length === 0) : undefined;
+  private callWithoutId({ callId }: MessagePart): Answered<Call> | undefined {
+    const last = this.turns.at(-1);
+    return last?.role === 'assistant' ? last.items.filter(isClientCall).find((call) => isOpen(call) && fitsWithoutId(callId, call.name)) : undefined;
   }
 
   private addDecision({ value }: StoredPart, approvalId: string): void {
@@ -403,6 +417,10 @@ export class TurnBuilder {
     this.ownsLast = true;
     return turn;
   }
+}
+
+function isOpen({ results }: Call): boolean {
+  return results.length === 0;
 }
 
 /** Approvals say whether a call may run. They are not part of a request. */

@@ -8,7 +8,8 @@ import { join } from 'node:path';
 import { before, describe, test } from 'node:test';
 import { ArchiveSearch } from '../../archiver/search.ts';
 import { writeBatch } from '../../archiver/writer.ts';
-import { PartRole, classifyPart, type PartInfo } from '../../src/contexts/index.ts';
+import { classifyPart } from '../../src/base/parts/tool-parts.ts';
+import { COMMAND_FORMAT, PartRole, RoleKind, type PartInfo } from '../../src/contexts/index.ts';
 import { CallTracker } from '../../src/contexts/records/tool-calls.ts';
 import { until } from '../support/processes.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
@@ -64,14 +65,14 @@ async function archive(): Promise<void> {
 
 /** Calls by the server's rules: where each stands and where its first result is. */
 function callsOf(messages: readonly Said[]): { seq: number; ordinal: number; callId: string; resultSeq: number | null }[] {
-  const tracker = new CallTracker(null, 'c');
+  const tracker = new CallTracker(null, { context: 'c', format: COMMAND_FORMAT });
   const calls: { seq: number; ordinal: number; callId: string; resultSeq: number | null }[] = [];
-  for (const [i, { parts }] of messages.entries()) {
-    const infos: PartInfo[] = parts.map((part) => ({ ...classifyPart(part), start: 0, end: 0, kind: String(part['type']), tokens: 0 }));
+  for (const [i, { role: speaker, parts }] of messages.entries()) {
+    const infos: PartInfo[] = parts.map((part) => ({ ...classifyPart(part, { role: speaker, parts }), start: 0, end: 0, kind: String(part['type']), tokens: 0 }));
     for (const [at, { role, callId }] of infos.entries()) {
       if (role === PartRole.call || role === PartRole.both) calls.push({ seq: i + 1, ordinal: at + 1, callId, resultSeq: role === PartRole.both ? i + 1 : null });
     }
-    for (const { target, targetPart } of tracker.add(infos, i + 1)) {
+    for (const { target, targetPart } of tracker.add({ roleKind: RoleKind[speaker === 'user' ? 'user' : 'other'], parts: infos }, i + 1)) {
       const call = calls.find(({ seq, ordinal }) => seq === target && ordinal === targetPart + 1);
       if (call !== undefined && call.resultSeq === null) call.resultSeq = i + 1;
     }
@@ -218,7 +219,7 @@ describe('tools', () => {
 
   test('each kind of part is to the view what it is to the server, ids missing and odd ones included', async () => {
     const types = ['text', 'reasoning', 'image', 'function', 'custom', 'function_call', 'function_call_output', 'custom_tool_call', 'custom_tool_call_output', 'computer_call', 'computer_call_output', 'local_shell_call', 'local_shell_call_output', 'shell_call', 'shell_call_output', 'apply_patch_call', 'apply_patch_call_output', 'mcp_approval_request', 'mcp_approval_response', 'tool_use', 'server_tool_use', 'mcp_tool_use', 'tool_call', 'tool_result', 'tool-call', 'tool-result', 'tool-error', 'tool-approval-request', 'tool-approval-response', 'web_fetch_tool_result', 'mcp_tool_result', '_tool_result', 'xtool_result', 'tool-x', 'tool-', 'toolx', 'dynamic-tool', 'tool-x_tool_result', 'clock_call', 'clock_call_output', 'function_call_result', 'program', 'mcp_call', 'web_search_call', 'invalid_tool_call', 'server_tool_call', 'server_tool_result', 'tool-return', 'builtin-tool-call', 'builtin-tool-return', 'function.call', 'function.result', 'google_search_call', 'functionCall', 'functionResponse', 'toolUse', 'toolResult', 'tool-x_call', 'hosted_tool_call'];
-    const fields: readonly Part[] = [{}, { id: 'i' }, { call_id: 'c' }, { toolCallId: 't' }, { tool_call_id: 'u' }, { tool_use_id: 'v' }, { approvalId: 'a' }, { approval_request_id: 'r' }, { id: '', call_id: 'c', tool_call_id: 'u' }, { id: 5, toolCallId: null, tool_call_id: 'u' }, { id: 'i', call_id: 'c', toolCallId: 't', tool_call_id: 'u', tool_use_id: 'v' }, { toolCallId: 't', output: null }, { toolCallId: 't', state: 'output-error' }, { toolCallId: 't', state: 5, errorText: '' }, { toolCallId: 't', state: 'input-available' }, { callId: 'd' }, { toolUseId: 'w' }, { name: 'mcp_approval_request', id: 'i' }, { name: 'mcp_approval_response', providerData: { approval_request_id: 'p' } }, { functionCall: { id: 'g', name: 'n' }, functionResponse: { name: 'n' }, toolUse: { toolUseId: 'b' }, toolResult: { toolUseId: 'b' } }, { functionCall: 'no object', toolUse: null }];
+    const fields: readonly Part[] = [{}, { id: 'i' }, { call_id: 'c' }, { toolCallId: 't' }, { tool_call_id: 'u' }, { tool_use_id: 'v' }, { approvalId: 'a' }, { approval_request_id: 'r' }, { id: '', call_id: 'c', tool_call_id: 'u' }, { id: 5, toolCallId: null, tool_call_id: 'u' }, { id: 'i', call_id: 'c', toolCallId: 't', tool_call_id: 'u', tool_use_id: 'v' }, { toolCallId: 't', output: null }, { toolCallId: 't', state: 'output-error' }, { toolCallId: 't', state: 5, errorText: '' }, { toolCallId: 't', state: 'input-available' }, { callId: 'd' }, { toolUseId: 'w' }, { name: 'mcp_approval_request', id: 'i' }, { name: 'mcp_approval_response', providerData: { approval_request_id: 'p' } }, { functionCall: { id: 'g', name: 'n' }, functionResponse: { name: 'n' }, toolUse: { toolUseId: 'b' }, toolResult: { toolUseId: 'b' } }, { functionCall: 'no object', toolUse: null }, { id: '' }, { call_id: '' }, { call_id: null }, { toolCallId: '' }, { tool_call_id: '' }, { toolUse: { toolUseId: '' } }, { function: { arguments: '{}' } }, { function: { parameters: {} } }];
     const typeless = [...Object.values(PYDANTIC), { functionCall: { name: 'n' } }, { functionResponse: { name: 'n' } }, { toolUse: { toolUseId: 'b' } }, { toolResult: { toolUseId: 'b' } }];
     const parts = [...types.flatMap((type) => fields.map((more) => ({ type, ...more }))), ...typeless];
     add('kinds', [{ role: 'assistant', parts }]);
@@ -232,14 +233,14 @@ describe('tools', () => {
     }
   });
 
-  test('ids that are reused, nested, answered twice or never called pair as in windows', async () => {
+  test('ids that are empty, reused, nested, answered twice or never called pair as in windows', async () => {
     const random = seededRandom(7);
     const next = (below: number): number => Math.floor(random() * below);
     const expected = new Map<string, unknown>();
     for (let c = 0; c < 60; c++) {
       const messages = Array.from({ length: 25 }, () => ({
-        role: 'assistant',
-        parts: Array.from({ length: next(3) }, () => ({ type: next(2) === 0 ? 'tool_call' : 'tool_result', id: `id-${next(2)}`, name: 'n' })),
+        role: ['assistant', 'assistant', 'user', 'tool'][next(4)] ?? '',
+        parts: Array.from({ length: next(3) }, () => ({ type: ['tool_call', 'tool_call', 'tool_result', 'text'][next(4)], id: ['a', 'b', ''][next(3)], name: 'n' })),
       }));
       add(`reuse-${c}`, messages);
       expected.set(`reuse-${c}`, callsOf(messages));

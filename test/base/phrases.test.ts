@@ -1,7 +1,7 @@
 /** The searchable texts of parts, and the matches of a phrase. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { textsOf } from '../../src/base/message-texts.ts';
+import { textsOf } from '../../src/base/parts/message-texts.ts';
 import { matcherOf, textWith } from '../../src/base/phrases.ts';
 
 test('the type of a file block is not searched, its title is', () => {

@@ -7,7 +7,8 @@ import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
 import { Spool } from '../../cli/src/import/spool.ts';
-import { classifyPart, PartRole } from '../../src/contexts/index.ts';
+import { classifyPart } from '../../src/base/parts/tool-parts.ts';
+import { PartRole } from '../../src/contexts/index.ts';
 import { save } from './files-fixtures.ts';
 import { fileText, TIME, type Sample } from './import-samples.ts';
 
@@ -567,7 +568,10 @@ test('a session in the layout of Claude Code may have the messages of another pr
   ]);
   assert.deepEqual(chats, { s: `user:${Q} model:call(c) user:result(c) model:${A}` });
   const odd = claude('q', null, '', { message: { utterance: Q } });
-  await assert.rejects(read([odd]), /"message" is a record with "utterance"\. .*--map .*role=type,/);
+  await assert.rejects(
+    read([odd]),
+    /"message" is a record with "utterance"\. .*--map .*role=type,/,
+  );
 });
 
 test('different messages with one id are all stored, and a repeated one once', async () => {

@@ -68,7 +68,7 @@ describe('messages', () => {
     ['OpenAI chat', { type: 'reasoning', text: '', chat_fields: { reasoning_details: [{ type: 'reasoning.text', text: 'Hm', signature: 's' }] } }, 'reasoning Hm'],
     ['OpenAI items', { type: 'message', role: 'user', content: '{"a": 1}' }, 'text {"a": 1}'],
     ['OpenAI items', { type: 'reasoning', summary: [], encrypted_content: 'gAAA' }, 'reasoning Not readable: only the provider can decrypt it.'],
-    ['OpenAI items', { type: 'file_search_call', id: 'fs_1', queries: ['a'], results: [{ text: 'b' }] }, 'call  file_search ["a"] = result fs_1 json [{"text":"b"}]'],
+    ['OpenAI items', { type: 'file_search_call', id: 'fs_1', queries: ['a'], results: [{ text: 'b' }] }, 'call  file_search ["a"] = result  json [{"text":"b"}]'],
     ['OpenAI items', { type: 'function_call', call_id: 'c1', name: 'get', arguments: '{"id":12345678901234567890}' }, 'call c1 get {"id":"12345678901234567890"}'],
     ['Agents SDK for JavaScript', { type: 'reasoning', content: [], rawContent: [{ type: 'reasoning_text', text: 'Hm' }] }, 'reasoning Hm'],
     ['Anthropic', { type: 'web_search_tool_result', tool_use_id: 's1', content: [{ type: 'web_search_result', title: 'Oslo', url: 'https://example.com', encrypted_content: 'x' }] }, 'result s1 text Source: Oslo https://example.com'],

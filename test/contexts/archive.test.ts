@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { RESTORED_MS, TRIM_ROWS_MAX, isPending } from '../../src/contexts/records/archive-marks.ts';
-import { ACKS_MAX, decodeMessageRow, inWindow, type ArchiveAck, type Command, type Outcome, type RowKey, type Table } from '../../src/contexts/index.ts';
+import { ACKS_MAX, COMMAND_FORMAT, decodeMessageRow, inWindow, type ArchiveAck, type Command, type Outcome, type RowKey, type Table } from '../../src/contexts/index.ts';
 import { countOf, forEachSeq } from '../../src/base/seq-ranges.ts';
 import { isRefillDue } from '../../src/contexts/window/refill.ts';
 import { logRanges } from '../../src/contexts/records/window-state.ts';
@@ -312,7 +312,7 @@ describe('under generated conversations', () => {
           // Of older versions only the archive may know the sums.
           const command = step.type === 'usage' ? { ...step, version: whole.head.version } : step;
           const before = trimmed.head;
-          const isRestoring = mayRestore || isRefillDue({ rows: whole, context: 'c', header: whole.head, config: whole.config('c') ?? assert.fail(), stampMs });
+          const isRestoring = mayRestore || isRefillDue({ rows: whole, context: 'c', header: whole.head, config: whole.config('c') ?? assert.fail(), stampMs, format: COMMAND_FORMAT });
           const outcome = isRestoring ? runRestoring(trimmed, whole, command, stampMs) : trimmed.run(command, stampMs);
           // A refusal may have asked for more than it needed. Erased content is not restored first.
           if (outcome.reply.ok && !(command.type === 'edit' && command.erase)) assert.deepEqual(trimmed.cold, []);

@@ -6,7 +6,8 @@ import fc from 'fast-check';
 import { append, compact, created, MemoryRows, message, policy, put, text } from '../support/contexts-fixture.ts';
 import type { Part } from '../support/contexts-fixture.ts';
 import { CachingRows, Model, anyMessage, assertNotDue, check, commands, replay } from './models/windows.ts';
-import { MessageHeads, classifyPart, decodeMessageRow } from '../../src/contexts/index.ts';
+import { classifyPart } from '../../src/base/parts/tool-parts.ts';
+import { MessageHeads, decodeMessageRow } from '../../src/contexts/index.ts';
 
 describe('windows of generated conversations', () => {
   it('sums are true, budgets hold, no pair is torn', () => {

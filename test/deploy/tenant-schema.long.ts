@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import pg from 'pg';
-import { TYPELESS_VIEWS } from '../../archiver/views.ts';
+import { TOOL_VIEWS } from '../../archiver/views.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { ROOT } from '../support/programs.ts';
@@ -148,7 +148,7 @@ test('tenants with equal ids in one archive', async (t) => {
   });
 
   await t.test('migrations pass, and another run adds their columns and keeps grants', async () => {
-    await postgres.query(`ALTER TABLE messages ADD COLUMN later text; ${TYPELESS_VIEWS};
+    await postgres.query(`ALTER TABLE messages ADD COLUMN later text; ${TOOL_VIEWS};
       CREATE OR REPLACE VIEW current_messages AS
         SELECT * FROM messages WHERE replaced_at_version IS NULL`);
     await create('acme', 'acme');

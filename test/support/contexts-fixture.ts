@@ -1,7 +1,9 @@
 /** Contexts in memory for the tests of src/contexts: every command goes through its bytes, as in the log. */
 import './seed.ts';
 import assert from 'node:assert/strict';
-import { COMMAND_FORMAT, RoleKind, apply, classifyPart, decodeCommand, decodeConfig, decodeHeader, encodeCommand, encodeHeader, explain, isVisible, partType, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type Explanation, type NewMessage, type Outcome, type Policy, type Projection, type Reply, type RowKey, type Rows, type Table } from '../../src/contexts/index.ts';
+import { partType } from '../../src/base/parts/part-types.ts';
+import { classifyPart } from '../../src/base/parts/tool-parts.ts';
+import { COMMAND_FORMAT, RoleKind, apply, decodeCommand, decodeConfig, decodeHeader, encodeCommand, encodeHeader, explain, isVisible, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type Explanation, type NewMessage, type Outcome, type Policy, type Projection, type Reply, type RowKey, type Rows, type Table } from '../../src/contexts/index.ts';
 import { withRules } from '../../src/contexts/records/context-record.ts';
 
 const encoder = new TextEncoder();
@@ -146,7 +148,7 @@ export function message(role: string, parts: readonly Part[], counts: { each?: n
     if (i > 0) textSoFar += ', ';
     const start = encoder.encode(textSoFar).length;
     textSoFar += JSON.stringify(part);
-    return { start, end: encoder.encode(textSoFar).length, kind: String(partType(part)), ...classifyPart(part), tokens: each };
+    return { start, end: encoder.encode(textSoFar).length, kind: String(partType(part)), ...classifyPart(part, { role, parts }), tokens: each };
   });
   return {
     roleText: encoder.encode(JSON.stringify(role)),

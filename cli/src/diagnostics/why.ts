@@ -7,7 +7,7 @@ import type { components } from '../../../sdk/src/client/api.ts';
 import type { Client } from '../../../sdk/src/client/client.ts';
 import { hasCode } from '../../../sdk/src/client/errors.ts';
 import { withOptional } from '../../../sdk/src/client/older-nodes.ts';
-import { keepSpelling, textsOf } from '../../../src/base/message-texts.ts';
+import { keepSpelling, textsOf } from '../../../src/base/parts/message-texts.ts';
 import { matcherOf, textWith } from '../../../src/base/phrases.ts';
 import { speakerNamed } from '../../../src/base/roles.ts';
 import type { ContextInfo, Message, Window } from '../../../sdk/src/client/types.ts';

@@ -3,7 +3,7 @@
  * that the adapters can continue an imported conversation.
  */
 import { speakerNamed } from '../../../src/base/roles.ts';
-import { isPydanticFile, isPydanticPart } from '../../../src/contexts/index.ts';
+import { isPydanticFile, isPydanticPart } from '../../../src/base/parts/part-types.ts';
 import { isItem, messageOfItem } from '../../../src/providers/index.ts';
 import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
 import { fromStored } from '../../../sdk/src/adapters/langchain/langchain-messages.ts';

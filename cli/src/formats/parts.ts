@@ -2,8 +2,8 @@
  * Content of foreign messages as parts. A layout that the server's renderer reads stays as it is;
  * only the others are translated.
  */
-import { asTyped, DOCUMENT_TYPES } from '../../../src/base/native-parts.ts';
-import { partType } from '../../../src/contexts/index.ts';
+import { asTyped, DOCUMENT_TYPES } from '../../../src/base/parts/native-parts.ts';
+import { partType } from '../../../src/base/parts/part-types.ts';
 import { fromVersion4, isOfVersion4 } from '../../../sdk/src/adapters/mastra/ai-sdk-4.ts';
 import {
   described,

@@ -1,5 +1,7 @@
 /** Gives ids to tool calls and results that have none, since the store pairs them by id. */
-import { classifyPart, PartRole, partType } from '../../../src/contexts/index.ts';
+import { partType } from '../../../src/base/parts/part-types.ts';
+import { classifyPart } from '../../../src/base/parts/tool-parts.ts';
+import { PartRole } from '../../../src/contexts/index.ts';
 import { speakerNamed } from '../../../src/base/roles.ts';
 import { objectIn, type ForeignMessage, type Json } from '../formats/index.ts';
 
@@ -22,7 +24,9 @@ export class CallIds {
 
   /** Whether a linked message has a result that answers no earlier call. */
   lacksCall({ role, parts }: ForeignMessage): boolean {
-    const found = parts.map(classifyPart).filter((part) => part.role !== PartRole.none);
+    const found = parts
+      .map((part) => classifyPart(part))
+      .filter(({ role }) => role !== PartRole.none);
     for (const { role: kind, callId } of found)
       if (kind !== PartRole.result) this.#known.add(callId);
     for (const oldest of this.#known) {

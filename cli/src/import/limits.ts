@@ -1,6 +1,8 @@
 /** The limits of the API (docs/api.md), checked before an import stores anything. */
 import * as limit from '../../../src/base/message-limits.ts';
-import { classifyPart, PartRole, partType } from '../../../src/contexts/index.ts';
+import { partType } from '../../../src/base/parts/part-types.ts';
+import { classifyPart } from '../../../src/base/parts/tool-parts.ts';
+import { PartRole } from '../../../src/contexts/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import { MIB } from '../files/records.ts';
 import { quoted, Refusal, type ForeignMessage } from '../formats/index.ts';

@@ -1,5 +1,5 @@
 /** Stores unknown parts as data, so that windows do not show them as JSON text. */
-import { partType } from '../../../src/contexts/index.ts';
+import { partType } from '../../../src/base/parts/part-types.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
 import { filtered, objectIn, quoted, type ForeignMessage, type Json } from '../formats/index.ts';

@@ -166,12 +166,12 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   const writes: Write[] = [];
   const events: ContextEvent[] = [];
   const growth = new WindowGrowth(header);
-  const calls = new CallTracker(rows, context, header.removedCount > 0 ? new Removals(rows, context) : null);
+  const calls = new CallTracker(rows, target, header.removedCount > 0 ? new Removals(rows, context) : null);
   let { lastSeq, version, cutCount } = header;
   for (const message of messages) {
     lastSeq++;
     version++;
-    const links = calls.add(message.parts, lastSeq);
+    const links = calls.add(message, lastSeq);
     growth.add(message, lastSeq, links);
     const value = encodeMessageRow(message, { version, stampMs: message.givenMs ?? stampMs, writtenMs: stampMs, links, windowTokens: growth.tokens, windowCount: growth.count });
     writes.push({ table: 'message', context, key: lastSeq, value });

@@ -90,7 +90,7 @@ function decide(rows: Rows, stampMs: number, command: Command, { header, format 
   const { context } = command;
   if (command.type === 'ack_archived') return ackArchived(rows, command, stampMs);
   if (command.type === 'expire') return expire(rows, context, header, { stampMs, format });
-  if (command.type === 'copy') return copy(rows, stampMs, command, header);
+  if (command.type === 'copy') return copy(rows, { stampMs, format }, command, header);
   if (command.type === 'restore') return restore(rows, { stampMs, format }, command, header);
   if (header === undefined) {
     if (command.type === 'append' && command.create !== null) return createAndAppend(rows, stampMs, { ...command, create: command.create }, format);
@@ -116,7 +116,7 @@ function decide(rows: Rows, stampMs: number, command: Command, { header, format 
   if (header.status === 'copying') return refuse(command.type === 'put' || command.type === 'append' ? 'context_exists' : 'context_not_found');
   const config = rows.config(context);
   if (isPurged || config === undefined) return refuse('context_purged');
-  const target: Target = { rows, context, header, config, stampMs };
+  const target: Target = { rows, context, header, config, stampMs, format };
   // A repeated append to a tombstoned context still gets its first answer, and a second tombstone is none.
   if (command.type === 'append') return append(target, command);
   if (command.type === 'draft_finish') return finishDraft(target, command);
@@ -160,7 +160,7 @@ function createAndAppend(rows: Rows, stampMs: number, command: CommandOf<'append
   const { header, config, writes } = created;
   if (header === null || config === null) return created;
   const after: Rows = { header: () => header, config: () => config, get: withWrites(rows, writes).get };
-  const outcome = append({ rows: after, context, header, config, stampMs }, command);
+  const outcome = append({ rows: after, context, header, config, stampMs, format }, command);
   return outcome.reply.ok ? { ...outcome, writes: [...writes, ...outcome.writes], config } : outcome;
 }
 

@@ -64,15 +64,15 @@ function replaceWindow(target: Target, replacement: readonly NewMessage[], keepF
 }
 
 /** Rows of the replacement. Its calls and results pair among themselves; later messages may answer a call it leaves open. */
-function replacementWrites({ rows, context, header, stampMs }: Target, replacement: readonly NewMessage[]): Write[] {
+function replacementWrites({ rows, context, header, stampMs, format }: Target, replacement: readonly NewMessage[]): Write[] {
   const version = header.version + 1;
-  const own = new CallTracker(null, context);
+  const own = new CallTracker(null, { context, format });
   const writes: Write[] = replacement.map((message, position) => {
     const key = replacementKey(version, position);
-    const value = encodeMessageRow(message, { version, stampMs, links: own.add(message.parts, -key), windowTokens: 0, windowCount: 0 });
+    const value = encodeMessageRow(message, { version, stampMs, links: own.add(message, -key), windowTokens: 0, windowCount: 0 });
     return { table: 'replacement', context, key, value };
   });
-  const calls = new CallTracker(rows, context);
+  const calls = new CallTracker(rows, { context, format });
   calls.addAll(own);
   calls.flush(writes);
   return writes;

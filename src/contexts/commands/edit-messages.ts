@@ -65,7 +65,7 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   const idBefore = value.subarray(row.idStart, row.idEnd);
   const message = given.idText.length === 0 ? { ...given, idText: idBefore } : given;
   const version = header.version + 1;
-  const calls = new CallTracker(rows, context, new Removals(rows, context));
+  const calls = new CallTracker(rows, target, new Removals(rows, context));
   // A result must not be in the window without its call.
   const isIn = inWindow(header.window, seq);
   const links = calls.replace(row, message.parts, seq, (call) => inWindow(header.window, call) === isIn);
@@ -98,7 +98,7 @@ export function removeMessage(target: Target, seq: number): Step | null {
   if (found === null && (seq < 1 || seq > header.trimmedSeq || removals.versionOf(seq) > 0)) return null;
   const version = header.version + 1;
   const { writes } = removals.remove(seq, seq + 1, version);
-  const calls = new CallTracker(rows, context, removals);
+  const calls = new CallTracker(rows, target, removals);
   if (found !== null) calls.remove(found.row);
   calls.flush(writes);
   return changed(target, { kind: 'removed', was: found?.row, range: [seq, seq], writes, removed: 1, removals, event: { type: 'message_removed', context, seq, version } });
@@ -112,7 +112,7 @@ export function rewind(target: Target, toSeq: number): Step {
   const removals = new Removals(rows, context);
   const taken = removals.current(toSeq + 1, end);
   const since = taken[0] === undefined ? 0 : versionOfSeq(rows, context, taken[0]);
-  const calls = new CallTracker(rows, context, removals);
+  const calls = new CallTracker(rows, target, removals);
   const { writes, count } = removals.remove(toSeq + 1, end, version);
   const isCleared = removals.lastCurrent(toSeq + 1, 1).length === 0;
   forEachSeq(isCleared ? [] : within(taken, toSeq + 1, toSeq + 1 + REOPENED_MAX), (seq) => {

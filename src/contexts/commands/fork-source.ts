@@ -1,4 +1,5 @@
 /** The source's side of a fork: makes the `copy` commands from the rows of the source, each from the same version of it. */
+import { COMMAND_FORMAT } from '../records/commands.ts';
 import { firstWhere } from '../../base/binary-search.ts';
 import type { CommandOf, ForkPlan } from '../records/commands.ts';
 import type { ContextConfig, ContextHeader, Rules } from '../records/context-record.ts';
@@ -96,7 +97,7 @@ function windowsOfCopy({ rows, id, header, config }: ForkSource, { seq, current,
     const view = { ...now, rulesSince, window: { ...window, stableSinceVersion: header.version + 1 } };
     return { rows, context: id, view, query: { budgetTokens: null, full } };
   };
-  const window = windowUpTo({ rows, context: id, header, config, stampMs: header.updatedAt }, seq);
+  const window = windowUpTo({ rows, context: id, header, config, stampMs: header.updatedAt, format: COMMAND_FORMAT }, seq);
   const log = readOf({ ...EMPTY_WINDOW, excluded: gaps(current, 1, header.lastSeq + 1) }, true);
   const live = readOf(withWholeParts(window), true);
   const { firstSeq, stableSinceVersion } = renumbered(window, current, seq);
@@ -113,7 +114,7 @@ interface PlanInput {
 
 function planOf(source: ForkSource, { seq, current, metadata }: PlanInput): ForkPlan {
   const { rows, id, header, config } = source;
-  const window = windowUpTo({ rows, context: id, header, config, stampMs: header.updatedAt }, seq);
+  const window = windowUpTo({ rows, context: id, header, config, stampMs: header.updatedAt, format: COMMAND_FORMAT }, seq);
   const { replacementVersion, replacementCount } = window;
   const copied = renumbered(window, current, seq);
   return {

@@ -8,7 +8,7 @@ import { decodeConfig, newHeader, validConfig } from '../records/context-record.
 import type { ContextHeader } from '../records/context-record.ts';
 import { idsOf } from '../records/message-ids.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
-import { decodeMessageRow, encodeMessageRow, messageOf, replacementKey, rowParts } from '../records/message.ts';
+import { decodeMessageRow, encodeMessageRow, messageOf, replacementKey } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
 import { indexWrites } from '../records/metadata-index.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
@@ -31,7 +31,7 @@ export function isCompacted({ firstSeq, replacementVersion }: WindowState): bool
 }
 
 /** Copies messages, or answers how far the copy is. `before`: the header of the fork. */
-export function copy(rows: Rows, stampMs: number, command: CommandOf<'copy'>, before: ContextHeader | undefined): Outcome {
+export function copy(rows: Rows, { stampMs, format }: Pick<CopyTarget, 'stampMs' | 'format'>, command: CommandOf<'copy'>, before: ContextHeader | undefined): Outcome {
   const { context, plan, fromSeq, isLast } = command;
   if (before?.status === 'purged') return refuse('context_purged');
   if (before?.status === 'tombstoned') return refuse('context_tombstoned');
@@ -42,10 +42,10 @@ export function copy(rows: Rows, stampMs: number, command: CommandOf<'copy'>, be
   if (header.status !== 'copying' || fromSeq !== header.lastSeq + 1) return copied(header);
   const messages = command.rows.map(decodeMessageRow).filter((row) => row !== null);
   if (messages.length < command.rows.length || messages.length > MESSAGES_MAX) return refuse('invalid_command');
-  const writes = before === undefined && plan !== null ? planWrites(context, plan, header) : [];
+  const writes = before === undefined && plan !== null ? planWrites({ context, format }, plan, header) : [];
   if (writes === null) return refuse('invalid_command');
   if (before === undefined && plan !== null) writes.push(...indexWrites(rows, context, null, plan.config.metadataText));
-  const copying = new Copying(rows, { context, header, writes, stampMs });
+  const copying = new Copying(rows, { context, header, writes, stampMs, format });
   for (const message of messages) copying.add(message);
   const next = copying.done(isLast);
   if (!isLast) return { ...copied(next), writes, header: next };
@@ -66,15 +66,15 @@ function plannedHeader({ forkedFrom, window, leadingSeq, calibration, fixedToken
 }
 
 /** Rows of the settings and of the replacement; null if the plan is invalid. */
-function planWrites(context: string, { config, window, replacement }: ForkPlan, header: ContextHeader): Write[] | null {
+function planWrites({ context, format }: Pick<CopyTarget, 'context' | 'format'>, { config, window, replacement }: ForkPlan, header: ContextHeader): Write[] | null {
   if (!validConfig(config) || replacement.length !== window.replacementCount || replacement.length > MESSAGES_MAX) return null;
   const writes = [...configWrites(context, header, config, 0).filter(({ table }) => table !== 'expiring'), listing('expiring', context, true)];
-  const calls = new CallTracker(null, context);
+  const calls = new CallTracker(null, { context, format });
   for (const [position, bytes] of replacement.entries()) {
     const row = decodeMessageRow(bytes);
     if (row === null) return null;
     const key = replacementKey(window.replacementVersion, position);
-    const links = calls.add(rowParts(row), -key);
+    const links = calls.add(messageOf(row), -key);
     writes.push({ table: 'replacement', context, key, value: encodeMessageRow(messageOf(row), { version: window.replacementVersion, stampMs: row.stampMs, links, windowTokens: 0, windowCount: 0 }) });
   }
   return writes;
@@ -86,6 +86,7 @@ interface CopyTarget {
   /** Gets the rows of the copy. */
   readonly writes: Write[];
   readonly stampMs: number;
+  readonly format: number;
 }
 
 /** A fork while one command adds messages. */
@@ -100,7 +101,7 @@ class Copying {
     this.#rows = rows;
     this.#target = target;
     this.#header = target.header;
-    this.#calls = new CallTracker(rows, target.context);
+    this.#calls = new CallTracker(rows, target);
   }
 
   add(row: MessageRow): void {
@@ -115,7 +116,7 @@ class Copying {
     const message = messageOf(row);
     // Edits of the source can have added calls before results that answer none.
     const stays = inWindow(window, lastSeq);
-    const links = this.#calls.add(message.parts, lastSeq, (call) => inWindow(window, call) === stays);
+    const links = this.#calls.add(message, lastSeq, (call) => inWindow(window, call) === stays);
     const stored = { version, stampMs: row.stampMs, writtenMs: row.writtenMs, links, windowTokens: tokens, windowCount: count };
     // The copy has no former contents: its edits count from 0.
     const edit = row.edit === undefined ? {} : { edit: { version, stampMs: row.edit.stampMs, count: 0 } };
@@ -155,11 +156,11 @@ class Copying {
     const { window, lastSeq } = this.#header;
     const version = this.#header.version + 1;
     const source = this.#source;
-    const calls = new CallTracker(null, context);
+    const calls = new CallTracker(null, this.#target);
     for (let position = 0; position < window.replacementCount; position++) {
       const place = -replacementKey(window.replacementVersion, position);
       const row = source.message(place);
-      if (row !== null) calls.add(rowParts(row), place);
+      if (row !== null) calls.add(messageOf(row), place);
     }
     this.#calls.addAll(calls);
     const kept = [...replacementPlaces(window), ...window.pinned].map((place) => source.message(place)?.tokens ?? 0);

@@ -25,7 +25,5 @@ export * from './model-calls.ts';
 export { listing, ERASED_TABLES } from './tables.ts';
 export type { RowKey, Rows, Table, Write } from './tables.ts';
 export { plainId, quotedId, storedId, TENANT_FORMAT, tenantOf, tenantTerm } from './tenants.ts';
-export * from './part-types.ts';
-export { classifyPart, pairType } from './tool-calls.ts';
 export * from './window-history.ts';
 export * from './window-state.ts';

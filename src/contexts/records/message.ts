@@ -5,10 +5,9 @@
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { list, oneOf, Reader, Writer } from '../../base/codec.ts';
 import type { Codec } from '../../base/codec.ts';
+import { PartRole } from '../../base/parts/tool-parts.ts';
 
-/** Role of a part in tool use. `both`: a call that carries its own result (AI SDK tool parts). */
-export const PartRole = { none: 0, call: 1, result: 2, both: 3 } as const;
-export type PartRole = (typeof PartRole)[keyof typeof PartRole];
+export { PartRole };
 
 /** Role of a message as far as windows tell roles apart. */
 export const RoleKind = { other: 0, system: 1, user: 2, assistant: 3, tool: 4 } as const;

@@ -88,6 +88,8 @@ export interface Target {
   readonly config: ContextConfig;
   /** Time of the command; never below header.updatedAt. */
   readonly stampMs: number;
+  /** Of the encoded command. */
+  readonly format: number;
 }
 
 /** Announces the stored window of `header`; `wasDue`: whether compaction was due before the change. */

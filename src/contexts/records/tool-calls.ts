@@ -1,167 +1,22 @@
 /**
- * Tool calls and results. A table of part types recognises them at the edge, where parts are parsed. Apply pairs them by call id:
- * a result belongs to the nearest earlier unanswered call of its id, since real logs reuse ids. A further result of an answered
- * call joins it. A result whose id was never called is an ordinary part.
+ * Pairs tool calls and results in apply, by the rule of src/base/parts/call-pairs.ts, and keeps the open calls in rows. Before
+ * LIFE_FORMAT a result answered the newest open call of its id. A result whose id was never called is an ordinary part.
  */
+import { answeredCall } from '../../base/parts/call-pairs.ts';
+import { NO_ID } from '../../base/parts/tool-parts.ts';
 import { ASCENDING, list, record, row } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
-import { PartRole, readPlace, rowLinks, rowParts, writePlace } from './message.ts';
-import type { Link, MessageRow, PartInfo, Place } from './message.ts';
-import { isPydanticPart, partType } from './part-types.ts';
+import { LIFE_FORMAT, type ContextHeader } from './context-record.ts';
+import { decodeMessageRow, PartRole, readPlace, RoleKind, rowLinks, rowParts, writePlace } from './message.ts';
+import type { Link, MessageRow, NewMessage, PartInfo, Place } from './message.ts';
 import type { Removals } from './past-messages.ts';
-import type { Rows, Write } from './tables.ts';
-
-/** Longest call id that is stored as it is, in UTF-16 units; a longer one is replaced by its start and a hash. */
-const CALL_ID_UNITS_MAX = 200;
-
-interface PairRule {
-  readonly role: PartRole;
-  /** Fields that may hold the call id, `a.b` for one inside `a`; the first that is a non-empty string counts. */
-  readonly ids: readonly string[];
-}
-
-const call = (...ids: string[]): PairRule => ({ role: PartRole.call, ids });
-const result = (...ids: string[]): PairRule => ({ role: PartRole.result, ids });
-
-/** Id fields of the layouts that share the part types `tool_call` and `tool_result`. */
-const ANY_ID = ['toolCallId', 'tool_call_id', 'tool_use_id', 'toolUseId', 'call_id', 'callId', 'id'];
-/** Fields that name the call from elsewhere; a result may carry an `id` of its own. */
-const REFERENCES = ['tool_use_id', 'toolUseId', 'tool_call_id', 'toolCallId', 'call_id', 'callId'];
-const APPROVED = ['approval_request_id', 'providerData.approval_request_id'];
-
-/** Part types by name. archiver/views.ts has the same in SQL, and a test holds the two together. */
-const RULES: ReadonlyMap<string, PairRule> = new Map([
-  // OpenAI chat, Mistral, Cohere, LiteLLM: entries of `tool_calls` sent as parts.
-  ['function', call('id')],
-  ['custom', call('id')],
-  // OpenAI Responses and Agents SDKs, beside SUFFIXES; Google's interactions have no call_id.
-  ['function_call', call('call_id', 'callId', 'id')],
-  // The reference puts the call's id into `id`, the guide into `call_id`.
-  ['local_shell_call_output', result('call_id', 'callId', 'id')],
-  ['program', call('call_id', 'callId')],
-  ['mcp_approval_request', call('id')],
-  ['mcp_approval_response', result(...APPROVED)],
-  // Carries its own result; one that had to be approved stays with the approval.
-  ['mcp_call', result(...APPROVED)],
-  // Anthropic blocks, MCP sampling.
-  ['tool_use', call('id', 'tool_use_id')],
-  ['server_tool_use', call('id')],
-  ['mcp_tool_use', call('id')],
-  // LangChain, and hand-made layouts; Anthropic's and MCP's `tool_result` is among them.
-  ['tool_call', call(...ANY_ID)],
-  ['tool_result', result(...ANY_ID)],
-  ['invalid_tool_call', call('id')],
-  ['server_tool_call', call('id')],
-  // AI SDK model messages, Pydantic AI. They take precedence over the `tool-NAME` rule.
-  ['tool-call', call('toolCallId', 'tool_call_id')],
-  ['tool-result', result('toolCallId')],
-  ['tool-error', result('toolCallId')],
-  ['tool-return', result('tool_call_id')],
-  ['builtin-tool-call', call('tool_call_id')],
-  ['tool-approval-request', call('approvalId')],
-  ['tool-approval-response', result('approvalId')],
-  // Mistral conversations.
-  ['function.call', call('tool_call_id', 'toolCallId')],
-  // Google's interactions: steps that the server runs.
-  ['google_search_call', call('id')],
-  ['google_maps_call', call('id')],
-  ['url_context_call', call('id')],
-  ['code_execution_call', call('id')],
-  ['mcp_server_tool_call', call('id')],
-  ['processing_call', call('id')],
-  ['retrieval_call', call('id')],
-  // Gemini and Bedrock Converse: parts without a type are known by their only member. Gemini may leave out the id.
-  ['functionCall', call('functionCall.id', 'functionCall.name')],
-  ['functionResponse', result('functionResponse.id', 'functionResponse.name')],
-  ['toolUse', call('toolUse.toolUseId')],
-  ['toolResult', result('toolResult.toolUseId')],
-]);
-
-/** Rules by suffix: Responses items, Anthropic's and LangChain's server tools, Google's interactions. */
-const SUFFIXES: readonly (readonly [end: string, rule: PairRule])[] = [
-  // Without a call_id it carries its own result (`web_search_call`).
-  ['_call', call('call_id', 'callId')],
-  ['_output', result(...REFERENCES)],
-  ['_result', result(...REFERENCES)],
-];
-
-/** Rule for any other type: a part of a chat tool message, which names its call. */
-const CHAT_RESULT: PairRule = result('tool_call_id', 'toolCallId');
-const UI_TOOL_PART: readonly string[] = ['toolCallId'];
-
-const NONE: { readonly role: PartRole; readonly callId: string } = { role: PartRole.none, callId: '' };
-
-type Part = Readonly<Record<string, unknown>>;
-
-/** The type by which a part is looked up: the Agents SDK for JavaScript puts that of OpenAI's hosted tools into `name`. */
-export function pairType(part: Part): unknown {
-  return part['type'] === 'hosted_tool_call' ? part['name'] : partType(part);
-}
-
-/** Role and call id of a parsed part. A call or result without an id cannot be paired and is an ordinary part. Never throws. */
-export function classifyPart(part: Part): { role: PartRole; callId: string } {
-  // Pydantic AI also puts call ids on retries of a whole answer and on records of its own state.
-  if (isPydanticPart(part) && typeof part['tool_name'] !== 'string') return NONE;
-  const type = pairType(part);
-  if (typeof type !== 'string' || type === 'text') {
-    // The most frequent type; only the text of a chat tool message names a call.
-    return part['tool_call_id'] === undefined && part['toolCallId'] === undefined ? NONE : paired(part, CHAT_RESULT);
-  }
-  const rule = RULES.get(type);
-  const isUi = type.startsWith('tool-') || type === 'dynamic-tool';
-  const found = rule === undefined ? NONE : paired(part, rule);
-  // An application's own tool may have the name of a type above.
-  if (found !== NONE || (rule !== undefined && !isUi)) return found;
-  if (isUi) return uiToolPart(part);
-  return paired(part, SUFFIXES.find(([end]) => type.endsWith(end))?.[1] ?? CHAT_RESULT);
-}
-
-function paired(part: Part, rule: PairRule): { role: PartRole; callId: string } {
-  const id = idOf(part, rule.ids);
-  return id === '' ? NONE : { role: rule.role, callId: id };
-}
-
-/** AI SDK UI messages keep a call and its result in one part, which is a mere call until it has a result. */
-function uiToolPart(part: Part): { role: PartRole; callId: string } {
-  const id = idOf(part, UI_TOOL_PART);
-  if (id === '') return NONE;
-  const state = part['state'];
-  const hasResult =
-    part['output'] !== undefined ||
-    typeof part['errorText'] === 'string' ||
-    (typeof state === 'string' && state.startsWith('output-'));
-  return { role: hasResult ? PartRole.both : PartRole.call, callId: id };
-}
-
-function idOf(part: Part, fields: readonly string[]): string {
-  for (const field of fields) {
-    const id = valueAt(part, field);
-    if (typeof id === 'string' && id !== '') return id.length <= CALL_ID_UNITS_MAX ? id : shortened(id);
-  }
-  return '';
-}
-
-function valueAt(part: Part, path: string): unknown {
-  const dot = path.indexOf('.');
-  if (dot === -1) return part[path];
-  const inner = part[path.slice(0, dot)];
-  return typeof inner === 'object' && inner !== null ? Reflect.get(inner, path.slice(dot + 1)) : undefined;
-}
-
-/** Start, length and a 64-bit hash of the id, to keep row keys short. */
-function shortened(id: string): string {
-  let low = 0x811c9dc5;
-  let high = 0x01000193;
-  for (let i = 0; i < id.length; i++) {
-    const unit = id.charCodeAt(i);
-    low = Math.imul(low ^ unit, 0x01000193);
-    high = Math.imul(high ^ unit, 0x85ebca6b) ^ (high >>> 13);
-  }
-  return `${id.slice(0, 64)}~${id.length}~${(low >>> 0).toString(16)}${(high >>> 0).toString(16)}`;
-}
+import type { Rows, Table, Write } from './tables.ts';
+import { EMPTY_WINDOW, inWindow, type WindowState } from './window-state.ts';
 
 /** Unanswered and answered calls kept of one id; older ones are never answered. */
 const OPEN_PER_ID_MAX = 16;
+/** The same for unanswered calls from LIFE_FORMAT on: all parallel calls of a step may share an id. */
+const PARALLEL_MAX = 256;
 /** A result within this many messages of its call is found by looking at the next messages; any other needs a row. */
 export const NEAR_MESSAGES = 64;
 /** Distant results kept of one message, the earliest. */
@@ -230,11 +85,18 @@ function inserted(calls: readonly CallPart[], call: CallPart): CallPart[] {
   return later === -1 ? [...calls, call] : [...calls.slice(0, later), call, ...calls.slice(later)];
 }
 
+type Paired = Pick<NewMessage, 'roleKind' | 'parts'>;
+
 /** Pairs the parts of the messages that one command adds, with each other and with those that `rows` remembers. */
 export class CallTracker {
   readonly #rows: Pick<Rows, 'get'> | null;
   readonly #context: string;
   readonly #removals: Removals | null;
+  readonly #hasSteps: boolean;
+  readonly #openMax: number;
+  readonly #window: WindowState;
+  /** Messages that were added or read. Null for one outside the window, since it may be trimmed. */
+  readonly #messages = new Map<Place, Paired | null>();
   /** By call id: what this command changed. */
   readonly #calls = new Map<string, Calls>();
   /** By place of the call's message. */
@@ -244,25 +106,30 @@ export class CallTracker {
    * Without rows the tracker pairs only the messages added to it, as those of a replacement. Removed messages answer no call, and
    * theirs are not answered.
    */
-  constructor(rows: Pick<Rows, 'get'> | null, context: string, removals: Removals | null = null) {
+  constructor(rows: Pick<Rows, 'get'> | null, { context, format, header }: { readonly context: string; readonly format: number; readonly header?: ContextHeader }, removals: Removals | null = null) {
     this.#rows = rows;
     this.#context = context;
     this.#removals = removals;
+    this.#window = header?.window ?? EMPTY_WINDOW;
+    this.#hasSteps = format >= LIFE_FORMAT;
+    this.#openMax = this.#hasSteps ? PARALLEL_MAX : OPEN_PER_ID_MAX;
   }
 
   /** Adds the message at `place`; returns the calls that its results belong to: calls in messages that `accepts` is true of. */
-  add(parts: readonly PartInfo[], place: Place, accepts: (call: Place) => boolean = () => true): readonly Link[] {
+  add(message: Paired, place: Place, accepts: (call: Place) => boolean = () => true): readonly Link[] {
+    const { parts } = message;
+    this.#messages.set(place, message);
     let links: Link[] | null = null;
     for (let i = 0; i < parts.length; i++) {
       const info = parts[i];
       if (info === undefined || info.role === PartRole.none || info.role === PartRole.both) continue;
       const { open, answered } = this.#callsOf(info.callId);
       if (info.role === PartRole.call) {
-        this.#calls.set(info.callId, { open: [...open, { place, part: i }].slice(-OPEN_PER_ID_MAX), answered });
+        this.#calls.set(info.callId, { open: [...open, { place, part: i }].slice(-this.#openMax), answered });
         continue;
       }
       const isAccepted = (call: CallPart): boolean => accepts(call.place);
-      const call = open.findLast(isAccepted) ?? answered.findLast(isAccepted);
+      const call = this.#next(open.filter(isAccepted)) ?? (this.#hasSteps && info.callId === NO_ID ? undefined : answered.findLast(isAccepted));
       if (call === undefined) continue;
       this.#answer(info.callId, { open, answered }, call);
       if (isDistant(call.place, place)) this.#addDistant(call.place, place);
@@ -276,7 +143,7 @@ export class CallTracker {
   addAll(other: CallTracker): void {
     for (const [id, theirs] of other.#calls) {
       const { open, answered } = this.#callsOf(id);
-      this.#calls.set(id, { open: [...open, ...theirs.open].slice(-OPEN_PER_ID_MAX), answered: [...answered, ...theirs.answered].slice(-OPEN_PER_ID_MAX) });
+      this.#calls.set(id, { open: [...open, ...theirs.open].slice(-this.#openMax), answered: [...answered, ...theirs.answered].slice(-OPEN_PER_ID_MAX) });
     }
   }
 
@@ -302,7 +169,7 @@ export class CallTracker {
         return part === undefined ? [] : [{ place: call.place, part }];
       });
       const added = now.slice(then.length).map((part) => ({ place, part }));
-      this.#calls.set(id, { open: added.reduce(inserted, moved(open)).slice(-OPEN_PER_ID_MAX), answered: moved(answered) });
+      this.#calls.set(id, { open: added.reduce(inserted, moved(open)).slice(-this.#openMax), answered: moved(answered) });
     }
     const linksThen = Map.groupBy(rowLinks(old), ({ part }) => oldParts[part]?.callId ?? '');
     const links: Link[] = [];
@@ -311,7 +178,8 @@ export class CallTracker {
       for (const part of indices) {
         const link = kept.shift();
         const { open, answered } = this.#callsOf(id);
-        const call = link === undefined ? [...answered, ...open].findLast((one) => one.place < place && accepts(one.place)) : { place: link.target, part: link.targetPart };
+        const isEarlier = (one: CallPart): boolean => one.place < place && accepts(one.place);
+        const call = link === undefined ? (this.#next(open.filter(isEarlier)) ?? answered.findLast(isEarlier)) : { place: link.target, part: link.targetPart };
         if (call === undefined) continue;
         if (link === undefined) this.#answer(id, { open, answered }, call);
         if (isDistant(call.place, place)) this.#addDistant(call.place, place);
@@ -329,6 +197,34 @@ export class CallTracker {
     for (const [id, links] of Map.groupBy(rowLinks(row), ({ part }) => parts[part]?.callId ?? '')) this.#reopen(id, links);
   }
 
+  #next(open: readonly CallPart[]): CallPart | undefined {
+    return answeredCall(open, (earlier, later) => this.#hasSteps && this.#shareStep(earlier, later));
+  }
+
+  /** Whether neither a result nor a message of the user lies between two calls. */
+  #shareStep(earlier: CallPart, later: CallPart): boolean {
+    const sign = Math.sign(later.place);
+    const distance = (later.place - earlier.place) * sign;
+    if (Math.sign(earlier.place) !== sign || distance < 0 || distance > NEAR_MESSAGES) return false;
+    for (let i = 0; i <= distance; i++) {
+      const place = earlier.place + i * sign;
+      if (place > 0 && (this.#removals?.versionOf(place) ?? 0) > 0) continue;
+      const message = this.#messageAt(place);
+      if (message === null || (i > 0 && message.roleKind === RoleKind.user)) return false;
+      const between = message.parts.slice(i === 0 ? earlier.part : 0, i === distance ? later.part : undefined);
+      if (between.some(({ role }) => role === PartRole.result)) return false;
+    }
+    return true;
+  }
+
+  #messageAt(place: Place): Paired | null {
+    if (!this.#messages.has(place)) {
+      const row = inWindow(this.#window, place) ? this.#read(place < 0 ? 'replacement' : 'message', Math.abs(place), decodeMessageRow) : null;
+      this.#messages.set(place, row === null ? null : { roleKind: row.roleKind, parts: rowParts(row) });
+    }
+    return this.#messages.get(place) ?? null;
+  }
+
   #answer(id: string, { open, answered }: Calls, call: CallPart): void {
     const others = ({ place, part }: CallPart): boolean => place !== call.place || part !== call.part;
     this.#calls.set(id, { open: open.filter(others), answered: [...answered.filter(others), call].slice(-OPEN_PER_ID_MAX) });
@@ -341,7 +237,7 @@ export class CallTracker {
       const ofMessage = answered.filter(({ place }) => place === target);
       const call = ofMessage.find(({ part }) => part === targetPart) ?? ofMessage[0];
       if (call === undefined) continue;
-      this.#calls.set(id, { open: inserted(open, call).slice(-OPEN_PER_ID_MAX), answered: answered.filter((one) => one !== call) });
+      this.#calls.set(id, { open: inserted(open, call).slice(-this.#openMax), answered: answered.filter((one) => one !== call) });
     }
   }
 
@@ -370,7 +266,7 @@ export class CallTracker {
     return { open: calls.open.filter(isCurrent), answered: calls.answered.filter(isCurrent) };
   }
 
-  #read<T>(table: 'answers' | 'openCall', key: number | string, decode: (bytes: Uint8Array) => T | null): T | null {
+  #read<T>(table: Table, key: number | string, decode: (bytes: Uint8Array) => T | null): T | null {
     const value = this.#rows?.get(table, this.#context, key);
     return value === undefined ? null : decode(value);
   }

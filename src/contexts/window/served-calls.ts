@@ -5,6 +5,7 @@
 import { readUtf8 } from '../../base/codec.ts';
 import { isOfModel, stepStarts } from './floor.ts';
 import { membersOf } from '../../base/json.ts';
+import { SERVED_CALLS } from '../../base/parts/tool-parts.ts';
 import { PartRole, rowParts, type MessageRow, type PartInfo } from '../records/message.ts';
 import { unmarked } from '../records/part-marks.ts';
 import type { Rows } from '../records/tables.ts';
@@ -13,18 +14,6 @@ import { RowSource } from './window-items.ts';
 
 /** Messages of one answer that are read. OpenAI's items are a message each. */
 const MESSAGES_MAX = 8;
-/** Apply reads it, so a change needs a new command format. */
-const SERVED: ReadonlySet<string> = new Set([
-  'server_tool_use',
-  'mcp_tool_use',
-  'server_tool_call',
-  'builtin-tool-call',
-  'web_search_call',
-  'file_search_call',
-  'code_interpreter_call',
-  'image_generation_call',
-  'mcp_call',
-]);
 
 /** Whether the first step of the answer to `view` has such a call. False if it is not stored yet. */
 export function hasServedCalls(rows: Rows, context: string, { lastSeq }: WindowView): boolean {
@@ -40,7 +29,7 @@ export function hasServedCalls(rows: Rows, context: string, { lastSeq }: WindowV
 }
 
 function isServed(row: MessageRow, part: PartInfo): boolean {
-  if (SERVED.has(unmarked(part.kind))) return true;
+  if (SERVED_CALLS.has(unmarked(part.kind))) return true;
   if (part.role === PartRole.none) return false;
   // The AI SDK marks them.
   const text = row.bytes.subarray(row.partsStart, row.partsEnd);

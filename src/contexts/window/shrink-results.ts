@@ -4,6 +4,7 @@
  */
 import { firstWhere } from '../../base/binary-search.ts';
 import { membersOf, nameIn, type Span } from '../../base/json.ts';
+import { NAME_FIELDS, NESTING } from '../../base/parts/tool-parts.ts';
 import { wholeBytes } from '../records/large-texts.ts';
 import {
   messageOf,
@@ -13,7 +14,6 @@ import {
   type PartInfo,
 } from '../records/message.ts';
 import { unmarked } from '../records/part-marks.ts';
-import { NAME_FIELDS, NESTING } from '../records/part-types.ts';
 import type { ShrunkResult, WindowItem } from './window-items.ts';
 import type { Shrink } from '../records/window-state.ts';
 
@@ -34,7 +34,8 @@ const TEXT_RESULTS: ReadonlySet<string> = new Set([
   'tool',
   'text',
 ]);
-const OUTPUT_FIELDS = [
+/** Frozen by the command format, unlike OUTPUT_FIELDS of src/base. */
+const SHRINKING_FIELDS = [
   'output',
   'errorText',
   'result',
@@ -62,7 +63,7 @@ export function shrunkResults(
     // Pydantic AI validates the results of typed tools, and reads its own state from them.
     const toolKind = fields.get('tool_kind');
     if (toolKind !== undefined && nameIn(partsText, toolKind)) continue;
-    const field = OUTPUT_FIELDS.find((name) => fields.has(name)) ?? '';
+    const field = SHRINKING_FIELDS.find((name) => fields.has(name)) ?? '';
     const output = fields.get(field);
     if (field === '' || output === undefined) continue;
     const otherBytes =

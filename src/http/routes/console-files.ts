@@ -18,7 +18,7 @@ export const LIBRARIES: Readonly<Record<string, string>> = {
   'lib/uplot.css': 'uplot/dist/uPlot.min.css',
 };
 /** Served under their paths in the checkout, so that their imports of each other resolve. */
-const SHARED_FOLDERS = ['sdk/src/client/', 'cli/src/diagnostics/', 'src/base/'];
+const SHARED_FOLDERS = ['sdk/src/client/', 'cli/src/diagnostics/', 'src/base/', 'src/base/parts/'];
 const PAGE = /\.(html|css|svg|ts|mjs)$/;
 
 /** Paths below /console/, each with a function that reads its text for browsers. */
@@ -28,7 +28,8 @@ export function consoleFiles(): ReadonlyMap<string, () => string> {
   const pages = readdirSync(new URL('console/', ROOT), { recursive: true, encoding: 'utf8' });
   for (const name of pages) if (PAGE.test(name)) add(name, `console/${name}`);
   for (const folder of SHARED_FOLDERS) {
-    for (const name of readdirSync(new URL(folder, ROOT))) add(folder + name, folder + name);
+    for (const name of readdirSync(new URL(folder, ROOT)))
+      if (PAGE.test(name)) add(folder + name, folder + name);
   }
   for (const [path, name] of Object.entries(LIBRARIES)) add(path, import.meta.resolve(name));
   return files;

@@ -1,6 +1,6 @@
 /** Schemas that several calls share: parameters, pages, error lists, and the named schemas of the OpenAPI document. */
-import { CONTENT_MEMBERS } from '../../base/native-parts.ts';
-import { TOOL_MEMBERS } from '../../contexts/index.ts';
+import { CONTENT_MEMBERS } from '../../base/parts/native-parts.ts';
+import { TOOL_MEMBERS } from '../../base/parts/native-parts.ts';
 import { ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../../base/message-limits.ts';
 import { CHAT_MESSAGE_FIELDS, POLICIES, PUT_BODY } from '../../ingest/index.ts';
 import { closed } from '../../base/validation.ts';
@@ -113,8 +113,8 @@ const part = {
 const hasAny = (names: readonly string[]): object => ({ anyOf: names.map((name) => ({ required: [name] })) });
 const listOrNull = { type: ['array', 'null'] } as const;
 const CHAT_TYPES = {
-  tool_calls: { ...listOrNull, items: { type: 'object', ...withField('id', { ...text, minLength: 1 }), ...hasAny(['function', 'custom']) } },
-  tool_call_id: { ...textOrNull, minLength: 1 },
+  tool_calls: { ...listOrNull, items: { type: 'object', properties: { id: textOrNull }, ...hasAny(['function', 'custom']) } },
+  tool_call_id: textOrNull,
   function_call: { type: 'null' },
   ...Object.fromEntries(['name', 'refusal', 'reasoning', 'reasoning_content'].map((name) => [name, textOrNull])),
   ...Object.fromEntries(['images', 'reasoning_details', 'thinking_blocks'].map((name) => [name, listOrNull])),

@@ -14,14 +14,15 @@
  * OpenAI count without their bookkeeping. For models with a chat template, see templateTokens.
  */
 import type { TiktokenBPE } from 'js-tiktoken/lite';
-import { COMMAND_FORMAT, FILE_TOKENS, FLOOR_FORMAT, INPUT_MEMBERS, PartRole, documentText, isPydanticFile, isPydanticPart, pydanticText, referenceText, replaceFiles, type NewMessage } from '../../contexts/index.ts';
+import { isPydanticFile, isPydanticPart, pydanticText } from '../../base/parts/part-types.ts';
+import { COMMAND_FORMAT, FILE_TOKENS, FLOOR_FORMAT, INPUT_MEMBERS, PartRole, documentText, referenceText, replaceFiles, type NewMessage } from '../../contexts/index.ts';
 import { Encoding } from './tokens.ts';
 import { RankTable, buildRankTable } from './tokens-table.ts';
 import type { MessageDraft, PartDraft } from '../messages.ts';
 import type { EncodingName } from './models.ts';
 import { dialectOf } from '../../base/dialects.ts';
-import { isStartNote } from '../../base/message-texts.ts';
-import { asTyped } from '../../base/native-parts.ts';
+import { isStartNote } from '../../base/parts/message-texts.ts';
+import { asTyped } from '../../base/parts/native-parts.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
 
 export const NESTED_MEDIA_CHARS = 4000;

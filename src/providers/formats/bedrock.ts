@@ -2,7 +2,7 @@
  * Amazon Bedrock's Converse: `system` and `messages`, whose roles alternate. Files are base64, as
  * in its JSON. Shapes are those of botocore; other rules are errors that users report.
  */
-import { DOCUMENT_TYPES, isBedrockBlock, asTyped } from '../../base/native-parts.ts';
+import { DOCUMENT_TYPES, isBedrockBlock, asTyped } from '../../base/parts/native-parts.ts';
 import { IMAGES, fileText } from '../content.ts';
 import {
   OPENING,
@@ -46,6 +46,8 @@ const NAME_UNITS_MAX = 64;
 const DOCUMENT_NAME_UNITS_MAX = 190;
 /** "A text block must be included when using documents". */
 const BESIDE_DOCUMENT = '[See the attached document.]';
+/** Claude refuses a document in a message with results (pydantic/pydantic-ai#6081). */
+const AFTER_RESULTS = '[The results of the tools have arrived.]';
 
 export const bedrock: ProviderFormat = {
   members: { system: 'system', messages: 'messages' },
@@ -86,8 +88,14 @@ class BedrockWriter {
       return;
     }
     const blocks = turn.content.map((item) => this.#content(item));
-    const has = (name: string): boolean => blocks.some((block) => block.startsWith(`{"${name}"`));
-    if (has('document') && !has('text')) blocks.push(textPart(BESIDE_DOCUMENT));
+    if (has(blocks, 'document')) {
+      if (!has(blocks, 'text')) blocks.push(textPart(BESIDE_DOCUMENT));
+      if (
+        has(this.#messages.at(-1)?.blocks ?? [], 'toolResult') &&
+        this.#messages.at(-1)?.role === 'user'
+      )
+        this.#push('assistant', textPart(AFTER_RESULTS));
+    }
     for (const block of blocks) this.#push('user', block);
   }
 
@@ -191,6 +199,10 @@ class BedrockWriter {
     if (this.#sent.set('message') && role === 'assistant') this.#push('user', textPart(OPENING));
     this.#messages.push({ role, blocks: [block] });
   }
+}
+
+function has(blocks: readonly string[], member: string): boolean {
+  return blocks.some((block) => block.startsWith(`{"${member}"`));
 }
 
 /** The block as it was stored, if it is Bedrock's and unchanged. */

@@ -1,5 +1,5 @@
 /** Parser of the slices that a scan gives to its thread. A line is one of `renderMessage`. */
-import { parseExactly } from '../../base/message-texts.ts';
+import { parseExactly } from '../../base/parts/message-texts.ts';
 import { speakerNamed } from '../../base/roles.ts';
 import type { TimeRange } from '../queries.ts';
 

@@ -6,7 +6,7 @@ import { setImmediate } from 'node:timers/promises';
 import { storedId, tenantOf } from '../../contexts/index.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
 import { ApiError } from '../../base/errors.ts';
-import { parseExactly } from '../../base/message-texts.ts';
+import { parseExactly } from '../../base/parts/message-texts.ts';
 import { hasPhrase } from '../../base/phrases.ts';
 import type { ContextService } from '../contexts.ts';
 import type { FoundMessage } from './snippets.ts';

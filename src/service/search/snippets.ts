@@ -1,5 +1,5 @@
 /** Searches the messages of a slice for `find`, and cuts their snippets. */
-import { textsOf, type Text } from '../../base/message-texts.ts';
+import { textsOf, type Text } from '../../base/parts/message-texts.ts';
 import { matcherOf } from '../../base/phrases.ts';
 import { linesOf, messageOf, type Slice, type StoredMessage } from './lines.ts';
 

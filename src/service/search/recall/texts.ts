@@ -1,5 +1,5 @@
 /** The text of a message as recall searches and shows it. */
-import { readableText } from '../../../base/message-texts.ts';
+import { readableText } from '../../../base/parts/message-texts.ts';
 import { messageOf, type StoredMessage } from '../lines.ts';
 
 export interface TextMessage extends Omit<StoredMessage, 'parts'> {

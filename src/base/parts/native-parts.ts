@@ -3,7 +3,7 @@
  * members. They are stored unchanged; readers take them in the typed layouts that this file gives.
  * Sources: Part in google-genai 3.12, ContentBlock in botocore 1.45.
  */
-import { isObject, type JsonObject } from './json.ts';
+import { isObject, type JsonObject } from '../json.ts';
 
 /** Members of Gemini's Part. */
 export const GEMINI_MEMBERS: ReadonlySet<string> = new Set(
@@ -14,6 +14,9 @@ export const GEMINI_MEMBERS: ReadonlySet<string> = new Set(
     'speechMetadata audioTranscription',
   ].flatMap((line) => line.split(' ')),
 );
+
+export const TOOL_MEMBERS: readonly string[] =
+  'functionCall functionResponse toolUse toolResult'.split(' ');
 
 /** Media types by Bedrock's `format` of a document. */
 export const DOCUMENT_TYPES: ReadonlyMap<unknown, string> = new Map([

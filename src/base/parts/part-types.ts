@@ -2,22 +2,12 @@
  * Recognises parts whose layout has no `type`: those of Pydantic AI, Gemini and Bedrock Converse. They are
  * stored unchanged, so that they can go back to where they came from.
  */
-import { isObject, type JsonObject } from '../../base/json.ts';
-import { asTyped } from '../../base/native-parts.ts';
+import { isObject, type JsonObject } from '../json.ts';
+import { asTyped, TOOL_MEMBERS } from './native-parts.ts';
 
-export const TOOL_MEMBERS: readonly string[] = [
-  'functionCall',
-  'functionResponse',
-  'toolUse',
-  'toolResult',
-];
-/**
- * Part types whose fields are in a member named like the type.
- * Apply reads it, so a change needs a new command format.
- */
-export const NESTING: ReadonlySet<string> = new Set(['function', 'custom', ...TOOL_MEMBERS]);
-/** Fields that name a tool. Apply reads these too. */
-export const NAME_FIELDS: readonly string[] = ['toolName', 'name', 'tool_name'];
+/** Types of the blocks that hold a file or its address. */
+export const FILE_BLOCK =
+  /^(?:(?:input_)?(?:image|file|audio)(?:[_-](?:url|data))?|document|media|computer_screenshot)$/;
 /** Member of a part with fields of its Chat Completions message, such as `name`. */
 export const CHAT_FIELDS = 'chat_fields';
 const FILE_KINDS: ReadonlySet<unknown> = new Set([

@@ -1,6 +1,8 @@
 /** Extracts the searchable texts from parts of any layout: prose, and the values of tool data. */
-import type { JsonObject } from './json.ts';
+import type { JsonObject } from '../json.ts';
 import { asTyped } from './native-parts.ts';
+import { FILE_BLOCK } from './part-types.ts';
+import { INPUT_FIELDS, NESTING, OUTPUT_FIELDS, toolNameOf } from './tool-parts.ts';
 
 export interface Text {
   /** The field of a value in tool data, as `name: `. Snippets show it; it is not searched. */
@@ -27,16 +29,10 @@ const namesOf = (...lines: string[]): ReadonlySet<string> => new Set(lines.join(
 /** Fields of a part with prose, or with further fields of the part. */
 const PROSE_FIELDS = namesOf(
   'text thinking reasoning summary refusal transcript errorText title filename source',
-  'function custom functionCall functionResponse toolUse toolResult toolInvocation',
-  'executableCode codeExecutionResult',
+  'toolInvocation executableCode codeExecutionResult',
+  ...NESTING,
 );
-const DATA_FIELDS = namesOf(
-  'input rawInput args arguments parameters action operation code queries payload',
-  'output outputs result results content response value error',
-);
-/** Types of the blocks of a tool result that hold a file or its address. */
-export const FILE_BLOCK =
-  /^(?:(?:input_)?(?:image|file|audio)(?:[_-](?:url|data))?|document|media|computer_screenshot)$/;
+const DATA_FIELDS = namesOf('payload', ...INPUT_FIELDS, ...OUTPUT_FIELDS);
 /** Types of the blocks that wrap tool data, and their fields without content. */
 const TEXT_BLOCK = /^(?:(?:input_|output_|reasoning_|error-)?(?:text|json)|content)$/;
 const FILE_SOURCE = /^(?:base64|binary)$/;
@@ -129,11 +125,9 @@ export function readableText(parts: readonly unknown[]): string {
   return all;
 }
 
-function toolOf({ name, toolName, tool_name, type }: JsonObject): string | undefined {
-  const tool = toolName ?? tool_name ?? name;
-  return typeof tool === 'string'
-    ? tool
-    : /^tool-(?!call$|result$)(.+)/.exec(typeof type === 'string' ? type : '')?.[1];
+function toolOf(part: JsonObject): string {
+  const type = String(part['type']);
+  return toolNameOf(type === 'tool-result' ? '' : type, part);
 }
 
 function leafText(value: unknown, scope: Scope): string {
