@@ -14,13 +14,11 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
   bench: {
     path: '../bench',
     names: [
-      'append-cpu',
       'archive',
       'bill',
       'cost',
       'erasure',
       'footprint',
-      'hostile',
       'live',
       'memory',
       'recall',
