@@ -1,9 +1,11 @@
 /** Reads a replayed conversation back and counts lost, changed and repeated messages. */
-import type { ReplayClient } from './replay-client.ts';
+import type { Answer, ReplayClient } from './replay-client.ts';
 import { membersIn, messagesIn } from './replay-file.ts';
 import type { Members, ReplayMessage } from './replay-file.ts';
 
 const PAGE = 500;
+
+type Page = { readonly next_seq?: number | null };
 
 export interface ReadMessage {
   readonly seq: number;
@@ -25,9 +27,8 @@ export async function readBack(client: ReplayClient, path: string, node: number)
   const messages: ReadMessage[] = [];
   let from: number | null = 1;
   while (from !== null) {
-    const answer = await client.call({ method: 'GET', path: `${path}/messages?from_seq=${from}&limit=${PAGE}`, body: null, idempotencyKey: null }, node);
-    if (answer.status !== 200) throw new Error(`reading back answered ${answer.status} ${answer.body.toString('utf8').slice(0, 200)}`);
-    const { next_seq: next = null } = JSON.parse(answer.body.toString('utf8')) as { next_seq?: number | null };
+    const answer: Answer<Page> = await client.call({ path: `${path}/messages`, query: { from_seq: from, limit: PAGE } }, node);
+    const next: number | null = answer.value.next_seq ?? null;
     messages.push(...messagesIn(membersIn(answer.body)).map(readMessage));
     if (next !== null && next <= from) throw new Error(`next_seq ${next} does not go on from ${from}`);
     from = next;

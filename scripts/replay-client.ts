@@ -1,107 +1,97 @@
 /**
- * Client of a cluster that retries as applications should: after 429, 503 or a connection error it waits with jitter and
- * calls another node with the same Idempotency-Key, until a deadline. Other answers are final.
+ * Calls of a replay, which the JavaScript client sends and repeats. Its `fetch` is wrapped, because
+ * bodies must keep the bytes of the file, and answers the bytes of the node.
  */
-import { Pool } from 'undici';
+import { createClient, FastpacaError, type Call, type ClientOptions } from '../sdk/src/index.ts';
+import { messageOf } from '../src/base/errors.ts';
 
-const BACKOFF_FIRST_MS = 25;
-const BACKOFF_MAX_MS = 2000;
 const RESPONSE_TIMEOUT_MS = 15_000;
 
-export interface Call {
-  readonly method: 'GET' | 'PUT' | 'POST';
-  readonly path: string;
-  readonly body: Buffer | null;
-  readonly idempotencyKey: string | null;
-}
-
-export interface Answer {
-  readonly status: number;
+export interface Answer<T> {
+  readonly value: T;
   readonly body: Buffer;
   /** Index of the node that gave it. */
   readonly node: number;
 }
 
+type RawCall = Call & { readonly body?: Buffer };
+
+function isTransient(error: unknown): error is FastpacaError {
+  return error instanceof FastpacaError && [0, 429, 502, 503, 504].includes(error.status);
+}
+
 export class ReplayClient {
   readonly urls: readonly string[];
-  retries: number;
-  readonly #pools: readonly Pool[];
+  retries = 0;
   readonly #deadlineMs: number;
-  readonly #headers: Readonly<Record<string, string>>;
+  readonly #apiKey: string;
 
-  constructor(urls: readonly string[], options: { connections: number; deadlineMs: number; apiKey: string | null }) {
+  constructor(urls: readonly string[], options: { deadlineMs: number; apiKey: string | null }) {
     this.urls = urls;
-    this.retries = 0;
     this.#deadlineMs = options.deadlineMs;
-    this.#headers = options.apiKey === null ? {} : { authorization: `Bearer ${options.apiKey}` };
-    this.#pools = urls.map(
-      (url) => new Pool(url, { connections: options.connections, headersTimeout: RESPONSE_TIMEOUT_MS, bodyTimeout: RESPONSE_TIMEOUT_MS, connect: { timeout: 3000 } }),
-    );
+    this.#apiKey = options.apiKey ?? '';
   }
 
-  /** Calls node `first`, then others until one answers for good. Throws at the deadline, with the last failure. */
-  async call(call: Call, first: number): Promise<Answer> {
+  /** Calls node `first`, and all nodes if it fails. Throws at a refusal, and at the deadline. */
+  async call<T>(call: RawCall, first: number): Promise<Answer<T>> {
+    const { method = 'GET', path } = call;
     const deadline = performance.now() + this.#deadlineMs;
-    let last = 'no try';
-    for (let attempt = 0; ; attempt++) {
-      const node = (first + attempt) % this.urls.length;
-      let waitMs = Math.min(BACKOFF_MAX_MS, BACKOFF_FIRST_MS * 2 ** attempt) * (0.5 + Math.random() / 2);
-      try {
-        const answer = await this.#once(call, node);
-        if (answer.status !== 429 && answer.status !== 503) return answer;
-        last = `${this.urls[node]} answered ${answer.status} ${answer.body.toString('utf8').slice(0, 200)}`;
-        // Too many requests is about the client, not the node: wait as long as told.
-        if (answer.status === 429) waitMs = Math.max(waitMs, answer.retryAfterMs);
-      } catch (error) {
-        last = `${this.urls[node]}: ${reason(error)}`;
-      }
-      if (performance.now() + waitMs > deadline) {
-        throw new Error(`${call.method} ${call.path} found no answer within ${this.#deadlineMs / 1000} s; last: ${last}`);
+    const onRetry = (error: FastpacaError, { pauseMs } = { pauseMs: 0 }): void => {
+      if (performance.now() + pauseMs > deadline) {
+        const within = `within ${this.#deadlineMs / 1000} s`;
+        throw new Error(`${method} /v1${path} found no answer ${within}; last: ${error.message}`);
       }
       this.retries += 1;
-      await new Promise((resolve) => setTimeout(resolve, waitMs));
+    };
+    try {
+      // A client that knows all nodes would choose one itself, also for reading back.
+      return await this.#send<T>(call, { baseUrl: this.urls[first], retries: 0 }).catch((error) => {
+        if (!isTransient(error)) throw error;
+        onRetry(error);
+        return this.#send<T>(call, { baseUrl: this.urls, retries: Infinity, onRetry });
+      });
+    } catch (error) {
+      if (!(error instanceof FastpacaError)) throw error;
+      throw new Error(`${method} answered ${error.status} ${error.code}: ${error.message}`);
     }
   }
 
-  /** Asks every node once whether it is ready: null, or why not. */
-  async readiness(): Promise<{ reachable: boolean; problem: string | null }[]> {
-    return Promise.all(
-      this.urls.map(async (_url, node) => {
-        try {
-          const answer = await this.#once({ method: 'GET', path: '/health/ready', body: null, idempotencyKey: null }, node);
-          return { reachable: true, problem: answer.status === 200 ? null : answer.body.toString('utf8').slice(0, 200) };
-        } catch (error) {
-          return { reachable: false, problem: reason(error) };
-        }
-      }),
-    );
+  /** Asks every node once whether it is ready. `problem` is null, or says why not. */
+  readiness(): Promise<{ reachable: boolean; problem: string | null }[]> {
+    const ask = async (url: string) => {
+      try {
+        const signal = AbortSignal.timeout(RESPONSE_TIMEOUT_MS);
+        const response = await fetch(`${url}/health/ready`, { signal });
+        const text = await response.text();
+        return { reachable: true, problem: response.ok ? null : text.slice(0, 200) };
+      } catch (error) {
+        return { reachable: false, problem: reason(error) };
+      }
+    };
+    return Promise.all(this.urls.map(ask));
   }
 
-  async close(): Promise<void> {
-    await Promise.all(this.#pools.map((pool) => pool.destroy()));
-  }
-
-  async #once(call: Call, node: number): Promise<Answer & { retryAfterMs: number }> {
-    const pool = this.#pools[node];
-    if (pool === undefined) throw new Error(`no node ${node}`);
-    const response = await pool.request({
-      method: call.method,
-      path: call.path,
-      body: call.body,
-      headers: {
-        ...this.#headers,
-        ...(call.body === null ? {} : { 'content-type': 'application/json' }),
-        ...(call.idempotencyKey === null ? {} : { 'idempotency-key': call.idempotencyKey }),
+  async #send<T>({ body, ...call }: RawCall, options: ClientOptions): Promise<Answer<T>> {
+    let last = { body: Buffer.alloc(0), node: 0 };
+    const client = createClient({
+      ...options,
+      apiKey: this.#apiKey,
+      timeoutMs: RESPONSE_TIMEOUT_MS,
+      fetch: async (url, request) => {
+        const response = await fetch(url, { ...request, body: body ?? null });
+        const node = this.urls.indexOf(new URL(String(url)).origin);
+        last = { body: Buffer.from(await response.clone().arrayBuffer()), node };
+        return response;
       },
     });
-    const body = Buffer.from(await response.body.arrayBuffer());
-    return { status: response.statusCode, body, node, retryAfterMs: Number(response.headers['retry-after'] ?? 0) * 1000 || 0 };
+    // The empty object makes the client declare a JSON body.
+    const value = await client.request<T>({ ...call, body: body && {} });
+    return { value, ...last };
   }
 }
 
-/** Connection failures come without a message, or as a bundle of one failure per address. */
+/** `fetch` hides the failure in a cause, which may be a bundle of one failure for each address. */
 function reason(error: unknown): string {
   if (error instanceof AggregateError) return error.errors.map(reason).join(', ');
-  if (!(error instanceof Error)) return String(error);
-  return error.message === '' && 'code' in error ? String(error.code) : error.message;
+  return error instanceof Error && error.cause ? reason(error.cause) : messageOf(error);
 }

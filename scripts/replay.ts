@@ -55,21 +55,16 @@ async function main(): Promise<number> {
   } catch (error) {
     return complain(messageOf(error));
   }
-  const client = new ReplayClient(options.urls, { connections: options.inFlight, deadlineMs: options.deadlineMs, apiKey: options.apiKey });
-  try {
-    const problem = await waitForServer(client);
-    if (problem !== null) return complain(problem);
-    return await replay(client, conversations, options);
-  } finally {
-    await client.close();
-  }
+  const client = new ReplayClient(options.urls, { deadlineMs: options.deadlineMs, apiKey: options.apiKey });
+  const problem = await waitForServer(client);
+  return problem === null ? replay(client, conversations, options) : complain(problem);
 }
 
 async function replay(client: ReplayClient, conversations: readonly Conversation[], options: Options): Promise<number> {
   const total = conversations.reduce((sum, conversation) => sum + conversation.messages.length, 0);
   const runs: Written[] = conversations.map((conversation) => ({
     conversation,
-    path: `/v1/contexts/${encodeURIComponent(options.prefix + conversation.id)}`,
+    path: `/contexts/${encodeURIComponent(options.prefix + conversation.id)}`,
     acknowledged: 0,
     nodes: new Set(),
     failure: null,
@@ -125,19 +120,21 @@ async function write(client: ReplayClient, run: Written, node: number, options: 
   try {
     const budget = options.tokenBudget === null ? '' : `"token_budget":${options.tokenBudget},`;
     const settings = Buffer.concat([Buffer.from(`{${budget}"metadata":`), conversation.metadata, Buffer.from('}')]);
-    const created = await client.call({ method: 'PUT', path: run.path, body: settings, idempotencyKey: null }, node);
-    if (created.status !== 201 && created.status !== 200) throw new Error(refusal('PUT', created));
-    if (numberIn(created.body, 'last_seq') !== 0) throw new Error('the context already holds messages; choose another --prefix');
+    const created = await client.call<{ last_seq: number }>({ method: 'PUT', path: run.path, body: settings }, node);
+    if (created.value.last_seq !== 0) throw new Error('the context already holds messages; choose another --prefix');
     run.nodes.add(created.node);
     for (const [i, message] of conversation.messages.entries()) {
       const sent = performance.now();
-      const answer = await client.call({ method: 'POST', path: `${run.path}/messages`, body: message.body, idempotencyKey: `replay-${i + 1}` }, node);
-      if (answer.status !== 201) throw new Error(`message ${i + 1}: ${refusal('POST', answer)}`);
+      const headers = { 'idempotency-key': `replay-${i + 1}` };
+      const call = { method: 'POST', path: `${run.path}/messages`, body: message.body, headers } as const;
+      const answer = await client.call<{ seq: number }>(call, node).catch((error: unknown) => {
+        throw new Error(`message ${i + 1}: ${messageOf(error)}`);
+      });
       latencies.push(performance.now() - sent);
       run.nodes.add(answer.node);
       run.acknowledged = i + 1;
       progress.add(1);
-      const seq = numberIn(answer.body, 'seq');
+      const { seq } = answer.value;
       if (seq !== i + 1) throw new Error(`message ${i + 1} was acknowledged as seq ${seq}`);
     }
   } catch (error) {
@@ -207,15 +204,6 @@ function positive(name: string, text: string): number {
 
 function percentile(sorted: readonly number[], share: number): string {
   return (sorted[Math.max(0, Math.ceil(sorted.length * share) - 1)] ?? 0).toFixed(1);
-}
-
-function numberIn(body: Buffer, field: string): number {
-  const value: unknown = JSON.parse(body.toString('utf8'));
-  return typeof value === 'object' && value !== null && field in value ? Number(Reflect.get(value, field)) : Number.NaN;
-}
-
-function refusal(method: string, answer: { status: number; body: Buffer }): string {
-  return `${method} answered ${answer.status} ${answer.body.toString('utf8').slice(0, 300)}`;
 }
 
 function complain(text: string): number {
