@@ -4,13 +4,13 @@
  *
  *   npm run bench -- footprint turns|appends COUNT [CHECKOUT]
  */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import { appends, turns } from './applications/fastpaca.ts';
 import { partition } from './applications/plans.ts';
+import { closedLoop } from './load/loops.ts';
 import { sampleProcesses } from './measure/proc.ts';
-import { fastpaca } from './subjects/fastpaca.ts';
+import { Runner } from './runner.ts';
+import { fastpaca, HERE } from './subjects/fastpaca.ts';
 
 const MESSAGE_BYTES = 440;
 const WORKERS = 64;
@@ -18,43 +18,35 @@ const CONTEXTS = 256;
 const STEPS = 5;
 
 async function measure(isTurns: boolean, count: number, root: string): Promise<void> {
-  const directory = mkdtempSync(join(tmpdir(), 'fastpaca-bench-'));
-  const options = { nodes: 3, env: {}, directory, profileDirectory: null };
-  const servers = await fastpaca('fastpaca', root).start(options);
-  try {
-    if (servers === null) throw new Error(`${root} has no server`);
-    const connection = { urls: servers.urls, workers: WORKERS, root, messageBytes: MESSAGE_BYTES };
-    const application = await (isTurns ? turns(connection) : appends(connection, true));
-    const ids = Array.from({ length: CONTEXTS }, (_, i) => `footprint-${i}`);
-    for (const id of ids) await application.fill(id, 4, 0);
-    const before = sampleProcesses(servers.pids())?.writtenBytes ?? 0;
-    let done = 0;
-    for (let step = 1; step <= STEPS; step++) {
-      const start = performance.now();
-      await Promise.all(
-        partition(ids, WORKERS).map(async (plan, worker) => {
-          for (let i = 0; done < (count * step) / STEPS; i++) {
-            done++;
-            await application.perform(plan[i % plan.length] ?? '', worker);
-          }
-        }),
-      );
-      const rate = count / STEPS / ((performance.now() - start) / 1000);
-      const sample = sampleProcesses(servers.pids());
-      const textBytes = done * MESSAGE_BYTES * (isTurns ? 4 : 1);
-      const perByte = ((sample?.writtenBytes ?? NaN) - before) / textBytes;
-      const mib = (sample?.residentBytes ?? NaN) / 2 ** 20;
-      console.log(
-        `${done}: ${rate.toFixed(0)}/s, ${perByte.toFixed(1)} bytes per byte, ${mib.toFixed(0)} MiB`,
-      );
-    }
-  } finally {
-    await servers?.stop();
-    rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
+  const store = fastpaca('fastpaca', root);
+  const runner = new Runner({ store, nodes: 3, env: {}, profileDirectory: null });
+  const servers = await runner.startServers();
+  if (servers === null) throw new Error(`${root} has no server`);
+  const connection = { urls: servers.urls, workers: WORKERS, root, messageBytes: MESSAGE_BYTES };
+  const application = await (isTurns ? turns : appends)(connection);
+  const ids = Array.from({ length: CONTEXTS }, (_, i) => `footprint-${i}`);
+  for (const id of ids) await application.fill(id, 4, 0);
+  const before = sampleProcesses(servers.pids())?.writtenBytes ?? 0;
+  let done = 0;
+  for (let step = 1; step <= STEPS; step++) {
+    const start = performance.now();
+    const loop = { plans: partition(ids, WORKERS), isOver: () => done >= (count * step) / STEPS };
+    const { errors } = await closedLoop(loop, (id, worker) => {
+      done++;
+      return application.perform(id, worker);
+    });
+    if (errors.length > 0) throw new Error(errors[0]);
+    const rate = Math.round(count / STEPS / ((performance.now() - start) / 1000));
+    const sample = sampleProcesses(servers.pids());
+    const textBytes = done * MESSAGE_BYTES * (isTurns ? 4 : 1);
+    const perByte = ((sample?.writtenBytes ?? NaN) - before) / textBytes;
+    const mib = Math.round((sample?.residentBytes ?? NaN) / 2 ** 20);
+    console.log(`${done}: ${rate}/s, ${perByte.toFixed(1)} bytes per byte, ${mib} MiB`);
   }
+  await runner.stop();
 }
 
-const [work, count, root = join(import.meta.dirname, '..')] = process.argv.slice(2);
+const [work, count, root = HERE] = process.argv.slice(2);
 if ((work === 'turns' || work === 'appends') && Number(count) >= STEPS) {
   await measure(work === 'turns', Number(count), resolve(root));
 } else {

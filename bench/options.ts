@@ -1,156 +1,127 @@
 /** The command line of `npm run bench`. */
 import { parseArgs } from 'node:util';
-import type { Axes } from './scenarios.ts';
-import { SCENARIOS } from './scenarios.ts';
-import type { Scenario } from './scenarios.ts';
-
-export interface Options {
-  readonly scenarios: readonly Scenario[];
-  /** Names of subjects beside the product; null: those of each scenario. */
-  readonly against: readonly string[] | null;
-  readonly runs: number;
-  readonly seconds: number;
-  readonly warmupSeconds: number;
-  /** How long other work on the machine is waited out before a window. */
-  readonly settleSeconds: number;
-  readonly axes: Partial<Axes>;
-  readonly nodes: number | null;
-  /** A cluster that runs already; empty: one is started for each run. */
-  readonly urls: readonly string[];
-  readonly pids: readonly number[];
-  readonly env: Readonly<Record<string, string>>;
-  readonly isQuick: boolean;
-  /** Updates the page and its files under docs/. */
-  readonly writesDocs: boolean;
-  /** JSON file for all measurements, or null. */
-  readonly out: string | null;
-  readonly profileDirectory: string | null;
-  /** Messages of the restart probe. */
-  readonly messages: number;
-}
+import { checkoutAt, RAFT, type Subject } from './applications/subjects.ts';
+import { named, whole, wholes } from './program.ts';
+import { pointsOf, SCENARIOS, type Axes, type Scenario } from './scenarios.ts';
+import { fastpaca, runningCluster } from './subjects/fastpaca.ts';
+import type { Servers } from './subjects/types.ts';
 
 export const USAGE = `npm run bench -- [options]
 
-  --scenario a,b      ${SCENARIOS.map(({ name }) => name).join(', ')}; default: all
-  --against a,b       beside the product, in the same runs: etcd, a path of another checkout, or none
-                      for turns: postgres, redis, mastra, langgraph, agents-redis, agents-postgres, six-nodes
-                      for client: unrouted, etcd, six-nodes
-  --runs N            passes over everything, interleaved (3); medians are reported
-  --seconds S         of each measuring window (8); --warmup S before it (2)
-  --settle S          wait so long at most for other work on the machine to end, before each window (20)
-  --quick             one short pass over small sizes
-  --clients 1,64      the same for: --contexts --messages-each --message-bytes --batch --rate --subscribers --route --operation
-                      turns and client take the first three, and one --message-bytes
-  --nodes N           nodes of the product, where the scenario says otherwise; 6 or 9 share three zones
-  --url a,b,c         measure a cluster that runs already; --pids 1,2,3 are its processes here, for CPU and memory
-  --env NAME=VALUE    setting of the product's nodes; may be repeated
-  --messages N        stored messages of the restart probe (1,000,000)
-  --profile DIR       leave CPU profiles of the product's nodes in DIR, of applications in its subfolders
-  --out FILE          write all measurements as JSON
-  --write             update docs/benchmarks.md, .json and the charts with the scenarios measured
+  --scenario A,B     ${SCENARIOS.map(({ name }) => name).join(', ')} (all)
+  --against A,B      subjects beside the store: the path of another checkout, six-nodes, or none
+                     for turns: postgres, redis, mastra, langgraph, agents-redis, agents-postgres
+                     for client: unrouted, etcd
+  --runs N           interleaved runs; the tables show medians (3)
+  --seconds S        length of a measured load (8); --warmup S comes before it (2)
+  --settle S         longest wait before each load for other work on the machine to end (20)
+  --quick            one short run at small sizes
+  --clients 1,64     replaces the scenario's list, as do --contexts and --messages-each
+  --message-bytes N  characters of a message (440)
+  --nodes N          nodes of the store; 6 or 9 share three zones
+  --url A,B,C        measures a running cluster; --pids 1,2,3 are its processes, for CPU and memory
+  --env NAME=VALUE   setting of the store's nodes; may be repeated
+  --profile DIR      writes CPU profiles of the nodes, and of the applications into subfolders
+  --out FILE         writes all measurements as JSON
+  --write            updates the tables and charts of turns and client in docs/benchmarks.md
 `;
 
-export class UsageError extends Error {}
+/** Upper bounds of the axes with --quick, so that a scenario takes seconds. */
+const QUICK = { clients: 16, contexts: 50, messagesEach: 60 };
+const TEXT = { type: 'string' } as const;
+const SIX_NODES: Servers = {
+  name: 'fastpaca',
+  start: (options) => fastpaca().start({ ...options, nodes: 6 }),
+};
 
-/** Throws UsageError for what it does not understand. */
-export function parseOptions(args: readonly string[]): Options {
-  const values = read(args);
-  const isQuick = values.quick === true;
-  return {
-    scenarios: scenariosOf(values.scenario),
-    against: values.against === undefined ? null : listOf(values.against).filter((name) => name !== 'none'),
-    runs: positive('runs', values.runs ?? (isQuick ? '1' : '3')),
-    seconds: positive('seconds', values.seconds ?? (isQuick ? '1' : '8')),
-    warmupSeconds: positive('warmup', values.warmup ?? (isQuick ? '0.3' : '2')),
-    settleSeconds: values.settle === undefined ? (isQuick ? 0 : 20) : whole('settle', values.settle),
-    axes: {
-      ...axis('clients', numbers('clients', values.clients)),
-      ...axis('contexts', numbers('contexts', values.contexts)),
-      ...axis('messagesEach', numbers('messagesEach', values['messages-each'])),
-      ...axis('messageBytes', numbers('messageBytes', values['message-bytes'])),
-      ...axis('batch', numbers('batch', values.batch)),
-      ...axis('rate', numbers('rate', values.rate)),
-      ...axis('subscribers', numbers('subscribers', values.subscribers)),
-      ...axis('route', words('route', values.route, ['spread', 'leader', 'follower'])),
-      ...axis('operation', words('operation', values.operation, ['append', 'tail', 'window', 'mixed'])),
+export type Options = ReturnType<typeof parseOptions>;
+
+export function parseOptions(args: string[]) {
+  const { values } = parseArgs({
+    args,
+    options: {
+      scenario: TEXT,
+      against: TEXT,
+      runs: TEXT,
+      seconds: TEXT,
+      warmup: TEXT,
+      settle: TEXT,
+      quick: { type: 'boolean', default: false },
+      clients: TEXT,
+      contexts: TEXT,
+      'messages-each': TEXT,
+      'message-bytes': { type: 'string', default: '440' },
+      nodes: TEXT,
+      url: TEXT,
+      pids: TEXT,
+      env: { type: 'string', multiple: true, default: [] },
+      profile: TEXT,
+      out: TEXT,
+      write: { type: 'boolean', default: false },
     },
-    nodes: values.nodes === undefined ? null : positive('nodes', values.nodes),
-    urls: listOf(values.url),
-    pids: listOf(values.pids).map((pid) => positive('pids', pid)),
-    env: Object.fromEntries((values.env ?? []).map(settingOf)),
-    isQuick,
-    writesDocs: values.write === true,
-    out: values.out ?? null,
+  });
+  const { quick, url } = values;
+  const scenarios = values.scenario ? named('scenario', values.scenario, SCENARIOS) : SCENARIOS;
+  const against = values.against?.split(',').filter((name) => name !== 'none');
+  for (const name of against ?? []) assertSubject(name, scenarios);
+  const axis = (option: 'clients' | 'contexts' | 'messages-each', key: keyof Axes, axes: Axes) => {
+    const list = values[option];
+    if (list !== undefined) return wholes(option, list, key === 'messagesEach' ? 0 : 1);
+    return [...new Set(axes[key].map((value) => (quick ? Math.min(value, QUICK[key]) : value)))];
+  };
+  const pids = values.pids === undefined ? [] : wholes('pids', values.pids);
+  return {
+    comparisons: scenarios.map((scenario) => ({
+      scenario,
+      subjects: subjectsOf(scenario, against),
+      nodes: values.nodes === undefined ? scenario.nodes : whole('nodes', values.nodes),
+      points: pointsOf({
+        messagesEach: axis('messages-each', 'messagesEach', scenario.axes),
+        contexts: axis('contexts', 'contexts', scenario.axes),
+        clients: axis('clients', 'clients', scenario.axes),
+      }),
+    })),
+    store: url === undefined ? fastpaca() : runningCluster(url.split(','), pids),
+    runs: whole('runs', values.runs ?? (quick ? '1' : '3')),
+    seconds: positive('seconds', values.seconds ?? (quick ? '1' : '8')),
+    warmupSeconds: positive('warmup', values.warmup ?? (quick ? '0.1' : '2')),
+    settleSeconds: whole('settle', values.settle ?? (quick ? '0' : '20'), 0),
+    messageBytes: whole('message-bytes', values['message-bytes']),
+    env: Object.fromEntries(values.env.map(settingOf)),
     profileDirectory: values.profile ?? null,
-    messages: positive('messages', values.messages ?? (isQuick ? '1000' : '1000000')),
+    out: values.out,
+    writesDocs: values.write,
   };
 }
 
-function read(args: readonly string[]) {
-  const text = { type: 'string' } as const;
-  const flag = { type: 'boolean' } as const;
-  try {
-    return parseArgs({
-      args: [...args],
-      options: {
-        scenario: text, against: text, runs: text, seconds: text, warmup: text, settle: text, clients: text, contexts: text, 'messages-each': text,
-        'message-bytes': text, batch: text, rate: text, subscribers: text, route: text, operation: text, nodes: text, url: text, pids: text,
-        env: { type: 'string', multiple: true }, out: text, profile: text, messages: text, quick: flag, write: flag,
-      },
-    }).values;
-  } catch (error) {
-    throw new UsageError(error instanceof Error ? error.message : String(error));
-  }
+/** One --against serves all scenarios of a run, so one of them must know the name. */
+function assertSubject(name: string, scenarios: readonly Scenario[]): void {
+  const known = ['six-nodes', ...scenarios.flatMap(({ others }) => others.map((one) => one.name))];
+  if (known.includes(name) || checkoutAt(name) !== null) return;
+  throw new Error(`--against: ${name} is no checkout and none of ${known.join(', ')}`);
 }
 
-function listOf(text: string | undefined): string[] {
-  return (text ?? '').split(',').filter((item) => item !== '');
+/** The store, then the subjects that are compared with it. */
+function subjectsOf({ program, others }: Scenario, against?: readonly string[]): Subject[] {
+  const store: Subject = { name: 'fastpaca', program, guarantee: RAFT };
+  const known = [...others, { ...store, name: 'six-nodes', servers: SIX_NODES }];
+  const subjectOf = (name: string): Subject | [] => {
+    const checkout = checkoutAt(name);
+    return (
+      known.find((one) => one.name === name) ?? (checkout ? { ...store, ...checkout, name } : [])
+    );
+  };
+  const chosen = against === undefined ? others : [...new Set(against)].flatMap(subjectOf);
+  return [store, ...chosen.map((subject) => ({ ...subject, baseline: store.name }))];
 }
 
-function whole(name: string, text: string): number {
-  const value = Number(text);
-  if (!Number.isInteger(value) || value < 0) throw new UsageError(`--${name}: ${text} is not a whole number`);
-  return value;
-}
-
-function positive(name: string, text: string): number {
-  const value = Number(text);
-  if (!(value > 0)) throw new UsageError(`--${name}: ${text} is not a number above 0`);
-  return value;
-}
-
-/** An axis with a list in place of the scenario's own; nothing where none is given. */
-function axis<K extends keyof Axes>(name: K, list: Axes[K] | undefined): Partial<Axes> {
-  const replaced: { -readonly [name in keyof Axes]?: Axes[name] } = {};
-  if (list !== undefined) replaced[name] = list;
-  return replaced;
-}
-
-function numbers(name: string, text: string | undefined): number[] | undefined {
-  if (text === undefined) return undefined;
-  return listOf(text).map((item) => whole(name, item));
-}
-
-function words<W extends string>(name: string, text: string | undefined, allowed: readonly W[]): W[] | undefined {
-  if (text === undefined) return undefined;
-  return listOf(text).map((word) => {
-    const known = allowed.find((one) => one === word);
-    if (known === undefined) throw new UsageError(`${name}: ${word} is none of ${allowed.join(', ')}`);
-    return known;
-  });
+function positive(option: string, text: string): number {
+  if (Number(text) > 0) return Number(text);
+  throw new Error(`--${option}: "${text}" is no number above 0`);
 }
 
 function settingOf(text: string): [string, string] {
   const at = text.indexOf('=');
-  if (at < 1) throw new UsageError(`--env: ${text} is not NAME=VALUE`);
+  if (at < 1) throw new Error(`--env: "${text}" is not NAME=VALUE`);
   return [text.slice(0, at), text.slice(at + 1)];
-}
-
-function scenariosOf(text: string | undefined): readonly Scenario[] {
-  if (text === undefined) return SCENARIOS;
-  return listOf(text).map((name) => {
-    const found = SCENARIOS.find((scenario) => scenario.name === name);
-    if (found === undefined) throw new UsageError(`--scenario: ${name} is none of ${SCENARIOS.map((scenario) => scenario.name).join(', ')}`);
-    return found;
-  });
 }

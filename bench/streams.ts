@@ -9,6 +9,7 @@ import type { Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import { call, ClusterProcesses, until } from '../test/support/processes.ts';
+import { atRate } from './load/loops.ts';
 
 const SUBSCRIBERS = 2000;
 const SECONDS = 10;
@@ -102,14 +103,7 @@ async function residentBytes(): Promise<number> {
 /** Appends at a steady pace, whether or not earlier ones are answered. */
 async function appendSteadily(recorder: Recorder, options: { ids: readonly string[]; perSecond: number; seconds: number; padding?: string }): Promise<void> {
   const { ids, perSecond, seconds, padding = '' } = options;
-  const start = performance.now();
-  const running: Promise<void>[] = [];
-  for (let n = 0; n < perSecond * seconds; n++) {
-    const due = start + (n * 1000) / perSecond - performance.now();
-    if (due > 0) await pause(due);
-    running.push(recorder.append(ids[n % ids.length] ?? '', padding));
-  }
-  await Promise.all(running);
+  await atRate({ perSecond, seconds }, (n) => recorder.append(ids[n % ids.length] ?? '', padding));
 }
 
 async function createAll(ids: readonly string[]): Promise<void> {

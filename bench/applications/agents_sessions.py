@@ -1,11 +1,9 @@
-"""Application on sessions of the OpenAI Agents SDK. types.ts describes commands and replies."""
+"""Application on sessions of the OpenAI Agents SDK."""
 
 import asyncio
 import itertools
 import json
-import os
 import random
-import sys
 import time
 import uuid
 from typing import Any
@@ -39,8 +37,9 @@ def answer(size: int) -> list[Json]:
     ]
 
 
-class Application:
-    async def open(self, command: Json) -> Json:
+class Sessions:
+    async def open(self, command: Json) -> None:
+        random.seed(1)
         url = command["urls"][0]
         self.size = command["messageBytes"]
         if url.startswith("redis:"):
@@ -57,7 +56,6 @@ class Application:
             engine = create_async_engine(url, pool_size=command["workers"])
             await SQLAlchemySession("first", engine=engine, create_tables=True).get_items()
             self.session = lambda name: SQLAlchemySession(name, engine=engine)
-        return {"note": ""}
 
     async def fill(self, command: Json) -> None:
         async def work(plan: list[str]) -> None:
@@ -73,7 +71,7 @@ class Application:
     async def load(self, command: Json) -> Json:
         latencies: list[float] = []
         window_sizes: list[int] = []
-        start, cpu = time.perf_counter(), time.process_time()
+        start = time.perf_counter()
 
         async def work(plan: list[str]) -> None:
             for name in itertools.cycle(plan):
@@ -87,23 +85,5 @@ class Application:
                 latencies.append((time.perf_counter() - began) * 1000)
 
         await asyncio.gather(*map(work, command["plans"]))
-        return {
-            "seconds": time.perf_counter() - start,
-            "cpuSeconds": time.process_time() - cpu,
-            "latencies": latencies,
-            "messagesRead": sum(window_sizes),
-            "errorKinds": {},  # An error ends the process.
-        }
-
-
-async def main() -> None:
-    random.seed(1)
-    application = Application()
-    with os.fdopen(3, "w") as replies:
-        while line := await asyncio.to_thread(sys.stdin.readline):
-            command = json.loads(line)
-            reply = await getattr(application, command["kind"])(command)
-            print(json.dumps(reply), file=replies, flush=True)
-
-
-asyncio.run(main())
+        # An error ends the process.
+        return {"waits": latencies, "messagesRead": sum(window_sizes), "errors": []}

@@ -64,8 +64,19 @@ export async function turns(connection: Connection): Promise<Application> {
   };
 }
 
-/** Without routing, each client knows one node and the clients take turns. */
-export async function appends(connection: Connection, isRouted: boolean): Promise<Application> {
+/** Creates a context whose window is cut only by the default policy's limit of 400 messages. */
+export async function createContext(client: Sdk.Client, id: string): Promise<Sdk.Context> {
+  const body = { token_budget: 1_000_000 };
+  await client.request({ method: 'PUT', path: `/contexts/${id}`, body });
+  return client.context(id);
+}
+
+/** Each client knows one node, and the clients take turns. */
+export function unroutedAppends(connection: Connection): Promise<Application> {
+  return appends(connection, false);
+}
+
+export async function appends(connection: Connection, isRouted = true): Promise<Application> {
   const { createClient } = await loadSdk(connection.root);
   const routed = createClient({ baseUrl: connection.urls });
   const clients = isRouted ? [routed] : connection.urls.map((baseUrl) => createClient({ baseUrl }));
@@ -73,9 +84,7 @@ export async function appends(connection: Connection, isRouted: boolean): Promis
   let calls = 0;
   return {
     async fill(id, length) {
-      const body = { token_budget: 1_000_000 };
-      await routed.request({ method: 'PUT', path: `/contexts/${id}`, body });
-      const chat = routed.context(id);
+      const chat = await createContext(routed, id);
       for (const batch of batches(workload.history(length))) await chat.append(batch.map(toParts));
     },
     async perform(id) {

@@ -4,11 +4,14 @@ import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { PYTHON } from '../packages/index.ts';
-import type { Commands, Program, Replies } from './types.ts';
+import type { Commands, Replies } from './types.ts';
+import type { Program as JavaScriptProgram } from './worker.ts';
 
-export interface ApplicationProcess<C = Commands, R = Replies> {
+export type Program = JavaScriptProgram | 'agents.py' | 'drafts.py' | 'redis-streams.py';
+
+export interface ApplicationProcess {
   /** One command at a time. Throws if the process ends. */
-  send<K extends keyof C & keyof R & string>(kind: K, command: C[K]): Promise<R[K]>;
+  send<K extends keyof Commands>(kind: K, command: Commands[K]): Promise<Replies[K]>;
   stop(): Promise<void>;
 }
 
@@ -20,25 +23,16 @@ const ENV = {
   OPENAI_AGENTS_DISABLE_TRACING: '1',
 };
 
-function commandLine(program: Program | 'agents', profiles: string | null): [string, string[]] {
-  if (program === 'agents') return [PYTHON, [join(import.meta.dirname, 'agents_sessions.py')]];
-  const args = [join(import.meta.dirname, 'worker.ts'), program];
+function commandLine(program: Program, profiles: string | null): [string, string[]] {
+  const worker = join(import.meta.dirname, 'worker');
+  if (program.endsWith('.py')) return [PYTHON, ['-B', `${worker}.py`, program]];
+  const args = [`${worker}.ts`, program];
   if (profiles !== null) args.unshift('--cpu-prof', `--cpu-prof-dir=${resolve(profiles, program)}`);
   return [process.execPath, args];
 }
 
-export function startApplication(
-  program: Program | 'agents',
-  profileDirectory: string | null,
-): ApplicationProcess {
-  return startProcess(program, commandLine(program, profileDirectory));
-}
-
-/** Commands are JSON lines on standard input; replies are JSON lines on descriptor 3. */
-export function startProcess<C, R>(
-  program: string,
-  [file, args]: [string, string[]],
-): ApplicationProcess<C, R> {
+export function startApplication(program: Program, profiles: string | null): ApplicationProcess {
+  const [file, args] = commandLine(program, profiles);
   const child = spawn(file, args, {
     stdio: ['pipe', 2, 2, 'pipe'],
     env: { ...process.env, ...ENV },

@@ -2,77 +2,102 @@
  * Process of one JavaScript application: `worker.ts PROGRAM`. It loads only that program, so no
  * subject pays for the heap or the packages of another. It exits when its input ends.
  */
-import assert from 'node:assert/strict';
 import { Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Application, Commands, Connection, Program, Replies } from './types.ts';
+import { SPREAD_MS, Turn } from '../live/turn.ts';
+import { Latencies } from '../load/latencies.ts';
+import { closedLoop } from '../load/loops.ts';
+import type { Application, Commands, Connection, LiveApplication, Outcome } from './types.ts';
 
-/** After a failure, so that a worker never spins. */
-const PAUSE_MS = 100;
-
-type Command = { [K in keyof Commands]: Commands[K] & { kind: K } }[keyof Commands];
-
-const PROGRAMS: Record<Program, (connection: Connection) => Promise<Application>> = {
-  turns: async (connection) => (await import('./fastpaca.ts')).turns(connection),
-  appends: async (connection) => (await import('./fastpaca.ts')).appends(connection, true),
-  unrouted: async (connection) => (await import('./fastpaca.ts')).appends(connection, false),
-  etcd: async (connection) => (await import('./etcd.ts')).open(connection),
-  postgres: async (connection) => (await import('./postgres.ts')).open(connection),
-  redis: async (connection) => (await import('./redis.ts')).open(connection),
-  mastra: async (connection) => (await import('./mastra.ts')).open(connection),
-  langgraph: async (connection) => (await import('./langgraph.ts')).open(connection),
+const PROGRAMS = {
+  turns: async () => (await import('./fastpaca.ts')).turns,
+  appends: async () => (await import('./fastpaca.ts')).appends,
+  unrouted: async () => (await import('./fastpaca.ts')).unroutedAppends,
+  'http-appends': async () => (await import('./http.ts')).appends,
+  'http-windows': async () => (await import('./http.ts')).windows,
+  etcd: async () => (await import('./etcd.ts')).open,
+  postgres: async () => (await import('./postgres.ts')).open,
+  redis: async () => (await import('./redis.ts')).open,
+  mastra: async () => (await import('./mastra.ts')).open,
+  langgraph: async () => (await import('./langgraph.ts')).open,
+  drafts: async () => (await import('../live/client.ts')).open,
+  'redis-streams': async () => (await import('../live/redis.ts')).open,
+  answer: async () => (await import('../live/ai-sdk.ts')).answer,
+  'resumable-stream': async () => (await import('../live/ai-sdk.ts')).resumableStream,
+  plain: async () => (await import('../live/plain.ts')).open,
 };
 
-async function fill(application: Application, { plans, length }: Commands['fill']): Promise<null> {
-  await Promise.all(
-    plans.map(async (plan, worker) => {
-      for (const id of plan) await application.fill(id, length, worker);
-    }),
-  );
-  await application.afterFill?.();
-  return null;
-}
+export type Program = keyof typeof PROGRAMS;
+export type Handlers = { [K in keyof Commands]?: (command: Commands[K]) => Promise<object> };
 
-async function load(application: Application, command: Commands['load']): Promise<Replies['load']> {
-  const latencies: number[] = [];
-  const errorKinds: Record<string, number> = {};
-  let messagesRead = 0;
+/** Returns a function that gives the outcome of the time since this call. */
+function startClock(): (latencies: Latencies, errors: string[]) => Outcome {
   const [start, cpu] = [performance.now(), process.cpuUsage()];
-  await Promise.all(
-    command.plans.map(async (plan, worker) => {
-      for (let step = 0; performance.now() - start < command.seconds * 1000; step++) {
-        const began = performance.now();
-        try {
-          const count = await application.perform(plan[step % plan.length] ?? '', worker);
-          latencies.push(performance.now() - began);
-          messagesRead += count;
-        } catch (error) {
-          const kind = String(error).slice(0, 100);
-          errorKinds[kind] = (errorKinds[kind] ?? 0) + 1;
-          await sleep(PAUSE_MS);
-        }
-      }
-    }),
-  );
-  const { user, system } = process.cpuUsage(cpu);
-  const seconds = (performance.now() - start) / 1000;
-  return { seconds, latencies, messagesRead, errorKinds, cpuSeconds: (user + system) / 1e6 };
+  return (latencies, errors) => {
+    const { user, system } = process.cpuUsage(cpu);
+    const seconds = (performance.now() - start) / 1000;
+    const cpuSeconds = (user + system) / 1e6;
+    const latency = latencies.percentiles();
+    return { seconds, cpuSeconds, count: latencies.count, latency, errors };
+  };
 }
 
-async function serve(program: Program): Promise<void> {
-  const replies = new Socket({ fd: 3, readable: false });
-  const reply = (value: Replies[keyof Replies]) => replies.write(`${JSON.stringify(value)}\n`);
-  let application: Application | undefined;
-  for await (const line of createInterface({ input: process.stdin })) {
-    const command = JSON.parse(line) as Command;
-    if (command.kind === 'open') application = await PROGRAMS[program](command);
-    assert.ok(application !== undefined, 'the first command must be open');
-    if (command.kind === 'open') reply({ note: application.note ?? '' });
-    else if (command.kind === 'fill') reply(await fill(application, command));
-    else reply(await load(application, command));
-  }
+function loadHandlers(application: Application): Handlers {
+  return {
+    async fill({ plans, length }) {
+      const fill = async (plan: readonly string[], worker: number): Promise<void> => {
+        for (const id of plan) await application.fill(id, length, worker);
+      };
+      await Promise.all(plans.map(fill));
+      await application.afterFill?.();
+      return {};
+    },
+    async load({ plans, seconds }) {
+      const outcome = startClock();
+      const end = performance.now() + seconds * 1000;
+      const isOver = (): boolean => performance.now() > end;
+      let messagesRead = 0;
+      const { latencies, errors } = await closedLoop({ plans, isOver }, async (id, worker) => {
+        const count = await application.perform(id, worker);
+        messagesRead += count;
+      });
+      return { ...outcome(latencies, errors), messagesRead };
+    },
+  };
 }
 
-await serve(process.argv[2] as Program);
+function liveHandlers(application: LiveApplication): Handlers {
+  return {
+    async answer({ prefix, answers, tokens }) {
+      const waits = { reader: new Latencies(), page: new Latencies() };
+      const outcome = startClock();
+      const turns = Array.from({ length: answers }, async (_, i) => {
+        await sleep((i * SPREAD_MS) / answers);
+        const turn = new Turn(`${prefix}-${i}`, tokens, waits);
+        await application(turn);
+        turn.reader.check(tokens);
+      });
+      const failed = (await Promise.allSettled(turns)).filter((one) => one.status === 'rejected');
+      const errors = failed.map(({ reason }) => String(reason));
+      return { ...outcome(waits.reader, errors), page: waits.page.percentiles() };
+    },
+  };
+}
+
+let handlers: Handlers = {
+  async open(connection: Connection) {
+    const application = await (await PROGRAMS[process.argv[2] as Program]())(connection);
+    if (typeof application === 'function') handlers = liveHandlers(application);
+    else handlers = 'perform' in application ? loadHandlers(application) : application;
+    return 'note' in application ? { note: application.note } : {};
+  },
+};
+const replies = new Socket({ fd: 3, readable: false });
+for await (const line of createInterface({ input: process.stdin })) {
+  const command = JSON.parse(line);
+  const handler = handlers[command.kind as keyof Commands];
+  if (handler === undefined) throw new Error(`${process.argv[2]} cannot ${command.kind} now`);
+  replies.write(`${JSON.stringify(await handler(command))}\n`);
+}
 process.exit(0);

@@ -8,7 +8,7 @@ import { loadSdk } from '../applications/fastpaca.ts';
 import { loadPackage } from '../packages/index.ts';
 import { ask, connect } from './redis.ts';
 import { QUESTION, type Turn } from './turn.ts';
-import type { Application, Connection } from './types.ts';
+import type { Connection, LiveApplication } from '../applications/types.ts';
 
 type Events = ReadableStream<Uint8Array | string> | null | undefined;
 
@@ -70,7 +70,7 @@ async function readBoth(turn: Turn, response: Response, resumed: Promise<Events>
   turn.page.check(turn.tokens);
 }
 
-export async function answer({ urls, root }: Connection): Promise<Application> {
+export async function answer({ urls, root }: Connection): Promise<LiveApplication> {
   const adapter: typeof Adapter = await import(pathToFileURL(join(root, 'sdk/src/ai-sdk.ts')).href);
   const store = adapter.createChatStore((await loadSdk(root)).createClient({ baseUrl: urls }));
   return async (turn) => {
@@ -84,7 +84,7 @@ export async function answer({ urls, root }: Connection): Promise<Application> {
 }
 
 /** Follows the AI SDK's guide to resumable streams. The chat is kept in the same Redis. */
-export async function resumableStream(connection: Connection): Promise<Application> {
+export async function resumableStream(connection: Connection): Promise<LiveApplication> {
   const { createResumableStreamContext } = await loadPackage<{
     createResumableStreamContext(options: object): ResumableStreams;
   }>('resumable-stream');

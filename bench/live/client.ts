@@ -1,9 +1,9 @@
 /** Live answers as drafts, through the JavaScript client with its defaults. */
 import { loadSdk } from '../applications/fastpaca.ts';
 import { QUESTION, type Chunk } from './turn.ts';
-import type { Application, Connection } from './types.ts';
+import type { Connection, LiveApplication } from '../applications/types.ts';
 
-export async function open({ urls, root }: Connection): Promise<Application> {
+export async function open({ urls, root }: Connection): Promise<LiveApplication> {
   const client = (await loadSdk(root)).createClient({ baseUrl: urls });
   return async (turn) => {
     const chat = client.context(turn.id);

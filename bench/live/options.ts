@@ -1,8 +1,7 @@
 /** Command line of `live`. */
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { allSubjects, inCheckout, type Subject } from './subjects.ts';
+import { checkoutAt, LIVE_SUBJECTS, type Subject } from '../applications/subjects.ts';
+import { named, whole, wholes } from '../program.ts';
 
 export const USAGE = `npm run bench -- live [options]
 
@@ -17,39 +16,16 @@ export const USAGE = `npm run bench -- live [options]
   --profile DIR     writes CPU profiles of the nodes and the JavaScript applications
 `;
 
-export interface Options {
-  readonly answers: readonly number[];
-  readonly subjects: readonly Subject[];
-  readonly runs: number;
-  readonly tokens: number;
-  readonly nodes: number;
-  readonly isBeside: boolean;
-  readonly profileDirectory: string | null;
+/** The subjects on the store again, with the nodes and the clients of another checkout. */
+function inCheckout(subjects: readonly Subject[], path: string): Subject[] {
+  const checkout = checkoutAt(path);
+  if (checkout === null) throw new Error(`--against: ${path} is no checkout`);
+  return subjects
+    .filter(({ servers }) => servers === undefined)
+    .map((subject) => ({ ...subject, ...checkout, name: `${subject.name} of ${path}` }));
 }
 
-function count(option: string, text: string): number {
-  if (!/^[1-9]\d*$/.test(text))
-    throw new Error(`--${option}: "${text}" is no whole number above 0`);
-  return Number(text);
-}
-
-function subjectsOf(list: string | undefined, isBeside: boolean): Subject[] {
-  const all = allSubjects();
-  const known = all.map(({ name }) => name);
-  const names = list?.split(',') ?? (isBeside ? ['client'] : known);
-  const unknown = names.find((name) => !known.includes(name));
-  if (unknown !== undefined)
-    throw new Error(`--subjects: "${unknown}" is none of ${known.join(', ')}`);
-  const chosen = all.filter(({ name }) => names.includes(name));
-  for (const { name, counterpart, missing } of chosen) {
-    if (isBeside && counterpart === null)
-      throw new Error(`--beside measures the store, and ${name} runs on Redis`);
-    if (missing !== null) throw new Error(`${name} needs packages. Run: ${missing}`);
-  }
-  return chosen;
-}
-
-export function parseOptions(args: string[]): Options {
+export function parseOptions(args: string[]) {
   const { values } = parseArgs({
     args,
     options: {
@@ -64,16 +40,19 @@ export function parseOptions(args: string[]): Options {
     },
   });
   const { against, beside, answers = beside ? '400' : '20,100,400,1000' } = values;
-  if (against !== undefined && !existsSync(join(against, 'sdk/src/index.ts'))) {
-    throw new Error(`--against: ${against} is no checkout`);
+  const list = values.subjects ?? (beside ? 'client' : undefined);
+  const subjects = list === undefined ? LIVE_SUBJECTS : named('subjects', list, LIVE_SUBJECTS);
+  for (const { name, servers, missing } of subjects) {
+    if (beside && servers)
+      throw new Error(`--beside measures the store, and ${name} runs on Redis`);
+    if (missing) throw new Error(`${name} needs packages. Run: ${missing}`);
   }
-  const subjects = subjectsOf(values.subjects, beside);
   return {
-    answers: [...new Set(answers.split(',').map((text) => count('answers', text)))],
+    loads: wholes('answers', answers),
     subjects: [...subjects, ...(against === undefined ? [] : inCheckout(subjects, against))],
-    runs: count('runs', values.runs),
-    tokens: count('tokens', values.tokens),
-    nodes: count('nodes', values.nodes),
+    runs: whole('runs', values.runs),
+    tokens: whole('tokens', values.tokens),
+    nodes: whole('nodes', values.nodes),
     isBeside: beside,
     profileDirectory: values.profile ?? null,
   };

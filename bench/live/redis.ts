@@ -1,7 +1,7 @@
 /** Live answers on Redis: a stream for each answer, and a channel for its reader. */
 import { loadPackage } from '../packages/index.ts';
 import { QUESTION } from './turn.ts';
-import type { Application, Connection } from './types.ts';
+import type { Connection, LiveApplication } from '../applications/types.ts';
 
 const DRAFT_SECONDS = 60;
 
@@ -37,7 +37,7 @@ export async function ask<M>(redis: Redis, id: string, message: M): Promise<M[]>
   return entries.map((entry) => JSON.parse(entry));
 }
 
-export async function open(connection: Connection): Promise<Application> {
+export async function open(connection: Connection): Promise<LiveApplication> {
   const { publisher, subscriber } = await connect(connection);
   return async (turn) => {
     const [id, draft] = [turn.id, `${turn.id}:draft`];

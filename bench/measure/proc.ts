@@ -1,6 +1,6 @@
 /**
- * Process and machine figures from /proc: CPU time, bytes written, memory, cache flushes of the disk. On systems other
- * than Linux every figure is null.
+ * Process and machine figures from /proc: CPU time, bytes written, memory.
+ * On systems other than Linux every figure is null.
  */
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 
@@ -10,13 +10,6 @@ export interface ProcessSample {
   /** Bytes handed to the disk, not to the page cache. */
   readonly writtenBytes: number;
   readonly residentBytes: number;
-}
-
-export interface MachineSample {
-  /** CPU seconds in use since boot, kernel threads included; waiting for the disk is none. */
-  readonly busySeconds: number;
-  /** Cache flushes that the disk completed since boot; null where it does not say. */
-  readonly flushes: number | null;
 }
 
 const TICKS_PER_SECOND = 100;
@@ -77,28 +70,13 @@ export function sampleProcesses(roots: readonly number[]): ProcessSample | null 
   return { cpuSeconds: ticks / TICKS_PER_SECOND, writtenBytes, residentBytes: pages * PAGE_BYTES };
 }
 
-/** The whole machine, and the disk that holds `directory`. */
-export function sampleMachine(directory: string): MachineSample | null {
+/** CPU seconds of the whole machine since boot, with kernel threads and without waits for disks. */
+export function busySeconds(): number | null {
   if (!hasProc) return null;
   const [cpu = ''] = readFileSync('/proc/stat', 'latin1').split('\n');
   // user nice system idle iowait irq softirq steal
   const [user = 0, nice = 0, system = 0, , , irq = 0, softirq = 0] = cpu.trim().split(/\s+/).slice(1).map(Number);
-  return { busySeconds: (user + nice + system + irq + softirq) / TICKS_PER_SECOND, flushes: flushesOf(directory) };
-}
-
-function flushesOf(directory: string): number | null {
-  try {
-    const { dev } = statSync(directory);
-    const major = (dev >> 8) & 0xfff;
-    const minor = (dev & 0xff) | ((dev >> 12) & 0xfff00);
-    for (const line of readFileSync('/proc/diskstats', 'latin1').split('\n')) {
-      const fields = line.trim().split(/\s+/);
-      if (Number(fields[0]) === major && Number(fields[1]) === minor && fields[18] !== undefined) return Number(fields[18]);
-    }
-    return null;
-  } catch {
-    return null;
-  }
+  return (user + nice + system + irq + softirq) / TICKS_PER_SECOND;
 }
 
 /** Whether `directory` lies on a disk in memory, where syncing is free and every figure of a durable store is worthless. */

@@ -1,16 +1,19 @@
-/** SVG chart of an application scenario: a column for each point, a bar for each subject. */
+/** SVG chart of a scenario: a column for each load, a bar for each subject. */
+import type { Measurement } from '../runner.ts';
+import { perSecond } from './columns.ts';
 import { figure } from './markdown.ts';
-import type { Row } from './summary.ts';
+import { median, rowsOf, valuesOf } from './summary.ts';
 
 const LAYOUT = { margin: 16, names: 130, column: 240, bar: 180, line: 22, head: 52 } as const;
 const PRODUCT = ['fastpaca', 'unrouted', 'six-nodes'];
 
 /** `unit`: plural of the operation, such as "Turns". All columns have one scale. */
-export function applicationChart(rows: readonly Row[], unit: string): string {
+export function applicationChart(all: readonly Measurement[], unit: string): string {
+  const rows = rowsOf(all).map((runs) => ({ ...runs[0], rate: median(valuesOf(perSecond, runs)) }));
   const { margin, names, column, bar, line, head } = LAYOUT;
   const subjects = [...new Set(rows.map(({ subject }) => subject))];
-  const labels = [...new Set(rows.map(({ point }) => point.label))];
-  const most = Math.max(1, ...rows.map(({ perSecond }) => perSecond));
+  const labels = [...new Set(rows.map(({ load }) => load))];
+  const most = Math.max(1, ...rows.map(({ rate }) => rate ?? 0));
   const left = (label: string): number => margin + names + labels.indexOf(label) * column;
   const top = (subject: string): number => margin + head + subjects.indexOf(subject) * line;
   const width = margin + names + labels.length * column;
@@ -18,12 +21,12 @@ export function applicationChart(rows: readonly Row[], unit: string): string {
   const title = `${unit} a second (more is better)`;
   const text = (x: number, y: number, content: string): string =>
     `<text x="${x}" y="${y + 12}">${escaped(content)}</text>`;
-  const bars = rows.map(({ subject, point, perSecond }) => {
-    const [x, y] = [left(point.label), top(subject)];
-    const length = Math.ceil((perSecond / most) * bar);
+  const bars = rows.map(({ subject, load, rate }) => {
+    const [x, y] = [left(load), top(subject)];
+    const length = Math.ceil(((rate ?? 0) / most) * bar);
     const fill = PRODUCT.includes(subject) ? '#2563eb' : '#94a3b8';
     const shape = `<rect x="${x}" y="${y}" width="${length}" height="16" fill="${fill}"/>`;
-    return shape + text(x + length + 5, y, figure(perSecond));
+    return shape + text(x + length + 5, y, figure(rate));
   });
   const nameOf = (subject: string): string =>
     PRODUCT.indexOf(subject) > 0 ? `fastpaca, ${subject}` : subject;

@@ -2,14 +2,12 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { freePorts, Processes } from './processes.ts';
-import { endpointOf } from './types.ts';
-import type { RunningSubject, Subject } from './types.ts';
+import type { RunningSubject, Servers } from './types.ts';
 
 const QUOTA_BYTES = 8 * 1024 ** 3;
 
-export const etcd: Subject = {
+export const etcd: Servers = {
   name: 'etcd',
-  speaks: 'puts',
   start: ({ directory }) => startEtcd(directory),
 };
 
@@ -65,9 +63,6 @@ async function startEtcd(directory: string): Promise<RunningSubject | null> {
     version: `etcd ${version}`,
     urls: [leader],
     pids: () => processes.pids,
-    metricsUrls: [],
-    endpoints: (_contexts, route) => Promise.resolve(route === 'spread' ? [endpointOf(leader)] : null),
-    restart: null,
     stop: () => processes.stop(),
   };
 }

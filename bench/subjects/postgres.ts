@@ -6,7 +6,7 @@ import { chmodSync, chownSync, cpSync, readFileSync, writeFileSync } from 'node:
 import { join } from 'node:path';
 import { machinePostgres } from '../../test/support/machine-postgres.ts';
 import { freePorts, listens, Processes } from './processes.ts';
-import type { RunningServers, Servers } from './types.ts';
+import type { RunningSubject, Servers } from './types.ts';
 
 const STANDBYS = ['s1', 's2'];
 const SETTINGS = ['shared_buffers=1GB', 'max_wal_size=8GB', 'max_connections=200', 'autovacuum_naptime=20s', 'synchronous_commit=on', 'fsync=on', 'hot_standby=on'];
@@ -33,7 +33,7 @@ function unprivileged(): User | null | undefined {
   }
 }
 
-async function startPostgres(directory: string): Promise<RunningServers | null> {
+async function startPostgres(directory: string): Promise<RunningSubject | null> {
   const user = unprivileged();
   const bin = machinePostgres(user ?? {});
   if (bin === undefined || user === undefined) return null;
@@ -74,7 +74,6 @@ async function startPostgres(directory: string): Promise<RunningServers | null> 
     version: execFileSync(join(bin, 'postgres'), ['--version'], { encoding: 'utf8' }).trim(),
     urls: [database],
     pids: () => processes.pids,
-    metricsUrls: [],
     // Its fast shutdown.
     stop: () => processes.stop('SIGINT'),
   };

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePorts, listens, Processes } from './processes.ts';
-import type { RunningServers, Servers } from './types.ts';
+import type { RunningSubject, Servers } from './types.ts';
 
 const FLAGS = [
   '--bind',
@@ -20,7 +20,7 @@ const FLAGS = [
 
 export const redis: Servers = { name: 'redis-server', start: ({ directory }) => start(directory) };
 
-async function start(directory: string): Promise<RunningServers | null> {
+async function start(directory: string): Promise<RunningSubject | null> {
   const { status, stdout } = spawnSync('redis-server', ['--version'], { encoding: 'utf8' });
   if (status !== 0) return null;
   const ports = await freePorts(3);
@@ -44,7 +44,6 @@ async function start(directory: string): Promise<RunningServers | null> {
   return {
     version: `Redis ${/v=(\S+)/.exec(stdout)?.[1]}`,
     urls: [`redis://127.0.0.1:${ports[0]}`],
-    metricsUrls: [],
     pids: () => processes.pids,
     stop: () => processes.stop(),
   };

@@ -2,10 +2,10 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { Pool } from 'undici';
 import { bearer, GuardedCluster, keyOf, said } from '../../test/access/setup.ts';
 import { Latencies } from '../load/latencies.ts';
+import { atRate } from '../load/loops.ts';
 import { textOf } from '../load/text.ts';
 import { LONG, WITH_FILE, withFile, type Job, type Served } from './loads.ts';
 
@@ -60,12 +60,7 @@ async function beQuiet(pool: Pool, forMs: number, timings = newTimings()): Promi
     timings[turn % 2 === 0 ? 'appends' : 'windows'].add(performance.now() - start);
     if (answer.statusCode >= 300) timings.errors++;
   };
-  const calls: Promise<void>[] = [];
-  for (const start = performance.now(); performance.now() < start + forMs; await pause(1)) {
-    const due = ((performance.now() - start) * CALLS_A_SECOND) / 1000;
-    while (calls.length < due) calls.push(one(calls.length));
-  }
-  await Promise.all(calls);
+  await atRate({ perSecond: CALLS_A_SECOND, seconds: forMs / 1000 }, one);
 }
 
 /** Runs `work` from the first request of the busy tenant on, whose answers it adds to `served`. */

@@ -6,7 +6,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
-import type { LoadResult } from '../../bench/load/job.ts';
 import type { Measurement } from '../../bench/runner.ts';
 
 const run = promisify(execFile);
@@ -26,48 +25,33 @@ interface Outcome {
 async function bench(...args: string[]): Promise<Outcome> {
   const out = join(directory, 'out.json');
   const { stdout } = await run(process.execPath, [MAIN, 'bench', '--quick', '--seconds', '0.5', '--clients', '4', '--out', out, ...args]);
-  const { measurements } = JSON.parse(await readFile(out, 'utf8')) as { measurements: Measurement[] };
-  return { printed: stdout, measurements };
+  const measured: Record<string, Measurement[]> = JSON.parse(await readFile(out, 'utf8'));
+  return { printed: stdout, measurements: Object.values(measured).flat() };
 }
 
-function assertSound(name: string, result: LoadResult): void {
-  assert.deepEqual(result.errorKinds, {}, `${name}: requests failed`);
-  assert.equal(result.unanswered, 0, `${name}: requests stayed unanswered`);
-  assert.ok(result.requests > 0 && result.units >= result.requests, `${name}: nothing was answered`);
-  const { p50 = NaN, p95 = NaN, p99 = NaN, p999 = NaN, max = NaN } = result.latency ?? {};
-  assert.ok(p50 > 0 && p50 <= p95 && p95 <= p99 && p99 <= p999 && p999 <= max, `${name}: percentiles ${JSON.stringify(result.latency)}`);
+function assertSound(one: Measurement): void {
+  const name = `${one.subject}, ${one.load}`;
+  assert.deepEqual(one.errors, [], `${name}: requests failed`);
+  const { p50 = NaN, p99 = NaN } = one.latency ?? {};
+  assert.ok(one.count > 0 && p50 > 0 && p50 <= p99, `${name}: ${one.count} answers, ${JSON.stringify(one.latency)}`);
   if (process.platform !== 'linux') return;
-  for (const figure of ['serverCpuSeconds', 'serverResidentBytes', 'otherCpuSeconds'] as const) assert.ok((result[figure] ?? -1) >= 0, `${name}: no ${figure}`);
-  assert.ok((result.serverResidentBytes ?? 0) > 10_000_000, `${name}: the servers' memory`);
+  for (const figure of ['serverSeconds', 'otherSeconds'] as const) assert.ok((one[figure] ?? -1) >= 0, `${name}: no ${figure}`);
+  assert.ok((one.residentBytes ?? 0) > 10_000_000, `${name}: the servers' memory`);
 }
 
-test('batches, reads and mixed loads are measured', async () => {
-  const { measurements } = await bench('--scenario', 'batches', '--nodes', '1', '--operation', 'append,tail,window,mixed', '--messages-each', '3', '--batch', '5');
-  const results = new Map(measurements.map(({ point, result }) => [point.operation, result]));
-  assert.deepEqual([...results.keys()], ['append', 'tail', 'window', 'mixed']);
-  for (const [operation, result] of results) assertSound(operation, result);
-  const { append, tail } = Object.fromEntries(results);
-  assert.equal(append?.units, (append?.requests ?? 0) * 5, 'messages are counted, not calls');
-  assert.ok((tail?.answerBytes ?? 0) / (tail?.requests ?? 1) > 3 * 440, 'a tail read brings the messages that were filled in');
-});
-
-test('a fixed rate and streams are measured', async () => {
-  const { measurements } = await bench('--scenario', 'open,fanout', '--nodes', '1', '--rate', '100', '--subscribers', '10');
-  assert.deepEqual(measurements.map(({ scenario }) => scenario), ['open', 'fanout']);
-  for (const { scenario, result } of measurements) assertSound(scenario, result);
-  const [open, fanout] = measurements.map(({ result }) => result);
-  // A machine that is late catches up; as fast as answers come it would be thousands.
-  assert.ok((open?.requests ?? 0) > 0 && (open?.requests ?? 0) < 300 * (open?.seconds ?? 0), `100 a second, not ${open?.requests} in ${open?.seconds} s`);
-  assert.ok((fanout?.frames ?? 0) > 0 && (fanout?.frameLatency?.p50 ?? 0) > 0, 'frames are counted and timed');
+test('appends and window reads are measured on raw sockets', async () => {
+  const { measurements } = await bench('--scenario', 'append,window', '--nodes', '1', '--contexts', '4', '--messages-each', '3', '--warmup', '0.01');
+  assert.equal(measurements.length, 2);
+  measurements.forEach(assertSound);
 });
 
 test('turns read a window that is cut to the budget', async () => {
   const { printed, measurements } = await bench('--scenario', 'turns', '--nodes', '1', '--against', 'none', '--contexts', '4', '--messages-each', '20,200', '--warmup', '0.05');
   assert.deepEqual(measurements.map(({ subject }) => subject), ['fastpaca', 'fastpaca']);
-  for (const { subject, point, result } of measurements) {
-    assertSound(subject, result);
-    const read = (result.messagesRead ?? 0) / result.units;
-    assert.ok(read >= (point.messagesEach === 20 ? 10 : 40) && read <= 120, `${subject}, ${point.label}: ${read} messages read`);
+  for (const one of measurements) {
+    assertSound(one);
+    const read = (one.messagesRead ?? 0) / one.count;
+    assert.ok(read >= (one.load === '20 messages each' ? 10 : 40) && read <= 120, `${one.load}: ${read} messages read`);
   }
   assert.match(printed, /\| fastpaca \| Synced on a majority/);
   assert.doesNotMatch(printed, /reads the window in a call of its own/);
@@ -76,14 +60,20 @@ test('turns read a window that is cut to the budget', async () => {
 test('live answers reach their readers through the client and through answer()', async () => {
   const args = ['--nodes', '1', '--subjects', 'client,answer', '--answers', '2', '--tokens', '5', '--runs', '1'];
   const { stdout } = await run(process.execPath, [MAIN, 'bench', 'live', ...args]);
-  assert.match(stdout, /^\| 2 \| client( \| [\d.,]+){5} \|$/m);
-  assert.match(stdout, /^\| 2 \| answer( \| [\d.,]+){6} \|$/m);
+  assert.match(stdout, /^\| 2 \| client( \| [\d.,]+){4} \| –( \| [\d.,]+){2} \|$/m);
+  assert.match(stdout, /^\|  \| answer( \| [\d.,]+){7} \|$/m);
+});
+
+test('plain calls are timed alone and beside live answers', async () => {
+  const args = ['--nodes', '1', '--beside', '--answers', '2', '--tokens', '5', '--runs', '1'];
+  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'live', ...args]);
+  assert.match(stdout, /^\| 2 \| client( \| [\d.,]+){9} \|$/m);
 });
 
 test('unknown options are refused with the usage text', async () => {
   const refused = await run(process.execPath, [MAIN, 'bench', '--scenario', 'apend']).catch((error: { code: number; stderr: string }) => error);
   assert.equal('code' in refused ? refused.code : 0, 2);
-  assert.match(refused.stderr, /apend is none of turns, client, append/);
+  assert.match(refused.stderr, /"apend" is none of turns, client, append/);
 });
 
 test('a name runs its benchmark, and an unknown one lists the names', async () => {

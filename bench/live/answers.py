@@ -1,4 +1,4 @@
-"""Process of one Python application: `worker.py PROGRAM`. It mirrors worker.ts and turn.ts."""
+"""Live answers in Python, on the store and on Redis. Turn mirrors turn.ts."""
 
 import asyncio
 import json
@@ -137,37 +137,22 @@ async def on_redis(connection: Json) -> Application:
     return perform
 
 
-async def load(application: Application, command: Json) -> Json:
-    waits: list[float] = []
-    start, cpu = time.perf_counter(), time.process_time()
+class Answers:
+    def __init__(self, connect: Callable[[Json], Awaitable[Application]]) -> None:
+        self._connect = connect
 
-    async def perform(index: int) -> None:
-        await asyncio.sleep(index * SPREAD_SECONDS / command["answers"])
-        turn = Turn(f"{command['prefix']}-{index}", command["tokens"], waits)
-        await application(turn)
-        turn.check()
+    async def open(self, connection: Json) -> None:
+        self._application = await self._connect(connection)
 
-    turns = map(perform, range(command["answers"]))
-    outcomes = await asyncio.gather(*turns, return_exceptions=True)
-    seconds, cpu_seconds = time.perf_counter() - start, time.process_time() - cpu
-    waits.sort()
-    shares = {"p50": 0.5, "p99": 0.99}
-    return {
-        "seconds": seconds,
-        "cpuSeconds": cpu_seconds,
-        "reader": {p: waits[int(len(waits) * at)] for p, at in shares.items()} if waits else None,
-        "page": None,
-        "errors": [repr(error) for error in outcomes if error is not None],
-    }
+    async def answer(self, command: Json) -> Json:
+        waits: list[float] = []
 
+        async def perform(index: int) -> None:
+            await asyncio.sleep(index * SPREAD_SECONDS / command["answers"])
+            turn = Turn(f"{command['prefix']}-{index}", command["tokens"], waits)
+            await self._application(turn)
+            turn.check()
 
-async def main() -> None:
-    program = {"python": on_store, "python-redis": on_redis}[sys.argv[1]]
-    with os.fdopen(3, "w") as replies:
-        application = await program(json.loads(sys.stdin.readline()))
-        print("null", file=replies, flush=True)
-        while line := await asyncio.to_thread(sys.stdin.readline):
-            print(json.dumps(await load(application, json.loads(line))), file=replies, flush=True)
-
-
-asyncio.run(main())
+        turns = map(perform, range(command["answers"]))
+        outcomes = await asyncio.gather(*turns, return_exceptions=True)
+        return {"waits": waits, "errors": [repr(error) for error in outcomes if error is not None]}
