@@ -7,7 +7,7 @@ import { described, idOf, isJson, isText, objectIn, quoted, type Json } from './
 import { Refusal } from './format.ts';
 import type { Entry, ForeignMessage, Format, Piece, Reading } from './format.ts';
 import { isMessage, readMessage } from './messages.ts';
-import { classifyPart, PartRole } from '../../../src/contexts/index.ts';
+import { classifyPart, PartRole } from '../../../src/base/parts/tool-parts.ts';
 import { textPart } from './parts.ts';
 import { readTime } from './times.ts';
 import { usageIn } from './usage.ts';
