@@ -107,8 +107,9 @@ describe('windows of real conversations', () => {
           const tokens = Math.ceil(JSON.stringify(parts).length / 4);
           const weighed = { ...one, tokens, parts: one.parts.map((info) => ({ ...info, tokens: Math.ceil((info.end - info.start) / 4) })), tokensGiven: true };
           const command = append([weighed]);
+          const before = rows.head.window;
           assert.equal(rows.run(command).reply.ok, true);
-          model.take(command, true, rows.head.version);
+          model.take(command, true, rows.head.version, before);
           check(model, rows, 700, line.slice(0, 40));
           assertNotDue(rows, line.slice(0, 40));
           const row = decodeMessageRow(rows.get('message', 'c', model.log.length) ?? assert.fail()) ?? assert.fail();

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { compactionDue, cutTarget, triggerTokens } from '../../../src/contexts/records/budget.ts';
-import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Projection, projectView, rowParts, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../../src/contexts/index.ts';
+import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Projection, projectView, RoleKind, rowParts, type WindowState, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../../src/contexts/index.ts';
 import { stepStarts } from '../../../src/contexts/window/floor.ts';
 import { REPLACEMENT_SPAN } from '../../../src/contexts/records/message.ts';
 import { hasTextResult } from '../../../src/contexts/window/shrink-results.ts';
@@ -103,25 +103,41 @@ export class Model {
   readonly log: NewMessage[] = [];
   /** result part -> call part, as `place/part`. */
   readonly answers = new Map<string, string>();
-  readonly #history: { id: string; at: string; answered: boolean; order: number }[] = [];
+  readonly #history: { id: string; at: string; answered: boolean; order: number; step: number; place: number }[] = [];
   #order = 0;
+  #step = 0;
+  /** Whether apply may read a message: the command adds it, or it is in the window. */
+  #isAtHand = (_place: number): boolean => true;
 
-  take(command: Command, accepted: boolean, version: number): void {
+  take(command: Command, accepted: boolean, version: number, before: WindowState): void {
     if (!accepted) return;
-    if (command.type === 'append') for (const m of command.messages) this.#pair(m, String(this.log.push(m)), null);
+    const lastSeq = this.log.length;
+    this.#isAtHand = (place) => command.type === 'compact' || place > lastSeq || inWindow(before, place);
+    if (command.type === 'append') for (const m of command.messages) this.#pair(m, this.log.push(m), null);
     if (command.type === 'compact') {
       const from = this.#history.length;
-      command.replacement.forEach((m, position) => this.#pair(m, `${version}:${position}`, from));
+      const step = this.#step;
+      command.replacement.forEach((m, position) => this.#pair(m, -(version * REPLACEMENT_SPAN + position), from));
+      this.#step = step;
     }
   }
 
-  #pair(m: NewMessage, place: string, from: number | null): void {
+  #pair(m: NewMessage, place: number, from: number | null): void {
+    if (m.roleKind === RoleKind.user) this.#step++;
     m.parts.forEach((info, index) => {
-      const at = `${place}/${index}`;
-      if (info.role === PartRole.call) this.#history.push({ id: info.callId, at, answered: false, order: 0 });
+      const at = `${place > 0 ? place : `${Math.floor(-place / REPLACEMENT_SPAN)}:${-place % REPLACEMENT_SPAN}`}/${index}`;
+      if (info.role === PartRole.call) this.#history.push({ id: info.callId, at, answered: false, order: 0, step: this.#step, place });
       if (info.role !== PartRole.result) return;
       const calls = this.#history.slice(from ?? 0).filter((c) => c.id === info.callId);
-      const nearest = calls.findLast((c) => !c.answered) ?? calls.toSorted((x, y) => x.order - y.order).findLast((c) => c.answered);
+      this.#step++;
+      const open = calls.filter((c) => !c.answered);
+      const beginsStep = (c: (typeof open)[number], i: number): boolean => {
+        const earlier = open[i - 1];
+        if (earlier?.step !== c.step || Math.abs(earlier.place - c.place) > 64) return true;
+        const first = Math.min(earlier.place, c.place);
+        return !Array.from({ length: Math.abs(earlier.place - c.place) + 1 }, (_, n) => first + n).every(this.#isAtHand);
+      };
+      const nearest = open.findLast(beginsStep) ?? calls.toSorted((x, y) => x.order - y.order).findLast((c) => c.answered);
       if (nearest === undefined) return;
       nearest.answered = true;
       nearest.order = ++this.#order;
@@ -217,8 +233,9 @@ export function replay(given: readonly Command[], budget: number): MemoryRows {
   const model = new Model();
   rows.run(put({ tokenBudget: 300, policy: policy({ limit: 12 }) }));
   given.forEach((command, index) => {
+    const before = rows.head.window;
     const outcome = rows.run(command);
-    model.take(command, outcome.reply.ok, rows.head.version);
+    model.take(command, outcome.reply.ok, rows.head.version, before);
     check(model, rows, budget, `after command ${index}`);
     if (command.type === 'append') assertNotDue(rows, `after command ${index}`);
   });
