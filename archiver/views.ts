@@ -34,7 +34,11 @@ function field(path: string): string {
 }
 const json = (path: string): string => `part#>'{${path.replace('.', ',')}}'`;
 const givenId = ({ ids }: Pick<PairRule, 'ids'>): string => `coalesce(${ids.map(field).join(', ')})`;
-const anyId = (rule: Pick<PairRule, 'ids'>): string => `coalesce(${givenId(rule)}, CASE WHEN '""' IN (${rule.ids.map(json).join(', ')}) THEN '${NO_ID}' END)`;
+function anyId({ ids, mark, repeated }: Omit<PairRule, 'role'>): string {
+  const isBlank = `'""' IN (${ids.map(json).join(', ')})${mark === undefined ? '' : ` OR ${json(mark)} IS NOT NULL`}`;
+  const id = `coalesce(${givenId({ ids })}, CASE WHEN ${isBlank} THEN '${NO_ID}' END)`;
+  return repeated === undefined ? id : `CASE WHEN ${json(repeated)} = '""' THEN '${NO_ID}' ELSE ${id} END`;
+}
 const kindOf = ({ role }: PairRule): string => (role === PartRole.call ? `'call'` : `'result'`);
 const listed = (value: (rule: PairRule) => string): string => [...PAIR_RULES].map(([type, rule]) => `WHEN type = '${type}' THEN ${value(rule)}`).join('\n      ');
 const bySuffix = (value: (rule: PairRule) => string): string => SUFFIX_RULES.map(([end, rule]) => `WHEN type LIKE '%\\${end}' THEN ${value(rule)}`).join('\n      ');
@@ -47,8 +51,6 @@ const MAY_BE_TOOL = `CASE WHEN ${IS_PYDANTIC} THEN jsonb_typeof(part->'tool_name
       ELSE NOT part ? 'type' OR part->>'type' NOT IN ('text', 'reasoning', 'thinking') OR part ?| ARRAY[${quoted(CHAT_RESULT.ids)}] OR ${IS_TOOL_TEXT} END`;
 
 const IS_LISTED = `type IN (${quoted([...PAIR_RULES.keys()])})`;
-const LISTED_ID = `CASE WHEN type = 'function' AND ${json('function.arguments')} IS NOT NULL THEN coalesce(${field('id')}, '${NO_ID}')
-      WHEN type = 'function_call' AND part->'call_id' = '""' THEN '${NO_ID}' ${listed(anyId)} END`;
 /** Parts of AI SDK UI messages hold a call and later its result too. */
 const IS_UI = `(type LIKE 'tool-%' OR type = 'dynamic-tool')`;
 const UI_ANSWERED = `(part ? 'output' OR jsonb_typeof(part->'errorText') = 'string' OR coalesce(${field('state')}, '') LIKE 'output-%')`;
@@ -80,7 +82,7 @@ CREATE OR REPLACE VIEW tool_parts AS
 SELECT context_id, seq, inserted_at, role, ordinal, type, ${KIND} AS kind,
   coalesce(listed_id, other_id) AS call_id, ${NAME} AS name, ${IS_ERROR} AS is_error, part
 FROM (
-  SELECT *, ${LISTED_ID} AS listed_id, ${OTHER_ID} AS other_id
+  SELECT *, CASE ${listed(anyId)} END AS listed_id, ${OTHER_ID} AS other_id
   FROM (
     SELECT m.context_id, m.seq, m.inserted_at, m.role, p.ordinal, p.part, ${TYPE} AS type, ${IS_TOOL_TEXT} AS is_tool_text
     FROM current_messages m CROSS JOIN LATERAL jsonb_array_elements(m.parts) WITH ORDINALITY AS p(part, ordinal)

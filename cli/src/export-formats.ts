@@ -1,7 +1,7 @@
 /** Whole conversations in the formats of other tools. Windows, which fit a budget, come from the server. */
 import { CallPairs } from '../../src/base/parts/call-pairs.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
-import { classifyPart, PartRole } from '../../src/base/parts/tool-parts.ts';
+import { classifyPart, PartRole, plainCall } from '../../src/base/parts/tool-parts.ts';
 import { itemsOfMessage, UNANSWERED } from '../../src/providers/index.ts';
 import { isFromLangChain, toStored } from '../../sdk/src/adapters/langchain/langchain-messages.ts';
 import type { Message } from '../../sdk/src/index.ts';
@@ -93,7 +93,7 @@ function chatFile({ type, image_url: url, file_id, file_data, filename = 'file.p
 function langChainMessages(turn: Turn): object[] {
   const type = { system: 'system', user: 'human', assistant: 'ai' }[roleOf(turn)];
   const data = (fields: object): object => ({ ...fields, additional_kwargs: {}, response_metadata: {} });
-  const calls = turn.calls.map(({ id, name, input }) => ({ type: 'tool_call', id, name, args: parsed(input) }));
+  const calls = turn.calls.map(({ id, name, input }) => plainCall(id, name, parsed(input)));
   // Its content blocks are those of OpenAI.
   const [{ content }] = chatMessages(turn);
   return [

@@ -25,6 +25,10 @@ export interface PairRule {
   readonly role: PartRole;
   /** Fields that may hold the id, `a.b` for one inside `a`. The first non-empty string counts. */
   readonly ids: readonly string[];
+  /** A field by which the part is known for what it is, even without any id. */
+  readonly mark?: string;
+  /** An empty value of this field hides the other ids, because the result repeats it. */
+  readonly repeated?: string;
 }
 
 const call = (...ids: string[]): PairRule => ({ role: PartRole.call, ids });
@@ -39,10 +43,10 @@ const APPROVED = ['approval_request_id', 'providerData.approval_request_id'];
 /** Rules by part type. A change needs a migration that replaces the archive's views. */
 export const PAIR_RULES: ReadonlyMap<string, PairRule> = new Map([
   // OpenAI chat, Mistral, Cohere, LiteLLM: entries of `tool_calls` sent as parts.
-  ['function', call('id')],
+  ['function', { ...call('id'), mark: 'function.arguments' }],
   ['custom', call('id')],
   // OpenAI Responses and Agents SDKs, beside SUFFIX_RULES; Google's interactions have no call_id.
-  ['function_call', call('call_id', 'callId', 'id')],
+  ['function_call', { ...call('call_id', 'callId', 'id'), repeated: 'call_id' }],
   // The reference puts the call's id into `id`, the guide into `call_id`.
   ['local_shell_call_output', result('call_id', 'callId', 'id')],
   ['program', call('call_id', 'callId')],
@@ -117,6 +121,15 @@ export const INPUT_FIELDS: readonly string[] =
 export const OUTPUT_FIELDS: readonly string[] =
   'output result content response value tools error errorText outputs results'.split(' ');
 
+/** Types of the items of the Responses API and the Agents SDKs. Stored token counts depend on it. */
+export const COUNTED_ITEM =
+  /^(?:message|reasoning|compaction|program|(?:program|tool_search)_output|mcp_(?:list_tools|approval_\w+)|(?!(?:invalid_|server_)?tool_call$)\w+_call(?:_output|_result)?)$/;
+
+/** A call in the layout of LangChain, which is also the plain one of the API. */
+export function plainCall(id: unknown, name: unknown, args: unknown): JsonObject {
+  return { type: 'tool_call', id, name, args };
+}
+
 const NONE: ToolRole = { role: PartRole.none, callId: '' };
 
 /** The Agents SDK for JavaScript puts the type of OpenAI's hosted tools into `name`. */
@@ -142,11 +155,8 @@ export function classifyPart(
     const hasNoId = part['tool_call_id'] === undefined && part['toolCallId'] === undefined;
     return hasNoId ? NONE : paired(part, CHAT_RESULT, '');
   }
-  // Its `id` names only the item, and the output repeats the empty `call_id`.
-  if (type === 'function_call' && part['call_id'] === '') return paired(part, call('call_id'));
   const rule = PAIR_RULES.get(type);
-  const isChatCall = type === 'function' && valueAt(part, 'function.arguments') !== undefined;
-  const found = rule === undefined ? NONE : paired(part, rule, isChatCall ? NO_ID : undefined);
+  const found = rule === undefined ? NONE : paired(part, rule);
   // An application's own tool may have the name of a type above.
   if (found !== NONE || (rule !== undefined && !isUiTool(type))) return found;
   if (isUiTool(type)) return paired(part, { role: uiRole(part), ids: ['toolCallId'] });
@@ -174,10 +184,13 @@ function uiRole({ state, output, errorText }: JsonObject): PartRole {
 }
 
 /** `otherwise`: the id of a part that has none. By default, an empty id becomes NO_ID. */
-function paired(part: JsonObject, { role, ids }: PairRule, otherwise?: string): ToolRole {
+function paired(part: JsonObject, rule: PairRule, otherwise?: string): ToolRole {
+  const { role, ids, mark, repeated } = rule;
+  if (repeated !== undefined && part[repeated] === '') return { role, callId: NO_ID };
+  const isMarked = mark !== undefined && valueAt(part, mark) !== undefined;
   const values = ids.map((field) => valueAt(part, field));
   const given = values.find((id): id is string => typeof id === 'string' && id !== '');
-  const id = given ?? otherwise ?? (values.includes('') ? NO_ID : '');
+  const id = given ?? otherwise ?? (isMarked || values.includes('') ? NO_ID : '');
   return id === '' ? NONE : { role, callId: id.length <= CALL_ID_UNITS_MAX ? id : shortened(id) };
 }
 

@@ -23,6 +23,7 @@ import type { EncodingName } from './models.ts';
 import { dialectOf } from '../../base/dialects.ts';
 import { isStartNote } from '../../base/parts/message-texts.ts';
 import { asTyped } from '../../base/parts/native-parts.ts';
+import { COUNTED_ITEM } from '../../base/parts/tool-parts.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
 
 export const NESTED_MEDIA_CHARS = 4000;
@@ -33,8 +34,6 @@ const REFERENCE_START = referenceText('');
 
 /** Stored counts depend on this list. Unlike FILE_BLOCK of src/base, it has video and no `image-url`. */
 export const MEDIA_TYPES: ReadonlySet<unknown> = new Set(['image', 'image_url', 'input_image', 'file', 'input_file', 'document', 'audio', 'input_audio', 'video', 'input_video', 'media', 'image-data', 'file-data', 'computer_screenshot']);
-/** Types of items of the Responses API and the Agents SDKs. `tool_call` and its relatives are LangChain's. */
-const ITEM = /^(?:message|reasoning|compaction|program|(?:program|tool_search)_output|mcp_(?:list_tools|approval_\w+)|(?!(?:invalid_|server_)?tool_call$)\w+_call(?:_output|_result)?)$/;
 const NATIVE_RESULTS: ReadonlySet<string> = new Set(['functionResponse', 'toolResult']);
 const BOOKKEEPING: ReadonlySet<string> = new Set(['id', 'call_id', 'callId', 'status']);
 /** Cached pieces per generation and encoding: a few MB. */
@@ -80,7 +79,7 @@ function partTokens(part: PartDraft, count: (text: string) => number, isLegacy: 
   if (!isLegacy && isStartNote(part.value)) return 0;
   const text = plainText(part);
   if (text !== null) return count(text);
-  const value = !isLegacy && ITEM.test(part.kind) ? withoutBookkeeping(part.value) : part.value;
+  const value = !isLegacy && COUNTED_ITEM.test(part.kind) ? withoutBookkeeping(part.value) : part.value;
   if (part.kind === 'reasoning' || part.kind === 'compaction') {
     const json = JSON.stringify(value);
     const readable = json.replace(ENCRYPTED, '');

@@ -50,7 +50,7 @@ export function resultBlock(call: Call, sent: Sent): string {
   const failed = outcome.form === 'denied' || outcome.failed;
   const [first] = content;
   // "Handle tool calls": a result repeats the toolset of its call.
-  const toolset = call.part.kind === 'tool_use' ? stringOf(call.part.value, 'toolset_name') : '';
+  const toolset = stringOf(call.part.value, 'toolset_name');
   // "Search results": they cannot stand beside other blocks. Neither can tool references.
   const isUniform = content.every(({ part }) => part?.kind === first?.part?.kind);
   const blocks = content.map((item) => {

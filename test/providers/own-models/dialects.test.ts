@@ -74,9 +74,9 @@ table(
   'a field of Chat Completions is refused by name, or stored',
 )(`
   POST ~/messages {create: true, message: {role: assistant, content: null, tool_call: []}} => 400 path: message.tool_call
-  POST ~/messages {message: {role: assistant, tool_calls: [{function: {}}]}} => 400 path: message.tool_calls
+  POST ~/messages {message: {role: assistant, tool_calls: [{id: c1}]}} => 400 path: message.tool_calls
   POST ~/messages {message: {role: assistant, function_call: {name: f}}} => 400 path: message.function_call
-  POST ~/messages {message: {role: assistant, tool_calls: [{id: "", function: {}}]}} => 400 path: message.tool_calls
+  POST ~/messages {message: {role: assistant, tool_calls: [{id: 5, function: {}}]}} => 400 path: message.tool_calls
   POST ~/messages {message: {role: tool, content: ok, tool_call_id: 7}} => 400 path: message.tool_call_id
   POST ~/messages {message: {role: user, parts: [], name: Ada}} => 400 path: message.name
   POST ~/messages {message: {role: user, content: [7], name: Ada}} => 400 path: "message.content[0]"
