@@ -1,18 +1,21 @@
 /**
- * Cost of streams on one node: delivery latency and memory of 2,000 subscribers, of one context and of 2,000, and the
- * effect of one consumer that stops reading. Prints markdown tables for docs/streams.md.
+ * Cost of streams on one node: delivery latency and memory of many subscribers, of one context or of one each.
+ * `npm run bench -- streams [--subscribers 2000] [--seconds 10]`. Prints a markdown table for docs/benchmarks.md.
  * Subscribers are raw sockets that search for a timestamp, so that the client is not the bottleneck.
  */
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
 import { Agent, request } from 'undici';
 import { call, ClusterProcesses, until } from '../test/support/processes.ts';
 import { atRate } from './load/loops.ts';
+import { whole } from './program.ts';
 
-const SUBSCRIBERS = 2000;
-const SECONDS = 10;
+const { values } = parseArgs({ options: { subscribers: { type: 'string', default: '2000' }, seconds: { type: 'string', default: '10' } } });
+const SUBSCRIBERS = whole('subscribers', values.subscribers);
+const SECONDS = whole('seconds', values.seconds);
 const STAMP = Buffer.from('sent:');
 
 let url = '';
@@ -21,7 +24,7 @@ const agent = new Agent({ connections: 64 });
 
 /** Runs `measure` on a node of its own, so that nobody's memory is another's garbage. */
 async function onFreshNode<T>(measure: () => Promise<T>): Promise<T> {
-  const cluster = await ClusterProcesses.start(1, { FASTPACA_STREAM_MAX_CONNECTIONS: '5000', FASTPACA_LOG_LEVEL: 'warn' });
+  const cluster = await ClusterProcesses.start(1, { FASTPACA_STREAM_MAX_CONNECTIONS: String(Math.max(5000, 2 * SUBSCRIBERS)), FASTPACA_LOG_LEVEL: 'warn' });
   ({ url, port } = cluster.node(0));
   try {
     return await measure();
@@ -45,9 +48,9 @@ class Recorder {
     }
   }
 
-  async append(id: string, padding: string): Promise<void> {
+  async append(id: string): Promise<void> {
     const start = performance.now();
-    const body = JSON.stringify({ message: { role: 'user', parts: [{ type: 'text', text: `sent:${start.toFixed(3)}; ${padding}` }] } });
+    const body = JSON.stringify({ message: { role: 'user', parts: [{ type: 'text', text: `sent:${start.toFixed(3)}; ` }] } });
     const answer = await request(`${url}/v1/contexts/${id}/messages`, { method: 'POST', body, headers: { 'content-type': 'application/json' }, dispatcher: agent });
     await answer.body.dump();
     if (answer.statusCode !== 201) throw new Error(`append answered ${answer.statusCode}`);
@@ -65,7 +68,7 @@ function percentile(values: readonly number[], share: number): string {
   return `${(sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? 0).toFixed(1)} ms`;
 }
 
-async function subscribe(id: string, recorder: Recorder | null): Promise<Socket> {
+async function subscribe(id: string, recorder: Recorder): Promise<Socket> {
   const socket = connect(port, '127.0.0.1');
   socket.setNoDelay(true);
   socket.on('error', () => undefined);
@@ -73,7 +76,7 @@ async function subscribe(id: string, recorder: Recorder | null): Promise<Socket>
   socket.write(`GET /v1/contexts/${id}/stream HTTP/1.1\r\nHost: bench\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: MDEyMzQ1Njc4OWFiY2RlZg==\r\n\r\n`);
   const [head] = (await once(socket, 'data')) as [Buffer];
   if (!head.toString('latin1').startsWith('HTTP/1.1 101')) throw new Error(head.toString());
-  if (recorder !== null) socket.on('data', (chunk: Buffer) => recorder.received(chunk));
+  socket.on('data', (chunk: Buffer) => recorder.received(chunk));
   return socket;
 }
 
@@ -100,12 +103,6 @@ async function residentBytes(): Promise<number> {
   return last;
 }
 
-/** Appends at a steady pace, whether or not earlier ones are answered. */
-async function appendSteadily(recorder: Recorder, options: { ids: readonly string[]; perSecond: number; seconds: number; padding?: string }): Promise<void> {
-  const { ids, perSecond, seconds, padding = '' } = options;
-  await atRate({ perSecond, seconds }, (n) => recorder.append(ids[n % ids.length] ?? '', padding));
-}
-
 async function createAll(ids: readonly string[]): Promise<void> {
   const body = '{"token_budget":100000000,"policy":{"strategy":"manual"}}';
   for (let at = 0; at < ids.length; at += 64) {
@@ -124,10 +121,11 @@ async function audience(name: string, ids: readonly string[], targets: readonly 
   const before = await residentBytes();
   const sockets = await subscribeAll(ids, recorder);
   const after = await residentBytes();
-  await appendSteadily(recorder, { ids: targets, perSecond, seconds: 1 });
+  const append = (n: number): Promise<void> => recorder.append(targets[n % targets.length] ?? '');
+  await atRate({ perSecond, seconds: 1 }, append);
   recorder.reset();
   const cpuBefore = await metric('process_cpu_seconds_total');
-  await appendSteadily(recorder, { ids: targets, perSecond, seconds: SECONDS });
+  await atRate({ perSecond, seconds: SECONDS }, append);
   const expected = perSecond * SECONDS * (ids.length / targets.length);
   await until('all deliveries', () => recorder.latencies.length >= expected * 0.999, 30_000);
   const cpu = (await metric('process_cpu_seconds_total')) - cpuBefore;
@@ -147,41 +145,15 @@ async function audience(name: string, ids: readonly string[], targets: readonly 
   return `| ${row.join(' | ')} |`;
 }
 
-async function stalledConsumer(): Promise<string[]> {
-  const recorder = new Recorder();
-  const padding = 'x'.repeat(50_000);
-  const load = { ids: ['stalled'], perSecond: 20, seconds: SECONDS, padding };
-  await createAll(['stalled']);
-  const sockets = await subscribeAll(Array.from({ length: 100 }, () => 'stalled'), recorder);
-  await appendSteadily(recorder, { ...load, seconds: 2 });
-  const rows: string[] = [];
-  const measured = async (name: string): Promise<void> => {
-    recorder.reset();
-    await appendSteadily(recorder, load);
-    await until('all deliveries', () => recorder.latencies.length >= sockets.length * load.perSecond * load.seconds * 0.999, 30_000);
-    rows.push(`| ${name} | ${percentile(recorder.latencies, 0.5)} | ${percentile(recorder.latencies, 0.99)} | ${((await residentBytes()) / 1024 / 1024).toFixed(0)} MiB |`);
-    process.stderr.write(`${rows.at(-1)}\n`);
-  };
-  await measured('all read');
-  const stalled = await subscribe('stalled', null);
-  stalled.pause();
-  await measured('one does not read');
-  await until('the stalled one to be closed', async () => (await metric('fastpaca_streams_evicted_total')) === 1);
-  await measured('after it was closed');
-  for (const socket of [...sockets, stalled]) socket.destroy();
-  return rows;
-}
-
 try {
   const many = Array.from({ length: SUBSCRIBERS }, (_, i) => `many-${i}`);
   const head = '| audience | appends | deliveries | delivery p50 / p99 | append p50 / p99 | node CPU a delivery, appends included | memory a stream |';
   const rows = [
     await onFreshNode(() => audience('1 subscriber of one context', ['single'], ['single'], 10)),
-    await onFreshNode(() => audience('2,000 subscribers of one context', many.map(() => 'one'), ['one'], 10)),
-    await onFreshNode(() => audience('2,000 subscribers of 2,000 contexts', many, many, 400)),
+    await onFreshNode(() => audience(`${SUBSCRIBERS} subscribers of one context`, many.map(() => 'one'), ['one'], 10)),
+    await onFreshNode(() => audience(`${SUBSCRIBERS} subscribers of one context each`, many, many, Math.ceil(SUBSCRIBERS / 5))),
   ];
-  const stalled = await onFreshNode(stalledConsumer);
-  process.stdout.write([head, '| -- | --: | --: | --: | --: | --: | --: |', ...rows, '', '| 100 subscribers, 50 KB messages, 20/s | delivery p50 | delivery p99 | node memory |', '| -- | --: | --: | --: |', ...stalled, ''].join('\n'));
+  console.log([head, '| -- | --: | --: | --: | --: | --: | --: |', ...rows].join('\n'));
 } finally {
   await agent.close();
 }
