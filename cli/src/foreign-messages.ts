@@ -1,8 +1,7 @@
 /** Messages of other tools for `fastpaca append`, read as an import reads them. */
 import type { MessageInput } from '../../sdk/src/index.ts';
 import { CliError, ExitCode } from './errors.ts';
-import { isMessage, readMessages, Refusal, unpacked } from './formats/index.ts';
-import { CallIds } from './import/call-ids.ts';
+import { isMessage, pairable, readMessages, Refusal, unpacked } from './formats/index.ts';
 import { oneLine } from './terminal.ts';
 
 /** Messages if each line is one in JSON; null for other text. They get the time of the append. */
@@ -12,11 +11,9 @@ export function readMessageLines(text: string): readonly MessageInput[] | null {
     .filter((line) => line.trim() !== '')
     .map(unpacked);
   if (!values.every(isMessage)) return null;
-  const calls = new CallIds();
   try {
     return readMessages(values, { options: { dates: 'ignore' }, isCsv: false, note: () => {} }).flatMap(
-      ({ message, isVerbatim }) =>
-        message === null || isVerbatim === true ? (message ?? []) : calls.link(message),
+      ({ message, isOwn }) => (message === null || isOwn === true ? (message ?? []) : pairable(message)),
     );
   } catch (error) {
     if (!(error instanceof Refusal)) throw error;

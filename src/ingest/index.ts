@@ -4,7 +4,7 @@
  */
 export { linksIn } from './attachments.ts';
 export type { LinkedAttachments } from './attachments.ts';
-export { CHAT_MESSAGE_FIELDS } from './chat-messages.ts';
+export { CHAT_MESSAGE_FIELDS } from '../base/parts/chat-messages.ts';
 export { CLAIM_BODY, CLAIM_PATTERN, encodeClaimToken, parseClaim, parseUsage, USAGE_BODY } from './claims-and-usage.ts';
 export type { ClaimRequest } from './claims-and-usage.ts';
 export { FORK_BODY, parseFork } from './fork.ts';

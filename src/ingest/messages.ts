@@ -9,8 +9,8 @@ import { partType } from '../base/parts/part-types.ts';
 import { classifyPart } from '../base/parts/tool-parts.ts';
 import { PartRole, RoleKind, type ContextConfig, type OriginalTimes, type PartInfo } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
-import { CHAT_MESSAGE_FIELDS, chatParts } from './chat-messages.ts';
-import { inApiSpelling } from './gemini-spelling.ts';
+import { assertChatMessage, CHAT_MESSAGE_FIELDS, chatParts } from '../base/parts/chat-messages.ts';
+import { inApiSpelling } from '../base/parts/gemini-spelling.ts';
 import { givenTime, originalTimes } from './given-time.ts';
 import { isObject, SIGNS, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
@@ -369,6 +369,7 @@ function partDraft(value: unknown, start: number, end: number, path: () => strin
 function chatDraft(body: Buffer, spans: MessageSpans, message: JsonObject, path: string): { text: Buffer; parts: PartDraft[]; paths: string[] } {
   const field = CHAT_MESSAGE_FIELDS.find((name) => name in message);
   if (message['parts'] !== undefined) throw invalid(`${path}.${field}`, `${field} belongs to a message of Chat Completions: send content instead of parts.`);
+  assertChatMessage(message, path);
   const made = chatParts(message, (name) => spans.text(body, name).toString(), path);
   if (made.length > PARTS_MAX) throw invalid(path, `${path} may have at most ${PARTS_MAX} parts and calls.`);
   let end = 0;

@@ -1,5 +1,5 @@
 /**
- * Reads the fields of Chat Completions that a part keeps (src/ingest/chat-messages.ts), and
+ * Reads the fields of Chat Completions that a part keeps (src/base/parts/chat-messages.ts), and
  * OpenRouter's `reasoning_details` in their other places.
  */
 import { CHAT_FIELDS } from '../base/parts/part-types.ts';

@@ -1,7 +1,7 @@
 /** Readers of `fastpaca import`: traces, sessions of coding agents, recorded usage and `--map`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { createFormats, objectIn, type Json } from '../../cli/src/formats/index.ts';
+import { createFormats, objectIn, type ForeignMessage, type Json } from '../../cli/src/formats/index.ts';
 import { checkMap, parseMap } from '../../cli/src/formats/map-option.ts';
 import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan } from '../../cli/src/import/plan.ts';
@@ -9,6 +9,7 @@ import { readFile } from '../../cli/src/import/read-files.ts';
 import { Spool } from '../../cli/src/import/spool.ts';
 import { classifyPart } from '../../src/base/parts/tool-parts.ts';
 import { PartRole } from '../../src/contexts/index.ts';
+import { partType } from '../../src/base/parts/part-types.ts';
 import { save } from './files-fixtures.ts';
 import { fileText, TIME, type Sample } from './import-samples.ts';
 
@@ -21,12 +22,14 @@ const [question, answer] = [
 ];
 const PLAIN = `user:${Q} assistant:${A}`;
 const WITH_TOOL = `user:${Q} assistant:call(c) tool:result(c) assistant:${A}`;
+/** The result has no id, and answers the call before it. */
+const IN_ORDER = WITH_TOOL.replace('result(c)', 'result(call)');
 const call = { id: 'c', type: 'function', function: { name: 'find', arguments: '{}' } };
 
-function shown(part: Json): string {
-  const { role, callId } = classifyPart(part);
+function shown(part: Json, message: ForeignMessage): string {
+  const { role, callId } = classifyPart(part, message);
   if (role !== PartRole.none) return `${role === PartRole.call ? 'call' : 'result'}(${callId})`;
-  return part['type'] === 'text' ? String(part['text']) : `<${String(part['type'])}>`;
+  return partType(part) === 'text' ? String(part['text']) : `<${String(part['type'])}>`;
 }
 
 /** Each conversation as one line, and the notes with their places. */
@@ -37,7 +40,7 @@ async function read(records: Records, options: ImportOptions = {}) {
     const lines = [...plan.conversations()].map((each) => [
       each.id,
       [...plan.messages(each)]
-        .map(({ role, parts }) => `${role}:${parts.map(shown).join('+')}`)
+        .map((said) => `${said.role}:${said.parts.map((part) => shown(part, said)).join('+')}`)
         .join(' '),
     ]);
     const notes = [...plan.notes].map(([text, place]) => `${place}: ${text}`).join('\n');
@@ -61,11 +64,11 @@ test('calls in traces give what the model read and wrote', async () => {
     [[question], { instructions: 'Be brief.', output: [answer] }, `system:Be brief. ${PLAIN}`],
     [[question], [{ toolCallId: 'c', toolName: 'f', input: '{}' }], `user:${Q} assistant:call(c)`],
     [[question, { role: 'tool', content: { name: 'f', input_schema: {} } }], A, PLAIN],
-    [[question, asked, { role: 'find', content: 'shipped' }], A, WITH_TOOL],
+    [[question, asked, { role: 'find', content: 'shipped' }], A, IN_ORDER],
     [
       [question, ...[JSON.stringify([call]), 'ok'].map((content) => ({ role: 'tool', content }))],
       A,
-      WITH_TOOL,
+      IN_ORDER,
     ],
     [
       [
@@ -74,7 +77,7 @@ test('calls in traces give what the model read and wrote', async () => {
         traced('tool', { type: 'tool_call_response', result: { ok: true } }),
       ],
       A,
-      WITH_TOOL,
+      IN_ORDER,
     ],
     [
       Q,
@@ -151,7 +154,7 @@ test('parts with their substance in "value" are read, and a text part without te
     { type: 'tool_call', value: '{"name":"f","arguments":{}}' },
   ];
   const { chats } = await read([{ role: 'assistant', content }]);
-  assert.deepEqual(chats, { file: 'assistant:<reasoning>+call(call_import_1)' });
+  assert.deepEqual(chats, { file: 'assistant:<reasoning>+call(call)' });
   const odd = { role: 'user', content: [{ type: 'text', body: Q }] };
   await assert.rejects(read([odd]), /a text part is a record with "type", "body"/);
 });
@@ -462,7 +465,7 @@ test('a call that two libraries logged is stored once, with the tool calls of bo
     inner('a', `user: ${Q}`, 'None', early),
   ];
   const { chats, notes } = await read([{ trace: { id: 't' }, observations }]);
-  assert.deepEqual(chats, { a: `user:${Q} assistant:call(c)`, b: WITH_TOOL });
+  assert.deepEqual(chats, { a: `user:${Q} assistant:call(c)`, b: IN_ORDER });
   assert.doesNotMatch(notes, /the call/);
 });
 
@@ -495,7 +498,7 @@ test('parts that windows would show as JSON become data, except in exports', asy
         claude('r', 'q', '', { message: { content: [{ type: 'tool_result' }] } }),
       ],
       'user',
-      /line 2: parts of the type "tool_result" are stored as data/,
+      /message 2 of "s"\): tool results without their call are stored as data/,
     ],
     [
       [item(question), item({ type: 'function_call_output', call_id: 'x', output: 'ok' })],
@@ -519,7 +522,7 @@ test('a row of a tool is its call and result, or is refused', async () => {
   const both = row({ tool_call_id: 'c', tool_name: 'find', tool_input: {}, tool_output: 'ok' });
   assert.deepEqual((await read([question, both])).chats, { file: `user:${Q} assistant:result(c)` });
   await assert.rejects(read([question, row({ said: 'ok' })]), /line 2: .*into "content"/);
-  assert.match((await read([row({ content: 'ok' })])).chats['file'] ?? '', /^tool:ok$/);
+  assert.match((await read([row({ content: 'ok' })])).chats['file'] ?? '', /^tool:result\(call\)$/);
 });
 
 test('a prompt beside the messages is the system prompt, unless it may be a question', async () => {
@@ -554,6 +557,22 @@ test('the thinking that ChatGPT exports as a tool is reasoning of the assistant'
   };
   assert.deepEqual((await read([{ id: 'c', current_node: 'a', mapping }])).chats, {
     c: `user:${Q} assistant:<reasoning> assistant:${A}`,
+  });
+});
+
+test('all messages of a tool after a call of ChatGPT answer that call', async () => {
+  const node = (parent: string | null, role: string, recipient = 'all') => ({
+    parent,
+    message: { author: { role }, recipient, content: { parts: ['x'] } },
+  });
+  const mapping = {
+    c: node(null, 'assistant', 'browser'),
+    r: node('c', 'tool'),
+    s: node('r', 'tool'),
+  };
+  assert.deepEqual(await read([{ id: 'c', current_node: 's', mapping }]), {
+    chats: { c: 'assistant:call(c) tool:result(c) tool:result(c)' },
+    notes: '',
   });
 });
 

@@ -71,6 +71,116 @@ test('each sample gives its windows and times, and a second import adds nothing'
   });
 });
 
+const PNG = 'iVBORw0KGgo/+w==';
+const find = (city: string) => ({ name: 'find', arguments: JSON.stringify({ city }) });
+/** Conversations as providers write them, which the API takes too. */
+const NATIVE: Record<string, object[]> = {
+  chat: [
+    { ...hello, name: 'ann' },
+    {
+      role: 'assistant',
+      content: null,
+      reasoning_content: 'Hm',
+      tool_calls: [{ id: 'c', function: find('Oslo') }],
+    },
+    { role: 'tool', tool_call_id: 'c', content: [{ type: 'text', text: 'snow' }] },
+    { role: 'assistant', content: null, audio: { id: 'a', transcript: 'It snows.' } },
+    { role: 'assistant', content: 'No.', reasoning: 'Hm', refusal: 'I cannot.' },
+  ],
+  unnamed: [
+    hello,
+    { role: 'assistant', tool_calls: ['Oslo', 'Cairo'].map((city) => ({ function: find(city) })) },
+    ...['snow', 'hot'].map((content) => ({ role: 'tool', content })),
+  ],
+  gemini: [
+    {
+      role: 'user',
+      parts: [
+        { text: 'Look.' },
+        { inline_data: { mime_type: 'image/png', data: PNG }, text: null },
+        { fileData: { mimeType: 'video/mp4', fileUri: 'gs://films/a.mp4' } },
+      ],
+    },
+    {
+      role: 'model',
+      parts: [
+        { text: 'Hm', thought: true },
+        { executableCode: { language: 'PYTHON', code: '1 + 1' } },
+        { function_call: { name: 'find', args: { a_b: 1 } }, thought_signature: 'c2ln' },
+        { functionCall: { name: 'find', args: { a_b: 2 } } },
+      ],
+    },
+    {
+      role: 'user',
+      parts: [1, 2].map((n) => ({ functionResponse: { name: 'find', response: { n } } })),
+    },
+  ],
+  bedrock: [
+    {
+      role: 'user',
+      content: [
+        { text: 'Look.' },
+        { image: { format: 'png', source: { bytes: PNG } } },
+        { document: { format: 'pdf', name: 'a', source: { s3Location: { uri: 's3://b/a.pdf' } } } },
+        { cachePoint: { type: 'default' } },
+      ],
+    },
+    {
+      role: 'assistant',
+      content: [
+        { reasoningContent: { reasoningText: { text: 'Hm', signature: 'c2ln' } } },
+        { toolUse: { toolUseId: 'c', name: 'find', input: {} } },
+      ],
+    },
+    { role: 'user', content: [{ toolResult: { toolUseId: 'c', content: [{ json: { n: 1 } }] } }] },
+  ],
+};
+const nativeChats = Object.entries(NATIVE).map(([id, messages]) => ({ id, messages }));
+
+test("a provider's messages are stored alike, whether imported or appended", async () => {
+  await output('import', save('native', nativeChats), '--prefix', 'imported-');
+  const stored = async (id: string) =>
+    (await client.context(id).getTail()).map(({ role, parts, metadata }) => [
+      role,
+      parts,
+      metadata,
+    ]);
+  for (const { id, messages } of nativeChats) {
+    const body = { messages, create: true };
+    await client.request({ method: 'POST', path: `/contexts/appended-${id}/messages`, body });
+    assert.deepEqual(await stored(`imported-${id}`), await stored(`appended-${id}`), id);
+  }
+});
+
+test('an import repeats that of ed89718 without a change, and still tells other content', async () => {
+  const released = checkOutRelease(['src', 'sdk', 'cli'], 'ed89718');
+  const thought = { author: { role: 'tool', name: 'a8km123' }, content: { parts: ['Hm'] } };
+  const others = [
+    { id: 'prompt', prompt: 'Be brief.', messages: [hello] },
+    { id: 'thought', current_node: 't', mapping: { t: { message: thought } } },
+  ];
+  const chats = [...nativeChats.map((each) => ({ ...each, id: `own-${each.id}` })), ...others];
+  const samples = SAMPLES.map(({ id, records }) => save(id, records));
+  const args = ['import', '--json', '--prefix', 'ed-', save('own', chats)];
+  const program = join(released, 'cli/fastpaca.js');
+  const all = [...args, ...samples, ...SAVED];
+  const first = JSON.parse(outputOf(await execute(program, all, { cwd: directory, env })));
+  assert.partialDeepStrictEqual(JSON.parse(await output(...all)), {
+    conversations: first.conversations,
+    messages: 0,
+  });
+  for (const [old, other, failed] of [
+    ['"Hm"', '"Oh"', 4],
+    [PNG, 'iVBORw0KGgoAAA==', 2],
+    ['Oslo', 'Rome', 2],
+    ['"n":1', '"n":3', 2],
+    ['It snows.', 'It rains.', 1],
+  ] as const) {
+    save('own', fileText(chats).replaceAll(old, other));
+    assert.equal(JSON.parse((await cli(...args)).out).failed, failed, old);
+  }
+});
+
 test('a dry run needs no node, names each format, and prints no control sequence', async () => {
   const files = [
     ...SAMPLES.map(({ id, records }) => save(id, records)),

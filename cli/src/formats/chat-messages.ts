@@ -2,6 +2,7 @@
  * Messages with a role and content: those of chat APIs, the AI SDK, ShareGPT, and the tables of
  * applications. Fields without a meaning here become metadata.
  */
+import { CHAT_MESSAGE_FIELDS } from '../../../src/base/parts/chat-messages.ts';
 import { shellWord } from '../../../src/base/shell-word.ts';
 import { ROLES, speakerNamed } from '../../../src/base/roles.ts';
 import {
@@ -21,7 +22,8 @@ import {
   type Json,
 } from './fields.ts';
 import { Refusal, type Entry, type Position, type Reading } from './format.ts';
-import { callPart, filePart, isTracedTool, readParts, textPart } from './parts.ts';
+import { callPart, filePart, isBareCall, isToolPart, OLDER_CALL } from './parts.ts';
+import { partsOfChat, readParts, textPart } from './parts.ts';
 import { readTime } from './times.ts';
 
 /** Fields that name the conversation of a row, the most specific first. */
@@ -94,7 +96,7 @@ const ROLE_SHOWN = 100;
 
 /** Names of data sets and products that the renderer does not know. */
 const FOREIGN_ROLES: ReadonlyMap<string, string> = new Map([
-  ...['gpt', 'chatgpt', 'chatbot', 'bard', 'bing', 'function_call'].map(
+  ...['gpt', 'chatgpt', 'chatbot', 'bard', 'bing', OLDER_CALL].map(
     (name) => [name, 'assistant'] as const,
   ),
   ...['observation', 'function_response', 'ipython'].map((name) => [name, 'tool'] as const),
@@ -112,13 +114,17 @@ export function readChatMessage(record: Json, reading: Reading): Entry {
   const isOpen = !reading.isCsv && 'role' in record;
   const role = readRole(given, reading, { isOpen });
   const content = takeContent(fields, role, reading);
-  const said =
-    given === 'function_call' ? [unpacked(content)].flat().map(callPart) : readParts(content);
+  const said = given === OLDER_CALL ? [unpacked(content)].flat().map(callPart) : readParts(content);
   const isVerbatim =
     fields.has('parts') &&
     Array.isArray(content) &&
-    content.every((part) => 'type' in objectIn(part) && !isTracedTool(objectIn(part)));
-  const parts = withOtherParts(said, fields);
+    content.every((part) => 'type' in objectIn(part));
+  // Other layouts and tables may mean something else by the API's names.
+  const isApi = isOpen && !fields.has('parts');
+  const beside = filtered(chatFieldsIn(record), (_, name) => isApi || name === 'reasoning_content');
+  for (const name of Object.keys(beside)) fields.take(plainName(name));
+  const text = isScalar(content) ? (said[0]?.['text'] ?? null) : null;
+  const parts = withOtherParts(said, fields, { ...beside, text });
   if (reading.isCsv && content === '' && parts.length === 1) {
     reading.note('rows without content are stored as empty messages');
   }
@@ -146,7 +152,7 @@ export function readChatMessage(record: Json, reading: Reading): Entry {
     metadata,
     token_count: 'inserted_at' in record ? undefined : tokens,
   };
-  return { ...position, message, isVerbatim, isOwn: isVerbatim && 'inserted_at' in record };
+  return { ...position, message, isOwn: isVerbatim && 'inserted_at' in record };
 }
 
 /** `isOpen`: the layout allows roles of the application's own, as the API does. */
@@ -244,40 +250,52 @@ function isPartList(value: unknown): boolean {
     parts.every(({ type }) => isText(type)) &&
     parts.some(
       (part) =>
-        /^tool_(use|result)$/.test(String(part['type'])) ||
+        (String(part['type']).startsWith('tool_') && isToolPart(part)) ||
         (/text$|^tool-|^image/.test(String(part['type'])) && isPart(part)),
     )
   );
 }
 
-/** Adds the calls and files that stand beside the content. A result names its call in its parts. */
-function withOtherParts(said: readonly Json[], fields: Fields): Json[] {
+/** The API's fields beside the content, other than calls. Values that it would refuse are left out. */
+export function chatFieldsIn(record: Json): Json {
+  return filtered(record, (value, name) => {
+    if (!CHAT_MESSAGE_FIELDS.some((field) => field === name) || /call|refusal/.test(name)) return false;
+    // OpenAI refuses the name of a person, and Ollama's images are bare base64.
+    if (name === 'name') return isText(value) && /^[\w-]{1,64}$/.test(value);
+    if (name === 'images') return Array.isArray(value) && value.every((each) => 'type' in objectIn(each));
+    return !/^reasoning(_content)?$/.test(name) || isText(value);
+  });
+}
+
+/** Brings the calls and files beside the content into the API's layout, for the server's reader. */
+function withOtherParts(said: readonly Json[], fields: Fields, { text, ...given }: Json): Json[] {
   const extra = objectIn(fields.get('additionalkwargs'));
   const callId = idOf(takeCell(fields, 'toolcallid') ?? extra['tool_call_id']);
   const refusal = takeCell(fields, 'refusal');
   const older = takeCell(fields, 'functioncall');
-  const hasCalls = said.some((part) => 'toolCallId' in part || part['type'] === 'tool_call');
+  const hasCalls = said.some(isToolPart);
   const invocations = listColumn(takeCell(fields, 'toolinvocations'), 'toolInvocations');
   const calls = listColumn(
     takeCell(fields, 'toolcalls') ?? (hasCalls ? [] : extra['tool_calls']),
     'tool_calls',
   );
-  const answer = said.length === 0 ? [textPart('')] : said;
-  return [
-    ...(hasCalls
-      ? []
-      : readParts(
-          invocations.map((toolInvocation) => ({ type: 'tool-invocation', toolInvocation })),
-        )),
-    ...(callId === undefined ? said : answer.map((part) => ({ ...part, tool_call_id: callId }))),
-    ...takeFiles(fields),
-    ...(isText(refusal) ? [{ type: 'refusal', refusal }] : []),
-    ...calls.filter(isJson).map((call) => ({
-      ...call,
-      type: call['type'] ?? ('toolName' in call ? 'tool-call' : 'function'),
-    })),
-    ...(older === undefined ? [] : [callPart(unpacked(older))]),
-  ];
+  const invoked = invocations.map((toolInvocation) => ({
+    type: 'tool-invocation',
+    toolInvocation,
+  }));
+  const parts = [...(hasCalls ? [] : readParts(invoked)), ...said, ...takeFiles(fields)];
+  const beside = {
+    ...given,
+    tool_call_id: hasCalls ? undefined : callId,
+    refusal: isText(refusal) ? refusal : undefined,
+    tool_calls: [
+      ...calls.filter(isJson).flatMap((call) => (isBareCall(call) ? readParts(call) : call)),
+      ...(older === undefined ? [] : [callPart(unpacked(older))]),
+    ],
+  };
+  if (!Object.values(beside).some(isFilled)) return parts;
+  const isPlain = parts.length === (text === null ? 0 : 1);
+  return partsOfChat({ ...beside, content: isPlain ? text : parts });
 }
 
 /** Databases write an empty column in several ways. */

@@ -1,4 +1,5 @@
 /** General formats: an object with a list of messages, a row with one, and wrappers of either. */
+import { readableText } from '../../../src/base/parts/message-texts.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import { CHAT_FIELDS } from './chat-messages.ts';
 import {
@@ -284,8 +285,7 @@ function takeSystem(fields: Fields, entries: readonly Entry[], { note }: Reading
     note('"prompt" stays in the metadata; --map messages=FIELD,system=prompt makes it a message');
   }
   const isListed =
-    first?.message?.role === 'system' &&
-    JSON.stringify(first.message.parts) === JSON.stringify(parts);
+    first?.message?.role === 'system' && readableText(first.message.parts) === readableText(parts);
   return parts.length === 0 || isListed
     ? []
     : [{ message: { role: 'system', parts }, edge: 'first' }];

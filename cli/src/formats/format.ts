@@ -46,9 +46,7 @@ export interface Entry extends Position {
   readonly usage?: RecordedUsage | undefined;
   /** Null: a node that only connects others. */
   readonly message: ForeignMessage | null;
-  /** Its parts have the layout of this store, so calls and results get no ids. */
-  readonly isVerbatim?: boolean;
-  /** This store exported it, or an adapter gives it back as it is, so unknown parts stay. */
+  /** This store exported it, or an adapter gives it back as it is, so its parts stay as they are. */
   readonly isOwn?: boolean;
 }
 

@@ -16,13 +16,13 @@ import { claudeCode, codex } from './sessions.ts';
 import { OPENTELEMETRY } from './spans.ts';
 import { LANGFUSE, LANGSMITH } from './traces.ts';
 
-export { knownRole } from './chat-messages.ts';
+export { chatFieldsIn, knownRole } from './chat-messages.ts';
 export { isStreamable } from './conversations.ts';
 export * from './fields.ts';
 export { at, Refusal } from './format.ts';
 export type { Arrangement, Entry, ForeignMessage, Piece, Position, ReadOptions } from './format.ts';
 export { isMessage, readMessages } from './messages.ts';
-export { readParts } from './parts.ts';
+export { isToolPart, pairable, partsOfChat, readParts } from './parts.ts';
 
 /** Readers for one file. The first that recognises a record reads it, so the general ones are last. */
 export function createFormats({ map }: ReadOptions = {}): readonly Format[] {

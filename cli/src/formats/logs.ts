@@ -1,4 +1,5 @@
 /** Records of single model calls: request logs, batch files and preference data. */
+import { readableText } from '../../../src/base/parts/message-texts.ts';
 import { ROLES } from '../../../src/base/roles.ts';
 import { answerIn, CONVERSATION, readAnswer, readConversation } from './conversations.ts';
 import {
@@ -178,10 +179,9 @@ export function readCall(
 /** An output that has a question is the whole conversation, as the state of a graph is. */
 function joined(asked: readonly Entry[], answer: readonly Entry[]): Entry[] {
   const isQuestion = ({ message }: Entry): boolean => ROLES.get(message?.role ?? '') === 'user';
-  const question = JSON.stringify(asked.find(isQuestion)?.message?.parts);
-  const isWhole = answer.some(
-    (entry) => isQuestion(entry) && JSON.stringify(entry.message?.parts) === question,
-  );
+  const textOf = (entry?: Entry) => entry?.message && readableText(entry.message.parts);
+  const question = textOf(asked.find(isQuestion));
+  const isWhole = answer.some((entry) => isQuestion(entry) && textOf(entry) === question);
   if (!isWhole) return [...asked, ...answer];
   const hasSystem = answer[0]?.message?.role === 'system';
   return [...asked.filter(({ message }) => !hasSystem && message?.role === 'system'), ...answer];

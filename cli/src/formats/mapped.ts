@@ -1,4 +1,5 @@
 /** Rows of any layout, whose fields `--map` names. */
+import { partType } from '../../../src/base/parts/part-types.ts';
 import { speakerNamed } from '../../../src/base/roles.ts';
 import { readPosition, readRole } from './chat-messages.ts';
 import {
@@ -229,7 +230,7 @@ class MappedReader {
       }
       return isFilled(value) ? at(quoted(term), () => readParts(value)) : [];
     });
-    const isPlain = parts.length > 1 && parts.every(({ type }) => type === 'text');
+    const isPlain = parts.length > 1 && parts.every((part) => partType(part) === 'text');
     return isPlain ? [textPart(parts.map(({ text }) => text).join('\n\n'))] : parts;
   }
 }

@@ -2,6 +2,7 @@
  * Layouts of single messages. Those of frameworks are stored as their adapters store them, so
  * that the adapters can continue an imported conversation.
  */
+import { asTyped } from '../../../src/base/parts/native-parts.ts';
 import { speakerNamed } from '../../../src/base/roles.ts';
 import { isPydanticFile, isPydanticPart } from '../../../src/base/parts/part-types.ts';
 import { isItem, messageOfItem } from '../../../src/providers/index.ts';
@@ -22,7 +23,7 @@ import {
   type Json,
 } from './fields.ts';
 import { at, Refusal, type Entry, type ForeignMessage, type Reading } from './format.ts';
-import { readParts, standardBase64, toolPart } from './parts.ts';
+import { OLDER_CALL, pairable, readParts, standardBase64, toolPart } from './parts.ts';
 import { readTime } from './times.ts';
 import { usageIn } from './usage.ts';
 
@@ -95,7 +96,7 @@ function readExported(record: Json): Entry[] {
     metadata: objectIn(metadata),
   };
   const position = { seq: Number(seq), time: Date.parse(String(time)) };
-  return [{ ...position, message, isVerbatim: true, isOwn: true }];
+  return [{ ...position, message, isOwn: true }];
 }
 
 export function isPydantic({ kind, parts }: Json): boolean {
@@ -122,7 +123,7 @@ function readPydantic({ parts, ...fields }: Json, reading: Reading): Entry[] {
   return runs.map((run) => {
     const time = readTime(fields['timestamp'] ?? run.parts[0]?.['timestamp'], reading);
     // Equal numbers keep the order of the file: answers have the provider's clock, in whole seconds.
-    return { message: { ...run, metadata }, time, seq: 0, isVerbatim: true, isOwn: true };
+    return { message: { ...run, metadata }, time, seq: 0, isOwn: true };
   });
 }
 
@@ -158,7 +159,7 @@ function readLangChain(record: Json, reading: Reading): Entry[] {
   const isOlder = !isFilled(calls) && !isFilled(data['invalid_tool_calls']);
   const fields = {
     ...filtered(data, (value, key) => key !== 'tool_call_id' || value !== null),
-    content: typeof content === 'string' ? content : readParts(content),
+    content: typeof content === 'string' ? content : typedParts(content),
     tool_calls: isOlder ? olderCalls(extra) : listIn(calls).map(objectIn),
   };
   const stored = fromStored({ type, data: fields }) as ForeignMessage;
@@ -167,11 +168,16 @@ function readLangChain(record: Json, reading: Reading): Entry[] {
     return [readChatMessage(data, reading)];
   }
   const position = readPosition(new Fields({ ...extra, ...record }), reading);
-  return [{ ...position, message: { ...stored, id: idOf(data['id']) }, isOwn: true }];
+  return [{ ...position, message: pairable({ ...stored, id: idOf(data['id']) }), isOwn: true }];
+}
+
+/** Frameworks know no part without a type. */
+function typedParts(content: unknown): Json[] {
+  return readParts(content).map((part) => asTyped(part) ?? part);
 }
 
 /** Before `tool_calls`, LangChain kept the calls as OpenAI wrote them. */
-function olderCalls({ tool_calls: calls, function_call: call }: Json): Json[] {
+function olderCalls({ tool_calls: calls, [OLDER_CALL]: call }: Json): Json[] {
   return (isJson(call) ? [{ function: call }] : listIn(calls))
     .map(objectIn)
     .map(({ id, function: inner }) => {
@@ -203,11 +209,11 @@ function readItem(record: Json, reading: Reading): Entry[] {
       ? {}
       : {
           role: readRole(String(role), reading, { isOpen: !reading.isCsv }),
-          content: typeof content === 'string' ? content : readParts(content),
+          content: typeof content === 'string' ? content : typedParts(content),
         };
   const message = messageOfItem({ ...record, ...fields, id: idOf(id) });
   const position = readPosition(new Fields(record), reading);
-  return [{ ...position, message, isVerbatim: true, isOwn: type !== 'message' }];
+  return [{ ...position, message, isOwn: type !== 'message' }];
 }
 
 /** A call together with its result. */

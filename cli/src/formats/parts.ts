@@ -2,22 +2,33 @@
  * Content of foreign messages as parts. A layout that the server's renderer reads stays as it is;
  * only the others are translated.
  */
-import { asTyped, DOCUMENT_TYPES } from '../../../src/base/parts/native-parts.ts';
+import { chatParts } from '../../../src/base/parts/chat-messages.ts';
+import { isSnakeCase, respelled } from '../../../src/base/parts/gemini-spelling.ts';
+import { GEMINI_MEMBERS } from '../../../src/base/parts/native-parts.ts';
 import { partType } from '../../../src/base/parts/part-types.ts';
+import { speakerNamed } from '../../../src/base/roles.ts';
+import { classifyPart, NO_ID, PartRole } from '../../../src/base/parts/tool-parts.ts';
 import { fromVersion4, isOfVersion4 } from '../../../sdk/src/adapters/mastra/ai-sdk-4.ts';
 import {
   described,
   Fields,
+  filtered,
   idOf,
   isJson,
   isScalar,
   isText,
   listIn,
   objectIn,
+  parseExactly,
   unpacked,
   type Json,
 } from './fields.ts';
-import { Refusal } from './format.ts';
+import { Refusal, type ForeignMessage } from './format.ts';
+
+/** The field of a call in older messages of OpenAI, and the role of a call in ShareGPT. */
+export const OLDER_CALL = 'function_call';
+/** Members of Gemini's and Bedrock's parts that hold a file. */
+const FILE_MEMBERS = ['inlinedata', 'filedata', 'image', 'document', 'video', 'audio'];
 
 export function textPart(text: unknown): Json {
   return { type: 'text', text };
@@ -33,7 +44,7 @@ export function filePart(url: unknown, mediaType: unknown, filename?: unknown): 
   return { type: 'file', mediaType: mediaType ?? /^data:([^;,]+)/.exec(url)?.[1], url, filename };
 }
 
-/** A call without an id, which it gets beside its result. */
+/** A call without an id. */
 export function callPart(call: unknown): Json {
   if (isJson(call) && isText(call['name'])) return { type: 'function', function: call };
   throw new Refusal(`a function call is ${described(call)}. Give it "name" and "arguments".`);
@@ -44,12 +55,39 @@ export function toolPart({ id, name, args, output }: Json): Json {
   const state = output === undefined ? 'input-available' : 'output-available';
   return {
     type: 'dynamic-tool',
-    toolCallId: id ?? 'call',
+    toolCallId: id ?? NO_ID,
     toolName: name,
     state,
     input: unpacked(args),
     output,
   };
+}
+
+/** The parts that the server makes of a message of Chat Completions. */
+export function partsOfChat(message: Json): Json[] {
+  const parts = chatParts(message, (field) => JSON.stringify(message[field]), '');
+  return parts.map(({ json }) => objectIn(parseExactly(json)));
+}
+
+export function isToolPart(part: Json): boolean {
+  return classifyPart(part).role !== PartRole.none;
+}
+
+/** Marks the calls and results that the server would take for other parts. It pairs them in order. */
+export function pairable(message: ForeignMessage): ForeignMessage {
+  const parts = message.parts.map((part) => {
+    const type = String(part['type']);
+    const field = type === 'tool_result' ? 'tool_use_id' : 'id';
+    const lacksId = !isToolPart(part) || typeof part[field] === 'number';
+    return lacksId && /^(function|tool_use|tool_result)$/.test(type)
+      ? { ...part, [field]: idOf(part[field]) ?? '' }
+      : part;
+  });
+  const isPaired = parts.some((part) => classifyPart(part, message).role !== PartRole.none);
+  if (isPaired || parts.length === 0 || speakerNamed(message.role) !== 'tool')
+    return { ...message, parts };
+  const content = parts.length === 1 ? (parts[0]?.['text'] ?? parts) : parts;
+  return { ...message, parts: partsOfChat({ content, tool_call_id: NO_ID }) };
 }
 
 export function readParts(content: unknown): Json[] {
@@ -118,7 +156,7 @@ function renamedPart(part: Json): Json | null {
 }
 
 /** A result of OpenTelemetry, or a call whose id is absent or a list. */
-export function isTracedTool({ type, id, arguments: args }: Json): boolean {
+function isTracedTool({ type, id, arguments: args }: Json): boolean {
   return (
     type === 'tool_call_response' || (type === 'tool_call' && args !== undefined && !isText(id))
   );
@@ -137,25 +175,24 @@ function untypedPart(part: Json): Json | null {
   // Traces of the AI SDK list the calls of an answer without their type.
   if (isBareCall(part))
     return { type: 'tool-call', ...part, input: unpacked(part['input'] ?? part['args']) };
-  const { toolResult: result } = part;
-  if (isJson(result) && Array.isArray(result['content'])) {
-    const blocks = result['content'].map((block) =>
-      isJson(block) && 'json' in block ? JSON.stringify(block['json']) : block,
-    );
-    return { toolResult: { ...result, content: readParts(blocks) } };
+  const native = isSnakeCase(part) ? objectIn(parseExactly(respelled(JSON.stringify(part)))) : part;
+  const { inlineData: file } = native;
+  if (isJson(file) && isText(file['data'])) {
+    // The server refuses members that it does not know.
+    const known = filtered(native, (_, name) => GEMINI_MEMBERS.has(name));
+    return { ...known, inlineData: { ...file, data: standardBase64(file['data']) } };
   }
-  if (typeof partType(part) === 'string' && asTyped(part) === null) return part;
+  if (typeof partType(native) === 'string') return native;
   const fields = new Fields(part);
-  for (const name of ['functionCall', 'functionResponse']) {
-    const value = fields.take(name.toLowerCase());
-    if (isJson(value)) return { [name]: value, ...fields.rest() };
-  }
   const text = fields.take('text');
-  if (typeof text !== 'string')
-    return geminiPart(fields) ?? bedrockPart(part) ?? llamaIndexPart(part);
-  fields.take('type');
-  fields.take('blocktype');
-  return { type: fields.take('thought') === true ? 'reasoning' : 'text', text, ...fields.rest() };
+  if (typeof text === 'string') {
+    fields.take('type');
+    fields.take('blocktype');
+    return { type: fields.take('thought') === true ? 'reasoning' : 'text', text, ...fields.rest() };
+  }
+  // Logs leave out the bytes of a file.
+  const named = fields.get(fields.find(FILE_MEMBERS, isJson));
+  return named === undefined ? llamaIndexPart(part) : missingFile(objectIn(named)['name']);
 }
 
 export function isBareCall(part: Json): boolean {
@@ -164,39 +201,6 @@ export function isBareCall(part: Json): boolean {
     isText(part['toolName']) &&
     !('output' in part || 'result' in part)
   );
-}
-
-function geminiPart(fields: Fields): Json | null {
-  const name = fields.find(
-    ['inlinedata', 'filedata', 'executablecode', 'codeexecutionresult'],
-    isJson,
-  );
-  if (name === '') return null;
-  const inner = new Fields(objectIn(fields.get(name)));
-  if (name === 'inlinedata') return inlineFile(inner.get('data'), inner.get('mimetype'));
-  if (name === 'filedata') return filePart(inner.get('fileuri'), inner.get('mimetype'));
-  return textPart(`\`\`\`\n${String(inner.first('code', 'output') ?? '')}\n\`\`\``);
-}
-
-function bedrockPart(part: Json): Json | null {
-  const { reasoningContent: reasoning, cachePoint, guardContent } = part;
-  if (isJson(cachePoint)) return { type: 'data-cache-point', data: cachePoint };
-  if (isJson(guardContent)) {
-    return untypedPart(isJson(guardContent['text']) ? guardContent['text'] : guardContent);
-  }
-  if (isJson(reasoning)) {
-    const { text = '', signature } = objectIn(reasoning['reasoningText']);
-    const bedrock = { signature, redactedData: reasoning['redactedContent'] };
-    return { type: 'reasoning', text, providerOptions: { bedrock } };
-  }
-  const kind = ['image', 'document', 'video', 'audio'].find((name) =>
-    isJson(objectIn(part[name])['source']),
-  );
-  if (kind === undefined) return null;
-  const { format, name, source } = objectIn(part[kind]);
-  const { bytes, s3Location } = objectIn(source);
-  const mediaType = kind === 'document' ? DOCUMENT_TYPES.get(format) : `${kind}/${String(format)}`;
-  return inlineFile(bytes, mediaType, name ?? objectIn(s3Location)['uri']);
 }
 
 function llamaIndexPart({ block_type: type, ...block }: Json): Json | null {
@@ -216,10 +220,9 @@ function llamaIndexPart({ block_type: type, ...block }: Json): Json | null {
     : filePart(url ?? path, mediaType ?? 'image/*');
 }
 
-function inlineFile(data: unknown, type: unknown, name?: unknown): Json {
-  if (!isText(data)) return missingFile(name);
+function inlineFile(data: string, type: unknown): Json {
   const mediaType = isText(type) ? type : 'application/octet-stream';
-  return filePart(`data:${mediaType};base64,${standardBase64(data)}`, mediaType, name);
+  return filePart(`data:${mediaType};base64,${standardBase64(data)}`, mediaType);
 }
 
 /** Python's libraries write the URL-safe alphabet, which the server does not store as a file. */

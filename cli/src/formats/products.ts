@@ -1,4 +1,5 @@
 /** Exports of chat products. Each is a tree, in which an edit or another answer begins a branch. */
+import { PartRole, roleOfType } from '../../../src/base/parts/tool-parts.ts';
 import { readChatMessage } from './chat-messages.ts';
 import { noteOthers, scalarsOf } from './conversations.ts';
 import {
@@ -19,6 +20,9 @@ import { callPart, filePart, missingFile, readParts, textPart } from './parts.ts
 import { datesIn, readTime } from './times.ts';
 import { usageIn } from './usage.ts';
 
+/** Messages of ChatGPT's tools that answer one call. */
+const RESULTS_MAX = 256;
+
 export const CHATGPT: Format = {
   name: 'ChatGPT',
   recognises: (record) =>
@@ -32,7 +36,9 @@ export const CHATGPT: Format = {
           node,
           parent: idOf(parent) ?? null,
           time,
-          message: isJson(message) ? chatGptMessage(message, reading) : null,
+          message: isJson(message)
+            ? chatGptMessage(message, stepOf(objectIn(mapping), node), reading)
+            : null,
         };
       }),
     );
@@ -141,9 +147,23 @@ function namedFile(name: unknown, { note }: Reading): Json {
   return missingFile(name);
 }
 
+/** The node of the call that a message is, or answers. ChatGPT's browser answers in several messages. */
+function stepOf(mapping: Json, start: string): string | undefined {
+  for (let node = start, count = 0; count < RESULTS_MAX; count++) {
+    const { parent, message } = objectIn(mapping[node]);
+    const { author, recipient } = objectIn(message);
+    const { role } = objectIn(author);
+    if (role !== 'tool')
+      return role === 'assistant' && isText(recipient) && recipient !== 'all' ? node : undefined;
+    node = String(parent);
+  }
+  return undefined;
+}
+
 /** Null for the empty messages that ChatGPT does not show. */
 function chatGptMessage(
   { id, author, content, recipient, metadata }: Json,
+  call: string | undefined,
   reading: Reading,
 ): ForeignMessage | null {
   const { role, name } = objectIn(author);
@@ -161,14 +181,15 @@ function chatGptMessage(
     const parts = said.map((part) => ('text' in part ? { ...part, type: 'reasoning' } : part));
     return { id: idOf(id), role: 'assistant', parts, metadata: filtered({ model }, isFilled) };
   }
-  const isCall = role === 'assistant' && isText(recipient) && recipient !== 'all';
+  const input = said.map(({ text }) => text).join('\n');
   return {
     id: idOf(id),
     role:
       objectIn(content)['content_type'] === 'user_editable_context' ? 'system' : (idOf(role) ?? ''),
-    parts: isCall
-      ? [callPart({ name: recipient, arguments: said.map(({ text }) => text).join('\n') })]
-      : said,
+    parts:
+      role === 'assistant' && call !== undefined
+        ? [{ ...callPart({ name: recipient, arguments: input }), id: call }]
+        : said.map((part) => ({ ...part, tool_call_id: call })),
     metadata: filtered({ name, model }, isFilled),
   };
 }
@@ -226,7 +247,7 @@ function claudeEntry(message: Json, reading: Reading): Entry {
 function claudePart(block: Json): Json {
   const { type, text, thinking, id, name, input, tool_use_id, content, is_error } = block;
   if (type === 'thinking') return { type: 'reasoning', text: thinking };
-  if (type === 'tool_use') return { type, id, name, input };
+  if (roleOfType(String(type)) === PartRole.call) return { type, id, name, input };
   if (type !== 'tool_result') {
     return typeof text === 'string' ? textPart(text) : { type: 'data-claude', data: block };
   }

@@ -7,8 +7,7 @@ import { described, idOf, isJson, isText, objectIn, quoted, type Json } from './
 import { Refusal } from './format.ts';
 import type { Entry, ForeignMessage, Format, Piece, Reading } from './format.ts';
 import { isMessage, readMessage } from './messages.ts';
-import { classifyPart, PartRole } from '../../../src/base/parts/tool-parts.ts';
-import { textPart } from './parts.ts';
+import { isToolPart, textPart } from './parts.ts';
 import { readTime } from './times.ts';
 import { usageIn } from './usage.ts';
 
@@ -58,7 +57,7 @@ export function claudeCode(): Format {
       const isPrompt =
         role === 'user' &&
         !isNotice &&
-        !parts.some((part) => classifyPart(part).role === PartRole.result) &&
+        !parts.some((part) => part['type'] === 'tool_result' || isToolPart(part)) &&
         !LOCAL_COMMAND.test(String(parts[0]?.['text']));
       if (isSidechain === true) {
         const isFirst = agent === undefined || (isPrompt && hasParents && parentUuid === null);
@@ -121,7 +120,7 @@ export function codex(): Format {
         const { type, output } = payload;
         const isBlock = type === 'function_call_output' && 'type' in objectIn(output);
         const message = messageOfItem(isBlock ? { ...payload, output: [output] } : payload);
-        return next({ message, time, isVerbatim: true });
+        return next({ message, time });
       }
       if (payload['type'] === 'thread_rolled_back' && Number(payload['num_turns']) > 0) {
         return next({ message: null, parent: turns.splice(-Number(payload['num_turns']))[0] });

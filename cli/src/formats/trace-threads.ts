@@ -1,4 +1,5 @@
 /** Completes the model calls of a Langfuse trace with what its other observations have. */
+import { classifyPart, PartRole, roleOfType } from '../../../src/base/parts/tool-parts.ts';
 import { answerIn } from './conversations.ts';
 import { isFilled, isText, listIn, objectIn, unpacked, type Json } from './fields.ts';
 import type { Reading } from './format.ts';
@@ -80,7 +81,9 @@ function continued(
     const thread = end === -1 ? undefined : threads.get(input.slice(0, end));
     return thread === undefined ? own : [...thread, ...turnsOf(input.slice(end), reading)];
   }
-  const [result] = partsIn(own.slice(0, 1), /^(tool_call_response|function_call_output)$/);
+  const [result] = partsIn(own.slice(0, 1)).filter(({ type }) =>
+    /_(response|output)$/.test(String(type)),
+  );
   return [...((result && threads.get(callIdOf(result))) ?? []), ...own];
 }
 
@@ -107,19 +110,18 @@ function messagesIn({ input }: Json): readonly unknown[] {
 }
 
 function callsIn(answer: readonly unknown[]): Json[] {
-  return partsIn(answer, /^(tool_call|function_call|tool_use|function)$/);
+  return partsIn(answer).filter(({ type }) => roleOfType(String(type)) === PartRole.call);
 }
 
-function partsIn(messages: readonly unknown[], kind: RegExp): Json[] {
+function partsIn(messages: readonly unknown[]): Json[] {
   return messages
     .map(objectIn)
     .flatMap((each) => [each, each['parts'], each['content'], each['tool_calls']].flat())
-    .map(objectIn)
-    .filter(({ type }) => kind.test(String(type)));
+    .map(objectIn);
 }
 
-function callIdOf({ call_id: callId, id }: Json): string {
-  return String(callId ?? id);
+function callIdOf(part: Json): string {
+  return classifyPart(part).callId || String(part['id']);
 }
 
 /** Langfuse writes text as a JSON string in some exports. */

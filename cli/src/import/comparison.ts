@@ -1,9 +1,21 @@
 /** Decides whether two conversations with the same id are copies of each other. */
 import { isDeepStrictEqual } from 'node:util';
-import { idOf, knownRole, readParts, type ForeignMessage, type Json } from '../formats/index.ts';
+import { asTyped } from '../../../src/base/parts/native-parts.ts';
+import { CHAT_FIELDS } from '../../../src/base/parts/part-types.ts';
+import { itemsOfMessage } from '../../../src/providers/index.ts';
+import { chatFieldsIn, idOf, isText, isToolPart, knownRole, objectIn } from '../formats/index.ts';
+import {
+  pairable,
+  partsOfChat,
+  readParts,
+  type ForeignMessage,
+  type Json,
+} from '../formats/index.ts';
 import { originalPart } from './unknown-parts.ts';
 import type { Slot } from './order.ts';
 
+/** Marks a file among the contents of a message. */
+const FILE = '\ufffc';
 const OWNER_FIELD = /^(user|customer|owner|account)[_-]?(id|uuid)?$/i;
 
 interface Compared extends ForeignMessage {
@@ -45,23 +57,22 @@ export function isSameMessage(a: Compared, b: Compared): boolean {
  */
 export function isSameContent(stored: Compared, expected: Compared): boolean {
   if (!hasSameHead(stored, expected)) return false;
+  const isOld = ({ type, [CHAT_FIELDS]: fields }: Json): boolean =>
+    !/^(function|dynamic-tool|file)$|_call$/.test(String(type)) &&
+    !(type === 'reasoning' && fields);
   if (haveSameParts(stored, expected)) return true;
-  const [had, has] = [comparable(stored), comparable(expected)];
-  const isAdded = (part: string): boolean =>
-    /"type":"(function|tool_call|dynamic-tool|file)"|"text":""/.test(part);
-  return (
-    had.filter((part) => !part.includes('"text":""')).join() ===
-    has.filter((part) => !isAdded(part)).join()
-  );
+  return meanTheSame(partsToday({ ...stored, metadata: {} }), partsToday(expected).filter(isOld));
 }
 
 /** The first comparison makes no copy of a large text. */
 function haveSameParts(a: Compared, b: Compared): boolean {
-  return isDeepStrictEqual(a.parts, b.parts) || isDeepStrictEqual(comparable(a), comparable(b));
+  return isDeepStrictEqual(a.parts, b.parts) || meanTheSame(partsToday(a), partsToday(b));
 }
 
+/** Earlier versions stored the thinking of ChatGPT as the message of a tool. */
 function hasSameHead(a: Compared, b: Compared): boolean {
-  return roleOf(a) === roleOf(b) && !differ(a.id, b.id);
+  const isThought = a.role === 'tool' && b.parts[0]?.['type'] === 'reasoning';
+  return (isThought || roleOf(a) === roleOf(b)) && !differ(a.id, b.id);
 }
 
 function roleOf({ role }: Compared): string {
@@ -72,9 +83,44 @@ function differ(a: string | undefined, b: string | undefined): boolean {
   return a !== undefined && b !== undefined && a !== b;
 }
 
-/** Parts without the ids that an import may add, and with numbers as the client reads them. */
-function comparable({ parts }: ForeignMessage): string[] {
-  return readParts(JSON.parse(JSON.stringify(parts.map(originalPart)))).map(
-    ({ id: _id, tool_call_id: _call, tool_use_id: _use, ...part }) => JSON.stringify(part),
+/** Earlier versions kept reasoning and spoken answers in the metadata. Numbers are as the client reads them. */
+function partsToday({ role, parts, metadata = {} }: ForeignMessage): readonly Json[] {
+  const read = readParts(JSON.parse(JSON.stringify(parts.map(originalPart))));
+  const all = pairable({ role, parts: read }).parts;
+  const said = all.filter(({ type, text }) => type !== 'function' && text !== '');
+  const calls = all.filter(({ type }) => type === 'function');
+  return partsOfChat({
+    ...chatFieldsIn(metadata),
+    content: said.length > 0 ? said : null,
+    tool_calls: calls,
+  });
+}
+
+/** Earlier versions stored a note in place of a file that only its provider can read. */
+function meanTheSame(a: readonly Json[], b: readonly Json[]): boolean {
+  const [had = [], has = []] = [a, b].map((parts) => parts.flatMap(contentsOf).filter(isText));
+  const isNote = (content = ''): boolean => content.startsWith('[file not shown');
+  return (
+    had.length === has.length &&
+    had.every((content, i) => content === has[i] || (isNote(content) && has[i]?.startsWith(FILE)))
   );
+}
+
+/** Texts, files, calls and results of a part, whatever its layout and its ids. */
+function contentsOf({ tool_call_id: callId, [CHAT_FIELDS]: _fields, ...given }: Json): unknown[] {
+  const { id: _id, ...part } = asTyped(given) ?? given;
+  const { type, text, content, data, url, source } = part;
+  if (type === 'tool_result' && callId !== undefined && Array.isArray(content))
+    return readParts(content).flatMap(contentsOf);
+  if (isToolPart(given)) {
+    const items = itemsOfMessage({ role: 'user', parts: [given] }, { isPlain: true });
+    return items
+      .flatMap(({ name, arguments: input, output }) => [name, input, output].flat())
+      .map((each) => objectIn(each)['text'] ?? (isText(each) ? each : JSON.stringify(each)));
+  }
+  if (typeof text === 'string') return [text];
+  if (type === 'data-cache-point') return [];
+  const file = /^(file|image|document)$/.test(String(type)) ? (url ?? data ?? source) : undefined;
+  if (file === undefined) return [JSON.stringify(part)];
+  return [FILE + (isText(file) ? file.replace(/^data:.*?,/, '') : JSON.stringify(file))];
 }

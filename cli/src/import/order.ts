@@ -14,7 +14,6 @@ export interface Slot extends Position {
   readonly offset?: number | undefined;
   readonly role?: string | undefined;
   readonly id?: string | undefined;
-  readonly isVerbatim?: boolean | undefined;
   usage?: RecordedUsage | undefined;
   /** Of a row that may be joined with those of other files: its file. */
   file?: string | undefined;

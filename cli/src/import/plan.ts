@@ -3,11 +3,13 @@
  * spool. Memory holds the ids, and the index of the conversations being stored.
  */
 import { createHash } from 'node:crypto';
+import { CallPairs } from '../../../src/base/parts/call-pairs.ts';
 import { isMessageId } from '../../../src/base/message-limits.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import {
   at,
+  pairable,
   parseExactly,
   quoted,
   Refusal,
@@ -16,7 +18,6 @@ import {
   type Json,
   type Piece,
 } from '../formats/index.ts';
-import { CallIds } from './call-ids.ts';
 import { continuesSeq, haveOtherOwners, isSameMessage, isUniqueId } from './comparison.ts';
 import { checkBytes, checkConversation, checkCount, checkMessage } from './limits.ts';
 import { depthOf, fileBytesOf } from './limits.ts';
@@ -182,11 +183,9 @@ export class Plan {
   }
 
   *messages({ id, slots, place }: Conversation): Generator<PlannedMessage, void> {
-    const calls = new CallIds();
+    const calls = new CallPairs<true>();
     for (const [index, slot] of slots.entries()) {
-      const read = this.#messageAt(slot);
-      const linked = calls.link(read);
-      const message = withoutJson(slot.isVerbatim === true ? read : linked, {
+      const message = withoutJson(this.#messageAt(slot), {
         calls,
         isOwn: slot.isOwn === true,
         note: (text) =>
@@ -218,8 +217,9 @@ export class Plan {
     this.#spool.close();
   }
 
-  #slotOf({ message, ...position }: Entry, place: string): Slot {
-    if (message === null) return position;
+  #slotOf({ message: read, ...position }: Entry, place: string): Slot {
+    if (read === null) return position;
+    const message = position.isOwn === true ? read : pairable(read);
     checkMessage(message);
     const depth = depthOf(message);
     const { id, role } = message;

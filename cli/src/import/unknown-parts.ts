@@ -1,26 +1,35 @@
 /** Stores unknown parts as data, so that windows do not show them as JSON text. */
+import type { CallPairs } from '../../../src/base/parts/call-pairs.ts';
+import { classifyPart, PartRole, toolNameOf } from '../../../src/base/parts/tool-parts.ts';
 import { partType } from '../../../src/base/parts/part-types.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
 import { filtered, objectIn, quoted, type ForeignMessage, type Json } from '../formats/index.ts';
-import type { CallIds } from './call-ids.ts';
 
 const DATA = 'data-part';
 
 interface Setting {
-  readonly calls: CallIds;
+  readonly calls: CallPairs<true>;
   readonly isOwn: boolean;
   readonly note: (text: string) => void;
 }
 
-/** Takes the linked messages of one conversation in order. */
+/** Takes the messages of one conversation in order. */
 export function withoutJson(
   message: ForeignMessage,
   { calls, isOwn, note }: Setting,
 ): ForeignMessage {
-  const lacksCall = calls.lacksCall(message);
+  calls.beginMessage(message.role);
   const parts = message.parts.map((part) => {
-    const isUnpaired = lacksCall && !isOwn && part['type'] !== 'text' && calls.isUnpaired(part);
+    const { role, callId } = classifyPart(part, message);
+    const partKind = String(partType(part));
+    if (role === PartRole.call || role === PartRole.both)
+      calls.addCall(callId, toolNameOf(partKind, objectIn(part[partKind] ?? part)), true);
+    const lacksCall =
+      role !== PartRole.none && role !== PartRole.call && calls.addResult(callId) === undefined;
+    const isUnpaired = lacksCall && !isOwn && partKind !== 'text' && !('tool_call_id' in part);
+    if (lacksCall && !isUnpaired)
+      note('a tool result lacks the call before it, so windows show it as labelled text');
     if (!isUnpaired && !isShownAsJson(part)) return part;
     const type = quoted(part['type']);
     const kind = isUnpaired ? 'tool results without their call' : `parts of the type ${type}`;
@@ -31,9 +40,6 @@ export function withoutJson(
     );
     return isOwn ? part : { type: DATA, data: part };
   });
-  if (lacksCall && parts.some(({ type }) => type !== DATA)) {
-    note('a tool result lacks the call before it, so windows show it as labelled text');
-  }
   // The Responses API would be sent the only part of such a message as an item.
   const { metadata = {} } = message;
   const wasItem = parts[0] !== message.parts[0] && objectIn(metadata[LAYOUT])['openai'] === null;

@@ -3,9 +3,9 @@
  * `content`. Values keep the text that the client sent. Fields that no part stands for are kept in
  * CHAT_FIELDS, from which src/providers/chat-fields.ts reads them.
  */
-import { elementsOf, isObject, type JsonObject } from '../base/json.ts';
-import { CHAT_FIELDS } from '../base/parts/part-types.ts';
-import { invalid } from '../base/validation.ts';
+import { elementsOf, isObject, type JsonObject } from '../json.ts';
+import { CHAT_FIELDS } from './part-types.ts';
+import { invalid } from '../validation.ts';
 
 const REASONING_TEXTS = ['reasoning_content', 'reasoning'] as const;
 /** Of OpenRouter, LiteLLM and Gemini. They return with the reasoning. */
@@ -40,7 +40,7 @@ export interface ChatPart {
   readonly path: string;
 }
 
-/** `textOf` returns the JSON of a field. Throws ApiError invalid_request. */
+/** `textOf` returns the JSON of a field. */
 export function chatParts(
   message: JsonObject,
   textOf: (field: Field) => string,
@@ -57,7 +57,6 @@ export function chatParts(
       path: `${path}.${field}[${i}]`,
     }));
   };
-  assertValid(message, path);
   const { content, tool_calls: calls } = message;
   const thoughts = reasoningJson(message, textOf).map((json) => part('reasoning', json));
   const parts = [...thoughts];
@@ -93,10 +92,12 @@ export function chatParts(
 function reasoningJson(message: JsonObject, textOf: (field: Field) => string): string[] {
   const named = REASONING_TEXTS.filter((field) => !isEmpty(message[field]));
   const data = REASONING_DATA.filter((field) => !isEmpty(message[field]));
-  const texts = [...Map.groupBy(named, textOf)];
-  if (texts.length === 0 && data.length > 0) texts.push(['""', []]);
-  return texts.map(([text, fields], i) => {
-    const members = fields.map((field) => `"${field}":true`);
+  const texts = [...new Set(named.map(textOf))];
+  if (texts.length === 0 && data.length > 0) texts.push('""');
+  return texts.map((text, i) => {
+    const members = named
+      .filter((field) => textOf(field) === text)
+      .map((field) => `"${field}":true`);
     if (i === 0) members.push(...data.map((field) => `"${field}":${textOf(field)}`));
     return `{"type":"reasoning","text":${text},"${CHAT_FIELDS}":{${members.join(',')}}}`;
   });
@@ -119,7 +120,8 @@ function isEmpty(value: unknown): boolean {
   return typeof value === 'object' && Object.keys(value).length === 0;
 }
 
-function assertValid(message: JsonObject, path: string): void {
+/** Throws ApiError invalid_request. */
+export function assertChatMessage(message: JsonObject, path: string): void {
   const check = (field: string, isValid: (value: unknown) => boolean, what: string): void => {
     const value = message[field];
     if (value != null && !isValid(value))

@@ -2,9 +2,9 @@
  * Gemini's parts as Python's model_dump() writes them, with snake_case and nulls. They are stored
  * as the API returns them, so that all readers know one spelling.
  */
-import { elementsOf, forEachMember, isObject, type JsonObject } from '../base/json.ts';
-import { GEMINI_MEMBERS } from '../base/parts/native-parts.ts';
-import { partType } from '../base/parts/part-types.ts';
+import { elementsOf, forEachMember, isObject, type JsonObject } from '../json.ts';
+import { GEMINI_MEMBERS } from './native-parts.ts';
+import { partType } from './part-types.ts';
 
 /** Members whose keys are the application's. */
 const DATA: readonly string[] = ['args', 'response', 'partMetadata'];
@@ -26,7 +26,7 @@ export function inApiSpelling(message: JsonObject, textOf: () => string): string
   });
 }
 
-function isSnakeCase(part: unknown): part is JsonObject {
+export function isSnakeCase(part: unknown): part is JsonObject {
   if (!isObject(part) || 'type' in part || 'part_kind' in part) return false;
   // Earlier releases stored these as they came. Readers would miss only the files of a result.
   const { parts: files } = Object(part['functionResponse']);
@@ -41,8 +41,8 @@ function isSnakeCase(part: unknown): part is JsonObject {
   );
 }
 
-/** The scanner has bounded the depth. */
-function respelled(json: string): string {
+/** The JSON text of such a part in the API's spelling. The caller has bounded its depth. */
+export function respelled(json: string): string {
   if (json.startsWith('[')) return withElements(json, respelled);
   if (!json.startsWith('{')) return json;
   return withMembers(json, (key, value) => {
