@@ -1,7 +1,12 @@
 /** Readers of `fastpaca import`: traces, sessions of coding agents, recorded usage and `--map`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { createFormats, objectIn, type ForeignMessage, type Json } from '../../cli/src/formats/index.ts';
+import {
+  createFormats,
+  objectIn,
+  type ForeignMessage,
+  type Json,
+} from '../../cli/src/formats/index.ts';
 import { checkMap, parseMap } from '../../cli/src/formats/map-option.ts';
 import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan } from '../../cli/src/import/plan.ts';

@@ -7,7 +7,6 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { createFormats } from '../../cli/src/formats/index.ts';
 import { createClient, type Message } from '../../sdk/src/index.ts';
-import { ClusterProcesses } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 import { checkOutRelease } from '../support/released.ts';
 import '../support/seed.ts';
@@ -384,13 +383,8 @@ test('a bad setting is refused once, and nothing is stored', async () => {
   await assert.rejects(client.context('unset-2').info(), { code: 'context_not_found' });
 });
 
-test('an import of the released version continues on a released node, with times in metadata', async (t) => {
-  const released = checkOutRelease(['src', 'raft', 'archiver', 'console', 'sdk', 'cli']);
-  const old = await ClusterProcesses.create(1);
-  t.after(() => old.stop());
-  old.node(0).start({}, join(released, 'src/main.ts'));
-  await old.ready();
-  const oldEnv = { FASTPACA_URL: old.node(0).url };
+test('an import of the first release continues', async () => {
+  const released = checkOutRelease(['src', 'sdk', 'cli']);
   const messages = ['User', 'Assistant', 'User'].map((role, i) => ({
     role,
     content: `text ${i}`,
@@ -401,23 +395,23 @@ test('an import of the released version continues on a released node, with times
     { type: 'function_call', id: 'fc_1', call_id: 'c', name: 'f' },
   ];
   const all = [
-    { id: 17, messages },
+    { id: 18, messages },
     { id: 'prompted', system: 'Be brief.', messages },
     { id: 'items', messages: [...items, ...messages] },
-    ...SHAPES.map((shape) => ({ id: shape.name, messages: shape.messages })),
+    ...SHAPES.map((shape) => ({ id: `first-${shape.name}`, messages: shape.messages })),
   ];
   const starts = all.map((each) => ({ ...each, messages: each.messages.slice(0, 2) }));
   save('released', starts);
   const program = join(released, 'cli/fastpaca.js');
-  outputOf(await execute(program, ['import', 'released'], { cwd: directory, env: oldEnv }));
+  outputOf(await execute(program, ['import', 'released'], { cwd: directory, env }));
 
   save('released', all);
-  const { code, out, err } = await run(['import', 'released', '--json'], oldEnv);
+  const { code, out, err } = await cli('import', 'released', '--json');
   assert.equal(code, 0, err);
   assert.equal(JSON.parse(out).messages, all.flatMap((each) => each.messages.slice(2)).length);
-  for (const note of [/metadata\.inserted_at/, /left out the system prompt/, /after the file/]) {
+  for (const note of [/left out the system prompt/, /after the file/]) {
     assert.match(err, note);
   }
-  const last = await createClient({ baseUrl: oldEnv.FASTPACA_URL }).context('released').get(3);
-  assert.equal(last.metadata['inserted_at'], TIME);
+  const last = await client.context('released').get(3);
+  assert.equal(last.inserted_at, TIME);
 });

@@ -1,8 +1,6 @@
 /** `fastpaca import`: stores conversations from files, of this store or of other tools. */
-import { access, constants, stat } from 'node:fs/promises';
-import { join } from 'node:path';
+import { stat } from 'node:fs/promises';
 import { InvalidArgumentError, Option, type Command } from 'commander';
-import { messageOf } from '../../../src/base/errors.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
@@ -83,14 +81,7 @@ function policyOf(text: string): unknown {
   throw new InvalidArgumentError(`Pass ${STRATEGIES.join(', ')}, or JSON such as {"strategy":"last_n","config":{"limit":2000}}.`);
 }
 
-async function sizeOf(file: string): Promise<number> {
-  if (file === '-') return 0;
-  try {
-    await access(file, constants.R_OK);
-    const found = await stat(file);
-    if (!found.isDirectory()) return found.size;
-  } catch (error) {
-    throw new CliError(ExitCode.usage, `cannot read ${file}: ${messageOf(error)}`);
-  }
-  throw new CliError(ExitCode.usage, `${file} is a folder: name its files, such as ${join(file, '*.json')}`);
+/** For the progress. Reading names the fault of a file. */
+function sizeOf(file: string): Promise<number> {
+  return stat(file).then(({ size }) => size, () => 0);
 }

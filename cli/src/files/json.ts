@@ -2,7 +2,7 @@
  * Splits JSON into records: top-level values, or the elements of one array or of a large object's
  * list. One cursor scouts the shape and others follow it, so that memory holds one record.
  */
-import { isSpace } from '../../../src/base/json.ts';
+import { afterSpace } from '../../../src/base/json.ts';
 import type { CliError } from '../errors.ts';
 import { Cursor, startsWithByteOrderMark } from './cursor.ts';
 import { JsonFault, parseValue, scanValue, trailingComma, unexpected } from './json-syntax.ts';
@@ -62,21 +62,12 @@ async function* largeObject(cursors: Cursors): AsyncGenerator<FileRecord, void> 
     Buffer.from('[]'),
     await cursors.fields.slice(list.start + list.bytes, scout.offset),
   ]);
-  const scan = rescan(withoutList, records);
+  // The scout has validated these bytes.
+  const scan = scanValue(withoutList, true) as Scan;
   const fields = parseValue(withoutList, scan, scout.file.note) as Record<string, unknown>;
   Reflect.deleteProperty(fields, list.key);
   await records.seek(list.start);
   yield* elements(records, { key: list.key, fields, bytes: list.bytes });
-}
-
-/** The scout has validated each value, but it skips byte order marks between them. */
-function rescan(bytes: Buffer, cursor: Cursor): Scan {
-  try {
-    return scanValue(bytes, true) as Scan;
-  } catch (error) {
-    if (!(error instanceof JsonFault)) throw error;
-    throw refusal(`${cursor.file.label} is not JSON: ${error.message}`);
-  }
 }
 
 /** Moves past an object. The span is empty if the object has no list. */
@@ -153,19 +144,17 @@ async function expect(cursor: Cursor, character: string, name: string): Promise<
 async function nextValue(cursor: Cursor): Promise<string | null> {
   for (;;) {
     const first = await peek(cursor);
-    if (first === null || !SEPARATORS.includes(first)) return first;
-    cursor.take(1);
+    if (startsWithByteOrderMark(cursor.bytes, 0)) cursor.take(3);
+    else if (first !== null && SEPARATORS.includes(first)) cursor.take(1);
+    else return first;
   }
 }
 
-/** Moves past white space and byte order marks; null at the end of the file. */
+/** Moves past white space; null at the end of the file. */
 async function peek(cursor: Cursor): Promise<string | null> {
   for (;;) {
     const { bytes } = cursor;
-    let at = 0;
-    while (isSpace(bytes[at]) || startsWithByteOrderMark(bytes, at)) {
-      at += isSpace(bytes[at]) ? 1 : 3;
-    }
+    const at = afterSpace(bytes, 0);
     if (at > 0) cursor.take(at);
     const byte = bytes[at];
     if (byte !== undefined) return String.fromCharCode(byte);

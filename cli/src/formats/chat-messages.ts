@@ -103,6 +103,8 @@ const FOREIGN_ROLES: ReadonlyMap<string, string> = new Map([
   ['prompter', 'user'],
 ]);
 
+export class UnknownRole extends Refusal {}
+
 export function isChatMessage(record: Json): boolean {
   const fields = new Fields(record);
   return roleField(fields) !== '' && fields.has(...CONTENT_FIELDS, ...CALL_FIELDS);
@@ -167,7 +169,7 @@ export function readRole(
   const [likely, other] = ASKER.test(name) ? ['user', 'assistant'] : ['assistant', 'user'];
   const remedy = `--role ${shellWord(`${name.slice(0, ROLE_SHOWN)}=${likely}`)}`;
   if (!isOpen)
-    throw new Refusal(
+    throw new UnknownRole(
       `the role ${quoted(given)} is unknown. Pass ${remedy}, or =${other}, =system or =tool.`,
     );
   reading.note(
@@ -259,10 +261,12 @@ function isPartList(value: unknown): boolean {
 /** The API's fields beside the content, other than calls. Values that it would refuse are left out. */
 export function chatFieldsIn(record: Json): Json {
   return filtered(record, (value, name) => {
-    if (!CHAT_MESSAGE_FIELDS.some((field) => field === name) || /call|refusal/.test(name)) return false;
+    if (!CHAT_MESSAGE_FIELDS.some((field) => field === name) || /call|refusal/.test(name))
+      return false;
     // OpenAI refuses the name of a person, and Ollama's images are bare base64.
     if (name === 'name') return isText(value) && /^[\w-]{1,64}$/.test(value);
-    if (name === 'images') return Array.isArray(value) && value.every((each) => 'type' in objectIn(each));
+    if (name === 'images')
+      return Array.isArray(value) && value.every((each) => 'type' in objectIn(each));
     return !/^reasoning(_content)?$/.test(name) || isText(value);
   });
 }

@@ -1,5 +1,5 @@
 /** Access to the fields of foreign records, whose names and values have many spellings. */
-import { ExactNumber } from '../files/index.ts';
+import { ExactNumber, keepDigits } from '../files/exact-number.ts';
 
 export type Json = Readonly<Record<string, unknown>>;
 
@@ -108,10 +108,7 @@ export function unpacked(value: unknown): unknown {
 /** JSON.parse that keeps the digits of long numbers, from Node.js 21 on. */
 export function parseExactly(text: string): unknown {
   if (!/[:,[]\s*-?(?:[\d.]{16}|[\d.]{1,15}e[+-]?\d{3})/i.test(text)) return JSON.parse(text);
-  return JSON.parse(text, (_key, value: unknown, { source }: { source?: string } = {}) => {
-    const isChanged = typeof value === 'number' && source !== undefined && source !== String(value);
-    return isChanged ? new ExactNumber(source) : value;
-  });
+  return JSON.parse(text, keepDigits);
 }
 
 /** A short value for an error. */

@@ -3,13 +3,13 @@
  * To add one, list it here and put a sample into test/cli/import-samples.ts.
  */
 import { CONVERSATION, ROW, THREAD, WRAPPER } from './conversations.ts';
-import { knownRole } from './chat-messages.ts';
-import { described, Fields, isJson, listIn, objectIn, unpacked, type Json } from './fields.ts';
+import { knownRole, UnknownRole } from './chat-messages.ts';
+import { described, Fields, isJson, objectIn, type Json } from './fields.ts';
 import { Refusal, type Format, type Reading, type ReadOptions, type Result } from './format.ts';
 import { geminiCli } from './gemini-cli.ts';
 import { BEDROCK_LOG, PREFERENCE, REQUEST } from './logs.ts';
 import { adviceOf, guessMap } from './map-advice.ts';
-import { mappedRows } from './mapped.ts';
+import { MappedRows } from './mapped.ts';
 import { isMessage } from './messages.ts';
 import { CHATGPT, CLAUDE_AI, LIBRECHAT, OPEN_WEBUI } from './products.ts';
 import { claudeCode, codex } from './sessions.ts';
@@ -26,7 +26,7 @@ export { isToolPart, pairable, partsOfChat, readParts } from './parts.ts';
 
 /** Readers for one file. The first that recognises a record reads it, so the general ones are last. */
 export function createFormats({ map }: ReadOptions = {}): readonly Format[] {
-  if (map !== undefined) return [mappedRows(map)];
+  if (map !== undefined) return [new MappedRows(map)];
   return [
     CHATGPT,
     CLAUDE_AI,
@@ -42,19 +42,10 @@ export function createFormats({ map }: ReadOptions = {}): readonly Format[] {
     PREFERENCE,
     REQUEST,
     THREAD,
-    {
-      ...CONVERSATION,
-      recognises: (record) => CONVERSATION.recognises(record) && !needsMap(record),
-    },
+    CONVERSATION,
     ROW,
     WRAPPER,
   ];
-}
-
-/** Its list has messages of an unknown layout, for which there is advice. */
-function needsMap(record: Json): boolean {
-  const [first] = listIn(unpacked(record['messages']));
-  return isJson(first) && !isMessage(first) && guessMap(record) !== undefined;
 }
 
 /** Reads a record. Its refusal offers a map if one reads the record. */
@@ -65,9 +56,10 @@ export function readRecord(format: Format, record: Json, reading: Reading): Resu
     const map = reading.options.map === undefined ? guessMap(record) : undefined;
     if (!(error instanceof Refusal) || map === undefined) throw error;
     try {
-      mappedRows(map).read(record, { ...reading, note: () => {} });
-    } catch {
-      throw error;
+      new MappedRows(map).read(record, { ...reading, note: () => {} });
+    } catch (fault) {
+      // The next refusal then names the --role that the map needs.
+      if (!(fault instanceof UnknownRole) || error instanceof UnknownRole) throw error;
     }
     throw new Refusal(`${error.message} ${adviceOf(map)}`);
   }

@@ -32,17 +32,9 @@ import { readParts, textPart } from './parts.ts';
 import { readTime } from './times.ts';
 import { usageIn, withUsage } from './usage.ts';
 
-export function mappedRows(map: FieldMap): Format {
-  const reader = new MappedReader(map);
-  return {
-    name: 'mapped rows',
-    recognises: () => true,
-    read: (record, reading) => reader.read(record, reading),
-    end: () => reader.end(),
-  };
-}
-
-class MappedReader {
+export class MappedRows implements Format {
+  readonly name = 'mapped rows';
+  readonly recognises = (): boolean => true;
   readonly #map: FieldMap;
   /** Paths that no row has had so far, each with its refusal. A row may omit an empty field. */
   readonly #missing = new Map<string, string | null>();

@@ -83,8 +83,10 @@ export function pairable(message: ForeignMessage): ForeignMessage {
       ? { ...part, [field]: idOf(part[field]) ?? '' }
       : part;
   });
-  const isPaired = parts.some((part) => classifyPart(part, message).role !== PartRole.none);
-  if (isPaired || parts.length === 0 || speakerNamed(message.role) !== 'tool')
+  // Inside a result, windows would show a part with data.
+  const isContent = (part: Json): boolean =>
+    classifyPart(part, message).role === PartRole.none && !String(part['type']).startsWith('data-');
+  if (speakerNamed(message.role) !== 'tool' || parts.length === 0 || !parts.every(isContent))
     return { ...message, parts };
   const content = parts.length === 1 ? (parts[0]?.['text'] ?? parts) : parts;
   return { ...message, parts: partsOfChat({ content, tool_call_id: NO_ID }) };

@@ -146,7 +146,11 @@ function messagesOf(value: unknown): unknown {
       ...rest,
       content: parts.length > 0 ? parts : contentOf(content),
       tool_calls: listIn(calls).map((call) => {
-        const { id, function: inner, ...flat } = objectIn(objectIn(call)['tool_call'] ?? call);
+        const {
+          id,
+          function: inner,
+          ...flat
+        } = objectIn(new Fields(objectIn(call)).get('toolcall') ?? call);
         return { id, function: inner ?? flat };
       }),
     };

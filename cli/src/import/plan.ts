@@ -119,22 +119,17 @@ export class Plan {
   }
 
   /** Throws Refusal. */
-  add(id: string, piece: Piece, origin: Origin): void {
-    const { entries, arrangement, current, settings, createdAt, updatedAt } = piece;
+  add(
+    id: string,
+    { entries, id: _id, isPartial: _isPartial, ...piece }: Piece,
+    origin: Origin,
+  ): void {
     const slots = entries.map((entry, index) => {
       if (entries.length === 1) return this.#slotOf(entry, origin.place);
       const name = `message ${index + (entries[0]?.edge === 'first' ? 0 : 1)}`;
       return at(name, () => this.#slotOf(entry, `${origin.place}: ${name}`));
     });
-    this.#link(id, [id], {
-      ...origin,
-      arrangement,
-      current,
-      settings,
-      createdAt,
-      updatedAt,
-      slots,
-    });
+    this.#link(id, [id], { ...origin, ...piece, slots });
   }
 
   nameRows(id: string): void {
@@ -244,28 +239,18 @@ export class Plan {
     const before = earlier.flatMap((key) => this.#links.get(key) ?? []);
     const offset = this.#spool.add(JSON.stringify(head === undefined ? [before] : [before, head]));
     this.#links.set(id, offset);
-    if (this.#links.size > CONVERSATIONS_MAX) {
-      throw new Refusal(
-        `an import takes ${CONVERSATIONS_MAX} conversations at most. Split the files.`,
-      );
-    }
+    at('the import', () => checkCount(this.#links.size, CONVERSATIONS_MAX, 'conversations'));
   }
 
-  /** Links lead from the last piece to the first. */
-  *#piecesAt(newest: number): Generator<{ head: Head; text: string }, void> {
+  /** Joins the pieces of each copy. Links lead from the last piece to the first. */
+  #copiesAt(newest: number): Head[] {
+    const copies = new Map<number, Head>();
     const waiting = [newest];
     for (let offset = waiting.pop(); offset !== undefined; offset = waiting.pop()) {
       const text = this.#spool.read(offset);
       const [before, head] = JSON.parse(text) as Link;
       waiting.push(...before);
-      if (head !== undefined) yield { head, text };
-    }
-  }
-
-  /** Joins the pieces of each copy. */
-  #copiesAt(newest: number): Head[] {
-    const copies = new Map<number, Head>();
-    for (const { head, text } of this.#piecesAt(newest)) {
+      if (head === undefined) continue;
       const slots = copies.get(head.copy)?.slots ?? [];
       for (const slot of head.slots.reverse()) {
         if (head.file !== undefined) slot.file = head.file;

@@ -1,9 +1,5 @@
 /** Writes the conversations of a plan to the nodes. It compares positions, so it is safe to repeat. */
-import {
-  DEFAULT_POLICY,
-  GIVEN_TIME_FORMAT,
-  POLICY_LIMIT_MAX,
-} from '../../../src/contexts/index.ts';
+import { DEFAULT_POLICY, POLICY_LIMIT_MAX } from '../../../src/contexts/index.ts';
 import {
   FastpacaError,
   type Client,
@@ -12,7 +8,6 @@ import {
   type Settings,
 } from '../../../sdk/src/index.ts';
 import { hasCode } from '../../../sdk/src/client/errors.ts';
-import { withOptional } from '../../../sdk/src/client/older-nodes.ts';
 import { coversContext } from '../../../src/base/rights.ts';
 import { shellWord } from '../../../src/base/shell-word.ts';
 import type { Access } from '../access.ts';
@@ -35,10 +30,6 @@ const BATCH_CHARACTERS = 1024 * 1024;
 /** A message that no conversation has. Nodes validate an edit before they look for it. */
 const ABSENT_SEQ = 2 ** 40;
 const ABSENT_VERSION = 2 ** 40;
-const TIMES_NOTE =
-  'the cluster cannot store times until all nodes are upgraded; they are in metadata.inserted_at';
-const MARKS_NOTE =
-  'until all nodes are upgraded, conversations have the time of the import, and no mark of it';
 const RENAME =
   'Import it under another name: pass --id NAME for a file with one conversation, else --prefix TEXT.';
 
@@ -63,8 +54,6 @@ export class Store {
   readonly #plan: Plan;
   /** Of the command line; null if it sets none. */
   readonly #settings: Settings | null;
-  #storesTimes = true;
-  #storesMarks = true;
 
   constructor({ client, access }: Session, plan: Plan, settings: Settings) {
     this.#settings = Object.keys(settings).length === 0 ? null : settings;
@@ -86,18 +75,6 @@ export class Store {
             throw new Refusal(`${place}: ${error.code}: ${error.message}`);
           }
         });
-    }
-    // Only an operator may ask, and a cluster with tenants stores times.
-    if (!this.#access.operator) return;
-    try {
-      // Clusters with older nodes ignore `inserted_at` without an error.
-      const { formats } = await this.#client.request<{ formats: { command: number } | null }>({
-        path: '/cluster',
-      });
-      this.#storesTimes = formats === null || formats.command >= GIVEN_TIME_FORMAT;
-    } catch (error) {
-      // A proxy may pass on only the calls for contexts.
-      if (!isAnswer(error)) throw error;
     }
   }
 
@@ -161,12 +138,7 @@ export class Store {
     let version = info?.version ?? 0;
     let index = match.count;
     for (const batch of batchesOf(match.rest)) {
-      const messages = batch.map((message) => this.#withTime(message, conversation));
-      const answer = await withOptional(this.#storesMarks ? imported : {}, (field) => {
-        this.#storesMarks &&= !isImport || 'imported' in field;
-        return context.append(messages, { ...field, if_version: version });
-      });
-      if (!this.#storesMarks) this.#plan.note(conversation.place, MARKS_NOTE);
+      const answer = await context.append(batch, { ...imported, if_version: version });
       for (const stored of answer.messages) {
         if (calls.has(index)) match.versions.set(index, stored.version);
         index += 1;
@@ -276,13 +248,6 @@ export class Store {
       count += 1;
     }
     return { count, rest, versions };
-  }
-
-  #withTime(message: PlannedMessage, { place }: Conversation): PlannedMessage {
-    const { inserted_at, ...rest } = message;
-    if (this.#storesTimes || inserted_at === undefined) return message;
-    this.#plan.note(place, TIMES_NOTE);
-    return { ...rest, metadata: { inserted_at, ...rest.metadata } };
   }
 }
 

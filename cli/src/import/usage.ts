@@ -54,14 +54,11 @@ export async function reportCalls(
   { versions, note }: Reporting,
 ): Promise<void> {
   if (versions.size === 0) return;
-  const noteRefusal = (error: unknown): null => {
-    // Nodes of the first release lack the listing.
-    if (!hasCode(error, 'invalid_request') && !hasCode(error, 'not_found')) throw error;
+  const noteRefusal = (error: unknown): void => {
+    if (!hasCode(error, 'invalid_request')) throw error;
     note(`recorded usage is not stored: ${(error as Error).message}`);
-    return null;
   };
-  const stored = await storedSteps(context).catch(noteRefusal);
-  if (stored === null) return;
+  const stored = await storedSteps(context);
   for (const [index, written] of versions) {
     const version = written - 1;
     for (const [step, { time = 0, call: _id, ...usage }] of (calls.get(index) ?? []).entries()) {
