@@ -1,6 +1,7 @@
 /** Metrics of this node's background jobs, sampled at each scrape. */
-import { Gauge, type Registry } from 'prom-client';
+import type { Registry } from 'prom-client';
 import type { JobReport } from '../base/job.ts';
+import { addScraped } from './scraped.ts';
 
 const GAUGES: readonly (readonly [string, string, (job: JobReport) => number])[] = [
   ['failing', '1 while the job fails.', ({ state }) => Number(state === 'failing')],
@@ -21,19 +22,10 @@ const GAUGES: readonly (readonly [string, string, (job: JobReport) => number])[]
 /** Returns the function that sets their source. A job that is off has no series. */
 export function createJobMetrics(registry: Registry): (jobs: () => readonly JobReport[]) => void {
   let source: (() => readonly JobReport[]) | null = null;
+  const running = () => source?.().filter(({ state }) => state !== 'off') ?? [];
   for (const [name, help, valueOf] of GAUGES) {
-    const gauge: Gauge<'name'> = new Gauge({
-      name: `fastpaca_job_${name}`,
-      help,
-      labelNames: ['name'],
-      registers: [],
-      collect: () => {
-        for (const job of source?.() ?? []) {
-          if (job.state !== 'off') gauge.set({ name: job.name }, valueOf(job));
-        }
-      },
-    });
-    registry.registerMetric(gauge);
+    const metric = { name: `fastpaca_job_${name}`, help, labelNames: ['name'] };
+    addScraped(registry, metric, () => running().map((job) => [valueOf(job), job.name]));
   }
   return (jobs) => {
     source = jobs;

@@ -6,6 +6,7 @@ import { createHistogram } from 'node:perf_hooks';
 import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from 'prom-client';
 import { ERROR_STATUS } from '../base/errors.ts';
 import { createJobMetrics } from './job-metrics.ts';
+import { addScraped } from './scraped.ts';
 import { createTenantMetrics } from './tenant-metrics.ts';
 
 /** Values of the label `reason` of fastpaca_peer_refused_total. */
@@ -21,7 +22,6 @@ export type PeerRefusal = (typeof PEER_REFUSALS)[number];
 
 /** Other roles count as `other`. */
 const ROLES: ReadonlySet<string> = new Set(['system', 'developer', 'user', 'assistant', 'tool']);
-/** `compact`: in the replacement of a compaction. */
 type MessageSource = 'single' | 'batch';
 
 export type Metrics = ReturnType<typeof createMetrics>;
@@ -104,21 +104,10 @@ async function readTotals(registry: Registry) {
   };
 }
 
-/** Counts in plain numbers until a scrape, because a labelled counter hashes its labels at every call. */
 function createAppendCounter(registry: Registry): (role: string, source: MessageSource) => void {
   const counts = new Map<string, Map<MessageSource, number>>();
-  new Counter({
-    name: 'fastpaca_messages_append_total',
-    help: 'Acknowledged messages, by role and source.',
-    labelNames: ['role', 'source'],
-    registers: [registry],
-    collect() {
-      this.reset();
-      for (const [role, bySource] of counts) {
-        for (const [source, count] of bySource) this.inc({ role, source }, count);
-      }
-    },
-  });
+  const metric = { name: 'fastpaca_messages_append_total', help: 'Acknowledged messages, by role and source.', labelNames: ['role', 'source'] };
+  addScraped(registry, metric, () => [...counts].flatMap(([role, bySource]) => [...bySource].map(([source, count]) => [count, role, source] as const)));
   return (role, source) => {
     const label = ROLES.has(role) ? role : 'other';
     const bySource = counts.get(label) ?? new Map<MessageSource, number>();
@@ -130,16 +119,8 @@ function createAppendCounter(registry: Registry): (role: string, source: Message
 function createStatusCounter(registry: Registry): (status: number) => void {
   // All start at 0: a series that appears with its first refusal shows no increase, and alerts would miss it.
   const counts = new Map<number, number>([200, ...Object.values(ERROR_STATUS)].map((status) => [status, 0]));
-  new Counter({
-    name: 'fastpaca_http_requests_total',
-    help: 'Answered requests, by status.',
-    labelNames: ['status'],
-    registers: [registry],
-    collect() {
-      this.reset();
-      for (const [status, count] of counts) this.inc({ status: String(status) }, count);
-    },
-  });
+  const metric = { name: 'fastpaca_http_requests_total', help: 'Answered requests, by status.', labelNames: ['status'] };
+  addScraped(registry, metric, () => [...counts].map(([status, count]) => [count, String(status)]));
   return (status) => {
     counts.set(status, (counts.get(status) ?? 0) + 1);
   };
@@ -153,30 +134,30 @@ function createRefusalCounter(registry: Registry): (reason: PeerRefusal) => void
 
 /** Metrics sampled at each scrape. Totals never decrease while the process runs. */
 const SAMPLED = {
-  raftGroups: { name: 'fastpaca_raft_groups', help: 'Groups with a replica on this node.', type: 'gauge' },
-  raftLeaders: { name: 'fastpaca_raft_leaders', help: 'Groups led by this node.', type: 'gauge' },
-  raftApplyLagEntries: { name: 'fastpaca_raft_apply_lag_entries', help: 'Committed entries that are not applied yet, over all groups.', type: 'gauge' },
-  raftTermChangesTotal: { name: 'fastpaca_raft_term_changes_total', help: 'Term changes on this node.', type: 'total' },
-  raftElectionsTotal: { name: 'fastpaca_raft_elections_total', help: 'Elections won by this node.', type: 'total' },
-  raftProposalsTotal: { name: 'fastpaca_raft_proposals_total', help: 'Proposals accepted by leaders on this node.', type: 'total' },
-  raftSnapshotsSentTotal: { name: 'fastpaca_raft_snapshots_sent_total', help: 'Snapshots of groups sent to other nodes and to backups.', type: 'total' },
-  raftSnapshotsInstalledTotal: { name: 'fastpaca_raft_snapshots_installed_total', help: 'Snapshots installed on this node.', type: 'total' },
-  stateComparisonsTotal: { name: 'fastpaca_state_comparisons_total', help: 'Completed comparisons of the replicas of a group, by its leader on this node.', type: 'total' },
-  stateMismatchesTotal: { name: 'fastpaca_state_mismatches_total', help: 'Comparisons that found different states. Alert on any.', type: 'total' },
-  clusterMembers: { name: 'fastpaca_cluster_members', help: 'Members of the cluster, up or not. Before this node has joined: the founding members.', type: 'gauge' },
-  peersUp: { name: 'fastpaca_peers_up', help: 'Peers with a live link.', type: 'gauge' },
-  peerBytesSentTotal: { name: 'fastpaca_peer_bytes_sent_total', help: 'Bytes of Raft frames sent to peers.', type: 'total' },
-  peerBytesReceivedTotal: { name: 'fastpaca_peer_bytes_received_total', help: 'Bytes of Raft frames received from peers.', type: 'total' },
-  certificateExpiresAt: { name: 'fastpaca_tls_certificate_expires_seconds', help: 'Expiry of the certificate of FASTPACA_TLS_CERT, in seconds since 1970; 0 without TLS.', type: 'gauge' },
-  keysStale: { name: 'fastpaca_keys_stale', help: '1 while the keys file or the key set cannot be read, and the former keys stay in force.', type: 'gauge' },
-  streamsOpen: { name: 'fastpaca_streams_open', help: 'Open streams.', type: 'gauge' },
-  streamsEvictedTotal: { name: 'fastpaca_streams_evicted_total', help: 'Streams closed because the client read too slowly.', type: 'total' },
-  levelZeroFiles: { name: 'fastpaca_storage_level0_files', help: 'LevelDB files at level 0. Writes slow down from 8 files on.', type: 'gauge' },
-  storageBytes: { name: 'fastpaca_storage_bytes', help: 'Bytes in LevelDB.', type: 'gauge' },
-  diskFreeBytes: { name: 'fastpaca_disk_free_bytes', help: 'Free bytes on the disk of the data directory.', type: 'gauge' },
-  backupFinishedAt: { name: 'fastpaca_backup_finished_seconds', help: 'Time of the last finished backup of the cluster, in seconds since 1970; 0 without one.', type: 'gauge' },
-  backupFailedAt: { name: 'fastpaca_backup_failed_seconds', help: 'Time of the last failed backup among the last 30, in seconds since 1970; 0 without one.', type: 'gauge' },
-} as const satisfies Readonly<Record<string, { readonly name: string; readonly help: string; readonly type: 'gauge' | 'total' }>>;
+  raftGroups: { name: 'fastpaca_raft_groups', help: 'Groups with a replica on this node.' },
+  raftLeaders: { name: 'fastpaca_raft_leaders', help: 'Groups led by this node.' },
+  raftApplyLagEntries: { name: 'fastpaca_raft_apply_lag_entries', help: 'Committed entries that are not applied yet, over all groups.' },
+  raftTermChangesTotal: { name: 'fastpaca_raft_term_changes_total', help: 'Term changes on this node.' },
+  raftElectionsTotal: { name: 'fastpaca_raft_elections_total', help: 'Elections won by this node.' },
+  raftProposalsTotal: { name: 'fastpaca_raft_proposals_total', help: 'Proposals accepted by leaders on this node.' },
+  raftSnapshotsSentTotal: { name: 'fastpaca_raft_snapshots_sent_total', help: 'Snapshots of groups sent to other nodes and to backups.' },
+  raftSnapshotsInstalledTotal: { name: 'fastpaca_raft_snapshots_installed_total', help: 'Snapshots installed on this node.' },
+  stateComparisonsTotal: { name: 'fastpaca_state_comparisons_total', help: 'Completed comparisons of the replicas of a group, by its leader on this node.' },
+  stateMismatchesTotal: { name: 'fastpaca_state_mismatches_total', help: 'Comparisons that found different states. Alert on any.' },
+  clusterMembers: { name: 'fastpaca_cluster_members', help: 'Members of the cluster, up or not. Before this node has joined: the founding members.' },
+  peersUp: { name: 'fastpaca_peers_up', help: 'Peers with a live link.' },
+  peerBytesSentTotal: { name: 'fastpaca_peer_bytes_sent_total', help: 'Bytes of Raft frames sent to peers.' },
+  peerBytesReceivedTotal: { name: 'fastpaca_peer_bytes_received_total', help: 'Bytes of Raft frames received from peers.' },
+  certificateExpiresAt: { name: 'fastpaca_tls_certificate_expires_seconds', help: 'Expiry of the certificate of FASTPACA_TLS_CERT, in seconds since 1970; 0 without TLS.' },
+  keysStale: { name: 'fastpaca_keys_stale', help: '1 while the keys file or the key set cannot be read, and the former keys stay in force.' },
+  streamsOpen: { name: 'fastpaca_streams_open', help: 'Open streams.' },
+  streamsEvictedTotal: { name: 'fastpaca_streams_evicted_total', help: 'Streams closed because the client read too slowly.' },
+  levelZeroFiles: { name: 'fastpaca_storage_level0_files', help: 'LevelDB files at level 0. Writes slow down from 8 files on.' },
+  storageBytes: { name: 'fastpaca_storage_bytes', help: 'Bytes in LevelDB.' },
+  diskFreeBytes: { name: 'fastpaca_disk_free_bytes', help: 'Free bytes on the disk of the data directory.' },
+  backupFinishedAt: { name: 'fastpaca_backup_finished_seconds', help: 'Time of the last finished backup of the cluster, in seconds since 1970; 0 without one.' },
+  backupFailedAt: { name: 'fastpaca_backup_failed_seconds', help: 'Time of the last failed backup among the last 30, in seconds since 1970; 0 without one.' },
+} as const satisfies Readonly<Record<string, { readonly name: string; readonly help: string }>>;
 export type NodeSample = Readonly<Record<keyof typeof SAMPLED, number>>;
 
 function createSampledMetrics(registry: Registry): (sample: () => NodeSample) => void {
@@ -188,13 +169,7 @@ function createSampledMetrics(registry: Registry): (sample: () => NodeSample) =>
     if (field === first && source !== null) values = { ...source() };
     return values[field] ?? 0;
   };
-  for (const [field, { name, help, type }] of Object.entries(SAMPLED)) {
-    if (type === 'gauge') {
-      new Gauge({ name, help, registers: [registry], collect() { this.set(read(field)); } });
-    } else {
-      new Counter({ name, help, registers: [registry], collect() { this.reset(); this.inc(read(field)); } });
-    }
-  }
+  for (const [field, metric] of Object.entries(SAMPLED)) addScraped(registry, metric, () => [[read(field)]]);
   return (sample) => {
     source = sample;
   };

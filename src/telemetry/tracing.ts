@@ -4,9 +4,9 @@
  * counted and logged.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { ROOT_CONTEXT, SpanKind, SpanStatusCode, trace, TraceFlags } from '@opentelemetry/api';
+import { defaultTextMapGetter, ROOT_CONTEXT, SpanKind, SpanStatusCode, trace } from '@opentelemetry/api';
 import type { Context, Span, SpanContext, Tracer } from '@opentelemetry/api';
-import { getNumberFromEnv, getStringFromEnv, parseKeyPairsIntoRecord } from '@opentelemetry/core';
+import { getNumberFromEnv, getStringFromEnv, parseKeyPairsIntoRecord, W3CTraceContextPropagator } from '@opentelemetry/core';
 import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http';
 import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto';
 import { resourceFromAttributes } from '@opentelemetry/resources';
@@ -61,6 +61,7 @@ const CONTEXT_BYTES = 25;
 export class OtlpTraces implements RequestTraces, CommandTraces {
   private readonly provider: BasicTracerProvider;
   private readonly tracer: Tracer;
+  private readonly propagator = new W3CTraceContextPropagator();
   private readonly current = new AsyncLocalStorage<Span>();
   /** Of the last applied entry. */
   private applyStarted = 0;
@@ -89,7 +90,7 @@ export class OtlpTraces implements RequestTraces, CommandTraces {
 
   begin({ method, route, contextId, traceparent }: Parameters<RequestTraces['begin']>[0]): RequestSpan {
     const attributes = { 'http.request.method': method, 'http.route': route, ...(contextId === null ? {} : { context_id: contextId }) };
-    const span = this.tracer.startSpan(`${method} ${route}`, { kind: SpanKind.SERVER, attributes }, childOf(parseTraceparent(traceparent)));
+    const span = this.tracer.startSpan(`${method} ${route}`, { kind: SpanKind.SERVER, attributes }, this.propagator.extract(ROOT_CONTEXT, { traceparent }, defaultTextMapGetter));
     return {
       run: (work) => this.current.run(span, work),
       end: (status, isComplete) => {
@@ -199,14 +200,6 @@ function nowMs(): number {
 
 function childOf(parent: SpanContext | null): Context {
   return parent === null ? ROOT_CONTEXT : trace.setSpanContext(ROOT_CONTEXT, parent);
-}
-
-/** W3C Trace Context: version 00, or a later one, which begins with the same four fields. */
-function parseTraceparent(traceparent: string | undefined): SpanContext | null {
-  const match = /^(?!ff)[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})(-|$)/.exec(traceparent ?? '');
-  if (match === null) return null;
-  const [, traceId = '', spanId = '', flags = ''] = match;
-  return { traceId, spanId, traceFlags: Number.parseInt(flags, 16) & TraceFlags.SAMPLED, isRemote: true };
 }
 
 function encodeContext({ traceId, spanId, traceFlags }: SpanContext): Uint8Array {
