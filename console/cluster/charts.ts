@@ -7,6 +7,7 @@ import type uPlot from 'uplot';
 import { EVENT_LEVELS, type StoryEvent } from './events.ts';
 import type { ClusterNode } from './health.ts';
 import { Chip, colorOf } from './node-color.ts';
+import { frameOf, keepFitted, resolved } from '../plot.ts';
 import { Waiting, type Html, type Loaded } from '../ui.ts';
 import { bytesOf } from '../../src/base/amounts.ts';
 
@@ -45,7 +46,6 @@ const EXACT = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 
 /** Sample under the pointer, in all charts. */
 const pointed = signal<number | null>(null);
-const scheme = matchMedia('(prefers-color-scheme: dark)');
 
 export function Charts({ nodes, events, loaded }: { readonly nodes: readonly ClusterNode[]; readonly events: readonly StoryEvent[]; readonly loaded: Loaded<History> }): Html {
   const [Plot, setPlot] = useState<typeof uPlot | null>(null);
@@ -91,17 +91,8 @@ function Chart({ Plot, metric, history, marks, times, lines }: ChartProps): Html
   useEffect(() => {
     const element = frame.current;
     if (element === null) return;
-    const chart = new Plot(optionsOf(element, metric, lines, () => marked.current), data, element);
-    plot.current = chart;
-    const sizes = new ResizeObserver(() => chart.setSize({ width: element.clientWidth, height: HEIGHT }));
-    sizes.observe(element);
-    const recolor = (): void => chart.redraw(false);
-    scheme.addEventListener('change', recolor);
-    return () => {
-      sizes.disconnect();
-      scheme.removeEventListener('change', recolor);
-      chart.destroy();
-    };
+    plot.current = new Plot(optionsOf(element, metric, lines, () => marked.current), data, element);
+    return keepFitted(plot.current, element);
   }, [Plot, lines.map(({ id, index }) => `${id} ${index}`).join()]);
   useEffect(() => plot.current?.setData(data), [history, marks.map(({ at, until }) => `${at} ${until}`).join()]);
   const at = pointed.value ?? times.length - 1;
@@ -113,12 +104,6 @@ function Chart({ Plot, metric, history, marks, times, lines }: ChartProps): Html
 }
 
 function optionsOf(element: HTMLElement, { format, least, steps }: Metric, lines: readonly Line[], marks: () => readonly StoryEvent[]): uPlot.Options {
-  // Canvases know no variables: an element resolves them, in the colours of the moment.
-  const resolved = (color: string) => (): string => {
-    element.style.color = color;
-    return getComputedStyle(element).color;
-  };
-  const axis = { font: '11px system-ui, sans-serif', stroke: resolved('var(--quiet)'), ticks: { show: false }, grid: { stroke: resolved('var(--line)'), width: 1 } };
   const drawMarks = (plot: uPlot): void => {
     const { ctx, bbox: { left, top, width, height } } = plot;
     const xOf = (time: string): number => plot.valToPos(Date.parse(time) / 1000, 'x', true);
@@ -128,26 +113,21 @@ function optionsOf(element: HTMLElement, { format, least, steps }: Metric, lines
       const to = Math.min(left + width, until === null ? Infinity : xOf(until));
       if (to < from) continue;
       ctx.globalAlpha = kind === 'outage' ? 0.45 : 0.18;
-      ctx.fillStyle = resolved(`var(--${EVENT_LEVELS[kind]})`)();
+      ctx.fillStyle = resolved(element, `var(--${EVENT_LEVELS[kind]})`)();
       ctx.fillRect(from, top, Math.max(to - from, 2 * devicePixelRatio), height);
     }
     ctx.restore();
   };
+  const x: uPlot.Axis = { values: (_plot, times) => times.map((time) => CLOCK.format(time * 1000)), space: 60 };
+  const y: uPlot.Axis = { size: 52, values: (_plot, values) => values.map(format), ...(steps === undefined ? {} : { incrs: steps }) };
   return {
-    width: element.clientWidth,
-    height: HEIGHT,
-    padding: [8, 16, 0, 0],
-    legend: { show: false },
+    ...frameOf(element, HEIGHT, x, y),
     cursor: { sync: { key: 'cluster' }, y: false, drag: { x: false, y: false } },
     scales: {
       x: { range: (_plot, from, to) => [Math.min(from, to - SECONDS_MIN), to] },
       y: { range: (_plot, _low, high) => [0, Math.max(least, high * 1.1)] },
     },
-    axes: [
-      { ...axis, size: 24, grid: { show: false }, values: (_plot, times) => times.map((time) => CLOCK.format(time * 1000)), space: 60 },
-      { ...axis, size: 52, values: (_plot, values) => values.map(format), space: 30, ...(steps === undefined ? {} : { incrs: steps }) },
-    ],
-    series: [{}, ...lines.map(({ id, index }) => ({ label: id, stroke: resolved(colorOf(index)), width: 1.5, points: { show: false } }))],
+    series: [{}, ...lines.map(({ id, index }) => ({ label: id, stroke: resolved(element, colorOf(index)), width: 1.5, points: { show: false } }))],
     hooks: { drawAxes: [drawMarks], setCursor: [({ cursor }) => void (pointed.value = cursor.idx ?? null)] },
   };
 }

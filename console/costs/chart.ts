@@ -2,6 +2,7 @@
 import { html } from 'htm/preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import Plot from 'uplot';
+import { frameOf, keepFitted, resolved } from '../plot.ts';
 import { numberOf, type Html } from '../ui.ts';
 import { moneyText, type Row, type Sum } from './bill.ts';
 import { addDays } from './periods.ts';
@@ -81,18 +82,7 @@ function Chart(props: ChartProps): Html {
     const element = frame.current;
     if (element === null) return undefined;
     const data = [days.map((_, i) => i), ...bars.map(({ values }) => values)] as Plot.AlignedData;
-    const plot = new Plot(optionsOf(element, props, point), data, element);
-    const resize = (): void => plot.setSize({ width: element.clientWidth, height: HEIGHT });
-    const sizes = new ResizeObserver(resize);
-    sizes.observe(element);
-    const scheme = matchMedia('(prefers-color-scheme: dark)');
-    const recolor = (): void => plot.redraw();
-    scheme.addEventListener('change', recolor);
-    return () => {
-      sizes.disconnect();
-      scheme.removeEventListener('change', recolor);
-      plot.destroy();
-    };
+    return keepFitted(new Plot(optionsOf(element, props, point), data, element), element);
   }, [JSON.stringify([days, bars])]);
   const at = Math.min(pointed ?? Infinity, days.length - 1);
   const legend = bars.map(({ label, color, values }) => {
@@ -115,46 +105,22 @@ function optionsOf(
   { days, bars, axisFormat }: ChartProps,
   point: (index: number | null) => void,
 ): Plot.Options {
-  // A canvas cannot resolve CSS variables, so the element does.
-  const resolved = (color: string) => (): string => {
-    element.style.color = color;
-    return getComputedStyle(element).color;
+  const x: Plot.Axis = {
+    space: 56,
+    incrs: [1, 2, 7, 14, 28],
+    values: (_plot, indexes) => indexes.map((index) => dayText(days[index])),
   };
-  const axis = {
-    font: '11px system-ui, sans-serif',
-    stroke: resolved('var(--quiet)'),
-    ticks: { show: false },
-  };
+  const y: Plot.Axis = { size: 64, values: (_plot, values) => values.map(axisFormat) };
   const paths = Plot.paths.bars?.({ size: [0.7, 48] }) ?? (() => null);
   const shape = { paths, width: 0, points: { show: false } };
   return {
-    width: element.clientWidth,
-    height: HEIGHT,
-    padding: [8, 16, 0, 0],
-    legend: { show: false },
+    ...frameOf(element, HEIGHT, x, y),
     cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
     scales: {
       x: { time: false, range: [-0.5, days.length - 0.5] },
       y: { range: (_plot, _low, high) => [0, high * 1.1 || 1] },
     },
-    axes: [
-      {
-        ...axis,
-        size: 24,
-        space: 56,
-        incrs: [1, 2, 7, 14, 28],
-        grid: { show: false },
-        values: (_plot, indexes) => indexes.map((index) => dayText(days[index])),
-      },
-      {
-        ...axis,
-        size: 64,
-        space: 30,
-        grid: { stroke: resolved('var(--line)'), width: 1 },
-        values: (_plot, values) => values.map(axisFormat),
-      },
-    ],
-    series: [{}, ...bars.map(({ color }) => ({ ...shape, fill: resolved(color) }))],
+    series: [{}, ...bars.map(({ color }) => ({ ...shape, fill: resolved(element, color) }))],
     hooks: { setCursor: [({ cursor }) => point(cursor.idx ?? null)] },
   };
 }
