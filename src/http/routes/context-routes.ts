@@ -14,6 +14,7 @@ import { TIME_RANGE, timeRangeOf } from './time-range.ts';
 /** Each reads all groups, as a listing does. */
 const ERASURES = { what: 'erasures', running: 8, runningPerClient: 2, waiting: 256, waitingPerClient: 64 };
 const QUERY_BYTES_MAX = 1024;
+export const FILTERS = { 'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing.' } } as const;
 export const PREFIX = { prefix: { type: 'string', default: '', description: 'Only contexts whose id starts with it.' } } as const;
 
 export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
@@ -39,7 +40,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   api.get('/contexts', { schema: listContexts }, async (request, reply) => {
     const { limit, cursor, prefix, status, order, direction, include, consistency } = request.query;
     const { grant } = request;
-    const terms = metadataTerms(request.query['metadata.KEY']).map((term) => storedId(grant.tenant, term));
+    const terms = storedTerms(grant, request.query['metadata.KEY']);
     const descending = direction === null ? order !== 'id' : direction === 'desc';
     const query = { limit: pageSize(limit), cursor, prefix: storedPrefix(grant, prefix), status, terms, order, descending, lastMessage: include !== null };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await listing.page(query, consistency, client), appliedIndex: null })));
@@ -72,7 +73,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     refuseBody(request);
     assertNarrowing(prefix, metadata);
     if (!purge) throw invalid('purge', 'This call erases permanently, and cannot tombstone. Add purge=true.');
-    const terms = metadataTerms(metadata).map((term) => storedId(grant.tenant, term));
+    const terms = storedTerms(grant, metadata);
     const filter = { prefix: storedPrefix(grant, prefix ?? ''), terms };
     const { complete, purged, contexts } = await erasures.run(() => deps.clientOf(request), () => tenants.erase(grant.tenant, filter));
     request.audited = { purged };
@@ -87,7 +88,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     query: {
       q: { type: 'string', minLength: 1, maxLength: QUERY_BYTES_MAX, description: 'Words, or "phrases" in quotes, all of which must occur. Each also stands for words that begin with it.' },
       ...PREFIX,
-      'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing.' },
+      ...FILTERS,
       ...TIME_RANGE,
       ...LIMIT,
       ...CURSOR,
@@ -111,7 +112,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       q: { type: 'string', maxLength: QUERY_BYTES_MAX, default: '', description: 'Words, or "phrases" in quotes, all of which must occur, also inside a word. With in=metadata it may be empty: all match.' },
       in: { type: 'string', enum: ['messages', 'metadata'], default: 'messages', description: '`metadata` searches the id and all values of the metadata.' },
       ...PREFIX,
-      'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing.' },
+      ...FILTERS,
       ...TIME_RANGE,
       ...LIMIT,
       ...CURSOR,
@@ -124,7 +125,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const { q, in: target, prefix, limit, cursor } = request.query;
     const { grant } = request;
     if (q === '' && target === 'messages') throw invalid('q', 'The query parameter q is missing: the words to search for.');
-    const terms = metadataTerms(request.query['metadata.KEY']).map((term) => storedId(grant.tenant, term));
+    const terms = storedTerms(grant, request.query['metadata.KEY']);
     const query = { text: q || null, target, prefix: storedPrefix(grant, prefix), terms, range: timeRangeOf(request.query), limit: pageSize(limit), cursor };
     const sources = { listing, store, timeoutMs: config.requestTimeoutMs };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await new RecentSearch(sources, query, client).page(), appliedIndex: null })));
@@ -213,11 +214,11 @@ function checkFilters(filters: ReadonlyMap<string, string>): [string, string][] 
 }
 
 /** Throws ApiError invalid_request for filters that the index cannot have. */
-export function metadataTerms(filters: ReadonlyMap<string, string>): string[] {
+export function storedTerms({ tenant }: Grant, filters: ReadonlyMap<string, string>): string[] {
   return checkFilters(filters).map(([key, value]) => {
     const term = metadataTerm(key, value);
     if (term === null) throw invalid(`metadata.${key}`, `A metadata filter must have at most ${TERM_LENGTH_MAX} characters, key and value together. Longer fields are not indexed.`);
-    return term;
+    return storedId(tenant, term);
   });
 }
 

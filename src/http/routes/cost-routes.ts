@@ -5,7 +5,7 @@ import { MISS_CAUSES, storedId } from '../../contexts/index.ts';
 import { closed, invalid, shorten } from '../../base/validation.ts';
 import { parseCostsCursor } from '../../service/index.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
-import { metadataTerms, PREFIX, storedPrefix } from './context-routes.ts';
+import { FILTERS, PREFIX, storedPrefix, storedTerms } from './context-routes.ts';
 import {
   CONSISTENCY,
   CONTEXT,
@@ -87,10 +87,7 @@ export function mountCostRoutes(
       },
       ...TIME_RANGE,
       ...PREFIX,
-      'metadata.KEY': {
-        type: 'string',
-        description: 'Only contexts with this metadata, as in a listing.',
-      },
+      ...FILTERS,
       limit: {
         type: 'integer',
         minimum: 1,
@@ -101,15 +98,7 @@ export function mountCostRoutes(
       ...CONSISTENCY,
     },
     success: { 200: BILL },
-    errors: [
-      'invalid_request',
-      'unauthorized',
-      'rate_limited',
-      'overloaded',
-      'raft_unavailable',
-      'timeout',
-      'internal',
-    ],
+    errors: ['timeout'],
   });
   api.get('/costs', { schema: sumCosts }, async (request, reply) => {
     const { by, prefix, limit, cursor, consistency, 'metadata.KEY': metadata } = request.query;
@@ -120,7 +109,7 @@ export function mountCostRoutes(
         `The query parameter by is ${JSON.stringify(shorten(by))}. It must be day, model, context or metadata.KEY, such as metadata.user_id.`,
       );
     }
-    const terms = metadataTerms(metadata).map((term) => storedId(grant.tenant, term));
+    const terms = storedTerms(grant, metadata);
     const filter = { ...storedScope(grant, prefix), terms, ...timeRangeOf(request.query) };
     const query = { by, filter, limit: Math.min(limit, ROWS_MAX), cursor, consistency };
     const answer = await answers.hold(request, reply, async (client) => ({

@@ -8,7 +8,7 @@ import { closed, invalid } from '../../base/validation.ts';
 import type { Consistency, ReadAnswer, Scope } from '../../service/index.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
-import { metadataTerms } from './context-routes.ts';
+import { storedTerms } from './context-routes.ts';
 import { storedScope } from './cost-routes.ts';
 import { CONSISTENCY, count, instant, listOf, READ_ERRORS, text } from './schemas.ts';
 import { TIME_RANGE, timeRangeOf } from './time-range.ts';
@@ -165,7 +165,7 @@ export function scopeOf(grant: Grant, query: ScopeQuery): Scope {
   }
   return {
     ...storedScope(grant, prefix ?? ''),
-    terms: metadataTerms(metadata).map((term) => storedId(grant.tenant, term)),
+    terms: storedTerms(grant, metadata),
     context: context === null ? null : grantedId(grant, context),
   };
 }
