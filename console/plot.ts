@@ -25,7 +25,7 @@ export function keepFitted(plot: uPlot, element: HTMLElement): () => void {
   const sizes = new ResizeObserver(() => plot.setSize({ width: element.clientWidth, height }));
   sizes.observe(element);
   const scheme = matchMedia('(prefers-color-scheme: dark)');
-  const recolor = (): void => plot.redraw(false);
+  const recolor = (): void => plot.redraw();
   scheme.addEventListener('change', recolor);
   return () => {
     sizes.disconnect();
