@@ -197,6 +197,13 @@ test('by default, calls are shared only if key and fetch cannot depend on the ca
   assert.equal(shares(), false);
 });
 
+test('calls are not shared through a wrapper that replaced fetch before the import', async (t) => {
+  const own = fetch;
+  t.mock.property(globalThis, 'fetch', (url, init) => own(url, init));
+  const loaded = await import(`${import.meta.resolve('../../sdk/src/client/transport.ts')}?again`);
+  assert.equal(new loaded.Transport({ baseUrl }).canShareCalls, false);
+});
+
 test('without shared calls, each draft collects for itself', async (t) => {
   const { calls, pass, add } = await writing(t, { options: { shareCalls: false } });
   for (const token of ['x', 'y', 'z']) await add(token).then(() => pass(40));

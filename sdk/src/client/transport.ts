@@ -1,6 +1,5 @@
 /** Sends requests to the nodes, and repeats those that may be repeated. The rest of the package knows calls, not attempts. */
 import { withBase64 } from './blobs.ts';
-import { dispatch, dispatcherOf, isNodesOwn, type Answer, type Request } from './direct.ts';
 import { FastpacaError, refusal } from './errors.ts';
 import { groupIn, Routes } from './routes.ts';
 
@@ -58,12 +57,11 @@ const BACKOFF_MS_MAX = 2000;
 const RETRY_AFTER_MS_MAX = 60_000;
 /** Other types come from something that is not a node. */
 const ANSWERS = /^(application\/json|text\/event-stream)\b/;
-/** Only `fetch` follows them. */
-const REDIRECTS = [301, 302, 303, 307, 308];
 const NODE_FAILED = [0, 502, 503, 504];
 export const TRANSIENT = [...NODE_FAILED, 429];
 /** Codes of Node.js and Bun for a connection that was never made. */
 const NOT_CONNECTED = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'UND_ERR_CONNECT_TIMEOUT', 'ConnectionRefused'];
+const FETCH_AT_LOAD = globalThis.fetch;
 
 /** Options of the client's own calls. */
 interface Sending {
@@ -80,8 +78,7 @@ export class Transport {
   readonly canShareCalls: boolean;
   readonly #key: () => string | Promise<string>;
   readonly #headers: Readonly<Record<string, string>>;
-  readonly #fetch: (url: string, request: Request, deadline: Deadline) => Promise<Answer>;
-  #dispatcher: ReturnType<typeof dispatcherOf>;
+  readonly #fetch: typeof globalThis.fetch;
   readonly #timeoutMs: number;
   readonly #retries: number;
   readonly #routes: Routes;
@@ -98,8 +95,7 @@ export class Transport {
     this.#key = typeof apiKey === 'function' ? apiKey : () => apiKey;
     this.#headers = tenant === undefined ? {} : { 'fastpaca-tenant': tenant };
     // Browsers refuse a fetch that is called as a method.
-    this.#fetch = (url, request, { signal }) => fetch(url, { ...request, signal });
-    this.#dispatcher = dispatcherOf(fetch);
+    this.#fetch = (url, request) => fetch(url, request);
     this.canShareCalls = shareCalls;
     this.#timeoutMs = timeoutMs;
     this.#retries = retries;
@@ -130,23 +126,13 @@ export class Transport {
     return this.urls.length > 1 ? groupIn(path) : null;
   }
 
-  async #request(url: string, request: Request, deadline: Deadline): Promise<Answer> {
-    const dispatcher = this.#dispatcher();
-    if (dispatcher !== undefined) {
-      const answer = await dispatch(dispatcher, new URL(url), request, deadline);
-      if (!REDIRECTS.includes(answer.status)) return answer;
-      this.#dispatcher = () => undefined;
-    }
-    return this.#fetch(url, request, deadline);
-  }
-
   /** The answer with its unread body. `deadline` goes on: the reader renews it, and ends it. */
-  async open(call: Call, sending?: Sending): Promise<{ readonly response: Answer; readonly deadline: Deadline }> {
+  async open(call: Call, sending?: Sending): Promise<{ readonly response: Response; readonly deadline: Deadline }> {
     return this.#repeat({ ...call, headers: { accept: 'text/event-stream' } }, async (response, deadline) => ({ response, deadline }), sending);
   }
 
   /** Begins with the leader of the call's context. `read` takes a successful answer. */
-  async #repeat<T>(call: Call, read: (answer: Answer, deadline: Deadline) => Promise<T>, { json, timeoutMs = Infinity, only }: Sending = {}): Promise<T> {
+  async #repeat<T>(call: Call, read: (answer: Response, deadline: Deadline) => Promise<T>, { json, timeoutMs = Infinity, only }: Sending = {}): Promise<T> {
     const group = this.#groupIn(call.path);
     const { signal, repeat = 'always', retries = this.#retries } = call;
     const { urls } = this;
@@ -174,7 +160,7 @@ export class Transport {
       const sentAt = performance.now();
       let waitMs = 0;
       try {
-        const response = await this.#request(urlOf(url, call), { method: call.method ?? 'GET', headers, body }, deadline);
+        const response = await this.#fetch(urlOf(url, call), { method: call.method ?? 'GET', headers, body, signal: deadline.signal });
         deadline.answered();
         if (isShort) this.#routes.measured(performance.now() - sentAt);
         if (!TRANSIENT.includes(response.status)) this.#routes.answered(index, group, response.headers);
@@ -214,7 +200,7 @@ function isShortCall({ method, path, headers }: Call, body: string | null): bool
   return method === undefined ? SHORT_READS.test(path) : headers?.['idempotency-key'] !== undefined && (body?.length ?? 0) <= SHORT_BODY_LENGTH;
 }
 
-async function readWhole(answer: Answer, deadline: Deadline): Promise<string> {
+async function readWhole(answer: Response, deadline: Deadline): Promise<string> {
   const body = await answer.text();
   deadline.end();
   return body;
@@ -222,8 +208,6 @@ async function readWhole(answer: Answer, deadline: Deadline): Promise<string> {
 
 /** Aborts a request when its caller does, or when time is up. */
 export class Deadline {
-  /** For requests without the signal, which is slow to create. */
-  onAbort: ((reason: unknown) => void) | null = null;
   /** True if the time of `expectAnswer` ran out. */
   wasSilent = false;
   readonly #controller = new AbortController();
@@ -272,16 +256,11 @@ export class Deadline {
   }
 
   readonly #abort = (): void => {
-    this.#fail(this.#caller?.reason);
+    this.#controller.abort(this.#caller?.reason);
   };
 
   #expire(ms: number): void {
-    this.#fail(new DOMException(`There was no answer for ${ms} ms.`, 'TimeoutError'));
-  }
-
-  #fail(reason: unknown): void {
-    this.#controller.abort(reason);
-    this.onAbort?.(reason);
+    this.#controller.abort(new DOMException(`There was no answer for ${ms} ms.`, 'TimeoutError'));
   }
 }
 
@@ -321,6 +300,12 @@ function unreachable(url: string, error: unknown, isWrite: boolean): FastpacaErr
 function withUnknownOutcome(error: FastpacaError): FastpacaError {
   const { message, code, status, requestId, details, cause, outcome } = error;
   return outcome === 'unknown' ? error : new FastpacaError(`${message} An earlier attempt may have been applied.`, { code, status, requestId, details, outcome: 'unknown', cause });
+}
+
+/** A wrapper may add the key or tenant of the current request. It has another name, or replaced `fetch` after this module was loaded. */
+function isNodesOwn(fetch: typeof globalThis.fetch): boolean {
+  const { process } = globalThis as { readonly process?: { readonly versions?: { readonly undici?: string } } };
+  return Boolean(process?.versions?.undici) && fetch === FETCH_AT_LOAD && fetch.name === 'fetch';
 }
 
 function environment(name: string): string | undefined {

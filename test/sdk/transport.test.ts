@@ -1,4 +1,4 @@
-/** The client's transport: calls straight to Node's dispatcher, and the waits between attempts. */
+/** The client's transport: connections to a scripted server, and the waits between attempts. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
@@ -10,8 +10,10 @@ import { createClient, type ClientOptions } from '../../sdk/src/index.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };
 const LONG = '€'.repeat(100_000);
-const server = createServer(({ url, headers }, response) => {
-  if (url === '/v1/silent' || url?.includes('/stream')) return;
+const server = createServer((request, response) => {
+  const { url, headers } = request;
+  if (url?.includes('/stream')) return void server.emit('stream', request, response);
+  if (url === '/v1/silent') return;
   if (url === '/v1/moved') response.writeHead(308, { location: '/v1/echo' }).end();
   else if (url === '/v1/torn')
     response.writeHead(200, JSON_TYPE).write('1', () => response.destroy());
@@ -26,19 +28,8 @@ const get = (path: string, options: ClientOptions = {}, signal?: AbortSignal) =>
     signal,
   });
 
-test('a call skips fetch, unless the application has replaced it', async (t) => {
-  const direct = await get('/echo', { apiKey: 'key\n' });
-  assert.deepEqual([direct['sec-fetch-mode'], direct['authorization']], [undefined, 'Bearer key']);
-  assert.equal(direct['long'], LONG);
-  const { mock } = t.mock.method(globalThis, 'fetch');
-  await get('/echo');
-  assert.equal(mock.callCount(), 1);
-});
-
-test('a call has the User-Agent and Accept of fetch, which firewalls demand', async () => {
-  const fetched = await get('/echo', { fetch: (url, init) => fetch(url, init) });
-  const direct = await get('/echo');
-  for (const name of ['user-agent', 'accept']) assert.equal(direct[name], fetched[name] ?? '');
+test('a key may end with a line break, as one from a file does', async () => {
+  assert.equal((await get('/echo', { apiKey: 'key\n' }))['authorization'], 'Bearer key');
 });
 
 test('the global dispatcher gets the call', async (t) => {
@@ -69,11 +60,10 @@ test('half an answer and no answer are failures', async () => {
   await assert.rejects(get('/silent', { timeoutMs: 20 }), /no answer for 20 ms/);
 });
 
-test('a stream skips fetch, pauses its connection while unread, and closes it', async () => {
+test('a stream pauses its connection while unread, and closes it', async () => {
   const chunks = createClient({ baseUrl }).context('c').draft('d').stream();
   const first = chunks.next();
-  const [request, response] = (await once(server, 'request')) as [IncomingMessage, ServerResponse];
-  assert.equal(request.headers['sec-fetch-mode'], undefined);
+  const [request, response] = (await once(server, 'stream')) as [IncomingMessage, ServerResponse];
   response.writeHead(200, { 'content-type': 'text/event-stream' });
   let sent = 0;
   const send = () => response.write(`id: ${sent}\ndata: [${sent++}, "${LONG}"]\n\n`);
