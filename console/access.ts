@@ -1,7 +1,6 @@
 /** The rights of this tab's key, from GET /v1/access, and what they allow. The node enforces them. */
 import { effect, signal } from '@preact/signals';
-import { FastpacaError } from 'client/errors.ts';
-import { OLDER_NODE, type Access } from 'client/older-nodes.ts';
+import type { Access } from 'client/types.ts';
 import { coversContext, coversPattern, hasRight, scopeWithin } from '../src/base/rights.ts';
 import type { CallNeeds, Right } from '../src/base/rights.ts';
 import { call, explain, isKeyWanted, refusals } from './api.ts';
@@ -44,10 +43,7 @@ export function watchAccess(): void {
 
 async function check(aborted: AbortSignal): Promise<void> {
   try {
-    const found = await call<Access>('/access', { signal: aborted }).catch((error: unknown) => {
-      if (error instanceof FastpacaError && error.status === 404) return OLDER_NODE;
-      throw error;
-    });
+    const found = await call<Access>('/access', { signal: aborted });
     if (aborted.aborted || JSON.stringify(found) === JSON.stringify(access.value)) return;
     access.value = found;
   } catch (error) {

@@ -1,5 +1,5 @@
 /** The caller in the header, its page with rights and tenant, and the question for a key. */
-import type { Access } from 'client/older-nodes.ts';
+import type { Access } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { isTenantName, TENANT_NAMES } from '../src/base/tenant-names.ts';
 import { access, choosesTenant, isOperator, may } from './access.ts';
@@ -12,16 +12,14 @@ const KINDS: Readonly<Record<Access['via'], string>> = {
   jwt: 'JWT',
   token: 'Token',
   open: 'No key needed',
-  unknown: 'Access',
 };
 
 /** Why the key cannot act in the tenant of the URL; null if it can. */
-export function tenantProblem({ via, operator, tenant: own }: Access): string | null {
+export function tenantProblem({ operator, tenant: own }: Access): string | null {
   if (tenant.value === '' && own === '*')
     return 'This key acts in any tenant. Choose one under its name, at the top.';
   if (tenant.value === '' || tenant.value === own) return null;
   if (!isTenantName(tenant.value)) return `A tenant has ${TENANT_NAMES}.`;
-  if (via === 'unknown') return 'This node is too old to have tenants.';
   return operator || own === '*'
     ? null
     : `This link is for the tenant ${tenant.value}, and this key is not.`;
@@ -51,7 +49,7 @@ export function AccessPage(): Html | null {
     <h1>Access</h1>
     <dl class="pairs">${pairs}</dl>
     ${may('read') || isOperator() ? null : html`<p class="notice">Conversations need the right to read, and the cluster an operator.</p>`}
-    ${choosesTenant() && may('read') && via !== 'unknown' ? html`<${TenantForm} />` : null}
+    ${choosesTenant() && may('read') ? html`<${TenantForm} />` : null}
     ${via === 'open' ? null : html`<${ChangeKey} />`}
   </div>`;
 }
@@ -94,7 +92,7 @@ function KeyField({ isFocused = false }: { readonly isFocused?: boolean }): Html
 
 export function KeyForm(): Html {
   const refusal =
-    access.value === null || access.value.via === 'unknown'
+    access.value === null
       ? 'This is not a key of the node, or it has expired.'
       : 'The key has expired or was revoked. Enter another one to continue.';
   const submit = (event: SubmitEvent): void => {

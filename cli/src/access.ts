@@ -1,24 +1,9 @@
 /** The rights of the key, and checks that refuse a command before it has done half of its work. */
-import { OLDER_NODE, type Access } from '../../sdk/src/client/older-nodes.ts';
-import { FastpacaError, type Call, type Client } from '../../sdk/src/index.ts';
+import type { Access } from '../../sdk/src/index.ts';
 import { coversContext, coversPattern, hasRight, type Right } from '../../src/base/rights.ts';
 import { CliError, ExitCode, FORBIDDEN_REMEDY } from './errors.ts';
 
 export type { Access, Right };
-
-export async function accessOf(
-  client: Client,
-  options: Pick<Call, 'retries' | 'signal'>,
-): Promise<Access> {
-  try {
-    return await client.request<Access>({ path: '/access', ...options });
-  } catch (error) {
-    if (!(error instanceof FastpacaError) || error.status !== 404) throw error;
-  }
-  // A wrong address is answered 404 too, and an unknown path does not check the key.
-  await client.request({ path: '/contexts', query: { limit: 1 }, ...options });
-  return OLDER_NODE;
-}
 
 export function coversAll(access: Access): boolean {
   return coversPattern(access, '*');

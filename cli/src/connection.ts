@@ -4,7 +4,7 @@ import { InvalidArgumentError, Option, type Command } from 'commander';
 import { messageOf } from '../../src/base/errors.ts';
 import { createClient, type Client, type ClientOptions } from '../../sdk/src/index.ts';
 import { isTenantName, TENANT_NAMES } from '../../src/base/tenant-names.ts';
-import { accessOf, assertCovers, assertRights, type Access, type Right } from './access.ts';
+import { assertCovers, assertRights, type Access, type Right } from './access.ts';
 import { CliError, ExitCode } from './errors.ts';
 import { Waiting } from './waiting.ts';
 
@@ -80,9 +80,9 @@ interface Needs {
 /** Connects, and throws CliError unless the key has what the command needs. */
 export async function authorize(command: Command, { rights = [], ids = [], patient = false, signal, tenant = tenantOf(command) }: Needs = {}): Promise<Session> {
   const client = await clientOf(command, { tenant, ...(patient ? {} : { retries: RETRIES }) });
-  const access = await accessOf(client, { retries: RETRIES, signal });
+  const access = await client.request<Access>({ path: '/access', retries: RETRIES, signal });
   // The command would act on the conversations without a tenant.
-  if (tenant !== undefined && access.tenant !== tenant) throw new CliError(ExitCode.refused, `the node ignores the tenant ${tenant}: upgrade it, or let its proxy pass on /v1/access and the header Fastpaca-Tenant`);
+  if (tenant !== undefined && access.tenant !== tenant) throw new CliError(ExitCode.refused, `the node ignores the tenant ${tenant}: let its proxy pass on the header Fastpaca-Tenant`);
   assertRights(access, rights, command.name());
   assertCovers(access, ids);
   return { client, access };

@@ -13,7 +13,6 @@ import type { Providers } from './oracle/providers.ts';
 import { answerRoute, ownRoute, saveRoute } from './oracle/routes.ts';
 import { HIDDEN, PICTURES, TOOLS } from './oracle/tools.ts';
 import { calls, says, scripted } from './scripted-model.ts';
-import { olderNode } from '../sdk/older-node.ts';
 import { objects } from '../providers/rules/json.ts';
 
 const cluster = await ClusterProcesses.start(1);
@@ -129,15 +128,10 @@ const result = (name: string, output: unknown, toolCallId = name) => ({
 });
 
 /** The prompt of the question q2, as JSON. */
-async function promptOf(
-  id: string,
-  options: Partial<AnswerOptions> = {},
-  from = client,
-  provider = 'mock',
-) {
+async function promptOf(id: string, options: Partial<AnswerOptions> = {}, provider = 'mock') {
   const model = Object.assign(scripted(says('a2')), { provider });
   const request = { id, message: question('q2'), tools: TOOLS, model, ...options };
-  await (await createChatStore(from).answer(request)).text();
+  await (await createChatStore(client).answer(request)).text();
   return JSON.stringify(model.doStreamCalls[0]?.prompt);
 }
 
@@ -168,22 +162,13 @@ test('toModelOutput gets the whole output of a result that was saved without its
   assert.match(prompt, /"value":"Ada".*"value":"(word ){100}.{0,20000}characters not shown/);
 });
 
-test('an older node gets the window without ui_steps, and the model its outputs', async () => {
-  const baseUrl = cluster.node(0).url;
-  const older = createClient({ baseUrl, fetch: olderNode('ui_steps', 'window') });
-  await client
-    .context('older')
-    .append([question('q1'), step(result('customer', { name: 'Ada', HIDDEN }))]);
-  assert.match(await promptOf('older', {}, older), /"output":\{"type":"text","value":"Ada"\}/);
-});
-
 test('items that OpenAI no longer has are sent by their content', async () => {
   const text = { type: 'text', text: 'a1', providerMetadata: { openai: { itemId: 'msg_1' } } };
   for (const days of [28, 30]) {
     const inserted_at = new Date(Date.now() - days * 86_400_000).toISOString();
     const messages = [question('q1'), step(text)].map((each) => ({ ...each, inserted_at }));
     await client.context(`aged-${days}`).append(messages);
-    const prompt = await promptOf(`aged-${days}`, {}, client, 'openai.responses');
+    const prompt = await promptOf(`aged-${days}`, {}, 'openai.responses');
     assert.equal(prompt.includes('msg_1'), days === 28);
   }
 });

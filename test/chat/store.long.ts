@@ -15,7 +15,6 @@ import { z } from 'zod';
 import { createChatStore, type AnswerOptions } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
 import { ClusterProcesses, until } from '../support/processes.ts';
-import { olderNode } from '../sdk/older-node.ts';
 import { calls, counts, NEVER, says, scripted, thinks, type Script } from './scripted-model.ts';
 
 const cluster = await ClusterProcesses.start(1);
@@ -103,7 +102,7 @@ describe('answer', { concurrency: true }, () => {
       ];
       const tools = { add: tool({ inputSchema, execute: () => 2 }) };
       const options = { model: scripted(...steps), tools, stopWhen: stepCountIs(2), reportUsage };
-      const { bills } = await reportOf(id, [], fetch, options);
+      const { bills } = await reportOf(id, [], options);
       return bills.map((one) => [one.version, one.input_tokens, one.cached_tokens]);
     };
     assert.deepEqual(await reported('usage'), [
@@ -128,10 +127,10 @@ describe('answer', { concurrency: true }, () => {
   };
 
   /** The reported calls of one answer, and whether the context learned from them. */
-  async function reportOf(id: string, script: Script, through = fetch, options = {}) {
+  async function reportOf(id: string, script: Script, options = {}) {
     const work = Promise.withResolvers<void>();
     const errors: unknown[] = [];
-    const response = await createChatStore(createClient({ baseUrl, fetch: through })).answer({
+    const response = await createChatStore(client).answer({
       id,
       message: ui('q1'),
       model: scripted([...script, ...says('a1')]),
@@ -160,7 +159,7 @@ describe('answer', { concurrency: true }, () => {
     const stop = new AbortController();
     const execute = (): Promise<void> => (stop.abort(), NEVER);
     const ended: unknown[] = [];
-    const { bills } = await reportOf('stopped-bill', [...calls('slow'), billed()], fetch, {
+    const { bills } = await reportOf('stopped-bill', [...calls('slow'), billed()], {
       tools: { slow: tool({ inputSchema, execute }) },
       abortSignal: stop.signal,
       onLanguageModelCallEnd: (call: unknown) => ended.push(call),
@@ -182,7 +181,7 @@ describe('answer', { concurrency: true }, () => {
       ];
     };
     const stop = new AbortController();
-    const { bills } = await reportOf('stopped-claude', [], fetch, {
+    const { bills } = await reportOf('stopped-claude', [], {
       model: scripted(
         [...start('a'), ...calls('add'), billed()],
         [...start('b'), ...says('a1'), NEVER],
@@ -204,23 +203,6 @@ describe('answer', { concurrency: true }, () => {
     );
     const { bills: whole } = await reportOf('whole-claude', [...start('a'), billed()]);
     assert.equal(whole.length, 1);
-  });
-
-  test('reports to an older node what it takes, and no sum that it would learn from', async () => {
-    const older = olderNode('calibrate', 'model', 'cache_write_tokens');
-    const one = await reportOf('older-one', [billed()], older);
-    assert.deepEqual([one.bills.map((bill) => bill.cached_tokens), one.hasLearned], [[30], true]);
-    const sum = await reportOf('older-sum', SEVERAL_PASSES.tool, older);
-    assert.deepEqual(sum, { bills: [], hasLearned: false });
-  });
-
-  test('reports the plain counts to a cluster that is being upgraded', async () => {
-    const refusal = { error: 'invalid_request', message: 'Finish the upgrade first.' };
-    const upgrading: typeof fetch = async (url, init) =>
-      String(init?.body).includes('cache_write_tokens')
-        ? Response.json(refusal, { status: 400 })
-        : fetch(url, init);
-    assert.equal((await reportOf('upgrading', [billed()], upgrading)).bills.length, 1);
   });
 
   test('answers a repeated question with the last settings before the next question', async () => {

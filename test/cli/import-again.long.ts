@@ -5,7 +5,6 @@ import type { Entry } from '../../cli/src/formats/index.ts';
 import { Plan } from '../../cli/src/import/plan.ts';
 import { Store } from '../../cli/src/import/store.ts';
 import { createClient } from '../../sdk/src/index.ts';
-import { OLDER_NODE } from '../../sdk/src/client/older-nodes.ts';
 import { save } from './files-fixtures.ts';
 import { startNode } from './setup.ts';
 
@@ -145,7 +144,7 @@ test('a chat has its own dates, also after it has grown, and its answers have no
 async function store(id: string, entries: readonly Entry[]): Promise<void> {
   const plan = new Plan({});
   plan.add(id, { arrangement: 'tree', entries }, { place: id, format: 'test', copy: 1 });
-  const nodes = new Store({ client, access: OLDER_NODE }, plan, {});
+  const nodes = new Store({ client, access: await client.access() }, plan, {});
   for (const conversation of plan.conversations()) await nodes.add(conversation, () => {});
 }
 

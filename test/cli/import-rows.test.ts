@@ -7,7 +7,7 @@ import { Plan, type Conversation } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
 import { Spool } from '../../cli/src/import/spool.ts';
 import { Store } from '../../cli/src/import/store.ts';
-import { OLDER_NODE } from '../../sdk/src/client/older-nodes.ts';
+import type { Access } from '../../sdk/src/index.ts';
 import { createClient } from '../../sdk/src/index.ts';
 import { save } from './files-fixtures.ts';
 
@@ -73,7 +73,17 @@ test('the command that brings a deleted conversation back names its tenant', asy
   const { plan, conversation } = await planned(['chat_id,role,content\n-my chat,user,Hi\n']);
   const fetch = async () => Response.json({ status: 'tombstoned' });
   const client = createClient({ baseUrl: 'http://127.0.0.1', fetch });
-  const store = new Store({ client, access: { ...OLDER_NODE, tenant: 'acme' } }, plan, {});
+  const access: Access = {
+    via: 'open',
+    name: null,
+    tenant: 'acme',
+    contexts: ['*'],
+    rights: ['read', 'write'],
+    operator: true,
+    expires_at: null,
+    limits: {},
+  };
+  const store = new Store({ client, access }, plan, {});
   await assert.rejects(
     store.add(conversation, () => {}),
     /fastpaca undelete --tenant acme -- '-my chat'$/,

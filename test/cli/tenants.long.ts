@@ -97,10 +97,9 @@ describe('search without Postgres', { concurrency: 2 }, () => {
     await assertRefused('support', 'search "of acme" --context chat', /Leave out the quotes/);
   });
 
-  test('notes an incomplete answer, and does without recall on an older node', async (t) => {
-    let isOlder = false;
+  test('notes an incomplete answer', async (t) => {
     const proxy = createServer(async ({ url: path = '', headers }, response) => {
-      const answer = await fetch(url + (isOlder ? path.replace('/recall', '/unknown') : path), {
+      const answer = await fetch(url + path, {
         headers: { authorization: headers.authorization ?? '', 'fastpaca-tenant': 'trips' },
       });
       response.writeHead(answer.status, { 'content-type': 'application/json' });
@@ -110,8 +109,6 @@ describe('search without Postgres', { concurrency: 2 }, () => {
     await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve));
     const line = `flight Lisbon ${ada} --url http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
     assert.match((await search(`${line} --json`)).err, /note: The search is incomplete/);
-    isOlder = true;
-    assert.deepEqual(await places(line), ['a-1#1']);
   });
 });
 
@@ -249,16 +246,18 @@ test('a command that the key may not finish names the reason, and changes nothin
   assert.ok(!fs.existsSync(join(cwd, 'refused')));
 });
 
-test('--tenant is refused if the node would ignore it', async (t) => {
-  const older = createServer(({ url: path = '' }, response) => {
-    response.writeHead(path === '/v1/access' ? 404 : 200, { 'content-type': 'application/json' });
-    response.end('{"contexts":[],"next_cursor":null}');
+test('--tenant is refused if a proxy drops its header', async (t) => {
+  const proxy = createServer(async ({ url: path = '', headers }, response) => {
+    const answer = await fetch(url + path, {
+      headers: { authorization: headers.authorization ?? '' },
+    });
+    response.writeHead(answer.status, { 'content-type': 'application/json' });
+    response.end(await answer.text());
   });
-  t.after(() => older.close());
-  await new Promise<void>((resolve) => older.listen(0, '127.0.0.1', resolve));
-  const at = `--url http://127.0.0.1:${(older.address() as AddressInfo).port}`;
-  assert.equal(await output('', `ls --json ${at}`), '');
-  await assertRefused('', `rm chat --yes --tenant acme ${at}`, /ignores the tenant acme/);
+  t.after(() => proxy.close());
+  await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve));
+  const at = `--url http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  await assertRefused(OPERATOR, `rm chat --yes --tenant acme ${at}`, /ignores the tenant acme/);
 });
 
 test('export and import bring back all conversations of one tenant, and only those', async () => {

@@ -175,13 +175,4 @@ describe('the console with rights', () => {
       await page.getByText('chat of acme').waitFor();
     });
   });
-
-  test('offers everything on a node without GET /v1/access', async () => {
-    await withKey(KEY, '', async (page) => {
-      await page.route('**/v1/access', (route) => route.fulfill({ status: 404, json: {} }));
-      await page.reload();
-      await page.getByRole('link', { name: 'Access', exact: true }).waitFor();
-      assert.deepEqual(await linksOf(page), ['Cluster', 'Conversations', 'Costs', 'API']);
-    });
-  });
 });

@@ -118,7 +118,10 @@ for (const status of [429, 503]) {
     const refusing = async (): Promise<Response> =>
       seconds.push(Date.now() / 1000) > 2
         ? Response.json({})
-        : Response.json({ error: 'overloaded' }, { status, headers: { 'retry-after': '3' } });
+        : Response.json(
+            { error: 'overloaded', message: 'Later.' },
+            { status, headers: { 'retry-after': '3' } },
+          );
     const nodes = [`${baseUrl}/a`, `${baseUrl}/b`];
     const answer = get('/echo', { baseUrl: nodes, retries: 1, fetch: refusing });
     while (seconds.length < 3 && Date.now() < 5000) t.mock.timers.tick(await setImmediate(10));

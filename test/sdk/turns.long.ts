@@ -124,14 +124,21 @@ test('a replica that has the version needs no other node', async () => {
   }
 });
 
-test('the client reads the window itself from a released node', async (t) => {
+test('the client says that a released node is too old for its call', async (t) => {
   const old = await ClusterProcesses.create(1);
   t.after(() => old.stop());
   old
     .node(0)
     .start({}, `${checkOutRelease(['src', 'raft', 'archiver', 'console', 'sdk'])}/src/main.ts`);
   await old.ready();
-  const chat = createClient({ baseUrl: old.node(0).url }).context('old');
-  const { window } = await chat.append(user('Hi'), { window: { for: 'openai' } });
-  assert.deepEqual(window.messages, [{ role: 'user', content: 'Hi' }]);
+  const sdk = createClient({ baseUrl: old.node(0).url });
+  const chat = sdk.context('old');
+  for (const call of [
+    () => chat.append(user('Hi'), { window: true }),
+    () => chat.window({ turns: true }),
+    () => chat.usage({ version: 1, input_tokens: 9, step: 1 }),
+    () => sdk.access(),
+  ]) {
+    await assert.rejects(call, /older than this client: upgrade the nodes first/);
+  }
 });

@@ -57,7 +57,7 @@ export function exportCommand(program: Command): void {
       if ((ids.length > 0) === (all === true || metadata !== undefined)) throw new CliError(ExitCode.usage, 'name the conversations, or pass --all or --metadata');
       const { client, access } = await authorize(command, { rights: ['read'], ids, patient: true });
       if (ids.length === 0 && !coversAll(access)) note(`the key covers only ${access.contexts.join(', ')}`);
-      if (all === true && access.tenant === null && access.via !== 'unknown') note(access.operator ? OPERATOR_NOTE : TENANTS_NOTE);
+      if (all === true && access.tenant === null) note(access.operator ? OPERATOR_NOTE : TENANTS_NOTE);
       const { FORMATS } = await import('../export-formats.ts');
       const wanted = ids.length > 0 ? await Promise.all(ids.map(async (id) => listed(await client.context(id).info()))) : await list({ client, access }, metadata);
       // Another tenant may have the same ids, and must not continue this file.

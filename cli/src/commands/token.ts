@@ -4,7 +4,6 @@ import { parseDuration } from '../../../src/base/time.ts';
 import { contextsOption, rightsOption } from '../access-options.ts';
 import type { Right } from '../access.ts';
 import { authorize, isJson } from '../connection.ts';
-import { CliError, ExitCode } from '../errors.ts';
 import { print, printJson } from '../terminal.ts';
 
 const TTL_SECONDS_MAX = 86_400;
@@ -32,10 +31,7 @@ export function token(program: Command): void {
     .option('--subject <name>', 'its holder in the audit trail')
     .addHelpText('after', HELP)
     .action(async ({ contexts, rights = ['read'], expires, subject }: Options) => {
-      const { client, access } = await authorize(command, { rights });
-      if (access.via === 'unknown') {
-        throw new CliError(ExitCode.refused, 'this node has no tokens: upgrade it');
-      }
+      const { client } = await authorize(command, { rights });
       const answer = await client.request<{ readonly token: string }>({
         method: 'POST',
         path: '/tokens',

@@ -9,7 +9,6 @@ const KINDS: Readonly<Record<Access['via'], string>> = {
   jwt: 'JWT',
   token: 'token',
   open: 'anyone: the node asks for no key',
-  unknown: 'unknown: the node is too old to have rights',
 };
 
 export function whoami(program: Command): void {

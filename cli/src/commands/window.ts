@@ -2,7 +2,6 @@
 import { Option, type Command } from 'commander';
 import type { components } from '../../../sdk/src/client/api.ts';
 import type { Client, Provider } from '../../../sdk/src/index.ts';
-import { withOptional } from '../../../sdk/src/client/older-nodes.ts';
 import { byReason, type Omitted } from '../diagnostics/omissions.ts';
 import { connect, isJson } from '../connection.ts';
 import { counted, print, printJson, style, table } from '../terminal.ts';
@@ -100,7 +99,7 @@ async function explain(client: Client, id: string, { atVersion, configRevision, 
     const query = { explain: true, from_seq: next, limit: EXPLAINED_MAX, budget_tokens: budget, at_version: first?.version ?? atVersion };
     const read = (more: object): Promise<Explanation> => client.request({ path, query: { ...query, ...more } });
     // All pages show one version with the same settings. Each would list the omitted parts of the whole window.
-    const page: Explanation = await (first === null ? read({ config_revision: configRevision, for: provider }) : withOptional({ config_revision: first.config_revision }, read));
+    const page: Explanation = await read(first === null ? { config_revision: configRevision, for: provider } : { config_revision: first.config_revision });
     if (asJson) page.messages.forEach(printJson);
     first ??= page;
     explained.push(...page.messages);

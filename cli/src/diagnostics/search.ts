@@ -6,7 +6,7 @@ import type { operations } from '../../../sdk/src/client/api.ts';
 import type { Client } from '../../../sdk/src/client/client.ts';
 import { FastpacaError, hasCode } from '../../../sdk/src/client/errors.ts';
 import { metadataFilters } from '../../../sdk/src/client/pages.ts';
-import type { Access } from '../../../sdk/src/client/older-nodes.ts';
+import type { Access } from '../../../sdk/src/client/types.ts';
 import { coversPattern, scopeWithin } from '../../../src/base/rights.ts';
 
 type Answer<Name extends 'searchMessages' | 'searchRecent'> =
@@ -75,8 +75,8 @@ const UNSEARCHED = { contexts: 0, partly: 0, back_to: null, complete: true };
 
 /** Throws FastpacaError. */
 export async function findMessages(search: Search): Promise<Found> {
-  const ranked = isForRecall(search) ? await recall(search).catch(nullIfOlderNode) : null;
-  if (ranked === null) return findLiterally(search);
+  if (!isForRecall(search)) return findLiterally(search);
+  const ranked = await recall(search);
   if (ranked.results.length > 0) return ranked;
   // Recall knows neither parts of words nor the most common words.
   const literal = await findLiterally(search).catch((error: unknown) => {
@@ -111,17 +111,6 @@ export function isForRecall({ access, q, context, prefix, metadata = {} }: Searc
   // Recall refuses it, but it is a valid filter.
   if (values.includes('')) return false;
   return Boolean(context || prefix) || values.length > 0 || !coversPattern(access, '*');
-}
-
-function nullIfOlderNode(error: unknown): null {
-  if (isUnknownCall(error)) return null;
-  throw error;
-}
-
-function isUnknownCall(error: unknown): boolean {
-  return (
-    error instanceof FastpacaError && error.status === 404 && !hasCode(error, 'context_not_found')
-  );
 }
 
 /** Recall has no cursor: more results take a larger budget. */
@@ -179,11 +168,7 @@ async function findLiterally(search: Search): Promise<Found> {
   } catch (error) {
     const isArchiveDown = search.survivesOutage === true && hasCode(error, 'archive_unavailable');
     if (!isArchiveDown && !hasCode(error, 'archive_off')) throw error;
-    return fromRecent(search, 'messages', { ...nothing, isArchiveDown }, cursors).catch(
-      (reason: unknown) => {
-        throw isUnknownCall(reason) ? error : reason;
-      },
-    );
+    return fromRecent(search, 'messages', { ...nothing, isArchiveDown }, cursors);
   }
 }
 

@@ -6,7 +6,6 @@
 import type { components } from '../../../sdk/src/client/api.ts';
 import type { Client } from '../../../sdk/src/client/client.ts';
 import { hasCode } from '../../../sdk/src/client/errors.ts';
-import { withOptional } from '../../../sdk/src/client/older-nodes.ts';
 import { keepSpelling, textsOf } from '../../../src/base/parts/message-texts.ts';
 import { matcherOf, textWith } from '../../../src/base/phrases.ts';
 import { speakerNamed } from '../../../src/base/roles.ts';
@@ -322,9 +321,8 @@ class Windows {
   /** The newest version has the settings of now, an earlier one those that it was made with. */
   #window<T>(version: number, query: Query): Promise<T> {
     const { version: newest, config_revision } = this.#info;
-    return withOptional(version === newest ? { config_revision } : {}, (revision) =>
-      this.#get<T>('context', { ...query, at_version: version, ...revision }),
-    );
+    const revision = version === newest ? { config_revision } : {};
+    return this.#get<T>('context', { ...query, at_version: version, ...revision });
   }
 
   #get<T>(name: string, query: Query): Promise<T> {

@@ -42,17 +42,6 @@ class CompactWithTest(unittest.IsolatedAsyncioTestCase):
         kept = self.chat.window(full=True)["messages"]
         self.assertEqual([text(m) for m in kept[:3]], ["Help.", "Summary of the conversation so far: 20", "late"])
 
-    def test_it_finds_the_turns_by_their_roles_if_the_node_is_too_old_to_name_them(self) -> None:
-        class OlderNode(httpx.HTTPTransport):
-            def handle_request(self, request):
-                if "turns" in request.url.params:
-                    return httpx.Response(400, json={"error": "invalid_request", "message": "?", "path": "turns"})
-                return super().handle_request(request)
-
-        chat = Client(http_client=httpx.Client(transport=OlderNode())).context(self.chat.id)
-        self.assertTrue(chat.compact_with(lambda messages: str(len(messages))))
-        self.assertEqual(text(chat.window()["messages"][1]), "Summary of the conversation so far: 18")
-
     def test_a_failed_or_outdated_summary_changes_nothing(self) -> None:
         with self.assertRaisesRegex(ValueError, "returned None"):
             self.chat.compact_with(lambda _: None)

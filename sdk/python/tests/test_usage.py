@@ -1,4 +1,4 @@
-"""The adapters' usage reporter, with nodes that fail or are older."""
+"""The adapters' usage reporter, with nodes that fail."""
 
 import json
 import re
@@ -74,16 +74,7 @@ class Reports(unittest.IsolatedAsyncioTestCase):
         run_blocking(report_usage(context._inner, version=1, **CALL._asdict()))
         await assert_billed(0, [CALL], self.client, self.id)
 
-    async def test_an_older_node_gets_the_basic_fields_and_no_mere_bill(self) -> None:
-        refusal = {"error": "invalid_request", "message": "model is unknown.", "path": "model"}
-        older = self.behind(lambda body: httpx.Response(400, json=refusal) if "model" in body else None)
-        context = older.context(self.id)._inner
-        with self.assertNoLogs("fastpaca"):
-            run_blocking(report_usage(context, version=1, input_tokens=900, model="claude", calibrate=False))
-        run_blocking(report_usage(context, version=1, **CALL._asdict()))
-        await assert_billed(0, [Call(None, 20, 3, 5)], self.client, self.id)
-
-    async def test_another_refusal_is_logged(self) -> None:
+    async def test_a_refusal_is_logged(self) -> None:
         with self.assertLogs("fastpaca", "WARNING"):
             await report_usage(self.client.context(self.id), version=1, input_tokens=10**10, calibrate=False)
 

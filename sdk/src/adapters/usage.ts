@@ -1,12 +1,9 @@
 /** Reports the model calls of one answer, in order and in the background. */
 import type { Context } from '../client/context.ts';
-import { FastpacaError } from '../client/errors.ts';
 import type { CallOptions } from '../client/types.ts';
 import { ReportQueue } from './reports.ts';
 
 const MODEL_CHARS_MAX = 256;
-/** Fields that older nodes refuse. */
-const NEWER_FIELDS = ['model', 'cache_write_tokens', 'calibrate', 'step', 'at'];
 
 /** The provider's counts for one call. */
 export interface ModelCall {
@@ -86,36 +83,20 @@ export async function reportCall(
 ): Promise<void> {
   const input = countOf(call.inputTokens);
   if (input === 0) return;
-  const calibrates = step === 0 && call.calibrate !== false;
   const cached = Math.min(input, countOf(call.cachedTokens));
   const written = Math.min(input - cached, countOf(call.cacheWriteTokens));
-  const counts = {
+  const report = {
     version,
     input_tokens: input,
     cached_tokens: cached,
     output_tokens: countOf(call.outputTokens),
+    ...(call.model && { model: call.model.slice(0, MODEL_CHARS_MAX) }),
+    ...(written > 0 && { cache_write_tokens: written }),
+    ...(call.at && { at: call.at }),
+    ...(step > 0 && { step }),
+    ...(step === 0 && call.calibrate === false && { calibrate: false }),
   };
-  try {
-    const report = {
-      ...counts,
-      ...(call.model && { model: call.model.slice(0, MODEL_CHARS_MAX) }),
-      ...(written > 0 && { cache_write_tokens: written }),
-      ...(call.at && { at: call.at }),
-      ...(step > 0 && { step }),
-      ...(step === 0 && !calibrates && { calibrate: false }),
-    };
-    await context.usage(report, limit);
-  } catch (error) {
-    if (!isOfOlderNode(error)) throw error;
-    // An older node learns from every report, so a bill would change the size of its windows.
-    if (calibrates) await context.usage(counts, limit);
-  }
-}
-
-/** A cluster that still has an older node refuses the same fields, and names none. */
-function isOfOlderNode(error: unknown): boolean {
-  if (!(error instanceof FastpacaError)) return false;
-  return NEWER_FIELDS.includes(error.path ?? '') || error.message.includes('Finish the upgrade');
+  await context.usage(report, limit);
 }
 
 function countOf(tokens: number | null | undefined): number {

@@ -1,12 +1,9 @@
 /** Compaction by a summary: claim, read the window, summarise its older turns, replace them. */
 import type { Context } from './context.ts';
 import { hasCode, type FastpacaError } from './errors.ts';
-import { withOptional } from './older-nodes.ts';
 import type { CompactWithOptions, Summarise, Window, WindowMessage } from './types.ts';
 
 const SYSTEM_ROLES = new Set(['system', 'developer']);
-/** Only for nodes that are too old to name the turns. */
-const USER_ROLES = new Set(['user', 'human']);
 /** Share of the claim's time that the summary may take. */
 const SUMMARY_SHARE = 0.75;
 const RELEASE_MS = 5000;
@@ -43,9 +40,7 @@ export async function compactWith(
   let isCompacted = false;
   try {
     const timeout = AbortSignal.timeout(ttl_seconds * 1000 * SUMMARY_SHARE);
-    const window = await withOptional({ turns: true }, (turns) =>
-      context.window({ ...turns, full: true, signal }),
-    );
+    const window = await context.window({ full: true, turns: true, signal });
     const { system, older, keep_from_seq } = split(window, keep_ratio);
     // Summarising only the last summary again would gain nothing.
     if (!window.needs_compaction || older.every(({ seq }) => seq === undefined)) return false;
@@ -80,7 +75,7 @@ function split({ messages, segments, token_budget, turns }: Window, keepRatio: n
     if (message?.seq === undefined) break;
     tokens += message.token_count;
     if (tokens > token_budget * keepRatio && end < messages.length) break;
-    if (turns?.includes(message.seq) ?? USER_ROLES.has(message.role)) end = i;
+    if (turns?.includes(message.seq)) end = i;
   }
   return {
     system: messages

@@ -16,6 +16,10 @@ interface ErrorFacts {
   readonly cause?: unknown;
 }
 
+/** Refusals of a field, a parameter or a call that the node does not know. */
+const NOT_KNOWN = /^(Unknown field|The query parameter .* is not known|\S+ is not a known field|There is no \w+ at this path)/;
+const UPGRADE = ' If the name is right, the node is older than this client: upgrade the nodes first.';
+
 /** A call that failed for good. The message says what is wrong and what to do. */
 export class FastpacaError extends Error {
   override readonly name = 'FastpacaError';
@@ -56,13 +60,13 @@ export function refusal(response: Response, text: string): FastpacaError {
     return new FastpacaError(message, { code: status >= 500 ? 'unreachable' : 'invalid_request', status, requestId, outcome: status >= 500 ? 'unknown' : 'not_applied' });
   }
   const { error, message, outcome, ...details } = body;
-  return new FastpacaError(String(message), { code: error as ErrorCode, status, requestId, details, outcome: outcome === 'unknown' || error === 'internal' ? 'unknown' : 'not_applied' });
+  return new FastpacaError(message + (NOT_KNOWN.test(message) ? UPGRADE : ''), { code: error as ErrorCode, status, requestId, details, outcome: outcome === 'unknown' || error === 'internal' ? 'unknown' : 'not_applied' });
 }
 
-function parse(text: string): Record<string, unknown> | null {
+function parse(text: string): { readonly message: string; readonly [field: string]: unknown } | null {
   try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === 'object' && value !== null && 'error' in value ? { ...value } : null;
+    const value = JSON.parse(text);
+    return 'error' in value && typeof value.message === 'string' ? value : null;
   } catch {
     return null;
   }

@@ -1,7 +1,6 @@
 /** Sends a write, and makes sure that its answer has the window if it asks for one. */
 import { withBytes } from './blobs.ts';
 import { FastpacaError } from './errors.ts';
-import { withOptional } from './older-nodes.ts';
 import type { Call, Transport } from './transport.ts';
 
 interface Write extends Call {
@@ -22,27 +21,14 @@ export function write<T>(transport: Transport, context: string, call: Write): Pr
 }
 
 async function withWindow(transport: Transport, context: string, call: Write): Promise<Written> {
-  const answer = await transport.send<Written>(call).catch((error: unknown) => {
-    const isOlderNode =
-      error instanceof FastpacaError && error.message.startsWith('Unknown field "window"');
-    if (!isOlderNode || error.path !== 'window') throw error;
-    return transport.send<Written>({ ...call, body: { ...call.body, window: undefined } });
-  });
-  const options = call.body['window'] as { readonly for?: string; readonly ui_steps?: boolean };
+  const answer = await transport.send<Written>(call);
+  const options = call.body['window'] as { readonly for?: string };
   if (answer.window !== undefined) return { ...answer, window: withBytes(answer.window, options) };
   const { window_error: _reason, ...written } = answer;
-  const { ui_steps, ...query } = { ...options, at_version: written.version };
-  const read = (steps: object) =>
-    transport.send({
-      path: `${context}/context`,
-      query: { ...query, ...steps },
-      signal: call.signal,
-    });
+  const query = { ...options, at_version: written.version };
   try {
-    return {
-      ...written,
-      window: withBytes(await withOptional({ ui_steps }, read), options),
-    };
+    const window = await transport.send({ path: `${context}/context`, query, signal: call.signal });
+    return { ...written, window: withBytes(window, options) };
   } catch (error) {
     if (!(error instanceof FastpacaError)) throw error;
     const { code, status, requestId, message } = error;

@@ -1,4 +1,4 @@
-/** The usage reporter of the adapters: what it sends, also to older nodes and when reports fail. */
+/** The usage reporter of the adapters: what it sends, also when reports fail. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ReportQueue } from '../../../sdk/src/adapters/reports.ts';
@@ -55,16 +55,6 @@ test('reports a bill only if the input was not a window', async () => {
     bill,
   ]);
   assert.deepEqual(await reportsOf([{ inputTokens: 100 }], {}), [{ ...bill, version: 9 }]);
-});
-
-test('sends an older node only the size of the window', async () => {
-  const calls = [{ inputTokens: 100, model: 'a' }, { inputTokens: 200 }];
-  const unknown = ['model', 'step', 'calibrate', 'cache_write_tokens'];
-  const onError = (error: unknown): number => errors.push(error);
-  const errors: unknown[] = [];
-  assert.deepEqual(await reportsOf(calls, { version: 3, onError }, unknown), [counts]);
-  assert.deepEqual(await reportsOf(calls, { onError }, unknown), []);
-  assert.deepEqual(errors, []);
 });
 
 test('passes on the error of each report, and sends the next', async () => {

@@ -87,13 +87,11 @@ const TURNS: Record<string, (started: ReturnType<typeof start>) => Promise<unkno
 
 describe('usage reports', () => {
   for (const [adapter, turn] of Object.entries(TURNS)) {
-    test(`${adapter} goes on without them: turned off, refused, or on an older node`, async (t) => {
+    test(`${adapter} goes on without them: turned off or refused`, async (t) => {
       const logged = t.mock.method(console, 'error', () => undefined);
-      const older = olderNode('model', 'cache_write_tokens', 'calibrate', 'step');
       for (const [fetch, reportUsage, calls, errors] of [
         [globalThis.fetch, true, [100], 0],
         [globalThis.fetch, false, [], 0],
-        [older, true, [], 0],
         [olderNode('input_tokens'), true, [], 1],
       ] as const) {
         const started = start(createClient({ baseUrl, fetch }), reportUsage);

@@ -9,7 +9,6 @@ import type { Context, MessageInput, Summarise } from '../../../sdk/src/index.ts
 import { RESULT_LAYOUTS, toolStep } from '../../providers/result-layouts.ts';
 import { textOf, user } from '../cases.ts';
 import { startModel } from '../model.ts';
-import { olderNode } from '../older-node.ts';
 import { compile, documentedCode } from '../package.ts';
 import { app, client, sdk, url } from '../setup.ts';
 
@@ -81,13 +80,6 @@ describe('compactWith', () => {
     }
     assert.equal(await chat.compactWith((messages) => messages.map(textOf).join()), true);
     assert.deepEqual((await shown(chat)).slice(0, 3), ['rules', `${SUMMARY}q1,a1`, 'q2']);
-  });
-
-  test('finds the turns by their roles if the node is too old to name them', async () => {
-    const { id } = await longChat('older');
-    const chat = sdk.createClient({ baseUrl: url, fetch: olderNode('turns') }).context(id);
-    assert.equal(await chat.compactWith(() => 'short'), true);
-    assert.deepEqual(await shown(chat), ['rules', `${SUMMARY}short`, 'q3', 'a3']);
   });
 
   test('changes nothing and returns its claim after a failure', async () => {

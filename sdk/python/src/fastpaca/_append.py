@@ -25,19 +25,14 @@ async def append(
 
 
 async def write(transport: Transport, path: str, body: dict[str, Any], **call: Any) -> Any:
-    """If the body asks for the window, the answer has it, also from an older node."""
+    """If the body asks for the window, the answer has it."""
     window = body.pop("window", False)
     if window is False:
         return await transport.send("POST", path, body=body, **call)
     if not (window is True or isinstance(window, Mapping)):
         raise TypeError(f'window is {window!r}. Pass True, or options such as {{"for": "openai"}}.')
     query = {} if window is True else {name.rstrip("_"): value for name, value in given(**window).items()}
-    try:
-        written = await transport.send("POST", path, body={**body, "window": query}, **call)
-    except FastpacaError as error:
-        if error.path != "window":
-            raise
-        written = await transport.send("POST", path, body=body, **call)
+    written = await transport.send("POST", path, body={**body, "window": query}, **call)
     if "window" in written:
         return written | {"window": with_bytes(written["window"], query)}
     written.pop("window_error", None)

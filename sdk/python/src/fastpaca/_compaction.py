@@ -58,17 +58,10 @@ async def compact_with(
 async def _compact(
     context: AsyncContext, summarise: Summarise, *, claim: str, shorten: bool | None, keep_ratio: float
 ) -> bool:
-    try:
-        window = await context.window(full=True, turns=True)
-    except FastpacaError as error:
-        if error.path != "turns":
-            raise
-        window = await context.window(full=True)
+    window = await context.window(full=True, turns=True)
     messages = window["messages"]
     start = next((i for i, each in enumerate(messages) if each["role"] not in ("system", "developer")), len(messages))
-    # Older nodes do not name the turns.
-    turns = window.get("turns", [each.get("seq") for each in messages if each["role"] in ("user", "human")])
-    end = start + _first_kept(messages[start:], set(turns), window["token_budget"] * keep_ratio)
+    end = start + _first_kept(messages[start:], set(window["turns"]), window["token_budget"] * keep_ratio)
     # Summarising only the last summary again would gain nothing.
     if not window["needs_compaction"] or not any("seq" in each for each in messages[start:end]):
         return False
@@ -93,7 +86,7 @@ async def _compact(
     return True
 
 
-def _first_kept(messages: Messages, turns: set[int | None], tokens: float) -> int:
+def _first_kept(messages: Messages, turns: set[int], tokens: float) -> int:
     """Keeps whole turns from the end, up to ``tokens``, and always the last one."""
     first = len(messages)
     for index, message in reversed(list(enumerate(messages))):

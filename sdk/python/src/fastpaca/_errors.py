@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any, Literal
 
 Outcome = Literal["not_applied", "unknown"]
+NOT_KNOWN = r"Unknown field|The query parameter .* is not known|\S+ is not a known field|There is no \w+ at this path"
+"""Refusals of a field, a parameter or a call that the node does not know."""
 
 
 class FastpacaError(Exception):
@@ -67,6 +70,8 @@ def refusal(url: str, status: int, request_id: str | None, body: bytes) -> Fastp
             request_id=request_id,
             outcome="unknown" if is_down else "not_applied",
         )
+    if re.match(NOT_KNOWN, str(message)):
+        message += " If the name is right, the node is older than this client: upgrade the nodes first."
     is_unknown = answer.pop("outcome", None) == "unknown" or code == "internal"
     return FastpacaError(
         message,

@@ -14,7 +14,7 @@ import {
 } from './log.ts';
 import type { ChatLog } from './log.ts';
 import { callsOf, fromUi, jsonOf, type ChatEntry } from './messages.ts';
-import { withFormat } from './window.ts';
+import { formatOf } from './window.ts';
 
 /** Messages before the last one that a request can add. Older ones are ignored. */
 const EARLIER_MAX = 16;
@@ -153,9 +153,7 @@ async function append(
   });
   const messages = await Promise.all([...unsaved, message].map((each) => fromUi(each, { tools })));
   const write = (list: NewMessage[]) =>
-    withFormat(cache, (window) =>
-      chat.append(list, { if_version: log.version, upsert: true, window }),
-    );
+    chat.append(list, { if_version: log.version, upsert: true, window: formatOf(cache) });
   const { version, window } = await write(messages).catch((error: unknown) => {
     // The store may have refused an earlier message before, for example for its size.
     const isRefused =
@@ -186,9 +184,10 @@ async function rewind(
   const unseen = later.filter(({ id, role }) => role === 'user' && !seen.includes(id));
   if (unseen.length > 0) throw unseenConflict(unseen);
   const [seq, added] = isEdit ? [entry.seq - 1, [await fromUi(message)]] : [entry.seq, []];
-  const { version, window } = await withFormat(cache, (format) =>
-    chat.rewind(seq, added, { if_version, window: format }),
-  );
+  const { version, window } = await chat.rewind(seq, added, {
+    if_version,
+    window: formatOf(cache),
+  });
   const outdated = [entry.message, ...later].map(({ id }) => id);
   return { kind: 'rewound', anchor: isEdit ? message : entry.message, version, outdated, window };
 }

@@ -1,8 +1,7 @@
 /** Reads the window of an answer, and makes the messages of it that the AI SDK's own route sends. */
 import type { LanguageModel, ModelMessage, ToolResultPart, ToolSet, UIMessage } from 'ai';
 import type { Context } from '../../client/context.ts';
-import { FastpacaError, hasCode } from '../../client/errors.ts';
-import { withOptional } from '../../client/older-nodes.ts';
+import { hasCode } from '../../client/errors.ts';
 import type { ProviderWindow, WindowOptions } from '../../client/types.ts';
 import { collect } from '../history.ts';
 import { callsOf } from './messages.ts';
@@ -30,17 +29,8 @@ export function nameOf(model: LanguageModel): string {
   return (typeof model === 'string' ? model : `${model.provider}/${model.modelId}`).toLowerCase();
 }
 
-/** Calls `send` with the options of the window, and again without those that an older node refuses. */
-export async function withFormat<T>(
-  cache: Format['cache'],
-  send: (format: Format) => Promise<T>,
-): Promise<T> {
-  try {
-    return await send({ for: 'ai-sdk', cache, ui_steps: true });
-  } catch (error) {
-    if (!(error instanceof FastpacaError) || !error.path?.endsWith('ui_steps')) throw error;
-    return send({ for: 'ai-sdk', cache });
-  }
+export function formatOf(cache: Format['cache']): Format {
+  return { for: 'ai-sdk', cache, ui_steps: true };
 }
 
 /** The window of `version`. `turn.window`: what the write returned. */
@@ -54,7 +44,7 @@ export async function readWindow(
     // Another tab's question may have come since.
     return window['version'] === turn.version ? window : lastWindowAt(chat, turn.version, format);
   };
-  const window = await withFormat(cache, (format) => read(format, turn.window));
+  const window = await read(formatOf(cache), turn.window);
   const fits = window.messages.every((each) => !isStep(each) || isValidFor(nameOf(model), each));
   return fits ? window : read({ for: 'ai-sdk', cache });
 }
@@ -69,9 +59,7 @@ async function lastWindowAt(
     .window({ at_version: version + 1, budget_tokens: 1, attachments: 'links' })
     // A version with an erased message cannot be read.
     .catch((error: unknown) => (hasCode(error, 'invalid_request') ? null : Promise.reject(error)));
-  return withOptional({ config_revision: next?.config_revision }, (revision) =>
-    chat.window({ ...format, at_version: version, ...revision }),
-  );
+  return chat.window({ ...format, at_version: version, config_revision: next?.config_revision });
 }
 
 function isStep(message: object): message is Step {

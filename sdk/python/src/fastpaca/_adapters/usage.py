@@ -17,9 +17,6 @@ WAIT_MAX = 1.0
 """Seconds that a run waits for a node. It waits at all because a script may end after its last call."""
 REPEATS_MAX = 100
 """Reports that are repeated in the background; further failed ones are dropped."""
-BASIC_FIELDS = ("version", "input_tokens", "output_tokens", "cached_tokens")
-NEWER_FIELDS = ("model", "cache_write_tokens", "calibrate", "step", "at")
-"""Fields that older nodes refuse."""
 MODEL_CHARS_MAX = 256
 
 # Each with its context. The event loop keeps only weak references to its tasks.
@@ -80,15 +77,7 @@ async def report_usage(
 async def _send(context: AsyncContext, report: dict[str, Any]) -> None:
     if report["version"] is None:
         report["version"] = (await context.info())["version"]
-    try:
-        await context.usage(**report)
-    except FastpacaError as error:
-        # A cluster that still has an older node refuses the same fields, and names none.
-        if error.path not in NEWER_FIELDS and "Finish the upgrade" not in str(error):
-            raise
-        # Older nodes calibrate with every report, so they get no mere bill.
-        if not report["step"] and report["calibrate"] is not False:
-            await context.usage(**{name: report[name] for name in BASIC_FIELDS})
+    await context.usage(**report)
 
 
 def _repeat_in_background(context: AsyncContext, report: dict[str, Any]) -> None:
