@@ -1,7 +1,7 @@
 /** Compaction by a summary: claim, read the window, summarise its older turns, replace them. */
-import type { Context } from './context.ts';
 import { hasCode, type FastpacaError } from './errors.ts';
-import type { CompactWithOptions, Summarise, Window, WindowMessage } from './types.ts';
+import type { CallOptions, CompactOptions, CompactWithOptions, ContextInfo } from './types.ts';
+import type { MessageInput, Summarise, Window, WindowMessage, WindowOptions } from './types.ts';
 
 const SYSTEM_ROLES = new Set(['system', 'developer']);
 /** Share of the claim's time that the summary may take. */
@@ -10,16 +10,17 @@ const RELEASE_MS = 5000;
 const FILE_NOTE = '[file not shown]';
 /** Shorter strings may be ids or hashes, and cost little. */
 const FILE_CHARS_MIN = 1024;
-/** Characters of all tool results together, per token of the budget. */
-const RESULT_CHARS_PER_TOKEN = 2;
-/** Each result keeps this many characters, however many results there are. */
-const RESULT_CHARS_MIN = 500;
-const RESULT_TYPE = /tool|_(?:call|output|result)$/;
-const RESULT_FIELD =
-  /^(?:output|result|content|text|payload|toolResult|toolInvocation|functionResponse)$/;
+
+/** The calls of a context that a compaction makes. */
+interface Compactable {
+  info(options: CallOptions): Promise<ContextInfo>;
+  window(options: WindowOptions): Promise<Window>;
+  claim(options: CallOptions & { ttl_seconds: number; claim?: string }): Promise<{ claim: string }>;
+  compact(replacement: readonly MessageInput[], options: CompactOptions): Promise<unknown>;
+}
 
 export async function compactWith(
-  context: Context,
+  context: Compactable,
   summarise: Summarise,
   { signal, shorten, keep_ratio = 0.3, ttl_seconds = 120 }: CompactWithOptions,
 ): Promise<boolean> {
@@ -40,16 +41,12 @@ export async function compactWith(
   let isCompacted = false;
   try {
     const timeout = AbortSignal.timeout(ttl_seconds * 1000 * SUMMARY_SHARE);
-    const window = await context.window({ full: true, turns: true, signal });
+    const window = await context.window({ full: true, turns: true, shorten, signal });
     const { system, older, keep_from_seq } = split(window, keep_ratio);
     // Summarising only the last summary again would gain nothing.
     if (!window.needs_compaction || older.every(({ seq }) => seq === undefined)) return false;
     const stop = signal === undefined ? timeout : AbortSignal.any([signal, timeout]);
-    const shown = withFiles(older, shorten);
-    const summary = await summarise(
-      shorten ? withShortResults(shown, window.token_budget) : shown,
-      stop,
-    );
+    const summary = await summarise(withFiles(older, shorten), stop);
     // A model call that was aborted may return half a text.
     timeout.throwIfAborted();
     const content = `Summary of the conversation so far: ${checkSummary(summary)}`;
@@ -105,36 +102,6 @@ function withFiles(messages: WindowMessage[], shorten: boolean | undefined): Win
   return messages;
 }
 
-/** Cuts the longest tool results to one length. A long value that is no text becomes JSON text. */
-function withShortResults(messages: WindowMessage[], budget: number): WindowMessage[] {
-  const results = messages.flatMap(({ role, parts }) =>
-    parts.flatMap((part: Record<string, unknown>) => {
-      // Parts of Gemini and Bedrock have no type.
-      const type = part['type'] ?? part['part_kind'] ?? ('text' in part ? 'text' : 'tool');
-      if (role !== 'tool' && !part['tool_call_id'] && !RESULT_TYPE.test(String(type))) return [];
-      return Object.entries(part)
-        .filter(([name]) => RESULT_FIELD.test(name))
-        .map(([name, value]) => ({
-          part,
-          name,
-          text: typeof value === 'string' ? value : JSON.stringify(value),
-        }));
-    }),
-  );
-  let left = budget * RESULT_CHARS_PER_TOKEN;
-  results.sort((a, b) => a.text.length - b.text.length);
-  for (const [i, { part, name, text }] of results.entries()) {
-    const chars = Math.max(RESULT_CHARS_MIN, left / (results.length - i));
-    left -= Math.min(chars, text.length);
-    if (text.length <= chars) continue;
-    const each = Math.floor(chars / 2);
-    const short = `${text.slice(0, each)}\n[… ${text.length - 2 * each} characters not shown …]\n${text.slice(-each)}`;
-    // Providers refuse half a surrogate pair.
-    part[name] = short.replace(/\p{Cs}/gu, '');
-  }
-  return messages;
-}
-
 /** A data URL, or base64 in either alphabet. */
 function isFile(value: unknown): boolean {
   if (typeof value !== 'string' || value.length < FILE_CHARS_MIN) return false;
@@ -149,7 +116,7 @@ function checkSummary(summary: unknown): string {
 
 /** A claim ends with an edit, another compaction, or an attempt whose answer was lost. */
 async function wasApplied(
-  context: Context,
+  context: Compactable,
   error: unknown,
   { content, signal }: { readonly content: string; readonly signal: AbortSignal | undefined },
 ): Promise<boolean> {
@@ -160,7 +127,7 @@ async function wasApplied(
 }
 
 /** A claim that cannot be returned expires. */
-async function release(context: Context, claim: string): Promise<void> {
+async function release(context: Compactable, claim: string): Promise<void> {
   const signal = AbortSignal.timeout(RELEASE_MS);
   await context.claim({ claim, ttl_seconds: 0, signal }).catch(() => undefined);
 }

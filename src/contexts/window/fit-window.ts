@@ -6,6 +6,7 @@ import { countedBudget, needsCompaction, usedTokens } from '../records/budget.ts
 import { REPLACEMENT_SPAN } from '../records/message.ts';
 import type { MessageRow, Place } from '../records/message.ts';
 import { readWithin } from './partial-window.ts';
+import { limiterOf, shortenedTo, tokensOf } from './shrink-results.ts';
 import { show } from './skip-parts.ts';
 import type { Rows } from '../records/tables.ts';
 import type { UnitSet } from './unit-set.ts';
@@ -19,6 +20,8 @@ export interface ProjectionQuery {
   readonly budgetTokens: number | null;
   /** The stored window whole, whatever it costs. */
   readonly full: boolean;
+  /** Shortens tool results for a summary. */
+  readonly shorten?: boolean;
 }
 
 /** One message of the answer. */
@@ -71,6 +74,8 @@ export interface Projection {
 
 /** Most bytes of message rows in one answer: more than any provider takes in one request. */
 export const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
+/** With `shorten`, each result keeps this many tokens, however many results there are. */
+const RESULT_TOKENS_MIN = 140;
 
 export interface FittingUnits {
   readonly units: UnitSet;
@@ -100,10 +105,11 @@ export function projectView(rows: Rows, context: string, view: WindowView, query
   const { window, settings } = view;
   const { units, source, budget } = fitUnits(rows, context, view, query);
   const used = usedTokens(units.tokens, settings);
+  const kept = source.exhausted ? [] : units.items.filter((item) => units.keeps(item));
   return {
     version: view.version,
     configRevision: settings.revision,
-    elements: source.exhausted ? [] : units.items.filter((item) => units.keeps(item)).map((item) => elementOf(view, item)),
+    elements: (query.shorten === true ? withShortResults(kept, budget / 2) : kept).map((item) => elementOf(view, item)),
     usedTokens: used,
     countedTokens: units.tokens,
     needsCompaction: needsCompaction(settings, window.tokens, settings),
@@ -115,6 +121,13 @@ export function projectView(rows: Rows, context: string, view: WindowView, query
     tooLarge: source.exhausted,
     missing: source.exhausted ? 0 : source.missing + units.items.filter(({ row }) => row.isErased === true).length,
   };
+}
+
+/** Results get `room` tokens together. Token counts stay, as a caller chooses by them which turns to keep. */
+function withShortResults(items: readonly WindowItem[], room: number): WindowItem[] {
+  const least = tokensOf(items.map((item) => limiterOf(item)(RESULT_TOKENS_MIN)));
+  const shorter = shortenedTo(items, Math.max(least, tokensOf(shortenedTo(items, 0)) + room));
+  return items.map((item, i) => Object.assign(item.copy(), { shrunk: shorter[i]?.shrunk ?? item.shrunk }));
 }
 
 function elementOf({ rulesSince }: WindowView, { place, row, kept, shrunk, tokens }: Pick<WindowItem, 'place' | 'row' | 'kept' | 'shrunk' | 'tokens'>): ProjectionElement {

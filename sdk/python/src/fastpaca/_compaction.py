@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import logging
 import re
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ._errors import FastpacaError
-
-if TYPE_CHECKING:
-    from ._context import AsyncContext
+from ._types import Claim, ContextInfo, Window
 
 Messages = list[dict[str, Any]]
 Summarise = Callable[[Messages], Awaitable[str]]
@@ -20,16 +17,19 @@ FILE = re.compile(r"data:[^,]*;base64,|[\w+/=-]+\Z", re.ASCII)
 """A data URL, or base64 in either alphabet."""
 FILE_CHARS_MIN = 1024
 """Shorter strings may be ids or hashes, and cost little."""
-RESULT_CHARS_PER_TOKEN = 2
-"""Characters of all tool results together, per token of the budget."""
-RESULT_CHARS_MIN = 500
-"""Each result keeps this many characters, however many results there are."""
-RESULT_TYPE = re.compile(r"tool|_(call|output|result)$")
-RESULT_FIELDS = {"output", "result", "content", "text", "payload", "toolResult", "toolInvocation", "functionResponse"}
+
+
+class Compactable(Protocol):
+    """The calls of a context that a compaction makes."""
+
+    async def info(self) -> ContextInfo: ...
+    async def window(self, *, full: bool, turns: bool = ..., shorten: bool | None = ...) -> Window: ...
+    async def claim(self, *, ttl_seconds: int, claim: str = ...) -> Claim: ...
+    async def compact(self, replacement: Messages, *, keep_from_seq: int, claim: str) -> object: ...
 
 
 async def compact_with(
-    context: AsyncContext, summarise: Summarise, *, shorten: bool | None, keep_ratio: float, ttl_seconds: int
+    context: Compactable, summarise: Summarise, *, shorten: bool | None, keep_ratio: float, ttl_seconds: int
 ) -> bool:
     if not 0 <= keep_ratio < 1:
         raise ValueError(f"keep_ratio is {keep_ratio}. Pass a share of the budget from 0 to below 1.")
@@ -56,17 +56,16 @@ async def compact_with(
 
 
 async def _compact(
-    context: AsyncContext, summarise: Summarise, *, claim: str, shorten: bool | None, keep_ratio: float
+    context: Compactable, summarise: Summarise, *, claim: str, shorten: bool | None, keep_ratio: float
 ) -> bool:
-    window = await context.window(full=True, turns=True)
+    window = await context.window(full=True, turns=True, shorten=shorten)
     messages = window["messages"]
     start = next((i for i, each in enumerate(messages) if each["role"] not in ("system", "developer")), len(messages))
     end = start + _first_kept(messages[start:], set(window["turns"]), window["token_budget"] * keep_ratio)
     # Summarising only the last summary again would gain nothing.
     if not window["needs_compaction"] or not any("seq" in each for each in messages[start:end]):
         return False
-    older = _with_files(messages[start:end], shorten)
-    summary = await summarise(_with_short_results(older, window["token_budget"]) if shorten else older)
+    summary = await summarise(_with_files(messages[start:end], shorten))
     if not isinstance(summary, str) or not summary.strip():
         raise ValueError(f"summarise returned {summary!r}. Return the text of the summary.")
     # The system prompt stays unchanged, so that the prompt cache still covers it.
@@ -111,32 +110,6 @@ def _with_files(messages: Messages, shorten: bool | None) -> Messages:
             "Pass shorten=True for notes in their place, or shorten=False to keep them."
         )
     return messages
-
-
-def _with_short_results(messages: Messages, budget: int) -> Messages:
-    """Cuts the longest tool results to one length. A long value that is no text becomes JSON text."""
-    results = [
-        (value if isinstance(value, str) else json.dumps(value, ensure_ascii=False), part, name)
-        for message in messages
-        for part in message["parts"]
-        if message["role"] == "tool" or _is_tool_part(part)
-        for name, value in part.items()
-        if name in RESULT_FIELDS
-    ]
-    left = budget * RESULT_CHARS_PER_TOKEN
-    for index, (text, part, name) in enumerate(sorted(results, key=lambda result: len(result[0]))):
-        chars = max(RESULT_CHARS_MIN, left // (len(results) - index))
-        left -= min(chars, len(text))
-        if len(text) > chars:
-            each = chars // 2
-            part[name] = f"{text[:each]}\n[… {len(text) - 2 * each} characters not shown …]\n{text[-each:]}"
-    return messages
-
-
-def _is_tool_part(part: dict[str, Any]) -> bool:
-    # Parts of Gemini and Bedrock have no type.
-    kind = part.get("type") or part.get("part_kind") or ("text" if "text" in part else "tool")
-    return bool(part.get("tool_call_id") or RESULT_TYPE.search(str(kind)))
 
 
 def _with_notes(value: Any) -> Any:
