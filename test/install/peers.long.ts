@@ -19,8 +19,8 @@ async function load(t: TestContext, entries: string[], peers: string[]): Promise
   t.after(() => rm(cwd, { recursive: true }));
   const oldest = peers.map((name) => {
     const range = RANGES[name] ?? '';
-    assert.match(range, /^>=[\d.]+$/, `${name} needs a lower bound`);
-    return `${name}@${[...range.slice(2).split('.'), 0, 0].slice(0, 3).join('.')}`;
+    const lowest = /^>=([\d.]+)/.exec(range)?.[1] ?? assert.fail(`${name} needs a lower bound`);
+    return `${name}@${[...lowest.split('.'), 0, 0].slice(0, 3).join('.')}`;
   });
   await writeFile(join(cwd, 'package.json'), '{"type":"module"}');
   await cp(join(ROOT, 'sdk/src'), join(cwd, 'src'), { recursive: true });
