@@ -188,7 +188,7 @@ export class Draft {
     while (performance.now() - writtenAt < SILENCE_MS_MAX) {
       // The timer must not keep a process alive. Browsers return a number.
       await new Promise((resolve) => Object(setTimeout(resolve, Math.min(WATCH_MS, renewMs))).unref?.());
-      if (this.#isEnded || this.#failure !== null || this.signal.aborted) break;
+      if (this.#isEnded || this.#failure !== null) break;
       const now = performance.now();
       if (offset !== this.#offset) {
         [offset, writtenAt, renewedAt] = [this.#offset, now, now];
@@ -200,11 +200,12 @@ export class Draft {
         const own = drafts.find(({ draft }) => draft === this.id);
         if (own === undefined) break;
         if (own.stop) this.#stop.abort();
+        // Also after a stop: a tool may ignore the signal, and its writer must still finish.
         if (now - renewedAt < renewMs / 2) continue;
         await this.#transport.send({ ...call, method: 'POST', body: { id: this.id, ...settings } });
         renewedAt = now;
       } catch (error) {
-        if (!(error instanceof FastpacaError) || (error.status >= 400 && error.status < 429)) break;
+        if (!(error instanceof FastpacaError) || (error.status >= 400 && error.status < 500 && error.status !== 429)) break;
       }
     }
     this.#isWatched = false;

@@ -62,8 +62,8 @@ export class Routes {
     const address = this.#addresses[index];
     if (address === undefined || group === null) return;
     this.#leaders.set(group, headers.get('fastpaca-leader'));
-    address.node = headers.get('fastpaca-node');
-    if (address.node !== null) Object.assign(address, { probeAt: 0, probeMs: PROBE_MS });
+    const node = headers.get('fastpaca-node');
+    if (node !== null) Object.assign(address, { node, probeAt: 0, probeMs: PROBE_MS });
   }
 
   /** Forgets the node for all groups: others go on naming a leader that only they can reach. */

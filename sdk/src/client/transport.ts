@@ -182,7 +182,7 @@ export class Transport {
           continue;
         }
         // Only a purge makes room for contexts. A short wait means that the node is still counting.
-        const isFull = failure.details['limit'] === 'contexts' && (waitMs > 1000 || attempt > 1);
+        const isFull = failure.details['limit'] === 'contexts' && waitMs > 1000;
         const isTransient = TRANSIENT.includes(failure.status) && !isFull;
         const isFinal = !isTransient || only !== undefined || attempt + 1 >= urls.length * (retries + 1) || waitMs > RETRY_AFTER_MS_MAX || (repeat === 'never' && isUnknown);
         // The last answer counts only if it is one, and if it is about all attempts.

@@ -188,11 +188,9 @@ class AsyncClient:
     async def delete_context(self, context_id: str, *, purge: bool = False, keep_id: bool = False) -> bool:
         """Deletes a context: it can be read, but not changed. ``purge`` erases it from all disks: repeat the call
         until it returns True. ``keep_id`` leaves an empty context."""
-        # A second attempt with keep_id also erases what came since, as a slower first one would.
-        return (
-            await self._transport.send("DELETE", context_path(context_id), query={"purge": purge, "keep_id": keep_id})
-            is None
-        )
+        path, query = context_path(context_id), {"purge": purge, "keep_id": keep_id}
+        # A second attempt with keep_id would also erase what came since.
+        return await self._transport.send("DELETE", path, query=query, repeat="never" if keep_id else "always") is None
 
     async def undelete_context(self, context_id: str) -> ContextInfo:
         """Makes a deleted context active again, unless it was purged."""

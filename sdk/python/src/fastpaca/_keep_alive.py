@@ -75,7 +75,7 @@ class KeepAlive:
             if own["stop"] and (notify := on_stop()):
                 notify()
             # Also after a stop: a blocking tool cannot be interrupted, and its writer must finish.
-            if (now := time.monotonic()) - self._renewed_at >= self._period:
+            if (now := time.monotonic()) - self._renewed_at >= self._period / 2:
                 await self._transport.send("POST", self._drafts, body=self._body)
                 self._renewed_at = now
         except FastpacaError as error:

@@ -222,7 +222,7 @@ class Transport:
     async def _repeat(self, request: Request, read: Read[T], repeat: Repeat, retries: int | None) -> T:
         urls, first = self.urls, self._nodes.first(request.group, may_probe=repeat == "always")
         ready_at: dict[str, float] = {}
-        is_unknown = False
+        is_unknown, may_renew = False, callable(self._key)
         hasty = min(HASTY_ATTEMPTS, retries or 0) if self._timeout == TIMEOUT and request.is_short else 0
         for attempt in itertools.count():
             patience = self._nodes.patience if attempt < hasty else None
@@ -238,6 +238,10 @@ class Transport:
                 if error.status in NODE_FAILED:
                     self._nodes.failed(index)
                 is_unknown = is_unknown or error.outcome == "unknown"
+                # A token may have ended on its way. The refusal of a second one is final.
+                if error.status == 401 and may_renew:
+                    may_renew = False
+                    continue
                 is_out = retries is not None and attempt + 1 >= len(urls) * (retries + 1)
                 is_refused = not failure.is_transient or failure.retry_after > RETRY_AFTER_MAX
                 if is_out or is_refused or (repeat == "never" and is_unknown):
