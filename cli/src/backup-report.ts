@@ -3,7 +3,6 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { resolve } from 'node:path';
 import { InvalidArgumentError, Option, type Command } from 'commander';
-import { FastpacaError } from '../../sdk/src/index.ts';
 import { messageOf } from '../../src/base/errors.ts';
 import { connect, isJson } from './connection.ts';
 import { CliError, ExitCode, failureOf } from './errors.ts';
@@ -44,8 +43,6 @@ export function reported(copy: (folder: string) => Promise<void>) {
     const ending = options.then === undefined ? null : await run(options.then, folder, command);
     const reason = ending === null ? null : `the command of --then ${ending}`;
     await record(command, reason).catch((error: unknown) => {
-      // Nodes of earlier versions keep no record.
-      if (error instanceof FastpacaError && error.status === 404) return;
       note(`the cluster has no record of this backup: ${failureOf(error)?.message ?? error}`);
     });
     if (reason === null) return;

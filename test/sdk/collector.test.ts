@@ -112,19 +112,17 @@ test('an add that failed is sent alone, and a stop reaches only its draft', asyn
   assert.deepEqual(stopped, [false, true]);
 });
 
-test('a shared call is tried once, and a node without it is spared for a minute', async (t) => {
+test('a shared call is tried once, and its drafts then send their own', async (t) => {
   const answers = [refusal('overloaded', 429), refusal('not_found', 404)];
   const answer = (adds: readonly Add[]) => answers.shift() ?? allAdded(adds);
   const { calls, pass, add } = await writing(t, { answer });
-  const paths = async (ms: number) => {
+  const paths = async () => {
     await add('x').then(() => pass(100));
-    t.mock.timers.tick(ms);
     return calls.splice(0).map((call) => call.split(' ')[1]);
   };
-  assert.deepEqual(await paths(0), ['/drafts', '/a', '/b']);
-  assert.deepEqual(await paths(59_000), ['/drafts', '/a', '/b']);
-  assert.deepEqual(await paths(1000), ['/a', '/b']);
-  assert.deepEqual(await paths(0), ['/drafts']);
+  assert.deepEqual(await paths(), ['/drafts', '/a', '/b']);
+  assert.deepEqual(await paths(), ['/drafts', '/a', '/b']);
+  assert.deepEqual(await paths(), ['/drafts']);
 });
 
 test('a shared call has at most 256 adds, and no large one', async (t) => {

@@ -393,15 +393,6 @@ class SharedCallsTest(Watched):
         self.assertCountEqual(await self.write_together(drafts, "cd"), [[["c"], ["d"]], ["c"], ["d"]])
         self.assertEqual([self.stored(draft) for draft in drafts], [["first", "a", "c"], ["first", "b", "d"]])
 
-    async def test_an_older_node_is_not_asked_again_for_a_minute(self) -> None:
-        drafts = [await self.begun(), await self.begun()]
-        self.answer = lambda add: refusal(404, "not_found") if add.path == SHARED else None
-        self.assertCountEqual(await self.write_together(drafts, "ab"), [[["a"], ["b"]], ["a"], ["b"]])
-        self.assertCountEqual(await self.write_together(drafts, "cd"), [["c"], ["d"]])
-        later = _sender.time.monotonic() + 60
-        with mock.patch.object(_sender, "time", mock.Mock(monotonic=lambda: later)):
-            self.assertIn([["e"], ["f"]], await self.write_together(drafts, "ef"))
-
     async def test_only_equal_keys_tenants_and_leaders_share(self) -> None:
         key = contextvars.ContextVar("key", default=run.KEY)
         client = AsyncClient([run.server.url, f"http://localhost:{run.server.port}"], key.get)

@@ -2,7 +2,6 @@
  * Collects the chunks of a client's drafts, and sends those for one node in one call. That call is
  * tried once: a draft that gets no success from it sends the same chunks in a call of its own.
  */
-import { hasCode } from './errors.ts';
 import { pause, type Transport } from './transport.ts';
 
 /** Least time between two turns. */
@@ -13,8 +12,6 @@ const CALL_CHARS_MAX = 256 * 1024;
 const ADD_CHARS_MAX = 16 * 1024;
 /** Bounds the delay that a group without a leader causes to the drafts of others. */
 const SHARED_MS_MAX = 2000;
-/** Nodes of an earlier release, and proxies that list routes, do not know the call. */
-const UNKNOWN_MS = 60_000;
 
 export interface Added {
   readonly offset: number;
@@ -43,7 +40,6 @@ export class Collector {
   readonly #batches = new Map<number, Batch>();
   #turn: Promise<void> | null = null;
   #turnAt = 0;
-  #sharesAt = 0;
 
   constructor(transport: Transport) {
     this.#transport = transport;
@@ -59,7 +55,7 @@ export class Collector {
 
   /** Sends an add with the others of this turn. Null: the caller must send it. Never rejects. */
   async add(path: string, add: string): Promise<Added | null> {
-    if (add.length > ADD_CHARS_MAX || performance.now() < this.#sharesAt) return null;
+    if (add.length > ADD_CHARS_MAX) return null;
     const batch = this.#batchFor(this.#transport.nodeOf(path));
     batch.chars += add.length;
     const at = batch.adds.push(add) - 1;
@@ -86,10 +82,7 @@ export class Collector {
     try {
       const call = { method: 'POST', path: '/drafts' } as const;
       return (await this.#transport.send<{ results?: Added[] }>(call, sending)).results ?? [];
-    } catch (error) {
-      if (hasCode(error, 'not_found') || hasCode(error, 'invalid_request')) {
-        this.#sharesAt = performance.now() + UNKNOWN_MS;
-      }
+    } catch {
       return [];
     }
   }

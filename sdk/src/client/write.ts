@@ -14,21 +14,16 @@ interface Written {
 }
 
 /** `context` is the path of the context. */
-export function write<T>(transport: Transport, context: string, call: Write): Promise<T> {
-  return call.body['window']
-    ? (withWindow(transport, context, call) as Promise<T>)
-    : transport.send(call);
-}
-
-async function withWindow(transport: Transport, context: string, call: Write): Promise<Written> {
-  const answer = await transport.send<Written>(call);
-  const options = call.body['window'] as { readonly for?: string };
+export async function write<T>(transport: Transport, context: string, call: Write): Promise<T> {
+  const answer = await transport.send<T & Written>(call);
+  const options = call.body['window'] as { readonly for?: string } | undefined;
+  if (!options) return answer;
   if (answer.window !== undefined) return { ...answer, window: withBytes(answer.window, options) };
   const { window_error: _reason, ...written } = answer;
   const query = { ...options, at_version: written.version };
   try {
     const window = await transport.send({ path: `${context}/context`, query, signal: call.signal });
-    return { ...written, window: withBytes(window, options) };
+    return { ...written, window: withBytes(window, options) } as T;
   } catch (error) {
     if (!(error instanceof FastpacaError)) throw error;
     const { code, status, requestId, message } = error;

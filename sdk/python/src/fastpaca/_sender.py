@@ -30,8 +30,6 @@ SHARED_BATCH_BYTES_MAX = 16_000
 SHARED_ADDS_MAX = 256
 SHARED_BYTES_MAX = 1_000_000
 SHARED_TIMEOUT = 2.0
-SHARED_PAUSE = 60.0
-"""Seconds without shared calls after a node did not know their route."""
 
 Job = asyncio.Task[None] | threading.Thread
 
@@ -124,7 +122,6 @@ class Sender:
         self._idle = threading.Event()
         """Wakes the timer's thread when nothing is left to send."""
         self._due_at = 0.0
-        self._shares_at = 0.0
 
     def put(self, outbox: Outbox, caller: Caller, chunks: Sequence[bytes]) -> None:
         """Needs the lock."""
@@ -197,7 +194,7 @@ class Sender:
     def _destination(self, batch: Batch) -> object:
         """Equal for batches that may share a call; None for one that may not."""
         draft, transport, group, _ = batch.caller
-        if draft._offset is None or batch.size > SHARED_BATCH_BYTES_MAX or time.monotonic() < self._shares_at:
+        if draft._offset is None or batch.size > SHARED_BATCH_BYTES_MAX:
             return None
         credential = transport.credential()
         return credential and (credential, transport.node_of(group))
@@ -246,10 +243,8 @@ class Sender:
         try:
             results = (await transport.send_once("/drafts", body, group=group, timeout=SHARED_TIMEOUT))["results"]
             stored = {outbox: result for outbox, result in zip(adds, results, strict=True) if "stop" in result}
-        except Exception as error:
+        except Exception:
             stored = {}
-            if isinstance(error, FastpacaError) and error.code in ("not_found", "invalid_request"):
-                self._shares_at = time.monotonic() + SHARED_PAUSE
         with self.lock:
             for outbox in adds:
                 if outbox in stored:
