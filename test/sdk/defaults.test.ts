@@ -187,7 +187,7 @@ test('compactWith costs one read without need, else keeps 0.3 and aborts after 9
   const messages = [700, 1, 299, 1].map((token_count, i) => {
     return { seq: i + 1, role: 'user', parts: [], token_count };
   });
-  const answer = { needs_compaction: false, token_budget: 1000, messages };
+  const answer = { needs_compaction: false, token_budget: 1000, messages, turns: [1, 2, 3, 4] };
   const { chat, sent } = scripted(() => answer);
   assert.deepEqual([await chat.compactWith(assert.fail as never), sent.length], [false, 1]);
   answer.needs_compaction = true;
