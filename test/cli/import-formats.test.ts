@@ -538,6 +538,8 @@ test('a prompt beside the messages is the system prompt, unless it may be a ques
   ]) {
     assert.deepEqual((await read([record])).chats, { c: `system:Be brief. ${PLAIN}` });
   }
+  const greeted = { ...chat, messages: [answer, { role: 'user', content: 'B' }] };
+  assert.equal((await read([greeted])).chats['c'], `system:Be brief. assistant:${A} user:B`);
   assert.deepEqual(await read([{ ...chat, prompt: Q }]), { chats: { c: PLAIN }, notes: '' });
   for (const record of [
     { ...chat, prompt: `Human: ${Q}` },
@@ -658,4 +660,16 @@ test('a refusal names no kind of file that the record only resembles', async () 
   ]) {
     await assert.rejects(read([record]), ({ message }: Error) => !message.includes('looks like'));
   }
+});
+
+test('a --map is offered beside a known cause, and although its roles need --role', async () => {
+  const messages = [{ who: 'customer', said: Q }];
+  await assert.rejects(read([{ id: 'c', messages }]), /pass --map messages=messages,role=who,/);
+  const response = { object: 'chat.completion', choices: [{ message: answer }] };
+  await assert.rejects(read([response]), /response of OpenAI without its request.*--map/);
+});
+
+test('an answer of Gemini that was blocked has no parts, as in an append', async () => {
+  const contents = [{ parts: [{ text: Q }] }, { role: 'model' }];
+  assert.deepEqual((await read([{ contents }])).chats, { file: `user:${Q} model:` });
 });

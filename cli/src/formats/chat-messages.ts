@@ -106,6 +106,8 @@ const FOREIGN_ROLES: ReadonlyMap<string, string> = new Map([
 export class UnknownRole extends Refusal {}
 
 export function isChatMessage(record: Json): boolean {
+  // An answer of Gemini that was blocked has only its role.
+  if (record['role'] === 'model' && Object.keys(record).length === 1) return true;
   const fields = new Fields(record);
   return roleField(fields) !== '' && fields.has(...CONTENT_FIELDS, ...CALL_FIELDS);
 }

@@ -73,6 +73,7 @@ const WRAPPER_FIELDS = [
   'traces',
 ];
 const SYSTEM_FIELDS = 'system systemprompt systeminstruction instructions systemmessage'.split(' ');
+const QUOTE_MIN = 10;
 const ANSWER_FIELDS = ['output', 'response', 'completion', 'choices', 'candidates'];
 
 export const CONVERSATION: Format = {
@@ -259,10 +260,15 @@ export function chatOf(record: Json, { options: { groupBy }, isCsv }: Reading): 
 }
 
 /** Data sets repeat the question in `prompt`, and logs have the newest one there. */
-function isPromptOfSystem(fields: Fields, [first]: readonly Entry[]): boolean {
-  const [prompt, question] = [fields.get('prompt'), first?.message?.parts[0]?.['text']];
-  if (!isText(prompt) || !isText(question) || first?.message?.role !== 'user') return false;
-  const isRepeated = prompt.includes(question.trim()) || question.includes(prompt.trim());
+function isPromptOfSystem(fields: Fields, entries: readonly Entry[]): boolean {
+  const asked = entries.find(({ message }) =>
+    /^(user|human|system)$/.test(message?.role ?? ''),
+  )?.message;
+  const [prompt, question] = [fields.get('prompt'), asked?.parts[0]?.['text']];
+  if (!isText(prompt) || !isText(question) || asked?.role === 'system') return false;
+  // A short question may occur in any prompt.
+  const isQuoted = question.length >= QUOTE_MIN && prompt.includes(question.trim());
+  const isRepeated = isQuoted || question.includes(prompt.trim());
   return !isRepeated && fields.has('messages') && !fields.has(...ANSWER_FIELDS);
 }
 

@@ -131,6 +131,7 @@ export function at<T>(place: string, read: () => T): T {
   try {
     return read();
   } catch (error) {
-    throw error instanceof Refusal ? new Refusal(`${place}: ${error.message}`) : error;
+    if (error instanceof Refusal) error.message = `${place}: ${error.message}`;
+    throw error;
   }
 }

@@ -141,8 +141,8 @@ export class UnknownFormat extends Refusal {
     const map = guessMap(objectIn(value), { byProse: isVague });
     const general = isJson(value) ? NAME_FIELDS : 'Remove it from the file.';
     const known = name === undefined ? general : `It looks like ${name}. ${remedy}`;
-    // A map of single messages also fits a response that lacks its question.
-    const isExplained = map === undefined || (!isVague && map.role !== undefined);
+    // A map without a question also fits a response that lacks its question.
+    const isExplained = map === undefined || (!isVague && map.question === undefined);
     const guess = [isExplained && known, map && adviceOf(map)].filter(Boolean).join(' ');
     const advice = lacksHeader(objectIn(value)) ? `${ADD_HEADER} ${guess}` : guess;
     super(
