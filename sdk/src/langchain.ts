@@ -3,11 +3,10 @@ import { BaseListChatMessageHistory } from '@langchain/core/chat_history';
 import { AIMessage, HumanMessage, mapStoredMessageToChatMessage, SystemMessage, ToolMessage, type BaseMessage, type StoredMessage } from '@langchain/core/messages';
 import type { Context } from './client/context.ts';
 import { contextOf, usesWindow, type ConversationByContext, type ConversationById, type HistoryOptions } from './adapters/conversation.ts';
-import { ifExists, readHistory, textOf, type ItemPart } from './adapters/history.ts';
+import { ifExists, readHistory, readWindowHistory, textOf, type ItemPart, type WindowEntry } from './adapters/history.ts';
 import { fromStored, isFromLangChain, toStored } from './adapters/langchain/langchain-messages.ts';
 import { callOf, isAnswer, KnownAnswers } from './adapters/langchain/model-calls.ts';
 import { UsageReporter, type UsageOptions } from './adapters/usage.ts';
-import { readWindowHistory, type WindowEntry } from './adapters/window-history.ts';
 import { saveRest } from './adapters/oversize.ts';
 import { toBase64 } from './adapters/packing.ts';
 

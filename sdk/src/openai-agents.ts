@@ -153,7 +153,8 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     const isWindow = await usesWindow(context, history);
     if (isWindow && (history === undefined || !isWhole(await context.explain()))) return readWindow(context);
     const messages = await readHistory(context, isOwn);
-    return isWindow && !messages.every(isOwn) ? readWindow(context) : toItems(messages);
+    if (!isWindow) return toItems(messages);
+    return messages.every(isOwn) ? toItems(messages).map(withHostedOutput) : readWindow(context);
   }
 
   #bill(find: typeof billOf, runContext: unknown): RunBill | undefined {
@@ -195,6 +196,12 @@ function toItems(messages: readonly HistoryMessage[]): AgentInputItem[] {
 function withToolNames(items: readonly AgentInputItem[]): AgentInputItem[] {
   const names = new Map(items.flatMap((item) => (item.type === 'function_call' ? [[item.callId, item.name]] : [])));
   return items.map((item) => (item.type === 'function_call_result' && item.name === '' ? { ...item, name: names.get(item.callId) ?? '' } : item));
+}
+
+/** The SDK keeps a generated image and the output of an MCP call in `output`, but sends the model only `providerData`. */
+function withHostedOutput(item: AgentInputItem): AgentInputItem {
+  if (item.type !== 'hosted_tool_call' || item.output === undefined) return item;
+  return { ...item, providerData: { ...item.providerData, [item.name === 'mcp_call' ? 'output' : 'result']: item.output } };
 }
 
 function toItem(message: Message): AgentInputItem {

@@ -35,6 +35,8 @@ export interface WindowQuery extends WindowSelection {
   readonly cacheTtl?: CacheTtl | undefined;
   /** Adds the seqs of the questions. */
   readonly turns?: boolean;
+  /** As in MessagesQuery. */
+  readonly asItems?: boolean;
   /** If-None-Match values as sent, or null. */
   readonly ifNoneMatch: string | null;
 }

@@ -1,6 +1,7 @@
 /** Stored rows as the JSON of the API. Text of clients is copied as it was sent, never parsed. */
 import { CALIBRATION_ONE, decodeMessageRow, rowParts, usedTokens, plainId, quotedId, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
 import { savingsJson, tokenizerOf } from '../ingest/index.ts';
+import { itemsOfMessage, type ItemMessage } from '../providers/index.ts';
 
 /** RFC 3339 in UTC with milliseconds. */
 export function timestamp(ms: number): string {
@@ -40,6 +41,13 @@ export function renderMessage(seq: number | null, row: MessageRow, kept: readonl
     bytes.subarray(row.metadataStart, row.metadataEnd),
     `,"inserted_at":"${timestamp(row.stampMs)}"${row.edit === undefined ? '' : `,"edited_at":"${timestamp(row.edit.stampMs)}"`}${row.isErased === true ? ',"erased":true' : ''}}`,
   ]);
+}
+
+/** An answer with `messages`, with their parts as OpenAI items. Only this one parses the text of clients. */
+export function withItems(body: Buffer): Buffer {
+  const answer = JSON.parse(body.toString()) as { readonly messages: readonly ItemMessage[] };
+  const messages = answer.messages.map((message) => ({ ...message, parts: itemsOfMessage(message, { isPlain: true }) }));
+  return Buffer.from(`${JSON.stringify({ ...answer, messages })}\n`);
 }
 
 /** Concatenates JSON text and ASCII strings: faster than a Buffer for each string. */

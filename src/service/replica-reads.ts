@@ -5,10 +5,10 @@ import { currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion,
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
-import { forkMarker, itemsOfMessage, type ItemMessage } from '../providers/index.ts';
+import { forkMarker } from '../providers/index.ts';
 import { costsAnswer } from './costs.ts';
 import { renderDrafts } from './drafts.ts';
-import { messageRow, renderContext, renderMessage, storedRow } from './render.ts';
+import { messageRow, renderContext, renderMessage, storedRow, withItems } from './render.ts';
 import type { RenderCache } from './render-cache.ts';
 import { compactionsAnswer, explainAnswer, hasNewMarks, windowAnswer } from './windows.ts';
 import type { CopyQuery, MessagesQuery, ReadResult, ReadVerb, SliceQuery, TailQuery } from './queries.ts';
@@ -187,12 +187,8 @@ function messages(log: Log, query: MessagesQuery): Buffer {
   const { page, count, nextReplacedBefore } = rendered(log, firstOf(more, query.limit), { isAll, replacedBefore: query.replacedBefore ?? Infinity });
   const older = nextReplacedBefore === undefined ? '' : `,"next_replaced_before":${nextReplacedBefore}`;
   const next = firstOf(more, count + 1).at(-1) ?? 0;
-  return Buffer.concat([MESSAGES, ...joined(query.asItems === true ? page.map(withItems) : page), Buffer.from(`],"version":${header.version},"next_seq":${count > 0 && count < countOf(more) ? next - 1 : 'null'}${older}}\n`)]);
-}
-
-function withItems(text: Uint8Array): Uint8Array {
-  const message = JSON.parse(Buffer.from(text.buffer, text.byteOffset, text.length).toString()) as ItemMessage;
-  return Buffer.from(JSON.stringify({ ...message, parts: itemsOfMessage(message, { isPlain: true }) }));
+  const body = Buffer.concat([MESSAGES, ...joined(page), Buffer.from(`],"version":${header.version},"next_seq":${count > 0 && count < countOf(more) ? next - 1 : 'null'}${older}}\n`)]);
+  return query.asItems === true ? withItems(body) : body;
 }
 
 const MESSAGES = Buffer.from('{"messages":[');

@@ -3,7 +3,7 @@ import { ANSWER_BYTES_MAX, explain, hadVersion, isQuestion, isWholeWindow, listC
 import { ApiError } from '../base/errors.ts';
 import { dialectOf, NO_DIALECT, type Dialect } from '../base/dialects.ts';
 import { omittedFor, promptCacheKey, Prompts } from '../providers/index.ts';
-import { calibrationRatio, timestamp } from './render.ts';
+import { calibrationRatio, timestamp, withItems } from './render.ts';
 import { RenderedWindow, type RenderCache, type WindowText } from './render-cache.ts';
 import type { CompactionsQuery, ExplainQuery, ReadResult, WindowQuery, WindowSelection } from './queries.ts';
 import { versionConflict } from './reply-errors.ts';
@@ -60,7 +60,8 @@ function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, s
     (shown.dialect.keepsUiSteps === true ? ',"ui_steps":true' : '') +
     (shown.cacheKey === null ? '' : `,"prompt_cache_key":"${shown.cacheKey}"`) +
     `${shown.overheadTokens === null ? '' : `,"overhead_tokens":${shown.overheadTokens}`}}\n`;
-  return Buffer.concat([Buffer.from(head), ...shown.members, Buffer.from(rest)]);
+  const body = Buffer.concat([Buffer.from(head), ...shown.members, Buffer.from(rest)]);
+  return query.asItems === true ? withItems(body) : body;
 }
 
 /** Throws as windowAnswer does. */
@@ -115,19 +116,21 @@ function scopeOf(id: string, { restored }: ContextHeader): string {
 
 /** Covers all that the answer depends on. A version read by at_version has the tag that it had when it was made. */
 function etagOf(scope: string, view: WindowView, query: WindowQuery, dialect: Dialect): string {
-  const shape = query.provider === null ? '' : `-${query.provider}${dialect.keepsUiSteps === true ? '-ui' : ''}${dialect.name === 'none' ? '' : `~${dialect.name}`}`;
+  const stored = query.asItems === true ? '-items' : '';
+  const shape = query.provider === null ? stored : `-${query.provider}${dialect.keepsUiSteps === true ? '-ui' : ''}${dialect.name === 'none' ? '' : `~${dialect.name}`}`;
   const marks = query.cacheTtl === undefined ? '' : `-${query.cacheTtl}`;
   return `"${scope}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${query.turns === true ? '-turns' : ''}${query.shorten === true ? '-short' : ''}${shape}${marks}"`;
 }
 
-/** An older node ignores `cacheTtl` and `dialect` in a forwarded read, which its ETag shows. Throws ApiError raft_unavailable. */
-export function assertUnderstood(etag: string, { cacheTtl, dialect = 'none', shorten }: Partial<WindowQuery>): void {
+/** An older node ignores these parameters in a forwarded read, which its ETag shows. Throws ApiError raft_unavailable. */
+export function assertUnderstood(etag: string, { cacheTtl, dialect = 'none', shorten, asItems }: Partial<WindowQuery>): void {
   const refuse = (name: string, value: string): never => {
     throw new ApiError('raft_unavailable', `The node that has this context is too old for ${name}=${value}. Finish the upgrade, or leave out ${name}.`);
   };
   if (shorten === true && !etag.includes('-short')) refuse('shorten', 'true');
   if (cacheTtl !== undefined && !etag.endsWith(`-${cacheTtl}"`)) refuse('cache', cacheTtl);
   if (dialect !== 'none' && !etag.includes(`~${dialect}`)) refuse('dialect', dialect);
+  if (asItems === true && !etag.endsWith('-items"')) refuse('parts', 'items');
 }
 
 /** RFC 9110 If-None-Match: `*` or a list; the comparison is weak. */

@@ -88,6 +88,8 @@ table('options', 'a window takes its options in a read and in a write')(`
   GET ~/context?cache=1h&for=anthropic&explain=true => 400 path: cache
   GET ~/context?turns=true&for=openai => 400 path: turns
   GET ~/context?turns=true&explain=true => 400 path: turns
+  GET ~/context?parts=items&for=openai => 400 path: parts
+  GET ~/context?parts=items&explain=true => 400 path: parts
   GET ~/context?fold=true => 400 path: fold
   GET ~/context?explain=true&fold=true&limit=5 => 400 path: fold
   GET ~/context?explain=true&fold=true&from_seq=5 => 400 path: fold
@@ -98,10 +100,19 @@ table('options', 'a window takes its options in a read and in a write')(`
 
 test('no two forms of a window share an ETag', async () => {
   await play(app, 'tagged', `POST ~/messages {create: true, ${talk(2)}} => 201`);
-  const forms = ['', 'turns=true', 'full=true', 'budget_tokens=5', 'budget_tokens=6', 'at_version=1', 'for=openai', 'for=ai-sdk', 'for=openai&cache=5m', 'for=openai&cache=1h'];
+  const forms = ['', 'turns=true', 'parts=items', 'full=true', 'budget_tokens=5', 'budget_tokens=6', 'at_version=1', 'for=openai', 'for=ai-sdk', 'for=openai&cache=5m', 'for=openai&cache=1h'];
   const answers = await Promise.all(forms.map((form) => app.inject(`/v1/contexts/tagged/context?${form}`)));
   assert.equal(new Set(answers.map(({ headers }) => headers.etag ?? assert.fail())).size, forms.length);
 });
+
+table('as-items', 'parts=items converts what the window shows, with its summary')(`
+  POST ~/messages {${MANUAL}, ${talk(3)}} => 201
+  POST ~/compact {replacement: [{role: human, content: Short}], keep_from_seq: 3} => 200
+  POST ~/messages {message: {role: assistant, parts: [{type: tool-find, toolCallId: c, state: output-available, input: {}, output: found}]}} => 201
+  GET ~/context?parts=items => 200 messages.seq: [absent, 3, 4], messages.0.parts: [{type: message, role: user, status: completed, content: [{type: input_text, text: Short}]}]
+  GET ~/context?parts=items => 200 messages.2.parts.type: [function_call, function_call_output], messages.2.parts.1.output: found
+  GET ~/context => 200 messages.2.parts.type: [tool-find]
+`);
 
 table('compacted', 'a compaction is listed and explained, and its replacement has no seq')(`
   POST ~/messages {${MANUAL}, ${talk(4)}} => 201

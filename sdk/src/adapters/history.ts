@@ -1,7 +1,7 @@
 /** Conversations as adapters read them. Messages that another framework wrote come as OpenAI items, which the server makes of any layout. */
 import type { Context } from '../client/context.ts';
 import { FastpacaError } from '../client/errors.ts';
-import type { Message } from '../client/types.ts';
+import type { Message, WindowMessage } from '../client/types.ts';
 
 /** Metadata field of a message in the layout of a framework: by the layout's name, what it has beside role and parts. */
 export const LAYOUT = 'fastpaca';
@@ -25,6 +25,18 @@ export async function readHistory(context: Context, isOwn: (message: Message) =>
   return ifExists(async () => {
     const messages = await (limit === undefined ? collect(context.messages()) : context.getTail({ limit }));
     return withItems(context, messages, isOwn);
+  }, []);
+}
+
+export type WindowEntry = WindowMessage & Pick<HistoryMessage, 'items'>;
+
+/** As `readHistory`, for the messages of the window. */
+export async function readWindowHistory(context: Context, isOwn: (message: WindowMessage) => boolean): Promise<readonly WindowEntry[]> {
+  return ifExists<readonly WindowEntry[]>(async () => {
+    const { messages, version, config_revision } = await context.window();
+    if (messages.every(isOwn)) return messages;
+    const converted = await context.window({ at_version: version, config_revision, parts: 'items' });
+    return messages.map((message, i) => (isOwn(message) ? message : { ...message, items: converted.messages[i]?.parts as unknown as Item[] }));
   }, []);
 }
 

@@ -1237,6 +1237,8 @@ export interface operations {
                 from_seq?: number;
                 /** With explain=true: the messages of the window, and the others as runs in left_out, without pages. */
                 fold?: boolean;
+                /** `items`: as OpenAI items: messages, function calls and their outputs, whatever client wrote them. */
+                parts?: "stored" | "items";
                 /** Entries of a page: 100 if absent, 1000 at most; a larger limit counts as 1000. */
                 limit?: number;
                 /** `links` replaces files by the paths of their content. */

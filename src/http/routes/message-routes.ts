@@ -5,7 +5,7 @@ import type { MessageName } from '../../ingest/index.ts';
 import { acceptsLines, isAppendOnly } from '../hooks/rights.ts';
 import { LineExports } from './line-exports.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
-import { CONSISTENCY, CONTEXT, count, EXAMPLE_MESSAGE, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, listOf, pageSize, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
+import { CONSISTENCY, CONTEXT, count, EXAMPLE_MESSAGE, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, listOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 import { sendWritten, WINDOW_ANSWER, WINDOW_FIELD } from './write-answers.ts';
 
 const IDEMPOTENCY_KEY_BYTES_MAX = 200;
@@ -113,7 +113,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
       after_version: { type: 'integer', minimum: 0, description: 'Only messages above this version, for readers that resume.' },
       include: { type: 'string', enum: ['current', 'all'], default: 'current', description: '`all`: removed messages and former contents too, each with `replaced_at_version`.' },
       replaced_before: { type: 'integer', minimum: 1, description: 'With include=all: of former contents only those that were replaced before this version.' },
-      parts: { type: 'string', enum: ['stored', 'items'], default: 'stored', description: '`items`: as OpenAI items: messages, function calls and their outputs, whatever client wrote them.' },
+      ...PARTS,
       ...LIMIT,
       ...ATTACHMENTS,
       ...CONSISTENCY,

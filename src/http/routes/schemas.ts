@@ -51,6 +51,7 @@ export const ATTACHMENTS = {
   attachments: { type: 'string', enum: ['inline', 'links'], default: 'inline', description: '`links` replaces files by the paths of their content.' },
 } as const;
 export const LIMIT = { limit: { type: 'integer', minimum: 1, description: `Entries of a page: ${PAGE_LIMIT_DEFAULT} if absent, ${PAGE_LIMIT_MAX} at most; a larger limit counts as ${PAGE_LIMIT_MAX}.` } } as const;
+export const PARTS = { parts: { type: 'string', enum: ['stored', 'items'], default: 'stored', description: '`items`: as OpenAI items: messages, function calls and their outputs, whatever client wrote them.' } } as const;
 export const CURSOR = { cursor: { type: 'string', description: 'next_cursor of the previous page; absent: the first page.' } } as const;
 
 export const READ_ERRORS: readonly ErrorCode[] = ['invalid_context_id', 'context_not_found', 'timeout'];

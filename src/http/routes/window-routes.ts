@@ -4,7 +4,7 @@ import { CLAIM_BODY, CLAIM_PATTERN, parseClaim, parseUsage, USAGE_BODY } from '.
 import { closed, invalid } from '../../base/validation.ts';
 import { assertDialect, assertUiSteps, cacheTtlOf, WINDOW_OPTIONS } from '../../service/index.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
-import { calibration, CONSISTENCY, CONTEXT, count, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, pageOf, pageSize, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
+import { calibration, CONSISTENCY, CONTEXT, count, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, pageOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 
 export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store, answers, sender, config, clientOf } = deps;
@@ -24,6 +24,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
       explain: { type: 'boolean', default: false, description: 'Return the state of each message of the log, in pages.' },
       from_seq: { type: 'integer', minimum: 1, description: 'With explain=true: first seq of the page; absent: 1.' },
       fold: { type: 'boolean', default: false, description: 'With explain=true: the messages of the window, and the others as runs in left_out, without pages.' },
+      ...PARTS,
       ...LIMIT,
       ...ATTACHMENTS,
       ...FRESHNESS,
@@ -34,7 +35,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.get('/contexts/:id/context', { schema: getWindow }, async (request, reply) => {
     const { id } = request.params;
-    const { for: provider, dialect, budget_tokens: budgetTokens, full, if_version: ifVersion, at_version: atVersion, config_revision: revision, turns, explain, from_seq: fromSeq, fold, limit, attachments } = request.query;
+    const { for: provider, dialect, budget_tokens: budgetTokens, full, if_version: ifVersion, at_version: atVersion, config_revision: revision, turns, explain, from_seq: fromSeq, fold, parts, limit, attachments } = request.query;
     const consistency = freshnessOf(request.query);
     const cacheTtl = cacheTtlOf(request.query);
     assertDialect(request.query);
@@ -45,6 +46,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     if (revision !== null && atVersion === null) throw invalid('config_revision', 'config_revision requires at_version.');
     if (selection.shorten && (explain || provider !== null)) throw invalid('shorten', 'shorten changes stored messages: leave out for and explain.');
     if (turns && (explain || provider !== null)) throw invalid('turns', 'turns names stored messages: leave out for and explain.');
+    if (parts === 'items' && (explain || provider !== null)) throw invalid('parts', 'parts=items converts stored messages: leave out for and explain.');
     if (explain) {
       if (cacheTtl !== undefined) throw invalid('cache', 'explain=true returns no messages to mark: leave out cache.');
       if (fold && (fromSeq !== null || limit !== null)) throw invalid('fold', 'fold=true explains the whole log: leave out from_seq and limit.');
@@ -54,7 +56,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     if (fold) throw invalid('fold', 'fold requires explain=true.');
     if (fromSeq !== null) throw invalid('from_seq', 'from_seq requires explain=true; a window has no pages.');
     if (limit !== null) throw invalid('limit', 'limit requires explain=true; a window has no pages.');
-    const query = { ...selection, provider, cacheTtl, ...(turns ? { turns } : {}), ifNoneMatch: request.headers['if-none-match'] ?? null };
+    const query = { ...selection, provider, cacheTtl, ...(turns ? { turns } : {}), asItems: parts === 'items', ifNoneMatch: request.headers['if-none-match'] ?? null };
     const answer = await answers.hold(request, reply, (client) => store.window(id, query, consistency, client));
     // Caches may keep the window but must revalidate it.
     reply.header('etag', answer.etag).header('cache-control', 'private, no-cache');

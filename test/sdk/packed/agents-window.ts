@@ -159,6 +159,14 @@ describe('a session that sends the window', () => {
     });
   }
 
+  test('sends the outputs of hosted tools while it leaves nothing out', async (t) => {
+    const { ask, mock } = await start(t);
+    const hosted = TOOL_ITEMS.slice(0, 4);
+    mock.next = [...hosted, ...outputOf([], 1)];
+    await ask('Paint a cat');
+    assert.partialDeepStrictEqual(await ask('Thanks'), hosted);
+  });
+
   test('returns items of built-in tools as the model wrote them', async (t) => {
     const { ask, chat, session, mock, model } = await start(t);
     mock.next = TOOL_ITEMS.filter(({ id }) => id !== undefined);
