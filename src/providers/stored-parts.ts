@@ -21,6 +21,8 @@ export interface MessagePart extends StoredPart {
   readonly callId: string;
   /** It was stored as an item of OpenAI's Responses API, whatever its type. */
   readonly isItem?: boolean;
+  /** It referred to an item that OpenAI may not have stored. */
+  readonly isLost?: true;
 }
 
 export function partsOf(row: MessageRow): MessagePart[] {

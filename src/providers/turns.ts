@@ -30,7 +30,7 @@ import { SignedThinking } from './signed-thinking.ts';
 import { partAt, roleOf, speakerOf } from './stored-parts.ts';
 import type { MessagePart } from './stored-parts.ts';
 import { decisionOf, readCall, readOutput } from './tools.ts';
-import { isHosted, NO_STEPS, sawUiSteps, uiSteps } from './ui-steps.ts';
+import { isHosted, NO_STEPS, sawUiSteps, uiSteps, withoutLostItems } from './ui-steps.ts';
 
 export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept' | 'shrunk' | 'isLegacy'> & ShownElement;
 
@@ -100,7 +100,7 @@ export class TurnBuilder {
     const infos = rowParts(row);
     const shown = kept === null ? null : new Set(kept);
     const speaker = speakerOf(row);
-    const stored = infos.flatMap((info, index) => (shown?.has(index) === false && speaker !== 'assistant' ? [] : [partAt(row, info, index, isLegacy)]));
+    const stored = withoutLostItems(infos.flatMap((info, index) => (shown?.has(index) === false && speaker !== 'assistant' ? [] : [partAt(row, info, index, isLegacy)])), row);
     const parts = shown === null ? (this.format.itemsOf?.(stored, row) ?? stored) : stored;
     const hasSteps = parts[0]?.kind === 'step-start';
     const keepsSteps = this.dialect.keepsUiSteps === true;

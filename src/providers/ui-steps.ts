@@ -3,16 +3,41 @@
  * convertToModelMessages then gives the provider its hosted tools, citations and item ids back.
  */
 import { PartRole, type MessageRow } from '../contexts/index.ts';
-import { gatewaySeal, isOpaque, isUnsent, optionsOf } from './content.ts';
+import { encryptedOf, gatewaySeal, isOpaque, isUnsent, optionsOf } from './content.ts';
 import { isBlank } from './conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, ProviderFormat, UiStep } from './conversation.ts';
 import { isObject, objectOf, quote, stringOf, textBlock, withMembers } from './json.ts';
-import type { StoredPart } from './json.ts';
+import type { JsonObject, StoredPart } from './json.ts';
 import { omissionsOf } from './omissions.ts';
 import { metadataOf, type MessagePart } from './stored-parts.ts';
 import { UNANSWERED } from './tools.ts';
 
 export const NO_STEPS: ReadonlyMap<number, UiStep> = new Map();
+
+/**
+ * The parts of an answer, without OpenAI's item ids if it broke off. OpenAI stores only complete
+ * responses, and refuses references to the items of others (github.com/vercel/ai/issues/8811).
+ * A client's result can continue such an answer, so the broken step may be any of its steps.
+ */
+export function withoutLostItems(parts: MessagePart[], row: MessageRow): MessagePart[] {
+  // A hosted call is referred to by its own id. Claude takes its calls by their content.
+  const refers = ({ text, value, callId }: MessagePart): boolean =>
+    text.includes('"itemId"') ||
+    (value['providerExecuted'] === true && !/^(srv|mcp)toolu_/.test(callId));
+  if (parts[0]?.kind !== 'step-start' || !parts.some(refers)) return parts;
+  const isBroken =
+    parts.at(-1)?.kind === 'reasoning' ||
+    parts.some(({ value }) => stringOf(value, 'state').endsWith('streaming')) ||
+    'unfinished' in metadataOf(row);
+  if (!isBroken) return parts;
+  return parts.map((part) => {
+    if (!refers(part)) return part;
+    const text = withMembers(part.text, (name, json) =>
+      name.endsWith('roviderMetadata') ? optionsOf({ ...part, kind: '' }, [name]) || null : json,
+    );
+    return { ...part, text, value: JSON.parse(text) as JsonObject, isLost: true };
+  });
+}
 
 /** The steps that the window shows whole, by the indices of their parts. `shown` null: all parts. */
 export function uiSteps(
@@ -36,7 +61,8 @@ export function uiSteps(
 
 function isUiPart(part: MessagePart): boolean {
   const { kind, value, role } = part;
-  if ('providerOptions' in value) return false;
+  if ('providerOptions' in value || (part.isLost && value['providerExecuted'] === true))
+    return false;
   if (role === PartRole.call || role === PartRole.both) {
     const isNamed = kind.startsWith('tool-') || stringOf(value, 'toolName') !== '';
     const isTool = kind.startsWith('tool-') || kind === 'dynamic-tool';
@@ -88,6 +114,8 @@ export function uiMessages(
   const byIndex = new Map(items.map((item) => [item.origin.index, item]));
   const sent = step.parts.flatMap((part) => {
     const item = byIndex.get(part.index);
+    // Without its id, OpenAI takes reasoning only by its encrypted content.
+    if (part.isLost && part.kind === 'reasoning' && encryptedOf(part) === '') return [];
     // Reasoning without content is no item, but has the id that OpenAI wants before the next one.
     if (item === undefined) return part.kind === 'reasoning' ? [{ part, text: part.text }] : [];
     const text = omitted.has(item) ? null : partText(item, part, outputOf);

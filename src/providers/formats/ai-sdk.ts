@@ -3,6 +3,7 @@ import { fileText, gatewaySeal, isOpaque, optionsOf } from '../content.ts';
 import { OPENING, mediaNote } from '../conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, Content, Decision, MediaContent, Output, ProviderFormat, ReasoningContent, Sent, Turn } from '../conversation.ts';
 import { ANTHROPIC_FILES } from '../file-limits.ts';
+import { toolName } from '../ids.ts';
 import { quote, stringOf, withMembers } from '../json.ts';
 import type { StoredPart } from '../json.ts';
 import { sentItems } from '../omissions.ts';
@@ -71,11 +72,12 @@ function assistantMessages(turn: AssistantTurn, sent: Sent): string[] {
         parts.push(verbatimPart(item.part));
         break;
       case 'call': {
-        const name = quote(item.name);
         const decision = turn.next !== null || item.results.length > 0 || approvals.has(item.decision?.approvalId ?? '') ? null : item.decision;
         const isPaused = item.isServed && item.results.length === 0 && item.decision === null;
         // The provider that asked for an approval also runs the call.
         const providerExecuted = isPaused || (decision !== null && item.part.value['providerExecuted'] === true);
+        // A hosted call that becomes an ordinary one needs the name of a function, unlike `mcp.order`.
+        const name = quote(item.part.value['providerExecuted'] === true && !providerExecuted ? toolName(item.name, 64) : item.name);
         parts.push(`{"type":"tool-call","toolCallId":"${item.id}","toolName":${name},"input":${item.input}${providerExecuted ? ',"providerExecuted":true' : ''}${options(isOutdated ? withoutOption(item.options, 'openrouter', 'reasoning_details') : signedOptions(item))}}`);
         if (isPaused) break;
         if (decision !== null) {

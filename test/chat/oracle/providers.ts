@@ -84,6 +84,7 @@ export class Providers {
     const events =
       vendor === 'anthropic' ? this.#claude(request, plan, bill) : this.#gpt(request, plan, bill);
     const { ledger } = this;
+    const store = (): void => this.#store(events);
     const aborted = new Promise((resolve) => init?.signal?.addEventListener('abort', resolve));
     async function* stream(): AsyncGenerator<Uint8Array> {
       const lines = events.map((event) => `data: ${JSON.stringify(event)}\n\n`);
@@ -97,6 +98,7 @@ export class Providers {
         init?.signal?.throwIfAborted();
       }
       ledger.push(bill);
+      store();
       yield Buffer.from(lines.join(''));
     }
     return new Response(ReadableStream.from(stream()));
@@ -176,8 +178,6 @@ export class Providers {
       const call = { call_id: dice.name('call'), name, arguments: JSON.stringify(this.#input()) };
       items.push({ type: 'function_call', id: dice.name('fc'), ...call });
     }
-    for (const [i, item] of items.entries())
-      this.#items.set(item['id'], items[i - 1]?.['summary'] && items[i - 1]?.['id']);
     const usage = {
       input_tokens: bill.input_tokens,
       input_tokens_details: { cached_tokens: bill.cached_tokens },
@@ -189,6 +189,13 @@ export class Providers {
       ...items.flatMap(itemEvents),
       { type: 'response.completed', response: { ...response, usage } },
     ];
+  }
+
+  /** OpenAI keeps the items of a response only when it is complete. */
+  #store(events: readonly Json[]): void {
+    const items = events.flatMap(({ type, item }) => (type.endsWith('item.done') ? [item] : []));
+    for (const [i, item] of items.entries())
+      this.#items.set(item['id'], items[i - 1]?.['summary'] && items[i - 1]?.['id']);
   }
 
   #checkReferences(input: readonly Json[]): void {
@@ -208,7 +215,7 @@ export class Providers {
   }
 }
 
-function blockEvents(block: Json, index: number): Json[] {
+export function blockEvents(block: Json, index: number): Json[] {
   const { type, text, thinking, signature, input, citation, ...start } = block;
   const deltas = [
     citation && { type: 'citations_delta', citation },
@@ -225,7 +232,7 @@ function blockEvents(block: Json, index: number): Json[] {
   ];
 }
 
-function itemEvents({ text, ...fields }: Json, output_index: number): Json[] {
+export function itemEvents({ text, ...fields }: Json, output_index: number): Json[] {
   const item = { status: 'completed', ...fields };
   const place = { item_id: fields['id'], output_index };
   const summaries = (fields['summary'] ?? []).flatMap((part: Json, summary_index: number) =>

@@ -29,7 +29,7 @@ function asDocumented(messages: readonly UIMessage[]): UIMessage[] {
     const endStep = (): void => {
       while (parts.at(-1)?.type === 'reasoning') parts.pop();
     };
-    for (const part of message.parts) {
+    for (const part of withoutLostItems(message.parts)) {
       const { state } = { state: '', ...part };
       if (part.type === 'step-start') endStep();
       if (state === 'approval-requested' && i < messages.length - 1) continue;
@@ -42,6 +42,13 @@ function asDocumented(messages: readonly UIMessage[]): UIMessage[] {
     endStep();
     return { ...message, parts };
   });
+}
+
+function withoutLostItems(parts: UIMessage['parts']): UIMessage['parts'] {
+  if (!parts.some((part) => 'state' in part && part.state === 'streaming')) return parts;
+  return JSON.parse(JSON.stringify(parts), (name, value) =>
+    name === 'itemId' ? undefined : value,
+  );
 }
 
 function wasAsked(part: object | undefined): boolean {

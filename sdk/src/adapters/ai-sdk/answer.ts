@@ -150,7 +150,9 @@ async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
       await report(options, error);
       return BROKE_OFF;
     });
-    if (end.type !== 'finish') await emit(unfinished(end.type === 'abort' ? 'stopped' : 'failed'));
+    // A stream that closes before the provider's last event finishes too.
+    const isWhole = end.type === 'finish' && !/^(interrupted|error)$/.test(end.finishReason ?? '');
+    if (!isWhole) await emit(unfinished(end.type === 'abort' ? 'stopped' : 'failed'));
     const saved = fence.signal.aborted
       ? null
       : await saveAnswer(chat, placement, [...chunks, end], {
