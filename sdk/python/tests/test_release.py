@@ -8,6 +8,8 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import griffe
+
 import fastpaca
 from fastpaca.langgraph import FastpacaSaver
 from fastpaca.openai_agents import FastpacaSession
@@ -48,11 +50,24 @@ def play(turn):
 
 
 class ReleaseTest(unittest.TestCase):
-    def test_each_reads_what_the_other_wrote(self) -> None:
-        released = self.enterContext(tempfile.TemporaryDirectory(RELEASE))
-        archive = ["git", "archive", f"{RELEASE}:sdk/python/src"]
+    def check_out(self, release: str) -> str:
+        released = self.enterContext(tempfile.TemporaryDirectory(release))
+        archive = ["git", "archive", f"{release}:sdk/python/src"]
         source = subprocess.check_output(archive, cwd=Path(__file__).parents[3])
         subprocess.run(["tar", "-x", "-C", released], input=source, check=True)
+        return released
+
+    def test_public_names_and_parameters_of_all_releases_remain(self) -> None:
+        today = griffe.load("fastpaca", search_paths=[Path(__file__).parents[1] / "src"])
+        for release in ("36119e7", RELEASE, "ed89718"):
+            released = griffe.load("fastpaca", search_paths=[self.check_out(release)])
+            changes = griffe.find_breaking_changes(released, today)
+            # Of values it compares only the source text.
+            values = (griffe.BreakageKind.PARAMETER_CHANGED_DEFAULT, griffe.BreakageKind.ATTRIBUTE_CHANGED_VALUE)
+            self.assertEqual([change.explain() for change in changes if change.kind not in values], [], release)
+
+    def test_each_reads_what_the_other_wrote(self) -> None:
+        released = self.check_out(RELEASE)
         for turn in range(5):
             path = "" if turn % 2 else released
             subprocess.run([sys.executable, __file__, str(turn)], env=os.environ | {"PYTHONPATH": path}, check=True)

@@ -8,6 +8,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Literal, cast
 
 from ._adapter import async_context
+from ._adapters.agents_calls import UNANSWERED as UNANSWERED
 from ._adapters.agents_calls import reopened, with_valid_ids
 from ._adapters.agents_usage import RunBill, bill_of
 from ._blocking import Client, Context
