@@ -1,8 +1,10 @@
 /** Adapters save large parts, and the rest of a turn whose part is too large. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import { after, test } from 'node:test';
 import { AIMessage, ToolMessage } from '@langchain/core/messages';
+import { protocol } from '@openai/agents';
 import { stepCountIs, tool, type UIMessage } from 'ai';
 import { z } from 'zod';
 import { createChatStore } from '../../sdk/src/ai-sdk.ts';
@@ -121,8 +123,7 @@ test('the report names the limit of the body if the parts exceed it together', a
     (messages) => chat.append(messages),
     (error) => errors.push(error),
   );
-  assert.match(errors.join(), /parts\[0\].*request body.*50331648 bytes/);
-  assert.doesNotMatch(errors.join(), /too many to store/);
+  assert.match(errors.join(), /parts\[0\].*body.*50331648 bytes/);
 });
 
 test('a refusal for another reason replaces nothing', async () => {
@@ -139,33 +140,54 @@ test('a refusal for another reason replaces nothing', async () => {
   await assert.rejects(saving, { code: 'payload_too_large', message: /nests/ });
 });
 
-test('a note keeps the layout of its part', () => {
-  const [long, many] = ['x'.repeat(500), Array.from({ length: 200 }, (_, n) => ({ n }))];
-  const image = { type: 'input_image', image_url: long };
-  for (const [part, expected] of [
-    [
-      { type: 'file', url: long },
-      { type: 'text', text: 'N' },
-    ],
-    [
-      { call_id: 'c', output: [image] },
-      { call_id: 'c', output: [{ type: 'input_text', text: 'N' }] },
-    ],
-    [
-      { id: 'c', input: { path: 'a', rows: many } },
-      { id: 'c', input: { path: 'a', rows: ['N'] } },
-    ],
-    [
-      { id: 'c', input: { ...many } },
-      { id: 'c', input: { note: 'N' } },
-    ],
-    [
-      { id: 'c', arguments: JSON.stringify({ long }) },
-      { id: 'c', arguments: '{"note":"N"}' },
-    ],
-  ] as const) {
-    assert.equal(JSON.stringify(withNote(part)).replace(NOTE, 'N'), JSON.stringify(expected));
+test('a note has the form of the value that it replaces', () => {
+  const vectors = readFileSync(new URL('oversize.json', import.meta.url), 'utf8');
+  const cases: Record<string, { part: object; saved: object }> = JSON.parse(
+    vectors.replaceAll('LONG', 'A'.repeat(500)),
+  );
+  for (const [name, { part, saved }] of Object.entries(cases)) {
+    const json = JSON.stringify(withNote(part))
+      .replace(NOTE, 'NOTE')
+      .replace(/W05vdCBz[\w+/=]+/, (data) => atob(data).replace(NOTE, 'NOTE64'));
+    assert.deepEqual(JSON.parse(json), saved, name);
   }
+});
+
+test('items of the Agents SDK fit its schema, wherever the large value was', async (t) => {
+  t.mock.method(console, 'error', () => undefined);
+  const [data, status] = [words(65), 'completed'] as const;
+  const result = { type: 'function_call_result', callId: 'c', name: 'export', status } as const;
+  const session = new FastpacaSession({ context: client.context('schema') });
+  await session.addItems([
+    { role: 'user', content: data },
+    { role: 'user', content: [{ type: 'input_file', file: data }] },
+    {
+      role: 'user',
+      content: [
+        { type: 'input_text', text: 'Listen.' },
+        { type: 'audio', audio: data },
+      ],
+    },
+    { role: 'assistant', status, content: [{ type: 'image', image: data }] },
+    { type: 'function_call', callId: 'c', name: 'export', arguments: `{"a":"${data}"}` },
+    { ...result, output: { type: 'file', file: data } },
+    { ...result, output: [{ type: 'input_image', image: data }] },
+  ]);
+  const items = await session.getItems();
+  assert.equal(items.length, 7);
+  for (const item of items) assert.match(JSON.stringify(protocol.ModelItem.parse(item)), NOTE);
+});
+
+test('of many parts that exceed a request together, most are saved', async () => {
+  const [text, errors] = [words(0.5), [] as Error[]];
+  const messages = Array.from({ length: 100 }, () => ({ role: 'user', content: text }));
+  const write = async (list: readonly (typeof messages)[number][]) => {
+    await client.context('many').append(list);
+    return list;
+  };
+  const saved = await saveRest(messages, write, (error) => errors.push(error));
+  assert.equal(saved.filter(({ content }) => content === text).length, 100 - errors.length);
+  assert.ok(errors.length <= 26);
 });
 
 test('a packed message that is too large keeps its other parts', async (t) => {

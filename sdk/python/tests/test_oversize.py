@@ -1,12 +1,18 @@
 """A turn with a part that is too large to store."""
 
+import base64
 import json
+import re
 import unittest
+from pathlib import Path
 from typing import Any
 
 from fastpaca import AsyncClient
+from fastpaca._oversize import with_note
 from fastpaca.openai_agents import FastpacaSession
 from test_client import new_id
+
+NOTE = r"\[Not saved: about \d+ characters, too large to store\.\]"
 
 
 class OversizeTest(unittest.IsolatedAsyncioTestCase):
@@ -29,4 +35,22 @@ class OversizeTest(unittest.IsolatedAsyncioTestCase):
         item: Any = {"type": "function_call_output", "call_id": "c", "output": "word    " * 131_072 * 17}
         with self.assertLogs("fastpaca", "ERROR") as logs:
             await session.add_items([item] * 3)
-        self.assertRegex(logs.output[0], "request body.*50331648 bytes")
+        self.assertRegex(logs.output[0], "body.*50331648 bytes")
+
+    def test_a_note_has_the_form_of_the_value_that_it_replaces(self) -> None:
+        vectors = (Path(__file__).parents[3] / "test/sdk/oversize.json").read_text()
+        for name, case in json.loads(vectors.replace("LONG", "A" * 500)).items():
+            saved = re.sub(NOTE, "NOTE", json.dumps(with_note(case["part"])))
+            saved = re.sub(
+                r"W05vdCBz[\w+/=]+", lambda m: re.sub(NOTE, "NOTE64", base64.b64decode(m[0]).decode()), saved
+            )
+            self.assertEqual(json.loads(saved), case["saved"], name)
+
+    async def test_a_message_keeps_its_other_content(self) -> None:
+        session = FastpacaSession(AsyncClient().context(new_id()))
+        text = {"type": "input_text", "text": "Read."}
+        item: Any = {"role": "user", "content": [text, {"type": "input_file", "file_data": "A" * 2**26}]}
+        with self.assertLogs("fastpaca", "ERROR"):
+            await session.add_items([item])
+        saved = json.loads(re.sub(NOTE, "NOTE", json.dumps(await session.get_items())))
+        self.assertEqual(saved, [{"role": "user", "content": [text, {"type": "input_text", "text": "NOTE"}]}])

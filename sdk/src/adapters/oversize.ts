@@ -1,78 +1,64 @@
-/** Saves the rest of a turn when one of its parts is too large to store. */
+/**
+ * Saves the rest of a turn when one of its parts is too large to store. A node may never see such a
+ * part, so the clients replace it. Both are held to the notes of test/sdk/oversize.json.
+ */
 import { FastpacaError } from '../client/errors.ts';
-import type { MessageInput } from '../client/types.ts';
 
 export type Report = (error: Error) => unknown;
 
-/** A part of at most this many characters is not why a request is too large. */
-const PART_CHARS_MIN = 1024 * 1024;
 /** A node closes the connection of a larger request, and its refusal may get lost. */
 export const REQUEST_CHARS_MAX = 64 * 1024 * 1024;
-/** Values that one write replaces. */
-const NOTES_MAX = 32;
-const PART_PATH = /^messages?(?:\[(\d+)\])?\.(?:parts\[(\d+)\]|metadata)$/;
+/** A smaller part is not why a request is too large. */
+const PART_CHARS_MIN = 64 * 1024;
+/** A list or object of many smaller members is replaced as a whole. */
+const MEMBER_CHARS_MIN = 1024 * 1024;
+const NOTES_MAX = 1000;
 const FILE_BLOCK =
-  /^(?:(?:input_)?(?:image|file|audio|video)(?:[_-](?:url|data))?|document|media)$/;
+  /^((input_|reasoning-)?(image|file|audio|video)([_-](url|data))?|document|media)$/;
+/** One transparent pixel, for places that take only an image. */
+const BLANK_PNG =
+  'iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAAC0lEQVR4nGNgAAIAAAUAAXpeqz8AAAAASUVORK5CYII=';
 
-type Fields = Readonly<Record<string, unknown>>;
+type Fields = Record<string, unknown>;
 
-/** A part of a message, or with `part` -1 its metadata. */
-interface Place {
-  readonly message: number;
-  readonly part: number;
-  readonly chars: number;
-}
-
-/** Calls `write`, and again with a note in place of each value that is too large. */
-export async function saveRest<M extends MessageInput, T>(
+/** Calls `write`. After each refusal for size, notes replace the largest quarter of the content. */
+export async function saveRest<M extends object, T>(
   given: readonly M[],
   write: (messages: readonly M[]) => Promise<T>,
   report: Report = console.error,
 ): Promise<T> {
-  const lost: Error[] = [];
-  for (let messages = given; ;) {
-    const places = lost.length < NOTES_MAX ? placesOf(messages) : [];
-    let place = places.find(({ chars }) => chars > REQUEST_CHARS_MAX);
-    let cause: unknown;
-    if (place === undefined) {
-      try {
-        const written = await write(messages);
-        for (const error of lost) await report(error);
-        return written;
-      } catch (error) {
-        place = refusedPlace(error, places);
-        if (place === undefined) throw error;
-        cause = error;
-      }
+  const [messages, lost] = [given.map((message) => ({ ...message })), [] as Error[]];
+  for (let refusal: FastpacaError | undefined; ;) {
+    const [count, charsMax] = [lost.length, refusal ? charsOf(messages) * 0.75 : REQUEST_CHARS_MAX];
+    while (lost.length < NOTES_MAX && charsOf(messages) > charsMax) {
+      const [index, message] = largest(messages) as [string, Fields];
+      const [field, value] = largest(message);
+      const [k, part] = Array.isArray(value) ? largest(value) : [undefined, value];
+      if (charsOf(part) < PART_CHARS_MIN) break;
+      lost.push(notSaved(`messages[${index}].${field}${k ? `[${k}]` : ''}`, part, refusal));
+      // Only items of the Responses API come with `content`.
+      const itemText = message['role'] === 'assistant' ? 'output_text' : 'input_text';
+      const noted = withNote(part, field === 'content' ? itemText : 'text');
+      message[field] = k ? (value as unknown[]).with(+k, noted) : noted;
     }
-    const { message: index, part, chars } = place;
-    const path = `messages[${index}].${part === -1 ? 'metadata' : `parts[${part}]`}`;
-    lost.push(notSaved(path, chars, cause));
-    messages = messages.map((message, i) => {
-      if (i !== index) return message;
-      if (part === -1) return { ...message, metadata: withNote(message.metadata ?? {}) };
-      return {
-        ...message,
-        parts: partsOf(message).map((one, k) => (k === part ? withNote(one) : one)),
-      };
-    });
+    if (refusal && lost.length === count) throw refusal;
+    try {
+      const written = await write(messages);
+      for (const error of lost) await report(error);
+      return written;
+    } catch (error) {
+      if (!isTooLarge(error)) throw error;
+      refusal = error;
+    }
   }
 }
 
-export function notSaved(path: string, chars: number, cause?: unknown): FastpacaError {
-  const problem =
-    isTooLarge(cause) && cause.path === null
-      ? `and the request body with it was refused ("${cause.message}")`
-      : 'too many to store';
+export function notSaved(path: string, value: unknown, cause?: Error): FastpacaError {
   const message =
-    `${path} has about ${chars} characters, ${problem}. A note was saved in place of its ` +
-    'largest value. Store such content elsewhere, and refer to it.';
-  return new FastpacaError(message, {
-    code: 'payload_too_large',
-    status: 413,
-    details: { path },
-    cause,
-  });
+    `${path} has about ${charsOf(value)} characters, and a note was saved in place of its largest ` +
+    `value. ${cause?.message ?? 'Store such content elsewhere, and refer to it.'}`;
+  const fields = { code: 'payload_too_large', status: 413, details: { path }, cause } as const;
+  return new FastpacaError(message, fields);
 }
 
 export function isTooLarge(error: unknown): error is FastpacaError {
@@ -80,76 +66,55 @@ export function isTooLarge(error: unknown): error is FastpacaError {
   return error instanceof FastpacaError && error.status === 413 && error.outcome === 'not_applied';
 }
 
-/** The place that the error names. If it names none, the request is too large: the largest. */
-function refusedPlace(error: unknown, places: readonly Place[]): Place | undefined {
-  if (!isTooLarge(error)) return undefined;
-  const large = places.filter(({ chars }) => chars > PART_CHARS_MIN);
-  if (error.path === null) return large.sort((a, b) => b.chars - a.chars)[0];
-  const [isPart, index = 0, number = -1] = PART_PATH.exec(error.path) ?? [];
-  return large.find(({ message, part }) => isPart && message === +index && part === +number);
-}
-
-function partsOf(message: MessageInput): readonly object[] {
-  return ('parts' in message ? message.parts : undefined) ?? [];
-}
-
-function placesOf(messages: readonly MessageInput[]): Place[] {
-  return messages.flatMap((each, message) =>
-    [each.metadata, ...partsOf(each)].map((value, i) => ({
-      message,
-      part: i - 1,
-      chars: charsOf(value),
-    })),
-  );
-}
-
 /** Approximate length of the JSON text, without making it. */
 export function charsOf(value: unknown): number {
   if (typeof value !== 'object' || value === null) return String(value).length + 2;
-  let chars = 2;
-  if (Array.isArray(value)) for (const item of value) chars += charsOf(item);
-  else
-    for (const [name, member] of Object.entries(value)) chars += name.length + 3 + charsOf(member);
-  return chars;
+  if (Array.isArray(value)) return value.reduce((sum: number, each) => sum + charsOf(each), 2);
+  return Object.entries(value).reduce((sum, [name, each]) => sum + name.length + charsOf(each), 2);
 }
 
-/** A copy with a note in place of its largest value. Ids stay, and values keep their JSON type. */
-export function withNote<T extends object>(part: T): T {
+/** A copy with a note in place of its largest value. The note has the form of that value. */
+export function withNote<T>(part: T, textType = 'text'): T {
   const note = `[Not saved: about ${charsOf(part)} characters, too large to store.]`;
-  return (isFile(part) ? textBlock(part, note) : replaceLargest(part, note, 0)) as T;
-}
-
-/** Null if no member has more than `charsMin`. */
-function replaceLargest(holder: object, note: string, charsMin: number): object | null {
-  let largest = { name: '', chars: charsMin, member: undefined as unknown };
-  for (const [name, member] of Object.entries(holder)) {
-    const chars = charsOf(member);
-    if (chars > largest.chars) largest = { name, chars, member };
-  }
-  if (largest.member === undefined) return null;
-  const copy = Array.isArray(holder) ? [...holder] : { ...holder };
-  return Object.assign(copy, { [largest.name]: noted(largest.member, note) });
-}
-
-function noted(value: unknown, note: string): unknown {
-  // Arguments of a call are JSON in a string.
-  if (typeof value !== 'object' || value === null)
-    return String(value).startsWith('{') ? JSON.stringify({ note }) : note;
-  if (isFile(value)) return textBlock(value, note);
-  const replaced = replaceLargest(value, note, Math.min(charsOf(value) / 2, PART_CHARS_MIN));
-  if (replaced !== null || !Array.isArray(value)) return replaced ?? { note };
-  return [typeof value[0]?.type === 'string' ? textBlock(value[0], note) : note];
-}
-
-function isFile(value: object): boolean {
-  return FILE_BLOCK.test(String((value as Fields)['type']));
-}
-
-function textBlock(like: object, text: string): object {
-  const { type, tool_call_id } = like as Fields;
-  return {
-    type: String(type).startsWith('input_') ? 'input_text' : 'text',
-    text,
-    ...(tool_call_id === undefined ? {} : { tool_call_id }),
+  const noted = (value: unknown): unknown => {
+    // Arguments of a call are JSON in a string.
+    if (typeof value !== 'object' || value === null)
+      return String(value).startsWith('{') ? JSON.stringify({ note }) : note;
+    const [name, member] = largest(value);
+    const isCrowd = charsOf(member) < Math.min(charsOf(value) / 16, MEMBER_CHARS_MIN);
+    if (Array.isArray(value)) return isCrowd ? [noted(member)] : value.with(+name, noted(member));
+    const { type, tool_call_id } = value as Fields;
+    if (FILE_BLOCK.test(String(type))) {
+      const text = /^input_(image|file)/.test(String(type)) ? 'input_text' : textType;
+      return { type: text, text: note, tool_call_id };
+    }
+    if (isCrowd) return { note };
+    return { ...value, ...(smallFile(value as Fields, name, note) ?? { [name]: noted(member) }) };
   };
+  return noted(part) as T;
+}
+
+/** Fields that turn the file in `holder[name]` into a small one. Undefined if there is no file. */
+function smallFile(holder: Fields, name: string, note: string): Fields | undefined {
+  const file = holder[name];
+  if (typeof file !== 'string') return undefined;
+  if ([holder['type'], holder['name']].includes('image_generation_call'))
+    return { [name]: BLANK_PNG };
+  const typeField = Object.keys(holder).find((each) => /^(mime|media|content)_?type$/i.test(each));
+  const isUrl = /(data|url)$/.test(name) && file.startsWith('data:');
+  if (!isUrl && !(name === 'data' && typeField)) return undefined;
+  const [type, data] = /^data:image/.test(file)
+    ? ['image/png', BLANK_PNG]
+    : ['text/plain', btoa(note)];
+  return {
+    [name]: isUrl ? `data:${type};base64,${data}` : data,
+    ...(typeField && { [typeField]: type }),
+  };
+}
+
+/** Name and value of the largest member. A `type` always stays. */
+function largest(holder: object): [string, unknown] {
+  const members = Object.entries(holder).filter(([name]) => name !== 'type');
+  const sizes = members.map(([, member]) => charsOf(member));
+  return members[sizes.indexOf(sizes.reduce((a, b) => Math.max(a, b), 0))] ?? ['note', ''];
 }

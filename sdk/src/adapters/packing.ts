@@ -52,7 +52,7 @@ export async function packRest(value: object, name: string): Promise<string> {
     return await pack(value);
   } catch (error) {
     if (!(error instanceof RangeError) || charsOf(value) <= FILE_BYTES_MAX / 2) throw error;
-    console.error(notSaved(name, charsOf(value), error));
+    console.error(notSaved(name, value, error));
     return packRest(withNote(value), name);
   }
 }

@@ -1,7 +1,9 @@
-"""Saves the rest of a turn when one of its parts is too large to store."""
+"""Saves the rest of a turn when one of its parts is too large to store. A node may never see such a part, so the
+clients replace it. Both are held to the notes of test/sdk/oversize.json."""
 
 from __future__ import annotations
 
+import base64
 import json
 import logging
 import re
@@ -11,120 +13,104 @@ from typing import Any, TypeVar
 from ._errors import FastpacaError
 
 T = TypeVar("T")
-Place = tuple[int, int]
-"""Index of a message and of its part; -1 for its metadata."""
 
-PART_CHARS_MIN = 1024 * 1024
-"""A part of at most this many characters is not why a request is too large."""
 REQUEST_CHARS_MAX = 64 * 1024 * 1024
 """A node closes the connection of a larger request, and its refusal may get lost."""
-NOTES_MAX = 32
-"""Values that one write replaces."""
-PART_PATH = re.compile(r"messages\[(\d+)\]\.(?:parts\[(\d+)\]|metadata)")
-FILE_BLOCK = re.compile(r"(input_)?(image|file|audio|video)([_-](url|data))?|document|media")
+PART_CHARS_MIN = 64 * 1024
+"""A smaller part is not why a request is too large."""
+MEMBER_CHARS_MIN = 1024 * 1024
+"""A list or object of many smaller members is replaced as a whole."""
+NOTES_MAX = 1000
+FILE_BLOCK = re.compile(r"(input_|reasoning-)?(image|file|audio|video)([_-](url|data))?|document|media")
+BLANK_PNG = "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAAC0lEQVR4nGNgAAIAAAUAAXpeqz8AAAAASUVORK5CYII="
+"""One transparent pixel, for places that take only an image."""
 
 
 async def save_rest(given: Sequence[Any], write: Callable[[list[Any]], Awaitable[T]]) -> T:
-    """Calls ``write``, and again with a note in place of each value that is too large."""
-    messages = list(given)
-    lost: list[tuple[str, int, FastpacaError | None]] = []
+    """Calls ``write``. After each refusal for size, notes replace the largest quarter of the content."""
+    messages = [dict(message) for message in given]
+    lost: list[tuple[str, Any, FastpacaError | None]] = []
+    refusal = None
     while True:
-        sizes = {
-            (index, part): chars_of(value)
-            for index, message in enumerate(messages)
-            for part, value in enumerate([message.get("metadata"), *message.get("parts", ())], -1)
-            if len(lost) < NOTES_MAX
-        }
-        place = next((place for place, chars in sizes.items() if chars > REQUEST_CHARS_MAX), None)
-        cause = None
-        if place is None:
-            try:
-                written = await write(messages)
-            except FastpacaError as error:
-                if (place := _refused_place(error, sizes)) is None:
-                    raise
-                cause = error
-            else:
-                for loss in lost:
-                    report(*loss)
-                return written
-        index, part = place
-        message = messages[index] = dict(messages[index])
-        if part == -1:
-            message["metadata"] = with_note(message["metadata"])
+        count, chars_max = len(lost), chars_of(messages) * 0.75 if refusal else REQUEST_CHARS_MAX
+        while len(lost) < NOTES_MAX and chars_of(messages) > chars_max:
+            index, message = _largest(messages)
+            field, value = _largest(message)
+            k, part = _largest(value) if isinstance(value, list | tuple) else (None, value)
+            if chars_of(part) < PART_CHARS_MIN:
+                break
+            lost.append((f"messages[{index}].{field}{'' if k is None else [k]}", part, refusal))
+            # Only items of the Responses API come with `content`.
+            item_text = "output_text" if message["role"] == "assistant" else "input_text"
+            noted = with_note(part, item_text if field == "content" else "text")
+            message[field] = noted if k is None else [*value[:k], noted, *value[k + 1 :]]
+        if refusal and len(lost) == count:
+            raise refusal
+        try:
+            written = await write(messages)
+        except FastpacaError as error:
+            if error.status != 413 or error.outcome != "not_applied":
+                raise
+            refusal = error
         else:
-            message["parts"] = [with_note(each) if i == part else each for i, each in enumerate(message["parts"])]
-        lost.append((f"messages[{index}].{'metadata' if part == -1 else f'parts[{part}]'}", sizes[place], cause))
+            for loss in lost:
+                report(*loss)
+            return written
 
 
-def report(path: str, chars: int, cause: FastpacaError | None = None) -> None:
-    is_body = cause is not None and cause.path is None
-    logging.getLogger("fastpaca").error(
-        "%s has about %d characters, %s. A note was saved in place of its largest value. "
-        "Store such content elsewhere, and refer to it.",
-        path,
-        chars,
-        f'and the request body with it was refused ("{cause}")' if is_body else "too many to store",
-    )
-
-
-def _refused_place(error: FastpacaError, sizes: Mapping[Place, int]) -> Place | None:
-    """The place that the error names. If it names none, the request is too large: the largest."""
-    if error.status != 413 or error.outcome != "not_applied":
-        return None
-    large = [place for place, chars in sizes.items() if chars > PART_CHARS_MIN]
-    if error.path is None:
-        return max(large, key=sizes.__getitem__, default=None)
-    match = PART_PATH.fullmatch(error.path)
-    place = (int(match[1]), int(match[2] or -1)) if match else None
-    return place if place in large else None
+def report(path: str, value: object, cause: Exception | None = None) -> None:
+    text = "%s has about %d characters, and a note was saved in place of its largest value. %s"
+    remedy = cause or "Store such content elsewhere, and refer to it."
+    logging.getLogger("fastpaca").error(text, path, chars_of(value), remedy)
 
 
 def chars_of(value: object) -> int:
     """Approximate length of the JSON text, without making it."""
     if isinstance(value, Mapping):
-        return 2 + sum(len(str(name)) + 3 + chars_of(member) for name, member in value.items())
-    if isinstance(value, list | tuple):
-        return 2 + sum(map(chars_of, value))
-    return 2 + len(str(value))
+        return 2 + sum(len(str(name)) + chars_of(member) for name, member in value.items())
+    return 2 + (sum(map(chars_of, value)) if isinstance(value, list | tuple) else len(str(value)))
 
 
-def with_note(part: Mapping[str, Any]) -> Any:
-    """A copy with a note in place of its largest value. Ids stay, and values keep their JSON type."""
+def with_note(part: Any, text_type: str = "text") -> Any:
+    """A copy with a note in place of its largest value. The note has the form of that value."""
     note = f"[Not saved: about {chars_of(part)} characters, too large to store.]"
-    if part.get("part_kind") == "file":
-        return {"part_kind": "text", "content": note}
-    return _text_block(part, note) if _is_file(part) else _replace_largest(part, note, 0)
 
-
-def _replace_largest(holder: Any, note: str, chars_min: float) -> Any:
-    """None if no member has more than ``chars_min``."""
-    copy: Any = dict(holder) if isinstance(holder, Mapping) else list(holder)
-    name = max(copy if isinstance(copy, dict) else range(len(copy)), key=lambda name: chars_of(copy[name]))
-    if chars_of(copy[name]) <= chars_min:
-        return None
-    copy[name] = _noted(copy[name], note)
-    return copy
-
-
-def _noted(value: Any, note: str) -> Any:
-    if not isinstance(value, Mapping | list | tuple):
-        # Arguments of a call are JSON in a string.
-        return json.dumps({"note": note}) if str(value).startswith("{") else note
-    chars_min = min(chars_of(value) / 2, PART_CHARS_MIN)
-    if isinstance(value, Mapping):
-        if value.get("kind") == "binary":
+    def noted(value: Any) -> Any:
+        if not isinstance(value, Mapping | list | tuple):
+            # Arguments of a call are JSON in a string.
+            return json.dumps({"note": note}, separators=(",", ":")) if str(value).startswith("{") else note
+        name, member = _largest(value)
+        is_crowd = chars_of(member) < min(chars_of(value) / 16, MEMBER_CHARS_MIN)
+        if not isinstance(value, Mapping):
+            return [noted(member)] if is_crowd else [*value[:name], noted(member), *value[name + 1 :]]
+        # Pydantic AI takes text for a file, except in speech. Some of its models take no text files.
+        if value.get("kind") == "binary" and "audio" not in part:
             return note
-        if _is_file(value):
-            return _text_block(value, note)
-        return _replace_largest(value, note, chars_min) or {"note": note}
-    is_blocks = isinstance(value[0], Mapping) and "type" in value[0]
-    return _replace_largest(value, note, chars_min) or [_text_block(value[0], note) if is_blocks else note]
+        kind = str(value.get("type"))
+        if FILE_BLOCK.fullmatch(kind):
+            return {"type": "input_text" if kind in ("input_image", "input_file") else text_type, "text": note}
+        return {"note": note} if is_crowd else {**value, **(_small_file(value, name, note) or {name: noted(member)})}
+
+    is_pydantic_file = isinstance(part, Mapping) and part.get("part_kind") == "file"
+    return {"part_kind": "text", "content": note} if is_pydantic_file else noted(part)
 
 
-def _is_file(value: Mapping[str, Any]) -> bool:
-    return FILE_BLOCK.fullmatch(str(value.get("type"))) is not None
+def _small_file(holder: Mapping[str, Any], name: str, note: str) -> dict[str, str] | None:
+    """Fields that turn the file in ``holder[name]`` into a small one. None if there is no file."""
+    if not isinstance(file := holder.get(name), str):
+        return None
+    if "image_generation_call" in (holder.get("type"), holder.get("name")):
+        return {name: BLANK_PNG}
+    type_fields = [each for each in holder if re.fullmatch("(?i)(mime|media|content)_?type", each)]
+    is_url = name.endswith(("data", "url")) and file.startswith("data:")
+    if not is_url and not (name == "data" and type_fields):
+        return None
+    text = base64.b64encode(note.encode()).decode()
+    kind, data = ("image/png", BLANK_PNG) if file.startswith("data:image") else ("text/plain", text)
+    return {name: f"data:{kind};base64,{data}" if is_url else data, **dict.fromkeys(type_fields, kind)}
 
 
-def _text_block(like: Mapping[str, Any], text: str) -> dict[str, Any]:
-    return {"type": "input_text" if str(like["type"]).startswith("input_") else "text", "text": text}
+def _largest(holder: Any) -> tuple[Any, Any]:
+    """Name and value of the largest member. A ``type`` always stays."""
+    members = holder.items() if isinstance(holder, Mapping) else enumerate(holder)
+    return max((each for each in members if each[0] != "type"), key=lambda each: chars_of(each[1]), default=(0, ""))

@@ -190,7 +190,7 @@ class FastpacaSessionService(BaseSessionService):
         for scope, path in ((State.APP_PREFIX, key[:1]), (State.USER_PREFIX, key[:2])):
             messages = [_state_message(name, value) for name, value in delta.items() if name.startswith(scope)]
             for start in range(0, len(messages), APPEND_MAX):
-                await self._context(path).append(messages[start : start + APPEND_MAX], upsert=True)
+                await save_rest(messages[start : start + APPEND_MAX], partial(self._context(path).append, upsert=True))
 
     async def _shared_state(self, key: SessionKey) -> Json:
         app, user = await asyncio.gather(self._read_state(key[:1]), self._read_state(key[:2]))

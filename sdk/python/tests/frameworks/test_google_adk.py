@@ -20,7 +20,7 @@ from google.adk.sessions import BaseSessionService, Session
 from google.adk.sessions.base_session_service import GetSessionConfig
 from google.adk.sessions.sqlite_session_service import SqliteSessionService
 from google.adk.tools import AgentTool, FunctionTool, LongRunningFunctionTool, ToolContext
-from google.genai.types import Content, FunctionResponse, Part
+from google.genai.types import Content, FunctionResponse, FunctionResponsePart, Part
 
 from fastpaca import AsyncClient, Client
 from fastpaca.google_adk import FastpacaSessionService, FastpacaUsage
@@ -251,6 +251,33 @@ class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
             await self.service.append_event(old, change({}))
         log = self.enterContext(Client()).context(self.context.id)
         until("the erasure", lambda: "secret" not in str(list(log.messages(include="all"))))
+
+    async def test_a_session_can_be_read_wherever_a_value_was_too_large(self) -> None:
+        data, text = bytes(49 * 2**20), "word    " * 2**23
+        file = FunctionResponsePart.from_bytes(data=data, mime_type="application/pdf")
+        parts = [
+            Part.from_bytes(data=data, mime_type="image/png"),
+            Part.from_function_call(name="f", args={"text": text}),
+            Part(function_response=FunctionResponse(name="f", response={"ok": True}, parts=[file])),
+        ]
+        events = [Event(author="shop", content=Content(role="user", parts=[part])) for part in parts]
+        session = await self.service.create_session(**KEY)
+        with self.assertLogs("fastpaca", "ERROR"):
+            for event in [*events, change({"user:report": text})]:
+                await self.service.append_event(session, event)
+        saved = await self.service.get_session(**KEY, config=GetSessionConfig())
+        assert saved is not None
+        self.assertEqual(["[Not saved: " in str(event.model_dump()) for event in saved.events], [True] * 4)
+        self.assertIn("[Not saved: ", saved.state["user:report"])
+
+    async def test_a_plain_note_in_place_of_a_file_can_be_read(self) -> None:
+        await self.service.create_session(**KEY)
+        result = {"name": "f", "parts": [{"inlineData": {"mimeType": "image/png", "data": "[Not saved]"}}]}
+        metadata = {"fastpaca": {"google-adk": {"author": "shop", "timestamp": 1}}}
+        await self.context.append({"role": "tool", "parts": [{"functionResponse": result}], "metadata": metadata})
+        saved = await self.service.get_session(**KEY, config=GetSessionConfig())
+        assert saved is not None
+        self.assertIn("b'[Not saved]'", str(saved.events[0].model_dump()))
 
     async def test_a_large_file_and_large_state_are_stored(self) -> None:
         session = await self.service.create_session(**KEY)

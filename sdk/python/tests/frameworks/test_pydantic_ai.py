@@ -12,13 +12,16 @@ from unittest.mock import patch
 from pydantic_ai import Agent, BinaryContent, DeferredToolRequests, ModelHTTPError, RunContext, Tool, UserError
 from pydantic_ai.capabilities import ProcessHistory
 from pydantic_ai.messages import (
+    FilePart,
     InstructionPart,
     ModelRequest,
     ModelResponse,
+    SpeechPart,
     TextPart,
     ThinkingPart,
     ToolCallPart,
     ToolReturnPart,
+    UserPromptPart,
 )
 from pydantic_ai.models.anthropic import AnthropicModel
 from pydantic_ai.models.fallback import FallbackModel
@@ -74,6 +77,18 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         self.assertTrue(saved[0] == results[0])
         self.assertRegex(" ".join(saved[1:]), r"^Rain\. \[Not saved: .*\] Rain\.$")
         self.assertEqual(len(logs.output), 1)
+
+    async def test_the_history_can_be_read_wherever_a_file_was_too_large(self) -> None:
+        file = BinaryContent(bytes(49 * 2**20), media_type="audio/wav")
+        messages: list[Any] = [
+            ModelRequest([UserPromptPart(["Listen.", file])]),
+            ModelResponse([FilePart(file), SpeechPart(speaker="assistant", audio=file), ToolCallPart("f", {}, "c")]),
+            ModelRequest([ToolReturnPart("f", file, "c")]),
+        ]
+        with self.assertLogs("fastpaca", "ERROR"):
+            await self.history.add_messages(messages)
+        parts = [part for message in await self.history.messages() for part in message.parts]
+        self.assertEqual(["[Not saved: " in repr(part) for part in parts], [True, True, True, False, True])
 
     async def kinds(self) -> list[str]:
         return [part["part_kind"] async for message in self.context.messages() for part in message["parts"]]

@@ -3,6 +3,7 @@ and the console read; the other fields of an event are in the metadata."""
 
 from __future__ import annotations
 
+import base64
 import json
 from collections.abc import Mapping
 from typing import Any
@@ -85,6 +86,10 @@ def _encode_part(part: Json) -> Json:
 
 def _decode_part(stored: Json) -> Json:
     part = {name: value for name, value in stored.items() if name not in ("type", "mediaType", "url")}
+    for result in part.get("functionResponse", {}).get("parts", []):
+        # Earlier clients saved the note for a file that was too large as plain text.
+        if (note := result.get("inlineData", {}).get("data", "")).startswith("["):
+            result["inlineData"] = {"mimeType": "text/plain", "data": base64.b64encode(note.encode()).decode()}
     if "data" in part:
         part["inlineData"] = {**part["inlineData"], "data": part.pop("data")}
     return part

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from .._frameworks import LAYOUT, layout_of
-from .._oversize import chars_of, report, with_note
+from .._oversize import report, with_note
 
 NAME = "claude"
 Json = dict[str, Any]
@@ -95,7 +95,7 @@ def _message_of(entry: Mapping[str, Any]) -> Json:
         return message
     packed = gzip.compress(json.dumps(entry, allow_nan=False).encode(), mtime=0)
     if len(packed) > FILE_BYTES_MAX:
-        report(f"The entry {entry.get('uuid')!r}", chars_of(entry))
+        report(f"The entry {entry.get('uuid')!r}", entry)
         return _message_of(with_note(entry))
     preview = _shorten(parts, PLAIN_DEPTH_MAX // 2)
     metadata = {LAYOUT: {NAME: {"gzip": base64.b64encode(packed).decode()}}}
