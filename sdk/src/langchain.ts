@@ -8,7 +8,7 @@ import { fromStored, isFromLangChain, toStored } from './adapters/langchain/lang
 import { callOf, isAnswer, KnownAnswers } from './adapters/langchain/model-calls.ts';
 import { UsageReporter, type UsageOptions } from './adapters/usage.ts';
 import { saveRest } from './adapters/oversize.ts';
-import { toBase64 } from './adapters/packing.ts';
+import { toBase64 } from './client/blobs.ts';
 
 const FIELDS = ['id', 'name', 'additional_kwargs', 'response_metadata', 'tool_calls', 'invalid_tool_calls', 'usage_metadata', 'artifact', 'status', 'metadata'];
 

@@ -6,12 +6,13 @@ import {
   BaseCheckpointSaver, compareWritesSortKeys, getCheckpointId, maxChannelVersion, TASKS, uuid5, WRITES_IDX_MAP, writesSortKey,
   type ChannelVersions, type Checkpoint, type CheckpointListOptions, type CheckpointMetadata, type CheckpointPendingWrite, type CheckpointTuple, type PendingWrite, type SerializerProtocol,
 } from '@langchain/langgraph-checkpoint';
+import { fromBase64, toBase64 } from './client/blobs.ts';
 import { createClient, type Client } from './client/client.ts';
 import type { Context } from './client/context.ts';
 import { FastpacaError, hasCode } from './client/errors.ts';
 import { ifExists } from './adapters/history.ts';
 import { ThreadBill } from './adapters/langchain/thread-bill.ts';
-import { toBase64 } from './adapters/packing.ts';
+import { through } from './adapters/packing.ts';
 import type { UsageOptions } from './adapters/usage.ts';
 import type { Message, NewMessage, NewPart, Settings } from './client/types.ts';
 
@@ -216,15 +217,11 @@ export class FastpacaSaver extends BaseCheckpointSaver {
 
   async #load(context: Context, part: Message['parts'][number] | undefined): Promise<unknown> {
     const { encoding, gzip, data } = part as unknown as Packed;
-    const packed = Uint8Array.from(atob(data), (char) => char.charCodeAt(0));
+    const packed = fromBase64(data);
     const value: unknown = await this.serde.loadsTyped(encoding, gzip ? await through(new DecompressionStream('gzip'), packed) : packed);
     this.#bill.take(context, value);
     return value;
   }
-}
-
-async function through(transform: CompressionStream | DecompressionStream, bytes: Uint8Array): Promise<Uint8Array> {
-  return new Uint8Array(await new Response(new Blob([bytes as Uint8Array<ArrayBuffer>]).stream().pipeThrough(transform)).arrayBuffer());
 }
 
 /** Message ids are short, whatever the names of channels and namespaces. */

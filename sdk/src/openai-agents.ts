@@ -6,7 +6,7 @@ import type {
 import type { Context } from './client/context.ts';
 import { contextOf, isWhole, usesWindow, type ConversationByContext, type ConversationById } from './adapters/conversation.ts';
 import { hasCode } from './client/errors.ts';
-import { ifExists, LAYOUT, layoutOf, readHistory, textOf, type HistoryMessage, type Item, type ItemPart } from './adapters/history.ts';
+import { ifExists, LAYOUT, layoutOf, readHistory, sortedJson, textOf, type HistoryMessage, type Item, type ItemPart } from './adapters/history.ts';
 import { beginBill, billOf, RunBill } from './adapters/openai-agents/run-bill.ts';
 import { saveRest } from './adapters/oversize.ts';
 import type { UsageOptions } from './adapters/usage.ts';
@@ -134,14 +134,14 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     const { expectedSuffix, replacement } = transaction;
     const messages = await readHistory(this.#context, isOwn, expectedSuffix.length < TAIL_MAX ? expectedSuffix.length + 1 : undefined);
     const kept = messages.length - expectedSuffix.length;
-    const isExpected = kept >= 0 && canonical(toItems(messages.slice(kept))) === canonical(expectedSuffix);
+    const isExpected = kept >= 0 && sortedJson(toItems(messages.slice(kept))) === sortedJson(expectedSuffix);
     const added = replacement.map(fromItem).map((message, i) => (kept + i === 0 ? { ...message, metadata: { ...message.metadata, [START]: start } } : message));
     try {
       // The store looks for the key before it compares the version.
       await saveRest(added, (rest) => this.#context.rewind(messages[kept - 1]?.seq ?? 0, rest, { ...options, if_version: isExpected ? version : NEVER }));
     } catch (error) {
       if (hasCode(error, 'conflict')) throw new Error(`The last items of session ${this.#context.id} are no longer those that the run has stored. Start a new run from the session.`, { cause: error });
-      const isRepeated = hasCode(error, 'idempotency_conflict') && canonical(await this.getItems(Infinity)).includes(canonical(replacement).slice(1, -1));
+      const isRepeated = hasCode(error, 'idempotency_conflict') && sortedJson(await this.getItems(Infinity)).includes(sortedJson(replacement).slice(1, -1));
       if (!isRepeated) throw error;
     }
   }
@@ -170,11 +170,6 @@ async function historyStart(context: Context): Promise<number | undefined> {
 }
 
 const isCompaction = ({ type }: AgentInputItem): boolean => type === 'compaction';
-
-/** JSON that does not depend on the order of fields. */
-function canonical(items: readonly AgentInputItem[]): string {
-  return JSON.stringify(items, (_, value) => (typeof value === 'object' && value !== null && !Array.isArray(value) ? Object.fromEntries(Object.entries(value).sort()) : value));
-}
 
 /** Each item is one message: its content, or the item itself as the only part. */
 function fromItem(item: AgentInputItem): NewMessage {

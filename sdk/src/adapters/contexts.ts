@@ -1,6 +1,5 @@
 /** Names, creation, writes and erasure of contexts, for adapters that store many conversations. */
 import type { Context } from '../client/context.ts';
-import { FastpacaError } from '../client/errors.ts';
 import { ifExists } from './history.ts';
 import type { AppendedList, ContextInfo, NewMessage, Settings } from '../client/types.ts';
 import { jsonBytes } from './packing.ts';
@@ -8,8 +7,6 @@ import { jsonBytes } from './packing.ts';
 /** Limits of one append, below those of the server. */
 const BATCH = { messages: 500, parts: 4000, bytes: 8 * 1024 * 1024 };
 const PARALLEL_CALLS = 16;
-const ATTEMPTS_MAX = 100;
-const BACKOFF_MS = 5;
 
 /** The first 32 hexadecimal digits of the SHA-256. */
 export async function hashOf(text: string): Promise<string> {
@@ -74,19 +71,6 @@ export async function upsert(context: Context, messages: readonly NewMessage[]) 
   }
   if (batch.messages.length > 0) await write(batch.messages);
   return places;
-}
-
-/** Repeats a read and its write with `if_version`. The last attempt's conflict is thrown. */
-export async function retryConflicts<T>(readAndWrite: () => Promise<T>): Promise<T> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return await readAndWrite();
-    } catch (error) {
-      const isConflict = error instanceof FastpacaError && error.code === 'conflict';
-      if (!isConflict || attempt === ATTEMPTS_MAX) throw error;
-    }
-    await new Promise((resolve) => setTimeout(resolve, Math.random() * attempt * BACKOFF_MS));
-  }
 }
 
 /** Maps with a bounded number of calls at a time, and leaves out results that are null. */

@@ -1,10 +1,13 @@
 /** Conversations as adapters read them. Messages that another framework wrote come as OpenAI items, which the server makes of any layout. */
 import type { Context } from '../client/context.ts';
 import { FastpacaError } from '../client/errors.ts';
+import { pause } from '../client/transport.ts';
 import type { Message, WindowMessage } from '../client/types.ts';
 
 /** Metadata field of a message in the layout of a framework: by the layout's name, what it has beside role and parts. */
 export const LAYOUT = 'fastpaca';
+const ATTEMPTS_MAX = 100;
+const RETRY_MS = 5;
 
 export type ItemPart =
   | { readonly type: 'input_text' | 'output_text'; readonly text: string }
@@ -68,6 +71,27 @@ export async function ifExists<T>(call: () => Promise<T>, otherwise: T): Promise
     if (error instanceof FastpacaError && ['context_not_found', 'message_not_found'].includes(error.code)) return otherwise;
     throw error;
   }
+}
+
+/** Repeats a read and its write while `if_version` fails. The last attempt's conflict is thrown. */
+export async function retryRaces<T>(change: () => Promise<T>): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await change();
+    } catch (error) {
+      const isRace = error instanceof FastpacaError && error.details['found'] !== undefined;
+      if (!isRace || attempt === ATTEMPTS_MAX) throw error;
+      await pause(Math.random() * attempt * RETRY_MS, undefined);
+    }
+  }
+}
+
+/** JSON that does not depend on the order of fields. */
+export function sortedJson(whole: unknown): string {
+  return JSON.stringify(whole, (_, value: unknown) => {
+    if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
+    return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
+  });
 }
 
 /** Node.js 20 has no Array.fromAsync. */

@@ -103,7 +103,7 @@ function smallFile(holder: Fields, name: string, note: string): Fields | undefin
   const typeField = Object.keys(holder).find((each) => /^(mime|media|content)_?type$/i.test(each));
   const isUrl = /(data|url)$/.test(name) && file.startsWith('data:');
   if (!isUrl && !(name === 'data' && typeField)) return undefined;
-  const [type, data] = /^data:image/.test(file)
+  const [type, data] = file.startsWith('data:image')
     ? ['image/png', BLANK_PNG]
     : ['text/plain', btoa(note)];
   return {

@@ -3,6 +3,7 @@
  * server stores as a file, beside a preview for the console and for windows.
  */
 import { charsOf, notSaved, withNote } from './oversize.ts';
+import { fromBase64, toBase64 } from '../client/blobs.ts';
 import type { NewPart } from '../client/types.ts';
 
 export const PARTS_MAX = 1000;
@@ -14,7 +15,6 @@ const FILE_CHARS_MIN = 64 * 1024;
 const PREVIEW_BYTES_MAX = 5 * 1024 * 1024;
 /** Lengths to which strings and lists are cut, until the preview fits. */
 const PREVIEW_LENGTHS = [FILE_CHARS_MIN, 4096, 256];
-const CHUNK = 0x8000;
 
 export function jsonBytes(value: unknown): number {
   return new TextEncoder().encode(JSON.stringify(value)).length;
@@ -25,10 +25,7 @@ export function fitsMessage(value: unknown): boolean {
 }
 
 export async function pack(value: unknown): Promise<string> {
-  const stream = new Blob([JSON.stringify(value)])
-    .stream()
-    .pipeThrough(new CompressionStream('gzip'));
-  const bytes = new Uint8Array(await new Response(stream).arrayBuffer());
+  const bytes = await through(new CompressionStream('gzip'), JSON.stringify(value));
   if (bytes.length > FILE_BYTES_MAX) {
     throw new RangeError(
       `An entry has ${bytes.length} bytes after compression, more than 32 MiB. ` +
@@ -36,14 +33,6 @@ export async function pack(value: unknown): Promise<string> {
     );
   }
   return toBase64(bytes);
-}
-
-export function toBase64(bytes: Uint8Array): string {
-  let text = '';
-  for (let at = 0; at < bytes.length; at += CHUNK) {
-    text += String.fromCharCode(...bytes.subarray(at, at + CHUNK));
-  }
-  return btoa(text);
 }
 
 /** As `pack`, with a note in place of each value that is too large. `name` is for the report. */
@@ -58,10 +47,13 @@ export async function packRest(value: object, name: string): Promise<string> {
 }
 
 export async function unpack<T>(base64: string): Promise<T> {
-  const text = atob(base64);
-  const bytes = new Uint8Array(text.length).map((_, i) => text.charCodeAt(i));
-  const stream = new Blob([bytes]).stream().pipeThrough(new DecompressionStream('gzip'));
-  return (await new Response(stream).json()) as T;
+  const bytes = await through(new DecompressionStream('gzip'), fromBase64(base64));
+  return JSON.parse(new TextDecoder().decode(bytes)) as T;
+}
+
+export async function through(codec: CompressionStream, content: Uint8Array | string) {
+  const stream = new Blob([content as Uint8Array<ArrayBuffer>]).stream().pipeThrough(codec);
+  return new Uint8Array(await new Response(stream).arrayBuffer());
 }
 
 /** The parts with long strings and lists cut. Tool calls and results keep their ids. */

@@ -9,14 +9,22 @@ const CHUNK_BYTES = 8192;
 
 /** A request body with base64 in place of bytes. */
 export function withBase64(body: unknown): unknown {
-  return mapBlobs(body, (blob) => {
-    if (!ArrayBuffer.isView(blob)) return blob;
-    const bytes = new Uint8Array(blob.buffer, blob.byteOffset, blob.byteLength);
-    let binary = '';
-    for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
-      binary += String.fromCharCode(...bytes.subarray(at, at + CHUNK_BYTES));
-    return btoa(binary);
-  });
+  return mapBlobs(body, (blob) => (ArrayBuffer.isView(blob) ? toBase64(blob) : blob));
+}
+
+export function toBase64({ buffer, byteOffset, byteLength }: ArrayBufferView): string {
+  const bytes = new Uint8Array(buffer, byteOffset, byteLength);
+  let binary = '';
+  for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
+    binary += String.fromCharCode(...bytes.subarray(at, at + CHUNK_BYTES));
+  return btoa(binary);
+}
+
+export function fromBase64(text: string): Uint8Array {
+  const binary = atob(text.replaceAll('-', '+').replaceAll('_', '/'));
+  const bytes = new Uint8Array(binary.length);
+  for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at);
+  return bytes;
 }
 
 /** A window as the provider's SDK takes it. `options` are those of the read. */
@@ -25,12 +33,7 @@ export function withBytes<T>(
   options: { readonly for?: unknown; readonly attachments?: unknown },
 ): T {
   if (options.for !== 'bedrock' || options.attachments === 'links') return window;
-  return mapBlobs(window, (blob) => {
-    const binary = atob(String(blob).replaceAll('-', '+').replaceAll('_', '/'));
-    const bytes = new Uint8Array(binary.length);
-    for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at);
-    return bytes;
-  }) as T;
+  return mapBlobs(window, (blob) => fromBase64(String(blob))) as T;
 }
 
 /** Copies only what changes. */

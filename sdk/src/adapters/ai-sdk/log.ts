@@ -3,15 +3,11 @@ import type { UIMessage } from 'ai';
 import type { Context } from '../../client/context.ts';
 import { FastpacaError } from '../../client/errors.ts';
 import { ifExists, readHistory } from '../history.ts';
-import { pause } from '../../client/transport.ts';
 import type { Message } from '../../client/types.ts';
 import { isOwn, toChat, type ChatEntry } from './messages.ts';
 
 /** Messages that are read first. Most requests are about the newest ones. */
 const TAIL = 8;
-/** Attempts of a change while other writers are faster. Then the conflict is thrown. */
-const ATTEMPTS_MAX = 30;
-const RETRY_MS = 10;
 
 export interface ChatLog {
   readonly version: number;
@@ -35,19 +31,6 @@ export async function readLog(chat: Context, ids?: readonly string[]): Promise<C
 
 export function indexOf({ entries }: ChatLog, id: string | undefined): number {
   return entries.findIndex(({ message }) => message.id === id);
-}
-
-/** Runs `change` again while its `if_version` fails. */
-export async function retryRaces<T>(change: () => Promise<T>): Promise<T> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return await change();
-    } catch (error) {
-      const isRace = error instanceof FastpacaError && error.details['found'] !== undefined;
-      if (!isRace || attempt === ATTEMPTS_MAX) throw error;
-      await pause(Math.random() * attempt * RETRY_MS, undefined);
-    }
-  }
 }
 
 export function conflict(problem: string, details: Record<string, unknown> = {}): FastpacaError {

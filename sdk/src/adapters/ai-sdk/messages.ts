@@ -1,6 +1,7 @@
 /** Converts between stored messages and UI messages of the AI SDK. */
 import type { DynamicToolUIPart, ToolSet, UIMessage } from 'ai';
-import { LAYOUT, textOf, type HistoryMessage, type Item, type ItemPart } from '../history.ts';
+import { LAYOUT, sortedJson, textOf } from '../history.ts';
+import type { HistoryMessage, Item, ItemPart } from '../history.ts';
 import type { Message, NewMessage } from '../../client/types.ts';
 import { joinOutputs, OUTPUTS, splitOutputs } from './model-outputs.ts';
 
@@ -181,10 +182,7 @@ export async function fromUi(
 
 /** The content as JSON with sorted keys: validation on the way from a page reorders them. */
 export function jsonOf({ role, parts, metadata }: UIMessage): string {
-  return JSON.stringify([role, parts, metadata ?? {}], (_, value: unknown) => {
-    if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
-    return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
-  });
+  return sortedJson([role, parts, metadata ?? {}]);
 }
 
 export function callsOf({ parts }: UIMessage): DynamicToolUIPart[] {

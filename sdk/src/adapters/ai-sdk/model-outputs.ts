@@ -3,7 +3,7 @@
  * summaries and searches go by that. The output for the page is in the message's metadata.
  */
 import type { ToolResultPart, ToolSet, UIMessage } from 'ai';
-import { withBase64 } from '../../client/blobs.ts';
+import { toBase64 } from '../../client/blobs.ts';
 
 /** Metadata field with the tools' own outputs, by call. Pages never see it. */
 export const OUTPUTS = 'fastpaca_outputs';
@@ -88,8 +88,8 @@ function asJson(output: ModelOutput): unknown {
     if (item.type !== 'file' || item.data.type !== 'data') return item;
     const { data } = item.data;
     const given = data instanceof ArrayBuffer ? new Uint8Array(data) : data;
-    const { bytes } = withBase64({ bytes: given }) as { bytes: string };
-    return { ...item, data: { type: 'data', data: bytes } };
+    const text = typeof given === 'string' ? given : toBase64(given);
+    return { ...item, data: { type: 'data', data: text } };
   });
   return { ...output, value };
 }

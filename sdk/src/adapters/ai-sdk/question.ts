@@ -9,10 +9,10 @@ import {
   indexOf,
   invalid,
   readLog,
-  retryRaces,
   unseenConflict,
+  type ChatLog,
 } from './log.ts';
-import type { ChatLog } from './log.ts';
+import { retryRaces } from '../history.ts';
 import { callsOf, fromUi, jsonOf, type ChatEntry } from './messages.ts';
 import { formatOf } from './window.ts';
 

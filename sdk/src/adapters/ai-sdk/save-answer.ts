@@ -1,9 +1,10 @@
 /** Saves an answer directly behind its question, once, and only while that question is unchanged. */
 import type { ToolSet, UIMessage, UIMessageChunk } from 'ai';
 import type { Context } from '../../client/context.ts';
+import { retryRaces } from '../history.ts';
 import { saveRest, type Report } from '../oversize.ts';
 import type { Message, NewMessage } from '../../client/types.ts';
-import { indexOf, readLog, retryRaces } from './log.ts';
+import { indexOf, readLog } from './log.ts';
 import { fromUi, jsonOf, NO_WINDOW, WINDOW, type WindowName } from './messages.ts';
 import { toMessage } from './response.ts';
 

@@ -1,9 +1,10 @@
 /** Saves a whole list of messages, merged with the turns that other writers have added. */
 import type { ToolSet, UIMessage } from 'ai';
 import type { Context } from '../../client/context.ts';
+import { retryRaces } from '../history.ts';
 import { saveRest } from '../oversize.ts';
 import type { NewMessage } from '../../client/types.ts';
-import { checkSeen, invalid, readLog, retryRaces, unseenConflict, type ChatLog } from './log.ts';
+import { checkSeen, invalid, readLog, unseenConflict, type ChatLog } from './log.ts';
 import { fromUi, jsonOf, NO_WINDOW, UNSEEN, withFailedCalls } from './messages.ts';
 
 type List = readonly UIMessage[];

@@ -162,11 +162,7 @@ async function convertFromLog(
 }
 
 async function shownOutput(shown: ModelOutput, part: ResultPart, tools: ToolSet) {
-  if (part.isModelOutput === true) {
-    // An older node takes a stored model output for data.
-    const isData = 'value' in shown && JSON.stringify(shown.value) === JSON.stringify(part.output);
-    return isData ? storedOutput(part.output) : shown;
-  }
+  if (part.isModelOutput === true) return shown;
   const text = shown.type === 'text' && shown.value !== part.output ? shown.value : '';
   if (text === MASK) return shown;
   const output = (await modelOutputOf(part, tools)) ?? shown;

@@ -10,9 +10,9 @@ import {
   type StorageResourceType as Resource,
 } from '@mastra/core/storage';
 import type { Context } from '../../client/context.ts';
-import { ifExists } from '../history.ts';
+import { ifExists, retryRaces } from '../history.ts';
 import type { ContextEntry, NewMessage } from '../../client/types.ts';
-import { gather, messageIdOf, retryConflicts, upsert } from '../contexts.ts';
+import { gather, messageIdOf, upsert } from '../contexts.ts';
 import { KeyedQueue } from '../keyed-queue.ts';
 import type { MastraContexts } from './mastra-contexts.ts';
 import { delegatedThreads } from './mastra-delegation.ts';
@@ -166,7 +166,7 @@ export class FastpacaMemory extends MemoryStorage {
   async updateMessages({ messages }: Input<'updateMessages'>): Promise<MastraDBMessage[]> {
     const updated: MastraDBMessage[] = [];
     for (const update of messages) {
-      const message = await retryConflicts(() => this.#update(update));
+      const message = await retryRaces(() => this.#update(update));
       if (message !== null) updated.push(message);
     }
     return updated;

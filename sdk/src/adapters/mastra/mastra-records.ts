@@ -1,8 +1,7 @@
 /** The record of a Mastra thread, resource or run: one message without parts, changed by compare-and-set. */
 import type { Context } from '../../client/context.ts';
-import { ifExists, LAYOUT, layoutOf } from '../history.ts';
+import { ifExists, LAYOUT, layoutOf, retryRaces } from '../history.ts';
 import type { ContextInfo, Message, NewMessage } from '../../client/types.ts';
-import { retryConflicts } from '../contexts.ts';
 import { fitsMessage, pack, unpack } from '../packing.ts';
 
 export interface Dated {
@@ -35,7 +34,7 @@ export async function changeRecord<T extends Dated, R extends T | null>(
   context: Context,
   change: (old: T | null) => R | Promise<R>,
 ): Promise<R> {
-  return retryConflicts(async () => {
+  return retryRaces(async () => {
     const info = await ifExists(() => context.info(), undefined);
     const old = info === undefined ? null : await readRecord<T>(context, info);
     const value = await change(old);
