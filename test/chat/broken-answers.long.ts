@@ -75,7 +75,7 @@ const VENDORS = {
 };
 type Vendor = (typeof VENDORS)[keyof typeof VENDORS];
 
-const question = (id: string): UIMessage => ({
+const question = (id: string): UIMessage<object> => ({
   id,
   role: 'user',
   parts: [{ type: 'text', text: id }],

@@ -38,7 +38,7 @@ class OversizeTest(unittest.IsolatedAsyncioTestCase):
         self.assertRegex(logs.output[0], "body.*50331648 bytes")
 
     def test_a_note_has_the_form_of_the_value_that_it_replaces(self) -> None:
-        vectors = (Path(__file__).parents[3] / "test/sdk/oversize.json").read_text()
+        vectors = (Path(__file__).parents[3] / "test/sdk/adapters/oversize.json").read_text()
         for name, case in json.loads(vectors.replace("LONG", "A" * 500)).items():
             saved = re.sub(NOTE, "NOTE", json.dumps(with_note(case["part"])))
             saved = re.sub(

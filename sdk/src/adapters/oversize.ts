@@ -1,6 +1,6 @@
 /**
  * Saves the rest of a turn when one of its parts is too large to store. A node may never see such a
- * part, so the clients replace it. Both are held to the notes of test/sdk/oversize.json.
+ * part, so the clients replace it. Both are held to the notes of test/sdk/adapters/oversize.json.
  */
 import { FastpacaError } from '../client/errors.ts';
 

@@ -1,5 +1,5 @@
 """Saves the rest of a turn when one of its parts is too large to store. A node may never see such a part, so the
-clients replace it. Both are held to the notes of test/sdk/oversize.json."""
+clients replace it. Both are held to the notes of test/sdk/adapters/oversize.json."""
 
 from __future__ import annotations
 

@@ -7,15 +7,15 @@ import { AIMessage, ToolMessage } from '@langchain/core/messages';
 import { protocol } from '@openai/agents';
 import { stepCountIs, tool, type UIMessage } from 'ai';
 import { z } from 'zod';
-import { createChatStore } from '../../sdk/src/ai-sdk.ts';
-import { ThreadLog } from '../../sdk/src/adapters/assistant-ui/thread-log.ts';
-import { createClient, type FastpacaError } from '../../sdk/src/index.ts';
-import { FastpacaChatMessageHistory } from '../../sdk/src/langchain.ts';
-import { FastpacaSession } from '../../sdk/src/openai-agents.ts';
-import { saveRest, withNote } from '../../sdk/src/adapters/oversize.ts';
-import { packRest, unpack } from '../../sdk/src/adapters/packing.ts';
-import { calls, says, scripted } from '../chat/scripted-model.ts';
-import { ClusterProcesses, until } from '../support/processes.ts';
+import { createChatStore } from '../../../sdk/src/ai-sdk.ts';
+import { ThreadLog } from '../../../sdk/src/adapters/assistant-ui/thread-log.ts';
+import { createClient, type FastpacaError } from '../../../sdk/src/index.ts';
+import { FastpacaChatMessageHistory } from '../../../sdk/src/langchain.ts';
+import { FastpacaSession } from '../../../sdk/src/openai-agents.ts';
+import { saveRest, withNote } from '../../../sdk/src/adapters/oversize.ts';
+import { packRest, unpack } from '../../../sdk/src/adapters/packing.ts';
+import { calls, says, scripted } from '../../chat/scripted-model.ts';
+import { ClusterProcesses, until } from '../../support/processes.ts';
 
 const cluster = await ClusterProcesses.start(1);
 after(() => cluster.stop());
@@ -170,8 +170,8 @@ test('items of the Agents SDK fit its schema, wherever the large value was', asy
     },
     { role: 'assistant', status, content: [{ type: 'image', image: data }] },
     { type: 'function_call', callId: 'c', name: 'export', arguments: `{"a":"${data}"}` },
-    { ...result, output: { type: 'file', file: data } },
-    { ...result, output: [{ type: 'input_image', image: data }] },
+    { ...result, output: { type: 'file' as const, file: data } },
+    { ...result, output: [{ type: 'input_image' as const, image: data }] },
   ]);
   const items = await session.getItems();
   assert.equal(items.length, 7);
