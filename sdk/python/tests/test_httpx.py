@@ -91,6 +91,7 @@ class HttpxTest(unittest.TestCase):
     def test_compact_with_costs_one_read_without_need_and_passes_its_options(self) -> None:
         messages = [{"seq": i, "role": "user", "token_count": n} for i, n in enumerate((700, 1, 299, 1), 1)]
         answer = {"needs_compaction": False, "token_budget": 1000, "messages": messages, "claim": "c"}
+        answer["turns"] = [1, 2, 3, 4]
         seen = mock.Mock(side_effect=lambda _: httpx.Response(200, json=answer))
         chat = mocked(seen).context("c")
         self.assertEqual((chat.compact_with(self.fail), seen.call_count), (False, 1))
