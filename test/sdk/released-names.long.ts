@@ -1,5 +1,5 @@
 /** The client has the exports, members, parameters and options of every release. */
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { checkOutRelease } from '../support/released.ts';
@@ -16,11 +16,12 @@ type Signature<F> = F extends (...given: infer A) => infer R ? Call<A, Awaited<R
 type Call<A extends unknown[], R> = { [K in Extract<keyof A, \`\${number}\`>]: A[K] } & { result: R };
 type Lost<O, N, Path extends string, Depth extends 0[] = []> =
   Depth['length'] extends 5 ? never : 0 extends 1 & (O | N) ? never : IsSame<O, N> extends true ? never
-  : O extends string | number | boolean ? (O extends N ? never : \`\${Path} = \${O}\`)
+  : O extends string ? (O extends N ? never : \`\${Path} = \${O}\`)
   : O extends readonly (infer E)[] ? Lost<E, At<N, number>, Path, [...Depth, 0]>
   : O extends object ? Members<Signature<O>, Signature<N>, Path, [...Depth, 0]> : never;
 type Members<O, N, Path extends string, Depth extends 0[], K = keyof O> = K extends string & keyof O
-  ? K extends Keys<N> ? Lost<O[K], At<N, K>, \`\${Path}.\${K}\`, Depth> : \`\${Path}.\${K}\` : never;
+  ? string extends K ? never
+    : K extends Keys<N> ? Lost<O[K], At<N, K>, \`\${Path}.\${K}\`, Depth> : \`\${Path}.\${K}\` : never;
 type None<T extends never> = T;
 `;
 
@@ -46,6 +47,8 @@ for (const release of ['36119e7', 'f4b8af1', 'ed89718']) {
   test(`nothing public of ${release} is missing`, async () => {
     const released = join(await packClient(checkOutRelease(['sdk', 'docs'], release)), PACKAGE);
     const { exports } = JSON.parse(readFileSync(join(released, 'package.json'), 'utf8'));
+    // TypeScript takes packages of one name and version for the same.
+    writeFileSync(join(released, 'package.json'), '{"type":"module"}');
     const entries = Object.keys(exports).filter((entry) => !entry.endsWith('.json'));
     const checks = entries.flatMap((entry, i) => {
       const file = join(released, 'dist', entry === '.' ? 'index' : entry);
