@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { compactionDue, cutTarget, triggerTokens } from '../../../src/contexts/records/budget.ts';
-import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Projection, projectView, RoleKind, rowParts, type WindowState, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../../src/contexts/index.ts';
+import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Projection, projectView, RoleKind, rowParts, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../../src/contexts/index.ts';
 import { stepStarts } from '../../../src/contexts/window/floor.ts';
 import { REPLACEMENT_SPAN } from '../../../src/contexts/records/message.ts';
 import { hasTextResult } from '../../../src/contexts/window/shrink-results.ts';
