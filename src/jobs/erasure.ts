@@ -41,8 +41,10 @@ export interface ErasureOptions {
     hasFormat(format: number): boolean;
     propose(group: GroupId, command: Uint8Array, urgency: 'essential'): Promise<unknown>;
   };
-  readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
+  readonly network: Pick<PeerNetwork, 'request' | 'handle' | 'isUp'>;
   readonly nodeOf: (group: GroupId, replica: ReplicaId) => NodeId | undefined;
+  /** Nodes whose disks may have traces of former replicas. */
+  readonly mayHaveHosted: (group: GroupId) => readonly NodeId[];
   /** null where no archive is configured. */
   readonly archive: ErasedArchive | null;
   readonly logger: Pick<Logger, 'info' | 'warn'>;
@@ -283,12 +285,16 @@ export class Erasure {
 
   /** Whether all replicas are clean, and the nodes that hold it up. None starts to clean before all have applied. */
   private async checkReplicas({ trace, startedAt }: Round): Promise<{ isClean: boolean; reasons: readonly string[] }> {
+    const { router, network, mayHaveHosted } = this.options;
     const nodes = this.nodesOf(trace.group);
     if (nodes === null) return { isClean: false, reasons: ['a replica on an unknown node'] };
     const behind = await this.denyingNodes(nodes, { ...trace, ask: 'applied' });
     if (behind.length > 0) return { isClean: false, reasons: behind };
-    const unclean = await this.denyingNodes(nodes, { ...trace, ask: 'clean' });
-    return { isClean: unclean.length === 0, reasons: performance.now() - startedAt < CLEANING_MS ? [] : unclean };
+    // Before LIFE_FORMAT, a node without a replica never says yes.
+    const others = router.hasFormat(LIFE_FORMAT) ? mayHaveHosted(trace.group).filter((node) => !nodes.includes(node)) : [];
+    const [own, former] = await Promise.all([this.denyingNodes(nodes, { ...trace, ask: 'clean' }), this.denyingNodes(others, { ...trace, contexts: [], ask: 'clean' })]);
+    const unclean = [...own, ...former];
+    return { isClean: unclean.length === 0, reasons: performance.now() - startedAt < CLEANING_MS ? former.filter((node) => !network.isUp(node)) : unclean };
   }
 
   /** Nodes of all members, including those that join or leave: every replica holds the content. null if one is unknown. */

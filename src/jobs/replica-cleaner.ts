@@ -10,7 +10,7 @@ import type { Logger } from '../telemetry/log.ts';
 export interface Trace {
   readonly group: GroupId;
   readonly upTo: number;
-  /** At least one. */
+  /** None: everything that a former replica of the group has left on this node. */
   readonly contexts: readonly string[];
 }
 
@@ -71,12 +71,14 @@ export class ReplicaCleaner {
 
   answer({ ask, ...trace }: ErasureQuestion): boolean {
     const { host, storage } = this.options;
-    if (this.job.isClosed || host.status(trace.group) === undefined || storage.durableApplied(trace.group) < trace.upTo) return false;
+    if (this.job.isClosed) return false;
+    if (trace.contexts.length === 0) return host.status(trace.group) === undefined && this.isClean(trace);
+    if (host.status(trace.group) === undefined || storage.durableApplied(trace.group) < trace.upTo) return false;
+    if (ask === 'clean') host.trimLog(trace.group, trace.upTo);
     return ask === 'applied' || this.isClean(trace);
   }
 
   private isClean(trace: Trace): boolean {
-    this.options.host.trimLog(trace.group, trace.upTo);
     const name = JSON.stringify([trace.upTo, trace.contexts]);
     const known = this.tasks.get(trace.group);
     if (known?.name === name) return known.isDone;
@@ -117,8 +119,9 @@ export class ReplicaCleaner {
 
   private async clean(batch: readonly Task[]): Promise<void> {
     const { host, storage } = this.options;
-    const ready = batch.filter(({ trace: { group, upTo } }) => {
+    const ready = batch.filter(({ trace: { group, upTo, contexts } }) => {
       const status = host.status(group);
+      if (contexts.length === 0) return status === undefined;
       return status !== undefined && status.firstIndex > upTo && !status.fetchingSnapshot;
     });
     const clean = await storage.purgeDeleted(ready.map(({ trace }) => trace));

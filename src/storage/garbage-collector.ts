@@ -109,7 +109,7 @@ export class GarbageCollector {
   }
 }
 
-/** Contexts (at least one) whose deleted rows must leave the files of a group's live slot. */
+/** Contexts whose deleted rows must leave the files of a group's live slot. Slot 0: the group has none here. */
 export interface Purge {
   readonly group: GroupId;
   readonly slot: number;
@@ -147,10 +147,12 @@ export async function compactDeletedRows(db: Database, writer: DurableWriter, pu
 function rangesOf({ group, slot, contexts }: Purge): KeyRange[] {
   const sorted = contexts.toSorted((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
   return [
-    { gte: slotKey(Space.log, group, 0), lt: slotKey(Space.log, group, slot + 1) },
+    { gte: slotKey(Space.log, group, 0), lt: slotKey(Space.log, group + 1, 0) },
     { gte: slotKey(Space.state, group, 0), lt: slotKey(Space.state, group, slot) },
     // The index of metadata is ordered by terms, and those of the contexts are not known any more.
     ...TABLES.map((table) => (table === 'metadata' ? tableRange(group, slot, table) : contextRange(group, slot, table, sorted[0] ?? '', sorted.at(-1)))),
+    // After a restart, a new replica can get a lower slot than a deleted one had.
+    { gte: slotKey(Space.state, group, slot + 1), lt: slotKey(Space.state, group + 1, 0) },
   ];
 }
 

@@ -112,7 +112,8 @@ export class Storage implements HostStorage {
   private readonly groupStores = new Map<GroupId, GroupStore>();
   /** Groups whose record is unreadable, with the reason. */
   private readonly lost = new Map<GroupId, string>();
-  private readonly creating = new Set<GroupId>();
+  /** Groups that are being created or deleted. */
+  private readonly changing = new Set<GroupId>();
   /** Highest slot used per group: a new slot never contains old rows. */
   private readonly slots = new Map<GroupId, number>();
   private readonly openSnapshots = new Set<StateSnapshot>();
@@ -190,11 +191,11 @@ export class Storage implements HostStorage {
   /** Creates groups in one synced batch. Throws RangeError for a group that this node already has. */
   async createGroups(groups: readonly NewGroup[]): Promise<void> {
     const created = groups.map(({ group, replica, conf, index, term, rows = [] }) => {
-      if (this.groupStores.has(group) || this.lost.has(group) || this.creating.has(group)) throw new RangeError(`group ${group} already exists`);
+      if (!this.isAbsent(group)) throw new RangeError(`group ${group} already exists`);
       const position = { startIndex: index, startTerm: term, lastIndex: index, commit: index, appliedIndex: index, appliedTerm: term };
       return { store: this.groupStore(group, { replica, conf, slot: this.newSlot(group), ...position, term, vote: 0, stateHash: 0 }, null), rows };
     });
-    for (const { store } of created) this.creating.add(store.id);
+    for (const { store } of created) this.changing.add(store.id);
     await this.writer.run((sink) => {
       for (const { store, rows } of created) {
         for (const row of rows) this.encoder.row(sink, store.id, store.seed, store.record.slot, row);
@@ -202,7 +203,7 @@ export class Storage implements HostStorage {
       }
     });
     for (const { store } of created) {
-      this.creating.delete(store.id);
+      this.changing.delete(store.id);
       this.groupStores.set(store.id, store);
     }
   }
@@ -216,11 +217,13 @@ export class Storage implements HostStorage {
     }
     this.groupStores.delete(group);
     this.lost.delete(group);
+    this.changing.add(group);
     await this.writer.run((sink) => {
       sink.del(groupKey(Space.group, group));
       sink.del(groupKey(Space.damage, group));
     });
     for (let slot = 1; slot <= (this.slots.get(group) ?? 0); slot++) this.garbage.addSlot(group, slot);
+    this.changing.delete(group);
   }
 
   /** Marks the replica as damaged until the group is deleted. Resolves when synced. */
@@ -387,17 +390,19 @@ export class Storage implements HostStorage {
 
   /**
    * Removes deleted rows of the contexts, and of their groups' logs, from the files. Returns the groups that are clean.
-   * Pending deletions or an open snapshot still keep the rows of the others: try again.
+   * Pending deletions or an open snapshot still keep the rows of the others: try again. A trace without contexts stands for
+   * a whole replica that was deleted.
    */
   async purgeDeleted(traces: readonly Omit<Purge, 'slot'>[]): Promise<GroupId[]> {
     const purges = traces.map(({ group, contexts }) => {
-      const store = this.group(group);
-      return { group, contexts, store, slot: store.record.slot, deletedBy: store.appliedIndex };
+      const store = contexts.length === 0 ? undefined : this.group(group);
+      return { group, contexts, store, slot: store?.record.slot ?? 0, deletedBy: store?.appliedIndex ?? 0 };
     });
     type Pending = (typeof purges)[number];
-    const isFree = ({ group, store, slot }: Pending): boolean => !this.garbage.has(group) && !this.isSnapshotInTheWay() && store.staged === null && store.record.slot === slot && store.isOpen;
+    const isSettled = ({ group, store, slot }: Pending): boolean => (store === undefined ? this.isAbsent(group) : store.staged === null && store.record.slot === slot && store.isOpen);
+    const isFree = (purge: Pending): boolean => !this.garbage.has(purge.group) && !this.isSnapshotInTheWay() && isSettled(purge);
     // The deletions must be durable first.
-    const isDurable = ({ store, deletedBy }: Pending): boolean => store.record.appliedIndex >= deletedBy;
+    const isDurable = ({ store, deletedBy }: Pending): boolean => (store?.record.appliedIndex ?? 0) >= deletedBy;
     while (!purges.filter(isFree).every(isDurable) && this.writer.failure === null && !this.isClosing) await sleep(FLUSH_POLL_MS);
     const ready = purges.filter(isFree).filter(isDurable);
     if (ready.length > 0) await compactDeletedRows(this.db, this.writer, ready);
@@ -444,6 +449,10 @@ export class Storage implements HostStorage {
   }
 
   // ---- Internals
+
+  private isAbsent(group: GroupId): boolean {
+    return !this.groupStores.has(group) && !this.lost.has(group) && !this.changing.has(group);
+  }
 
   /** Also tells isPurgeHeldUp. */
   private isSnapshotInTheWay(): boolean {

@@ -18,7 +18,7 @@ describe('erasure', () => {
   let postgres: TestDatabase;
   before(async () => {
     postgres = await openDatabase();
-    cluster = await ClusterProcesses.start(3, { FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL: postgres.url, FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50' });
+    cluster = await ClusterProcesses.start(3, { FASTPACA_CLUSTER_SECRET: 'a-secret-of-sufficient-length-for-a-cluster', FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL: postgres.url, FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50' });
   });
   after(async () => {
     await cluster?.stop();
@@ -152,5 +152,29 @@ describe('erasure', () => {
     await until('the purge to be complete', async () => (await purge('brief')) === 204);
     assert.deepEqual(await filesWith(`${SECRET} brief`), []);
     assert.deepEqual(await indexesWith(`${USER}-brief`), []);
+  });
+
+  test('removes the text from a node that once had a replica, and waits for it while it is down', async () => {
+    const ids = Array.from({ length: 12 }, (_, i) => `moved-${i}`);
+    for (const id of ids) await converse(id, 2);
+    const added = await cluster.add('node-4');
+    added.start();
+    await added.ready();
+    const groups = async (): Promise<{ id: number; replicas: string[] }[]> => (await call(`${added.url}/v1/cluster`)).json['groups'] as never;
+    let moved: { id: string; former: NodeProcess } | undefined;
+    await until('a replica to have moved', async () => {
+      const all = await groups();
+      [moved] = ids.flatMap((id) => cluster.nodes.slice(0, 3).filter(({ name }) => all[groupOf(id)]?.replicas.includes(name) === false).map((former) => ({ id, former })));
+      return moved !== undefined;
+    });
+    const { id, former } = moved ?? assert.fail();
+    await former.kill('SIGKILL');
+    assert.ok((await filesWith(`${SECRET} ${id} `)).some((path) => path.startsWith(former.dir)));
+    await until('the purge to begin', async () => (await purge(id, added)) === 202);
+    await until('the erasure to end or to wait', async () => (await purge(id, added)) === 204 || (await Promise.all(cluster.nodes.map((node) => node.log()))).some((log) => new RegExp(`"erasure_waits".*"${former.name}"`).test(log.slice(-4000))));
+    assert.equal(await purge(id, added), 202, 'a disk that is away may hold it still');
+    former.start();
+    await until('the purge to be complete', async () => (await purge(id, added)) === 204, 120_000);
+    assert.deepEqual(await filesWith(`${SECRET} ${id} `), []);
   });
 });

@@ -33,7 +33,7 @@ describe('erasure', () => {
   function equip(node: MeshNode, archive: ErasureArchive | null = null): void {
     const nodeOf = (group: number, replica: number): string | undefined => mesh.topology.groups[group]?.replicas.find(({ id }) => id === replica)?.node;
     const { host, storage, router, network, name } = node;
-    const erasure = new Erasure({ self: name, host, storage, router, network, nodeOf, archive, logger: QUIET, retryMs: 20 });
+    const erasure = new Erasure({ self: name, host, storage, router, network, nodeOf, mayHaveHosted: () => [], archive, logger: QUIET, retryMs: 20 });
     erasures.set(name, erasure);
   }
 
@@ -276,7 +276,8 @@ describe('many purges at once', () => {
     const asked = { clean: 0, applied: 0 };
     let isAway = false;
     let serve: RequestHandler | null = null;
-    const network: Pick<PeerNetwork, 'request' | 'handle'> = {
+    const network: Pick<PeerNetwork, 'request' | 'handle' | 'isUp'> = {
+      isUp: () => !isAway,
       handle: (_kind, handler) => (serve ??= handler),
       request: (_node, _kind, body, _timeoutMs, done) => {
         if (isAway) done('link_down', null);
@@ -297,6 +298,7 @@ describe('many purges at once', () => {
       router: { hasFormat: () => true, barrier: async () => true, propose: async () => undefined },
       network,
       nodeOf: (_group, replica) => `node-${replica}`,
+      mayHaveHosted: () => [],
       archive: null,
       logger: { info: () => undefined, warn: (fields) => void lines.push(fields['waits_for']) },
       retryMs: 1,
