@@ -120,18 +120,25 @@ test('what counts as a file is not sent as text', () => {
 test('items count neither ids nor status nor empty lists', () => {
   const call = { type: 'function_call', name: 'find', arguments: '{"id":7}' };
   const ids = { id: `fc_${'0'.repeat(50)}`, status: 'completed' };
-  const text = { type: 'output_text', text: 'Hello' };
-  const message = { type: 'message', role: 'assistant', content: [text] };
   const output = { type: 'function_call_result', output: { id: 7, status: 'open', rows: [] } };
   for (const [counted, more] of [
     [call, { ...ids, call_id: 'call_0123456789' }],
     [output, { callId: 'call_0123456789', providerData: ids }],
     [{ type: 'reasoning' }, { ...ids, summary: [] }],
-    [message, { ...ids, content: [{ ...text, annotations: [], logprobs: [] }] }],
   ] as const) {
     const tokens = Math.ceil(JSON.stringify(counted).length / 4);
     assert.equal(stored({ ...counted, ...more }).tokens, tokens, counted.type);
   }
+});
+
+test('a message inside a part counts as its content', () => {
+  const text = { type: 'output_text', text: 'Bring it to our shop.', annotations: [] };
+  const refusal = { type: 'refusal', refusal: 'No.' };
+  const item = { type: 'message', id: 'msg_1', role: 'assistant', status: 'completed' };
+  assert.equal(stored({ ...item, content: [text] }).tokens, stored(text).tokens);
+  assert.equal(stored({ ...item, content: text.text }).tokens, stored(text).tokens);
+  const both = stored({ ...item, content: [text, refusal] }).tokens;
+  assert.equal(both, stored(text).tokens + stored(refusal).tokens);
 });
 
 test('a document of plain text counts its text, also inside a result', () => {

@@ -11,7 +11,7 @@
  * own JSON is longer than NESTED_MEDIA_CHARS or refers to an attachment. Others, such as a listing of {"type":"file"}, count as JSON.
  *
  * From FLOOR_FORMAT on, files in unknown places count FILE_TOKENS too, a document of plain text counts as text, and items of
- * OpenAI count without their bookkeeping. For models with a chat template, see templateTokens.
+ * OpenAI count without their bookkeeping, messages by their content. For models with a chat template, see templateTokens.
  */
 import type { TiktokenBPE } from 'js-tiktoken/lite';
 import { isPydanticFile, isPydanticPart, pydanticText } from '../../base/parts/part-types.ts';
@@ -77,6 +77,11 @@ function partTokens(part: PartDraft, count: (text: string) => number, isLegacy: 
     return document === null ? FILE_TOKENS : count(document);
   }
   if (!isLegacy && isStartNote(part.value)) return 0;
+  const { content } = part.value;
+  if (!isLegacy && part.kind === 'message' && typeof content === 'string') return count(content);
+  if (!isLegacy && part.kind === 'message' && Array.isArray(content) && content.every(isObject)) {
+    return content.reduce((sum, value) => sum + partTokens({ ...part, kind: String(value['type']), value }, count, false), 0);
+  }
   const text = plainText(part);
   if (text !== null) return count(text);
   const value = !isLegacy && COUNTED_ITEM.test(part.kind) ? withoutBookkeeping(part.value) : part.value;
