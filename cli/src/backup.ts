@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../sdk/src/index.ts';
-import { ARCHIVED_HEADER } from '../../src/base/backup-stream.ts';
+import { ARCHIVED_HEADER, MANIFEST, UNFINISHED } from '../../src/base/backup-stream.ts';
 import { GROUP_COUNT } from '../../src/base/constants.ts';
 import { inTurns } from '../../src/base/in-turns.ts';
 import { PermanentError, saveGroup, type GroupPaths } from './backup-group.ts';
@@ -30,8 +30,6 @@ const DISK_ERRORS: readonly unknown[] = ['ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 
 /** A backup that was idle for longer begins again, so that old data does not count as a new backup. */
 const IDLE_MS_MAX = 3_600_000;
 const OWN_FILE = /^(group|archived)-\d+\.gz/;
-const MANIFEST = 'manifest.json';
-const UNFINISHED = 'unfinished.json';
 /** Ends the name of a file that a group has while it is copied. */
 const PART = '.part';
 

@@ -2,14 +2,14 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { InvalidArgumentError } from 'commander';
 import type { components } from '../../sdk/src/client/api.ts';
-import { FastpacaError, type Client } from '../../sdk/src/index.ts';
+import type { Client } from '../../sdk/src/index.ts';
 import { parseDuration, parseLocalTime } from '../../src/base/time.ts';
 import { jobProblems, missingLines, summariesOf, type Jobs } from './diagnostics/jobs.ts';
 import { CliError, ExitCode } from './errors.ts';
 import { note, oneLine, style, table } from './terminal.ts';
 import { counted } from '../../src/base/amounts.ts';
 
-type Status = components['schemas']['Cluster'];
+export type Status = components['schemas']['Cluster'];
 export type Story = components['schemas']['ClusterEvents'];
 
 const POLL_MS = 1000;
@@ -30,24 +30,6 @@ export function sinceOf(text: string): string {
     throw new InvalidArgumentError('Use a time such as 30m, 2h, 7d, 09:05 or 2026-01-05T09:05.');
   }
   return time.toISOString();
-}
-
-export function loadStory(client: Client, since?: string): Promise<Story | null> {
-  return ifSupported(client.request<Story>({ path: '/cluster/events', query: { since } }));
-}
-
-export function loadJobs(client: Client): Promise<Jobs | null> {
-  return ifSupported(client.request<Jobs>({ path: '/cluster/jobs' }));
-}
-
-/** Null from a node of a version without this call. */
-async function ifSupported<T>(answer: Promise<T>): Promise<T | null> {
-  try {
-    return await answer;
-  } catch (error) {
-    if (error instanceof FastpacaError && error.status === 404) return null;
-    throw error;
-  }
 }
 
 /** In local time, the oldest first. */
@@ -92,7 +74,7 @@ export function adviceLines({ nodes }: Story): string[] {
   ];
 }
 
-export function healthLine({ nodes, groups, damaged, waiting }: Status, jobs: Jobs | null): string {
+export function healthLine({ nodes, groups, damaged, waiting }: Status, jobs: Jobs): string {
   const leaderless = groups.filter(({ leader }) => leader === null).length;
   const problems = [
     ...(leaderless === 0 ? [] : [`Outage: ${counted(leaderless, 'group')} without a leader.`]),
@@ -104,7 +86,7 @@ export function healthLine({ nodes, groups, damaged, waiting }: Status, jobs: Jo
     }),
     ...(damaged.length === 0 ? [] : [`${counted(damaged.length, 'replica')} damaged.`]),
     ...(waiting.length === 0 ? [] : [`${counted(waiting.length, 'change')} blocked.`]),
-    ...(jobs === null ? [] : jobProblems(jobs).map(({ text, remedy }) => `${text} ${remedy}`)),
+    ...jobProblems(jobs).map(({ text, remedy }) => `${text} ${remedy}`),
   ];
   if (problems.length > 0) {
     return style(leaderless > 0 ? 'red' : 'yellow', oneLine(problems.join(' ')));

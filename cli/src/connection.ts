@@ -6,6 +6,7 @@ import { createClient, type Client, type ClientOptions } from '../../sdk/src/ind
 import { isTenantName, TENANT_NAMES } from '../../src/base/tenant-names.ts';
 import { assertCovers, assertRights, type Access, type Right } from './access.ts';
 import { CliError, ExitCode } from './errors.ts';
+import { print, printJson } from './terminal.ts';
 import { Waiting } from './waiting.ts';
 
 /** A person waits for an answer: less than a second. */
@@ -37,6 +38,11 @@ export function addConnectionOptions(program: Command): void {
 
 export function isJson(command: Command): boolean {
   return command.optsWithGlobals<Options>().json === true;
+}
+
+/** Prints `json` with --json, else `text`. */
+export function printResult(command: Command, json: unknown, text: string): void {
+  return isJson(command) ? printJson(json) : print(text);
 }
 
 /** Parser of arguments. An empty one, as of an unset variable, must not mean "no tenant". */

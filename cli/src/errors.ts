@@ -1,5 +1,6 @@
 /** Exit codes, and the line that a failed command prints. */
 import { FastpacaError, type ErrorCode } from '../../sdk/src/index.ts';
+import { RestoreError } from '../../src/base/errors.ts';
 
 export const ExitCode = { ok: 0, refused: 1, usage: 2, unreachable: 3 } as const;
 export type ExitCode = (typeof ExitCode)[keyof typeof ExitCode];
@@ -29,6 +30,7 @@ const REMEDIES: Partial<Record<ErrorCode, string>> = {
 /** null for a bug, which should show its stack. */
 export function failureOf(error: unknown): { readonly message: string; readonly exitCode: ExitCode } | null {
   if (error instanceof CliError) return error;
+  if (error instanceof RestoreError) return { message: error.message, exitCode: ExitCode.refused };
   if (!(error instanceof FastpacaError)) return null;
   const { code, outcome } = error;
   const message = error.message.replace(/ GET \/v1\/access shows .*$/, '').replace(/\s+/g, ' ').replace(/\bbaseUrl\b/g, '--url or FASTPACA_URL');

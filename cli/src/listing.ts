@@ -25,6 +25,12 @@ export async function* eachContext(
   }
 }
 
+export async function listIds(session: Session, query: ContextsQuery): Promise<string[]> {
+  const ids: string[] = [];
+  for await (const { id } of eachContext(session, query)) ids.push(id);
+  return ids;
+}
+
 /** The first of all prefixes and ids together. */
 export async function firstContexts(
   session: Session,

@@ -3,18 +3,18 @@
  * another with the messages that the snapshot has trimmed, if there are any.
  */
 import { createHash } from 'node:crypto';
-import { createReadStream } from 'node:fs';
-import { access, readFile } from 'node:fs/promises';
+import { createReadStream, existsSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline as connect } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
 import type { GroupId } from '../../raft/types.ts';
-import { FrameReader } from '../base/backup-stream.ts';
+import { FrameReader, MANIFEST, UNFINISHED } from '../base/backup-stream.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { messageOf } from '../base/errors.ts';
+import { messageOf, RestoreError } from '../base/errors.ts';
 import { tooOldFor } from '../cluster/index.ts';
-import type { RowKey, Table } from '../contexts/index.ts';
+import type { StoredRow } from '../contexts/index.ts';
 import { archivedRows, TrimmedContexts } from '../replication/index.ts';
 import { rowsOfChunk } from '../storage/index.ts';
 import {
@@ -25,10 +25,7 @@ import {
   decodeDocument,
   DocumentError,
 } from '../transport/index.ts';
-import { RestoreError } from './restore.ts';
 
-const MANIFEST = 'manifest.json';
-const UNFINISHED = 'unfinished.json';
 /** Format 2 has files with archived messages. */
 const MANIFEST_FORMAT = 2;
 const READ_BYTES = 256 * 1024;
@@ -47,22 +44,9 @@ const asManifest = asObject({
 type Manifest = ReturnType<typeof asManifest>;
 type File = Manifest['files'][number];
 
-export interface BackupRow {
-  readonly table: Table;
-  readonly context: string;
-  readonly key: RowKey;
-  /** May be a view of a larger buffer. */
-  readonly value: Uint8Array;
-}
-
 /** Also true for an unfinished one. */
-export async function isBackup(folder: string): Promise<boolean> {
-  const has = (name: string): Promise<boolean> =>
-    access(join(folder, name)).then(
-      () => true,
-      () => false,
-    );
-  return (await has(MANIFEST)) || (await has(UNFINISHED));
+export function isBackup(folder: string): boolean {
+  return [MANIFEST, UNFINISHED].some((name) => existsSync(join(folder, name)));
 }
 
 /** All methods throw RestoreError. */
@@ -77,8 +61,7 @@ export class BackupFolder {
 
   /** Reads only the manifest. */
   static async open(path: string): Promise<BackupFolder> {
-    if (!(await isBackup(path)))
-      throw new RestoreError(`${path} is no backup: it has no ${MANIFEST}`);
+    if (!isBackup(path)) throw new RestoreError(`${path} is no backup: it has no ${MANIFEST}`);
     const bytes = await readFile(join(path, MANIFEST)).catch((error: NodeJS.ErrnoException) => {
       if (error.code !== 'ENOENT')
         throw new RestoreError(`${path} cannot be read: ${error.message}`);
@@ -124,7 +107,7 @@ export class BackupFolder {
    * All rows of a group: its snapshot by table, context and key, with the settings first and then
    * the headers; then its archived messages. Headers keep their marks: see `unarchivedHeader`.
    */
-  async *rows(group: GroupId): AsyncGenerator<BackupRow> {
+  async *rows(group: GroupId): AsyncGenerator<StoredRow> {
     for await (const rows of this.#snapshotRows(group)) yield* rows;
     yield* this.archivedRows(group);
   }
@@ -135,7 +118,7 @@ export class BackupFolder {
   }
 
   /** The messages that the group's snapshot has trimmed, context by context and ascending. */
-  async *archivedRows(group: GroupId): AsyncGenerator<BackupRow & { readonly key: number }> {
+  async *archivedRows(group: GroupId): AsyncGenerator<StoredRow & { readonly key: number }> {
     if (!this.hasArchivedMessages) return;
     const trimmed = new TrimmedContexts();
     for await (const rows of this.#snapshotRows(group)) {
@@ -152,7 +135,7 @@ export class BackupFolder {
     yield* this.#read(file, (frames) => archivedRows(frames, trimmed));
   }
 
-  #snapshotRows(group: GroupId): AsyncGenerator<readonly BackupRow[]> {
+  #snapshotRows(group: GroupId): AsyncGenerator<readonly StoredRow[]> {
     return this.#read(this.#snapshotFile(group), async function* (frames) {
       let sequence = 0;
       for await (const chunk of frames.chunks()) yield rowsOfChunk(chunk, group, sequence++);

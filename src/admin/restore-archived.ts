@@ -5,6 +5,7 @@
  * may be far larger than the disk; without an archive they return to hot storage.
  */
 import { splitRow, type ArchiveFiller, type ContextSlice } from '../../archiver/index.ts';
+import type { GroupWrite } from '../../raft/ports.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { forEachSeq } from '../base/seq-ranges.ts';
 import {
@@ -47,10 +48,10 @@ export async function* visibleContexts(
   }
 }
 
-/** Writes the rows that were put so far. */
-export function flushRows(storage: Storage): Promise<void> {
+/** Writes the rows that were put so far, together with `writes`. */
+export function flushRows(storage: Storage, writes: readonly GroupWrite[] = []): Promise<void> {
   return new Promise((resolve, reject) => {
-    storage.write([], (error) => (error === null ? resolve() : reject(error)));
+    storage.write(writes, (error) => (error === null ? resolve() : reject(error)));
   });
 }
 

@@ -10,14 +10,14 @@ import { NO_CONF, type GroupId } from '../../raft/types.ts';
 import { BACKUP_RECORD_FORMAT, foundingTopology, syncDirectory, writeTableCopy } from '../cluster/index.ts';
 import type { Config } from '../config/config.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { messageOf } from '../base/errors.ts';
+import { messageOf, RestoreError } from '../base/errors.ts';
 import { countOf } from '../base/seq-ranges.ts';
 import { encodeHeader, LIFE_FORMAT, trimmedRanges, withUsedVersions } from '../contexts/index.ts';
 import { Storage } from '../storage/index.ts';
 import { openIdentity, ownAddress, writeFounded } from '../transport/index.ts';
 import { BackupFolder } from './backup-folder.ts';
 import { ArchivedRestore, flushRows, visibleContexts, type ArchiveTarget } from './restore-archived.ts';
-import { restoreDirectory, RestoreError, type Restored } from './restore.ts';
+import { restoreDirectory, type Restored } from './restore.ts';
 
 /** The store while it is built. */
 const BUILDING = 'db.restoring';
@@ -142,7 +142,5 @@ async function load(storage: Storage, group: GroupId, backup: BackupFolder): Pro
   for await (const chunk of backup.chunks(group)) await staged.write(chunk);
   const snapshot = await staged.finish(null);
   const hardState = { term: snapshot.term, vote: 0, commit: snapshot.index };
-  await new Promise<void>((resolve, reject) => {
-    storage.write([{ group, hardState, entries: [], snapshot, compactTo: 0 }], (error) => (error === null ? resolve() : reject(error)));
-  });
+  await flushRows(storage, [{ group, hardState, entries: [], snapshot, compactTo: 0 }]);
 }

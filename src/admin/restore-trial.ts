@@ -8,14 +8,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { messageOf } from '../base/errors.ts';
+import { messageOf, RestoreError } from '../base/errors.ts';
 import { countOf } from '../base/seq-ranges.ts';
 import { loadConfig } from '../config/config.ts';
 import { decodeMessageRow, quotedId, trimmedRanges } from '../contexts/index.ts';
 import { Storage } from '../storage/index.ts';
 import { visibleContexts } from './restore-archived.ts';
 import { restoreBackup, type RestoredBackup } from './restore-backup.ts';
-import { RestoreError } from './restore.ts';
 
 const PAGE = 64;
 /** Archived messages are decoded as for Postgres, and need no room. */

@@ -5,16 +5,13 @@
  */
 import { randomBytes, randomUUID } from 'node:crypto';
 import { stat } from 'node:fs/promises';
-import { messageOf } from '../base/errors.ts';
+import { messageOf, RestoreError } from '../base/errors.ts';
 import type { ConfState, GroupId, ReplicaId } from '../../raft/types.ts';
 import { COMMAND_FORMAT } from '../contexts/index.ts';
 import { DamageError, OfflineStore, type FreshGroup, type KeptGroup, type NodeFacts, type SoundGroup, type Survey } from '../storage/index.ts';
 import { CHECKPOINT_FACT, DocumentError, FENCED_FACT, IdentityError, PEERS_FACT, encodeDocument, readFounded, renewIdentity, storedIdentity, writeFounded, type FoundingRecord } from '../transport/index.ts';
 import { PROMISE_FACT, REJOIN_FACT, TOPOLOGY_ROW, decodeTopology, foundingTopology, placedOn, readTableCopy, tooOldFor, writeHighest, writeTableCopy, type Placement, type Topology, type TopologyNode } from '../cluster/index.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
-
-/** The directory cannot be restored and was not changed. The message is one line. */
-export class RestoreError extends Error {}
 
 export type RestoredGroup =
   | {
@@ -57,7 +54,9 @@ export async function restoreDirectory(directory: string): Promise<Restored> {
 }
 
 async function restoreStore(store: OfflineStore, directory: string): Promise<Restored> {
-  const planned = new PlannedFacts(store);
+  // Changes of facts are collected, and written with the groups.
+  const changed = new Map<string, Uint8Array | null>();
+  const planned: NodeFacts = { get: (key) => store.get(key), put: async (key, value) => void changed.set(key, value) };
   const identity = storedIdentity(planned);
   const record = readFounded(planned);
   if (identity === null || record === null) throw new RestoreError(`${directory} belongs to no cluster yet: there is nothing to restore`);
@@ -78,8 +77,8 @@ async function restoreStore(store: OfflineStore, directory: string): Promise<Res
   await writeTableCopy(planned, table);
   await writeHighest(planned, replicas.map((replica) => replica ?? 0));
   // Facts about the former cluster.
-  for (const fact of [CHECKPOINT_FACT, PEERS_FACT, FENCED_FACT, REJOIN_FACT]) planned.drop(fact);
-  await store.commit({ ...groupsOf(survey, replicas, table), facts: planned.changed }).catch((error: unknown) => {
+  for (const fact of [CHECKPOINT_FACT, PEERS_FACT, FENCED_FACT, REJOIN_FACT]) changed.set(fact, null);
+  await store.commit({ ...groupsOf(survey, replicas, table), facts: changed }).catch((error: unknown) => {
     throw new RestoreError(`${directory} could not be written. It is either unchanged or restored: run --restore again to see. Cause: ${messageOf(error)}`);
   });
   return {
@@ -171,27 +170,4 @@ function outcome(survey: Survey, former: Topology, group: GroupId, name: string)
   if (damagedFrom !== null) return { group, kept, doubt: `its log is damaged from entry ${damagedFrom} on` };
   if (!wasHere) return { group, kept, doubt: 'its replica had left the group' };
   return { group, kept, doubt: isAlone ? null : 'others may have acknowledged more' };
-}
-
-/** Collects changes of facts without writing them. */
-class PlannedFacts implements NodeFacts {
-  readonly changed = new Map<string, Uint8Array | null>();
-  private readonly store: OfflineStore;
-
-  constructor(store: OfflineStore) {
-    this.store = store;
-  }
-
-  get(key: string): Uint8Array | undefined {
-    return this.store.get(key);
-  }
-
-  put(key: string, value: Uint8Array): Promise<void> {
-    this.changed.set(key, value);
-    return Promise.resolve();
-  }
-
-  drop(key: string): void {
-    this.changed.set(key, null);
-  }
 }

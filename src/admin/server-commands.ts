@@ -1,5 +1,6 @@
 /** Command line of the server, and its commands that run without a node. */
 import { parseArgs } from 'node:util';
+import { RestoreError } from '../base/errors.ts';
 import { remoteProblem } from '../base/local-paths.ts';
 import { ConfigError, loadConfig } from '../config/config.ts';
 import type { Environment } from '../config/environment.ts';
@@ -95,9 +96,9 @@ export async function checkCommand(environment: Environment): Promise<CommandRes
 
 /** `from`: a backup, or a data directory. Only a backup needs the configuration of a node. */
 export async function restoreCommand(from: string, env: Readonly<Record<string, string | undefined>>): Promise<CommandResult> {
-  const [{ restoreDirectory, RestoreError }, { isBackup }, { restoreBackup }, { report, reportBackup }] = await Promise.all([import('./restore.ts'), import('./backup-folder.ts'), import('./restore-backup.ts'), import('./report.ts')]);
+  const [{ restoreDirectory }, { isBackup }, { restoreBackup }, { report, reportBackup }] = await Promise.all([import('./restore.ts'), import('./backup-folder.ts'), import('./restore-backup.ts'), import('./report.ts')]);
   try {
-    return { out: (await isBackup(from)) ? reportBackup(await restoreBackup(from, loadConfig(env))) : report(await restoreDirectory(from)), err: '', code: 0 };
+    return { out: isBackup(from) ? reportBackup(await restoreBackup(from, loadConfig(env))) : report(await restoreDirectory(from)), err: '', code: 0 };
   } catch (error) {
     if (!(error instanceof RestoreError || error instanceof ConfigError)) throw error;
     return { out: '', err: `fastpaca: ${error.message}\n`, code: 1 };
@@ -106,7 +107,7 @@ export async function restoreCommand(from: string, env: Readonly<Record<string, 
 
 /** Fails for a backup that lacks messages. */
 export async function trialCommand(from: string, atExit: (cleanUp: () => void) => void): Promise<CommandResult> {
-  const [{ RestoreError }, { tryBackup }, { isComplete, reportTrial }] = await Promise.all([import('./restore.ts'), import('./restore-trial.ts'), import('./report.ts')]);
+  const [{ tryBackup }, { isComplete, reportTrial }] = await Promise.all([import('./restore-trial.ts'), import('./report.ts')]);
   try {
     const restored = await tryBackup(from, atExit);
     return { out: reportTrial(restored), err: '', code: isComplete(restored) ? 0 : 1 };

@@ -1,7 +1,10 @@
 /** Counts and sizes as the command line and the console show them. */
 
+const NUMBER = new Intl.NumberFormat('en');
+export const numberOf = (value: number): string => NUMBER.format(value);
+
 export function counted(count: number, noun: string): string {
-  return `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`;
+  return `${numberOf(count)} ${noun}${count === 1 ? '' : 's'}`;
 }
 
 /** 1536 is 1.5 KiB. */

@@ -16,6 +16,9 @@ export const ARCHIVED_HEADER = 'fastpaca-archived';
 export const WITH_ARCHIVED = 'with archived messages';
 /** Ends a complete snapshot. A proxy may hide that a connection broke. */
 export const END = 'complete';
+/** The files that mark the folder of a complete backup, and of one that has begun. */
+export const MANIFEST = 'manifest.json';
+export const UNFINISHED = 'unfinished.json';
 const LENGTH_BYTES = 4;
 /** No row comes near this. */
 const FRAME_BYTES_MAX = 128 * 1024 * 1024;

@@ -82,3 +82,6 @@ export function messageOf(error: unknown): string {
 
 /** The node cannot start. The message is one line. */
 export class StartError extends Error {}
+
+/** A restore is refused or has failed. The message is one line, written for people. */
+export class RestoreError extends Error {}

@@ -145,7 +145,8 @@ describe('fastpaca cluster', () => {
   test('status shows damaged replicas and waiting moves, and names a proxy that answers instead', async (t) => {
     let answer: { status: number; body: string } = { status: 200, body: '' };
     // Another server at the same place, and states that no healthy cluster shows.
-    const api = createServer(({ url }, response) => response.writeHead(url === '/v1/cluster' ? answer.status : 404, { 'content-type': 'application/json' }).end(answer.body)).listen(0, '127.0.0.1');
+    const nothing = JSON.stringify({ events: [], nodes: [], jobs: [], missing: [] });
+    const api = createServer(({ url }, response) => response.writeHead(answer.status, { 'content-type': 'application/json' }).end(url === '/v1/cluster' ? answer.body : nothing)).listen(0, '127.0.0.1');
     await once(api, 'listening');
     t.after(() => api.close());
     const address = api.address();

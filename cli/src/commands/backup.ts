@@ -4,10 +4,10 @@ import { GROUP_COUNT } from '../../../src/base/constants.ts';
 import { forbidden } from '../access.ts';
 import { backup } from '../backup.ts';
 import { recordInterruption, reported, thenOption } from '../backup-report.ts';
-import { authorize, connectionOf, isJson } from '../connection.ts';
+import { authorize, connectionOf, printResult } from '../connection.ts';
 import { localPath } from '../local-path.ts';
 import { Progress } from '../progress.ts';
-import { note, print, printJson } from '../terminal.ts';
+import { note } from '../terminal.ts';
 
 const MB = 1_000_000;
 const OLD_NODES = 'a node of an earlier version, or an earlier run, sent no archived messages';
@@ -33,8 +33,7 @@ export function backupCommand(program: Command): void {
       };
       const { started_at, files, archived } = await backup({ ...connection, folder, withoutArchive, onNote, onCopied: () => progress.add(1) }).finally(() => progress.clear());
       const bytes = [...files, ...(archived ?? [])].reduce((sum, file) => sum + file.bytes, 0);
-      if (isJson(command)) printJson({ folder, started_at, bytes, has_archived_messages: archived !== undefined });
-      else print(`Saved the cluster to ${folder} (${(bytes / MB).toFixed(1)} MB), with every message acknowledged before ${started_at}${archived === undefined ? ', except those that only an archive has' : ''}.`);
+      printResult(command, { folder, started_at, bytes, has_archived_messages: archived !== undefined }, `Saved the cluster to ${folder} (${(bytes / MB).toFixed(1)} MB), with every message acknowledged before ${started_at}${archived === undefined ? ', except those that only an archive has' : ''}.`);
       if (archived === undefined && !withoutArchive) note(`${OLD_NODES}. If the cluster has an archive, dump Postgres now: docs/backup.md#backups-without-the-archive`);
     }));
 }

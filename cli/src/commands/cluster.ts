@@ -1,12 +1,10 @@
 /** `fastpaca cluster`: shows and changes the nodes of a cluster. */
 import { randomBytes } from 'node:crypto';
 import { InvalidArgumentError, type Command } from 'commander';
-import type { components } from '../../../sdk/src/client/api.ts';
 import type { Call } from '../../../sdk/src/index.ts';
-import { adviceLines, eventLines, healthLine, jobLines, loadJobs, loadStory, sinceOf, waitForDrain } from '../cluster-events.ts';
-import { connect, isJson } from '../connection.ts';
+import { adviceLines, eventLines, healthLine, jobLines, sinceOf, waitForDrain, type Status, type Story } from '../cluster-events.ts';
+import { connect, isJson, printResult } from '../connection.ts';
 import type { Jobs } from '../diagnostics/jobs.ts';
-import { CliError, ExitCode } from '../errors.ts';
 import { passedOptions, passOptions, runServer } from '../server.ts';
 import { print, printJson, style, table } from '../terminal.ts';
 import { counted, bytesOf } from '../../../src/base/amounts.ts';
@@ -15,9 +13,7 @@ import { counted, bytesOf } from '../../../src/base/amounts.ts';
 const GROUPS_MAX = 10;
 const ROWS_MAX = 20;
 const EVENTS_SHOWN = 5;
-const NO_JOBS = "This node's version does not report its jobs. Upgrade it.";
 
-type Status = components['schemas']['Cluster'];
 type Row = Readonly<Record<string, unknown>>;
 
 export function cluster(program: Command): void {
@@ -31,34 +27,30 @@ export function cluster(program: Command): void {
     const client = await connect(status);
     const answer = await client.request<Status>({ path: '/cluster' });
     if (isJson(status)) return printJson(answer);
-    const [story, jobs] = answer.cluster_id === null ? [null, null] : await Promise.all([loadStory(client), loadJobs(client)]);
+    if (answer.cluster_id === null) return print('The node has no cluster yet; GET /health/ready shows the reason.');
+    const [story, jobs] = await Promise.all([client.request<Story>({ path: '/cluster/events' }), client.request<Jobs>({ path: '/cluster/jobs' })]);
     print(renderStatus(answer, jobs));
-    if (story !== null) print(['', ...adviceLines(story), '', 'Latest events:', ...eventLines(story.events.slice(0, EVENTS_SHOWN))].join('\n'));
-    if (answer.cluster_id !== null) print(['', ...(jobs === null ? [NO_JOBS] : jobLines(jobs))].join('\n'));
+    print(['', ...adviceLines(story), '', 'Latest events:', ...eventLines(story.events.slice(0, EVENTS_SHOWN))].join('\n'));
+    print(['', ...jobLines(jobs)].join('\n'));
   });
 
   const jobs = group.command('jobs').description('health of archive, expiry, erasure, webhook, scrubber and backups');
   jobs.action(async () => {
-    const answer = await loadJobs(await connect(jobs));
-    if (answer === null) throw new CliError(ExitCode.refused, NO_JOBS);
-    if (isJson(jobs)) printJson(answer);
-    else print(jobLines(answer).join('\n'));
+    const answer = await (await connect(jobs)).request<Jobs>({ path: '/cluster/jobs' });
+    printResult(jobs, answer, jobLines(answer).join('\n'));
   });
 
   const events = group.command('events').description('outages, restarts, elections and moves, and whether a node can be restarted');
   events.option('--since <time>', 'such as 2h, 7d, 09:05 or 2026-01-05T09:05', sinceOf).action(async ({ since }: { readonly since?: string }) => {
-    const story = await loadStory(await connect(events), since);
-    if (story === null) throw new CliError(ExitCode.refused, "This node's version keeps no timeline. Upgrade it, or see 'fastpaca cluster status --json'.");
-    if (isJson(events)) printJson(story);
-    else print([...eventLines(story.events), '', ...adviceLines(story)].join('\n'));
+    const story = await (await connect(events)).request<Story>({ path: '/cluster/events', query: { since } });
+    printResult(events, story, [...eventLines(story.events), '', ...adviceLines(story)].join('\n'));
   });
 
   const secret = group.command('secret').description('make a new value for FASTPACA_CLUSTER_SECRET');
   secret.action(() => {
     // Hexadecimal needs no quoting anywhere.
     const value = randomBytes(32).toString('hex');
-    if (isJson(secret)) printJson({ secret: value });
-    else print(value);
+    printResult(secret, { secret: value }, value);
   });
 
   /** A command that changes one node. */
@@ -68,8 +60,7 @@ export function cluster(program: Command): void {
       const client = await connect(command);
       const answer = await client.request({ ...call(`/cluster/nodes/${encodeURIComponent(node)}`), repeat: 'guarded' });
       if (wait) await waitForDrain(client, node);
-      if (isJson(command)) printJson(wait ? { node, state: 'drained' } : answer);
-      else print(wait ? `Node ${node} is drained and can be removed.` : done(node));
+      printResult(command, wait ? { node, state: 'drained' } : answer, wait ? `Node ${node} is drained and can be removed.` : done(node));
     });
   };
   change('drain', 'move the leaderships and replicas of a node away', (path) => ({ method: 'POST', path: `${path}/drain` }), (node) => `Node ${node} is being drained; 'fastpaca cluster status' shows the progress.`).option('--wait', 'return when the node is drained');
@@ -79,8 +70,7 @@ export function cluster(program: Command): void {
   const transfer = group.command('transfer').description('make a node the leader of a group').argument('<group>', 'number of a group', groupNumber).argument('<node>', 'name of one of its nodes');
   transfer.action(async (id: number, to: string) => {
     const answer = await (await connect(transfer)).request({ method: 'POST', path: `/cluster/groups/${id}/transfer`, body: { to } });
-    if (isJson(transfer)) printJson(answer);
-    else print(`Group ${id} is being handed to node ${to}.`);
+    printResult(transfer, answer, `Group ${id} is being handed to node ${to}.`);
   });
 }
 
@@ -91,9 +81,8 @@ function groupNumber(text: string): number {
 
 const STATE_STYLES: Readonly<Record<string, 'green' | 'yellow' | 'red'>> = { active: 'green', draining: 'yellow', drained: 'yellow', unreachable: 'red' };
 
-function renderStatus(status: Status, jobs: Jobs | null): string {
+function renderStatus(status: Status, jobs: Jobs): string {
   const { cluster_id: id, coordinator, nodes, groups, moves, damaged, waiting } = status;
-  if (id === null) return 'The node has no cluster yet; GET /health/ready shows the reason.';
   const leaderless = groups.filter(({ leader }) => leader === null).map((group) => group.id);
   const withoutLeader = `${leaderless.length} without a leader`;
   const out = [

@@ -4,10 +4,10 @@ import { coversContext } from '../../../src/base/rights.ts';
 import { hasCode } from '../../../sdk/src/client/errors.ts';
 import { assertRights } from '../access.ts';
 import type { Examined, Found } from '../broken-messages.ts';
-import { authorize, isJson, type Session } from '../connection.ts';
+import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { inOrder } from '../in-order.ts';
-import { eachContext } from '../listing.ts';
+import { listIds } from '../listing.ts';
 import { Progress } from '../progress.ts';
 import { counted, note, print, printJson, style, table } from '../terminal.ts';
 
@@ -40,7 +40,7 @@ It finds:
       const { client, access } = await authorize(command, { rights: ['read'], patient: true });
       if (fix === true) assertRights(access, ['write'], 'doctor --fix');
       for (const id of ids) if (!coversContext(access, id)) note(`${id} is skipped: the key does not cover it`);
-      const checked = ids.length > 0 ? ids.filter((id) => coversContext(access, id)) : await allIds({ client, access });
+      const checked = ids.length > 0 ? ids.filter((id) => coversContext(access, id)) : await listIds({ client, access }, { status: 'active' });
       const progress = new Progress('Checking', checked.length);
       const { examine, mend } = await import('../broken-messages.ts');
       const broken: Examined[] = [];
@@ -76,10 +76,4 @@ It finds:
         });
       }
     });
-}
-
-async function allIds(session: Session): Promise<readonly string[]> {
-  const ids: string[] = [];
-  for await (const { id } of eachContext(session, { status: 'active' })) ids.push(id);
-  return ids;
 }

@@ -4,7 +4,7 @@ import { coversAll, forbidden } from '../access.ts';
 import { authorize, isJson, type Session } from '../connection.ts';
 import { eraseAll } from '../erasure.ts';
 import { CliError, ExitCode } from '../errors.ts';
-import { eachContext, scopeOf } from '../listing.ts';
+import { listIds, scopeOf } from '../listing.ts';
 import { counted, note, oneLine, print, printJson } from '../terminal.ts';
 import { metadataField, type Metadata } from './ls.ts';
 import { assertConfirmed } from './rm.ts';
@@ -94,10 +94,7 @@ function prefixesOf({ access }: Session, asked: string | undefined): readonly st
 
 /** null if the key may not list them. */
 export async function idsOf(session: Session, query: Filters): Promise<string[] | null> {
-  if (!session.access.rights.includes('read')) return null;
-  const ids: string[] = [];
-  for await (const { id } of eachContext(session, query)) ids.push(id);
-  return ids;
+  return session.access.rights.includes('read') ? listIds(session, query) : null;
 }
 
 /** Such as ` with user_id=u-17 in the tenant acme`. */

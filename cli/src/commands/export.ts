@@ -2,11 +2,12 @@
 import { once } from 'node:events';
 import { createReadStream, existsSync } from 'node:fs';
 import { open, realpath, rename, stat, truncate, type FileHandle } from 'node:fs/promises';
+import { createInterface } from 'node:readline';
 import { Option, type Command } from 'commander';
 import { messageOf } from '../../../src/base/errors.ts';
 import type { Client, ContextInfo, Message } from '../../../sdk/src/index.ts';
 import { coversAll } from '../access.ts';
-import { authorize, isJson, type Session } from '../connection.ts';
+import { authorize, printResult, type Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import type { Format } from '../export-formats.ts';
 import { keepDigits as reviver } from '../files/exact-number.ts';
@@ -14,7 +15,7 @@ import { inOrder } from '../in-order.ts';
 import { eachContext } from '../listing.ts';
 import { localPath } from '../local-path.ts';
 import { Progress } from '../progress.ts';
-import { counted, note, print, printJson } from '../terminal.ts';
+import { counted, note } from '../terminal.ts';
 import { addMetadataOption } from './ls.ts';
 import { ifExists } from '../../../sdk/src/adapters/history.ts';
 
@@ -37,10 +38,7 @@ interface Options {
   readonly output?: string;
 }
 
-interface Listed {
-  readonly id: string;
-  readonly messages: number;
-}
+type Listed = Pick<ContextInfo, 'id' | 'message_count'>;
 
 export function exportCommand(program: Command): void {
   const command = program
@@ -59,11 +57,11 @@ export function exportCommand(program: Command): void {
       if (ids.length === 0 && !coversAll(access)) note(`the key covers only ${access.contexts.join(', ')}`);
       if (all === true && access.tenant === null) note(access.operator ? OPERATOR_NOTE : TENANTS_NOTE);
       const { FORMATS } = await import('../export-formats.ts');
-      const wanted = ids.length > 0 ? await Promise.all(ids.map(async (id) => listed(await client.context(id).info()))) : await list({ client, access }, metadata);
+      const wanted: readonly Listed[] = ids.length > 0 ? await Promise.all(ids.map((id) => client.context(id).info())) : await list({ client, access }, metadata);
       // Another tenant may have the same ids, and must not continue this file.
       const kind = access.tenant === null ? format : `${encodeURIComponent(access.tenant)}.${format}`;
       const file = output === undefined ? null : await PartialFile.open(output, kind, wanted);
-      const progress = new Progress('Exporting', wanted.reduce((sum, { messages }) => sum + messages, 0));
+      const progress = new Progress('Exporting', wanted.reduce((sum, { message_count: count }) => sum + count, 0));
       let messages = 0;
       for await (const conversation of inOrder(wanted.filter(({ id }) => file?.written.has(id) !== true), (each) => read(client, each.id))) {
         if (conversation === null) continue;
@@ -76,18 +74,13 @@ export function exportCommand(program: Command): void {
       progress.clear();
       if (file === null || output === undefined) return;
       await file.finish();
-      if (isJson(command)) printJson({ conversations: wanted.length, output });
-      else print(`Saved ${counted(wanted.length, 'conversation')} to ${output}${file.written.size > 0 ? `, ${file.written.size.toLocaleString('en')} of them before the interruption` : ` with ${counted(messages, 'message')}`}.`);
+      printResult(command, { conversations: wanted.length, output }, `Saved ${counted(wanted.length, 'conversation')} to ${output}${file.written.size > 0 ? `, ${file.written.size.toLocaleString('en')} of them before the interruption` : ` with ${counted(messages, 'message')}`}.`);
     });
-}
-
-function listed({ id, message_count: messages }: ContextInfo): Listed {
-  return { id, messages };
 }
 
 async function list(session: Session, metadata: Options['metadata']): Promise<readonly Listed[]> {
   const found: Listed[] = [];
-  for await (const info of eachContext(session, { metadata, status: 'active' })) found.push(listed(info));
+  for await (const { id, message_count } of eachContext(session, { metadata, status: 'active' })) found.push({ id, message_count });
   return found;
 }
 
@@ -166,28 +159,16 @@ function cannotWrite(error: unknown): never {
   throw new CliError(ExitCode.refused, `cannot write: ${messageOf(error)}`);
 }
 
-const LINE_BREAK = 0x0a;
-/** Ids have at most 256 bytes, up to six characters each in JSON. */
-const START_BYTES = 2048;
-
 async function wholeLines(path: string): Promise<{ readonly ids: readonly string[]; readonly bytes: number }> {
+  const { size } = await stat(path);
   const ids: string[] = [];
-  let start = Buffer.alloc(0);
   let bytes = 0;
-  let read = 0;
-  for await (const chunk of createReadStream(path) as AsyncIterable<Buffer>) {
-    for (let at = 0; at < chunk.length; ) {
-      const end = chunk.indexOf(LINE_BREAK, at);
-      const piece = chunk.subarray(at, end === -1 ? chunk.length : end);
-      if (start.length < START_BYTES) start = Buffer.concat([start, piece.subarray(0, START_BYTES)]);
-      if (end === -1) break;
-      const id = /^\{"id":("(?:[^"\\]|\\.)*")/.exec(start.toString('utf8'))?.[1];
-      if (id !== undefined) ids.push(JSON.parse(id) as string);
-      start = Buffer.alloc(0);
-      at = end + 1;
-      bytes = read + at;
-    }
-    read += chunk.length;
+  // In Latin-1 a character is a byte, and readline meets no U+2028 to end a line at.
+  for await (const line of createInterface({ input: createReadStream(path, 'latin1') })) {
+    if (bytes + line.length === size) break;
+    bytes += line.length + 1;
+    const id = /^\{"id":("(?:[^"\\]|\\.)*")/.exec(line)?.[1];
+    if (id !== undefined) ids.push(JSON.parse(Buffer.from(id, 'latin1').toString()) as string);
   }
   return { ids, bytes };
 }

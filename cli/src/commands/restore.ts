@@ -63,8 +63,8 @@ async function restoreContexts(command: Command, { path, ...wanted }: { readonly
   const reader = await loadEntry<{ BackupFolder: { open(path: string): Promise<Folder> } }>('backup');
   if (reader === null) return;
   // They load the state machine, which would slow down the start of every command.
-  const [{ LIFE_FORMAT }, { ContextsRestore }, { reading }] = await Promise.all([import('../../../src/contexts/index.ts'), import('../restore/restore-contexts.ts'), import('../restore/saved-contexts.ts')]);
-  const folder = await reading(() => reader.BackupFolder.open(path));
+  const [{ LIFE_FORMAT }, { ContextsRestore }] = await Promise.all([import('../../../src/contexts/index.ts'), import('../restore/restore-contexts.ts')]);
+  const folder = await reader.BackupFolder.open(path);
   const client = await clientOf(command);
   const { formats } = await client.request<{ formats: { command: number } | null }>({ path: '/cluster', retries: RETRIES });
   if (formats !== null && formats.command < LIFE_FORMAT) throw new CliError(ExitCode.refused, 'a restore into a running cluster needs a newer version on every node: finish the upgrade first');

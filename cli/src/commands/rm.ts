@@ -1,8 +1,8 @@
 /** `fastpaca rm`: deletes or erases conversations. */
 import type { Command } from 'commander';
-import { authorize, isJson } from '../connection.ts';
+import { authorize, printResult } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
-import { confirm, counted, print, printJson } from '../terminal.ts';
+import { confirm, counted } from '../terminal.ts';
 
 export function rm(program: Command): void {
   const command = program
@@ -23,8 +23,7 @@ export function rm(program: Command): void {
       }
       for (const id of ids) {
         const { status } = await client.deleteContext(id, { purge });
-        if (isJson(command)) printJson({ id, status });
-        else print(purge ? `${id} is erased: it cannot be read, and its content leaves all disks soon, once every node is up.` : `${id} is deleted. 'fastpaca undelete' takes that back; rm --purge would also erase its content.`);
+        printResult(command, { id, status }, purge ? `${id} is erased: it cannot be read, and its content leaves all disks soon, once every node is up.` : `${id} is deleted. 'fastpaca undelete' takes that back; rm --purge would also erase its content.`);
       }
     });
 }

@@ -50,7 +50,7 @@ export function search(program: Command): void {
 }
 
 /** An unset variable must not widen the search. */
-function notEmpty(text: string): string {
+export function notEmpty(text: string): string {
   if (text === '') throw new InvalidArgumentError('It must not be empty.');
   return text;
 }

@@ -1,10 +1,9 @@
 /** `fastpaca token`: asks a node for a short-lived token with some of the key's rights. */
 import { InvalidArgumentError, type Command } from 'commander';
+import type { TokenRequest } from '../../../sdk/src/index.ts';
 import { parseDuration } from '../../../src/base/time.ts';
 import { contextsOption, rightsOption } from '../access-options.ts';
-import type { Right } from '../access.ts';
-import { authorize, isJson } from '../connection.ts';
-import { print, printJson } from '../terminal.ts';
+import { authorize, printResult } from '../connection.ts';
 
 const TTL_SECONDS_MAX = 86_400;
 const HELP = `
@@ -13,11 +12,8 @@ Without --rights it can only read.
 Example:
   fastpaca token --contexts 'user-17/*' --expires 1h --subject user-17`;
 
-interface Options {
-  readonly contexts: readonly string[];
-  readonly rights?: readonly Right[];
+interface Options extends Pick<TokenRequest, 'contexts' | 'rights' | 'subject'> {
   readonly expires?: number;
-  readonly subject?: string;
 }
 
 export function token(program: Command): void {
@@ -32,13 +28,8 @@ export function token(program: Command): void {
     .addHelpText('after', HELP)
     .action(async ({ contexts, rights = ['read'], expires, subject }: Options) => {
       const { client } = await authorize(command, { rights });
-      const answer = await client.request<{ readonly token: string }>({
-        method: 'POST',
-        path: '/tokens',
-        body: { contexts, rights, ttl_seconds: expires, subject },
-      });
-      if (isJson(command)) printJson(answer);
-      else print(answer.token);
+      const answer = await client.createToken({ contexts, rights, ttl_seconds: expires, subject });
+      printResult(command, answer, answer.token);
     });
 }
 

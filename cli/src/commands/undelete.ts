@@ -2,10 +2,10 @@
 import type { Command } from 'commander';
 import { inTurns } from '../../../src/base/in-turns.ts';
 import { sinceOf } from '../cluster-events.ts';
-import { authorize, isJson, tenantOf, type Session } from '../connection.ts';
+import { authorize, isJson, printResult, tenantOf, type Session } from '../connection.ts';
 import { CliError, ExitCode, failureOf } from '../errors.ts';
 import { eachContext } from '../listing.ts';
-import { counted, note, oneLine, print, printJson } from '../terminal.ts';
+import { counted, note, oneLine, print } from '../terminal.ts';
 import { FastpacaError } from '../../../sdk/src/index.ts';
 import { addFilters, confirmAll, describe, TENANTS_NOTE, type Filters } from './erase.ts';
 
@@ -57,8 +57,11 @@ async function undeleteAll(command: Command, { client }: Session, ids: readonly 
   await inTurns(ids, command.args.length > 0 ? 1 : CALLS_AT_ONCE, async (id) => {
     try {
       const info = await client.undeleteContext(id);
-      if (isJson(command)) printJson(info);
-      else print(`${oneLine(id)} is active, with ${counted(info.message_count, 'message')}.`);
+      printResult(
+        command,
+        info,
+        `${oneLine(id)} is active, with ${counted(info.message_count, 'message')}.`,
+      );
     } catch (error) {
       // One that is gone must not hold up the others.
       const isGone = error instanceof FastpacaError && [404, 409].includes(error.status);

@@ -1,10 +1,11 @@
 /** `fastpaca why`: whether the model had a phrase in its window, answer by answer. */
-import { InvalidArgumentError, type Command } from 'commander';
+import type { Command } from 'commander';
 import { historyOf, LABELS, reasonOf, summaryOf } from '../diagnostics/why-text.ts';
 import { tracePhrase, type Answer, type Mention } from '../diagnostics/why.ts';
 import { connect, isJson } from '../connection.ts';
 import { ago, paragraph, print, printJson, style, table, type Column } from '../terminal.ts';
 import { wholeNumber } from './ls.ts';
+import { notEmpty } from './search.ts';
 
 const COLOURS = {
   had: 'green',
@@ -39,7 +40,7 @@ export function why(program: Command): void {
         'its window, and which cut, edit or compaction removed it.',
     )
     .argument('<id>', 'conversation')
-    .argument('<phrase>', 'literal text; case is ignored', phraseOf)
+    .argument('<phrase>', 'literal text; case is ignored', (text) => notEmpty(text.trim()))
     .option('--to <seq>', 'ignore later messages, to see older answers', wholeNumber)
     .action(async (id: string, phrase: string, { to }: { readonly to?: number }) => {
       const trace = await tracePhrase(await connect(command), { id, phrase, toSeq: to });
@@ -50,11 +51,6 @@ export function why(program: Command): void {
       if (trace.next_to_seq === null) return;
       print(`\n${style('dim', `There are older answers: pass --to ${trace.next_to_seq}.`)}`);
     });
-}
-
-function phraseOf(text: string): string {
-  if (text.trim() === '') throw new InvalidArgumentError('It must not be empty.');
-  return text.trim();
 }
 
 function mentionText(mention: Mention): string {

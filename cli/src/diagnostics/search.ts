@@ -172,16 +172,18 @@ async function findLiterally(search: Search): Promise<Found> {
   }
 }
 
-/** Reads the next pages of each prefix until `isEnough`. Returns their results, and the new cursors. */
+/**
+ * Reads the next pages of each prefix, from the archive or, with `target`, from the recent
+ * conversations. Returns their results, and the new cursors.
+ */
 async function step<Page extends Answer<'searchMessages' | 'searchRecent'>>(
   search: Search,
   cursors: Cursors,
-  {
-    path,
-    target,
-    isEnough,
-  }: { path: string; target?: string; isEnough: (count: number, requests: number) => boolean },
+  target?: 'messages' | 'metadata',
 ): Promise<{ pages: Page[]; next: Cursors }> {
+  const path = target === undefined ? '/search' : '/search/recent';
+  const isEnough = (count: number, requests: number): boolean =>
+    target === undefined ? count >= search.limit : count > 0 || requests === REQUESTS_MAX;
   const pages: Page[] = [];
   const next = new Map<string, string>();
   const { client, q, metadata, since, until, signal } = search;
@@ -206,11 +208,7 @@ async function step<Page extends Answer<'searchMessages' | 'searchRecent'>>(
 }
 
 async function fromArchive(search: Search, before: Found, cursors: Cursors): Promise<Found> {
-  const isEnough = (count: number): boolean => count >= search.limit;
-  const { pages, next } = await step<Answer<'searchMessages'>>(search, cursors, {
-    path: '/search',
-    isEnough,
-  });
+  const { pages, next } = await step<Answer<'searchMessages'>>(search, cursors);
   const hits = pages.flatMap((page) => page.results).toSorted((a, b) => b.score - a.score);
   const results = new Map(before.results.map((result) => [result.context, result]));
   for (const { context, ...hit } of hits) {
@@ -228,13 +226,7 @@ async function fromRecent(
   before: Found,
   cursors: Cursors,
 ): Promise<Found> {
-  const isEnough = (count: number, requests: number): boolean =>
-    count > 0 || requests === REQUESTS_MAX;
-  const { pages, next } = await step<Answer<'searchRecent'>>(search, cursors, {
-    path: '/search/recent',
-    target,
-    isEnough,
-  });
+  const { pages, next } = await step<Answer<'searchRecent'>>(search, cursors, target);
   const searched = { ...before.searched };
   for (const { searched: page, next_cursor: cursor } of pages) {
     searched.contexts += page.contexts;

@@ -1,4 +1,5 @@
 /** A traced phrase (why.ts) in the words of the command line and the console. */
+import { counted, numberOf } from '../../../src/base/amounts.ts';
 import type { Cause, Loss, Mention, Trace, Verdict } from './why.ts';
 
 export const LABELS: Readonly<Record<Verdict['state'], string>> = {
@@ -26,7 +27,6 @@ const CAUSES: Readonly<Record<Cause, string>> = {
   removal: 'A removal or rewind deleted %',
 };
 
-const numberOf = (value: number): string => value.toLocaleString('en');
 export const timeOf = (at: string): string =>
   new Date(at).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' });
 const placeOf = (seq: number | null): string => (seq === null ? 'the summary' : `message ${seq}`);
@@ -68,7 +68,7 @@ export function summaryOf(trace: Trace): string[] {
   }
   const lost = answers.filter(({ verdict }) => verdict.state === 'lost');
   const had = answers.filter(({ verdict }) => verdict.state === 'had');
-  const count = `${answers.length} ${answers.length === 1 ? 'answer' : 'answers'}`;
+  const count = counted(answers.length, 'answer');
   const total = now === null || trace.next_to_seq !== null ? `the ${count} shown` : count;
   const last = lost.at(-1);
   const sentences = [];

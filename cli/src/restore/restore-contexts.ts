@@ -9,8 +9,6 @@ import { Progress } from '../progress.ts';
 import { counted, note, print, printJson } from '../terminal.ts';
 import {
   groupsOf,
-  reading,
-  rowsOf,
   savedContexts,
   type Folder,
   type SavedContext,
@@ -60,12 +58,12 @@ export class ContextsRestore {
     this.#progress = new Progress('Restoring', 2 * groupsOf(options.selection).length);
   }
 
-  /** Throws CliError and FastpacaError. */
+  /** Throws CliError, RestoreError and FastpacaError. */
   async run(): Promise<void> {
     const { folder, selection } = this.#options;
     try {
       for (const group of groupsOf(selection)) {
-        await reading(() => folder.verify(group));
+        await folder.verify(group);
         this.#progress.add(1);
       }
       await this.#assertWanted();
@@ -123,7 +121,7 @@ export class ContextsRestore {
         if (!this.#hasFailed) await work(upload);
       });
     let bytes = 0;
-    for await (const row of rowsOf(folder, group)) {
+    for await (const row of folder.rows(group)) {
       if (this.#hasFailed) return;
       const upload = uploads.get(row.context);
       if (upload === undefined) continue;

@@ -1,6 +1,5 @@
 /** The selected conversations of a backup. The server's code reads the folder. */
 import { GROUP_COUNT, groupOf } from '../../../src/base/constants.ts';
-import { messageOf } from '../../../src/base/errors.ts';
 import {
   decodeConfig,
   decodeHeader,
@@ -10,29 +9,20 @@ import {
   storedId,
   tenantOf,
   type ContextHeader,
-  type RowKey,
-  type Table,
+  type StoredRow,
 } from '../../../src/contexts/index.ts';
-import { CliError, ExitCode } from '../errors.ts';
 
 /** Settings and headers in memory for one group. With more, its file is read several times. */
 const PAGE_BYTES = 8 * 1024 * 1024;
 const CONTEXT_BYTES = 1024;
 
-export interface SavedRow {
-  readonly table: Table;
-  readonly context: string;
-  readonly key: RowKey;
-  readonly value: Uint8Array;
-}
-
-/** BackupFolder of src/admin/backup-folder.ts. */
+/** BackupFolder of src/admin/backup-folder.ts. Its methods throw RestoreError. */
 export interface Folder {
   readonly path: string;
   readonly manifest: { readonly cluster_id: string; readonly started_at: string };
   readonly hasArchivedMessages: boolean;
   verify(group: number): Promise<void>;
-  rows(group: number): AsyncIterable<SavedRow>;
+  rows(group: number): AsyncIterable<StoredRow>;
 }
 
 export interface Selection {
@@ -52,23 +42,6 @@ export interface SavedContext {
   readonly rows: { readonly header: Uint8Array; readonly config: Uint8Array };
 }
 
-/** Runs a call of the folder, whose errors are written for people. */
-export async function reading<T>(read: () => Promise<T>): Promise<T> {
-  try {
-    return await read();
-  } catch (error) {
-    throw new CliError(ExitCode.refused, messageOf(error));
-  }
-}
-
-export async function* rowsOf(folder: Folder, group: number): AsyncGenerator<SavedRow> {
-  try {
-    yield* folder.rows(group);
-  } catch (error) {
-    throw new CliError(ExitCode.refused, messageOf(error));
-  }
-}
-
 export function groupsOf({ tenant, ids }: Selection): number[] {
   if (ids === null) return Array.from({ length: GROUP_COUNT }, (_, group) => group);
   return [...new Set([...ids].map((id) => groupOf(storedId(tenant, id))))];
@@ -84,7 +57,7 @@ export async function* savedContexts(
     const configs = new Map<string, Uint8Array>();
     const page = new Map<string, SavedContext>();
     let [seen, bytes] = [0, 0];
-    for await (const { table, context, value } of rowsOf(folder, group)) {
+    for await (const { table, context, value } of folder.rows(group)) {
       if (table === 'config') {
         if (!isSelected(context, value, selection) || seen++ < skip || bytes >= PAGE_BYTES)
           continue;

@@ -1,8 +1,8 @@
 /** Sends the rows of one saved conversation to POST /v1/cluster/restore, a step at a time. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FastpacaError, type Client, type ErrorCode } from '../../../sdk/src/index.ts';
-import { RESTORE_ROWS_MAX, RESTORED_TABLES } from '../../../src/contexts/index.ts';
-import type { SavedContext, SavedRow } from './saved-contexts.ts';
+import { RESTORE_ROWS_MAX, RESTORED_TABLES, type StoredRow } from '../../../src/contexts/index.ts';
+import type { SavedContext } from './saved-contexts.ts';
 
 /** A larger row is a step of its own. */
 const STEP_BYTES = 512 * 1024;
@@ -44,7 +44,7 @@ export class Upload {
     this.#to = to;
   }
 
-  async add({ table, key, value }: SavedRow): Promise<void> {
+  async add({ table, key, value }: StoredRow): Promise<void> {
     if (table === 'purging') this.#erasures = base64Of(value);
     if (this.#result !== null || RESTORED_TABLES[table] === undefined) return;
     const row = { table, key: String(key), value: base64Of(value) };

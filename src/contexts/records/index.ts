@@ -23,7 +23,7 @@ export { isReasoning, marked, marksOf } from './part-marks.ts';
 export * from './metadata-index.ts';
 export * from './model-calls.ts';
 export { listing, ERASED_TABLES } from './tables.ts';
-export type { RowKey, Rows, Table, Write } from './tables.ts';
+export type { RowKey, Rows, Table, StoredRow, Write } from './tables.ts';
 export { plainId, quotedId, storedId, TENANT_FORMAT, tenantOf, tenantTerm } from './tenants.ts';
 export * from './window-history.ts';
 export * from './window-state.ts';

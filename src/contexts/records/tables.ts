@@ -43,6 +43,9 @@ export interface Write {
   readonly value: Uint8Array | null;
 }
 
+/** A row of a backup. Its value may be a view of a larger buffer. */
+export type StoredRow = Write & { readonly value: Uint8Array };
+
 /** Row of the tables that merely list contexts; `listed` false removes it. */
 export function listing(table: 'unarchived' | 'expiring' | 'purging', context: string, listed: boolean): Write {
   return { table, context, key: '', value: listed ? LISTED : null };
