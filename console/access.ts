@@ -5,6 +5,7 @@ import { coversContext, coversPattern, hasRight, scopeWithin } from '../src/base
 import type { CallNeeds, Right } from '../src/base/rights.ts';
 import { call, explain, isKeyWanted, refusals } from './api.ts';
 import { apiKey } from './key.ts';
+import { poll } from './ui.ts';
 
 /** A page that makes no calls notices a revoked key after this time. */
 const CHECK_MS = 15_000;
@@ -26,29 +27,21 @@ export function watchAccess(): void {
   });
   effect(() => {
     void [apiKey.value, refusals.value];
-    if (isKeyWanted.value) return undefined;
-    const controller = new AbortController();
-    let timer = setTimeout(async function run() {
-      await check(controller.signal);
-      if (controller.signal.aborted) return;
-      const left = Date.parse(access.value?.expires_at ?? '') - Date.now();
-      timer = setTimeout(run, left < CHECK_MS ? Math.max(left, CHECK_MS_MIN) : CHECK_MS);
-    });
-    return () => {
-      controller.abort();
-      clearTimeout(timer);
-    };
+    return isKeyWanted.value ? undefined : poll(check, 0);
   });
 }
 
-async function check(aborted: AbortSignal): Promise<void> {
+/** Returns the time until the next check. */
+async function check(aborted: AbortSignal): Promise<number> {
   try {
     const found = await call<Access>('/access', { signal: aborted });
-    if (aborted.aborted || JSON.stringify(found) === JSON.stringify(access.value)) return;
-    access.value = found;
+    const isNew = JSON.stringify(found) !== JSON.stringify(access.value);
+    if (isNew && !aborted.aborted) access.value = found;
   } catch (error) {
     if (!aborted.aborted) accessError.value = explain(error);
   }
+  const left = Date.parse(access.value?.expires_at ?? '') - Date.now();
+  return left < CHECK_MS ? Math.max(left, CHECK_MS_MIN) : CHECK_MS;
 }
 
 export function may(right: Right): boolean {

@@ -5,7 +5,7 @@ import { isTenantName, TENANT_NAMES } from '../src/base/tenant-names.ts';
 import { access, choosesTenant, isOperator, may } from './access.ts';
 import { apiKey, forgetKey, useKey } from './key.ts';
 import { go, linkTo, tenant } from './route.ts';
-import type { Html } from './ui.ts';
+import { entered, type Html } from './ui.ts';
 
 const KINDS: Readonly<Record<Access['via'], string>> = {
   key: 'Key',
@@ -52,12 +52,6 @@ export function AccessPage(): Html | null {
     ${choosesTenant() && may('read') ? html`<${TenantForm} />` : null}
     ${via === 'open' ? null : html`<${ChangeKey} />`}
   </div>`;
-}
-
-/** The text of the one field of a submitted form. */
-function entered(event: SubmitEvent): string {
-  event.preventDefault();
-  return (event.target as HTMLFormElement).querySelector('input')?.value.trim() ?? '';
 }
 
 function TenantForm(): Html {

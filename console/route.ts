@@ -1,6 +1,9 @@
 /** The page is in the fragment of the URL, with its filters: #/conversations?q=refund. So links work under any path. */
 import { computed, signal } from '@preact/signals';
 
+/** Begins the name of a filter by a field of the metadata. */
+export const METADATA = 'metadata.';
+
 const fragment = signal(location.hash);
 addEventListener('hashchange', () => (fragment.value = location.hash));
 
@@ -22,6 +25,11 @@ export const route = computed(() => {
 export function linkTo(path: readonly string[], query: Readonly<Record<string, string | number | undefined>> = {}): string {
   const given = Object.entries({ tenant: tenant.value, ...query }).flatMap(([name, value]) => (value === undefined || value === '' ? [] : [[name, String(value)]]));
   return `#/${path.map(encodeURIComponent).join('/')}${given.length === 0 ? '' : `?${new URLSearchParams(given)}`}`;
+}
+
+/** The link to the present page with other filters. */
+export function linkWith(changes: Readonly<Record<string, string | number | undefined>>): string {
+  return linkTo(route.value.path, { ...Object.fromEntries(route.value.query), ...changes });
 }
 
 /** `replace`: the back button skips the present page. */

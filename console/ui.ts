@@ -2,9 +2,18 @@
 import { html } from 'htm/preact';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { numberOf } from '../src/base/amounts.ts';
 import { explain, whyUnready } from './api.ts';
+import { go, linkWith, METADATA } from './route.ts';
 
+export { numberOf };
 export type Html = VNode;
+
+/** Props of every page: the conversation and the filters of the URL. */
+export interface PageProps {
+  readonly id: string;
+  readonly query: URLSearchParams;
+}
 
 export interface Loaded<T> {
   /** Null until the first answer. The last one stays during a reload, and after an error. */
@@ -13,32 +22,49 @@ export interface Loaded<T> {
   readonly reload: () => void;
 }
 
+/** Runs `step` now or after `firstMs`, and again after the milliseconds that it returns, until that is null. Returns a function that ends it. */
+export function poll(step: (signal: AbortSignal) => Promise<number | null>, firstMs?: number): () => void {
+  const controller = new AbortController();
+  let timer = 0;
+  const run = async (): Promise<void> => {
+    const ms = await step(controller.signal);
+    if (ms !== null && !controller.signal.aborted) timer = setTimeout(run, ms);
+  };
+  if (firstMs === undefined) void run();
+  else timer = setTimeout(run, firstMs);
+  return () => {
+    controller.abort();
+    clearTimeout(timer);
+  };
+}
+
 /** Loads when `keys` change, and again every `everyMs` while the tab is visible. */
-export function useLoaded<T>(load: (signal: AbortSignal) => Promise<T>, keys: readonly unknown[], everyMs = 0): Loaded<T> {
+export function useLoaded<T>(load: (signal: AbortSignal) => Promise<T>, keys: readonly unknown[], everyMs: number | null = null): Loaded<T> {
   const [state, setState] = useState<{ data: T | null; error: string | null }>({ data: null, error: null });
   const [round, setRound] = useState(0);
+  const step = async (signal: AbortSignal): Promise<number | null> => {
+    if (document.visibilityState !== 'visible' && everyMs !== null) return everyMs;
+    try {
+      const data = await load(signal);
+      if (!signal.aborted) setState({ data, error: null });
+    } catch (error) {
+      if (!signal.aborted) setState(({ data }) => ({ data, error: explain(error) }));
+    }
+    return everyMs;
+  };
   // A plain effect would wait for the next frame.
-  useLayoutEffect(() => {
-    const controller = new AbortController();
-    let timer = 0;
-    const run = async (): Promise<void> => {
-      if (document.visibilityState === 'visible' || everyMs === 0) {
-        try {
-          const data = await load(controller.signal);
-          if (!controller.signal.aborted) setState({ data, error: null });
-        } catch (error) {
-          if (!controller.signal.aborted) setState(({ data }) => ({ data, error: explain(error) }));
-        }
-      }
-      if (everyMs > 0 && !controller.signal.aborted) timer = setTimeout(run, everyMs);
-    };
-    void run();
-    return () => {
-      controller.abort();
-      clearTimeout(timer);
-    };
-  }, [...keys, round]);
+  useLayoutEffect(() => poll(step), [...keys, round]);
   return { ...state, reload: () => setRound((last) => last + 1) };
+}
+
+/** State of work that the user starts. `run` never rejects. */
+export function useAction(): { readonly run: (work: () => Promise<unknown>) => Promise<void>; readonly isBusy: boolean; readonly error: string | null } {
+  const [state, setState] = useState<{ isBusy: boolean; error: string | null }>({ isBusy: false, error: null });
+  const run = async (work: () => Promise<unknown>): Promise<void> => {
+    setState({ isBusy: true, error: null });
+    setState({ isBusy: false, error: await work().then(() => null, explain) });
+  };
+  return { ...state, run };
 }
 
 /** The error of a page, or that it is loading. Null once there is something to show. */
@@ -52,19 +78,12 @@ const SLOW_MS = 1000;
 
 function Loading(): Html {
   const [slow, setSlow] = useState<{ readonly reason: string | null } | null>(null);
-  useEffect(() => {
-    const controller = new AbortController();
-    let timer = setTimeout(async function ask() {
-      const reason = await whyUnready(controller.signal);
-      if (controller.signal.aborted) return;
-      setSlow({ reason });
-      timer = setTimeout(ask, SLOW_MS);
-    }, SLOW_MS);
-    return () => {
-      controller.abort();
-      clearTimeout(timer);
-    };
-  }, []);
+  const ask = async (signal: AbortSignal): Promise<number> => {
+    const reason = await whyUnready(signal);
+    if (!signal.aborted) setSlow({ reason });
+    return SLOW_MS;
+  };
+  useEffect(() => poll(ask, SLOW_MS), []);
   if (slow?.reason != null) return html`<p class="notice bad" role="alert">${slow.reason}</p>`;
   return html`<p class="quiet" role="status">Loading …${slow === null ? '' : ' The cluster has not answered yet.'}</p>`;
 }
@@ -72,19 +91,11 @@ function Loading(): Html {
 /** A question before something that cannot be undone with one click. `run` may throw; the dialog then shows why. */
 export function Confirm({ title, children, action, run, close }: { readonly title: string; readonly children?: ComponentChildren; readonly action: string; readonly run: () => Promise<void>; readonly close: () => void }): Html {
   const dialog = useRef<HTMLDialogElement>(null);
-  const [error, setError] = useState<string | null>(null);
-  const [isBusy, setBusy] = useState(false);
+  const { run: attempt, isBusy, error } = useAction();
   useEffect(() => dialog.current?.showModal(), []);
-  const submit = async (event: Event): Promise<void> => {
+  const submit = (event: Event): void => {
     event.preventDefault();
-    setBusy(true);
-    try {
-      await run();
-      close();
-    } catch (reason) {
-      setError(explain(reason));
-      setBusy(false);
-    }
+    void attempt(() => run().then(close));
   };
   return html`<dialog ref=${dialog} onClose=${close} aria-labelledby="question">
     <form onSubmit=${submit}>
@@ -96,16 +107,39 @@ export function Confirm({ title, children, action, run, close }: { readonly titl
   </dialog>`;
 }
 
-const NUMBER = new Intl.NumberFormat('en');
-export const numberOf = (value: number): string => NUMBER.format(value);
+/** The text of the one field of a submitted form. */
+export function entered(event: SubmitEvent): string {
+  event.preventDefault();
+  return (event.target as HTMLFormElement).querySelector('input')?.value.trim() ?? '';
+}
+
+/** A filter of the URL, as a button that removes it. */
+export function filterChip([name, value]: readonly [string, string]): Html {
+  return html`<button title="Remove this filter" onClick=${() => go(linkWith({ [name]: undefined }))}>${name.replace(METADATA, '')}: ${value} <span aria-hidden="true">×</span></button>`;
+}
+
+export interface Column<Row> {
+  readonly title: string;
+  readonly cell: (row: Row) => ComponentChildren;
+  /** Class of the heading and the cells. `name`: on narrow screens, the cell does not repeat the title. */
+  readonly kind?: 'number' | 'name';
+}
+
+export function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[], attributes: object = {}): Html {
+  const cells = (row: Row): Html[] => columns.map(({ title, cell, kind }) => html`<td class=${kind} data-name=${kind === 'name' ? null : title}>${cell(row)}</td>`);
+  return html`<table ...${attributes}>
+    <thead><tr>${columns.map(({ title, kind }) => html`<th class=${kind}>${title}</th>`)}</tr></thead>
+    <tbody>${rows.map((row) => html`<tr>${cells(row)}</tr>`)}</tbody>
+  </table>`;
+}
+
+export function numberColumn<Row>(title: string, value: (row: Row) => number): Column<Row> {
+  return { title, kind: 'number', cell: (row) => numberOf(value(row)) };
+}
 
 /** Converts the counted tokens of a whole window to the provider's, the unit of `used_tokens`. */
 export function windowTokens(counted: number, { fixed_tokens: fixed, calibration }: { readonly fixed_tokens: number; readonly calibration: number }): number {
   return fixed + Math.round(counted * calibration);
-}
-
-export function tokensOf(count: number): string {
-  return `${numberOf(count)} ${count === 1 ? 'token' : 'tokens'}`;
 }
 
 const UNITS = [['year', 31_536_000], ['month', 2_592_000], ['day', 86_400], ['hour', 3600], ['minute', 60], ['second', 1]] as const;

@@ -4,10 +4,10 @@ import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { covers, may, scopeOf } from '../access.ts';
-import { client, contextPath, explain } from '../api.ts';
+import { client, contextPath } from '../api.ts';
 import { Copy, curlOf } from '../copy.ts';
 import { linkTo } from '../route.ts';
-import { Confirm, numberOf, Time, type Html } from '../ui.ts';
+import { Confirm, numberOf, Time, useAction, type Html } from '../ui.ts';
 
 /** Characters of a filter, with its field. */
 const FILTER_MAX = 256;
@@ -28,11 +28,8 @@ export function ContextFacts({ info, reload, toggleRemoved }: FactsProps): Html 
   const { id, status, metadata, policy, model, forked_from: source } = info;
   const [isAsked, ask] = useState(false);
   const [isOpen] = useState(() => matchMedia(WIDE).matches);
-  const [error, setError] = useState<string | null>(null);
-  const undelete = (): void => {
-    setError(null);
-    client.value.undeleteContext(id).then(reload, (reason: unknown) => setError(explain(reason)));
-  };
+  const { run, error } = useAction();
+  const undelete = (): Promise<void> => run(() => client.value.undeleteContext(id).then(reload));
   const url = new URL(`../v1${contextPath(id)}/messages?limit=1000`, document.baseURI).href;
   return html`<aside aria-label="Facts"><details open=${isOpen}>
     <summary>${numberOf(info.message_count)} messages, changed <${Time} at=${info.updated_at} /></summary>

@@ -7,7 +7,7 @@ import { covers, scopeOf } from '../access.ts';
 import { call, client, explain } from '../api.ts';
 import { linkToMetadata, metadataText } from './context-facts.ts';
 import { previewOf } from './previews.ts';
-import { go, linkTo, route } from '../route.ts';
+import { go, linkTo, METADATA, route } from '../route.ts';
 import { FirstSteps } from '../search/first-steps.ts';
 import { numberOf, Time, type Html } from '../ui.ts';
 
@@ -15,7 +15,6 @@ const PAGE = 50;
 /** Filters follow the typing after this time. */
 const TYPING_MS = 250;
 const REFRESH_MS = 5000;
-const METADATA = 'metadata.';
 
 type Filters = Readonly<Record<string, string>>;
 
@@ -71,7 +70,7 @@ interface FieldProps {
   readonly value: string;
   readonly placeholder?: string;
   readonly onChange: (value: string) => void;
-  readonly onEnter?: (value: string) => void;
+  readonly onEnter: (value: string) => void;
 }
 
 /** A text that filters while it is typed. */
@@ -91,7 +90,7 @@ function Field({ label, value, placeholder, onChange, onEnter }: FieldProps): Ht
     }, TYPING_MS);
     return () => clearTimeout(timer);
   }, [text]);
-  return html`<label>${label} <input value=${text} placeholder=${placeholder} autocomplete="off" onInput=${(event: InputEvent) => setText((event.target as HTMLInputElement).value)} onKeyDown=${(event: KeyboardEvent) => void (event.key === 'Enter' && onEnter?.(text.trim()))} /></label>`;
+  return html`<label>${label} <input value=${text} placeholder=${placeholder} autocomplete="off" onInput=${(event: InputEvent) => setText((event.target as HTMLInputElement).value)} onKeyDown=${(event: KeyboardEvent) => void (event.key === 'Enter' && onEnter(text.trim()))} /></label>`;
 }
 
 export function MetadataField({ onAdd }: { readonly onAdd: (key: string, value: string) => void }): Html {
@@ -120,23 +119,21 @@ async function openIfExists(id: string): Promise<void> {
   }
 }
 
-interface Page<T> {
-  readonly entries: readonly T[];
-  readonly cursor: string | null;
-}
-
-interface Pages<T> extends Page<T> {
+interface Pages {
   /** Query of the entries. */
   readonly key: string;
+  readonly entries: readonly ContextEntry[];
+  readonly cursor: string | null;
   readonly error: unknown;
 }
 
 /**
  * Pages of a list, the next one when the end comes into view, or on a click if `isSplit`. The entries of the last query stay until those of the next one have
- * come. A list of one page is read again every `everyMs`, if given.
+ * come. A list of one page is read again now and then.
  */
-function usePages<T>(key: string, load: (cursor: string | null, signal: AbortSignal) => Promise<Page<T>>, { everyMs = 0, isSplit, empty }: { readonly everyMs?: number; readonly isSplit: boolean; readonly empty: Html }): { readonly entries: readonly T[]; readonly end: Html } {
-  const [pages, setPages] = useState<Pages<T>>({ key: '', entries: [], cursor: null, error: null });
+function ContextList({ filters, scope, isSplit }: ListProps): Html {
+  const key = JSON.stringify([filters, scope]);
+  const [pages, setPages] = useState<Pages>({ key: '', entries: [], cursor: null, error: null });
   const [isSeen, see] = useState(false);
   const end = useRef<HTMLDivElement>(null);
   useEffect(() => {
@@ -149,47 +146,41 @@ function usePages<T>(key: string, load: (cursor: string | null, signal: AbortSig
   const isFirst = pages.key !== key;
   useEffect(() => {
     const isNext = !isFirst && isSeen && cursor !== null && error === null;
-    const isRepeated = !isFirst && !isNext && entries.length <= PAGE && everyMs > 0;
+    const isRepeated = !isFirst && !isNext && entries.length <= PAGE;
     const controller = new AbortController();
     const run = async (): Promise<void> => {
       if (isRepeated && document.visibilityState === 'hidden') return setPages({ ...pages });
       try {
-        const page = await load(isNext ? cursor : null, controller.signal);
+        // Ids that begin alike are found by their order, however old they are.
+        const query = { ...filters, prefix: scope || null, order: filters['order'] ?? (filters['prefix'] ? 'id' : 'updated_at'), limit: PAGE, include: 'last_message', cursor: isNext ? cursor : null };
+        const page = await call<{ contexts: readonly ContextEntry[]; next_cursor: string | null }>('/contexts', { query, signal: controller.signal });
         if (controller.signal.aborted) return;
         if (isSplit) see(false);
-        setPages({ key, entries: isNext ? [...entries, ...page.entries] : page.entries, cursor: page.cursor, error: null });
+        setPages({ key, entries: isNext ? [...entries, ...page.contexts] : page.contexts, cursor: page.next_cursor, error: null });
       } catch (reason) {
         if (!controller.signal.aborted) setPages({ key, entries: isFirst ? [] : entries, cursor, error: reason });
       }
     };
-    const timer = isFirst || isNext ? void run() : isRepeated ? setTimeout(run, everyMs) : undefined;
+    const timer = isFirst || isNext ? void run() : isRepeated ? setTimeout(run, REFRESH_MS) : undefined;
     return () => {
       controller.abort();
       clearTimeout(timer ?? undefined);
     };
   }, [key, pages, isSeen]);
-  if (isSplit && !isFirst && !isSeen && cursor !== null && error === null) return { entries, end: html`<div ref=${end}><p class="actions"><button onClick=${() => see(true)}>Show more</button></p></div>` };
-  const isLoading = isFirst || cursor !== null;
-  const status = !isLoading && entries.length === 0 ? empty : html`<p class="quiet" role="status">${isLoading ? 'Loading …' : ''}</p>`;
-  return { entries, end: html`<div ref=${end}>${error === null || isFirst ? status : html`<${Failure} error=${error} />`}</div>` };
-}
-
-function ContextList({ filters, scope, isSplit }: ListProps): Html {
-  const { prefix = '' } = filters;
   const isFiltered = isSplit || Object.keys(filters).some((name) => name !== 'order');
-  const empty = isFiltered ? html`<p class="quiet" role="status">No conversation matches.</p>` : html`<${FirstSteps} prefix=${scope} />`;
-  const { entries, end } = usePages(JSON.stringify([filters, scope]), async (cursor, signal) => {
-    // Ids that begin alike are found by their order, however old they are.
-    const query = { ...filters, prefix: scope || null, order: filters['order'] ?? (prefix === '' ? 'updated_at' : 'id'), limit: PAGE, include: 'last_message', cursor };
-    const page = await call<{ contexts: readonly ContextEntry[]; next_cursor: string | null }>('/contexts', { query, signal });
-    return { entries: page.contexts, cursor: page.next_cursor };
-  }, { everyMs: REFRESH_MS, isSplit, empty });
+  const status = (): Html => {
+    if (isSplit && !isFirst && !isSeen && cursor !== null && error === null) return html`<p class="actions"><button onClick=${() => see(true)}>Show more</button></p>`;
+    if (error !== null && !isFirst) return html`<${Failure} error=${error} />`;
+    const isLoading = isFirst || cursor !== null;
+    if (isLoading || entries.length > 0) return html`<p class="quiet" role="status">${isLoading ? 'Loading …' : ''}</p>`;
+    return isFiltered ? html`<p class="quiet" role="status">No conversation matches.</p>` : html`<${FirstSteps} prefix=${scope} />`;
+  };
   return html`
     ${entries.length === 0 ? null : html`<table class="talks">
       <thead><tr><th>Conversation</th><th>Metadata</th><th class="number">Messages</th><th class="number">Tokens</th><th class="number">Changed</th></tr></thead>
       <tbody>${entries.map((one) => html`<${ContextRow} key=${one.id} context=${one} />`)}</tbody>
     </table>`}
-    ${end}`;
+    <div ref=${end}>${status()}</div>`;
 }
 
 function ContextRow({ context: { id, status, metadata, message_count: count, used_tokens: tokens, updated_at: at, last_message: last } }: { readonly context: ContextEntry }): Html {
@@ -206,6 +197,5 @@ function ContextRow({ context: { id, status, metadata, message_count: count, use
 /** The end of what can be ordered by time is no failure. */
 function Failure({ error }: { readonly error: unknown }): Html {
   const isOrder = error instanceof FastpacaError && error.path === 'order';
-  const { query } = route.value;
-  return html`<p class=${isOrder ? 'notice' : 'notice bad'} role="alert">${explain(error)} ${isOrder ? html`<a href=${linkTo(['conversations'], { ...Object.fromEntries(query), order: 'id' })}>List by id</a>` : null}</p>`;
+  return html`<p class=${isOrder ? 'notice' : 'notice bad'} role="alert">${explain(error)} ${isOrder ? html`<a href=${linkTo(['conversations'], { ...Object.fromEntries(route.value.query), order: 'id' })}>List by id</a>` : null}</p>`;
 }

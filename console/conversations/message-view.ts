@@ -2,6 +2,7 @@
 import type { Message } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
+import { counted } from '../../src/base/amounts.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
 import { Attachment } from './attachment.ts';
 import { Copy } from '../copy.ts';
@@ -9,7 +10,7 @@ import { blocksOf, type Block, type CallBlock, type ResultBlock } from './messag
 import type { Answer, Entry, MessageLog } from './message-log.ts';
 import { Data, Json, RichText } from './rich-text.ts';
 import { linkTo } from '../route.ts';
-import { tokensOf, type Html } from '../ui.ts';
+import { type Html } from '../ui.ts';
 
 
 interface MessageProps {
@@ -42,7 +43,7 @@ export function MessageView({ context, seq, entry, log, isSelected, previousAt, 
       <strong id=${`m${seq}`}>${role}</strong>
       <a href=${linkTo(['conversations', context], { seq })} aria-label=${`Message ${seq}`}>#${seq}</a>
       <time datetime=${at} title=${day}>${previousAt !== null && new Date(previousAt).toDateString() === day ? '' : `${day.slice(4)}, `}${time.toTimeString().slice(0, 8)}</time>
-      <span>${tokensOf(tokens)}</span>
+      <span>${counted(tokens, 'token')}</span>
       ${isRemoved ? html`<span class="warn">removed</span>` : null}
       ${former.length === 0 ? null : html`<button class="link" aria-expanded=${opened === 'former'} onClick=${toggle('former')}>edited</button>`}
       ${isAnswer && !isImported ? html`<a class="saw" href=${window}>What the model saw</a>` : null}
@@ -113,7 +114,7 @@ function Call({ call, context, answers }: { readonly call: CallBlock; readonly c
 function Result({ result: { blocks, isError }, seq, tokens, link }: { readonly result: ResultBlock; readonly seq?: number; readonly tokens?: number; readonly link?: string }): Html {
   const name = isError ? 'Error' : 'Result';
   return html`<div class="result">
-    <p class=${isError ? 'bad' : 'quiet'}>${seq === undefined ? name : html`<a href=${link}>${name} #${seq}</a>`}${tokens === undefined ? '' : `, ${tokensOf(tokens)}`}</p>
+    <p class=${isError ? 'bad' : 'quiet'}>${seq === undefined ? name : html`<a href=${link}>${name} #${seq}</a>`}${tokens === undefined ? '' : `, ${counted(tokens, 'token')}`}</p>
     ${blocks.length === 0 ? html`<p class="quiet">Empty</p>` : blocks.map((block) => (block.type === 'text' ? html`<${RichText} text=${block.text} isAside />` : html`<${Content} block=${block} />`))}
   </div>`;
 }

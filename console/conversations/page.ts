@@ -10,8 +10,8 @@ import { ContextFacts } from './context-facts.ts';
 import { MessageLog, type Entry } from './message-log.ts';
 import { isShownElsewhere, MessageView } from './message-view.ts';
 import { RichText } from './rich-text.ts';
-import { go, linkTo } from '../route.ts';
-import { numberOf, useLoaded, Waiting, windowTokens, type Html } from '../ui.ts';
+import { go, linkTo, linkWith } from '../route.ts';
+import { entered, numberOf, useAction, useLoaded, Waiting, windowTokens, type Html, type PageProps } from '../ui.ts';
 import { VirtualList } from './virtual-list.ts';
 import { PhraseForm } from '../window/phrase-form.ts';
 import { firstWhere } from '../../src/base/binary-search.ts';
@@ -22,7 +22,7 @@ const LIST_MAX = 100_000;
 /** Settings and counters are read again at most this often. */
 const REFRESH_MS = 1000;
 
-export function ConversationPage({ id, query }: { readonly id: string; readonly query: URLSearchParams }): Html {
+export function ConversationPage({ id, query }: PageProps): Html {
   const info = useLoaded((signal) => call<ContextInfo>(contextPath(id), { signal }), [id]);
   if (info.data?.id !== id) return html`<h1>${id}</h1><${Waiting} ...${info} />`;
   return html`${info.error === null ? null : html`<${Waiting} ...${info} />`}<${Conversation} key=${id} info=${info.data} query=${query} reload=${info.reload} />`;
@@ -39,16 +39,15 @@ function Conversation({ info, query, reload }: { readonly info: ContextInfo; rea
     if (isCut) cuts.reload();
   });
   const isAll = query.get('all') === '1';
-  const linkOf = (changes: Readonly<Record<string, string | number | undefined>>): string => linkTo(['conversations', id], { ...Object.fromEntries(query), ...changes });
   const removedCount = info.last_seq - info.message_count;
-  const removed = removedCount === 0 ? null : html`${numberOf(removedCount)} <button class="link" onClick=${() => go(linkOf({ all: isAll ? undefined : 1 }), true)}>${isAll ? 'Hide' : 'Show'}</button>`;
+  const removed = removedCount === 0 ? null : html`${numberOf(removedCount)} <button class="link" onClick=${() => go(linkWith({ all: isAll ? undefined : 1 }), true)}>${isAll ? 'Hide' : 'Show'}</button>`;
   return html`
     <div class="talk">
       <div class="talk-head"><h1>${id}</h1><span class="steps"><a href=${linkTo(['conversations', id, 'window'])}>What the model saw</a><a href=${linkTo(['conversations', id, 'costs'])}>Costs</a><a href=${linkTo(['search'], { context: id })}>Search</a></span></div>
       <${ContextFacts} info=${info} reload=${reload} toggleRemoved=${removed} />
       <section aria-label="Messages">
         <${PhraseForm} id=${id} />
-        <${Log} log=${log} info=${info} cuts=${cuts.data ?? []} selected=${Math.min(Number(query.get('seq') ?? 0), log.lastSeq)} isAll=${isAll} linkOf=${linkOf}>
+        <${Log} log=${log} info=${info} cuts=${cuts.data ?? []} selected=${Math.min(Number(query.get('seq') ?? 0), log.lastSeq)} isAll=${isAll}>
           ${info.status === 'active' ? html`<button class=${isLive ? 'live' : ''} onClick=${() => setLive(!isLive)}>${isLive ? 'Pause updates' : 'Resume updates'}</button>` : null}
         <//>
         ${streamError === null ? null : html`<p class="notice bad" role="alert">${streamError}</p>`}
@@ -63,11 +62,10 @@ interface LogProps {
   /** 0: none. */
   readonly selected: number;
   readonly isAll: boolean;
-  readonly linkOf: (changes: Readonly<Record<string, string | number | undefined>>) => string;
   readonly children?: unknown;
 }
 
-function Log({ log, info, cuts, selected, isAll, linkOf, children }: LogProps): Html {
+function Log({ log, info, cuts, selected, isAll, children }: LogProps): Html {
   const { id } = info;
   const revision = log.revision.value;
   const bar = useRef<HTMLDivElement>(null);
@@ -84,14 +82,14 @@ function Log({ log, info, cuts, selected, isAll, linkOf, children }: LogProps): 
   const row = (index: number): Html => html`<${Row} seq=${start + index + 1} revision=${revision} info=${info} log=${log} cuts=${cuts} isSelected=${start + index + 1 === selected} isAll=${isAll} />`;
   return html`
     <div class="bar" ref=${bar}>
-      <${GoTo} id=${id} lastSeq=${log.lastSeq} onFound=${(seq: number) => (seq === selected ? setTarget({ row: seq - start - 1 }) : go(linkOf({ seq })))} />
+      <${GoTo} id=${id} lastSeq=${log.lastSeq} onFound=${(seq: number) => (seq === selected ? setTarget({ row: seq - start - 1 }) : go(linkWith({ seq })))} />
       ${children}
-      <button onClick=${() => (start + count < log.lastSeq ? go(linkOf({ seq: log.lastSeq })) : setTarget({ row: Infinity }))}>Newest</button>
+      <button onClick=${() => (start + count < log.lastSeq ? go(linkWith({ seq: log.lastSeq })) : setTarget({ row: Infinity }))}>Newest</button>
     </div>
     ${log.error.value === null ? null : html`<p class="notice bad" role="alert">${log.error.value} <button class="link" onClick=${() => { log.error.value = null; void log.show(...shown); }}>Try again</button></p>`}
-    ${start === 0 ? null : html`<p><a href=${linkOf({ seq: start })}>Earlier messages</a></p>`}
+    ${start === 0 ? null : html`<p><a href=${linkWith({ seq: start })}>Earlier messages</a></p>`}
     <${VirtualList} key=${start} count=${count} row=${row} target=${target} tail=${log.lastSeq + [...log.drafts.values()].join('').length} covered=${() => bar.current?.offsetHeight ?? 0} onShow=${(first: number, last: number) => setShown([start + first + 1, start + last + 1])} />
-    ${start + count < log.lastSeq ? html`<p><a href=${linkOf({ seq: start + count + 1 })}>Later messages</a></p>` : null}
+    ${start + count < log.lastSeq ? html`<p><a href=${linkWith({ seq: start + count + 1 })}>Later messages</a></p>` : null}
     ${log.lastSeq === 0 && log.drafts.size === 0 ? html`<p class="quiet">No messages yet.</p>` : null}
     ${[...log.drafts].map(([draft, text]) => html`<article key=${draft} class="message assistant draft" aria-label="Draft"><header><strong>assistant</strong><span class="live">writing</span></header><${RichText} text=${text} /></article>`)}`;
 }
@@ -197,23 +195,17 @@ function useStream(log: MessageLog, info: ContextInfo, isLive: boolean, onChange
 
 /** Goes to a message by its number or time. */
 function GoTo({ id, lastSeq, onFound }: { readonly id: string; readonly lastSeq: number; readonly onFound: (seq: number) => void }): Html {
-  const [text, setText] = useState('');
-  const [error, setError] = useState<string | null>(null);
-  const submit = async (event: Event): Promise<void> => {
-    event.preventDefault();
+  const { run, error } = useAction();
+  const find = async (text: string): Promise<number> => {
     const seq = Number(text.replace(/^#/, ''));
+    if (text !== '' && Number.isInteger(seq)) return Math.max(1, Math.min(seq, lastSeq));
     const time = parseLocalTime(text);
-    setError(null);
-    try {
-      if (text.trim() !== '' && Number.isInteger(seq)) onFound(Math.max(1, Math.min(seq, lastSeq)));
-      else if (time !== null) onFound(await seqAt(id, time, lastSeq));
-      else setError('Enter the number of a message, or a time such as 2026-01-31 14:30.');
-    } catch (reason) {
-      setError(explain(reason));
-    }
+    if (time === null) throw new Error('Enter the number of a message, or a time such as 2026-01-31 14:30.');
+    return seqAt(id, time, lastSeq);
   };
+  const submit = (event: SubmitEvent): Promise<void> => run(() => find(entered(event)).then(onFound));
   return html`<form onSubmit=${submit}>
-    <input aria-label="Go to a message or time" placeholder="Go to # or time" value=${text} aria-invalid=${error !== null} onInput=${(event: InputEvent) => setText((event.target as HTMLInputElement).value)} />
+    <input aria-label="Go to a message or time" placeholder="Go to # or time" aria-invalid=${error !== null} />
     ${error === null ? null : html`<span class="bad" role="alert">${error}</span>`}
   </form>`;
 }

@@ -1,7 +1,6 @@
 /** Reads sums of model calls from the server, and writes their amounts as text. */
 import type { Bill } from 'client/types.ts';
 import { call } from '../api.ts';
-import { numberOf } from '../ui.ts';
 
 export type Sum = Bill['total'];
 export type Row = Bill['rows'][number];
@@ -37,10 +36,6 @@ export function moneyText(usd: number): string {
 export function costText({ usd, priced_usd: priced, calls, unpriced_calls }: Sum): string {
   if (usd !== null) return moneyText(usd);
   return unpriced_calls === calls ? 'no price' : `at least ${moneyText(priced)}`;
-}
-
-export function callsText(calls: number): string {
-  return `${numberOf(calls)} model ${calls === 1 ? 'call' : 'calls'}`;
 }
 
 export function percentOf(part: number, whole: number): string {

@@ -6,23 +6,17 @@ import { useState } from 'preact/hooks';
 import { scopeOf } from '../access.ts';
 import { call } from '../api.ts';
 import { metadataText } from '../conversations/context-facts.ts';
-import { go, linkTo, route } from '../route.ts';
+import { go, linkTo, linkWith, METADATA, route } from '../route.ts';
 import { numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
 import { loadBill, ROWS_MAX, type Query, type Row } from './bill.ts';
 import { sumTable } from './tables.ts';
 
-export const METADATA = 'metadata.';
 const VIEWS = { context: 'Conversations', model: 'Models', day: 'Days', metadata: 'Metadata' };
 type View = keyof typeof VIEWS;
 const ROWS_FIRST = 20;
 const ROWS_GROWTH = 5;
 /** Conversations whose metadata fields are suggested. */
 const SAMPLE = 50;
-
-/** The link to this page with other filters. */
-export function linkWith(changes: Readonly<Record<string, string | undefined>>): string {
-  return linkTo(['costs'], { ...Object.fromEntries(route.value.query), ...changes });
-}
 
 interface BreakdownProps {
   readonly filter: Query;

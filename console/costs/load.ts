@@ -1,11 +1,9 @@
 /** Reads the window in which the tools of a conversation are measured. */
-import type { components } from 'client/api.ts';
 import { FastpacaError } from 'client/errors.ts';
 import type { Costs, Window } from 'client/types.ts';
 import { call, contextPath } from '../api.ts';
+import type { Explanation } from '../window/rows.ts';
 import { toolUseOf, type ToolUse } from './tools.ts';
-
-type Explanation = components['schemas']['Explanation'];
 
 /** In the window of the largest of `calls`, else in the newest. Null if it is not available. */
 export async function loadTools(

@@ -1,11 +1,12 @@
 /** The section "Costs": its filters, which are in the URL, and the server's total and days. */
 import type { Bill } from 'client/types.ts';
 import { html } from 'htm/preact';
-import { go } from '../route.ts';
-import { numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
-import { callsText, costText, loadBill, percentOf, ROWS_MAX } from './bill.ts';
+import { counted } from '../../src/base/amounts.ts';
+import { go, linkWith, METADATA } from '../route.ts';
+import { filterChip, numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
+import { costText, loadBill, percentOf, ROWS_MAX } from './bill.ts';
 import type { Query, Sum } from './bill.ts';
-import { Breakdown, linkWith, METADATA } from './breakdown.ts';
+import { Breakdown } from './breakdown.ts';
 import { DayCharts } from './chart.ts';
 import { offeredPeriods, periodOf } from './periods.ts';
 import { howToReport } from './tables.ts';
@@ -30,17 +31,11 @@ function filters(period: string, chosen: readonly (readonly [string, string])[])
   const choose = (event: Event): void => {
     go(linkWith({ period: (event.target as HTMLSelectElement).value }));
   };
-  const chips = chosen.map(([key, value]) => {
-    const remove = (): void => go(linkWith({ [key]: undefined }));
-    return html`<button title="Remove this filter" onClick=${remove}>
-      ${key.replace(METADATA, '')}: ${value} <span aria-hidden="true">×</span>
-    </button>`;
-  });
   return html`<p class="cost-filters">
     <label>Period <select value=${period} onChange=${choose}>
       ${[...periods].map(([value, title]) => html`<option value=${value}>${title}</option>`)}
     </select></label>
-    ${chips}
+    ${chosen.map(filterChip)}
     <span class="quiet">Days are in UTC.</span>
   </p>`;
 }
@@ -70,7 +65,7 @@ function Sums({ filter }: { readonly filter: Query }): Html {
 function totals(sum: Sum): Html {
   const shareOf = (tokens: number): string => `${percentOf(tokens, sum.input_tokens)} of sent`;
   const figures = [
-    ['Cost', costText(sum), callsText(sum.calls)],
+    ['Cost', costText(sum), counted(sum.calls, 'model call')],
     ['Sent', numberOf(sum.input_tokens), 'tokens'],
     ['From the cache', numberOf(sum.cached_tokens), shareOf(sum.cached_tokens)],
     ['Written to the cache', numberOf(sum.cache_write_tokens), shareOf(sum.cache_write_tokens)],
@@ -90,6 +85,6 @@ function unpriced({ total, unpriced_models: models }: Bill): Html | null {
       : html`No price is known for ${models.join(', ')}. An operator can add prices in${' '}
           <code>FASTPACA_PRICES_FILE</code>.`;
   return html`<p class="notice warn" role="status">
-    The cost leaves out ${callsText(total.unpriced_calls)}. ${cause}
+    The cost leaves out ${counted(total.unpriced_calls, 'model call')}. ${cause}
   </p>`;
 }

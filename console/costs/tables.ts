@@ -2,37 +2,19 @@
 import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
 import { linkTo } from '../route.ts';
-import { numberOf, type Html } from '../ui.ts';
+import { numberColumn, numberOf, table, type Column, type Html } from '../ui.ts';
 import { costText, percentOf, type Row as SumRow } from './bill.ts';
 import type { ToolSum, ToolUse } from './tools.ts';
 
-interface TableProps {
-  /** Heading of the first column, which has names. The others have numbers. */
-  readonly name: string;
-  readonly columns: readonly string[];
-  readonly rows: readonly Row[];
-}
-
-interface Row {
-  readonly name: ComponentChildren;
-  /** Length of the bar, from 0 to 1. */
-  readonly share: number;
-  readonly cells: readonly ComponentChildren[];
-}
-
-function Table({ name, columns, rows }: TableProps): Html {
-  const rowOf = (row: Row): Html => html`<tr>
-    <td class="cost-name">
-      ${row.name}<span class="cost-bar" style=${{ width: `${100 * row.share}%` }}></span>
-    </td>
-    ${row.cells.map((cell, i) => html`<td class="number" data-name=${columns[i]}>${cell}</td>`)}
-  </tr>`;
-  return html`<table class="cost-table" aria-label=${`By ${name.toLowerCase()}`}>
-      <thead>
-        <tr><th>${name}</th>${columns.map((one) => html`<th class="number">${one}</th>`)}</tr>
-      </thead>
-      <tbody>${rows.map(rowOf)}</tbody>
-    </table>`;
+/** Names above a bar. `share`: its length, from 0 to 1. */
+function barColumn<Row>(
+  title: string,
+  name: (row: Row) => ComponentChildren,
+  share: (row: Row) => number,
+): Column<Row> {
+  const bar = (row: Row): Html =>
+    html`<span class="cost-bar" style=${{ width: `${100 * share(row)}%` }}></span>`;
+  return { title, kind: 'name', cell: (row) => [name(row), bar(row)] };
 }
 
 const SUM_COLUMNS = [
@@ -51,32 +33,29 @@ export function sumTable(
 ): Html {
   const weight = sums.some((sum) => sum.priced_usd > 0) ? 'priced_usd' : 'input_tokens';
   const most = sums.reduce((max, sum) => Math.max(max, sum[weight]), 0);
-  const rows = sums.map((sum) => ({
-    name: nameOf(sum.key),
-    share: sum[weight] / (most || 1),
-    cells: [
-      html`<strong>${costText(sum)}</strong>`,
-      ...SUM_COLUMNS.map(([field]) => numberOf(sum[field])),
-    ],
-  }));
-  const columns = ['Cost', ...SUM_COLUMNS.map(([, title]) => title)];
-  return html`<${Table} name=${name} columns=${columns} rows=${rows} />`;
+  const columns: Column<SumRow>[] = [
+    barColumn(
+      name,
+      (sum) => nameOf(sum.key),
+      (sum) => sum[weight] / (most || 1),
+    ),
+    { title: 'Cost', kind: 'number', cell: (sum) => html`<strong>${costText(sum)}</strong>` },
+    ...SUM_COLUMNS.map(([field, title]) => numberColumn<SumRow>(title, (sum) => sum[field])),
+  ];
+  return table(columns, sums, { 'aria-label': `By ${name.toLowerCase()}` });
 }
 
 export function toolTable({ tools, tokens }: ToolUse): Html {
-  if (tools.length === 0) return html`<p class="quiet">No tool calls or results were found.</p>`;
-  const rows = tools.map((tool) => ({
-    name: html`<code>${tool.name}</code>`,
-    share: tool.tokens / Math.max(1, tokens),
-    cells: [
-      html`<strong>${percentOf(tool.tokens, tokens)}</strong>`,
-      numberOf(tool.tokens),
-      numberOf(tool.results),
-      largestResult(tool),
-    ],
-  }));
-  const columns = ['Share', 'Tokens with calls', 'Results', 'Largest result'];
-  return html`<${Table} key="tools" name="Tool" columns=${columns} rows=${rows} />
+  const name = (tool: ToolSum): Html => html`<code>${tool.name}</code>`;
+  const share = (tool: ToolSum): Html => html`<strong>${percentOf(tool.tokens, tokens)}</strong>`;
+  const columns: Column<ToolSum>[] = [
+    barColumn('Tool', name, (tool) => tool.tokens / Math.max(1, tokens)),
+    { title: 'Share', kind: 'number', cell: share },
+    numberColumn('Tokens with calls', (tool) => tool.tokens),
+    numberColumn('Results', (tool) => tool.results),
+    { title: 'Largest result', kind: 'number', cell: largestResult },
+  ];
+  return html`${table(columns, tools, { 'aria-label': 'By tool' })}
     <p class="quiet cost-note">
       Calls and results among ${numberOf(tokens)} tokens of messages, as estimated for the provider. Tool
       definitions are not included. The policy's <code>mask</code> and${' '}

@@ -94,13 +94,7 @@ function TryIt({ method, url, body }: TryItProps): Html {
   const [answer, setAnswer] = useState<Answer | string | null>(null);
   const curl = curlOf(url, { method, body });
   const missing = /\{(\w+)\}/.exec(url)?.[1];
-  const send = async (): Promise<void> => {
-    try {
-      setAnswer(await sent(url));
-    } catch (error) {
-      setAnswer(explain(error));
-    }
-  };
+  const send = (): Promise<void> => sent(url).then(setAnswer, (error: unknown) => setAnswer(explain(error)));
   return html`
     <pre tabindex="0">${curl}</pre>
     <p class="actions">

@@ -1,5 +1,4 @@
 /** Results of the search box: conversations by id or metadata, and messages by their text. */
-import { FastpacaError } from 'client/errors.ts';
 import { fromMatch, reachOf, RECENT_MESSAGES_MAX } from 'diagnostics/search-text.ts';
 import { findConversations, findMessages, isForRecall, reachable } from 'diagnostics/search.ts';
 import type { Found, Result, Search } from 'diagnostics/search.ts';
@@ -8,15 +7,14 @@ import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
 import { hasPhrase, phrasesIn } from '../../src/base/phrases.ts';
 import { access, covers } from '../access.ts';
-import { client, explain } from '../api.ts';
+import { client } from '../api.ts';
 import { MetadataField } from '../conversations/list-page.ts';
 import { marked } from '../marked.ts';
-import { go, linkTo } from '../route.ts';
-import { useLoaded, Waiting, type Html } from '../ui.ts';
+import { go, linkTo, linkWith, METADATA } from '../route.ts';
+import { filterChip, useAction, useLoaded, Waiting, type Html } from '../ui.ts';
 import { SCOPE } from './box.ts';
 import { rangeOf, TimeRange, type Filters } from './time-range.ts';
 
-const METADATA = 'metadata.';
 /** Characters of a snippet before its first match. */
 const LEAD = 60;
 /** Results of one step. */
@@ -32,15 +30,7 @@ export function SearchPage({ query }: { readonly query: URLSearchParams }): Html
   const metadata = Object.fromEntries(
     fields.map(([name, value]) => [name.slice(METADATA.length), value]),
   );
-  const { since, until } = rangeOf(filters);
-  const asked = {
-    q,
-    context,
-    prefix,
-    metadata,
-    since: since ?? undefined,
-    until: until ?? undefined,
-  };
+  const asked = { q, context, prefix, metadata, ...rangeOf(filters) };
   const search: Search = {
     ...asked,
     client: client.value,
@@ -58,20 +48,13 @@ export function SearchPage({ query }: { readonly query: URLSearchParams }): Html
       <h2>${title}</h2>
       <${Results} find=${find} search=${search} />
     </section>`;
-  const addField = (key: string, value: string): void =>
-    go(linkTo(['search'], { ...filters, [METADATA + key]: value }));
-  const chip = ([name, value]: readonly [string, string]): Html => {
-    const remove = (): void => go(linkTo(['search'], { ...filters, [name]: '' }));
-    return html`<button title="Remove this filter" onClick=${remove}>
-      ${name.replace(METADATA, '')}: ${value} <span aria-hidden="true">×</span>
-    </button>`;
-  };
+  const addField = (key: string, value: string): void => go(linkWith({ [METADATA + key]: value }));
   return html`<div class="search-page">
     <h1>${q === '' ? 'Search' : html`Search for “<bdi>${q}</bdi>”`}</h1>
     <${TimeRange} filters=${filters} />
     <div class="search-scope">
       <${MetadataField} onAdd=${addField} />
-      ${chips.length === 0 ? null : html`<p class="chosen">${chips.map(chip)}</p>`}
+      ${chips.length === 0 ? null : html`<p class="chosen">${chips.map(filterChip)}</p>`}
     </div>
     <p class="quiet">${isRanked ? 'Ask a question in the search box. Put an exact phrase into "quotes".' : 'All words and "phrases" must occur. With a filter and no quotes, you can ask a question.'}</p>
     ${q !== '' && covers(q) ? html`<${ExactId} key=${q} id=${q} />` : null}
@@ -83,15 +66,8 @@ export function SearchPage({ query }: { readonly query: URLSearchParams }): Html
 
 /** A whole id is found however old its conversation is. */
 function ExactId({ id }: { readonly id: string }): Html | null {
-  const { data } = useLoaded(async () => {
-    try {
-      return await client.value.context(id).info();
-    } catch (error) {
-      // Most texts are no ids, and the lists below show other errors.
-      if (error instanceof FastpacaError) return null;
-      throw error;
-    }
-  }, []);
+  // Most texts are no ids, and the lists below show other errors.
+  const { data } = useLoaded(() => client.value.context(id).info(), []);
   if (data === null) return null;
   return html`<p class="notice">
     <a href=${linkTo(['conversations', id])}>Open the conversation ${id}</a>
@@ -107,16 +83,10 @@ function Results({
 }): Html {
   const first = useLoaded((signal) => find({ ...search, signal }), []);
   const [more, setMore] = useState<Found | null>(null);
-  const [error, setError] = useState<string | null>(null);
-  const [isBusy, setBusy] = useState(false);
+  const { run, isBusy, error } = useAction();
   const found = more ?? first.data;
   if (found === null) return html`<${Waiting} ...${first} />`;
-  const next = async (): Promise<void> => {
-    setBusy(true);
-    setError(null);
-    await found.more?.().then(setMore, (reason) => setError(explain(reason)));
-    setBusy(false);
-  };
+  const next = (): Promise<void> => run(async () => found.more?.().then(setMore));
   const label = found.source === 'recent' ? 'Search further back' : 'Show more';
   return html`
     <p class=${found.searched.complete ? 'quiet' : 'notice'} role="status">

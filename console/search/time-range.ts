@@ -16,11 +16,11 @@ const PRESETS: readonly { when: string; title: string; since?: number; until?: n
 ];
 
 /** The range as the API takes it. */
-export function rangeOf(filters: Filters): Record<'since' | 'until', string | null> {
+export function rangeOf(filters: Filters): Record<'since' | 'until', string | undefined> {
   const preset = PRESETS.find(({ when }) => when === filters['when']);
   return {
-    since: midnight(preset?.since) ?? filters['since'] ?? null,
-    until: midnight(preset?.until) ?? filters['until'] ?? null,
+    since: midnight(preset?.since) ?? filters['since'],
+    until: midnight(preset?.until) ?? filters['until'],
   };
 }
 
@@ -32,7 +32,7 @@ function midnight(days: number | undefined): string | undefined {
 
 export function TimeRange({ filters }: { readonly filters: Filters }): Html {
   const { since, until } = rangeOf(filters);
-  const chosen = filters['when'] ?? (since === null && until === null ? '' : 'custom');
+  const chosen = filters['when'] ?? (since === undefined && until === undefined ? '' : 'custom');
   const linkOf = (changes: Filters): string =>
     linkTo(['search'], { ...filters, since: '', until: '', ...changes });
   const custom = { when: 'custom', since: since ?? '', until: until ?? '' };

@@ -1,12 +1,14 @@
 /** Reported model calls: their page, and their line on the window page. */
 import type { Costs } from 'client/types.ts';
 import { html } from 'htm/preact';
+import { counted } from '../../src/base/amounts.ts';
 import { call, contextPath } from '../api.ts';
-import { callsText, costText, loadSumOf } from '../costs/bill.ts';
+import { costText, loadSumOf } from '../costs/bill.ts';
 import { loadTools } from '../costs/load.ts';
 import { howToReport, toolTable } from '../costs/tables.ts';
 import { linkTo } from '../route.ts';
-import { numberOf, Time, useLoaded, Waiting, type Html } from '../ui.ts';
+import { numberColumn, numberOf, table, Time, useLoaded, Waiting } from '../ui.ts';
+import type { Column, Html, PageProps } from '../ui.ts';
 
 type Cause = keyof Costs['by_cause'];
 
@@ -36,12 +38,7 @@ function useCosts(id: string, query: Readonly<Record<string, string | number | n
   return useLoaded(load, [id, ...Object.values(query)], RELOAD_MS);
 }
 
-interface CostsPageProps {
-  readonly id: string;
-  readonly query: URLSearchParams;
-}
-
-export function CostsPage({ id, query }: CostsPageProps): Html {
+export function CostsPage({ id, query }: PageProps): Html {
   const cursor = query.get('cursor');
   const loaded = useCosts(id, { cursor });
   const next = loaded.data?.next_cursor;
@@ -95,15 +92,32 @@ function tables(id: string, costs: Costs): Html {
   }
   const sums = (Object.keys(CAUSES) as Cause[])
     .filter((cause) => costs.by_cause[cause].calls > 0)
-    .map((cause) => sumRow(CAUSES[cause], costs.by_cause[cause]));
-  const calls = costs.calls.map((one) => callRow(id, one));
+    .map((cause) => ({ name: CAUSES[cause], ...costs.by_cause[cause] }));
+  const sumColumns: Column<(typeof sums)[number]>[] = [
+    { title: 'Cause', cell: ({ name }) => name },
+    { title: 'Calls', cell: ({ calls }) => numberOf(calls) },
+  ];
+  const link = (version: number): string => linkTo(['conversations', id, 'window'], { version });
+  const callColumns: Column<Costs['calls'][number]>[] = [
+    {
+      title: 'Window',
+      cell: ({ version }) => html`<a href=${link(version)}>Version ${numberOf(version)}</a>`,
+    },
+    { title: 'Reported', cell: ({ at }) => html`<${Time} at=${at} />` },
+    { title: 'Model', cell: ({ model }) => model },
+    {
+      title: 'Cause',
+      cell: ({ cause }) =>
+        html`<span class=${cause === null ? 'quiet' : null}>${causeText(cause)}</span>`,
+    },
+  ];
   return html`
     <${Money} key=${`money ${id}`} id=${id} calls=${costs.total.calls} />
     <p><strong>${summary(costs)}</strong></p>
     <p class="quiet">${LOST}</p>
     <${Tools} key=${id} id=${id} calls=${costs.calls} />
-    ${table('Sums', ['Cause', 'Calls'], [...sums, sumRow('All calls', costs.total)])}
-    ${table('Calls', ['Window', 'Reported', 'Model', 'Cause'], calls)}`;
+    ${tokenTable('Sums', sumColumns, [...sums, { name: 'All calls', ...costs.total }])}
+    ${tokenTable('Calls', callColumns, costs.calls)}`;
 }
 
 function Money({ id, calls }: { readonly id: string; readonly calls: number }): Html {
@@ -111,8 +125,8 @@ function Money({ id, calls }: { readonly id: string; readonly calls: number }): 
   const { data: sum } = loaded;
   if (sum === null) return html`<${Waiting} ...${loaded} />`;
   const link = linkTo(['costs'], { prefix: id, by: 'model' });
-  const unpriced = html`<a href=${link}>No price is known for ${callsText(sum.unpriced_calls)}.</a>`;
-  const cost = html`Cost of ${callsText(sum.calls)}: <strong>${costText(sum)}</strong>.`;
+  const unpriced = html`<a href=${link}>No price is known for ${counted(sum.unpriced_calls, 'model call')}.</a>`;
+  const cost = html`Cost of ${counted(sum.calls, 'model call')}: <strong>${costText(sum)}</strong>.`;
   return html`<p class="ways">
     ${sum.unpriced_calls < sum.calls ? cost : null} ${sum.unpriced_calls > 0 ? unpriced : null}
   </p>`;
@@ -135,43 +149,13 @@ function Tools({
   return use?.tools.length ? html`<h2>${title}</h2>${toolTable(use)}` : null;
 }
 
-function table(title: string, names: readonly string[], rows: readonly Html[]): Html {
-  return html`<h2>${title}</h2>
-    <table class="costs" aria-label=${title}>
-      <thead>
-        <tr>
-          ${names.map((name) => html`<th>${name}</th>`)}
-          ${COLUMNS.map(([, name]) => html`<th class="number">${name}</th>`)}
-        </tr>
-      </thead>
-      <tbody>${rows}</tbody>
-    </table>`;
-}
-
-function sumRow(name: string, sum: Costs['total']): Html {
-  return html`<tr>
-    <td data-name="Cause">${name}</td>
-    <td data-name="Calls">${numberOf(sum.calls)}</td>
-    ${tokenCells(sum)}
-  </tr>`;
-}
-
-function callRow(
-  id: string,
-  { version, at, cause, model, ...tokens }: Costs['calls'][number],
+/** The columns of tokens follow the given ones. */
+function tokenTable<Row extends Omit<Costs['total'], 'calls'>>(
+  title: string,
+  first: Column<Row>[],
+  rows: readonly Row[],
 ): Html {
-  const link = linkTo(['conversations', id, 'window'], { version });
-  return html`<tr>
-    <td data-name="Window"><a href=${link}>Version ${numberOf(version)}</a></td>
-    <td data-name="Reported"><${Time} at=${at} /></td>
-    <td data-name="Model">${model}</td>
-    <td data-name="Cause" class=${cause === null ? 'quiet' : null}>${causeText(cause)}</td>
-    ${tokenCells(tokens)}
-  </tr>`;
-}
-
-function tokenCells(tokens: Omit<Costs['total'], 'calls'>): Html[] {
-  return COLUMNS.map(
-    ([field, name]) => html`<td class="number" data-name=${name}>${numberOf(tokens[field])}</td>`,
-  );
+  const tokens = COLUMNS.map(([field, name]) => numberColumn<Row>(name, (row) => row[field]));
+  const attributes = { class: 'costs', 'aria-label': title };
+  return html`<h2>${title}</h2>${table([...first, ...tokens], rows, attributes)}`;
 }

@@ -1,8 +1,9 @@
 /** List of the window page. Only lines near the view are in the document. */
 import { html } from 'htm/preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { counted } from '../../src/base/amounts.ts';
 import { previewOf } from '../conversations/previews.ts';
-import { numberOf, tokensOf, type Html } from '../ui.ts';
+import { numberOf, type Html } from '../ui.ts';
 import type { Explained, Fold, Row, Sent, Unsent } from './rows.ts';
 
 /** Heights of a line in pixels, on wide and on narrow screens. */
@@ -107,7 +108,7 @@ function sentCells({ seq, position, compaction, role, text, tokens, isEstimate, 
     <span class="role">${role}</span>
     <span class="text" dir="auto">${text}</span>
     <span class="why">${compaction === null ? changes : ruleOf({ rule: 'compact', version: compaction })}</span>
-    <span class="tokens">${isEstimate ? '≈ ' : ''}${tokensOf(tokens)}</span>`;
+    <span class="tokens">${isEstimate ? '≈ ' : ''}${counted(tokens, 'token')}</span>`;
 }
 
 function unsentCells({ explained: { seq, rule, at_version: version, token_count: tokens }, message }: Unsent): Html {
@@ -116,7 +117,7 @@ function unsentCells({ explained: { seq, rule, at_version: version, token_count:
     <span class="role">${message?.role}</span>
     <span class="text" dir="auto">${message === null ? 'Loading …' : previewOf(message.parts)}</span>
     <span class="why">not sent ${versionOf('since', { rule, at_version: version })}</span>
-    <span class="tokens">${tokensOf(tokens)}</span>`;
+    <span class="tokens">${counted(tokens, 'token')}</span>`;
 }
 
 /** A run may have left in several cuts, and has the version of the last. */

@@ -5,9 +5,9 @@ import { html } from 'htm/preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { call, client, contextPath, explain } from '../api.ts';
 import { Copy, curlOf } from '../copy.ts';
-import { go, linkTo } from '../route.ts';
+import { go, linkTo, linkWith } from '../route.ts';
 import { Timeline, type Span } from './timeline.ts';
-import { numberOf, useLoaded, Waiting, windowTokens, type Html } from '../ui.ts';
+import { numberOf, useLoaded, Waiting, windowTokens, type Html, type PageProps } from '../ui.ts';
 import { AnswerLine } from './answer.ts';
 import { CostsLine } from './costs.ts';
 import { loadUnsent, loadView, type Format, type View } from './data.ts';
@@ -23,7 +23,7 @@ const OPEN_MS = 30_000;
 /** The URL follows when the slider rests: browsers limit its changes. */
 const REST_MS = 300;
 
-export function WindowPage({ id, query }: { readonly id: string; readonly query: URLSearchParams }): Html {
+export function WindowPage({ id, query }: PageProps): Html {
   const info = useLoaded((signal) => call<ContextInfo>(contextPath(id), { signal }), [id], 2000);
   return html`
     <p class="trail"><a href=${linkTo(['conversations', id])}>${id}</a></p>
@@ -36,11 +36,10 @@ function Versions({ info, query }: { readonly info: ContextInfo; readonly query:
   /** Position of the slider until the URL has it. */
   const [moved, setMoved] = useState<number | null>(null);
   const version = moved ?? numberIn(query, 'version') ?? latest;
-  const linkOf = (changes: Readonly<Record<string, string | number | undefined>>): string => linkTo(['conversations', id, 'window'], { ...Object.fromEntries(query), ...changes });
   useEffect(() => {
     if (moved === null) return;
     const timer = setTimeout(() => {
-      go(linkOf({ version: moved === latest ? undefined : moved }), true);
+      go(linkWith({ version: moved === latest ? undefined : moved }), true);
       setMoved(null);
     }, REST_MS);
     return () => clearTimeout(timer);
@@ -62,12 +61,12 @@ function Versions({ info, query }: { readonly info: ContextInfo; readonly query:
   return html`
     <div class="controls">
       <h1>What the model saw</h1>
-      <nav aria-label="Format">${FORMATS.map(([format, name]) => html`<a key=${name} href=${linkOf({ for: format })} aria-current=${format === provider ? 'true' : null}>${name}</a>`)}</nav>
+      <nav aria-label="Format">${FORMATS.map(([format, name]) => html`<a key=${name} href=${linkWith({ for: format })} aria-current=${format === provider ? 'true' : null}>${name}</a>`)}</nav>
       <${CopyWindow} path=${contextPath(id)} version=${version} provider=${provider} />
     </div>
     <${Timeline} version=${version} latest=${latest} spans=${view.error === null ? spans : []} cuts=${cuts.data?.map((cut) => cut.version) ?? []} onMove=${setMoved} />
     ${view.data?.version === latest && view.data.window.config_revision < revision ? html`<p class="quiet">Settings or calibration have changed since this version was made, so a read of now may differ.</p>` : null}
-    ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} id=${id} info=${info} window=${view.data.window} phrase=${query.get('q')?.trim() ?? ''} /><${WindowOf} id=${id} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} onSince=${(one: number) => go(linkOf({ since: one }), true)} />`}`;
+    ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} id=${id} info=${info} window=${view.data.window} phrase=${query.get('q')?.trim() ?? ''} /><${WindowOf} id=${id} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} onSince=${(one: number) => go(linkWith({ since: one }), true)} />`}`;
 }
 
 /** Messages that were not sent and are shown one by one, at one version. */

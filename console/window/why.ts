@@ -1,11 +1,12 @@
 /** Page "Why didn't it know this?": a phrase, and whether each later answer had it in its window. */
 import { historyOf, LABELS, reasonOf, summaryOf, timeOf } from 'diagnostics/why-text.ts';
 import { tracePhrase, type Answer, type Mention, type Trace } from 'diagnostics/why.ts';
+import type { TraceQuery } from 'diagnostics/why.ts';
 import { html } from 'htm/preact';
 import { client } from '../api.ts';
 import { marked } from '../marked.ts';
 import { linkTo } from '../route.ts';
-import { useLoaded, Waiting, type Html } from '../ui.ts';
+import { useLoaded, Waiting, type Html, type PageProps } from '../ui.ts';
 import { PhraseForm } from './phrase-form.ts';
 
 const COLOURS = {
@@ -18,12 +19,7 @@ const COLOURS = {
 /** Longer runs of answers that had the phrase are folded, so that the first loss is in view. */
 const RUN_MAX = 3;
 
-interface WhyPageProps {
-  readonly id: string;
-  readonly query: URLSearchParams;
-}
-
-export function WhyPage({ id, query }: WhyPageProps): Html {
+export function WhyPage({ id, query }: PageProps): Html {
   const phrase = query.get('q')?.trim() ?? '';
   const to = query.get('to') ?? '';
   const toSeq = /^\d{1,15}$/.test(to) ? Number(to) : undefined;
@@ -40,13 +36,7 @@ export function WhyPage({ id, query }: WhyPageProps): Html {
   </div>`;
 }
 
-interface ResultProps {
-  readonly id: string;
-  readonly phrase: string;
-  readonly toSeq: number | undefined;
-}
-
-function Result({ id, phrase, toSeq }: ResultProps): Html {
+function Result({ id, phrase, toSeq }: TraceQuery): Html {
   const loaded = useLoaded(
     (signal) => tracePhrase(client.value, { id, phrase, toSeq, signal }),
     [],
