@@ -35,8 +35,8 @@ function field(path: string): string {
 const json = (path: string): string => `part#>'{${path.replace('.', ',')}}'`;
 const givenId = ({ ids }: Pick<PairRule, 'ids'>): string => `coalesce(${ids.map(field).join(', ')})`;
 function anyId({ ids, mark, repeated }: Omit<PairRule, 'role'>): string {
-  const isBlank = `'""' IN (${ids.map(json).join(', ')})${mark === undefined ? '' : ` OR ${json(mark)} IS NOT NULL`}`;
-  const id = `coalesce(${givenId({ ids })}, CASE WHEN ${isBlank} THEN '${NO_ID}' END)`;
+  const isMeant = mark === undefined ? `'""' IN (${ids.map(json).join(', ')})` : `${json(mark)} IS NOT NULL`;
+  const id = `coalesce(${givenId({ ids })}, CASE WHEN ${isMeant} THEN '${NO_ID}' END)`;
   return repeated === undefined ? id : `CASE WHEN ${json(repeated)} = '""' THEN '${NO_ID}' ELSE ${id} END`;
 }
 const kindOf = ({ role }: PairRule): string => (role === PartRole.call ? `'call'` : `'result'`);

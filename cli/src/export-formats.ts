@@ -2,10 +2,10 @@
 import { CallPairs } from '../../src/base/parts/call-pairs.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
 import { classifyPart, PartRole, plainCall } from '../../src/base/parts/tool-parts.ts';
-import { itemsOfMessage, UNANSWERED } from '../../src/providers/index.ts';
+import { UNANSWERED } from '../../src/providers/index.ts';
 import { isFromLangChain, toStored } from '../../sdk/src/adapters/langchain/langchain-messages.ts';
 import type { Message } from '../../sdk/src/index.ts';
-import { fileNote, Transcript, type Call, type Turn } from './transcript.ts';
+import { fileNote, nextItems, Transcript, type Call, type Turn } from './transcript.ts';
 import { parseOr } from '../../src/base/json.ts';
 
 type Json = Readonly<Record<string, unknown>>;
@@ -34,18 +34,16 @@ function idIssuer(): (id: string) => string {
 function responsesItems(messages: readonly Message[]): object[] {
   const issue = idIssuer();
   const pairs = new CallPairs<string>();
-  return messages.flatMap(({ role, parts }) => {
-    pairs.beginMessage(role);
-    return itemsOfMessage({ role, parts }).map((item) => {
-      const { call_id: stored, name } = item;
-      const { role: kind, callId } = classifyPart(item);
-      if (typeof stored !== 'string') return item;
-      if (kind !== PartRole.call) return { ...item, call_id: pairs.addResult(callId) ?? stored };
-      const id = issue(stored);
-      pairs.addCall(callId, String(name), id);
-      return { ...item, call_id: id };
-    });
-  });
+  const paired = (item: Json): Json => {
+    const { call_id: stored, name } = item;
+    const { role, callId } = classifyPart(item);
+    if (typeof stored !== 'string') return item;
+    if (role !== PartRole.call) return { ...item, call_id: pairs.addResult(callId) ?? stored };
+    const id = issue(stored);
+    pairs.addCall(callId, String(name), id);
+    return { ...item, call_id: id };
+  };
+  return messages.flatMap((message) => nextItems(message, pairs).map(paired));
 }
 
 /** Calls have their results, and ids of their own. Messages that held only results are gone. */

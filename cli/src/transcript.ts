@@ -2,7 +2,7 @@
 import { CallPairs } from '../../src/base/parts/call-pairs.ts';
 import { asTyped } from '../../src/base/parts/native-parts.ts';
 import { ROLES } from '../../src/base/roles.ts';
-import { classifyPart, INPUT_FIELDS, PartRole, roleOfType, toolNameOf } from '../../src/base/parts/tool-parts.ts';
+import { classifyPart, INPUT_FIELDS, NO_ID, PartRole, roleOfType, toolNameOf } from '../../src/base/parts/tool-parts.ts';
 import { itemsOfMessage } from '../../src/providers/index.ts';
 import type { Message, WindowMessage } from '../../sdk/src/index.ts';
 import { ago, oneLine, paragraph, plain, style, terminalColumns, truncated } from './terminal.ts';
@@ -43,8 +43,7 @@ export class Transcript {
     const calls: Call[] = [];
     const answers: { call: Call; result: string }[] = [];
     const orphans: string[] = [];
-    this.#pairs.beginMessage(message.role);
-    for (const item of itemsOfMessage({ role: message.role, parts: message.parts })) {
+    for (const item of nextItems(message, this.#pairs)) {
       const type = String(item['type']);
       if (type === 'message') {
         const parts = item['content'] as readonly Item[];
@@ -66,6 +65,13 @@ export class Transcript {
     const reasoning = message.parts.flatMap((part) => reasoningOf(asTyped(part) ?? part)).join('\n');
     return { message, reasoning, text, files, calls, answers, orphans };
   }
+}
+
+/** Items of the next message of a conversation. A tool's text without an id is an output only if a call waits for it. */
+export function nextItems<T>({ role, parts }: Message | WindowMessage, pairs: CallPairs<T>): Item[] {
+  pairs.beginMessage(role);
+  const isOutput = parts.length === 1 && role === 'tool' && pairs.awaits(NO_ID);
+  return itemsOfMessage({ role, parts: isOutput && parts[0]?.type === 'text' ? [{ tool_call_id: '', ...parts[0] }] : parts });
 }
 
 function callOf(type: string, item: Item): Call {

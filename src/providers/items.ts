@@ -163,7 +163,7 @@ interface OutputItem extends JsonObject {
 /** Function call and output of a part; null for content. */
 function toolItems(part: StoredPart, message: ItemMessage): { readonly call: JsonObject | null; readonly output: OutputItem | null } | null {
   const { kind, value } = part;
-  const { role, callId } = kind === 'mcp_call' ? { role: PartRole.both, callId: stringOf(value, 'id') } : classifyPart(value, message);
+  const { role, callId } = kind === 'mcp_call' ? { role: PartRole.both, callId: stringOf(value, 'id') } : classifyPart(value, 'tool_call_id' in value ? message : undefined);
   if (role === PartRole.none || callId === '' || kind.includes('approval')) return null;
   const { name, input } = readCall(part);
   const call = { type: 'function_call', call_id: callId, name, arguments: input, status: 'completed' };

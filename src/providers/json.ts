@@ -54,16 +54,15 @@ export function textBlock(text: string): string {
   return `{"type":"text","text":${quote(text)}}`;
 }
 
-/** One spelling of a JSON text, however it was spaced or escaped. Numbers keep their digits, and keys their order. */
+/** A JSON text without white space between its tokens. Escapes stay: signed thinking depends on the text of earlier results. */
 export function canonical(json: string): string {
-  const hasEscapes = /\\[u/]/.test(json);
   let done = '';
   let from = 0;
   for (let at = 0; at < json.length; ) {
     const isString = json.charCodeAt(at) === SIGNS.QUOTE;
     const end = isString ? stringEnd(json, at) : afterSpace(json, at);
-    if (end > at && (hasEscapes || !isString)) {
-      done += json.slice(from, at) + (isString ? JSON.stringify(JSON.parse(json.slice(at, end))) : '');
+    if (end > at && !isString) {
+      done += json.slice(from, at);
       from = end;
     }
     at = Math.max(end, at + 1);

@@ -127,11 +127,11 @@ function modelOutput(part: StoredPart): Output | null {
   }
 }
 
-/** Content blocks in tool results of any provider. A list with other values stays JSON. */
+/** Content blocks in tool results of any provider. A list with other values stays JSON; `audio` is often a type of data. */
 function isBlock(value: unknown): value is JsonObject & { readonly type: string } {
   if (!isObject(value)) return false;
   const type = stringOf(value, 'type');
-  return /^(input_|output_)?text$/.test(type) ? typeof value['text'] === 'string' : FILE_BLOCK.test(type);
+  return /^(input_|output_)?text$/.test(type) ? typeof value['text'] === 'string' : FILE_BLOCK.test(type) && type !== 'audio';
 }
 
 /** Whether a list is content and not data: its blocks are all known, or some must not become JSON text. */

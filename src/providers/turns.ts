@@ -307,7 +307,8 @@ export class TurnBuilder {
   }
 
   private addResult(message: Message, part: MessagePart, origin: Origin): void {
-    const call = this.callOf(message, part) ?? this.callWithoutId(part);
+    const linked = this.callOf(message, part);
+    const call = linked !== undefined && isOpen(linked) ? linked : (this.callWithoutId(part) ?? linked);
     // A tool's text needs no call.
     if (call === undefined && part.kind === 'text' && part.callId === NO_ID && !message.links.has(part.index)) return this.addOther(message, part, origin);
     if (call === undefined) {

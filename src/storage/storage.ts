@@ -114,6 +114,8 @@ export class Storage implements HostStorage {
   private readonly lost = new Map<GroupId, string>();
   /** Groups that are being created or deleted. */
   private readonly changing = new Set<GroupId>();
+  /** Absent groups whose former replicas have left the files. */
+  private readonly traceless = new Set<GroupId>();
   /** Highest slot used per group: a new slot never contains old rows. */
   private readonly slots = new Map<GroupId, number>();
   private readonly openSnapshots = new Set<StateSnapshot>();
@@ -196,6 +198,7 @@ export class Storage implements HostStorage {
       return { store: this.groupStore(group, { replica, conf, slot: this.newSlot(group), ...position, term, vote: 0, stateHash: 0 }, null), rows };
     });
     for (const { store } of created) this.changing.add(store.id);
+    for (const { store } of created) this.traceless.delete(store.id);
     await this.writer.run((sink) => {
       for (const { store, rows } of created) {
         for (const row of rows) this.encoder.row(sink, store.id, store.seed, store.record.slot, row);
@@ -405,8 +408,10 @@ export class Storage implements HostStorage {
     const isDurable = ({ store, deletedBy }: Pending): boolean => (store?.record.appliedIndex ?? 0) >= deletedBy;
     while (!purges.filter(isFree).every(isDurable) && this.writer.failure === null && !this.isClosing) await sleep(FLUSH_POLL_MS);
     const ready = purges.filter(isFree).filter(isDurable);
-    if (ready.length > 0) await compactDeletedRows(this.db, this.writer, ready);
+    const due = ready.filter(({ group }) => !this.traceless.has(group));
+    if (due.length > 0) await compactDeletedRows(this.db, this.writer, due);
     const clean = ready.filter(isFree).map(({ group }) => group);
+    for (const group of clean) if (this.isAbsent(group)) this.traceless.add(group);
     if (clean.length > 0) this.purgeHeldUpAtMs = Number.NEGATIVE_INFINITY;
     return clean;
   }

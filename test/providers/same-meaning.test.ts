@@ -48,7 +48,7 @@ describe('spelling', () => {
         .replace(/\n */g, ' ')
         .replace(/[^ -~]/g, escape),
     (value) => JSON.stringify(value).replaceAll('/', '\\/'),
-    (value) => JSON.stringify(value).replace(/[<>&_]/g, escape),
+    (value) => JSON.stringify(value).replace(/[<>&]/g, escape),
   ];
   const inlineData = { mimeType: 'image/png', data: PNG };
   const gemini = (result: object): object[] => [
@@ -79,12 +79,20 @@ describe('spelling', () => {
     ),
   ];
 
+  /** JSON that a model gets as text keeps its escapes. */
+  const unescaped = (request: object): string =>
+    JSON.stringify(request)
+      .replaceAll('\\\\/', '/')
+      .replace(/\\\\u(00[^0].)/g, (_, hex: string) =>
+        String.fromCharCode(Number.parseInt(hex, 16)),
+      );
+
   function assertSame(one: Store, other: Store): void {
     for (const provider of PROVIDERS)
-      assert.deepEqual(one.request(provider), other.request(provider), provider);
+      assert.equal(unescaped(one.request(provider)), unescaped(other.request(provider)), provider);
   }
 
-  it('white space and escapes change no window, count or export', () => {
+  it('white space and escapes change no window or export', () => {
     const check = (messages: readonly object[], spell: (value: unknown) => string): void => {
       const [plain, spelt] = [storeOf(messages), storeOf(messages, { spell })];
       assertSame(spelt, plain);
@@ -224,6 +232,33 @@ describe('parallel calls', () => {
     assert.deepEqual(targets(6), [2, 3]);
     assert.deepEqual(targets(5), [3, 2]);
   });
+});
+
+it('a result without an id answers a waiting call, and is text if none waits', () => {
+  const call = (city: string, id?: string): object => ({
+    role: 'model',
+    parts: [{ functionCall: { id, name: 'w', args: { city } } }],
+  });
+  const answer = (output: string): object => ({
+    role: 'user',
+    parts: [{ functionResponse: { name: 'w', response: { output } } }],
+  });
+  const store = storeOf([
+    call('Oslo'),
+    answer('snow'),
+    call('Cairo', 'c2'),
+    answer('heat'),
+    { role: 'tool', content: '42' },
+  ]);
+  for (const request of [
+    store.request('openai').messages,
+    FORMATS.openai(logOf(store)),
+    FORMATS.responses(logOf(store)),
+  ]) {
+    const text = JSON.stringify(request);
+    assert.match(text, /Oslo.*snow.*Cairo.*heat.*42/);
+    assert.equal(text.match(/"role":"tool"|function_call_output/g)?.length, 2, text);
+  }
 });
 
 it('Bedrock gets no document in a message with results', () => {

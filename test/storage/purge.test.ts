@@ -63,6 +63,20 @@ describe('purging deleted rows from the files', () => {
     assert.deepEqual(await filesWith(SECRET), []);
   });
 
+  it('removes a deleted replica each time, and only once it is deleted', async () => {
+    const sweep = (): Promise<number[]> => storage.purgeDeleted([{ group: GROUP, contexts: [] }]);
+    for (const replica of [2, 3]) {
+      await say('c', 1, SECRET);
+      assert.deepEqual(await sweep(), []);
+      await storage.deleteGroup(GROUP);
+      assert.notDeepEqual(await filesWith(SECRET), []);
+      await until('the purge', async () => (await sweep()).length === 1);
+      assert.deepEqual(await filesWith(SECRET), []);
+      await storage.createGroup(GROUP, { replica, conf: CONF, index: 0, term: 0 });
+      index = 0;
+    }
+  });
+
   it('removes rows that a restart wrote to a file beside their deletion, and nothing else', async () => {
     for (let key = 1; key <= 50; key++) {
       await say('c', key, SECRET);

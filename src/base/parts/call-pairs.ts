@@ -58,9 +58,7 @@ export class CallPairs<Call> {
   /** Returns the call of the result; undefined if there is none. */
   addResult(id: string): Call | undefined {
     this.#step++;
-    const found =
-      answeredCall(this.#open.get(id) ?? [], (a, b) => a.step === b.step) ??
-      (this.#answered.has(id) ? undefined : this.#fitting(id));
+    const found = this.#next(id);
     if (found === undefined) return this.#answered.get(id);
     const open = this.#open.get(found.id) ?? [];
     open.splice(open.lastIndexOf(found), 1);
@@ -69,11 +67,18 @@ export class CallPairs<Call> {
     return found.call;
   }
 
+  /** Whether a result with this id would answer an open call. */
+  awaits(id: string): boolean {
+    return this.#next(id) !== undefined;
+  }
+
   unanswered(): Call[] {
     return [...this.#open.values()].flat().map(({ call }) => call);
   }
 
-  #fitting(id: string): OpenCall<Call> | undefined {
+  #next(id: string): OpenCall<Call> | undefined {
+    const named = answeredCall(this.#open.get(id) ?? [], (a, b) => a.step === b.step);
+    if (named !== undefined) return named;
     for (const open of this.#newest) if (fitsWithoutId(id, open.name)) return open;
     return undefined;
   }

@@ -25,7 +25,7 @@ export interface PairRule {
   readonly role: PartRole;
   /** Fields that may hold the id, `a.b` for one inside `a`. The first non-empty string counts. */
   readonly ids: readonly string[];
-  /** A field by which the part is known for what it is, even without any id. */
+  /** Without an id, only this field shows that the part is what its type says. */
   readonly mark?: string;
   /** An empty value of this field hides the other ids, because the result repeats it. */
   readonly repeated?: string;
@@ -44,7 +44,7 @@ const APPROVED = ['approval_request_id', 'providerData.approval_request_id'];
 export const PAIR_RULES: ReadonlyMap<string, PairRule> = new Map([
   // OpenAI chat, Mistral, Cohere, LiteLLM: entries of `tool_calls` sent as parts.
   ['function', { ...call('id'), mark: 'function.arguments' }],
-  ['custom', call('id')],
+  ['custom', { ...call('id'), mark: 'custom.input' }],
   // OpenAI Responses and Agents SDKs, beside SUFFIX_RULES; Google's interactions have no call_id.
   ['function_call', { ...call('call_id', 'callId', 'id'), repeated: 'call_id' }],
   // The reference puts the call's id into `id`, the guide into `call_id`.
@@ -187,10 +187,10 @@ function uiRole({ state, output, errorText }: JsonObject): PartRole {
 function paired(part: JsonObject, rule: PairRule, otherwise?: string): ToolRole {
   const { role, ids, mark, repeated } = rule;
   if (repeated !== undefined && part[repeated] === '') return { role, callId: NO_ID };
-  const isMarked = mark !== undefined && valueAt(part, mark) !== undefined;
   const values = ids.map((field) => valueAt(part, field));
   const given = values.find((id): id is string => typeof id === 'string' && id !== '');
-  const id = given ?? otherwise ?? (isMarked || values.includes('') ? NO_ID : '');
+  const isMeant = mark === undefined ? values.includes('') : valueAt(part, mark) !== undefined;
+  const id = given ?? otherwise ?? (isMeant ? NO_ID : '');
   return id === '' ? NONE : { role, callId: id.length <= CALL_ID_UNITS_MAX ? id : shortened(id) };
 }
 
