@@ -145,6 +145,19 @@ export function elementsOf(array: Text): Span[] {
   return elements;
 }
 
+export function elementTexts(array: string): string[] {
+  return elementsOf(array).map(({ start, end }) => array.slice(start, end));
+}
+
+/** The JSON texts of each member's key, quotes included, and of its value. */
+export function memberTexts(object: string): [key: string, value: string][] {
+  const members: [string, string][] = [];
+  forEachMember(object, (keyStart, keyEnd, start, end) => {
+    members.push([object.slice(keyStart, keyEnd), object.slice(start, end)]);
+  });
+  return members;
+}
+
 /** Spans of the values, with the white space around them, by name. The last of a name counts. */
 export function membersOf(bytes: Uint8Array, { start, end }: Span): Map<string, Span> {
   const members = new Map<string, Span>();

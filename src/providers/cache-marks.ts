@@ -56,8 +56,10 @@ export function marksFor(window: UnmarkedWindow, { provider, ttl, model }: MarkR
       return openaiMarks(window, 'text', model);
     case 'openai-responses':
       return openaiMarks(window, 'input_text', model);
-    case 'bedrock':
-      return bedrockMarks(window, ttl);
+    case 'bedrock': {
+      const point = `{"cachePoint":{"type":"default"${ttl === '5m' ? '' : `,"ttl":"${ttl}"`}}}`;
+      return blockMarks(window, (block) => `${block},${point}`);
+    }
     case 'gemini':
       // Gemini caches without marks.
       return { system: window.system, messages: new Map() };
@@ -68,11 +70,6 @@ export function marksFor(window: UnmarkedWindow, { provider, ttl, model }: MarkR
 export function promptCacheKey({ provider, context }: MarkRequest): string | null {
   const isTaken = provider === 'ai-sdk' || provider.startsWith('openai');
   return isTaken ? hash('sha256', context).slice(0, 32) : null;
-}
-
-function bedrockMarks(window: UnmarkedWindow, ttl: CacheTtl): Marks {
-  const point = `{"cachePoint":{"type":"default"${ttl === '5m' ? '' : `,"ttl":"${ttl}"`}}}`;
-  return blockMarks(window, (block) => `${block},${point}`);
 }
 
 function blockMarks(window: UnmarkedWindow, mark: (block: string) => string): Marks {

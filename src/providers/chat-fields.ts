@@ -3,7 +3,7 @@
  * OpenRouter's `reasoning_details` in their other places.
  */
 import { CHAT_FIELDS } from '../base/parts/part-types.ts';
-import { membersOf, objectOf, objectsOf, partOf, quote, stringOf } from './json.ts';
+import { memberTexts, objectOf, objectsOf, partOf, quote, stringOf } from './json.ts';
 import { memberText, type JsonObject, type StoredPart } from './json.ts';
 
 /** An entry of `reasoning_details` that was stored as a part of its own is reasoning too. */
@@ -24,8 +24,8 @@ export function authorOf(part: StoredPart | null): string {
 
 /** JSON of the fields in which the reasoning of a part came, by name. */
 export function reasoningFields({ value, text }: StoredPart): [name: string, json: string][] {
-  return membersOf(memberText(text, CHAT_FIELDS) ?? '{}').map(([name, json]) => [
-    name,
+  return memberTexts(memberText(text, CHAT_FIELDS) ?? '{}').map(([key, json]) => [
+    String(JSON.parse(key)),
     json === 'true' ? quote(stringOf(value, 'text')) : json,
   ]);
 }

@@ -212,8 +212,8 @@ export interface ProviderFormat {
   readonly systemEnds?: readonly [start: string, end: string];
   /** Every model of the format accepts system messages in mid-conversation. Otherwise notes become text of the user. */
   readonly hasSystemMessages: boolean;
-  /** Tokens that the format adds to those of the texts in so many messages; 0 where none are published. */
-  readonly overheadTokens: (messages: number) => number;
+  /** Tokens that the format adds to those of the texts in so many messages; absent where none are published. */
+  readonly overheadTokens?: (messages: number) => number;
   readonly idUnitsMax: number;
   readonly fileLimits: FileLimits;
   /** The provider reads documents for an open model too. */

@@ -2,9 +2,9 @@
  * Members of JSON objects as text, so that tool inputs and outputs keep their digits and key order. Works on text that
  * JSON.parse has accepted.
  */
-import { afterSpace, elementsOf, forEachMember, isObject, SIGNS, stringEnd, TOO_DEEP, valueEnd, type JsonObject } from '../base/json.ts';
+import { afterSpace, elementTexts, forEachMember, isObject, memberTexts, parseOr, SIGNS, stringEnd, TOO_DEEP, valueEnd, type JsonObject } from '../base/json.ts';
 
-export { isObject, type JsonObject };
+export { elementTexts, isObject, memberTexts, type JsonObject };
 
 /** A stored part, or a block inside one, and its JSON text. */
 export interface StoredPart {
@@ -82,36 +82,18 @@ export function memberText(text: string, name: string): string | null {
 /** The JSON object `text` with other members. `change` gets and returns the JSON text of each value; null leaves it out. */
 export function withMembers(text: string, change: (name: string, value: string) => string | null): string {
   const members: string[] = [];
-  forEachMember(text, (keyStart, keyEnd, start, end) => {
-    const key = text.slice(keyStart, keyEnd);
-    const value = change(key.includes('\\') ? String(JSON.parse(key)) : key.slice(1, -1), text.slice(start, end));
+  for (const [key, stored] of memberTexts(text)) {
+    const value = change(key.includes('\\') ? String(JSON.parse(key)) : key.slice(1, -1), stored);
     if (value !== null) members.push(`${key}:${value}`);
-  });
+  }
   return wellFormed(`{${members.join(',')}}`);
-}
-
-/** Names and JSON texts of the members of the JSON object `text`. */
-export function membersOf(text: string): [name: string, json: string][] {
-  const members: [string, string][] = [];
-  forEachMember(text, (keyStart, keyEnd, start, end) => void members.push([String(JSON.parse(text.slice(keyStart, keyEnd))), text.slice(start, end)]));
-  return members;
-}
-
-/** Texts of the elements of the JSON array `text`. */
-export function elementTexts(text: string): string[] {
-  return elementsOf(text).map(({ start, end }) => text.slice(start, end));
 }
 
 /** `text` if it is a JSON object that is not too deep, such as the `arguments` of a call; otherwise null. */
 export function objectText(text: string): string | null {
   const trimmed = text.trim();
   if (!trimmed.startsWith('{') || valueEnd(trimmed, 0, DEPTH_MAX) === TOO_DEEP) return null;
-  try {
-    JSON.parse(trimmed);
-  } catch {
-    return null;
-  }
-  return wellFormed(trimmed);
+  return parseOr(trimmed, null) === null ? null : wellFormed(trimmed);
 }
 
 /** An escaped backslash, surrogate pair or lone surrogate. Only the last is replaced. */

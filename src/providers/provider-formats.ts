@@ -40,7 +40,7 @@ export function omittedFor(provider: Provider, elements: readonly WindowElement[
 
 function arranged(format: ProviderFormat, dialect: Dialect, elements: readonly WindowElement[], history: History): TurnBuilder {
   const builder = new TurnBuilder(format, dialect);
-  for (const element of elements) addTo(builder, asShown(element, format), unchangedOf(element, builder, history), history);
+  for (const element of elements) addTo(builder, element, history);
   return builder;
 }
 
@@ -48,42 +48,33 @@ function render(builder: TurnBuilder, turns: readonly Turn[], sent: Sent): Rende
   return builder.format.render(inDialect(turns, builder, sent), sent, builder.dialect);
 }
 
-function asShown(element: WindowElement, format: ProviderFormat): WindowElement {
-  const row = shownRow(element, format);
-  return row === element.row ? element : { ...element, row };
-}
-
-function addTo(builder: TurnBuilder, element: WindowElement, unchanged: ReadonlySet<number>, { read }: History): void {
+function addTo(builder: TurnBuilder, element: WindowElement, history: History): void {
+  const row = shownRow(element, builder.format);
+  const unchanged = builder.thinkingLayout === undefined ? NONE : history.unchanged(element.seq, element.row);
   const first = element.shrunk?.[0];
-  if (first === undefined) return builder.add(element, unchanged, read);
   // Thinking behind a result in its own message may have been written with all of that result.
-  builder.add(element, new Set([...unchanged].filter((index) => index < first.index)), read);
-}
-
-function unchangedOf({ seq, row }: WindowElement, builder: TurnBuilder, history: History): ReadonlySet<number> {
-  return builder.thinkingLayout === undefined ? NONE : history.unchanged(seq, row);
+  const valid = first === undefined ? unchanged : new Set([...unchanged].filter((index) => index < first.index));
+  builder.add(row === element.row ? element : { ...element, row }, valid, history.read);
 }
 
 /** A window in one provider's format. Elements are added as the log grows; messages that cannot change are rendered once. */
 export class ProviderWindow {
-  private readonly format: ProviderFormat;
   private readonly builder: TurnBuilder;
   /** System text of settled turns. */
   private system: string | null = null;
   private readonly sent = new Sent();
 
   constructor(provider: Provider, dialect = NO_DIALECT) {
-    this.format = FORMATS[provider];
-    this.builder = new TurnBuilder(this.format, dialect);
+    this.builder = new TurnBuilder(FORMATS[provider], dialect);
   }
 
   get members(): ProviderFormat['members'] {
-    return this.format.members;
+    return this.builder.format.members;
   }
 
   /** Throws what reading rows throws, before anything is added. */
   add(element: WindowElement, history = APPENDED): void {
-    addTo(this.builder, asShown(element, this.format), unchangedOf(element, this.builder, history), history);
+    addTo(this.builder, element, history);
   }
 
   /**
@@ -100,12 +91,12 @@ export class ProviderWindow {
   }
 
   private joined(system: string | null, more: string | null): string | null {
-    const { systemSeparator, systemEnds: [start, end] = ['[', ']'] } = this.format;
+    const { systemSeparator, systemEnds: [start, end] = ['[', ']'] } = this.builder.format;
     return system === null || more === null ? (system ?? more) : system.slice(0, -end.length) + systemSeparator + more.slice(start.length);
   }
 
   /** Tokens that the format adds to those of the texts, as far as the provider publishes them. */
   overheadTokens(messages: number): number {
-    return this.format.overheadTokens(messages);
+    return this.builder.format.overheadTokens?.(messages) ?? 0;
   }
 }

@@ -1,5 +1,5 @@
 /** Parses the parts, the speaker and the metadata of a stored message. */
-import { speakerNamed, type Speaker } from '../base/roles.ts';
+import { speakerNamed, STORED_ROLES, type Speaker } from '../base/roles.ts';
 import { pairType } from '../base/parts/tool-parts.ts';
 import {
   RoleKind,
@@ -24,6 +24,10 @@ export interface MessagePart extends StoredPart {
   /** It referred to an item that OpenAI may not have stored. */
   readonly isLost?: true;
 }
+
+const SPEAKERS = new Map<RoleKind, Speaker>(
+  [...STORED_ROLES.values()].map((speaker) => [RoleKind[speaker], speaker]),
+);
 
 export function partsOf(row: MessageRow): MessagePart[] {
   return rowParts(row).map((info, index) => partAt(row, info, index));
@@ -64,18 +68,7 @@ export function roleOf(row: MessageRow): string {
 }
 
 export function speakerOf(row: MessageRow): Speaker {
-  switch (row.roleKind) {
-    case RoleKind.system:
-      return 'system';
-    case RoleKind.assistant:
-      return 'assistant';
-    case RoleKind.user:
-      return 'user';
-    case RoleKind.tool:
-      return 'tool';
-    case RoleKind.other:
-      return speakerNamed(roleOf(row));
-  }
+  return SPEAKERS.get(row.roleKind) ?? speakerNamed(roleOf(row));
 }
 
 function textOf(bytes: Uint8Array, start: number, end: number): string {

@@ -4,9 +4,9 @@
  */
 import { FILE_BLOCK } from '../base/parts/part-types.ts';
 import { INPUT_FIELDS, isUiTool, NESTING, OUTPUT_FIELDS, toolNameOf } from '../base/parts/tool-parts.ts';
-import { isBlank, textContent } from './conversation.ts';
-import type { Call, Content, Decision, Output } from './conversation.ts';
-import { optionsOf, readContent } from './content.ts';
+import { isBlank, mediaNote, movedNote, textContent } from './conversation.ts';
+import type { Call, Content, Decision, MediaContent, Output } from './conversation.ts';
+import { fileText, optionsOf, readContent } from './content.ts';
 import { isObject, memberText, objectOf, objectText, partOf, quote, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 
@@ -198,6 +198,15 @@ export function contentOf(output: Output): readonly Content[] {
     case 'denied':
       return [textContent(denial(output.reason))];
   }
+}
+
+/** An output as one text. A file for which `isSent` holds follows in a message of the user. */
+export function resultText(output: Output, isSent: (media: MediaContent) => boolean): string {
+  const texts = contentOf(output).map((item) => {
+    if (item.type === 'text') return item.text;
+    return isSent(item) ? movedNote(item) : (fileText(item) ?? mediaNote(item));
+  });
+  return texts.join('\n\n');
 }
 
 export function denial(reason: string): string {

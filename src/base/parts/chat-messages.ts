@@ -3,7 +3,7 @@
  * `content`. Values keep the text that the client sent. Fields that no part stands for are kept in
  * CHAT_FIELDS, from which src/providers/chat-fields.ts reads them.
  */
-import { elementsOf, isObject, type JsonObject } from '../json.ts';
+import { elementTexts, isObject, type JsonObject } from '../json.ts';
 import { CHAT_FIELDS } from './part-types.ts';
 import { invalid } from '../validation.ts';
 
@@ -51,11 +51,7 @@ export function chatParts(
   const part = (field: Field, json: string): ChatPart => ({ json, path: `${path}.${field}` });
   const elements = (field: Field): ChatPart[] => {
     if (!has(field)) return [];
-    const text = textOf(field);
-    return elementsOf(text).map(({ start, end }, i) => ({
-      json: text.slice(start, end),
-      path: `${path}.${field}[${i}]`,
-    }));
+    return elementTexts(textOf(field)).map((json, i) => ({ json, path: `${path}.${field}[${i}]` }));
   };
   const { content, tool_calls: calls } = message;
   const thoughts = reasoningJson(message, textOf).map((json) => part('reasoning', json));

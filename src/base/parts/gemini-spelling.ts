@@ -2,7 +2,7 @@
  * Gemini's parts as Python's model_dump() writes them, with snake_case and nulls. They are stored
  * as the API returns them, so that all readers know one spelling.
  */
-import { elementsOf, forEachMember, isObject, type JsonObject } from '../json.ts';
+import { elementTexts, isObject, memberTexts, type JsonObject } from '../json.ts';
 import { GEMINI_MEMBERS } from './native-parts.ts';
 import { partType } from './part-types.ts';
 
@@ -20,10 +20,11 @@ export function inApiSpelling(message: JsonObject, textOf: () => string): string
   )
     return '{"role":"model","parts":[]}';
   if (!Array.isArray(parts) || !parts.some(isSnakeCase)) return null;
-  return withMembers(textOf(), (key, value) => {
+  const members = memberTexts(textOf()).map(([key, value]) => {
     if (JSON.parse(key) !== 'parts') return `${key}:${value}`;
-    return `${key}:${withElements(value, (part, i) => (isSnakeCase(parts[i]) ? respelled(part) : part))}`;
+    return `${key}:[${elementTexts(value).map((part, i) => (isSnakeCase(parts[i]) ? respelled(part) : part))}]`;
   });
+  return `{${members}}`;
 }
 
 export function isSnakeCase(part: unknown): part is JsonObject {
@@ -43,26 +44,14 @@ export function isSnakeCase(part: unknown): part is JsonObject {
 
 /** The JSON text of such a part in the API's spelling. The caller has bounded its depth. */
 export function respelled(json: string): string {
-  if (json.startsWith('[')) return withElements(json, respelled);
+  if (json.startsWith('[')) return `[${elementTexts(json).map(respelled)}]`;
   if (!json.startsWith('{')) return json;
-  return withMembers(json, (key, value) => {
+  const members = memberTexts(json).flatMap(([key, value]) => {
     const name = camel(String(JSON.parse(key)));
-    if (value === 'null') return null;
+    if (value === 'null') return [];
     return `${/^\w+$/.test(name) ? `"${name}"` : key}:${DATA.includes(name) ? value : respelled(value)}`;
   });
-}
-
-/** `change` takes and returns JSON text; null leaves a member out. */
-function withMembers(json: string, change: (key: string, value: string) => string | null): string {
-  const members: (string | null)[] = [];
-  forEachMember(json, (keyStart, keyEnd, start, end) => {
-    members.push(change(json.slice(keyStart, keyEnd), json.slice(start, end)));
-  });
-  return `{${members.filter((member) => member !== null).join()}}`;
-}
-
-function withElements(json: string, change: (element: string, index: number) => string): string {
-  return `[${elementsOf(json).map(({ start, end }, i) => change(json.slice(start, end), i))}]`;
+  return `{${members}}`;
 }
 
 function camel(name: string): string {

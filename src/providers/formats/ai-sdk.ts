@@ -23,7 +23,6 @@ export const aiSdk: ProviderFormat = {
   systemSeparator: '\\n\\n',
   // The SDK refuses them without `allowSystemInMessages`.
   hasSystemMessages: false,
-  overheadTokens: () => 0,
   // The provider is unknown, so the lowest limit holds: that of OpenAI's Chat Completions.
   idUnitsMax: 40,
   // The lowest again.

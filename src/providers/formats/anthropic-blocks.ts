@@ -147,17 +147,10 @@ export function noteSources({ kind, value }: StoredPart, sent: Sent): void {
 export function citationsOf({ value, text }: StoredPart, sent: Sent): string | null {
   const all = objectsOf(value, 'citations');
   const found = all.filter((citation) => {
-    if ('document_index' in citation)
-      return (
-        sent.get(`document ${Number(citation['document_index'])}`) ===
-        stringOf(citation, 'document_title')
-      );
-    if ('search_result_index' in citation)
-      return (
-        sent.get(`search_result ${Number(citation['search_result_index'])}`) ===
-        stringOf(citation, 'title')
-      );
-    return sent.has(`page ${stringOf(citation, 'url')}`);
+    const type = ['document', 'search_result'].find((name) => `${name}_index` in citation);
+    if (type === undefined) return sent.has(`page ${stringOf(citation, 'url')}`);
+    const title = stringOf(citation, type === 'document' ? 'document_title' : 'title');
+    return sent.get(`${type} ${Number(citation[`${type}_index`])}`) === title;
   });
   if (all.length === 0) return memberText(text, 'citations') === '[]' ? '[]' : null;
   // TextCitationParam lacks the `file_id` of an answer's citations.

@@ -16,15 +16,10 @@ const SERVER_ID = /^srvtoolu_\w+$/;
 /** The system prompt goes to `system`, one block for each text. */
 export const anthropic: ProviderFormat = {
   members: { system: 'system', messages: 'messages' },
-  render: (turns, sent) => {
-    const writer = new AnthropicWriter(sent);
-    for (const turn of turns) writer.add(turn);
-    return writer.done();
-  },
+  render: (turns, sent) => new AnthropicWriter(sent).render(turns),
   systemSeparator: ',',
   // Models before Opus 4.8 answer "role 'system' is not supported on this model".
   hasSystemMessages: false,
-  overheadTokens: () => 0,
   // The API has no limit, and its own ids are shorter. Another limit would change the prefix of running conversations.
   idUnitsMax: 40,
   fileLimits: ANTHROPIC_FILES,
@@ -41,65 +36,75 @@ export const anthropic: ProviderFormat = {
   },
 };
 
-interface Message {
-  readonly role: 'user' | 'assistant';
-  /** JSON texts; never empty once the message is among the messages. */
-  readonly blocks: string[];
-}
-
-class AnthropicWriter {
-  readonly #sent: Sent;
-  readonly #system: string[] = [];
-  readonly #messages: Message[] = [];
+/** Writer of `system` and of `messages` whose roles alternate. Bedrock's Converse has the same outline, with other blocks. */
+export abstract class BlockWriter {
+  protected readonly sent: Sent;
+  /** Blocks are JSON texts. No message is empty. */
+  protected readonly messages: { readonly role: 'user' | 'assistant'; readonly blocks: string[] }[] = [];
+  protected abstract readonly format: ProviderFormat;
+  protected abstract readonly textBlock: (text: string) => string;
 
   constructor(sent: Sent) {
-    this.#sent = sent;
+    this.sent = sent;
   }
 
-  add(turn: Turn): void {
-    switch (turn.role) {
-      case 'system':
-        for (const text of turn.texts) this.#system.push(textBlock(text));
-        break;
-      case 'user':
-        for (const item of turn.content) this.#push('user', this.#compaction(item) ?? contentBlock(item, this.#sent));
-        break;
-      case 'assistant':
-        this.#assistant(turn);
+  render(turns: readonly Turn[]): Rendering {
+    const system = turns.flatMap((turn) => (turn.role === 'system' ? turn.texts.map(this.textBlock) : []));
+    for (const turn of turns) {
+      if (turn.role === 'user') this.addUser(turn.content);
+      if (turn.role === 'assistant') this.#addAssistant(turn);
     }
-  }
-
-  done(): Rendering {
     return {
-      system: this.#system.length === 0 ? null : `[${this.#system.join(',')}]`,
-      messages: this.#messages.map(({ role, blocks }) => `{"role":"${role}","content":[${blocks.join(',')}]}`),
+      system: system.length === 0 ? null : `[${system.join(',')}]`,
+      messages: this.messages.map(({ role, blocks }) => `{"role":"${role}","content":[${blocks.join(',')}]}`),
     };
   }
 
-  #assistant(turn: AssistantTurn): void {
-    const items = textBeforeCalls(sentItems(turn, anthropic));
-    for (const item of items) {
-      // Text that the model is to continue must not end in white space.
-      const isPrefill = item === items.at(-1) && turn.next !== 'user';
-      this.#push('assistant', this.#block(item, { isOfClaude: turn.isOfClaude, isPrefill }));
-    }
-    for (const item of items) if (isClientCall(item)) this.#push('user', resultBlock(item, this.#sent));
+  protected abstract addUser(content: readonly Content[]): void;
+  /** `isPrefill`: the model is to continue the item, whose text must not end in white space. */
+  protected abstract answerBlock(item: AssistantItem, isPrefill: boolean, turn: AssistantTurn): string;
+  protected abstract resultBlock(call: Call): string;
+
+  protected push(role: 'user' | 'assistant', block: string): void {
+    const last = this.messages.at(-1);
+    if (last?.role === role) return void last.blocks.push(block);
+    if (this.sent.set('message') && role === 'assistant') this.push('user', this.textBlock(OPENING));
+    this.messages.push({ role, blocks: [block] });
   }
 
-  #block(item: AssistantItem, { isOfClaude, isPrefill }: { readonly isOfClaude: boolean; readonly isPrefill: boolean }): string {
+  #addAssistant(turn: AssistantTurn): void {
+    const items = textBeforeCalls(sentItems(turn, this.format));
+    for (const item of items) this.push('assistant', this.answerBlock(item, item === items.at(-1) && turn.next !== 'user', turn));
+    for (const item of items) if (isClientCall(item)) this.push('user', this.resultBlock(item));
+  }
+}
+
+class AnthropicWriter extends BlockWriter {
+  protected readonly format = anthropic;
+  protected readonly textBlock = textBlock;
+
+  protected addUser(content: readonly Content[]): void {
+    for (const item of content) this.push('user', this.#compaction(item) ?? contentBlock(item, this.sent));
+  }
+
+  protected resultBlock(call: Call): string {
+    return resultBlock(call, this.sent);
+  }
+
+  protected answerBlock(item: AssistantItem, isPrefill: boolean, { isOfClaude }: AssistantTurn): string {
     switch (item.type) {
       case 'text': {
         const { part } = item;
         const text = isOfClaude && !isPrefill ? item.text : withoutTrailingSpace(item.text);
         if (!isOfClaude || part?.kind !== 'text' || part.value['text'] !== item.text) return this.#compaction(item) ?? textBlock(text);
-        return asStored(part, { id: null, text: quote(text), citations: citationsOf(part, this.#sent) });
+        return asStored(part, { id: null, text: quote(text), citations: citationsOf(part, this.sent) });
       }
       case 'media':
         return textBlock(mediaNote(item));
       case 'reasoning':
         return thinkingBlock(item);
       case 'verbatim':
-        noteSources(item.part, this.#sent);
+        noteSources(item.part, this.sent);
         return asStored(item.part, this.#caller(item.part));
       case 'call':
         return this.#call(item, isOfClaude);
@@ -108,7 +113,7 @@ class AnthropicWriter {
 
   #call({ id, name, input, part, isServed }: Call, isOfClaude: boolean): string {
     const { kind, value } = part;
-    if (isServed) this.#sent.set(`call ${id}`);
+    if (isServed) this.sent.set(`call ${id}`);
     const isComplete = kind === 'tool_use' && 'id' in value && value['name'] === toolName(name, NAME_UNITS_MAX) && isObject(value['input']);
     const isVerbatim = isServed || (isComplete && (isOfClaude || value['caller'] != null || value['toolset_name'] != null));
     if (isVerbatim) return asStored(part, { id: `"${id}"`, ...this.#caller(part) });
@@ -118,26 +123,19 @@ class AnthropicWriter {
   /** The code that made a call must be in the request. @ai-sdk/anthropic removes `caller` otherwise too. */
   #caller({ value }: StoredPart): { readonly caller?: null } {
     const id = stringOf(objectOf(value, 'caller') ?? {}, 'tool_id');
-    return id === '' || this.#sent.has(`call ${id}`) ? {} : { caller: null };
+    return id === '' || this.sent.has(`call ${id}`) ? {} : { caller: null };
   }
 
   /** A signed summary must open the request and be the only one (error compaction_block_misplaced). Null: it is sent as text. */
   #compaction({ part }: Content): string | null {
-    if (part?.kind !== 'compaction' || stringOf(part.value, 'content') === '' || this.#sent.has('signed compaction')) return null;
+    if (part?.kind !== 'compaction' || stringOf(part.value, 'content') === '' || this.sent.has('signed compaction')) return null;
     if (part.value['signature'] == null) return asStored(part);
-    return this.#sent.set('message') && this.#sent.set('signed compaction') ? asStored(part) : null;
-  }
-
-  #push(role: Message['role'], block: string): void {
-    const last = this.#messages.at(-1);
-    if (last?.role === role) return void last.blocks.push(block);
-    if (this.#sent.set('message') && role === 'assistant') this.#messages.push({ role: 'user', blocks: [textBlock(OPENING)] });
-    this.#messages.push({ role, blocks: [block] });
+    return this.sent.set('message') && this.sent.set('signed compaction') ? asStored(part) : null;
   }
 }
 
 /** No text may stand between calls and their results. As in @ai-sdk/anthropic, calls move behind text but not behind thinking. */
-export function textBeforeCalls(items: readonly AssistantItem[]): readonly AssistantItem[] {
+function textBeforeCalls(items: readonly AssistantItem[]): readonly AssistantItem[] {
   const stretches: AssistantItem[][] = [[]];
   for (const item of items) {
     if (item.type === 'reasoning') stretches.push([]);

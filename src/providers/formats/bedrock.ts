@@ -4,24 +4,14 @@
  */
 import { DOCUMENT_TYPES, isBedrockBlock, asTyped } from '../../base/parts/native-parts.ts';
 import { IMAGES, fileText } from '../content.ts';
-import {
-  OPENING,
-  isBlank,
-  isClientCall,
-  mediaNote,
-  withoutTrailingSpace,
-} from '../conversation.ts';
+import { isBlank, mediaNote, withoutTrailingSpace } from '../conversation.ts';
 import type {
   AssistantItem,
-  AssistantTurn,
   Call,
   Content,
   MediaContent,
   ProviderFormat,
   ReasoningContent,
-  Rendering,
-  Sent,
-  Turn,
 } from '../conversation.ts';
 import { BEDROCK_FILES } from '../file-limits.ts';
 import { toolName } from '../ids.ts';
@@ -37,9 +27,8 @@ import {
 } from '../json.ts';
 import type { JsonObject, StoredPart } from '../json.ts';
 import { nativeOf, textPart } from '../native.ts';
-import { sentItems } from '../omissions.ts';
 import { contentOf, outcomeOf } from '../tools.ts';
-import { textBeforeCalls } from './anthropic.ts';
+import { BlockWriter } from './anthropic.ts';
 
 const NAME_UNITS_MAX = 64;
 /** Of 200; the rest is for the number of a repeated name. */
@@ -51,14 +40,9 @@ const AFTER_RESULTS = '[The results of the tools have arrived.]';
 
 export const bedrock: ProviderFormat = {
   members: { system: 'system', messages: 'messages' },
-  render: (turns, sent) => {
-    const writer = new BedrockWriter(sent);
-    for (const turn of turns) writer.add(turn);
-    return writer.done();
-  },
+  render: (turns, sent) => new BedrockWriter(sent).render(turns),
   systemSeparator: ',',
   hasSystemMessages: false,
-  overheadTokens: () => 0,
   idUnitsMax: 64,
   fileLimits: BEDROCK_FILES,
   readsDocuments: true,
@@ -72,53 +56,24 @@ export const bedrock: ProviderFormat = {
     (result === null || result.kind === 'toolResult'),
 };
 
-class BedrockWriter {
-  readonly #sent: Sent;
-  readonly #system: string[] = [];
-  readonly #messages: { readonly role: string; readonly blocks: string[] }[] = [];
+class BedrockWriter extends BlockWriter {
+  protected readonly format = bedrock;
+  protected readonly textBlock = textPart;
 
-  constructor(sent: Sent) {
-    this.#sent = sent;
-  }
-
-  add(turn: Turn): void {
-    if (turn.role === 'assistant') return this.#assistant(turn);
-    if (turn.role === 'system') {
-      for (const text of turn.texts) this.#system.push(textPart(text));
-      return;
-    }
-    const blocks = turn.content.map((item) => this.#content(item));
+  protected addUser(content: readonly Content[]): void {
+    const blocks = content.map((item) => this.#content(item));
     if (has(blocks, 'document')) {
       if (!has(blocks, 'text')) blocks.push(textPart(BESIDE_DOCUMENT));
-      if (
-        has(this.#messages.at(-1)?.blocks ?? [], 'toolResult') &&
-        this.#messages.at(-1)?.role === 'user'
-      )
-        this.#push('assistant', textPart(AFTER_RESULTS));
+      const last = this.messages.at(-1);
+      if (last?.role === 'user' && has(last.blocks, 'toolResult'))
+        this.push('assistant', textPart(AFTER_RESULTS));
     }
-    for (const block of blocks) this.#push('user', block);
+    for (const block of blocks) this.push('user', block);
   }
 
-  done(): Rendering {
-    return {
-      system: this.#system.length === 0 ? null : `[${this.#system.join()}]`,
-      messages: this.#messages.map(
-        ({ role, blocks }) => `{"role":"${role}","content":[${blocks.join()}]}`,
-      ),
-    };
-  }
-
-  #assistant(turn: AssistantTurn): void {
-    const items = textBeforeCalls(sentItems(turn, bedrock));
-    for (const item of items)
-      this.#push('assistant', this.#answer(item, item === items.at(-1) && turn.next !== 'user'));
-    for (const item of items) if (isClientCall(item)) this.#push('user', this.#result(item));
-  }
-
-  #answer(item: AssistantItem, isPrefill: boolean): string {
+  protected answerBlock(item: AssistantItem, isPrefill: boolean): string {
     switch (item.type) {
       case 'text':
-        // Text that the model is to continue must not end in white space.
         return (
           this.#cited(item.part) ??
           textPart(isPrefill ? withoutTrailingSpace(item.text) : item.text)
@@ -144,12 +99,12 @@ class BedrockWriter {
       const [place = {}] = Object.values(objectOf(citation, 'location') ?? {}).filter(isObject);
       const kind = 'documentIndex' in place ? 'document' : 'searchResult';
       const index = place[`${kind}Index`];
-      return index === undefined || this.#sent.get(`${kind} ${index}`) === citation['title'];
+      return index === undefined || this.sent.get(`${kind} ${index}`) === citation['title'];
     });
     return isFound ? blockOf(part.native, 'citationsContent') : null;
   }
 
-  #result(call: Call): string {
+  protected resultBlock(call: Call): string {
     const outcome = outcomeOf(call);
     const own = ownResult(call);
     const blocks =
@@ -176,9 +131,9 @@ class BedrockWriter {
     const isDocument = kind === 'document';
     const given = String(JSON.parse(memberText(fields, isDocument ? 'name' : 'title') ?? '""'));
     const name = isDocument ? this.#documentName(given) : given;
-    const index = Number(this.#sent.get(kind) ?? 0);
-    this.#sent.set(kind, String(index + 1));
-    this.#sent.set(`${kind} ${index}`, name);
+    const index = Number(this.sent.get(kind) ?? 0);
+    this.sent.set(kind, String(index + 1));
+    this.sent.set(`${kind} ${index}`, name);
     if (name === given) return block;
     const rest = withMembers(fields, (member, value) => (member === 'name' ? null : value));
     return `{"document":{"name":"${name}",${rest.slice(1)}}`;
@@ -189,15 +144,8 @@ class BedrockWriter {
     const safe = given.replace(/[^a-zA-Z\d()[\]-]+/g, ' ').slice(0, DOCUMENT_NAME_UNITS_MAX);
     const base = safe.trim() || 'document';
     let name = base;
-    for (let n = 2; !this.#sent.set(`name ${name}`); n++) name = `${base} (${n})`;
+    for (let n = 2; !this.sent.set(`name ${name}`); n++) name = `${base} (${n})`;
     return name;
-  }
-
-  #push(role: 'user' | 'assistant', block: string): void {
-    const last = this.#messages.at(-1);
-    if (last?.role === role) return void last.blocks.push(block);
-    if (this.#sent.set('message') && role === 'assistant') this.#push('user', textPart(OPENING));
-    this.#messages.push({ role, blocks: [block] });
   }
 }
 

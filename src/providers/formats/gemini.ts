@@ -1,7 +1,7 @@
 /** Gemini's generateContent: `systemInstruction` and `contents`. Pages are at ai.google.dev. */
 import { GEMINI_MEMBERS, isBedrockBlock } from '../../base/parts/native-parts.ts';
 import { fileText, readContent } from '../content.ts';
-import { OPENING, isClientCall, mediaNote, movedNote, returnedBy } from '../conversation.ts';
+import { OPENING, isClientCall, mediaNote, returnedBy } from '../conversation.ts';
 import type {
   AssistantItem,
   Call,
@@ -28,7 +28,7 @@ import {
 import type { StoredPart } from '../json.ts';
 import { nativeOf, sentSignature, textPart, thoughtSignatureOf } from '../native.ts';
 import { sentItems } from '../omissions.ts';
-import { contentOf, outcomeOf } from '../tools.ts';
+import { contentOf, outcomeOf, resultText } from '../tools.ts';
 
 /** FunctionDeclaration in google-genai. */
 const NAME = /^[a-zA-Z_][\w.:-]{0,127}$/;
@@ -42,7 +42,6 @@ export const gemini: ProviderFormat = {
   systemSeparator: ',',
   systemEnds: ['{"parts":[', ']}'],
   hasSystemMessages: false,
-  overheadTokens: () => 0,
   // Calls keep the id that Gemini gave them, and others have none.
   idUnitsMax: 40,
   fileLimits: GEMINI_FILES,
@@ -164,11 +163,7 @@ function responseOf(outcome: Output): string {
   // Gemini 3 takes `$ref` for the name of a file in the response.
   if (outcome.form === 'json' && !outcome.text.includes('"$ref"'))
     return `{"${key}":${outcome.text}}`;
-  const texts = contentOf(outcome).map((item) => {
-    if (item.type === 'text') return item.text;
-    return filePart(item) === null ? (fileText(item) ?? mediaNote(item)) : movedNote(item);
-  });
-  return `{"${key}":${quote(texts.join('\n\n'))}}`;
+  return `{"${key}":${quote(resultText(outcome, (media) => filePart(media) !== null))}}`;
 }
 
 /** Models before Gemini 3 take no files inside a response, so they follow it. */

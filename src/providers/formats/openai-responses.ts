@@ -66,7 +66,6 @@ export const openaiResponses: ProviderFormat = {
   },
   systemSeparator: '\\n\\n',
   hasSystemMessages: true,
-  overheadTokens: () => 0,
   idUnitsMax: 64,
   fileLimits: OPENAI_FILES,
   sendsFile: (media, { isAnswer }) => !isAnswer && isReadable(media),

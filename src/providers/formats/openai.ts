@@ -1,14 +1,14 @@
 /** OpenAI's Chat Completions: `messages`. */
 import { authorOf, hasChatFields, reasoningFields } from '../chat-fields.ts';
 import { IMAGES, fileText, gatewaySeal } from '../content.ts';
-import { mediaNote, movedNote, returnedBy } from '../conversation.ts';
-import type { AssistantTurn, Call, Content, MediaContent, Output, ProviderFormat, ReasoningContent, Turn } from '../conversation.ts';
+import { mediaNote, returnedBy } from '../conversation.ts';
+import type { AssistantTurn, Call, Content, MediaContent, ProviderFormat, ReasoningContent, Turn } from '../conversation.ts';
 import type { Dialect } from '../../base/dialects.ts';
 import { OPENAI_FILES } from '../file-limits.ts';
 import { toolName } from '../ids.ts';
 import { isObject, memberText, quote, textBlock } from '../json.ts';
 import { sentItems } from '../omissions.ts';
-import { contentOf, outcomeOf } from '../tools.ts';
+import { contentOf, outcomeOf, resultText } from '../tools.ts';
 
 /** Published for the chat models (OpenAI Cookbook, "How to count tokens with tiktoken"): per message, and for the reply. */
 const MESSAGE_TOKENS = 3;
@@ -29,7 +29,7 @@ export const openai: ProviderFormat = {
   // The API answers "Expected a string with maximum length 40".
   idUnitsMax: 40,
   fileLimits: OPENAI_FILES,
-  sendsFile: (media, { isAnswer }) => !isAnswer && userMedia(media) !== null,
+  sendsFile: (media, { isAnswer }) => !isAnswer && isSent(media),
   // ChatCompletionAssistantMessageParam has no field for it, but compatible servers have.
   acceptsReasoning: ({ part }) => hasChatFields(part),
   acceptsPlain: (item, dialect) => dialect.reasoning !== 'own' || keepsFields(item, dialect) || isThinkingChunk(item),
@@ -104,8 +104,8 @@ function assistantMessages(turn: AssistantTurn, dialect: Dialect): string[] {
   const shown: Content[] = [];
   for (const call of calls) {
     const outcome = outcomeOf(call);
-    messages.push(`{"role":"tool","tool_call_id":"${call.id}","content":${quote(resultText(outcome))}${nameField(call.results.map((part) => ({ part })))}}`);
-    const media = contentOf(outcome).filter((item) => item.type === 'media' && userMedia(item) !== null);
+    messages.push(`{"role":"tool","tool_call_id":"${call.id}","content":${quote(resultText(outcome, isSent))}${nameField(call.results.map((part) => ({ part })))}}`);
+    const media = contentOf(outcome).filter((item) => item.type === 'media' && isSent(item));
     if (media.length > 0) shown.push(returnedBy(toolName(call.name, NAME_UNITS_MAX)), ...media);
   }
   // A tool message holds text only, so images follow in a message of the user.
@@ -118,16 +118,6 @@ function toolCall({ id, name, input, freeform, part, thoughtSignature }: Call): 
   const signed = thoughtSignature === undefined ? '' : `,"extra_content":{"google":{"thought_signature":${quote(thoughtSignature)}}}`;
   const extra = isObject(part.value['extra_content']) ? `,"extra_content":${memberText(part.text, 'extra_content')}` : signed;
   return `{"id":"${id}","type":"function","function":{"name":"${toolName(name, NAME_UNITS_MAX)}","arguments":${quote(input)}}${extra}}`;
-}
-
-function resultText(outcome: Output): string {
-  if (outcome.form === 'json' || outcome.form === 'text') return outcome.text;
-  return contentOf(outcome)
-    .map((item) => {
-      if (item.type === 'text') return item.text;
-      return userMedia(item) === null ? (fileText(item) ?? mediaNote(item)) : movedNote(item);
-    })
-    .join('\n\n');
 }
 
 /** One text goes as a string, which every compatible server takes; anything else as parts. */
@@ -147,6 +137,8 @@ const AUDIO: ReadonlyMap<string, string> = new Map([
   ['audio/wav', 'wav'],
   ['audio/x-wav', 'wav'],
 ]);
+
+const isSent = (media: MediaContent): boolean => userMedia(media) !== null;
 
 /** The content part for a medium; null where Chat Completions has none. */
 function userMedia(media: MediaContent): string | null {
