@@ -79,30 +79,7 @@ export interface Setting {
   readonly value: string;
 }
 
-export interface DatabaseSettings {
-  /** The URL with only the parameters that the driver reads. */
-  readonly driverUrl: string;
-  readonly isSocket: boolean;
-  readonly sslMode: SslMode;
-  /** Some setting asks for TLS, so the operator may expect a verified server. */
-  readonly expectsTls: boolean;
-  readonly files: Readonly<
-    Record<'sslrootcert' | 'sslcrl' | 'sslcert' | 'sslkey', Setting | undefined>
-  >;
-  readonly home: string | undefined;
-  readonly passphrase: string | undefined;
-  readonly minVersion: (typeof TLS_VERSIONS)[number] | undefined;
-  readonly maxVersion: (typeof TLS_VERSIONS)[number] | undefined;
-  readonly negotiation: 'postgres' | 'direct';
-  readonly channelBinding: 'disable' | 'prefer' | 'require';
-  readonly options: string | undefined;
-  /** The search_path in `options`. */
-  readonly searchPath: string | undefined;
-  /** 0: no limit. */
-  readonly statementMs: number | undefined;
-  /** Parameters without an effect. */
-  readonly ignored: readonly string[];
-}
+export type DatabaseSettings = Readonly<ReturnType<typeof parseDatabase>>;
 
 /** The part of an environment that `parseDatabase` reads. */
 export function postgresVariables(env: Environment): Environment {
@@ -111,10 +88,7 @@ export function postgresVariables(env: Environment): Environment {
 }
 
 /** Throws ArchiveSetupError, whose message holds no password. */
-export function parseDatabase({
-  postgresUrl,
-  postgresEnv: env = {},
-}: DatabaseConfig): DatabaseSettings {
+export function parseDatabase({ postgresUrl, postgresEnv: env = {} }: DatabaseConfig) {
   const { host, query, driverUrl } = splitUrl(postgresUrl);
   const setting = (name: Parameter): Setting | undefined => {
     const value = query.get(name) ?? env[VARIABLES[name]];
@@ -132,9 +106,11 @@ export function parseDatabase({
   const hasFiles = Object.values(files).some((file) => file !== undefined);
   const options = setting('options')?.value;
   return {
+    /** The URL with only the parameters that the driver reads. */
     driverUrl,
     isSocket: /^(\/|%2f)/i.test(query.get('host') || host || env['PGHOST'] || ''),
     sslMode: sslModeOf(givenMode, files.sslrootcert, negotiation),
+    /** Some setting asks for TLS, so the operator may expect a verified server. */
     expectsTls: isWaived ? hasFiles && !query.has('sslmode') : hasFiles || givenMode !== undefined,
     files,
     home: env['HOME'],
@@ -145,9 +121,11 @@ export function parseDatabase({
     channelBinding: oneOf(setting('channel_binding'), ['disable', 'prefer', 'require']) ?? 'prefer',
     options,
     searchPath: optionValue(options, 'search_path'),
+    /** 0: no limit. */
     statementMs: timeoutMs(
       query.get('statement_timeout') || optionValue(query.get('options'), 'statement_timeout'),
     ),
+    /** Parameters without an effect. */
     ignored: [...query.keys()].filter(
       (name) => !OWN_PARAMETERS.has(name) && !DRIVER_PARAMETERS.has(name),
     ),

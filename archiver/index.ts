@@ -17,7 +17,7 @@ export { ColdMiss, ColdPages, ColdReads, TieredRows } from './cold-reads.ts';
 export type { ColdNeed, ColdSource } from './cold-reads.ts';
 export { parseDatabase, postgresVariables } from './database-url.ts';
 export { ArchiveSetupError, errorText } from './postgres.ts';
-export type { SearchAnswer, SearchHit, SearchQuery } from './search.ts';
+export type { SearchHit, SearchQuery } from './search.ts';
 export { connectionWarnings, type ArchiveFiller, type ArchiveOptions };
 
 /** An open archive. */

@@ -7,7 +7,7 @@ import {
   type ModelCall,
   type Rows,
 } from '../src/contexts/records/index.ts';
-import { bytesArray, int8Array, textOfLiteral } from './parameters.ts';
+import { columnsOf, textOfLiteral } from './parameters.ts';
 
 /** Calls of one context in a flush. They are read in one turn, because a late report moves them. */
 const CALLS_MAX = 1000;
@@ -103,21 +103,18 @@ export function unarchivedCalls(rows: Rows, context: string): CallSlice | undefi
 
 /** Parameters of INSERT_CALLS. */
 export function callColumns(calls: readonly ArchiveCall[]): Buffer[] {
-  const integers: ((call: ArchiveCall) => number)[] = [
-    ({ usage }) => usage.version,
-    ({ ordinal }) => ordinal,
-    ({ stampMs }) => stampMs,
-    ({ lastSeq }) => lastSeq,
-    ({ usage }) => usage.details?.step ?? 0,
-    ({ usage }) => usage.inputTokens,
-    ({ usage }) => usage.cachedTokens,
-    ({ usage }) => usage.details?.cacheWriteTokens ?? 0,
-    ({ usage }) => usage.outputTokens,
+  const { texts, integers } = columnsOf(calls);
+  return [
+    texts(({ context }) => Buffer.from(context)),
+    texts(({ model }) => (model === '' ? null : textOfLiteral(Buffer.from(JSON.stringify(model))))),
+    integers(({ usage }) => usage.version),
+    integers(({ ordinal }) => ordinal),
+    integers(({ stampMs }) => stampMs),
+    integers(({ lastSeq }) => lastSeq),
+    integers(({ usage }) => usage.details?.step ?? 0),
+    integers(({ usage }) => usage.inputTokens),
+    integers(({ usage }) => usage.cachedTokens),
+    integers(({ usage }) => usage.details?.cacheWriteTokens ?? 0),
+    integers(({ usage }) => usage.outputTokens),
   ];
-  const ids = calls.map(({ context }) => Buffer.from(context));
-  const models = calls.map(({ model }) =>
-    model === '' ? null : textOfLiteral(Buffer.from(JSON.stringify(model))),
-  );
-  const texts = [ids, models].map((column) => bytesArray('text', column));
-  return [...texts, ...integers.map((of) => int8Array(calls.map(of)))];
 }

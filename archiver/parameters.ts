@@ -5,7 +5,7 @@
  * element its length i32 (-1: null) and bytes.
  */
 
-const OID = { bytea: 17, int8: 20, text: 25, float8: 701 } as const;
+const OID = { bytea: 17, int8: 20, text: 25 } as const;
 const HEADER_BYTES = 20;
 
 /** UTF-8 text or bytes; null is NULL. */
@@ -29,11 +29,13 @@ export function int8Array(values: readonly number[]): Buffer {
   return out;
 }
 
-export function float8Array(values: readonly number[]): Buffer {
-  const out = newArray('float8', values.length, values.length * 12);
-  let at = HEADER_BYTES;
-  for (const value of values) at = out.writeDoubleBE(value, out.writeInt32BE(8, at));
-  return out;
+/** Parameters of one table: a column is an array over all of its rows. */
+export function columnsOf<Row>(rows: readonly Row[]) {
+  return {
+    integers: (of: (row: Row) => number): Buffer => int8Array(rows.map(of)),
+    texts: (of: (row: Row) => Uint8Array | null): Buffer => bytesArray('text', rows.map(of)),
+    bytes: (of: (row: Row) => Uint8Array): Buffer => bytesArray('bytea', rows.map(of)),
+  };
 }
 
 function newArray(type: keyof typeof OID, length: number, bytes: number): Buffer {

@@ -6,6 +6,7 @@
  * their own, and a run of them is a phrase. This needs no extension and works in every locale.
  */
 import type pg from 'pg';
+import { ApiError, ARCHIVE_UNUSABLE, PERMANENT_SECONDS } from '../src/base/errors.ts';
 import { Connector } from './connection.ts';
 import type { ArchiveOptions } from './options.ts';
 import { ArchiveSetupError, Breaker, errorText, isDataError, isTimeout, publicText } from './postgres.ts';
@@ -150,6 +151,7 @@ SELECT FROM (
 const FIND_MS = 4000;
 const INDEX_MS = 60_000;
 const FINDS_AT_ONCE = 2;
+const NO_ANSWER = 'The archive (Postgres) did not answer. Try again later.';
 
 export interface SearchHit {
   readonly context: string;
@@ -174,9 +176,6 @@ export interface SearchQuery {
   readonly limit: number;
 }
 
-/** `refused`: Postgres cannot take the query's text. `slow`: it matches too much. `unavailable`: Postgres does not answer. `unusable`: an operator must act. */
-export type SearchAnswer = readonly SearchHit[] | 'refused' | 'slow' | 'unavailable' | 'unusable';
-
 export class ArchiveSearch {
   private readonly pool: pg.Pool;
   private readonly indexer: pg.Pool;
@@ -197,9 +196,9 @@ export class ArchiveSearch {
     this.indexer = pool(INDEX_MS, 1);
   }
 
-  /** Best matches first, the newest of equal ones. */
-  async find({ phrases, prefix, metadata, range, after, limit }: SearchQuery): Promise<SearchAnswer> {
-    if (!this.breaker.enter()) return 'unavailable';
+  /** Best matches first, the newest of equal ones. Throws ApiError archive_unavailable, and invalid_request for a text that Postgres refuses. */
+  async find({ phrases, prefix, metadata, range, after, limit }: SearchQuery): Promise<readonly SearchHit[]> {
+    if (!this.breaker.enter()) throw new ApiError('archive_unavailable', NO_ANSWER);
     try {
       await this.checkOwner?.(this.pool);
       const position = after === null ? [null, null, null, null] : [after.score, after.insertedAt, after.context, after.seq];
@@ -213,15 +212,16 @@ export class ArchiveSearch {
     } catch (error) {
       if (error instanceof ArchiveSetupError) {
         this.breaker.succeeded();
-        return 'unusable';
+        throw new ApiError('archive_unavailable', ARCHIVE_UNUSABLE, {}, PERMANENT_SECONDS);
       }
       if (isDataError(error) || isTimeout(error)) {
         this.breaker.succeeded();
-        return isTimeout(error) ? 'slow' : 'refused';
+        if (isTimeout(error)) throw new ApiError('archive_unavailable', 'The search took too long. Add a word or a metadata filter, or try again later.');
+        throw new ApiError('invalid_request', 'Postgres cannot search for this text. It must not contain U+0000.', { path: 'q' });
       }
       this.breaker.failed();
       this.log.warn({ type: 'archive_search_failed', reason: errorText(error) }, 'search in the archive failed');
-      return 'unavailable';
+      throw new ApiError('archive_unavailable', NO_ANSWER);
     }
   }
 

@@ -10,7 +10,7 @@ import type { Client } from 'pg';
 import type { ArchiveMessage } from './archived-rows.ts';
 import type { ContextSlice, RemovedRange } from './backlog.ts';
 import { callColumns, INSERT_CALLS } from './model-calls.ts';
-import { bytesArray, float8Array, int8Array, isJsonbText, textOfLiteral } from './parameters.ts';
+import { bytesArray, columnsOf, int8Array, isJsonbText, textOfLiteral } from './parameters.ts';
 import { errorText, isDataError } from './postgres.ts';
 import { LIST_UNINDEXED } from './search.ts';
 
@@ -105,7 +105,7 @@ async function remove(client: Client, slices: readonly ContextSlice[]): Promise<
   const pieces: (RemovedRange & { readonly id: Uint8Array; readonly incarnation: number })[] = [];
   let rows = 0;
   const flush = async (): Promise<void> => {
-    const columns = new Columns(pieces.splice(0));
+    const columns = columnsOf(pieces.splice(0));
     rows = 0;
     await client.query(REMOVE, [columns.texts(({ id }) => id), columns.integers(({ fromSeq }) => fromSeq), columns.integers(({ toSeq }) => toSeq), columns.integers(({ version }) => version), columns.integers(({ incarnation }) => incarnation)]);
   };
@@ -191,33 +191,12 @@ async function insert(client: Client, slices: readonly ContextSlice[], json: Jso
   }
 }
 
-/** Parameters of one table: a column is an array over all of its rows. */
-class Columns<Row> {
-  private readonly rows: readonly Row[];
-
-  constructor(rows: readonly Row[]) {
-    this.rows = rows;
-  }
-
-  integers(of: (row: Row) => number): Buffer {
-    return int8Array(this.rows.map(of));
-  }
-
-  texts(of: (row: Row) => Uint8Array | null): Buffer {
-    return bytesArray('text', this.rows.map(of));
-  }
-
-  bytes(of: (row: Row) => Uint8Array): Buffer {
-    return bytesArray('bytea', this.rows.map(of));
-  }
-}
-
 function messageColumns(slices: readonly ContextSlice[], withJson: boolean) {
   const all = slices.flatMap(({ context, messages }) => {
     const id = Buffer.from(context);
     return messages.map((message: ArchiveMessage) => ({ id, message, parts: jsonb(message.partsText, withJson), metadata: jsonb(message.metadataText, withJson) }));
   });
-  const rows = new Columns(all);
+  const rows = columnsOf(all);
   const columns = [
     // VERIFY takes the first six.
     rows.texts(({ id }) => id),
@@ -242,8 +221,8 @@ function jsonb(text: Uint8Array, isWanted: boolean): Uint8Array | null {
   return isWanted && isJsonbText(text) ? text : null;
 }
 
-function contextColumns(slices: readonly ContextSlice[], withJson: boolean): Buffer[] {
-  const rows = new Columns(slices);
+function contextColumns(slices: readonly ContextSlice[], withJson: boolean): (Buffer | number[])[] {
+  const rows = columnsOf(slices);
   return [
     rows.texts(({ context }) => Buffer.from(context)),
     rows.texts(({ state }) => Buffer.from(state.status)),
@@ -251,7 +230,7 @@ function contextColumns(slices: readonly ContextSlice[], withJson: boolean): Buf
     rows.integers(({ state }) => state.configRevision),
     rows.integers(({ state }) => state.lastSeq),
     rows.integers(({ state }) => state.tokenBudget),
-    float8Array(slices.map(({ state }) => state.triggerRatio)),
+    slices.map(({ state }) => state.triggerRatio),
     rows.texts(({ state }) => jsonb(Buffer.from(state.policyText), withJson)),
     rows.texts(({ state }) => (state.model === '' ? null : textOfLiteral(Buffer.from(JSON.stringify(state.model))))),
     rows.texts(({ state }) => jsonb(state.metadataText, withJson)),
@@ -262,7 +241,7 @@ function contextColumns(slices: readonly ContextSlice[], withJson: boolean): Buf
 }
 
 function compactionColumns(slices: readonly ContextSlice[]): Buffer[] {
-  const rows = new Columns(slices.flatMap(({ context, compactions }) => compactions.map((compaction) => ({ ...compaction, id: Buffer.from(context) }))));
+  const rows = columnsOf(slices.flatMap(({ context, compactions }) => compactions.map((compaction) => ({ ...compaction, id: Buffer.from(context) }))));
   const fields = ['version', 'stampMs', 'fromSeq', 'toSeq', 'replacementCount', 'countBefore', 'countAfter', 'tokensBefore', 'tokensAfter'] as const;
   return [rows.texts(({ id }) => id), ...fields.map((field) => rows.integers((row) => row[field]))];
 }

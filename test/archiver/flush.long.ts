@@ -266,8 +266,8 @@ describe('flushing', () => {
         return answer.retryAfterSeconds > 60 === (clusterId !== null);
       });
       assert.equal((await reader.eraseMessages('theirs', { from: 1, to: 1 }, () => Buffer.from('{}'))).ok, false);
-      const expected = clusterId === null ? 'unavailable' : 'unusable';
-      await until(expected, async () => (await search.find({ phrases: ['a'], prefix: '', metadata: [], after: null, limit: 1 })) === expected);
+      const expected = clusterId === null ? /did not answer/ : /cannot use the archive/;
+      await until(expected.source, () => search.find({ phrases: ['a'], prefix: '', metadata: [], after: null, limit: 1 }).then(() => false, (error) => expected.test(String(error))));
     }
     assert.deepEqual(await server.query('SELECT status FROM contexts'), [{ status: 'active' }]);
     assert.ok(log.has('archive_search_failed'));

@@ -171,7 +171,7 @@ describe('a search', () => {
   });
 
   test('that Postgres cannot take is refused, and later ones are answered', async () => {
-    assert.equal(await search.find({ phrases: ['a\0b'], prefix: '', metadata: [], after: null, limit: 1 }), 'refused');
+    await assert.rejects(search.find({ phrases: ['a\0b'], prefix: '', metadata: [], after: null, limit: 1 }), { code: 'invalid_request', fields: { path: 'q' } });
     assert.ok(Array.isArray(await search.find({ phrases: ['kestrel'], prefix: '', metadata: [], after: null, limit: 1 })));
   });
 });

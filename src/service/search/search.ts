@@ -1,8 +1,8 @@
 /** GET /v1/search: full text of the archive, as pages of JSON. */
-import type { SearchAnswer, SearchHit, SearchQuery } from '../../../archiver/index.ts';
+import type { SearchHit, SearchQuery } from '../../../archiver/index.ts';
 import { plainId } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
-import { ApiError, ARCHIVE_UNUSABLE, PERMANENT_SECONDS } from '../../base/errors.ts';
+import { ApiError } from '../../base/errors.ts';
 import { phrasesIn } from '../../base/phrases.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
 import { timestamp } from '../render.ts';
@@ -23,7 +23,7 @@ interface SearchRequest extends Pick<SearchQuery, 'prefix' | 'metadata' | 'limit
 type Place = Omit<SearchHit, 'snippet'>;
 
 export class Search {
-  private readonly archive: { find(query: SearchQuery): Promise<SearchAnswer> } | null;
+  private readonly archive: { find(query: SearchQuery): Promise<readonly SearchHit[]> } | null;
   private readonly queue = new FairQueue({
     what: 'searches',
     running: SEARCHES_AT_ONCE_MAX,
@@ -46,7 +46,6 @@ export class Search {
     const after = cursor === null ? null : readCursor(cursor, query, isPlace);
     // One more tells whether there is a next page.
     const answer = await this.queue.run(client, () => archive.find({ phrases, prefix, metadata, range, after, limit: limit + 1 }));
-    if (typeof answer === 'string') throw failure(answer);
     const results = answer.slice(0, limit);
     const last = answer.length > limit ? results.at(-1) : undefined;
     return Buffer.from(`${JSON.stringify({
@@ -66,19 +65,6 @@ export function phrasesOf(text: string): string[] {
 
 export function withoutWords(): ApiError {
   return new ApiError('invalid_request', 'q must have at least one letter or digit.', { path: 'q' });
-}
-
-function failure(reason: Extract<SearchAnswer, string>): ApiError {
-  switch (reason) {
-    case 'refused':
-      return new ApiError('invalid_request', 'Postgres cannot search for this text. It must not contain U+0000.', { path: 'q' });
-    case 'slow':
-      return new ApiError('archive_unavailable', 'The search took too long. Add a word or a metadata filter, or try again later.');
-    case 'unusable':
-      return new ApiError('archive_unavailable', ARCHIVE_UNUSABLE, {}, PERMANENT_SECONDS);
-    case 'unavailable':
-      return new ApiError('archive_unavailable', 'The archive (Postgres) did not answer. Try again later.');
-  }
 }
 
 function isPlace(value: unknown): value is Place {
