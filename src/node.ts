@@ -9,7 +9,7 @@ import { IdentityError, LINK_PATH, NodeTls, PEER_PATH, TlsError, openIdentity, o
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
-import { Bill, ContextService, Listing, LongReads, MessageExporter, Recall, RecentContexts, Search, Tenants } from './service/index.ts';
+import { Bill, ContextService, Listing, LongReads, messageExporter, Recall, RecentContexts, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
 import { CompactionWebhook, Erasure, Expiry, openNodeArchive } from './jobs/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
@@ -285,7 +285,7 @@ async function serve({ config, logger, metrics, tls, traces, identity }: Base, c
     shares,
     search,
     recall,
-    exports: new MessageExporter((id, query, consistency) => store.slice(id, query, consistency), store.attachments),
+    exports: messageExporter((id, query, consistency) => store.slice(id, query, consistency), store.attachments),
     backups,
     health: cluster.health,
     cluster: cluster.api,

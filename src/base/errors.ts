@@ -76,6 +76,14 @@ export function stopping(fields: ErrorFields = {}): ApiError {
   return new ApiError('raft_unavailable', 'This node is stopping. Use another node.', fields);
 }
 
+/** A handler for `catch` that gives null for an ApiError with one of these codes, and throws any other error. */
+export function nullOn(...codes: ErrorCode[]): (error: unknown) => null {
+  return (error) => {
+    if (error instanceof ApiError && codes.includes(error.code)) return null;
+    throw error;
+  };
+}
+
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

@@ -12,6 +12,7 @@ import { comparePositions, isPosition, readCursor, writeCursor, type Position } 
 import { withTextsAndLinks } from './attachments.ts';
 import type { RecentContexts } from './recent-contexts.ts';
 import { messageRow, renderContext, renderMessage } from './render.ts';
+import { joined } from './replica-reads.ts';
 import type { Consistency, ListQuery, ListSelection } from './queries.ts';
 
 /** A page ends early before its contexts exceed this (metadata can be 64 KiB each). */
@@ -85,7 +86,7 @@ export class Listing {
     });
     const { contexts, through } = merged(pages, query);
     const next = through === null ? 'null' : JSON.stringify(cursorAfter(through, selection));
-    return Buffer.concat([Buffer.from('{"contexts":['), ...contexts.flatMap(({ json }, i) => (i === 0 ? [json] : [COMMA, json])), Buffer.from(`],"next_cursor":${next}}\n`)]);
+    return Buffer.concat([Buffer.from('{"contexts":['), ...joined(contexts.map(({ json }) => json)), Buffer.from(`],"next_cursor":${next}}\n`)]);
   }
 
   /** A page of groups on this node. Throws ApiError overloaded, and raft_unavailable if one of them cannot be read. */
@@ -148,8 +149,6 @@ function queryOf({ prefix, status, terms, order, descending }: ListSelection): u
 export function cursorAfter(position: Position, selection: ListSelection): string {
   return writeCursor(position, queryOf(selection));
 }
-
-const COMMA = Buffer.from(',');
 
 function encodePage({ contexts, through, sorted }: Page): EncodedPage {
   return { positions: contexts.map(({ position }) => position), lengths: contexts.map(({ json }) => json.length), through, sorted, body: Buffer.concat(contexts.map(({ json }) => json)) };

@@ -4,7 +4,7 @@
  */
 import { MessageChannel } from 'node:worker_threads';
 import { TieredRows, type ColdSource } from '../../archiver/index.ts';
-import { encodeConfig, encodeHeader, type ContextConfig, type ContextHeader, type RowKey, type Rows, type Table } from '../contexts/index.ts';
+import { encodeConfig, encodeHeader, type ContextHeader, type Rows } from '../contexts/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { ServiceThread } from '../base/threads.ts';
 import { stopping } from '../base/errors.ts';
@@ -45,7 +45,14 @@ export class LongReads {
   /** `rows` for a read on the main thread: `get` throws TooLong once the read has cost too much. */
   metered(rows: Rows, verb: ReadVerb): Rows {
     const isParsed = ((verb.verb === 'window' || verb.verb === 'explain') && (verb.query.provider ?? null) !== null) || (verb.verb === 'messages' && verb.query.asItems === true);
-    return new MeteredRows(rows, isParsed ? this.costMax * PROVIDER_SHARE : this.costMax);
+    let left = isParsed ? this.costMax * PROVIDER_SHARE : this.costMax;
+    const get: Rows['get'] = (table, context, key) => {
+      if (left < 0) throw new TooLong();
+      const row = rows.get(table, context, key);
+      left -= ROW_COST + (row?.length ?? 0);
+      return row;
+    };
+    return { header: (context) => rows.header(context), config: (context) => rows.config(context), get };
   }
 
   /** Null if the context does not exist. Throws what `read` throws, what reading `rows` throws, and ApiError overloaded. */
@@ -131,28 +138,3 @@ function answerTo(question: Question, { rows, id, header, fetched }: ServedConte
 
 /** The read exceeds its cost on the main thread. */
 export class TooLong extends Error {}
-
-class MeteredRows implements Rows {
-  private readonly rows: Rows;
-  private left: number;
-
-  constructor(rows: Rows, costMax: number) {
-    this.rows = rows;
-    this.left = costMax;
-  }
-
-  header(context: string): ContextHeader | undefined {
-    return this.rows.header(context);
-  }
-
-  config(context: string): ContextConfig | undefined {
-    return this.rows.config(context);
-  }
-
-  get(table: Table, context: string, key: RowKey): Uint8Array | undefined {
-    if (this.left < 0) throw new TooLong();
-    const row = this.rows.get(table, context, key);
-    this.left -= ROW_COST + (row?.length ?? 0);
-    return row;
-  }
-}

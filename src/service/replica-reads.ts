@@ -194,7 +194,7 @@ function messages(log: Log, query: MessagesQuery): Buffer {
 const MESSAGES = Buffer.from('{"messages":[');
 const COMMA = Buffer.from(',');
 
-function joined(page: readonly Uint8Array[]): Uint8Array[] {
+export function joined(page: readonly Uint8Array[]): Uint8Array[] {
   return page.flatMap((message, i) => (i === 0 ? [message] : [COMMA, message]));
 }
 

@@ -11,7 +11,7 @@ import {
   tenantTerm,
 } from '../contexts/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
-import { ApiError, ARCHIVE_UNUSABLE, PERMANENT_SECONDS } from '../base/errors.ts';
+import { ApiError, ARCHIVE_UNUSABLE, nullOn, PERMANENT_SECONDS } from '../base/errors.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
 import { decoded, GroupTerms, headerOf, type ListedRows } from './context-scan.ts';
 import type { ListSelection } from './queries.ts';
@@ -105,7 +105,8 @@ export class Tenants {
     while (census.ids.length > 0 && performance.now() < end) {
       await inTurns(census.ids, PURGES_AT_ONCE, async (id) => {
         if (performance.now() >= end) return;
-        await this.#options.purge(id).catch(unlessGone);
+        // An unfinished fork that is cancelled meanwhile leaves no header.
+        await this.#options.purge(id).catch(nullOn('context_not_found'));
         purged += 1;
       });
       census = await this.#census(query);
@@ -159,11 +160,6 @@ export class Tenants {
       return census;
     });
   }
-}
-
-/** An unfinished fork that is cancelled meanwhile leaves no header. */
-function unlessGone(error: unknown): void {
-  if (!(error instanceof ApiError) || error.code !== 'context_not_found') throw error;
 }
 
 /** The first matching contexts of a group, with tombstoned ones and unfinished forks. */

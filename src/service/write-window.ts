@@ -67,41 +67,24 @@ export function windowRequest(value: unknown): WindowRequest | null {
     throw invalid('window', 'window must be true or an object such as {"for":"openai"}.');
   }
   validate(WINDOW_REQUEST, value, 'window');
-  cacheTtlOf(value as WindowRequest, 'window.cache');
-  assertDialect(value as WindowRequest, 'window.dialect');
-  assertUiSteps(value as WindowRequest, 'window.ui_steps');
+  assertCompatible(value as WindowRequest, 'window.');
   return value as WindowRequest;
 }
 
-/** Throws ApiError invalid_request. */
-export function assertDialect(
-  options: { readonly for?: string | null; readonly dialect?: string | null },
-  path = 'dialect',
-): void {
-  if (options.dialect == null || options.for != null) return;
-  throw invalid(path, `${path} requires for: pass one of ${PROVIDERS.join(', ')}.`);
+type Options = { readonly [Name in keyof WindowRequest]?: WindowRequest[Name] | null };
+
+/** Throws ApiError invalid_request for an option that needs another `for`. `at` begins its path. */
+export function assertCompatible(options: Options, at = ''): void {
+  const needsFor = `requires for: pass one of ${PROVIDERS.join(', ')}.`;
+  if (options.for == null && cacheTtlOf(options) !== undefined)
+    throw invalid(`${at}cache`, `${at}cache=${options.cache} ${needsFor}`);
+  if (options.for == null && options.dialect != null)
+    throw invalid(`${at}dialect`, `${at}dialect ${needsFor}`);
+  if (options.for !== 'ai-sdk' && options.ui_steps === true)
+    throw invalid(`${at}ui_steps`, `${at}ui_steps requires for=ai-sdk.`);
 }
 
-/** Throws ApiError invalid_request. */
-export function assertUiSteps(
-  options: { readonly for?: string | null; readonly ui_steps?: boolean },
-  path = 'ui_steps',
-): void {
-  if (options.ui_steps === true && options.for !== 'ai-sdk')
-    throw invalid(path, `${path} requires for=ai-sdk.`);
-}
-
-interface CacheOptions {
-  readonly for?: string | null;
-  readonly cache?: CacheTtl | 'off' | null;
-}
-
-/** Undefined if no marks are wanted. Throws ApiError invalid_request. */
-export function cacheTtlOf(
-  { for: provider, cache }: CacheOptions,
-  path = 'cache',
-): CacheTtl | undefined {
-  if (cache == null || cache === 'off') return undefined;
-  if (provider != null) return cache;
-  throw invalid(path, `${path}=${cache} requires for: pass one of ${PROVIDERS.join(', ')}.`);
+/** Undefined if no marks are wanted. */
+export function cacheTtlOf({ cache }: Options): CacheTtl | undefined {
+  return cache == null || cache === 'off' ? undefined : cache;
 }

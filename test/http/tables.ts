@@ -14,7 +14,7 @@ import { after, test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import type { FastifyInstance } from 'fastify';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';
-import { MessageExporter } from '../../src/service/export.ts';
+import { messageExporter } from '../../src/service/export.ts';
 import { Bill, Listing, RecentContexts, Tenants } from '../../src/service/index.ts';
 import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import type { OwnPrices } from '../../src/config/prices-file.ts';
@@ -124,7 +124,7 @@ export async function startApi({ env = {}, prices = new Map() as OwnPrices } = {
       listing: new Listing({ rows, recent, router, network, timeoutMs }),
       bill,
       tenants: new Tenants({ rows, router, network, timeoutMs, purge: (id) => store.purge(id) }),
-      exports: new MessageExporter((...query) => store.slice(...query), store.attachments),
+      exports: messageExporter((...query) => store.slice(...query), store.attachments),
       leaders: { self: node.name, leaderOf: (group) => (group === 0 ? null : `of-${group}`) },
     },
   );

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { ColdPages } from '../../archiver/index.ts';
 import { RoleKind, type NewMessage } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { MessageExporter } from '../../src/service/export.ts';
+import { messageExporter } from '../../src/service/export.ts';
 import { RenderCache } from '../../src/service/render-cache.ts';
 import { decodeSlice, read } from '../../src/service/replica-reads.ts';
 import type { SliceQuery } from '../../src/service/queries.ts';
@@ -29,11 +29,11 @@ function append(rows: MemoryRows, count: number, parts = '[]'): void {
 }
 
 /** An exporter over `rows`, which remembers how each slice was asked for. */
-function exporter(rows: () => MemoryRows, isHere = true): { exporter: MessageExporter; asked: { query: SliceQuery; consistency: Consistency }[] } {
+function exporter(rows: () => MemoryRows, isHere = true): { exporter: ReturnType<typeof messageExporter>; asked: { query: SliceQuery; consistency: Consistency }[] } {
   const asked: { query: SliceQuery; consistency: Consistency }[] = [];
   return {
     asked,
-    exporter: new MessageExporter(async (id, query, consistency) => {
+    exporter: messageExporter(async (id, query, consistency) => {
       asked.push({ query, consistency });
       return { body: read(rows(), id, { verb: 'slice', query }, { fetched: new ColdPages(), cache: new RenderCache() }).body, appliedIndex: null, isHere };
     }, { inline: () => assert.fail('no message has a file') }),

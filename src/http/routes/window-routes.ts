@@ -2,7 +2,7 @@
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { CLAIM_BODY, CLAIM_PATTERN, parseClaim, parseUsage, USAGE_BODY } from '../../ingest/index.ts';
 import { closed, invalid } from '../../base/validation.ts';
-import { assertDialect, assertUiSteps, cacheTtlOf, WINDOW_OPTIONS } from '../../service/index.ts';
+import { assertCompatible, cacheTtlOf, WINDOW_OPTIONS } from '../../service/index.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { calibration, CONSISTENCY, CONTEXT, count, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, pageOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 
@@ -38,8 +38,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     const { for: provider, dialect, budget_tokens: budgetTokens, full, if_version: ifVersion, at_version: atVersion, config_revision: revision, turns, explain, from_seq: fromSeq, fold, parts, limit, attachments } = request.query;
     const consistency = freshnessOf(request.query);
     const cacheTtl = cacheTtlOf(request.query);
-    assertDialect(request.query);
-    assertUiSteps(request.query);
+    assertCompatible(request.query);
     const selection = { ...(dialect === null ? {} : { dialect }), ...(request.query.ui_steps ? { uiSteps: true } : {}), budgetTokens, full, shorten: request.query.shorten, ifVersion, atVersion, ...(revision === null ? {} : { revision }) };
     // An answer that ignored a parameter would be mistaken for the requested one.
     if (atVersion !== null && ifVersion !== null) throw invalid('if_version', 'if_version refers to the newest window, at_version to an older one: send one of them.');

@@ -5,7 +5,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { storedId, tenantOf } from '../../contexts/index.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
-import { ApiError } from '../../base/errors.ts';
+import { ApiError, nullOn } from '../../base/errors.ts';
 import { parseExactly } from '../../base/parts/message-texts.ts';
 import { hasPhrase } from '../../base/phrases.ts';
 import type { ContextService } from '../contexts.ts';
@@ -134,17 +134,11 @@ export class RecentSearch {
   }
 
   /** Null without a match. */
-  private async search(context: Listed): Promise<Matches | null> {
-    try {
-      return await (this.query.target === 'messages'
-        ? this.searchMessages(context)
-        : this.searchMetadata(context));
-    } catch (error) {
-      // It was purged after the listing, and perhaps created again.
-      const code = error instanceof ApiError ? error.code : null;
-      if (code === 'context_not_found' || code === 'conflict') return null;
-      throw error;
-    }
+  private search(context: Listed): Promise<Matches | null> {
+    const isOfMessages = this.query.target === 'messages';
+    const matches = isOfMessages ? this.searchMessages(context) : this.searchMetadata(context);
+    // It was purged after the listing, and perhaps created again.
+    return matches.catch(nullOn('context_not_found', 'conflict'));
   }
 
   private async searchMessages(context: Listed): Promise<Matches | null> {

@@ -1,6 +1,6 @@
 /** GET /v1/recall and /v1/recall/read: finds the contexts of a scope, and scans them. */
 import { availableParallelism } from 'node:os';
-import { ApiError } from '../../../base/errors.ts';
+import { ApiError, nullOn } from '../../../base/errors.ts';
 import { inTurns } from '../../../base/in-turns.ts';
 import { plainId, quotedId, storedId, storedTerms, tenantOf } from '../../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../../base/fair-queue.ts';
@@ -25,6 +25,8 @@ const PAGE_CONTEXTS = 1000;
 const CONTEXTS_AT_ONCE = 4;
 /** Recalls can keep two cores busy: those of the event loop and of the search thread. */
 const CORES_USED = 2;
+/** Null for a context that was deleted, and perhaps created again. */
+const skipGone = nullOn('context_not_found', 'context_tombstoned', 'conflict');
 
 /** In stored forms. No context is in two prefixes or ids. */
 export interface Scope {
@@ -238,11 +240,4 @@ function memberOf(listed: Listed, tenant: string): Member {
 
 function notInScope(id: string): ApiError {
   return new ApiError('context_not_found', `There is no context ${quotedId(id)} in this scope.`);
-}
-
-/** Null for a context that was deleted, and perhaps created again. Throws other errors. */
-function skipGone(error: unknown): null {
-  const codes = ['context_not_found', 'context_tombstoned', 'conflict'];
-  if (error instanceof ApiError && codes.includes(error.code)) return null;
-  throw error;
 }
