@@ -30,8 +30,6 @@ const PAUSE_FACTOR = 4;
 /** Work that needs no pause after a quiet time. */
 const BURST_MS = 30_000;
 const PAUSE_MS_MAX = 60_000;
-/** Not below the number of groups. */
-const TASKS_MAX = 512;
 
 export interface ReplicaCleanerOptions {
   readonly host: {
@@ -82,7 +80,6 @@ export class ReplicaCleaner {
     const name = JSON.stringify([trace.upTo, trace.contexts]);
     const known = this.tasks.get(trace.group);
     if (known?.name === name) return known.isDone;
-    if (known === undefined && this.tasks.size >= TASKS_MAX) return false;
     // Moves to the end of the queue, or a group with steady purges would block the others.
     this.tasks.delete(trace.group);
     this.tasks.set(trace.group, { trace, name, isDone: false });

@@ -2,7 +2,7 @@
  * Webhook for contexts whose window needs compaction. The leader of a context's group sends a notice when a change makes
  * it so, and for all such contexts when it becomes leader. Delivery is therefore at least once.
  *
- * The queue holds the newest notice of each context. It is bounded by NOTICES_MAX and AGE_MS_MAX.
+ * The queue holds the newest notice of each context. It is bounded by BOUNDS.notices and AGE_MS_MAX.
  */
 import { createHmac } from 'node:crypto';
 import { Agent, request } from 'undici';
@@ -13,13 +13,15 @@ import type { Logger } from '../telemetry/log.ts';
 
 export const SIGNATURE_HEADER = 'x-fastpaca-signature';
 
-/** Beyond it the oldest notice is dropped. */
-const NOTICES_MAX = 10_000;
+const BOUNDS = {
+  /** Beyond it the oldest notice is dropped. */
+  notices: 10_000,
+  timeoutMs: 10_000,
+  backoffMs: 500,
+};
 /** A notice is given up after this time. */
 const AGE_MS_MAX = 3_600_000;
 const AT_ONCE = 4;
-const TIMEOUT_MS = 10_000;
-const BACKOFF_MS = 500;
 const BACKOFF_MS_MAX = 60_000;
 /** Contexts read at once by a scan, and the pause after them: some 10,000 a second. */
 const SCAN_ROWS = 100;
@@ -50,14 +52,7 @@ export interface WebhookOptions {
   /** In [0, 1): spreads retries. */
   readonly random: () => number;
   /** For tests. */
-  readonly bounds?: Partial<WebhookBounds>;
-}
-
-export interface WebhookBounds {
-  readonly notices: number;
-  readonly ageMs: number;
-  readonly timeoutMs: number;
-  readonly backoffMs: number;
+  readonly bounds?: Partial<typeof BOUNDS>;
 }
 
 interface Notice {
@@ -82,7 +77,7 @@ export class CompactionWebhook {
   /** Runs the scans; its backlog counts the pending notices. */
   readonly job: Job;
   private readonly options: WebhookOptions;
-  private readonly bounds: WebhookBounds;
+  private readonly bounds: typeof BOUNDS;
   private readonly agent: Agent;
   /** By context, oldest first. */
   private readonly pending = new Map<string, Notice>();
@@ -94,13 +89,8 @@ export class CompactionWebhook {
   constructor(options: WebhookOptions) {
     this.options = options;
     this.job = new Job('webhook', options.logger);
-    this.bounds = { notices: NOTICES_MAX, ageMs: AGE_MS_MAX, timeoutMs: TIMEOUT_MS, backoffMs: BACKOFF_MS, ...options.bounds };
+    this.bounds = { ...BOUNDS, ...options.bounds };
     this.agent = new Agent({ connections: AT_ONCE, pipelining: 1 });
-  }
-
-  /** Notices not yet delivered. */
-  get waiting(): number {
-    return this.pending.size;
   }
 
   /** Stops at once; the next leader sends the remaining notices after its scan. */
@@ -117,7 +107,7 @@ export class CompactionWebhook {
     if (this.job.isClosed) return;
     const { context } = due;
     const body = JSON.stringify({ type: 'needs_compaction', tenant: tenantOf(context) || undefined, context_id: plainId(context), version: due.version, used_tokens: due.usedTokens, token_budget: due.tokenBudget });
-    const expiresAt = this.options.now() + this.bounds.ageMs;
+    const expiresAt = this.options.now() + AGE_MS_MAX;
     const known = this.pending.get(context);
     if (known !== undefined) {
       known.body = body;

@@ -49,7 +49,7 @@ async function sink(t: TestContext, status: (told: Told, nth: number) => number 
     server.closeAllConnections();
     server.close();
   });
-  const settled = () => until('all notices to be settled', () => webhook.waiting === 0);
+  const settled = () => until('all notices to be settled', () => webhook.job.backlog === 0);
   return { webhook, told, counts, settled };
 }
 
@@ -112,7 +112,7 @@ test('a notice that arises while the one before is in flight is sent too, whatev
 test('10,000 notices wait', async (t) => {
   const { webhook, counts } = await sink(t, () => 200, { leads: () => false });
   for (let i = 0; i <= 10_000; i++) webhook.notify(1, due(`c${i}`));
-  assert.deepEqual([webhook.waiting, counts.dropped], [10_000, 1]);
+  assert.deepEqual([webhook.job.backlog, counts.dropped], [10_000, 1]);
 });
 
 test('one notice a context waits, the newest; beyond the bound the oldest goes', async (t) => {
@@ -121,7 +121,7 @@ test('one notice a context waits, the newest; beyond the bound the oldest goes',
   for (const context of ['a', 'b', 'c', 'd']) webhook.notify(1, due(context));
   webhook.notify(1, due('b', 8));
   webhook.notify(1, due('b', 9));
-  assert.equal(webhook.waiting, 3);
+  assert.equal(webhook.job.backlog, 3);
   gate.resolve(200);
   await settled();
   assert.deepEqual(told.map(({ body }) => [JSON.parse(body).context_id, JSON.parse(body).version]).sort(), [['b', 9], ['c', 7], ['d', 7]]);
