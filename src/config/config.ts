@@ -116,7 +116,7 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
   refuseUnknown(env);
   const from = new Reader(env);
   const host = from.matching('FASTPACA_HOST', /^[A-Za-z0-9_.:-]+$/, 'an IP address or host name');
-  const clusterSeeds = from.addresses('FASTPACA_CLUSTER_SEED');
+  const clusterSeeds = from.list('FASTPACA_CLUSTER_SEED', isAddress, 'a comma-separated list of host:port');
   const diskSoftFreeBytes = from.integer('FASTPACA_DISK_SOFT_FREE_BYTES', 0);
   const diskHardFreeBytes = from.integer('FASTPACA_DISK_HARD_FREE_BYTES', 0);
   if (diskHardFreeBytes > diskSoftFreeBytes) {
@@ -393,10 +393,6 @@ class Reader {
     return found;
   }
 
-  addresses(name: VariableName): string[] {
-    return this.list(name, isAddress, 'a comma-separated list of host:port');
-  }
-
   /** Origins as browsers send them, or `*` alone. */
   origins(name: VariableName): string[] {
     const isOrigin = (origin: string): boolean => URL.canParse(origin) && new URL(origin).origin === origin && origin !== 'null';
@@ -409,7 +405,7 @@ class Reader {
     return this.given(name) === '*' ? ['*'] : this.list(name, isHost, '* alone, or a comma-separated list of host names such as store.example.com, without scheme and port').map((host) => host.toLowerCase());
   }
 
-  private list(name: VariableName, isValid: (entry: string) => boolean, allowed: string): string[] {
+  list(name: VariableName, isValid: (entry: string) => boolean, allowed: string): string[] {
     const value = this.given(name);
     if (value === null) return [];
     const list = value.split(',').map((entry) => entry.trim());

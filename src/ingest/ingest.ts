@@ -101,11 +101,6 @@ export interface ThreadAnswer {
   readonly outline?: JsonObject | undefined;
 }
 
-interface Worker {
-  readonly queue: FairQueue;
-  readonly thread: ServiceThread<ThreadRequest, ThreadAnswer>;
-}
-
 export class Ingest {
   private readonly limits: IngestLimits;
   private readonly isAudited: boolean;
@@ -164,7 +159,7 @@ export class Ingest {
   }
 }
 
-function startWorker(name: string, bytesAtOnce: number): Worker {
+function startWorker(name: string, bytesAtOnce: number) {
   return {
     queue: new FairQueue({
       what: 'appends',
@@ -174,7 +169,7 @@ function startWorker(name: string, bytesAtOnce: number): Worker {
       waitingPerClient: WAITING_BYTES_PER_CLIENT_MAX,
       fields: { outcome: 'not_applied' },
     }),
-    thread: new ServiceThread(new URL('./worker.ts', import.meta.url), `fastpaca-ingest-${name}`),
+    thread: new ServiceThread<ThreadRequest, ThreadAnswer>(new URL('./worker.ts', import.meta.url), `fastpaca-ingest-${name}`),
   };
 }
 

@@ -43,12 +43,7 @@ export const MASK_FIELDS = {
   },
 } as const;
 
-interface Given {
-  readonly cache?: unknown;
-  readonly max_result_tokens?: number | undefined;
-  readonly mask?: boolean | undefined;
-  readonly keep_tools?: readonly string[] | undefined;
-}
+type Given = ValueOf<{ properties: typeof SAVINGS_FIELDS & typeof MASK_FIELDS; required: [] }>;
 
 /** Empty if none is set. Throws ApiError invalid_request. */
 export function parseSavings(given: Given): Pick<Policy, 'savings'> {

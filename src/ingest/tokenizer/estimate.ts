@@ -34,6 +34,7 @@ const REFERENCE_START = referenceText('');
 
 /** Stored counts depend on this list. Unlike FILE_BLOCK of src/base, it has video and no `image-url`. */
 export const MEDIA_TYPES: ReadonlySet<unknown> = new Set(['image', 'image_url', 'input_image', 'file', 'input_file', 'document', 'audio', 'input_audio', 'video', 'input_video', 'media', 'image-data', 'file-data', 'computer_screenshot']);
+const TEXT_TYPES: ReadonlySet<string> = new Set(['text', 'input_text', 'output_text', 'reasoning', 'thinking']);
 const NATIVE_RESULTS: ReadonlySet<string> = new Set(['functionResponse', 'toolResult']);
 const BOOKKEEPING: ReadonlySet<string> = new Set(['id', 'call_id', 'callId', 'status']);
 /** Cached pieces per generation and encoding: a few MB. */
@@ -164,19 +165,8 @@ function isLong(json: string): boolean {
 }
 
 function plainText({ kind, value }: PartDraft): string | null {
-  switch (kind) {
-    case 'text':
-    case 'input_text':
-    case 'output_text':
-    case 'reasoning':
-      return typeof value['text'] === 'string' ? value['text'] : null;
-    case 'thinking': {
-      const text = value['thinking'] ?? value['text'];
-      return typeof text === 'string' ? text : null;
-    }
-    default:
-      return null;
-  }
+  const text = kind === 'thinking' ? (value['thinking'] ?? value['text']) : value['text'];
+  return TEXT_TYPES.has(kind) && typeof text === 'string' ? text : null;
 }
 
 /** Rank table of an encoding in memory that threads share. */
