@@ -2,7 +2,7 @@
 import { CallPairs } from '../../src/base/parts/call-pairs.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
 import { partType } from '../../src/base/parts/part-types.ts';
-import { classifyPart } from '../../src/base/parts/tool-parts.ts';
+import { classifyPart, NO_ID, toolNameOf } from '../../src/base/parts/tool-parts.ts';
 import { PartRole } from '../../src/contexts/index.ts';
 import { isEmptyText } from '../../src/providers/index.ts';
 import { collect } from '../../sdk/src/adapters/history.ts';
@@ -58,8 +58,8 @@ function findProblems(id: string, messages: readonly Message[]): readonly Found[
     let hasOrphan = false;
     for (const part of parts) {
       const { role, callId } = classifyPart(part, message);
-      if (role === PartRole.call || role === PartRole.both) pairs.addCall(callId, '', seq);
-      if (role === PartRole.result || role === PartRole.both) hasOrphan = pairs.addResult(callId) === undefined || hasOrphan;
+      if (role === PartRole.call || role === PartRole.both) pairs.addCall(callId, toolNameOf(String(partType(part)), part), seq);
+      if (role === PartRole.result || role === PartRole.both) hasOrphan = (pairs.addResult(callId) === undefined && callId !== NO_ID) || hasOrphan;
     }
     if (hasOrphan) found.push({ id, seq, problem: 'orphan', kept: true });
   }

@@ -55,7 +55,7 @@ export function textBlock(text: string): string {
 }
 
 /** A JSON text without white space between its tokens. Escapes stay: signed thinking depends on the text of earlier results. */
-export function canonical(json: string): string {
+export function withoutSpace(json: string): string {
   let done = '';
   let from = 0;
   for (let at = 0; at < json.length; ) {

@@ -9,7 +9,7 @@ import {
   type PartRole,
 } from '../contexts/index.ts';
 import { fromDetail } from './chat-fields.ts';
-import { canonical, isObject } from './json.ts';
+import { withoutSpace, isObject } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 import { fromNative } from './native.ts';
 import { fromPydantic } from './pydantic.ts';
@@ -44,7 +44,7 @@ export function partAt(
   if (!isObject(parsed)) throw new Error('a stored part is not an object');
   const { kind, value, text, native } = readPart(
     parsed,
-    isLegacy ? stored : canonical(stored),
+    isLegacy ? stored : withoutSpace(stored),
     isLegacy,
   );
   return { kind, value, text, native, index, role, callId };

@@ -216,7 +216,7 @@ function shortened(id: string): string {
 /** Name of the tool, from the fields of a part or else from its type; '' if it names none. */
 export function toolNameOf(type: string, fields: JsonObject): string {
   for (const field of NAME_FIELDS) {
-    const name = fields[field];
+    const name = fields[field] ?? (NESTING.has(type) ? valueAt(fields, `${type}.${field}`) : null);
     if (typeof name === 'string' && name.trim() !== '') return name;
   }
   // UI parts carry the name in their type; built-in tools of the Responses API are named by it.
