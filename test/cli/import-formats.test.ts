@@ -673,3 +673,25 @@ test('an answer of Gemini that was blocked has no parts, as in an append', async
   const contents = [{ parts: [{ text: Q }] }, { role: 'model' }];
   assert.deepEqual((await read([{ contents }])).chats, { file: `user:${Q} model:` });
 });
+
+test('results without ids answer the call of the tool that they name, else the next one', async () => {
+  const called = (name: string, id?: string) => ({ id, function: { name, arguments: '{}' } });
+  for (const [role, field, ids] of [
+    ['tool', 'name', []],
+    ['tool', 'tool_name', []],
+    ['function', 'name', []],
+    ['tool', 'name', ['call_import_1', 'call_import_2', 'call_import_3']],
+  ] as const) {
+    const calls = ['time', 'rain', 'wind'].map((name, i) => called(name, ids[i]));
+    const results = ['wind', 'other', 'rain'].map((name) => ({ role, [field]: name }));
+    const messages = [
+      { role: 'assistant', tool_calls: calls },
+      ...results.map((result) => ({ ...result, content: 'x' })),
+    ];
+    const { chats } = await read([{ id: 'c', messages }]);
+    assert.equal(
+      chats['c']?.replaceAll('call_import_', ''),
+      `assistant:call(1)+call(2)+call(3) ${role}:result(3) ${role}:result(1) ${role}:result(2)`,
+    );
+  }
+});

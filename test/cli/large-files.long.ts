@@ -85,3 +85,23 @@ test('a message must fit a request, and a record with several need not', () => {
   const record = packed('[{"messages":[', `${RECORD},`, 54, `${RECORD}]}]`);
   assert.match(dryRun(record, {}).stdout, /Would import 1 conversation/);
 });
+
+test('a record with too many values is refused before it is parsed', () => {
+  const values = `[${'[],'.repeat(999)}[]],`;
+  // The second record is a list that its reader needs whole.
+  for (const [start, end] of [
+    ['\n{"role":"user","content":{"a":[', '0]}}'],
+    ['\n{"messages":[{"role":"user","content":"Hi"}],"data":[', '0]}'],
+  ] as const) {
+    const { stderr } = dryRun(packed(start, values, 30, end), { NODE_OPTIONS: HEAP });
+    assert.match(stderr, /^.*line 2.*: a record has more than 10 million JSON values.*\n$/);
+  }
+});
+
+test('a dry run refuses a text above 32 MiB, and takes a file with more base64', () => {
+  const text = packed('\n{"role":"user","content":"', 'a b', 33, '"}');
+  assert.match(dryRun(text, {}).stderr, /line 2: a text or file has more than 32 MiB/);
+  assert.equal(dryRun(text, { FASTPACA_MAX_MESSAGE_BYTES: String(40 * 2 ** 20) }).status, 0);
+  const start = '{"role":"user","content":[{"type":"file","url":"data:image/png;base64,';
+  assert.equal(dryRun(packed(start, 'AAAA', 33, '"}]}'), {}).status, 0);
+});

@@ -7,6 +7,7 @@ import { randomUUID } from 'node:crypto';
 import { isSpace, SIGNS } from '../../../src/base/json.ts';
 import { CR, LF } from './cursor.ts';
 import { ExactNumber, fitsDouble } from './exact-number.ts';
+import { MAX_RECORD_VALUES } from './records.ts';
 
 /** Readers and JSON.stringify recurse. */
 const MAX_DEPTH = 2000;
@@ -42,6 +43,8 @@ interface Repair {
 
 export interface Scan {
   readonly end: number;
+  /** Above MAX_RECORD_VALUES the scan stops, and `end` is inside the value. */
+  readonly values: number;
   readonly repairs: readonly Repair[];
 }
 
@@ -81,6 +84,7 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
   const repairs: Repair[] = [];
   let expected: 'a value' | 'a name' | 'a colon' | 'a comma' = 'a value';
   let previous = 0;
+  let values = 0;
   for (let at = 0; at < bytes.length;) {
     const start = at++;
     const byte = bytes[start];
@@ -99,6 +103,8 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
       expected = 'a colon';
     } else if (expected !== 'a value') {
       throw unexpected(bytes, start, expected);
+    } else if (++values > MAX_RECORD_VALUES) {
+      return { end: at, values, repairs };
     } else if (byte === OPEN_OBJECT || byte === OPEN_ARRAY) {
       if (closers.push(byte === OPEN_ARRAY ? CLOSE_ARRAY : CLOSE_OBJECT) > MAX_DEPTH) {
         throw new JsonFault(start, TOO_DEEP);
@@ -115,7 +121,7 @@ export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
       if (kind !== null) repairs.push({ kind, start, end: at });
       expected = 'a comma';
     }
-    if (closers.length === 0 && at !== INCOMPLETE) return { end: at, repairs };
+    if (closers.length === 0 && at !== INCOMPLETE) return { end: at, values, repairs };
     previous = start;
   }
   return null;

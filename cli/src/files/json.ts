@@ -7,10 +7,10 @@ import type { CliError } from '../errors.ts';
 import { Cursor, startsWithByteOrderMark } from './cursor.ts';
 import { JsonFault, parseValue, scanValue, trailingComma, unexpected } from './json-syntax.ts';
 import type { Scan } from './json-syntax.ts';
-import { MAX_RECORD_BYTES, MIB, refusal, tooLarge } from './records.ts';
+import { checkValues, MAX_RECORD_BYTES, MIB, refusal, tooLarge } from './records.ts';
 import type { FileRecord, TextFile } from './records.ts';
 
-/** A larger top-level object has its main list streamed. */
+/** A larger top-level object has its main list streamed. A smaller one has few enough values. */
 const WHOLE_OBJECT_BYTES = 16 * MIB;
 /** Between top-level values: a comma, the separator of RFC 7464, the end mark of DOS. */
 const SEPARATORS: readonly string[] = [',', '\x1e', '\x1a'];
@@ -22,6 +22,7 @@ interface ListSpan {
   readonly key: string;
   readonly start: number;
   readonly bytes: number;
+  readonly values: number;
 }
 
 export async function* jsonRecords(file: TextFile): AsyncGenerator<FileRecord, void> {
@@ -49,7 +50,7 @@ async function* leadingArray({ scout, records }: Cursors): AsyncGenerator<FileRe
 
 async function* largeObject(cursors: Cursors): AsyncGenerator<FileRecord, void> {
   const { scout, records } = cursors;
-  const start = scout.offset;
+  const [start, place] = [scout.offset, scout.place()];
   const list = await largestList(scout);
   // The content of one message is no list of records.
   if (['content', 'parts'].includes(list.key) || list.bytes * 2 < scout.offset - start) {
@@ -64,17 +65,18 @@ async function* largeObject(cursors: Cursors): AsyncGenerator<FileRecord, void> 
   ]);
   // The scout has validated these bytes.
   const scan = scanValue(withoutList, true) as Scan;
+  checkValues(scan, place);
   const fields = parseValue(withoutList, scan, scout.file.note) as Record<string, unknown>;
   Reflect.deleteProperty(fields, list.key);
   await records.seek(list.start);
-  yield* elements(records, { key: list.key, fields, bytes: list.bytes });
+  yield* elements(records, { ...list, fields });
 }
 
 /** Moves past an object. The span is empty if the object has no list. */
 async function largestList(cursor: Cursor): Promise<ListSpan> {
   const place = cursor.place();
   const objectStart = cursor.offset;
-  let largest: ListSpan = { key: '', start: 0, bytes: 0 };
+  let largest: ListSpan = { key: '', start: 0, bytes: 0, values: 0 };
   for (let more = await enter(cursor, '}'); more; more = await nextItem(cursor, '}')) {
     await expect(cursor, '"', 'a name');
     const key = String(takeRecord(cursor, await scanRecord(cursor)).value);
@@ -82,10 +84,9 @@ async function largestList(cursor: Cursor): Promise<ListSpan> {
     cursor.take(1);
     const isList = (await peek(cursor)) === '[';
     const start = cursor.offset;
-    if (isList) await skipList(cursor);
-    else cursor.take((await scanRecord(cursor)).end);
+    const values = await (isList ? skipList(cursor) : skipValue(cursor));
     const bytes = cursor.offset - start;
-    if (isList && bytes > largest.bytes) largest = { key, start, bytes };
+    if (isList && bytes > largest.bytes) largest = { key, start, bytes, values };
     if (cursor.offset - objectStart - largest.bytes > MAX_RECORD_BYTES) throw tooLarge(place);
   }
   return largest;
@@ -108,10 +109,19 @@ async function* elements(
   }
 }
 
-async function skipList(cursor: Cursor): Promise<void> {
+/** Returns the number of values in the list, at any depth. */
+async function skipList(cursor: Cursor): Promise<number> {
+  let values = 0;
   for (let more = await enter(cursor, ']'); more; more = await nextItem(cursor, ']')) {
-    cursor.take((await scanRecord(cursor)).end);
+    values += await skipValue(cursor);
   }
+  return values;
+}
+
+async function skipValue(cursor: Cursor): Promise<number> {
+  const { end, values } = await scanRecord(cursor);
+  cursor.take(end);
+  return values;
 }
 
 /** Moves past an opening bracket to the first item; false after the closing bracket. */
@@ -166,6 +176,7 @@ async function peek(cursor: Cursor): Promise<string | null> {
 async function scanRecord(cursor: Cursor): Promise<Scan> {
   const scan = await scanUpTo(cursor, MAX_RECORD_BYTES);
   if (scan === null) throw tooLarge(cursor.place());
+  checkValues(scan, cursor.place());
   return scan;
 }
 

@@ -5,6 +5,8 @@ import { CliError, ExitCode } from '../errors.ts';
 export const MIB = 1024 * 1024;
 /** A record is parsed from one string, and V8 allows strings of 512 MiB. */
 export const MAX_RECORD_BYTES = 256 * MIB;
+/** A parsed value takes far more memory than its text. */
+export const MAX_RECORD_VALUES = 10_000_000;
 
 export interface FileRecord {
   readonly value: unknown;
@@ -24,6 +26,7 @@ export interface FileRecord {
     readonly fields: Record<string, unknown>;
     /** Of the list. */
     readonly bytes: number;
+    readonly values: number;
   };
 }
 
@@ -51,6 +54,12 @@ export function refusal(message: string): CliError {
 export function tooLarge(place: string): CliError {
   const limit = `${MAX_RECORD_BYTES / MIB} MiB`;
   return refusal(`${place}: a record is larger than ${limit}. Write one message a line.`);
+}
+
+export function checkValues({ values }: { readonly values: number }, place: string): void {
+  if (values <= MAX_RECORD_VALUES) return;
+  const limit = `${MAX_RECORD_VALUES / 1e6} million JSON values`;
+  throw refusal(`${place}: a record has more than ${limit}. Write one message a line.`);
 }
 
 /** Quotes text of a file for an error, without characters that a terminal would act on. */

@@ -5,7 +5,7 @@
 import { chatParts } from '../../../src/base/parts/chat-messages.ts';
 import { isSnakeCase, respelled } from '../../../src/base/parts/gemini-spelling.ts';
 import { GEMINI_MEMBERS } from '../../../src/base/parts/native-parts.ts';
-import { partType } from '../../../src/base/parts/part-types.ts';
+import { CHAT_FIELDS, partType } from '../../../src/base/parts/part-types.ts';
 import { speakerNamed } from '../../../src/base/roles.ts';
 import { classifyPart, NO_ID, PartRole } from '../../../src/base/parts/tool-parts.ts';
 import { fromVersion4, isOfVersion4 } from '../../../sdk/src/adapters/mastra/ai-sdk-4.ts';
@@ -88,8 +88,11 @@ export function pairable(message: ForeignMessage): ForeignMessage {
     classifyPart(part, message).role === PartRole.none && !String(part['type']).startsWith('data-');
   if (speakerNamed(message.role) !== 'tool' || parts.length === 0 || !parts.every(isContent))
     return { ...message, parts };
-  const content = parts.length === 1 ? (parts[0]?.['text'] ?? parts) : parts;
-  return { ...message, parts: partsOfChat({ content, tool_call_id: NO_ID }) };
+  // The last part holds the tool's name, which belongs to the whole result.
+  const { [CHAT_FIELDS]: fields, ...last } = objectIn(parts.at(-1));
+  const content = parts.length === 1 ? (last['text'] ?? [last]) : parts.with(-1, last);
+  const [result] = partsOfChat({ content, tool_call_id: NO_ID });
+  return { ...message, parts: [{ ...result, ...(isJson(fields) && { [CHAT_FIELDS]: fields }) }] };
 }
 
 export function readParts(content: unknown): Json[] {

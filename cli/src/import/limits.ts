@@ -2,7 +2,7 @@
 import * as limit from '../../../src/base/message-limits.ts';
 import { partType } from '../../../src/base/parts/part-types.ts';
 import { classifyPart } from '../../../src/base/parts/tool-parts.ts';
-import { PartRole } from '../../../src/contexts/index.ts';
+import { ATTACHMENT_BYTES_MAX, PartRole } from '../../../src/contexts/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import { MIB } from '../files/records.ts';
 import { quoted, Refusal, type ForeignMessage } from '../formats/index.ts';
@@ -12,6 +12,10 @@ const DEPTH_MAX = 1000;
 const BODY_BYTES_MAX = Math.max(
   limit.BODY_BYTES_DEFAULT,
   Number(process.env['FASTPACA_MAX_BODY_BYTES']) || 0,
+);
+const TEXT_BYTES_MAX = Math.max(
+  ATTACHMENT_BYTES_MAX,
+  Number(process.env['FASTPACA_MAX_MESSAGE_BYTES']) || 0,
 );
 
 export function isContextId(id: string): boolean {
@@ -52,13 +56,25 @@ export function checkMessage({ role, parts, token_count: tokens = 0 }: ForeignMe
   }
 }
 
-/** A message must fit a request. */
-export function checkBytes(bytes: number): void {
+/** A message must fit a request, and each of its texts and files an attachment. */
+export function checkBytes(message: ForeignMessage, bytes: number): void {
+  if (bytes > TEXT_BYTES_MAX && hasLongText(message)) {
+    throw new Refusal(
+      `a text or file has more than ${TEXT_BYTES_MAX / MIB} MiB. Shorten it. ` +
+        'If your nodes take more, set their FASTPACA_MAX_MESSAGE_BYTES for this command too.',
+    );
+  }
   if (bytes <= BODY_BYTES_MAX) return;
   throw new Refusal(
     `a message has more than ${BODY_BYTES_MAX / MIB} MiB. Split it. ` +
       'If your nodes take more, set their FASTPACA_MAX_BODY_BYTES for this command too.',
   );
+}
+
+function hasLongText(value: unknown): boolean {
+  if (typeof value !== 'string') return Object.values(value ?? {}).some(hasLongText);
+  if (fileBytesOf(value) === 0) return Buffer.byteLength(value) > TEXT_BYTES_MAX;
+  return Buffer.byteLength(value.slice(value.indexOf(',') + 1), 'base64') > TEXT_BYTES_MAX;
 }
 
 /** Levels of nesting. Throws Refusal above DEPTH_MAX. */

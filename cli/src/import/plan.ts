@@ -21,6 +21,7 @@ import {
 import { continuesSeq, haveOtherOwners, isSameMessage, isUniqueId } from './comparison.ts';
 import { checkBytes, checkConversation, checkCount, checkMessage } from './limits.ts';
 import { depthOf, fileBytesOf } from './limits.ts';
+import { NamedResults } from './named-results.ts';
 import { branchesOf, hasMessage, isRows } from './order.ts';
 import type { Branch, OrderOptions, Slot } from './order.ts';
 import { merged, ownerFields, type Owners } from './owners.ts';
@@ -178,9 +179,10 @@ export class Plan {
   }
 
   *messages({ id, slots, place }: Conversation): Generator<PlannedMessage, void> {
-    const calls = new CallPairs<true>();
+    const [calls, named] = [new CallPairs<true>(), new NamedResults()];
     for (const [index, slot] of slots.entries()) {
-      const message = withoutJson(this.#messageAt(slot), {
+      const read = this.#messageAt(slot);
+      const message = withoutJson(slot.isOwn === true ? read : named.link(read), {
         calls,
         isOwn: slot.isOwn === true,
         note: (text) =>
@@ -220,7 +222,7 @@ export class Plan {
     const { id, role } = message;
     const text = JSON.stringify(message);
     const bytes = Buffer.byteLength(text);
-    checkBytes(bytes);
+    checkBytes(message, bytes);
     const offset = this.#spool.add(text);
     for (const [measure, amount] of Object.entries({
       depth,

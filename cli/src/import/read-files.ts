@@ -2,7 +2,7 @@
 import type { Settings } from '../../../sdk/src/index.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { MAX_RECORD_BYTES, openSources, type FileRecord, type Source } from '../files/index.ts';
-import { tooLarge } from '../files/records.ts';
+import { checkValues, tooLarge } from '../files/records.ts';
 import {
   at,
   createFormats,
@@ -293,8 +293,10 @@ class SourceReader {
 }
 
 /** For a list that its reader needs whole. */
-function listFor({ key, bytes }: NonNullable<FileRecord['within']>, place: string): unknown[] {
-  if (bytes > MAX_RECORD_BYTES) throw tooLarge(`${place}: the list ${quoted(key)}`);
+function listFor(list: NonNullable<FileRecord['within']>, place: string): unknown[] {
+  const subject = `${place}: the list ${quoted(list.key)}`;
+  if (list.bytes > MAX_RECORD_BYTES) throw tooLarge(subject);
+  checkValues(list, subject);
   return [];
 }
 
