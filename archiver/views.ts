@@ -46,7 +46,7 @@ const bySuffix = (value: (rule: PairRule) => string): string => SUFFIX_RULES.map
 const IS_PYDANTIC = `(jsonb_typeof(part->'part_kind') = 'string' AND coalesce(part->'type', part->'part_kind') = part->'part_kind')`;
 const TYPE = `CASE WHEN part->>'type' = 'hosted_tool_call' THEN ${field('name')} WHEN part ? 'type' THEN part->>'type' WHEN ${IS_PYDANTIC} THEN part->>'part_kind'
       ${TOOL_MEMBERS.map((name) => `WHEN jsonb_typeof(part->'${name}') = 'object' THEN '${name}'`).join(' ')} END`;
-const IS_TOOL_TEXT = `(role = 'tool' AND jsonb_array_length(parts) = 1)`;
+const IS_TOOL_TEXT = `(role = 'tool' AND ordinal = 1 AND NOT parts @? '$[*] ? (!(@.type == "text" || @.type == "image_url"))')`;
 const MAY_BE_TOOL = `CASE WHEN ${IS_PYDANTIC} THEN jsonb_typeof(part->'tool_name') = 'string'
       ELSE NOT part ? 'type' OR part->>'type' NOT IN ('text', 'reasoning', 'thinking') OR part ?| ARRAY[${quoted(CHAT_RESULT.ids)}] OR ${IS_TOOL_TEXT} END`;
 

@@ -2,7 +2,7 @@
 import { CallPairs } from '../../src/base/parts/call-pairs.ts';
 import { asTyped } from '../../src/base/parts/native-parts.ts';
 import { ROLES } from '../../src/base/roles.ts';
-import { classifyPart, INPUT_FIELDS, NO_ID, PartRole, roleOfType, toolNameOf } from '../../src/base/parts/tool-parts.ts';
+import { classifyPart, INPUT_FIELDS, isChatResult, NO_ID, PartRole, roleOfType, toolNameOf } from '../../src/base/parts/tool-parts.ts';
 import { itemsOfMessage } from '../../src/providers/index.ts';
 import type { Message, WindowMessage } from '../../sdk/src/index.ts';
 import { ago, oneLine, paragraph, plain, style, terminalColumns, truncated } from './terminal.ts';
@@ -70,8 +70,8 @@ export class Transcript {
 /** Items of the next message of a conversation. A tool's text without an id is an output only if a call waits for it. */
 export function nextItems<T>({ role, parts }: Message | WindowMessage, pairs: CallPairs<T>): Item[] {
   pairs.beginMessage(role);
-  const isOutput = parts.length === 1 && role === 'tool' && pairs.awaits(NO_ID);
-  return itemsOfMessage({ role, parts: isOutput && parts[0]?.type === 'text' ? [{ tool_call_id: '', ...parts[0] }] : parts });
+  const isOutput = isChatResult({ role, parts }) && pairs.awaits(NO_ID);
+  return itemsOfMessage({ role, parts: isOutput ? parts.map((part) => ({ ...part, tool_call_id: part['tool_call_id'] || part['toolCallId'] || NO_ID })) : parts });
 }
 
 function callOf(type: string, item: Item): Call {

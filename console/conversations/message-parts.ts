@@ -47,7 +47,7 @@ export function blocksOf(parts: readonly object[], role = ''): readonly Block[] 
   return (parts as Fields[]).flatMap((part) => {
     // AI SDK 4 has the fields of a call in a member.
     const whole = isObject(part['toolInvocation']) ? { ...part, ...part['toolInvocation'] } : part;
-    return blocksOfPart(withType(whole), classifyPart(whole, { role, parts }).callId);
+    return blocksOfPart(withType(whole), classifyPart(whole, { role, parts: parts as Fields[] }).callId);
   });
 }
 

@@ -75,7 +75,7 @@ function toolsByMessage(context: string, messages: readonly WindowMessage[]): To
 /** A window has token counts only for whole messages. Their blocks share them by length. */
 function weighedBlocks(message: WindowMessage): { part: object; block: Block; tokens: number }[] {
   const blocks = message.parts.flatMap((part) =>
-    blocksOf([part], message.parts.length === 1 ? message.role : '').map((block) => ({
+    blocksOf([part], part === message.parts[0] ? message.role : '').map((block) => ({
       part,
       block,
       length: JSON.stringify(block).length,

@@ -314,6 +314,7 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
   const countMax = value['inserted_at'] === undefined ? TOKEN_COUNT_MAX : Number.MAX_SAFE_INTEGER;
   const tokenCount = integer(value['token_count'], `${path}.token_count`, { min: 0, max: countMax, absent: -1 });
   const drafted = chat?.parts ?? (typeof content === 'string' ? [textDraft(content, spans.text(body, 'content').length)] : partDrafts(spans, content === undefined ? 'parts' : 'content', content ?? parts, path));
+  const whole = role === 'tool' ? { role, parts: drafted.map((part) => part.value) } : null;
   return {
     path,
     partPath: (index) => chat?.paths[index] ?? (typeof content === 'string' ? `${path}.content` : `${path}.${content === undefined ? 'parts' : 'content'}[${index}]`),
@@ -323,7 +324,7 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
     idText: id === undefined || id === '' ? EMPTY : idLiteral(id, spans.text(body, 'id')),
     partsText: chat?.text ?? (typeof content === 'string' ? Buffer.concat([TEXT_PART[0], spans.text(body, 'content'), TEXT_PART[1]]) : spans.text(body, content === undefined ? 'parts' : 'content')),
     metadataText: metadata === undefined ? EMPTY_OBJECT : spans.text(body, 'metadata'),
-    parts: role === 'tool' ? drafted.map((part) => ({ ...part, ...classifyPart(part.value, { role, parts: drafted }) })) : drafted,
+    parts: whole === null ? drafted : drafted.map((part) => ({ ...part, ...classifyPart(part.value, whole) })),
     // A message that was read from here has the count of the text that it had then.
     tokenCount: value['inserted_at'] === undefined ? tokenCount : -1,
     givenMs: givenTime(value),

@@ -49,6 +49,8 @@ interface Message {
   readonly links: ReadonlyMap<number, Link>;
   /** Indices of the signed parts whose history is unchanged. */
   readonly unchanged: ReadonlySet<number>;
+  /** The call that a tool's message without an id answers. All its parts are the result. */
+  answered?: Call;
 }
 
 /** Adds messages to turns. A message changes earlier turns only by answering their calls, or by outdating their thinking. */
@@ -188,6 +190,9 @@ export class TurnBuilder {
       this.push(message, { type: 'verbatim', part, origin });
     } else if (kind === 'mcp_call') {
       this.addCall(message, { ...part, role: PartRole.both, callId: stringOf(part.value, 'id') }, origin);
+    } else if (role === PartRole.none && message.answered !== undefined) {
+      message.answered.results.push(part);
+      this.addOutput(message, message.answered, part);
     } else if (role === PartRole.none) {
       this.addOther(message, part, origin);
     } else if (role === PartRole.result) {
@@ -318,6 +323,7 @@ export class TurnBuilder {
       return;
     }
     this.isStale ||= call.turn.number < this.firstUnsettled;
+    if (part.kind === 'text' && part.callId === NO_ID && message.speaker === 'tool') message.answered = call;
     call.results.push(part);
     this.addOutput(message, call, part);
     if (this.serving.has(call) && this.format.serves?.(call, part) === true) {

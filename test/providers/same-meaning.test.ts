@@ -135,8 +135,10 @@ describe('parallel calls', () => {
       const id = { distinct: `id${n}`, equal: 'id', empty: '', missing: '' }[ids];
       if (layout !== 'message') return pairOf(layout, id, `q${n}`, `a${n}`);
       const { call } = pairOf('chat', id, `q${n}`, '');
+      const texts = [`a${n}`, 'more'].map((text) => ({ type: 'text', text }));
+      const content = n % 2 === 0 ? texts : `a${n}`;
       const named = ids === 'missing' ? undefined : id;
-      return { call: { ...call, id: named }, result: { content: `a${n}`, tool_call_id: named } };
+      return { call: { ...call, id: named }, result: { content, tool_call_id: named } };
     };
     const pairs = Array.from({ length: count }, (_, i) => pair(first + i));
     const grouped = (parts: object[], areApart: boolean): object[][] =>
@@ -194,6 +196,7 @@ describe('parallel calls', () => {
           const store = storeOf(messages, { format });
           for (const provider of PROVIDERS) {
             RULES[provider](store.request(provider));
+            assert.doesNotMatch(store.text({ provider }), /without its call/);
             assert.equal(countPairs(store.request(provider).messages, provider), count, provider);
           }
           for (const name of ['openai', 'responses', 'ai-sdk'] as const)

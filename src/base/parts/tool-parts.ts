@@ -137,19 +137,26 @@ export function pairType(part: JsonObject): unknown {
   return part['type'] === 'hosted_tool_call' ? part['name'] : partType(part);
 }
 
+interface AnyMessage {
+  readonly role: unknown;
+  readonly parts: readonly JsonObject[];
+}
+
+/** Whether a message is one result even without an id. Its first part then stands for it. */
+export function isChatResult({ role, parts }: AnyMessage): boolean {
+  const isContent = ({ type }: JsonObject): boolean => type === 'text' || type === 'image_url';
+  return role === 'tool' && parts[0]?.['type'] === 'text' && parts.every(isContent);
+}
+
 /**
  * Role and call id of a parsed part. A part without any field for the id is an ordinary part,
  * except in Chat Completions, where some servers give no ids. Never throws.
  */
-export function classifyPart(
-  part: JsonObject,
-  message?: { readonly role: unknown; readonly parts: readonly unknown[] },
-): ToolRole {
+export function classifyPart(part: JsonObject, message?: AnyMessage): ToolRole {
   // Pydantic AI also puts call ids on retries of a whole answer and on records of its own state.
   if (isPydanticPart(part) && typeof part['tool_name'] !== 'string') return NONE;
   const type = pairType(part);
-  if (type === 'text' && message?.role === 'tool' && message.parts.length === 1)
-    return paired(part, CHAT_RESULT, NO_ID);
+  if (message?.parts[0] === part && isChatResult(message)) return paired(part, CHAT_RESULT, NO_ID);
   if (typeof type !== 'string' || type === 'text') {
     // The most frequent type; only the text of a chat tool message names a call.
     const hasNoId = part['tool_call_id'] === undefined && part['toolCallId'] === undefined;
