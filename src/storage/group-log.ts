@@ -162,50 +162,36 @@ class TermRuns {
   }
 }
 
-/** Entry sizes as running sums: 8 bytes per entry, found by binary search. */
+/** Entry sizes as running sums, found by binary search. */
 class EntrySizes {
-  /** ends[head + i]: running sum after the i-th entry. */
-  private ends = new Float64Array(0);
+  /** ends[head + i]: running sum after i entries. */
+  private ends = [0];
   private head = 0;
-  private count = 0;
-  private base = 0;
 
   total(): number {
-    return this.end(this.count) - this.base;
+    return this.bytesAfter(0);
   }
 
   append(bytes: number): void {
-    if (this.head + this.count === this.ends.length) this.grow();
-    this.ends[this.head + this.count] = this.end(this.count) + bytes;
-    this.count++;
+    this.ends.push((this.ends.at(-1) ?? 0) + bytes);
   }
 
   keep(count: number): void {
-    this.count = count;
+    this.ends.length = this.head + count + 1;
   }
 
   dropFront(count: number): void {
-    this.base = this.end(count);
     this.head += count;
-    this.count -= count;
+    // A full log drops entries with every write, which must not copy the rest each time.
+    if (this.head * 2 > this.ends.length) [this.ends, this.head] = [this.ends.slice(this.head), 0];
   }
 
   /** Number of entries to drop from the front so that at most `bytes` remain. */
   dropToKeep(bytes: number): number {
-    const limit = this.end(this.count) - bytes;
-    return firstWhere(0, this.count, (dropped) => this.end(dropped) >= limit);
+    return firstWhere(0, this.ends.length - this.head - 1, (dropped) => this.bytesAfter(dropped) <= bytes);
   }
 
-  /** Running sum after `count` entries. */
-  private end(count: number): number {
-    return count === 0 ? this.base : (this.ends[this.head + count - 1] ?? 0);
-  }
-
-  private grow(): void {
-    const room = Math.max(16, this.count * 2);
-    const ends = room > this.ends.length || this.head < this.ends.length / 2 ? new Float64Array(room) : this.ends;
-    ends.set(this.ends.subarray(this.head, this.head + this.count));
-    this.ends = ends;
-    this.head = 0;
+  private bytesAfter(count: number): number {
+    return (this.ends.at(-1) ?? 0) - (this.ends[this.head + count] ?? 0);
   }
 }

@@ -56,45 +56,15 @@ function unmasked(masked: number): number {
   return ((rotated >>> 17) | (rotated << 15)) >>> 0;
 }
 
-const TABLES = crc32cTables();
+const CRC_OF_BYTE = Int32Array.from({ length: 256 }, (_, byte) => {
+  let crc = byte;
+  for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0x82f63b78 : 0);
+  return crc;
+});
 
-/** CRC-32C (Castagnoli) of log[from, to), eight bytes at a time; Node's zlib has only the other polynomial. */
+/** CRC-32C (Castagnoli) of log[from, to); Node's zlib has only the other polynomial. */
 export function crc32c(log: Uint8Array, from: number, to: number): number {
-  const [t0, t1, t2, t3, t4, t5, t6, t7] = TABLES;
-  let crc = 0xffffffff;
-  let at = from;
-  for (; at + 8 <= to; at += 8) {
-    const low = crc ^ ((log[at] ?? 0) | ((log[at + 1] ?? 0) << 8) | ((log[at + 2] ?? 0) << 16) | ((log[at + 3] ?? 0) << 24));
-    crc =
-      (t7[low & 255] ?? 0) ^
-      (t6[(low >>> 8) & 255] ?? 0) ^
-      (t5[(low >>> 16) & 255] ?? 0) ^
-      (t4[low >>> 24] ?? 0) ^
-      (t3[log[at + 4] ?? 0] ?? 0) ^
-      (t2[log[at + 5] ?? 0] ?? 0) ^
-      (t1[log[at + 6] ?? 0] ?? 0) ^
-      (t0[log[at + 7] ?? 0] ?? 0);
-  }
-  for (; at < to; at++) crc = (t0[(crc ^ (log[at] ?? 0)) & 255] ?? 0) ^ (crc >>> 8);
+  let crc = -1;
+  for (let at = from; at < to; at++) crc = (CRC_OF_BYTE[(crc ^ (log[at] ?? 0)) & 255] ?? 0) ^ (crc >>> 8);
   return ~crc >>> 0;
-}
-
-type Tables = readonly [Uint32Array, Uint32Array, Uint32Array, Uint32Array, Uint32Array, Uint32Array, Uint32Array, Uint32Array];
-
-function crc32cTables(): Tables {
-  const table = (): Uint32Array => new Uint32Array(256);
-  const tables: Tables = [table(), table(), table(), table(), table(), table(), table(), table()];
-  for (let byte = 0; byte < 256; byte++) {
-    let crc = byte;
-    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0x82f63b78 : 0);
-    tables[0][byte] = crc;
-  }
-  for (let position = 1; position < 8; position++) {
-    for (let byte = 0; byte < 256; byte++) {
-      const crc = tables[position - 1]?.[byte] ?? 0;
-      const target = tables[position];
-      if (target !== undefined) target[byte] = (tables[0][crc & 255] ?? 0) ^ (crc >>> 8);
-    }
-  }
-  return tables;
 }
