@@ -1,6 +1,6 @@
 /**
- * Proposals on their way to the leader's node, and their outcomes on the way back. Most outcomes are those of
- * appends to the end of the log, which have a binary form. The others are JSON:
+ * Proposals on their way to the leader's node, and their outcomes on the way back. Outcomes are JSON,
+ * but older nodes send that of an append in a binary form:
  *
  *   proposal        = group u16, flags u8, (length u8, trace)?, command                       big-endian
  *   applied append  = 1 u8, replayed u8, first seq f64, first version f64, (tokens u32)*
@@ -57,7 +57,6 @@ export function decodeProposal(bytes: Uint8Array): Proposal {
 }
 
 export function encodeOutcome(outcome: Outcome): Uint8Array {
-  if (outcome.status === 'applied' && isAppended(outcome.reply)) return encodeAppended(outcome.reply);
   return Buffer.from(JSON.stringify(outcome));
 }
 
@@ -71,28 +70,6 @@ export function decodeOutcome(bytes: Uint8Array): Outcome {
     // Neither form.
   }
   return { status: 'unknown', reason: "the leader's node gave no valid answer" };
-}
-
-interface Appended {
-  readonly firstSeq: number;
-  readonly firstVersion: number;
-  readonly tokens: readonly number[];
-  readonly replayed: boolean;
-}
-
-function isAppended(reply: unknown): reply is Appended {
-  return typeof reply === 'object' && reply !== null && 'type' in reply && reply.type === 'append' && !('seqs' in reply);
-}
-
-function encodeAppended({ firstSeq, firstVersion, tokens, replayed }: Appended): Uint8Array {
-  const bytes = new Uint8Array(APPENDED_BYTES + 4 * tokens.length);
-  const view = new DataView(bytes.buffer);
-  bytes[0] = APPENDED;
-  bytes[1] = replayed ? 1 : 0;
-  view.setFloat64(2, firstSeq);
-  view.setFloat64(10, firstVersion);
-  for (let i = 0; i < tokens.length; i++) view.setUint32(APPENDED_BYTES + 4 * i, tokens[i] ?? 0);
-  return bytes;
 }
 
 function decodeAppended(bytes: Uint8Array): object {
