@@ -3,7 +3,7 @@
  * in conversations that are not cached. Linux only.
  * `npm run bench -- scale [--dir DIR] [--contexts 20000,200000] [--against ../before] [--runs 5]`
  *
- * `--dir` keeps the filled data for the next call, and `--fill-seconds` fills it in pieces.
+ * `--dir` keeps the filled data for the next call.
  * Each run starts on a copy, with its files in the page cache.
  */
 import { createHash } from 'node:crypto';
@@ -11,8 +11,12 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
+import { parseArgs, promisify } from 'node:util';
+import { groupOf } from '../src/base/constants.ts';
 import { inTurns } from '../src/base/in-turns.ts';
+import type { Write } from '../src/contexts/index.ts';
+import { TABLES } from '../src/storage/disk-format.ts';
+import { Storage } from '../src/storage/index.ts';
 import { turns } from './applications/fastpaca.ts';
 import type { Application } from './applications/types.ts';
 import { sampleProcesses } from './measure/proc.ts';
@@ -25,16 +29,15 @@ const HERE = resolve(import.meta.dirname, '..');
 const MESSAGES = 40;
 const MESSAGE_BYTES = 200;
 const WORKERS = 16;
-const FILL_WORKERS = 64;
-/** Conversations between two records of the fill's progress. */
-const FILL_STEP = 2000;
-/** LevelDB has ended its compactions when the node uses less of a core. */
-const IDLE_CORES = 0.15;
+const ORIGINAL = 'original';
+/** Conversations between two writes of the fill. */
+const FILL_STEP = 100;
 const COLUMNS = {
   startSeconds: 'Start, s',
   listingSeconds: 'First listing by time, s',
   turnMs: 'CPU of a turn, ms',
-  residentMib: 'Resident, MiB',
+  turnKb: 'Written by a turn, KB',
+  allocatedMib: 'Allocated, MiB',
   diskBytes: 'Disk, bytes a message',
 } as const;
 
@@ -47,7 +50,6 @@ const { values } = parseArgs({
     against: { type: 'string' },
     runs: { type: 'string', default: '5' },
     turns: { type: 'string', default: '10000' },
-    'fill-seconds': { type: 'string', default: '86400' },
     profile: { type: 'string' },
   },
 });
@@ -58,9 +60,9 @@ function positive(name: string, text: string): number {
 }
 
 /** Ids in no order, like UUIDs. Sorted ones would spare LevelDB most of its compactions. */
-function idsOf(from: number, to: number, stride = 1): string[] {
+function idsOf(length: number, stride = 1): string[] {
   const id = (n: number): string => createHash('sha256').update(`${n}`).digest('hex').slice(0, 36);
-  return Array.from({ length: to - from }, (_, i) => id(Math.floor((from + i) * stride)));
+  return Array.from({ length }, (_, i) => id(Math.floor(i * stride)));
 }
 
 async function withNode<T>(
@@ -80,45 +82,39 @@ function applicationOf({ urls }: RunningSubject): Promise<Application> {
   return turns({ urls, workers: WORKERS, root: HERE, messageBytes: MESSAGE_BYTES });
 }
 
-function sample(node: RunningSubject): ProcessSample {
-  const found = sampleProcesses(node.pids());
+function sample(pids: readonly number[]): ProcessSample {
+  const found = sampleProcesses(pids);
   if (found === null) throw new Error('this benchmark needs the /proc of Linux');
   return found;
 }
 
-async function isIdle(node: RunningSubject): Promise<boolean> {
-  const before = sample(node);
-  await sleep(2000);
-  const after = sample(node);
-  const cores = (after.cpuSeconds - before.cpuSeconds) / 2;
-  return cores < IDLE_CORES && after.writtenBytes - before.writtenBytes < 2 ** 20;
-}
-
-/** Goes on where the last call ended. False if the deadline came first. */
-async function fill(directory: string, contexts: number, deadline: number): Promise<boolean> {
-  const file = join(directory, 'filled');
+/** A node stores one conversation. Its rows are copied to all ids, which is faster than the API. */
+async function fill(directory: string, contexts: number): Promise<void> {
+  fs.rmSync(directory, { recursive: true, force: true });
   fs.mkdirSync(directory, { recursive: true });
-  const progress = fs.existsSync(file) ? fs.readFileSync(file, 'utf8') : '0';
-  if (progress === 'all') return true;
-  return withNode({ root: HERE, directory, profileDirectory: null }, async (node) => {
-    const application = await applicationOf(node);
-    const exists = async (id: string): Promise<boolean> =>
-      (await fetch(`${node.urls[0]}/v1/contexts/${id}`, { method: 'HEAD' })).ok;
-    for (let from = Number(progress); from < contexts; from += FILL_STEP) {
-      if (performance.now() > deadline) return false;
-      const to = Math.min(contexts, from + FILL_STEP);
-      // The last call may have been killed within this step.
-      const isRepeated = from === Number(progress);
-      await inTurns(idsOf(from, to), FILL_WORKERS, async (id) => {
-        if (!isRepeated || !(await exists(id))) await application.fill(id, MESSAGES, 0);
-      });
-      fs.writeFileSync(file, `${to}`);
-      console.error(`filled ${to} of ${contexts}`);
+  await withNode({ root: HERE, directory, profileDirectory: null }, async (node) =>
+    (await applicationOf(node)).fill(ORIGINAL, MESSAGES, 0),
+  );
+  const storage = await Storage.open(join(directory, 'node-1'));
+  const [group, rows] = [groupOf(ORIGINAL), [] as Omit<Write, 'context'>[]];
+  for (const table of TABLES) {
+    for (const key of await storage.keys(group, table, ORIGINAL, { after: null, limit: 1000 })) {
+      rows.push({ table, key, value: storage.get(group, table, ORIGINAL, key) ?? null });
     }
-    while (!(await isIdle(node))) if (performance.now() > deadline) return false;
-    fs.writeFileSync(file, 'all');
-    return true;
-  });
+  }
+  for (const [i, context] of idsOf(contexts).entries()) {
+    const to = groupOf(context);
+    for (const { table, key, value } of rows) storage.put(to, { table, context, key, value });
+    while (i % FILL_STEP === 0 && storage.hasPendingState()) {
+      await promisify(storage.write).call(storage, []);
+    }
+  }
+  // LevelDB has ended its compactions when it writes no more.
+  for (let before = -1; sample([process.pid]).writtenBytes > before; await sleep(2000)) {
+    before = sample([process.pid]).writtenBytes;
+  }
+  await storage.close();
+  fs.writeFileSync(join(directory, 'filled'), '');
 }
 
 /** Returns the bytes of the database. Its tables never change, so they are linked, and read. */
@@ -144,9 +140,9 @@ async function listingSeconds({ urls }: RunningSubject): Promise<number> {
 }
 
 /** Each conversation has one turn. The first fifth of them warms the node up. */
-async function turnMs(node: RunningSubject, contexts: number): Promise<number> {
+async function turnCosts(node: RunningSubject, contexts: number) {
   const application = await applicationOf(node);
-  const ids = idsOf(0, turnCount, contexts / turnCount);
+  const ids = idsOf(turnCount, contexts / turnCount);
   const measured = ids.filter((_, i) => i % 5 > 0);
   const turn = async (id: string): Promise<void> => {
     const read = await application.perform(id, 0);
@@ -157,9 +153,15 @@ async function turnMs(node: RunningSubject, contexts: number): Promise<number> {
     WORKERS,
     turn,
   );
-  const before = sample(node).cpuSeconds;
+  const before = sample(node.pids());
   await inTurns(measured, WORKERS, turn);
-  return ((sample(node).cpuSeconds - before) * 1000) / measured.length;
+  const after = sample(node.pids());
+  const status = fs.readFileSync(`/proc/${node.pids()[0]}/status`, 'latin1');
+  return {
+    turnMs: ((after.cpuSeconds - before.cpuSeconds) * 1000) / measured.length,
+    turnKb: (after.writtenBytes - before.writtenBytes) / 1000 / measured.length,
+    allocatedMib: Number(/RssAnon:\s+(\d+)/.exec(status)?.[1]) / 1024,
+  };
 }
 
 async function measure(root: string, contexts: number): Promise<Figures> {
@@ -170,8 +172,7 @@ async function measure(root: string, contexts: number): Promise<Figures> {
   return withNode({ root, directory, profileDirectory: values.profile ?? null }, async (node) => ({
     startSeconds: (performance.now() - start) / 1000,
     listingSeconds: await listingSeconds(node),
-    turnMs: await turnMs(node, contexts),
-    residentMib: sample(node).residentBytes / 2 ** 20,
+    ...(await turnCosts(node, contexts)),
     diskBytes: bytes / (contexts * MESSAGES),
   }));
 }
@@ -185,11 +186,9 @@ function row(root: string, contexts: number, all: readonly Figures[]): string {
 }
 
 async function main(): Promise<void> {
-  const deadline = performance.now() + positive('fill-seconds', values['fill-seconds']) * 1000;
   for (const contexts of sizes) {
-    if (!(await fill(join(dir, `${contexts}`), contexts, deadline))) {
-      return console.log('The fill is not complete. Run the same command again.');
-    }
+    const directory = join(dir, `${contexts}`);
+    if (!fs.existsSync(join(directory, 'filled'))) await fill(directory, contexts);
   }
   const roots = values.against === undefined ? [HERE] : [resolve(values.against), HERE];
   const points = roots.flatMap((root) =>

@@ -84,6 +84,6 @@ test('a name runs its benchmark, and an unknown one lists the names', async () =
 test('scale fills a folder, measures a copy of it, and keeps only the folder', async () => {
   const dir = join(directory, 'scale');
   const { stdout } = await run(process.execPath, [MAIN, 'bench', 'scale', '--dir', dir, '--contexts', '20', '--turns', '10', '--runs', '1']);
-  assert.match(stdout, /^\| this \| 20( \| [\d.]+){5} \|$/m);
+  assert.match(stdout, /^\| this \| 20( \| [\d.]+){6} \|$/m);
   assert.deepEqual(await readdir(dir), ['20']);
 });
