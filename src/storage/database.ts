@@ -45,15 +45,17 @@ export class Database extends Level<Uint8Array, Uint8Array> {
   }
 }
 
-/** Both sizes are LevelDB's own defaults where absent. */
-export async function openDatabase(location: string, options: { cacheSize?: number; writeBufferSize?: number; createIfMissing: boolean }): Promise<Database> {
+export async function openDatabase(location: string, options: { writeBufferSize?: number; createIfMissing: boolean }): Promise<Database> {
   const db = new Database(location, {
     ...options,
     keyEncoding: 'view',
     valueEncoding: 'view',
     // Compression costs CPU, which is the bottleneck here.
     compression: false,
+    // LevelDB lists all files after each compaction, while reads and writes wait.
     maxFileSize: 8 * 1024 * 1024,
+    // A compaction makes a system call for each block. Reads touch only their part of a block, as tables are mapped.
+    blockSize: 32 * 1024,
   });
   await db.open();
   return db;

@@ -92,8 +92,6 @@ export interface StorageStats {
   readonly scrubbedRows: number;
 }
 
-/** Small, as the page cache of the system lies behind it. */
-const BLOCK_CACHE_BYTES = 16 * 1024 * 1024;
 /** Least garbage deleted by each write. A write deletes more than it adds, so that deletion keeps up. */
 export const DELETIONS_PER_WRITE_MIN = 64;
 const FLUSH_POLL_MS = 20;
@@ -146,7 +144,7 @@ export class Storage implements HostStorage {
     // Only the server's user may read conversations.
     await mkdir(location, { recursive: true, mode: 0o700 });
     await checkWriteAheadLogs(location);
-    const db = await openDatabase(location, { cacheSize: BLOCK_CACHE_BYTES, writeBufferSize: options.writeBufferBytes, createIfMissing: true });
+    const db = await openDatabase(location, { writeBufferSize: options.writeBufferBytes, createIfMissing: true });
     const storage = new Storage(db, directory, options);
     try {
       await storage.load(directory);
