@@ -695,3 +695,14 @@ test('results without ids answer the call of the tool that they name, else the n
     );
   }
 });
+
+test('all parts of a result that names its tool answer one call', async () => {
+  const calls = ['time', 'rain'].map((name) => ({ id: name, function: { name, arguments: '{}' } }));
+  const content = ['a', 'b'].map((text) => ({ type: 'text', text }));
+  const messages = [
+    { role: 'assistant', tool_calls: calls },
+    { role: 'tool', name: 'rain', content },
+  ];
+  const { chats } = await read([{ id: 'c', messages }]);
+  assert.equal(chats['c'], 'assistant:call(time)+call(rain) tool:result(rain)+result(rain)');
+});

@@ -3,7 +3,7 @@
  * come in another order. So the calls of a message with different tools, and their results, get ids.
  */
 import { CHAT_FIELDS } from '../../../src/base/parts/part-types.ts';
-import { classifyPart, NO_ID, PartRole } from '../../../src/base/parts/tool-parts.ts';
+import { classifyPart, isChatResult, NO_ID, PartRole } from '../../../src/base/parts/tool-parts.ts';
 import { speakerNamed } from '../../../src/base/roles.ts';
 import { objectIn, type ForeignMessage, type Json } from '../formats/index.ts';
 
@@ -14,7 +14,10 @@ export class NamedResults {
 
   link(message: ForeignMessage): ForeignMessage {
     if (speakerNamed(message.role) !== 'assistant') {
-      return { ...message, parts: message.parts.map((part) => this.#result(part, message)) };
+      const parts = message.parts.map((part) => this.#result(part, message));
+      if (parts[0] === message.parts[0] || !isChatResult(message)) return { ...message, parts };
+      const tool_call_id = parts[0]?.['tool_call_id'];
+      return { ...message, parts: parts.map((part) => ({ ...part, tool_call_id })) };
     }
     this.#open = [];
     const calls = message.parts.filter((part) => classifyPart(part).role === PartRole.call);
@@ -33,7 +36,8 @@ export class NamedResults {
   #result(part: Json, message: ForeignMessage): Json {
     const { role, callId } = classifyPart(part, message);
     if (role !== PartRole.result) return part;
-    const { name, tool_name } = { ...message.metadata, ...objectIn(part[CHAT_FIELDS]), ...part };
+    const fields = objectIn(message.parts.at(-1)?.[CHAT_FIELDS]);
+    const { name, tool_name } = { ...message.metadata, ...fields, ...part };
     const isAnswered = (call: { id: string; name: unknown }): boolean =>
       callId === NO_ID ? call.name === (name ?? tool_name) : call.id === callId;
     const [call] = this.#open.splice(Math.max(0, this.#open.findIndex(isAnswered)), 1);
