@@ -8,7 +8,7 @@ test('a round with every fault, operation and check ends without a violation', a
   const round = { seed: 3, minutes: 2, extraMinutes: 5, faults: FAULTS };
   const { journal, report } = await runRound(round, t.signal);
   t.diagnostic(report);
-  assert.equal(journal.violation, null, report);
+  assert.equal(journal.violation, null);
   const absent = FAULTS.filter((kind) => !journal.faults.has(kind));
-  assert.deepEqual([...absent, ...journal.missing], [], report);
+  assert.deepEqual([...absent, ...journal.missing], []);
 });
