@@ -246,11 +246,10 @@ test('a late fault stores nothing, also a limit that only the node knows', async
       /late, line 2, item 2: payload_too_large/,
     ],
   ] as const) {
-    const { code, err } = await cli(
-      'import',
-      good,
-      save('late', [{ messages: [hello] }, { messages: [hello, message] }]),
-    );
+    const late = save('late', [{ messages: [hello] }, { messages: [hello, message] }]);
+    // The command believes that the node takes more than it does.
+    const trusting = { ...env, FASTPACA_MAX_MESSAGE_BYTES: String(40 * 2 ** 20) };
+    const { code, err } = await run(['import', good, late], trusting);
     assert.equal(code, 1);
     assert.match(err, expected);
     for (const id of ['good', 'late', 'late-2']) {
