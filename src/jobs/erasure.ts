@@ -290,7 +290,7 @@ export class Erasure {
     if (nodes === null) return { isClean: false, reasons: ['a replica on an unknown node'] };
     const behind = await this.denyingNodes(nodes, { ...trace, ask: 'applied' });
     if (behind.length > 0) return { isClean: false, reasons: behind };
-    // Before LIFE_FORMAT, a node without a replica never says yes.
+    // Nodes of earlier releases cannot clean former replicas, so asking them would block the erasure.
     const others = router.hasFormat(LIFE_FORMAT) ? mayHaveHosted(trace.group).filter((node) => !nodes.includes(node)) : [];
     const [own, former] = await Promise.all([this.denyingNodes(nodes, { ...trace, ask: 'clean' }), this.denyingNodes(others, { ...trace, contexts: [], ask: 'clean' })]);
     const unclean = [...own, ...former];

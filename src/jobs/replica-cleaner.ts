@@ -10,7 +10,7 @@ import type { Logger } from '../telemetry/log.ts';
 export interface Trace {
   readonly group: GroupId;
   readonly upTo: number;
-  /** None: everything that a former replica of the group has left on this node. */
+  /** An empty list means all data of a former replica of the group. */
   readonly contexts: readonly string[];
 }
 

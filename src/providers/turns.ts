@@ -314,7 +314,7 @@ export class TurnBuilder {
   private addResult(message: Message, part: MessagePart, origin: Origin): void {
     const linked = this.callOf(message, part);
     const call = linked !== undefined && isOpen(linked) ? linked : (this.callWithoutId(part) ?? linked);
-    // A tool's text needs no call.
+    // A tool message that has no id and answers no call is ordinary text.
     if (call === undefined && part.kind === 'text' && part.callId === NO_ID && !message.links.has(part.index)) return this.addOther(message, part, origin);
     if (call === undefined) {
       this.isStale ||= this.firstUnsettled > 0;

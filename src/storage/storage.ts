@@ -112,7 +112,7 @@ export class Storage implements HostStorage {
   private readonly lost = new Map<GroupId, string>();
   /** Groups that are being created or deleted. */
   private readonly changing = new Set<GroupId>();
-  /** Absent groups whose former replicas have left the files. */
+  /** Groups without a replica here whose old rows are already purged from the files. */
   private readonly traceless = new Set<GroupId>();
   /** Highest slot used per group: a new slot never contains old rows. */
   private readonly slots = new Map<GroupId, number>();

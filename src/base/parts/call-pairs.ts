@@ -20,7 +20,7 @@ export function answeredCall<Call>(
   return open[at];
 }
 
-/** A result without an id also fits a call that has one. Gemini then names the function. */
+/** A result without an id may answer any open call. Gemini's results must name the call's tool. */
 export function fitsWithoutId(resultId: string, toolName: string): boolean {
   return resultId === NO_ID || resultId === toolName;
 }
@@ -39,15 +39,14 @@ export class CallPairs<Call> {
   /** Open calls of the newest step that had calls. */
   readonly #newest = new Set<OpenCall<Call>>();
   #step = 0;
-  #newestStep = 0;
 
   beginMessage(role: string): void {
     if (STORED_ROLES.get(role) === 'user') this.#step++;
   }
 
   addCall(id: string, name: string, call: Call): void {
-    if (this.#newestStep !== this.#step) this.#newest.clear();
-    this.#newestStep = this.#step;
+    const [previous] = this.#newest;
+    if (previous?.step !== this.#step) this.#newest.clear();
     const entry = { call, id, name, step: this.#step };
     const open = this.#open.get(id) ?? [];
     open.push(entry);

@@ -167,15 +167,19 @@ export function classifyPart(part: JsonObject, message?: AnyMessage): ToolRole {
   // An application's own tool may have the name of a type above.
   if (found !== NONE || (rule !== undefined && !isUiTool(type))) return found;
   if (isUiTool(type)) return paired(part, { role: uiRole(part), ids: ['toolCallId'] });
-  const bySuffix = SUFFIX_RULES.find(([end]) => type.endsWith(end))?.[1];
+  const bySuffix = suffixRule(type);
   return bySuffix === undefined ? paired(part, CHAT_RESULT, '') : paired(part, bySuffix);
 }
 
 /** The role that a type suggests, also for a part that cannot be paired. */
 export function roleOfType(type: string): PartRole {
   if (type.includes('approval')) return PartRole.none;
-  const bySuffix = SUFFIX_RULES.find(([end]) => type.endsWith(end))?.[1];
-  return (bySuffix ?? PAIR_RULES.get(type))?.role ?? PartRole[isUiTool(type) ? 'call' : 'none'];
+  const rule = suffixRule(type) ?? PAIR_RULES.get(type);
+  return rule?.role ?? (isUiTool(type) ? PartRole.call : PartRole.none);
+}
+
+function suffixRule(type: string): PairRule | undefined {
+  return SUFFIX_RULES.find(([end]) => type.endsWith(end))?.[1];
 }
 
 export function isUiTool(type: string): boolean {
