@@ -1,92 +1,74 @@
 /** The usage reporter of the adapters: what it sends, also when reports fail. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ReportQueue } from '../../../sdk/src/adapters/reports.ts';
-import {
-  UsageReporter,
-  type ModelCall,
-  type UsageReporterOptions,
-} from '../../../sdk/src/adapters/usage.ts';
+import { Reports } from '../../../sdk/src/adapters/usage.ts';
 import { createClient } from '../../../sdk/src/index.ts';
 
-/** The reports that a node accepts, if it refuses the `unknown` fields. */
-async function reportsOf(
-  calls: readonly ModelCall[],
-  options: UsageReporterOptions,
-  unknown: readonly string[] = [],
-): Promise<unknown[]> {
-  const accepted: unknown[] = [];
-  const fetch: typeof globalThis.fetch = async (_url, init) => {
-    if (init?.method !== 'POST') return Response.json({ version: 9 });
-    const body = JSON.parse(String(init.body));
-    const path = unknown.find((name) => name in body);
-    if (path !== undefined)
-      return Response.json(
-        { error: 'invalid_request', message: 'Unknown.', path },
-        { status: 400 },
-      );
-    accepted.push(body);
-    return Response.json({});
-  };
-  const context = createClient({ baseUrl: 'http://127.0.0.1:1', fetch }).context('c');
-  const reporter = new UsageReporter(context, options);
-  for (const call of calls) reporter.add(call);
-  await reporter.settled();
-  return accepted;
+/** A client whose requests stay in the process. `answer` gets the body of each report. */
+function clientOf(answer: (report: { id: string }) => Response | void | Promise<void>) {
+  const fetch: typeof globalThis.fetch = async (_url, init) =>
+    (await answer(JSON.parse(String(init?.body)))) ?? Response.json({});
+  return createClient({ baseUrl: 'http://127.0.0.1:1', fetch });
 }
 
-const counts = { version: 3, input_tokens: 100, cached_tokens: 0, output_tokens: 0 };
-
-test('numbers the calls of an answer, and keeps cache counts within the input', async () => {
-  const calls = [
-    { inputTokens: 100, cachedTokens: 70, cacheWriteTokens: 50, outputTokens: 5, model: 'a' },
-    { inputTokens: undefined },
-    { inputTokens: 100, cachedTokens: Number.NaN, model: null },
-  ];
-  assert.deepEqual(await reportsOf(calls, { version: 3 }), [
-    { ...counts, cached_tokens: 70, cache_write_tokens: 30, output_tokens: 5, model: 'a' },
-    { ...counts, step: 2 },
+test('sends reports in order as they are, without empty fields and overlong names', async () => {
+  const [sent, works]: [unknown[], Promise<unknown>[]] = [[], []];
+  const context = clientOf((report) => void sent.push(report)).context('c');
+  const reports = new Reports({ waitUntil: (work) => works.push(work) });
+  const usage = { prompt_tokens: 9, details: null };
+  reports.send(context, { id: 'a', usage, version: 0, calibrate: false, model: null });
+  reports.send(context, { id: `${'i'.repeat(300)}1`, model: 'm'.repeat(300), usage: undefined });
+  await Promise.all(works);
+  assert.deepEqual(sent, [
+    { id: 'a', usage, version: 0, calibrate: false },
+    { id: `${'i'.repeat(255)}1`, model: 'm'.repeat(256) },
   ]);
 });
 
-test('reports a bill only if the input was not a window', async () => {
-  const bill = { ...counts, calibrate: false };
-  assert.deepEqual(await reportsOf([{ inputTokens: 100, calibrate: false }], { version: 3 }), [
-    bill,
-  ]);
-  assert.deepEqual(await reportsOf([{ inputTokens: 100 }], {}), [{ ...bill, version: 9 }]);
+test('sends nothing with reportUsage: false', async () => {
+  const sent: unknown[] = [];
+  const context = clientOf((report) => void sent.push(report)).context('c');
+  const reports = new Reports({ reportUsage: false });
+  reports.send(context, { id: 'a' });
+  await reports.settled(context);
+  assert.deepEqual(sent, []);
 });
 
-test('passes on the error of each report, and sends the next', async () => {
-  const errors: unknown[] = [];
-  const options = { version: 3, onError: (error: unknown) => errors.push(error) };
-  await reportsOf([{ inputTokens: 1 }, { inputTokens: 2 }], options, ['version']);
-  assert.equal(errors.length, 2);
+test('passes on the error of each report, and outlives handlers that throw', async (t) => {
+  const logged = t.mock.method(console, 'error', () => undefined);
+  const refusal = { error: 'invalid_request', message: 'Unknown.' };
+  const context = clientOf(() => Response.json(refusal, { status: 400 })).context('c');
+  const fail = t.mock.fn(() => assert.fail('handler'));
+  const reports = new Reports({ onError: fail, waitUntil: fail });
+  for (const id of ['a', 'b']) reports.send(context, { id });
+  await reports.settled(context);
+  assert.deepEqual([fail.mock.callCount(), logged.mock.callCount()], [4, 4]);
 });
 
 test('gives up the waiting reports with one that times out, and sends later ones', async (t) => {
   let timeout = new AbortController();
   t.mock.method(AbortSignal, 'timeout', () => (timeout = new AbortController()).signal);
-  const sent: number[] = [];
-  const fetch: typeof globalThis.fetch = async (_url, init) => {
-    if (sent.push(JSON.parse(String(init?.body)).input_tokens) > 1) return Response.json({});
+  const [sent, errors]: [string[], unknown[]] = [[], []];
+  const context = clientOf(({ id }) => {
+    if (sent.push(id) > 1) return;
     timeout.abort('late');
     throw new TypeError('fetch failed');
-  };
-  const context = createClient({ baseUrl: 'http://127.0.0.1:1', fetch }).context('c');
-  const errors: unknown[] = [];
-  const reporter = new UsageReporter(context, { version: 3, onError: (e) => errors.push(e) });
-  for (const inputTokens of [1, 2]) reporter.add({ inputTokens });
-  await reporter.settled();
-  reporter.add({ inputTokens: 3 });
-  await reporter.settled();
-  assert.deepEqual({ sent, errors }, { sent: [1, 3], errors: ['late', 'late'] });
+  }).context('c');
+  const reports = new Reports({ onError: (error) => errors.push(error) });
+  for (const id of ['a', 'b']) reports.send(context, { id });
+  await reports.settled(context);
+  reports.send(context, { id: 'c' });
+  await reports.settled(context);
+  assert.deepEqual({ sent, errors }, { sent: ['a', 'c'], errors: ['late', 'late'] });
 });
 
 test('a report that times out fails none of another context', async (t) => {
   t.mock.method(AbortSignal, 'timeout').mock.mockImplementationOnce(() => AbortSignal.abort());
-  const [queue, client] = [new ReportQueue(), createClient({ baseUrl: 'http://127.0.0.1:1' })];
-  const late = queue.send(client.context('late'), async () => undefined);
-  const others = [1, 2].map(() => queue.send(client.context('sound'), () => late));
-  await assert.doesNotReject(Promise.all(others));
+  const [sent, failed]: [string[], PromiseWithResolvers<void>] = [[], Promise.withResolvers()];
+  const client = clientOf(({ id }) => failed.promise.then(() => void sent.push(id)));
+  const reports = new Reports({ onError: () => failed.resolve() });
+  reports.send(client.context('late'), { id: 'late' });
+  for (const id of ['a', 'b']) reports.send(client.context('sound'), { id });
+  await reports.settled(client.context('sound'));
+  assert.deepEqual(sent, ['a', 'b']);
 });
