@@ -63,7 +63,6 @@ class Reports(unittest.IsolatedAsyncioTestCase):
     async def test_each_step_is_a_call(self) -> None:
         for step in (0, 1):
             await report_usage(self.client.context(self.id), version=1, step=step, **CALL._asdict())
-        await report_usage(self.client.context(self.id), version=1, input_tokens=0)
         await assert_billed(0, [CALL, CALL], self.client, self.id)
         with self.assertRaisesRegex(AssertionError, "seed 7: .* in excess .*claude"):
             await assert_billed(7, [CALL], self.client, self.id)
@@ -78,11 +77,10 @@ class Reports(unittest.IsolatedAsyncioTestCase):
         with self.assertLogs("fastpaca", "WARNING"):
             await report_usage(self.client.context(self.id), version=1, input_tokens=10**10, calibrate=False)
 
-    async def test_counts_and_the_model_are_cut_to_what_a_node_takes(self) -> None:
+    async def test_the_model_is_cut_to_what_a_node_takes(self) -> None:
         context = self.client.context(self.id)
-        await report_usage(context, version=1, **Call("m" * 300, 20, -1, 15, 15)._asdict())
-        await report_usage(context, version=1, step=1, **Call("m", 20, 3, 25, 1)._asdict())
-        await assert_billed(0, [Call("m" * 256, 20, 0, 15, 5), Call("m", 20, 3, 20, 0)], self.client, self.id)
+        await report_usage(context, version=1, **Call("m" * 300, 20, 3)._asdict())
+        await assert_billed(0, [Call("m" * 256, 20, 3)], self.client, self.id)
 
     def test_a_report_that_the_end_of_a_script_cuts_off_is_logged(self) -> None:
         ended = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, check=True)

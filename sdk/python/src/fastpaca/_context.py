@@ -314,11 +314,16 @@ class AsyncContext:
     async def usage(
         self,
         *,
-        version: int,
-        input_tokens: int,
+        id: str | None = None,
+        provider: str | None = None,
+        usage: Mapping[str, Any] | None = None,
+        service_tier: str | None = None,
+        version: int | None = None,
+        input_tokens: int | None = None,
         output_tokens: int | None = None,
         cached_tokens: int | None = None,
         cache_write_tokens: int | None = None,
+        cache_write_1h_tokens: int | None = None,
         tool_tokens: int | None = None,
         model: str | None = None,
         at: str | datetime | None = None,
@@ -326,16 +331,21 @@ class AsyncContext:
         calibrate: bool | None = None,
         refused: bool | None = None,
     ) -> Calibration:
-        """Reports the tokens that the provider counted for a window, so that budgets use its tokens. Only a bill:
-        ``calibrate=False``, for a call in which the provider ran tools, and ``step``, which numbers the further calls
-        of one answer from 1. After "context too long", send the size that the error names with ``refused=True``: the
-        next window fits."""
+        """Reports a model call: the ``id`` of its response, and the provider's ``usage`` as it came or the numbers.
+        Reports with one ``id`` are one call; without numbers, the call is unmeasured. With the ``version`` of the
+        window that was sent, budgets use the provider's tokens, unless ``calibrate`` is false. After "context too long",
+        send the size that the error names with ``refused=True``: the next window fits."""
         body = given(
+            id=id,
+            provider=provider,
+            usage=usage,
+            service_tier=service_tier,
             version=version,
             input_tokens=input_tokens,
             output_tokens=output_tokens,
             cached_tokens=cached_tokens,
             cache_write_tokens=cache_write_tokens,
+            cache_write_1h_tokens=cache_write_1h_tokens,
             tool_tokens=tool_tokens,
             model=model,
             at=time_text(at),

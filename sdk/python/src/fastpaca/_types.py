@@ -212,9 +212,14 @@ class _CallCost(_CostTokens):
 
 
 class CallCost(_CallCost, total=False):
+    id: str
     step: int
     model: str
+    provider: str
+    service_tier: str
     cache_write_tokens: int
+    cache_write_1h_tokens: int
+    unmeasured: bool
 
 
 class CostSum(_CostTokens):
@@ -235,9 +240,10 @@ class PricedSum(TypedDict):
     cache_write_tokens: int
     output_tokens: int
     usd: float | None
-    """None if one of the calls has no price."""
+    """None if one of the calls has no price or is unmeasured."""
     priced_usd: float
     unpriced_calls: int
+    unmeasured_calls: int
 
 
 class BillRow(PricedSum):

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import hashlib
 import logging
-import threading
+from threading import Thread
 from typing import Any
 
 from .._context import AsyncContext
@@ -17,54 +18,32 @@ WAIT_MAX = 1.0
 """Seconds that a run waits for a node. It waits at all because a script may end after its last call."""
 REPEATS_MAX = 100
 """Reports that are repeated in the background; further failed ones are dropped."""
-MODEL_CHARS_MAX = 256
+NAME_CHARS_MAX = 256
+CANCELLED = "its report was cancelled"
 
 # Each with its context. The event loop keeps only weak references to its tasks.
-_repeats: dict[asyncio.Task[None] | threading.Thread, AsyncContext] = {}
+_repeats: dict[object, AsyncContext] = {}
 
 
-async def report_usage(
-    context: AsyncContext,
-    *,
-    version: int | None,
-    input_tokens: int | None,
-    output_tokens: int | None = None,
-    cached_tokens: int | None = None,
-    cache_write_tokens: int | None = None,
-    model: str | None = None,
-    at: str | None = None,
-    step: int = 0,
-    calibrate: bool = True,
-    outlives_cancel: bool = False,
-) -> None:
-    """Takes the fields of ``usage``: ``input_tokens`` include cache reads and writes. Without them nothing is sent.
-
-    ``context`` may be the inner one of a blocking client. Equal reports count once: give each call
-    its own ``version`` or ``step``. ``version=None``: a bill for the newest version.
-    ``outlives_cancel``: a cancellation waits for one more attempt.
-    """
-    if not input_tokens or input_tokens < 0:
-        return
-    cached_tokens = cached_tokens and min(max(0, cached_tokens), input_tokens)
-    written = min(max(0, cache_write_tokens or 0), input_tokens - (cached_tokens or 0))
-    report: dict[str, Any] = {
-        "version": version,
-        "input_tokens": input_tokens,
-        "output_tokens": output_tokens and max(0, output_tokens),
-        "cached_tokens": cached_tokens,
-        "cache_write_tokens": written or None,
-        "model": model[:MODEL_CHARS_MAX] if model else None,
-        "at": at,
-        "step": step or None,
-        "calibrate": None if calibrate and version is not None else False,
-    }
+async def report_usage(context: AsyncContext, *, outlives_cancel: bool = False, **report: Any) -> None:
+    """Takes the fields of ``usage``. ``context`` may be the inner one of a blocking client.
+    ``outlives_cancel``: a cancellation waits for one more attempt."""
+    # Gateways make long ids, which may differ only at their end.
+    if len(report.get("id") or "") > NAME_CHARS_MAX:
+        report["id"] = hashlib.sha256(report["id"].encode()).hexdigest()
+    report = {name: value[:NAME_CHARS_MAX] if isinstance(value, str) else value for name, value in report.items()}
+    if "id" not in report:  # For the adapters that have no ids yet.
+        if not report.get("input_tokens"):
+            return
+        if report["version"] is None:
+            report |= {"version": (await context.info())["version"], "calibrate": False}
     try:
-        await _send(AsyncContext(context._transport.without_retries(WAIT_MAX), context.id, {}), report)
+        await AsyncContext(context._transport.without_retries(WAIT_MAX), context.id, {}).usage(**report)
     except asyncio.CancelledError:
         if outlives_cancel:
-            await report_usage(context, **{**report, "step": step, "calibrate": calibrate})
+            await report_usage(context, **report)
         else:
-            _log_loss(context, "its report was cancelled")
+            _log_loss(context, CANCELLED)
         raise
     except Exception as error:
         is_transient = isinstance(error, FastpacaError) and (error.code == "unreachable" or error.status in TRANSIENT)
@@ -74,35 +53,21 @@ async def report_usage(
             _log_loss(context, error)
 
 
-async def _send(context: AsyncContext, report: dict[str, Any]) -> None:
-    if report["version"] is None:
-        report["version"] = (await context.info())["version"]
-    await context.usage(**report)
-
-
 def _repeat_in_background(context: AsyncContext, report: dict[str, Any]) -> None:
     async def repeat() -> None:
         try:
-            await _send(context, report)
+            await context.usage(**report)
         except Exception as error:
             _log_loss(context, error)
+        _repeats.pop(worker, None)
 
-    def repeat_blocking() -> None:
-        run(repeat())
-        _repeats.pop(thread, None)
-
-    def finish(task: asyncio.Task[None]) -> None:
-        if _repeats.pop(task, None) and task.cancelled():
-            _log_loss(context, "its report was cancelled")
-
-    if context._transport.net.is_async:
-        task = asyncio.create_task(repeat())
-        _repeats[task] = context
-        task.add_done_callback(finish)
+    is_async = context._transport.net.is_async
+    worker = asyncio.create_task(repeat()) if is_async else Thread(target=run, args=[repeat()], daemon=True)
+    _repeats[worker] = context
+    if isinstance(worker, Thread):
+        worker.start()
     else:
-        thread = threading.Thread(target=repeat_blocking, daemon=True)
-        _repeats[thread] = context
-        thread.start()
+        worker.add_done_callback(lambda _: _log_loss(context, CANCELLED) if _repeats.pop(worker, None) else None)
 
 
 @atexit.register
