@@ -1,6 +1,8 @@
 /** Model calls in the archive: their table and view, and the calls that it lacks of a context. */
 import {
   CostRows,
+  hourTokensOf,
+  isMeasured,
   lacksCalls,
   unarchivedCallKey,
   type ArchiveAck,
@@ -21,6 +23,21 @@ const isQuestion = (table: string): string => `${table}.role IN ('user', 'human'
  * The view joins by equal keys only, so that it stays fast over the views of a tenant. `late` is a
  * question that was saved after its call, together with the answer.
  */
+const callsView = (model: string, more: string): string => `VIEW model_call_messages AS
+SELECT k.context_id, k.version, k.ordinal, k.step, k.called_at, (k.called_at AT TIME ZONE 'UTC')::date AS day,
+  ${model}, k.input_tokens, k.cached_tokens, k.cache_write_tokens, k.output_tokens,
+  c.metadata, q.seq AS question_seq, q.parts AS question, a.seq AS answer_seq, a.parts AS answer${more}
+FROM model_calls k
+JOIN contexts c ON c.id = k.context_id
+LEFT JOIN (
+  SELECT context_id, seq, max(seq) FILTER (WHERE ${isQuestion('messages')}) OVER (PARTITION BY context_id ORDER BY seq) AS question_seq
+  FROM messages) AS asked ON asked.context_id = k.context_id AND asked.seq = k.last_seq
+LEFT JOIN messages late ON late.context_id = k.context_id AND late.seq = k.last_seq + 1
+  AND asked.question_seq IS DISTINCT FROM k.last_seq AND ${isQuestion('late')}
+LEFT JOIN messages q ON q.context_id = k.context_id AND q.seq = coalesce(late.seq, asked.question_seq)
+LEFT JOIN messages a ON a.context_id = k.context_id AND a.seq = coalesce(late.seq, k.last_seq) + 1
+  AND a.role IN ('assistant', 'model', 'ai', 'bot')`;
+
 export const CALLS_SCHEMA = `
 CREATE TABLE model_calls (
   version bigint NOT NULL,
@@ -43,30 +60,31 @@ COMMENT ON COLUMN model_calls.ordinal IS 'Position among the reports of its vers
 COMMENT ON COLUMN model_calls.last_seq IS 'The newest message at that version';
 COMMENT ON COLUMN model_calls.model IS 'Of the report, else of the context at that version';
 
-CREATE VIEW model_call_messages AS
-SELECT k.context_id, k.version, k.ordinal, k.step, k.called_at, (k.called_at AT TIME ZONE 'UTC')::date AS day,
-  coalesce(k.model, c.model) AS model, k.input_tokens, k.cached_tokens, k.cache_write_tokens, k.output_tokens,
-  c.metadata, q.seq AS question_seq, q.parts AS question, a.seq AS answer_seq, a.parts AS answer
-FROM model_calls k
-JOIN contexts c ON c.id = k.context_id
-LEFT JOIN (
-  SELECT context_id, seq, max(seq) FILTER (WHERE ${isQuestion('messages')}) OVER (PARTITION BY context_id ORDER BY seq) AS question_seq
-  FROM messages) AS asked ON asked.context_id = k.context_id AND asked.seq = k.last_seq
-LEFT JOIN messages late ON late.context_id = k.context_id AND late.seq = k.last_seq + 1
-  AND asked.question_seq IS DISTINCT FROM k.last_seq AND ${isQuestion('late')}
-LEFT JOIN messages q ON q.context_id = k.context_id AND q.seq = coalesce(late.seq, asked.question_seq)
-LEFT JOIN messages a ON a.context_id = k.context_id AND a.seq = coalesce(late.seq, k.last_seq) + 1
-  AND a.role IN ('assistant', 'model', 'ai', 'bot');
+CREATE ${callsView('coalesce(k.model, c.model) AS model', '')};
 COMMENT ON VIEW model_call_messages IS 'Each call with its question and the first message of its answer, removed or not'`;
+
+export const CALL_SOURCES = `
+ALTER TABLE model_calls ADD call_id text, ADD provider text, ADD service_tier text,
+  ADD cache_write_1h_tokens bigint, ADD unmeasured boolean NOT NULL DEFAULT false;
+COMMENT ON COLUMN model_calls.cache_write_1h_tokens IS 'Among cache_write_tokens. Null if the report does not say';
+COMMENT ON COLUMN model_calls.unmeasured IS 'The size of the call is unknown, and its counts are 0';
+CREATE OR REPLACE ${callsView('k.model', ', k.call_id, k.provider, k.service_tier, k.cache_write_1h_tokens, k.unmeasured')}`;
+
+/** The columns that a later report with the same id replaces. */
+const REPORTED =
+  'model, step, input_tokens, cached_tokens, cache_write_tokens, output_tokens, call_id, provider, service_tier, cache_write_1h_tokens, unmeasured';
 
 /** Part of the writer's statement, whose `touched` has the contexts that are not purged. */
 export const INSERT_CALLS = `
-  INSERT INTO model_calls (context_id, model, version, ordinal, called_at, last_seq, step, input_tokens, cached_tokens, cache_write_tokens, output_tokens)
-  SELECT k.context_id, k.model, k.version, k.ordinal, to_timestamp(k.stamp_ms / 1000.0), k.last_seq, k.step, k.input, k.cached, k.written, k.output
-  FROM unnest($38::text[], $39::text[], $40::int8[], $41::int8[], $42::int8[], $43::int8[], $44::int8[], $45::int8[], $46::int8[], $47::int8[], $48::int8[])
-    AS k(context_id, model, version, ordinal, stamp_ms, last_seq, step, input, cached, written, output)
+  INSERT INTO model_calls AS old (context_id, version, ordinal, called_at, last_seq, ${REPORTED})
+  SELECT k.context_id, k.version, k.ordinal, to_timestamp(k.stamp_ms / 1000.0), k.last_seq,
+    k.model, k.step, k.input, k.cached, k.written, k.output, k.call_id, k.provider, k.tier, nullif(k.hour, -1), k.measured = 0
+  FROM unnest($38::text[], $39::text[], $40::int8[], $41::int8[], $42::int8[], $43::int8[], $44::int8[], $45::int8[], $46::int8[], $47::int8[], $48::int8[],
+      $49::text[], $50::text[], $51::text[], $52::int8[], $53::int8[])
+    AS k(context_id, model, version, ordinal, stamp_ms, last_seq, step, input, cached, written, output, call_id, provider, tier, hour, measured)
   JOIN touched ON touched.id = k.context_id
-  ON CONFLICT DO NOTHING`;
+  ON CONFLICT (context_id, version, ordinal) DO UPDATE SET (${REPORTED}) = (${REPORTED.replaceAll(/\w+/g, 'excluded.$&')})
+  WHERE excluded.input_tokens + excluded.output_tokens > old.input_tokens + old.output_tokens`;
 
 interface ArchiveCall extends ModelCall {
   readonly context: string;
@@ -98,7 +116,7 @@ export function unarchivedCalls(rows: Rows, context: string): CallSlice | undefi
     const before = last === undefined ? key - stored.keyOf(version) : inVersion;
     calls.push({ ...call, context, model: stored.modelOf(call), ordinal: before + 1 });
   }
-  return { rows: calls, ack: { upto, end: stored.end } };
+  return { rows: calls, ack: { upto, end: stored.end + (header.callMarks?.corrected ?? 0) } };
 }
 
 /** Parameters of INSERT_CALLS. */
@@ -106,7 +124,7 @@ export function callColumns(calls: readonly ArchiveCall[]): Buffer[] {
   const { texts, integers } = columnsOf(calls);
   return [
     texts(({ context }) => Buffer.from(context)),
-    texts(({ model }) => (model === '' ? null : textOfLiteral(Buffer.from(JSON.stringify(model))))),
+    texts(({ model }) => nameOf(model)),
     integers(({ usage }) => usage.version),
     integers(({ ordinal }) => ordinal),
     integers(({ stampMs }) => stampMs),
@@ -116,5 +134,14 @@ export function callColumns(calls: readonly ArchiveCall[]): Buffer[] {
     integers(({ usage }) => usage.cachedTokens),
     integers(({ usage }) => usage.details?.cacheWriteTokens ?? 0),
     integers(({ usage }) => usage.outputTokens),
+    texts(({ usage }) => nameOf(usage.details?.billing?.id)),
+    texts(({ usage }) => nameOf(usage.details?.billing?.provider)),
+    texts(({ usage }) => nameOf(usage.details?.billing?.tier)),
+    integers(({ usage }) => hourTokensOf(usage) ?? -1),
+    integers(({ usage }) => Number(isMeasured(usage))),
   ];
+}
+
+function nameOf(name = ''): Uint8Array | null {
+  return name === '' ? null : textOfLiteral(Buffer.from(JSON.stringify(name)));
 }

@@ -5,8 +5,8 @@
 export { linksIn } from './attachments.ts';
 export type { LinkedAttachments } from './attachments.ts';
 export { CHAT_MESSAGE_FIELDS } from '../base/parts/chat-messages.ts';
-export { CLAIM_BODY, CLAIM_PATTERN, encodeClaimToken, parseClaim, parseUsage, USAGE_BODY } from './claims-and-usage.ts';
-export type { ClaimRequest } from './claims-and-usage.ts';
+export { CLAIM_BODY, CLAIM_PATTERN, encodeClaimToken, parseClaim } from './claim-requests.ts';
+export type { ClaimRequest } from './claim-requests.ts';
 export { FORK_BODY, parseFork } from './fork.ts';
 export type { ForkRequest } from './fork.ts';
 export { ADDS_BODY, ADDS_BODY_BYTES_MAX, parseAdds } from './draft-adds.ts';

@@ -8,7 +8,7 @@ import { BODY_AT, FLOOR_FORMAT, GIVEN_TIME_FORMAT, PACKED_COMMAND, encodeCommand
 import { ApiError, stopping } from '../base/errors.ts';
 import { ATTACHMENT_CHARS_MIN } from '../base/message-limits.ts';
 import { detach, escapeReferences, NO_ATTACHMENTS, referencesInText, type Attachment, type LinkedAttachments } from './attachments.ts';
-import { decodeClaimToken } from './claims-and-usage.ts';
+import { decodeClaimToken } from './claim-requests.ts';
 import { Encodings, estimate, type SharedTable } from './tokenizer/estimate.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { moveTexts, withStandIns } from './large-texts.ts';

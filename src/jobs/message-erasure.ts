@@ -43,7 +43,7 @@ export async function eraseMessages(options: MessageErasureOptions): Promise<rea
   for (const erasure of erasures) await work.erase(erasure);
   // Calls of trimmed messages are not known here.
   if (erasures.some(({ fromSeq, endSeq }) => fromSeq < endSeq && fromSeq <= header.trimmedSeq)) await work.eraseTables(['openCall']);
-  if (erasures.some(({ sinceVersion }) => sinceVersion === 0)) await work.eraseTables(['keyed', 'keyedRing', 'cost']);
+  if (erasures.some(({ sinceVersion }) => sinceVersion === 0)) await work.eraseTables(['keyed', 'keyedRing', 'cost', 'callId']);
   await work.eraseTables(['draftChunk']);
   if (header.mayHaveAttachments) {
     await work.eraseTables(['attachment'], encodeErasures([...erasures]));

@@ -194,6 +194,9 @@ export class ContextService {
     if (report.details !== undefined && commandFormat < FLOOR_FORMAT) {
       throw new ApiError('invalid_request', 'calibrate, refused, step, model, at and cache_write_tokens need a newer version on every node. Finish the upgrade first.');
     }
+    if (report.details?.billing !== undefined && commandFormat < LIFE_FORMAT) {
+      throw new ApiError('invalid_request', 'id, provider, usage, service_tier, cache_write_1h_tokens and a report without version need a newer version on every node. Finish the upgrade first.');
+    }
     const { calibration, fixedTokens, changed } = accepted(id, 'usage', await this.propose({ type, context: id, ...report }, 'normal', deadline));
     return { body: Buffer.from(`{"calibration":${calibrationRatio(calibration)},"fixed_tokens":${fixedTokens},"changed":${changed}}\n`) };
   }
@@ -228,8 +231,6 @@ export class ContextService {
   async window(id: string, query: WindowQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<WindowAnswer> {
     const answer = await this.reads.read(id, { verb: 'window', query }, consistency, client);
     assertUnderstood(answer.etag, query);
-    // The read does not wait for this: if it fails, the next read repeats it.
-    if (answer.hasNewMarks === true) this.propose({ type: 'cache_marks', context: id, isHour: query.cacheTtl === '1h' }).catch(() => undefined);
     return answer;
   }
 
@@ -241,7 +242,10 @@ export class ContextService {
     if (isReplay) return asMade();
     try {
       // Only the present window is cached, and nearly always it is the one.
-      return await this.window(id, query, { afterVersion: version }, client);
+      const answer = await this.window(id, query, { afterVersion: version }, client);
+      // The write does not wait for this: if it fails, the next write repeats it.
+      if (answer.hasNewMarks === true) this.propose({ type: 'cache_marks', context: id, isHour: query.cacheTtl === '1h' }).catch(() => undefined);
+      return answer;
     } catch (error) {
       if (!(error instanceof ApiError) || error.code !== 'conflict') throw error;
       return asMade();

@@ -1,5 +1,7 @@
 /** The answer of GET …/costs, and its cursor. */
 import {
+  hourTokensOf,
+  isMeasured,
   listCosts,
   MISS_CAUSES,
   SAVINGS_FORMAT,
@@ -28,7 +30,7 @@ export function parseCostsCursor(cursor: string): CostPosition {
 }
 
 export function costsAnswer(rows: Rows, id: string, query: CostsQuery): Buffer {
-  const { calls, next, total, byCause } = listCosts(rows, id, query);
+  const { calls, next, total, byCause, unmeasured } = listCosts(rows, id, query);
   const answer = {
     calls: calls.map(({ call: { usage, stampMs }, miss }) => ({
       version: usage.version,
@@ -42,8 +44,13 @@ export function costsAnswer(rows: Rows, id: string, query: CostsQuery): Buffer {
       step: usage.details?.step || undefined,
       model: usage.details?.model || undefined,
       cache_write_tokens: usage.details?.cacheWriteTokens || undefined,
+      cache_write_1h_tokens: hourTokensOf(usage) || undefined,
+      id: usage.details?.billing?.id || undefined,
+      provider: usage.details?.billing?.provider || undefined,
+      service_tier: usage.details?.billing?.tier || undefined,
+      unmeasured: !isMeasured(usage) || undefined,
     })),
-    total: renderSum(total),
+    total: { ...renderSum(total), unmeasured_calls: unmeasured || undefined },
     by_cause: Object.fromEntries(byCause.map((sum, i) => [MISS_CAUSES[i], renderSum(sum)])),
     next_cursor: next === null ? null : `${next.version}-${next.skip}`,
   };

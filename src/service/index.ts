@@ -20,6 +20,7 @@ export type TenantApi = Pick<Tenants, 'assertSupported' | 'count' | 'erase'>;
 export type ExportApi = ReturnType<typeof messageExporter>;
 export { withTextsAndLinks } from './attachments.ts';
 export { Bill } from './bill/bill.ts';
+export { readReport, USAGE_BODY } from './bill/report.ts';
 export { ContextService } from './contexts.ts';
 export { parseCostsCursor } from './costs.ts';
 export { messageExporter } from './export.ts';

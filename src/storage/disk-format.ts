@@ -122,6 +122,7 @@ const TABLE: Record<Table, { readonly code: number; readonly isNumeric: boolean 
   attachment: { code: 21, isNumeric: false },
   attachmentPiece: { code: 22, isNumeric: false },
   cost: { code: 23, isNumeric: true },
+  callId: { code: 24, isNumeric: false },
 };
 
 export const TABLES: readonly Table[] = Object.keys(TABLE).filter((name): name is Table => name in TABLE);

@@ -1,6 +1,7 @@
 /** Reported model calls in the state machine: causes of misses, repeated and late reports. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { unarchivedCalls } from '../../archiver/model-calls.ts';
 import { LATER_CALLS_MAX, listCosts, type Command } from '../../src/contexts/index.ts';
 import {
   append,
@@ -12,6 +13,7 @@ import {
   usage,
   user,
 } from '../support/contexts-fixture.ts';
+import { readReport } from '../../src/service/index.ts';
 import { edit } from './models/edits.ts';
 
 const NOW = 1_700_000_000_000;
@@ -150,4 +152,65 @@ test('clear forgets calls for good, and its erasure spares later ones', () => {
     [0, 1, 2, 3, ''],
   );
   assert.equal(chat.costs().total.input, 1000);
+});
+
+async function named(id: string, version: number, input?: number): Promise<Command> {
+  const counts = input === undefined ? {} : { input_tokens: input, cached_tokens: version };
+  const report = await readReport({ id, version, calibrate: false, ...counts });
+  return { type: 'model_call', context: 'c', ...report };
+}
+
+test('partial, repeated and late reports end as the final ones alone would', async () => {
+  const finals = await Promise.all([1, 2, 3, 4].map((n) => named(`call-${n}`, n, n * 1000)));
+  const partial = await Promise.all(
+    [1, 2, 3, 4].flatMap((n) => [named(`call-${n}`, n), named(`call-${n}`, n, n * 500)]),
+  );
+  const unknown = await named('stopped', 2);
+  const all = [...finals, ...partial];
+  const outcomeOf = (commands: readonly Command[]) => {
+    const chat = Chat.start();
+    chat.runAll([unknown, ...commands]);
+    const { calls, ...sums } = chat.costs();
+    return { calls: calls.map(({ call, miss }) => [call.usage, miss]), sums };
+  };
+  // Each stride visits all reports, as 13 is prime.
+  for (let stride = 1; stride < 13; stride++) {
+    const order = Array.from({ length: 26 }, (_, i) => all[(i * stride) % 13] ?? []).flat();
+    assert.deepEqual(outcomeOf(order), outcomeOf(finals), `stride ${stride}`);
+  }
+});
+
+test('an id is known after any number of calls, and its repeat writes nothing', async () => {
+  const chat = Chat.start();
+  for (let i = 0; i < 2 * LATER_CALLS_MAX; i++) chat.run(await named(`call-${i}`, 4, 100));
+  assert.deepEqual(chat.run(await named('call-0', 4, 100)).writes, []);
+  assert.equal(chat.costs().total.calls, 2 * LATER_CALLS_MAX);
+});
+
+test('the erasure after a clear takes the ids of its calls, and spares later ones', async () => {
+  const chat = Chat.start();
+  chat.runAll([await named('old', 4), await named('again', 4), CLEAR]);
+  chat.run(await named('again', chat.head.version));
+  const value = new Uint8Array();
+  const rows = ['old', 'again'].map((key) => ({ table: 'callId' as const, key, value }));
+  const { writes } = chat.run({ type: 'erase_rows', context: 'c', rows });
+  assert.deepEqual(
+    writes.map(({ key }) => key),
+    ['old', ''],
+  );
+});
+
+test('an acknowledgement from before a correction leaves the call to be archived', async () => {
+  const chat = Chat.start();
+  chat.run(await named('a', 4));
+  const acknowledge = (calls = unarchivedCalls(chat, 'c')?.ack ?? assert.fail()): void => {
+    const acks = [{ context: 'c', upto: 0, version: 0, configRevision: 0, calls }];
+    chat.run({ type: 'ack_archived', context: 'c', acks, tailKeep: 0 });
+  };
+  const early = unarchivedCalls(chat, 'c')?.ack;
+  chat.run(await named('a', 4, 100));
+  acknowledge(early);
+  assert.equal(unarchivedCalls(chat, 'c')?.rows[0]?.usage.inputTokens, 100);
+  acknowledge();
+  assert.equal(unarchivedCalls(chat, 'c'), undefined);
 });

@@ -64,9 +64,9 @@ table(
   wait 86400000
   PUT ~ {model: two} => 200
   ${call('version: 2, step: 2, at: "2030-01-01"')}
-  GET /costs?prefix=days => 200 rows.key: ["2026-01-02", "2026-01-05", "2026-01-06"], rows.usd: [null, 3, 2]
-  GET /costs?prefix=days&by=model => 200 rows.key: [two, one, ours], unpriced_models: [ours], total.usd: null, total.priced_usd: 5
-  GET /costs?prefix=days&since=2026-01-05&until=2026-01-06 => 200 total.usd: 3, unpriced_models: []
+  GET /costs?prefix=days => 200 rows.key: ["2026-01-02", "2026-01-05", "2026-01-06"], rows.usd: [null, null, 2]
+  GET /costs?prefix=days&by=model => 200 rows.key: [two, one, ours, null], unpriced_models: [ours], total.usd: null, total.priced_usd: 3
+  GET /costs?prefix=days&since=2026-01-05&until=2026-01-06 => 200 total.priced_usd: 1, total.unpriced_calls: 1, unpriced_models: []
   GET /costs?prefix=days&since=2026-01-06T09:30:00Z => 200 total.usd: 2
   GET /costs?prefix=days&until=2026-01-06T09:30:00Z => 200 total.calls: 3
   ${call('version: 2, step: 1, at: "2026-01-01T23:30:00-01:00", model: ours')}
@@ -93,7 +93,7 @@ table(
   GET /costs?prefix=users&by=metadata.user => 200 rows.key: ["=1", "17", null], rows.usd: [4, 2, 1]
   GET /costs?prefix=users&by=metadata.constructor => 200 rows.key: [null]
   GET /costs?metadata.plan=pro&metadata.user=17&by=context => 200 rows.key: [users-a]
-  GET /costs?metadata.plan=pro => 200 total: {calls: 2, input_tokens: 3000, cached_tokens: 3, cache_write_tokens: 2, output_tokens: 1, usd: 5, priced_usd: 5, unpriced_calls: 0}
+  GET /costs?metadata.plan=pro => 200 total: {calls: 2, input_tokens: 3000, cached_tokens: 3, cache_write_tokens: 2, output_tokens: 1, usd: 5, priced_usd: 5, unpriced_calls: 0, unmeasured_calls: 0}
   wait 1000
   GET /costs?prefix=users&by=context&limit=1 => 200 rows.key: [users-c], total.usd: 7
   GET /costs?prefix=users&by=context&limit=2&cursor=$next_cursor => 200 rows.key: [users-a, users-b]
@@ -104,14 +104,48 @@ table(
 
 table(
   'marked',
-  'cache writes have the price of the marks that the window was read with, under any policy',
+  'cache writes have the price of the marks that a write asked for, and a read changes nothing',
 )(`
   POST ~/messages {${talk(1)}, create: {model: two}, window: {for: anthropic, cache: "1h"}} => 201
   ${call('version: 1, cache_write_tokens: 1000')}
   GET /costs?prefix=marked => 200 total.usd: 4
   GET ~/context?for=anthropic&cache=5m => 200
   ${call('version: 1, step: 1, cache_write_tokens: 1000')}
-  GET /costs?prefix=marked => 200 total.usd: 6
+  GET /costs?prefix=marked => 200 total.usd: 8
+  POST ~/messages {message: ${HI}, window: {for: anthropic, cache: "5m"}} => 201
+  GET ~/context?for=anthropic&cache=1h => 200
+  ${call('version: 2, cache_write_tokens: 1000')}
+  GET /costs?prefix=marked => 200 total.usd: 10
+  ${call('version: 2, step: 1, cache_write_tokens: 1000, cache_write_1h_tokens: 500')}
+  GET /costs?prefix=marked => 200 total.usd: 13
+`);
+
+table(
+  'named',
+  'reports with one id are one call, of unknown size until one has counts',
+)(`
+  POST ~/messages {${talk(2)}, create: {model: one}} => 201
+  POST ~/usage {id: a, version: 1, provider: "https://llm.example/v1"} => 200
+  POST ~/usage {id: a, usage: {inputTokenDetails: {}}} => 200
+  GET /costs?prefix=named => 200 total.calls: 1, total.unmeasured_calls: 1, total.unpriced_calls: 0, total.usd: null, unpriced_models: []
+  GET ~/costs => 200 calls.unmeasured: [true], calls.cause: [null], total.unmeasured_calls: 1
+  GET ~ => 200 last_usage: null
+  ${call('id: b')}
+  ${call('id: c')}
+  GET /costs?prefix=named => 200 total.calls: 3, total.priced_usd: 2, total.usd: null
+  POST ~/usage {id: a, model: two, service_tier: flex, usage: {prompt_tokens: 3000, completion_tokens: 9}} => 200
+  POST ~/messages {message: ${HI}} => 201
+  ${call('id: a, version: 3')}
+  ${call('id: b, version: 3')}
+  GET /costs?prefix=named => 200 total.calls: 3, total.unmeasured_calls: 0, total.usd: 8
+  GET ~/costs => 200 calls.id: [a, b, c], calls.version: [1, 2, 2], calls.0.provider: llm.example, calls.0.service_tier: flex, total.unmeasured_calls: absent
+  ${call('id: chatcmpl-7', '~', 2000)}
+  ${call('id: chatcmpl-7', '~', 3000)}
+  GET /costs?prefix=named => 200 total.calls: 5
+  DELETE ~?purge=true&keep_id=true => 2xx
+  ${call('id: b')}
+  GET /costs?prefix=named => 200 total.calls: 1
+  POST ~/usage {} => 400 path: input_tokens
 `);
 
 test('a caller gets the sum of its own contexts and tenant', async () => {

@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fastify from 'fastify';
-import { parseClaim, parseUsage } from '../../src/ingest/claims-and-usage.ts';
+import { parseClaim } from '../../src/ingest/claim-requests.ts';
+import { readReport } from '../../src/service/index.ts';
 import { COMPONENTS } from '../../src/http/routes/schemas.ts';
 import { Expiry } from '../../src/jobs/index.ts';
 import { LogDouble, operationsOf } from '../support/http-double.ts';
@@ -54,9 +55,9 @@ test('every answer is of the shape that the document gives it', async () => {
   assert.ok(accepts({ $ref: 'Error#' }, refused.json));
 });
 
-test('the examples of claims and usage reports are taken as they stand', () => {
+test('the examples of claims and usage reports are taken as they stand', async () => {
   for (const example of (operations['claimCompaction']?.examples ?? assert.fail())) assert.equal(parseClaim(Buffer.from(JSON.stringify(example)), LIMITS).token.length, 16);
-  for (const example of (operations['reportUsage']?.examples ?? assert.fail())) assert.deepEqual(parseUsage(Buffer.from(JSON.stringify(example)), LIMITS), { version: 83, inputTokens: 5120, outputTokens: 0, cachedTokens: 0, toolTokens: 0 });
+  for (const example of (operations['reportUsage']?.examples ?? assert.fail())) assert.deepEqual(await readReport(Object(example)), { version: 83, inputTokens: 5120, outputTokens: 0, cachedTokens: 0, toolTokens: 0 });
 });
 
 const MANUAL = 'create: {token_budget: 1000, policy: {strategy: manual}}';

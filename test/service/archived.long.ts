@@ -1,5 +1,6 @@
 /** Calls on messages that only a real Postgres has: search, find, large texts, refills. */
 import assert from 'node:assert/strict';
+import { isDeepStrictEqual } from 'node:util';
 import { after, test } from 'node:test';
 import { createClient, type Context } from '../../sdk/src/index.ts';
 import { PostgresServer } from '../support/postgres.ts';
@@ -109,6 +110,25 @@ test('the ledger of a replay equals the API on every node, the command line and 
   await assertApi(urls, ledger, 7);
   await assertCommandLine(cluster.node(1).url, ledger);
   await assertSql(postgres.url, ledger);
+});
+
+test('the archive has a call of unknown size, and then the report that replaces it', async () => {
+  const report = async (fields: object, expected: object) => {
+    const answer = await call(`${urlOf('named')}/usage`, 'POST', { id: 'msg_1', ...fields });
+    assert.equal(answer.status, 200, answer.text);
+    await until('the call', async () => {
+      const rows = await postgres.query(`SELECT call_id, model, provider, service_tier, unmeasured,
+        cache_write_1h_tokens::int AS hour FROM model_call_messages WHERE context_id = 'named'`);
+      return isDeepStrictEqual(rows, [
+        { call_id: 'msg_1', model: null, provider: 'aws', ...expected },
+      ]);
+    });
+  };
+  await call(urlOf('named'), 'PUT', {});
+  await report({ provider: 'bedrock' }, { service_tier: null, unmeasured: true, hour: null });
+  await call(urlOf('named'), 'PUT', { model: 'gpt-4o' });
+  const counts = { input_tokens: 9, cache_write_1h_tokens: 4, service_tier: 'flex' };
+  await report(counts, { service_tier: 'flex', unmeasured: false, hour: 4 });
 });
 
 test('late calls of trimmed messages reach the archive, and a purge takes them', async () => {

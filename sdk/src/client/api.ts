@@ -1339,23 +1339,35 @@ export interface operations {
                  *     }
                  */
                 "application/json": {
-                    /** Version of the window that was sent. */
-                    version: number;
-                    /** As reported by the provider for that call, including cached tokens. */
-                    input_tokens: number;
-                    /** Tokens of the answer. Shown in last_usage, without effect on windows. */
+                    /** Version of the window that was sent; absent: the newest, and a bill only. */
+                    version?: number;
+                    /** Names the call. Of reports with one id, that with the most tokens counts. */
+                    id?: string | null;
+                    /** Name of the provider that served the call, or the URL that was called. */
+                    provider?: string | null;
+                    /** Model of this call; absent: that of the context. */
+                    model?: string | null;
+                    /** Tier that served the call, such as flex or batch. */
+                    service_tier?: string | null;
+                    /** Usage object of the provider or framework, in place of the counts of tokens. */
+                    usage?: {
+                        [key: string]: unknown;
+                    } | null;
+                    /** Including cached tokens. */
+                    input_tokens?: number;
+                    /** Tokens of the answer, including thinking. */
                     output_tokens?: number;
-                    /** Cached tokens among input_tokens. Shown in last_usage, without effect on windows. */
+                    /** Cached tokens among input_tokens. */
                     cached_tokens?: number;
-                    /** Tokens of tool definitions among input_tokens, if known. */
-                    tool_tokens?: number;
                     /** Tokens among input_tokens that were written to the prompt cache. */
                     cache_write_tokens?: number;
-                    /** Model of this call; absent: that of the context. */
-                    model?: string;
+                    /** Tokens among cache_write_tokens that are cached for one hour. */
+                    cache_write_1h_tokens?: number;
+                    /** Tokens of tool definitions among the input, if known. */
+                    tool_tokens?: number;
                     /** Time of the call, in RFC 3339; absent or in the future: now. */
                     at?: string;
-                    /** false: a bill only, which says nothing about the size of the window; absent: true. */
+                    /** false: a bill only, which says nothing about the size of the window. */
                     calibrate?: boolean;
                     /** true: the provider refused the window as too long, and input_tokens is the size that its error names. The next window fits. It is no bill. */
                     refused?: boolean;
@@ -1426,11 +1438,13 @@ export interface operations {
                             cached_tokens: number;
                             cache_write_tokens: number;
                             output_tokens: number;
-                            /** null if one of the calls has no price. */
+                            /** null if a call is unpriced or unmeasured. */
                             usd: number | null;
                             /** Of the calls that have a price. */
                             priced_usd: number;
                             unpriced_calls: number;
+                            /** Calls of unknown size. calls includes them. */
+                            unmeasured_calls: number;
                         }[];
                         total: {
                             calls: number;
@@ -1439,11 +1453,13 @@ export interface operations {
                             cached_tokens: number;
                             cache_write_tokens: number;
                             output_tokens: number;
-                            /** null if one of the calls has no price. */
+                            /** null if a call is unpriced or unmeasured. */
                             usd: number | null;
                             /** Of the calls that have a price. */
                             priced_usd: number;
                             unpriced_calls: number;
+                            /** Calls of unknown size. calls includes them. */
+                            unmeasured_calls: number;
                         };
                         /** At most 100. */
                         unpriced_models: string[];
@@ -1499,9 +1515,15 @@ export interface operations {
                              * @enum {string|null}
                              */
                             cause: "first" | "expired" | "compact" | "cut" | "edit" | null;
-                            step?: number;
+                            id?: string;
+                            provider?: string;
                             model?: string;
+                            service_tier?: string;
+                            step?: number;
                             cache_write_tokens?: number;
+                            cache_write_1h_tokens?: number;
+                            /** Present if the size of the call is unknown. */
+                            unmeasured?: boolean;
                         }[];
                         total: {
                             calls: number;
@@ -1512,6 +1534,7 @@ export interface operations {
                             /** Missed tokens beyond those of new messages. */
                             extra_tokens: number;
                             output_tokens: number;
+                            unmeasured_calls?: number;
                         };
                         by_cause: {
                             first: {

@@ -16,6 +16,7 @@ import type { Step } from './edit-messages.ts';
 import { decodeKeyed } from '../records/idempotency.ts';
 import { EDITS_MAX, REPLACEMENT_SPAN, rowParts } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
+import { CostRows } from '../records/model-calls.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
 import { Removals } from '../records/past-messages.ts';
@@ -140,6 +141,8 @@ function namedRow(rows: Rows, { context, table, key, header, value: given, isRem
       return key === '' ? undefined : attachmentRow(value, { header, value: given, isRemoved });
     case 'attachmentPiece':
       return readAttachment(rows, context, String(key).slice(0, String(key).indexOf('/'))) === null ? null : undefined;
+    case 'callId':
+      return new CostRows(rows, context).tokensOf(String(key)) === undefined ? null : undefined;
     case 'keyed':
       return (decodeKeyed(value)?.position ?? 0) < header.keyedOldest ? null : undefined;
     default:

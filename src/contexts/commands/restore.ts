@@ -59,6 +59,7 @@ export const RESTORED_TABLES: Readonly<Partial<Record<Table, TableRule>>> = {
   answers: { keys: 'number' },
   keyedRing: { keys: 'number' },
   keyed: { keys: 'string' },
+  callId: { keys: 'string' },
   openCall: { keys: 'string' },
   attachment: { keys: 'string' },
   attachmentPiece: { keys: 'string' },

@@ -2,8 +2,9 @@
 import { CALIBRATION_MAX, CALIBRATION_ONE, CALIBRATION_UNPROVEN_MAX, costAfterRefusal, countedBudget, learnCost, needsCompaction, sameUsage, usedTokens } from '../records/budget.ts';
 import type { Cost, Usage, UsageSample } from '../records/budget.ts';
 import type { CommandOf } from '../records/commands.ts';
-import type { ContextHeader } from '../records/context-record.ts';
-import { withCall } from '../window/costs.ts';
+import { withRules, type ContextHeader } from '../records/context-record.ts';
+import { hourTokensOf } from '../records/model-calls.ts';
+import { isKnownCall, withCall } from '../window/costs.ts';
 import { projectView } from '../window/fit-window.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
@@ -22,9 +23,15 @@ const PROVING_REPORTS = 3;
 /** A report below this share (1/4) of our count lacks its cached tokens. */
 const SHARE_MIN = 4;
 
-export function reportUsage(target: Target, { type, version, inputTokens, outputTokens, cachedTokens, toolTokens, details }: CommandOf<'usage' | 'model_call'>): Outcome {
-  const isValid = inputTokens >= 1 && Math.max(inputTokens, outputTokens) <= USAGE_TOKENS_MAX && Math.max(toolTokens, cachedTokens + (details?.cacheWriteTokens ?? 0)) <= inputTokens;
+export function reportUsage(given: Target, command: CommandOf<'usage' | 'model_call'>): Outcome {
+  const { type, inputTokens, outputTokens, cachedTokens, toolTokens, details } = command;
+  const billing = details?.billing;
+  const isValid = (inputTokens >= 1 || billing !== undefined) && Math.max(inputTokens, outputTokens) <= USAGE_TOKENS_MAX && Math.max(toolTokens, cachedTokens + (details?.cacheWriteTokens ?? 0)) <= inputTokens;
   if (!isValid) return refuse('invalid_command');
+  const version = billing?.isNewest === true ? given.header.version : command.version;
+  const usage: Usage = { version, inputTokens, outputTokens, cachedTokens, toolTokens, ...(details === undefined ? {} : { details }) };
+  const hourTokens = hourTokensOf(usage);
+  const target = hourTokens === undefined ? given : { ...given, header: withRules(given.header, { hasHourMarks: hourTokens > 0 }) };
   const { rows, context, header } = target;
   const isBilled = type === 'model_call' && details?.refused !== true;
   const sent = windowAt(rows, context, version);
@@ -34,9 +41,16 @@ export function reportUsage(target: Target, { type, version, inputTokens, output
   const view = isBillOnly ? windowAt(rows, context, version, false) : sent;
   if (view === null) return refuse('context_not_found');
   if ('code' in view) return answer({ ok: false, ...view });
-  const usage: Usage = { version, inputTokens, outputTokens, cachedTokens, toolTokens, ...(details === undefined ? {} : { details }) };
-  const outcome = isBillOnly ? answerWith(header, false) : calibrate(target, view, usage);
+  if (isBilled && isKnownCall(target, usage)) return answerWith(header, false);
+  const outcome = isBillOnly || inputTokens === 0 ? answerWith(header, false) : calibrate(target, view, withoutBilling(usage));
   return isBilled ? withCall(outcome, target, { usage, view }) : outcome;
+}
+
+/** Every write rewrites the header, so its copy of the report stays small. */
+function withoutBilling(usage: Usage): Usage {
+  if (usage.details?.billing === undefined) return usage;
+  const { billing: _, ...details } = usage.details;
+  return { ...usage, details };
 }
 
 function calibrate(target: Target, view: WindowView, lastUsage: Usage): Outcome {

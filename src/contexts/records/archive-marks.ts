@@ -126,7 +126,8 @@ function withMarks(header: ContextHeader, ack: ArchiveAck): ContextHeader {
 function withCallMark(header: ContextHeader, { calls }: ArchiveAck, stampMs: number): ContextHeader {
   const { costKeys, callMarks = { reportedAt: Math.max(stampMs, header.updatedAt), archivedKey: 0 } } = header;
   if (calls === undefined || costKeys === undefined) return header;
-  // A report since the read may have moved the newest of those calls.
-  const archivedKey = Math.min(calls.upto, costKeys.end, calls.end === costKeys.end ? calls.end : calls.end - LATER_CALLS_MAX);
+  // A report since the read may have moved or replaced the newest of those calls.
+  const end = calls.end - (callMarks.corrected ?? 0);
+  const archivedKey = Math.min(calls.upto, costKeys.end, end === costKeys.end ? end : end - LATER_CALLS_MAX);
   return archivedKey <= callMarks.archivedKey ? header : { ...header, callMarks: { ...callMarks, archivedKey } };
 }

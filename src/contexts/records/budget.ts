@@ -53,8 +53,21 @@ const CALL_DETAILS = record({
   /** The provider refused the window as too long: a size only, no bill. */
   refused: BOOL,
 });
+/** One pass of a model over a prompt, with its counts by the names of genai-prices. `model`: '' for that of the call. */
+const PASS = record({ model: STRING, units: list(record({ name: STRING, count: DOUBLE })) });
+export interface Pass extends ValueOf<typeof PASS> {}
+/** Needs LIFE_FORMAT. Texts are '' where the client does not say. */
+const BILLING = record({
+  id: STRING,
+  provider: STRING,
+  tier: STRING,
+  /** The report names no version, and gets that of the context. */
+  isNewest: BOOL,
+  /** Empty if the price depends on no counts beyond those of the report. */
+  passes: list(PASS),
+});
 /** `atMs`: time of the call, if the client gives it. */
-export const USAGE = withOptional(BASE_USAGE, 'details', withOptional(CALL_DETAILS, 'atMs', UINT));
+export const USAGE = withOptional(BASE_USAGE, 'details', withOptional(withOptional(CALL_DETAILS, 'atMs', UINT), 'billing', BILLING, 1));
 export interface Usage extends ValueOf<typeof USAGE> {}
 
 export function sameUsage(a: Usage, b: Usage): boolean {

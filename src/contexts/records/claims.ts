@@ -1,5 +1,5 @@
 /**
- * Compaction claims: stored form and rules. ingest/claims-and-usage.ts has the request bodies. A summary takes a model a while to write; a claim keeps a second
+ * Compaction claims: stored form and rules. ingest/claim-requests.ts has the request bodies. A summary takes a model a while to write; a claim keeps a second
  * worker from writing it too. It is live until its time, and ends with the compact that shows its token or when it is
  * given back. It stops other compactions only: messages appended meanwhile stay in the window by keep_from_seq.
  */

@@ -27,7 +27,7 @@ const BASE_ACK = record({
   version: UINT,
   configRevision: UINT,
 });
-/** `calls`: the model calls below the key `upto`, read while their keys ended at `end`. Needs FLOOR_FORMAT. */
+/** `calls`: the model calls below the key `upto`, read while the end of their keys and the count of corrections added up to `end`. Needs FLOOR_FORMAT. */
 const ACK_WITH_CALLS = withOptional(BASE_ACK, 'calls', record({ upto: UINT, end: UINT }));
 /** `incarnation`: of a restored context. */
 const ARCHIVE_ACK = withOptional(ACK_WITH_CALLS, 'incarnation', UINT, 1);
@@ -167,7 +167,7 @@ const COMMANDS = {
   attach: withOptional(record({ sha: STRING, bytes: UINT, piece: UINT, content: BYTES }), 'erasedVersion', UINT),
   /** As `usage`, and stores the call (costs.ts). Needs SAVINGS_FORMAT. */
   model_call: USAGE,
-  /** Records the lifetime of the cache marks that windows are read with. Needs FLOOR_FORMAT. */
+  /** Records the lifetime of the cache marks of the window that a write asked for. Needs FLOOR_FORMAT. */
   cache_marks: record({ isHour: BOOL }),
   /** Takes back the tombstone. Needs UNDO_FORMAT. */
   undelete: record({}),

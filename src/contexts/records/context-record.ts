@@ -129,7 +129,7 @@ const BASE_RULES = record({
   isWaiting: BOOL,
   /** Of a fork that begins with a compaction (fork.ts): the last message that the source's own compactions took. Else -1. */
   compactedSeq: UINT_OR_NONE,
-  /** The window was last read with cache marks for one hour (cache-cuts.ts). */
+  /** The last write or usage report told of cache marks for one hour (cache-cuts.ts). */
   hasHourMarks: BOOL,
 });
 /**
@@ -169,12 +169,14 @@ function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly p
   return withOptional(withOrigin, 'skipTo', UINT, 5);
 }
 
-const CALL_MARKS = record({
+const BASE_CALL_MARKS = record({
   /** No call is newer. */
   reportedAt: UINT,
   /** The archive has the calls below this key. */
   archivedKey: UINT,
 });
+/** `corrected`: reports that replaced a stored call. From LIFE_FORMAT on. */
+const CALL_MARKS = withOptional(BASE_CALL_MARKS, 'corrected', UINT);
 
 /** `skipTo`: see skip-versions.ts. `pace`: only under a policy with `cache`. `costKeys`: only after a `model_call` (model-calls.ts). `callMarks`: only with them, from FLOOR_FORMAT on. */
 const HEADER = withTrailing(withTrailing(withOptionals(BASE_HEADER), 'costKeys', record({ from: UINT, end: UINT })), 'callMarks', CALL_MARKS);

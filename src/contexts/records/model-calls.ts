@@ -2,12 +2,13 @@
  * The table `cost`: reported model calls in the order of their versions, and their sums.
  *
  * The header has the range of the keys, so no lookup asks for a missing row. The first row has the
- * sums. `clear` empties the range, and the erasure deletes the rows below it.
+ * sums. `clear` empties the range, and the erasure deletes the rows below it. The table `callId`
+ * has a row for each call with an id.
  */
 import { firstWhere } from '../../base/binary-search.ts';
 import { BOOL, list, oneOf, record, row, STRING, UINT, withOptional } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
-import { USAGE } from './budget.ts';
+import { USAGE, type Usage } from './budget.ts';
 import type { ContextHeader } from './context-record.ts';
 import type { Rows } from './tables.ts';
 import { revisionAt } from './window-history.ts';
@@ -47,14 +48,33 @@ export const CALL_ROW = row(CALL_COST);
 
 const SUM = record({ calls: UINT, input: UINT, cached: UINT, output: UINT, extra: UINT });
 export interface CostSum extends ValueOf<typeof SUM> {}
-/** The sum of all calls, then one for each of MISS_CAUSES. */
+/** The sum of all calls, then one for each of MISS_CAUSES, then that of unmeasured calls if any. */
 export const SUMS_ROW = row(list(SUM));
 export const NO_CALLS: CostSum = { calls: 0, input: 0, cached: 0, output: 0, extra: 0 };
 const NO_SUMS = [NO_CALLS, ...MISS_CAUSES.map(() => NO_CALLS)];
 
+/** `key`: no row of the call is below it, so the id ends with a `clear`. */
+export const CALL_ID_ROW = row(record({ tokens: UINT, key: UINT }));
+
+export function tokensOf({ inputTokens, outputTokens }: Usage): number {
+  return inputTokens + outputTokens;
+}
+
+/** False for a call of unknown size. */
+export function isMeasured(usage: Usage): boolean {
+  return tokensOf(usage) > 0 || (usage.details?.billing?.passes.length ?? 0) > 0;
+}
+
+/** Tokens that were written to the cache for an hour; undefined if the report does not say. */
+export function hourTokensOf({ details }: Usage): number | undefined {
+  const all = details?.billing?.passes.flatMap(({ units }) => units) ?? [];
+  const told = all.filter(({ name }) => name === 'cache_write_1h_tokens');
+  return told.length === 0 ? undefined : told.reduce((sum, { count }) => sum + count, 0);
+}
+
 /**
- * Rows that a late report moves; all earlier ones are final. One that comes after more later calls
- * is not stored.
+ * Rows that a late report moves or replaces; all earlier ones are final. One that comes after more
+ * later calls is not stored.
  */
 export const LATER_CALLS_MAX = 256;
 
@@ -98,6 +118,13 @@ export class CostRows {
   keyOf(version: number): number {
     const isReached = (key: number): boolean => (this.at(key)?.call.usage.version ?? 0) >= version;
     return firstWhere(this.first, this.end, isReached);
+  }
+
+  /** Tokens of the stored call with this id; undefined if there is none. */
+  tokensOf(id: string): number | undefined {
+    const value = id === '' ? undefined : this.#rows.get('callId', this.#context, id);
+    const found = value === undefined ? null : CALL_ID_ROW.decode(value);
+    return found !== null && found.key >= this.first ? found.tokens : undefined;
   }
 
   /** The model of the report, else that of the context at the time; '' if neither had one. */

@@ -16,6 +16,7 @@ const CUTS_MAX = 256;
 export function missOf(cuts: Cuts, previous: ModelCall | undefined, call: ModelCall): Miss {
   const { inputTokens, cachedTokens } = call.usage;
   const missed = inputTokens - cachedTokens;
+  if (inputTokens === 0) return NO_MISS;
   if (previous === undefined) return { cause: missed > 0 ? 'first' : null, extraTokens: 0 };
   if (cachedTokens >= previous.usage.inputTokens) return NO_MISS;
   const { causes, addedTokens } = changesBetween(cuts, previous, call);

@@ -1,14 +1,18 @@
 /** Stores reported model calls with their misses of the prompt cache, and lists them. */
 import { countedBudget, sameUsage, type Usage } from '../records/budget.ts';
+import { LIFE_FORMAT } from '../records/context-record.ts';
 import { HOUR_CACHE, pricesOf } from './cache-cuts.ts';
 import { missOf } from './cache-misses.ts';
 import {
+  CALL_ID_ROW,
   CALL_ROW,
   CostRows,
+  isMeasured,
   LATER_CALLS_MAX,
   MISS_CAUSES,
   NO_CALLS,
   SUMS_ROW,
+  tokensOf,
 } from '../records/model-calls.ts';
 import type { CallCost, CostSum, ModelCall } from '../records/model-calls.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
@@ -17,75 +21,104 @@ import { Cuts, type WindowView } from '../records/window-history.ts';
 
 /** Lifetime of the prompt cache under a policy without `cache`. */
 const TTL_SECONDS_DEFAULT = 300;
+const UNMEASURED_SUM = MISS_CAUSES.length + 1;
 const UNCUT = { stableSinceVersion: 0, isTruncated: false } as const;
+
+/** Whether a report adds nothing to the stored call with its id. */
+export function isKnownCall({ rows, context }: Target, usage: Usage): boolean {
+  return (new CostRows(rows, context).tokensOf(idOf(usage)) ?? -1) >= tokensOf(usage);
+}
 
 /** Adds the rows of a call to the outcome of its report. `view`: the window that was sent. */
 export function withCall(
   outcome: Outcome,
-  { rows, context, header, stampMs }: Target,
+  target: Target,
   { usage, view }: { readonly usage: Usage; readonly view: WindowView },
 ): Outcome {
+  const { rows, context, header, stampMs } = target;
   const stored = new CostRows(rows, context);
   const place = usage.version < header.clearedVersion ? null : placeOf(stored, usage);
   if (place === null) return outcome;
-  const [next, ...rest] = place.later;
-  // A call that is reported late was still made before the next one.
-  const madeMs = Math.min(stampMs, usage.details?.atMs ?? next?.call.stampMs ?? stampMs);
-  const isCurrent = header.rules !== undefined;
-  const markedSeconds = header.rules?.hasHourMarks ? HOUR_CACHE.ttlSeconds : TTL_SECONDS_DEFAULT;
-  const call: ModelCall = {
-    ...callOf(usage, view, madeMs),
-    // The model of an imported answer never got this window, so its cuts explain no miss.
-    ...(view.lastSeq < (header.imported?.seq ?? 0) ? UNCUT : {}),
-    ...(isCurrent && !usage.details?.model ? { contextModel: view.settings.model } : {}),
-    ttlSeconds: pricesOf(view.settings, header.rules)?.ttlSeconds ?? markedSeconds,
-  };
+  const { previous, replaced, later } = place;
+  const call =
+    replaced === undefined
+      ? callOf(target, { usage, view, next: later[0]?.call })
+      : corrected(replaced.call, usage);
   const cuts = new Cuts(rows, context);
-  const changed = [{ call, miss: missOf(cuts, place.previous, call) }];
+  const own = { call, miss: missOf(cuts, previous, call) };
+  // The miss of a call depends on the measured call before it.
+  const next = isMeasured(usage) ? later.find((cost) => isMeasured(cost.call.usage)) : undefined;
+  const renewed = next && { call: next.call, miss: missOf(cuts, call, next.call) };
   let sums = stored.sums();
-  if (next !== undefined) {
-    sums = addToSums(sums, next, -1);
-    changed.push({ call: next.call, miss: missOf(cuts, call, next.call) });
+  for (const cost of [replaced, next]) if (cost) sums = addToSums(sums, cost, -1);
+  for (const cost of [own, renewed]) if (cost) sums = addToSums(sums, cost, 1);
+
+  const end = stored.end + (replaced === undefined ? 1 : 0);
+  const key = end - 1 - later.length;
+  const write = (at: number, value: Uint8Array): Write => ({
+    table: 'cost',
+    context,
+    key: at,
+    value,
+  });
+  const moved = later.map((cost) => (cost === next && renewed ? renewed : cost));
+  const writes = [own, ...moved].map((cost, i) => write(key + i, CALL_ROW.encode(cost)));
+  writes.push(write(stored.sumsKey, SUMS_ROW.encode(sums)));
+  if (idOf(usage) !== '') {
+    const value = CALL_ID_ROW.encode({ tokens: tokensOf(usage), key });
+    writes.push({ table: 'callId', context, key: idOf(usage), value });
   }
-  for (const cost of changed) sums = addToSums(sums, cost, 1);
-  const write = (key: number, value: Uint8Array): Write => ({ table: 'cost', context, key, value });
-  const key = stored.end - place.later.length;
-  const writes = [...changed, ...rest].map((cost, i) => write(key + i, CALL_ROW.encode(cost)));
-  const costKeys = { from: stored.sumsKey, end: stored.end + 1 };
-  const { reportedAt = 0, archivedKey = 0 } = header.callMarks ?? {};
+  const { reportedAt = 0, archivedKey = 0, corrected: count = 0 } = header.callMarks ?? {};
   const callMarks = {
+    ...header.callMarks,
     reportedAt: Math.max(reportedAt, stampMs),
     archivedKey: Math.min(archivedKey, key),
+    ...(replaced && { corrected: count + 1 }),
   };
-  const hasMarks = isCurrent || header.callMarks !== undefined;
+  const hasMarks = header.rules !== undefined || header.callMarks !== undefined;
+  const costKeys = { from: stored.sumsKey, end };
   return {
     ...outcome,
-    call,
-    writes: [...outcome.writes, ...writes, write(stored.sumsKey, SUMS_ROW.encode(sums))],
+    ...(replaced === undefined && { call }),
+    writes: [...outcome.writes, ...writes],
     header: { ...(outcome.header ?? header), costKeys, ...(hasMarks ? { callMarks } : {}) },
   };
 }
 
+interface Place {
+  /** The nearest earlier call that is measured. */
+  previous?: ModelCall;
+  /** The stored call with the report's id. */
+  replaced?: CallCost;
+  readonly later: CallCost[];
+}
+
 /** The calls around a report; null if it is stored already, or too late. */
-function placeOf(
-  stored: CostRows,
-  usage: Usage,
-): { previous: ModelCall | undefined; later: CallCost[] } | null {
-  const later: CallCost[] = [];
-  let previous: ModelCall | undefined;
+function placeOf(stored: CostRows, usage: Usage): Place | null {
+  const place: Place = { later: [] };
+  const isCorrection = stored.tokensOf(idOf(usage)) !== undefined;
   for (let back = 0; back <= LATER_CALLS_MAX; back++) {
     const cost = stored.at(stored.end - 1 - back);
     if (cost === null) break;
-    if (isSameCall(cost.call.usage, usage)) return null;
-    if (cost.call.usage.version > usage.version) later.unshift(cost);
-    else previous ??= cost.call;
-    if (cost.call.usage.version < usage.version) break;
+    const { usage: other } = cost.call;
+    if (!isCorrection && isSameCall(other, usage)) return null;
+    const isLater = isCorrection ? place.replaced === undefined : other.version > usage.version;
+    if (isCorrection && idOf(other) === idOf(usage)) place.replaced = cost;
+    else if (isLater) place.later.unshift(cost);
+    else if (isMeasured(other)) place.previous ??= cost.call;
+    if (place.previous !== undefined && (isCorrection || other.version < usage.version)) break;
   }
-  return later.length > LATER_CALLS_MAX ? null : { previous, later };
+  const isLate = place.later.length + Number(isCorrection) > LATER_CALLS_MAX;
+  return isLate || (isCorrection && place.replaced === undefined) ? null : place;
 }
 
-/** A report without a model or a time may repeat one that has it. */
+function idOf({ details }: Usage): string {
+  return details?.billing?.id ?? '';
+}
+
+/** A report without an id, a model or a time may repeat one that has it. */
 function isSameCall(a: Usage, b: Usage): boolean {
+  if (idOf(a) !== '' && idOf(b) !== '') return false;
   const agree = (field: 'model' | 'atMs'): boolean => {
     const [one, other] = [a.details?.[field], b.details?.[field]];
     return !one || !other || one === other;
@@ -93,24 +126,49 @@ function isSameCall(a: Usage, b: Usage): boolean {
   return sameUsage(a, b) && agree('model') && agree('atMs');
 }
 
-function callOf(usage: Usage, view: WindowView, stampMs: number): Omit<ModelCall, 'ttlSeconds'> {
+/** `next`: the call after it, if the report is late. */
+function callOf(
+  { header, config, stampMs, format }: Target,
+  { usage, view, next }: { usage: Usage; view: WindowView; next: ModelCall | undefined },
+): ModelCall {
   const { window, settings, lastSeq } = view;
+  const markedSeconds = header.rules?.hasHourMarks ? HOUR_CACHE.ttlSeconds : TTL_SECONDS_DEFAULT;
+  const contextModel = settings.model || (format >= LIFE_FORMAT ? config.model : '');
   return {
     usage,
-    stampMs,
+    // A call that is reported late was still made before the next one.
+    stampMs: Math.min(stampMs, usage.details?.atMs ?? next?.stampMs ?? stampMs),
     lastSeq,
     countedTokens: window.tokens,
     stableSinceVersion: window.stableSinceVersion,
     isTruncated: window.tokens > countedBudget(settings.tokenBudget, settings),
     calibration: settings.calibration,
+    // The model of an imported answer never got this window, so its cuts explain no miss.
+    ...(lastSeq < (header.imported?.seq ?? 0) ? UNCUT : {}),
+    ...(header.rules !== undefined && !usage.details?.model ? { contextModel } : {}),
+    ttlSeconds: pricesOf(settings, header.rules)?.ttlSeconds ?? markedSeconds,
   };
+}
+
+/** The call keeps its place and time, and the names that the new report leaves out. */
+function corrected(call: ModelCall, usage: Usage): ModelCall {
+  const [before, { details }] = [call.usage.details, usage];
+  if (details?.billing === undefined) return call;
+  const provider = details.billing.provider || (before?.billing?.provider ?? '');
+  const tier = details.billing.tier || (before?.billing?.tier ?? '');
+  const model = details.model || (before?.model ?? '');
+  const merged = { ...details, model, billing: { ...details.billing, provider, tier } };
+  return { ...call, usage: { ...usage, version: call.usage.version, details: merged } };
 }
 
 function addToSums(sums: readonly CostSum[], { call, miss }: CallCost, sign: 1 | -1): CostSum[] {
   const add = (sum: number, value: number): number =>
     Math.max(0, Math.min(sum + sign * value, Number.MAX_SAFE_INTEGER));
-  return sums.map((sum, i) => {
-    if (i > 0 && MISS_CAUSES[i - 1] !== miss.cause) return sum;
+  const kind = isMeasured(call.usage)
+    ? MISS_CAUSES.findIndex((cause) => cause === miss.cause) + 1
+    : UNMEASURED_SUM;
+  return (kind === sums.length ? [...sums, NO_CALLS] : sums).map((sum, i) => {
+    if (i > 0 && i !== kind) return sum;
     return {
       calls: add(sum.calls, 1),
       input: add(sum.input, call.usage.inputTokens),
@@ -138,6 +196,7 @@ interface CostsPage {
   readonly total: CostSum;
   /** In the order of MISS_CAUSES. */
   readonly byCause: readonly CostSum[];
+  readonly unmeasured: number;
 }
 
 export function listCosts(rows: Rows, context: string, query: CostsQuery): CostsPage {
@@ -148,5 +207,6 @@ export function listCosts(rows: Rows, context: string, query: CostsQuery): Costs
   const version = stored.at(end)?.call.usage.version;
   const next = version === undefined ? null : { version, skip: end - stored.keyOf(version) };
   const [total = NO_CALLS, ...byCause] = stored.sums();
-  return { calls, next, total, byCause };
+  const [unmeasured = NO_CALLS] = byCause.splice(MISS_CAUSES.length);
+  return { calls, next, total, byCause, unmeasured: unmeasured.calls };
 }

@@ -37,13 +37,24 @@ const CALL_FIELDS = {
     description: 'Cause of the miss; null if only new messages were paid.',
   },
 } as const;
+const TEXT = { type: 'string' } as const;
+const REPORTED = {
+  id: TEXT,
+  provider: TEXT,
+  model: TEXT,
+  service_tier: TEXT,
+  step: count,
+  cache_write_tokens: count,
+  cache_write_1h_tokens: count,
+  unmeasured: { type: 'boolean', description: 'Present if the size of the call is unknown.' },
+} as const;
 const CALL = closed(
-  { ...CALL_FIELDS, step: count, model: { type: 'string' }, cache_write_tokens: count },
+  { ...CALL_FIELDS, ...REPORTED },
   Object.keys(CALL_FIELDS) as (keyof typeof CALL_FIELDS)[],
 );
 const COSTS = closed({
   calls: { type: 'array', items: CALL },
-  total: SUM,
+  total: closed({ ...SUM.properties, unmeasured_calls: count }, SUM.required),
   by_cause: closed({ first: SUM, expired: SUM, compact: SUM, cut: SUM, edit: SUM }),
   next_cursor: { type: ['string', 'null'] },
 });
@@ -56,9 +67,10 @@ const PRICED_SUM = {
   cached_tokens: count,
   cache_write_tokens: count,
   output_tokens: count,
-  usd: { type: ['number', 'null'], description: 'null if one of the calls has no price.' },
+  usd: { type: ['number', 'null'], description: 'null if a call is unpriced or unmeasured.' },
   priced_usd: { type: 'number', description: 'Of the calls that have a price.' },
   unpriced_calls: count,
+  unmeasured_calls: { ...count, description: 'Calls of unknown size. calls includes them.' },
 } as const;
 const KEY = {
   type: ['string', 'null'],

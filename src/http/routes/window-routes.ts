@@ -1,8 +1,8 @@
 /** Calls for the LLM window: read it, explain it, compact it, calibrate its token counts. */
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
-import { CLAIM_BODY, CLAIM_PATTERN, parseClaim, parseUsage, USAGE_BODY } from '../../ingest/index.ts';
+import { CLAIM_BODY, CLAIM_PATTERN, parseClaim, parseFields } from '../../ingest/index.ts';
 import { closed, invalid } from '../../base/validation.ts';
-import { assertCompatible, cacheTtlOf, WINDOW_OPTIONS } from '../../service/index.ts';
+import { assertCompatible, cacheTtlOf, readReport, USAGE_BODY, WINDOW_OPTIONS } from '../../service/index.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { calibration, CONSISTENCY, CONTEXT, count, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, pageOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 
@@ -114,14 +114,15 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
 
   const reportUsage = operation({
     call: { name: 'reportUsage', rights: ['append'] },
-    summary: "Calibrate token counts with the provider's figures",
+    summary: 'Report a model call, for the costs and to calibrate token counts',
     params: CONTEXT,
     body: USAGE_BODY,
     success: { 200: closed({ ...calibration, changed: { type: 'boolean' } }) },
     errors: WRITE_ERRORS,
   });
   api.post('/contexts/:id/usage', { schema: reportUsage, ...smallBody(deps) }, async (request, reply) => {
-    const { body } = await store.usage(request.params.id, parseUsage(bodyOf(request), config));
+    const { fields } = parseFields(bodyOf(request), USAGE_BODY, config.depthMax);
+    const { body } = await store.usage(request.params.id, await readReport(fields));
     return sender.send(reply, 200, body);
   });
 }

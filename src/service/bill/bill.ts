@@ -163,16 +163,18 @@ function keyReader(
   };
 }
 
-function renderSum({ calls, input, cached, written, output, nanos, unpriced }: Sum): object {
+function renderSum(sum: Sum): object {
+  const { calls, input, cached, written, output, nanos, unpriced, unmeasured = 0 } = sum;
   return {
     calls,
     input_tokens: input,
     cached_tokens: cached,
     cache_write_tokens: written,
     output_tokens: output,
-    usd: unpriced > 0 ? null : nanos / NANOS_PER_USD,
+    usd: unpriced + unmeasured > 0 ? null : nanos / NANOS_PER_USD,
     priced_usd: nanos / NANOS_PER_USD,
     unpriced_calls: unpriced,
+    unmeasured_calls: unmeasured,
   };
 }
 

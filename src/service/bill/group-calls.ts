@@ -11,6 +11,7 @@ import {
   CostRows,
   decodeConfig,
   decodeHeader,
+  isMeasured,
   isVisible,
   LATER_CALLS_MAX,
   type ContextConfig,
@@ -64,8 +65,9 @@ interface Cached {
   readonly incarnation: number | undefined;
   readonly from: number;
   end: number;
-  /** Of the settings, if a call got its model from them. */
-  revision: number | undefined;
+  readonly corrected: number | undefined;
+  /** Of the settings, if a call of an early format got its model from them. */
+  revision?: number;
   runs: readonly Run[];
 }
 
@@ -116,7 +118,8 @@ export class GroupCalls {
     const isFirst = calls.end - calls.first === 1;
     const cached = isFirst ? noneCached(header) : this.#cached(report, header, calls.end - 1);
     if (cached === undefined) return;
-    const model = this.#modelOf(call, calls, { ...report, cached });
+    if (lacksModel(call)) cached.revision = header.configRevision;
+    const model = calls.modelOf(call);
     const { runs } = cached;
     const own = runOf(context, model, call);
     const at = runs.findLastIndex((run) => run.day === own.day && run.model === model);
@@ -166,18 +169,9 @@ export class GroupCalls {
       cached.from === header.costKeys?.from &&
       cached.createdAt === header.createdAt &&
       cached.incarnation === header.restored?.incarnation &&
+      cached.corrected === header.callMarks?.corrected &&
       (cached.revision ?? header.configRevision) === header.configRevision;
     return isCurrent ? cached : undefined;
-  }
-
-  /** Later settings can change the model of a call that has stored none. */
-  #modelOf(
-    call: ModelCall,
-    calls: CostRows,
-    { group, context, header, cached }: Place & { header: ContextHeader; cached: Cached },
-  ): string {
-    if (!call.usage.details?.model && !call.contextModel) cached.revision = header.configRevision;
-    return calls.modelOf(call) || (this.configOf(group, context)?.model ?? '');
   }
 
   #callsOf({ group, context }: Place, header: ContextHeader): CostRows {
@@ -205,7 +199,8 @@ export class GroupCalls {
       // Erased meanwhile.
       if (call === undefined) return [];
       if (!isWithin(call.stampMs, range)) continue;
-      const model = this.#modelOf(call, calls, { ...place, header, cached });
+      const model = calls.modelOf(call);
+      if (lacksModel(call)) cached.revision = header.configRevision;
       const day = dayOf(call);
       if (run?.day !== day || run.model !== model) run = own.get(`${day} ${model}`);
       if (run === undefined) own.set(`${day} ${model}`, (run = runOf(place.context, model, call)));
@@ -218,10 +213,14 @@ export class GroupCalls {
 }
 
 /** A cache entry for this header, with no runs yet. */
-function noneCached({ createdAt, costKeys, restored }: ContextHeader): Cached {
+function noneCached({ createdAt, costKeys, callMarks, restored }: ContextHeader): Cached {
   const { from = 0, end = 0 } = costKeys ?? {};
   const incarnation = restored?.incarnation;
-  return { createdAt, incarnation, from, end, revision: undefined, runs: [] };
+  return { createdAt, incarnation, from, end, corrected: callMarks?.corrected, runs: [] };
+}
+
+function lacksModel({ usage, contextModel }: ModelCall): boolean {
+  return !usage.details?.model && contextModel === undefined;
 }
 
 function dayOf({ stampMs }: ModelCall): number {
@@ -240,8 +239,9 @@ function addCall(run: Run, { usage, stampMs }: ModelCall, nanos: number | null):
   run.cached += usage.cachedTokens;
   run.written += usage.details?.cacheWriteTokens ?? 0;
   run.output += usage.outputTokens;
-  run.nanos += nanos ?? 0;
-  run.unpriced += nanos === null ? 1 : 0;
+  if (!isMeasured(usage)) run.unmeasured = (run.unmeasured ?? 0) + 1;
+  else if (nanos === null) run.unpriced++;
+  else run.nanos += nanos;
   run.oldestMs = Math.min(run.oldestMs, stampMs);
   run.newestMs = Math.max(run.newestMs, stampMs);
 }

@@ -1,17 +1,22 @@
 /**
- * Prices of model calls: the operator's, else those bundled with genai-prices. The package only
- * finds a model, because its arithmetic takes a hundred times as long as reading a call.
+ * Prices of model calls: the operator's, else those bundled with genai-prices. The package finds a
+ * model, and prices its rare units such as searches and audio. Tokens are priced here, because its
+ * arithmetic takes many times as long as reading a call.
  */
-import type { calcPrice, ConditionalPrice, ModelInfo } from '@pydantic/genai-prices';
+import type { ConditionalPrice, ModelInfo, PriceVariant } from '@pydantic/genai-prices';
 import { LruCache } from '../../base/lru-cache.ts';
 import { DAY_MS } from '../../base/time.ts';
 import type { OwnPrices, Rate, Rates } from '../../config/prices-file.ts';
 import type { ModelCall } from '../../contexts/index.ts';
+import { providerId, type PricePackage, type Units } from './read-usage.ts';
 
 const MODELS_MAX = 10_000;
 const WITH_PROVIDER = /^([^/:]+)[/:](.+)$/;
 /** Ollama's tags, and OpenRouter's free variants: the table would take them for the maker's API. */
 const TAG = /:(?:free|latest|[\d.]+[bm]\b.*)$/;
+/** Programs reach other providers through the packages of these two, which then give their name. */
+const PROTOCOLS: readonly string[] = ['openai', 'anthropic'];
+const TOKEN_RATE = /^(?:(?:input|output|cache_read|cache_write(?:_1h)?)_mtok|requests_kcount)$/;
 const HOUR_SECONDS = 3600;
 /** Amounts are whole billionths of a dollar, so that no sum depends on the order of its parts. */
 export const NANOS_PER_USD = 1e9;
@@ -21,73 +26,148 @@ interface Period {
   readonly rates: Rates;
 }
 
+/** In each list, the first period that covers a time applies. */
+interface PriceList {
+  readonly own: readonly Period[];
+  readonly listed: readonly Period[];
+  /** Rates of the tier, which replace those of `listed`. */
+  readonly ofTier: readonly Period[];
+}
+
+/** Texts are '' where the report does not say. */
+interface Product {
+  readonly model: string;
+  readonly provider: string;
+  readonly tier: string;
+}
+
 type PricedCall = Pick<ModelCall, 'usage' | 'stampMs' | 'ttlSeconds'>;
+
+/** The table has a megabyte, so it is loaded when needed. It is never updated over the network. */
+export function loadPricePackage(): Promise<PricePackage> {
+  return import('@pydantic/genai-prices');
+}
 
 export class Prices {
   readonly #own: OwnPrices;
-  readonly #calcPrice: typeof calcPrice;
-  /** By model. The first period that covers a time applies. */
-  readonly #periods = new LruCache<readonly Period[]>(MODELS_MAX, () => 1);
+  readonly #package: PricePackage;
+  readonly #lists = new LruCache<PriceList>(MODELS_MAX, () => 1);
 
-  private constructor(own: OwnPrices, calculate: typeof calcPrice) {
+  private constructor(own: OwnPrices, pricePackage: PricePackage) {
     this.#own = own;
-    this.#calcPrice = calculate;
+    this.#package = pricePackage;
   }
 
-  /** Loads the table, which has a megabyte. It is never updated over the network. */
   static async load(own: OwnPrices): Promise<Prices> {
-    return new Prices(own, (await import('@pydantic/genai-prices')).calcPrice);
+    return new Prices(own, await loadPricePackage());
   }
 
-  /** null if the model had no known price at that time. */
-  ratesOf(model: string, ms: number): Rates | null {
-    let periods = this.#periods.get(model);
-    if (periods === undefined) this.#periods.keep(model, (periods = this.#find(model)));
-    for (const { covers, rates } of periods) if (covers(ms)) return rates;
-    return null;
+  /** null if the product had no known price at that time. */
+  ratesOf(product: Product, ms: number): Rates | null {
+    const key = `${product.provider}\n${product.tier}\n${product.model}`;
+    let list = this.#lists.get(key);
+    if (list === undefined) this.#lists.keep(key, (list = this.#find(product)));
+    const ratesIn = (periods: readonly Period[]) => periods.find(({ covers }) => covers(ms))?.rates;
+    const [own, listed, ofTier] = [ratesIn(list.own), ratesIn(list.listed), ratesIn(list.ofTier)];
+    return own ?? (ofTier === undefined ? listed : { ...listed, ...ofTier }) ?? null;
   }
 
   /** Billionths of a dollar; null if the price is unknown. */
   nanosOf(model: string, { usage, stampMs, ttlSeconds }: PricedCall): number | null {
-    const rates = this.ratesOf(model, stampMs);
-    if (rates === null) return null;
-    const { inputTokens: size, cachedTokens: cached, outputTokens: output } = usage;
-    const written = usage.details?.cacheWriteTokens ?? 0;
-    const { input_mtok: input, cache_read_mtok: read, cache_write_mtok: write } = rates;
-    const hourWrite = ttlSeconds >= HOUR_SECONDS ? rates.cache_write_1h_mtok : undefined;
-    const micros =
-      (size - cached - written) * rateAt(input, size) +
-      cached * rateAt(read ?? input, size) +
-      written * rateAt(hourWrite ?? write ?? input, size) +
-      output * rateAt(rates.output_mtok, size) +
-      1000 * rateAt(rates.requests_kcount, size);
+    const { provider = '', tier = '', passes = [] } = usage.details?.billing ?? {};
+    const plain = {
+      input_tokens: usage.inputTokens,
+      output_tokens: usage.outputTokens,
+      cache_read_tokens: usage.cachedTokens,
+      cache_write_tokens: usage.details?.cacheWriteTokens ?? 0,
+    };
+    let micros = 0;
+    for (const pass of passes.length > 0 ? passes : [null]) {
+      const rates = this.ratesOf({ model: pass?.model || model, provider, tier }, stampMs);
+      if (rates === null) return null;
+      const units: Record<string, number> = pass === null ? plain : {};
+      for (const { name, count } of pass?.units ?? []) units[name] = count;
+      // If the report does not tell the lifetime of its cache writes, the context's applies.
+      if (ttlSeconds >= HOUR_SECONDS) {
+        units['cache_write_1h_tokens'] ??= units['cache_write_tokens'] ?? 0;
+      }
+      micros += (pass && this.#rareMicros(rates, units)) ?? tokenMicros(rates, units);
+    }
     return Math.round(micros * 1000);
   }
 
-  #find(model: string): Period[] {
+  /** Null unless one of the units has a rate that only the package knows how to apply. */
+  #rareMicros(rates: Rates, units: Units): number | null {
+    const isCounted = (rate: string): boolean =>
+      /_hours$/.test(rate) || rate.replace(/_mtok$/, '_tokens').replace(/_kcount$/, '') in units;
+    if (!Object.keys(rates).some((rate) => !TOKEN_RATE.test(rate) && isCounted(rate))) return null;
+    const models = [{ id: 'm', match: { equals: 'm' }, prices: rates } as ModelInfo];
+    const provider = { id: '', name: '', api_pattern: '', models };
+    try {
+      return (this.#package.calcPrice(units, 'm', { provider })?.total_price ?? 0) * 1e6;
+    } catch {
+      // The counts contradict each other, or do not say how much of the audio was cached.
+      return null;
+    }
+  }
+
+  #find({ model, provider, tier }: Product): PriceList {
     const name = model.trim().toLowerCase();
-    const listed = this.#listed(name);
-    const names = [name, WITH_PROVIDER.exec(name)?.[2] ?? name];
+    const { listed, isOwnModel } = this.#listed(name, provider);
+    const bare = WITH_PROVIDER.exec(name)?.[2] ?? name;
+    const names = [...(provider === '' ? [] : [`${provider}/${name}`]), name, bare];
     const patterns = [...this.#own.keys()]
       .filter((own) => own.endsWith('*') && names.some((each) => each.startsWith(own.slice(0, -1))))
       .toSorted((a, b) => b.length - a.length);
     const own = [...names, listed?.id.toLowerCase() ?? '', ...patterns]
       .flatMap((key) => this.#own.get(key)?.toReversed() ?? [])
       .map(({ sinceMs, rates }) => ({ covers: (ms: number) => ms >= sinceMs, rates }));
-    return [...own, ...(listed === undefined ? [] : periodsOf(listed))];
+    const isOfTier = ({ when }: PriceVariant) => Object.values(when).every((is) => is === tier);
+    const variants = isOwnModel ? (listed?.price_variants?.filter(isOfTier) ?? []) : [];
+    return { own, listed: listed ? periodsOf(listed) : [], ofTier: variants.map(periodOf) };
   }
 
-  /** Also reads `provider/model`, `provider:model`, and the names of Gemini's API and Bedrock. */
-  #listed(name: string): ModelInfo | undefined {
-    const find = (id: string, providerId?: string): ModelInfo | undefined =>
-      this.#calcPrice({}, id, providerId === undefined ? {} : { providerId })?.model;
-    const [, provider, rest = ''] = WITH_PROVIDER.exec(name) ?? [];
-    const named = provider === undefined ? undefined : find(rest, provider);
-    const isBedrock = /^[a-z-]+\.[a-z]/.test(name);
-    const hosted = isBedrock ? find(name, 'aws') : undefined;
-    const found = named ?? hosted ?? find(name.replace(/^models\//, ''));
-    return found?.id.endsWith(TAG.exec(name)?.[0] ?? '') ? found : undefined;
+  /**
+   * Also reads `provider/model`, `provider:model`, and the names of Gemini's API and Bedrock.
+   * `isOwnModel`: false if the provider resells the model, and so lacks its maker's tiers.
+   */
+  #listed(name: string, provider: string): { listed?: ModelInfo; isOwnModel?: boolean } {
+    const { calcPrice, findProvider } = this.#package;
+    const find = (id: string, providerId?: string) =>
+      calcPrice({}, id, providerId === undefined ? {} : { providerId });
+    const [, prefix, rest = ''] = WITH_PROVIDER.exec(name) ?? [];
+    const isKnown = provider !== '' && findProvider({ providerId: provider })?.id === provider;
+    // OpenRouter's prices stand under the maker's name, so another prefix is not dropped.
+    const isPrefixed =
+      prefix === 'models' || (prefix && providerId(this.#package, prefix) === provider);
+    let found = isKnown
+      ? (find(name, provider) ?? (isPrefixed ? find(rest, provider) : null))
+      : null;
+    if (found === null && (!isKnown || PROTOCOLS.includes(provider))) {
+      const named = prefix === undefined ? null : find(rest, prefix);
+      const isBedrock = /^[a-z-]+\.[a-z]/.test(name);
+      found =
+        named ?? (isBedrock ? find(name, 'aws') : null) ?? find(name.replace(/^models\//, ''));
+      if (!found?.model.id.endsWith(TAG.exec(name)?.[0] ?? '')) return {};
+    }
+    if (found === null) return {};
+    return { listed: found.model, isOwnModel: found.provider.models.includes(found.model) };
   }
+}
+
+function tokenMicros(rates: Rates, units: Units): number {
+  const { input_tokens: size = 0, output_tokens: output = 0 } = units;
+  const { cache_read_tokens: cached = 0, cache_write_tokens: written = 0 } = units;
+  const { cache_write_1h_tokens: hour = 0 } = units;
+  const { input_mtok: input, cache_write_mtok: write = input } = rates;
+  return (
+    (size - cached - written) * rateAt(input, size) +
+    cached * rateAt(rates.cache_read_mtok ?? input, size) +
+    (written - hour) * rateAt(write, size) +
+    hour * rateAt(rates.cache_write_1h_mtok ?? write, size) +
+    output * rateAt(rates.output_mtok, size) +
+    1000 * rateAt(rates.requests_kcount, size)
+  );
 }
 
 function rateAt(rate: Rate | undefined, inputTokens: number): number {
@@ -103,10 +183,11 @@ function rateAt(rate: Rate | undefined, inputTokens: number): number {
 function periodsOf({ prices }: ModelInfo): Period[] {
   const all: ConditionalPrice[] = Array.isArray(prices) ? prices : [{ prices }];
   const fallback = all.slice(0, 1).map((first): ConditionalPrice => ({ prices: first.prices }));
-  return [...all.toReversed(), ...fallback].map(({ constraint, prices: rates }) => ({
-    covers: coverOf(constraint),
-    rates: rates as Rates,
-  }));
+  return [...all.toReversed(), ...fallback].map(periodOf);
+}
+
+function periodOf({ constraint, prices }: ConditionalPrice): Period {
+  return { covers: coverOf(constraint), rates: prices as Rates };
 }
 
 function coverOf(constraint: ConditionalPrice['constraint']): Period['covers'] {

@@ -17,6 +17,8 @@ export interface Sum {
   nanos: number;
   /** Calls without a price. */
   unpriced: number;
+  /** Calls of unknown size. Nodes of earlier versions leave it out. */
+  unmeasured?: number;
 }
 
 export interface Row extends Sum {
@@ -127,6 +129,7 @@ function addTo(sum: Sum, more: Sum): void {
   sum.output += more.output;
   sum.nanos += more.nanos;
   sum.unpriced += more.unpriced;
+  if (more.unmeasured) sum.unmeasured = (sum.unmeasured ?? 0) + more.unmeasured;
 }
 
 function compareKeys(a: RowPosition, b: RowPosition): number {

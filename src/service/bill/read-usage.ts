@@ -1,0 +1,164 @@
+/**
+ * Reader of usage objects, as providers and frameworks write them. The extractors of genai-prices
+ * read the providers' shapes. This file adds the frameworks' shapes, and what a provider charges
+ * beside the counts that the package reads.
+ */
+import type * as GenaiPrices from '@pydantic/genai-prices';
+import { isObject, type JsonObject } from '../../base/json.ts';
+import { respelled } from '../../base/parts/gemini-spelling.ts';
+
+export type PricePackage = typeof GenaiPrices;
+type Extractor = GenaiPrices.UsageExtractor;
+
+/** Counts by the names of genai-prices. Each includes its more specific ones. */
+export type Units = Readonly<Record<string, number>>;
+
+/** One pass of a model over a prompt. `model`: '' for that of the call. */
+export interface ReadPass {
+  readonly model: string;
+  readonly units: Units;
+}
+
+/** The APIs that other servers imitate. */
+const COMMON_APIS = [
+  ['openai', 'chat'],
+  ['openai', 'responses'],
+  ['anthropic', 'default'],
+  ['google', 'default'],
+  ['aws', 'default'],
+] as const;
+
+/** For each unit, the paths whose counts add up to it. */
+const OTHER_SHAPES: readonly Readonly<Record<string, string>>[] = [
+  // LangChain. Its package for OpenAI puts the tier before some names.
+  {
+    input_tokens: 'input_tokens',
+    output_tokens: 'output_tokens',
+    cache_read_tokens: ['', 'flex_', 'priority_']
+      .map((tier) => `input_token_details.${tier}cache_read`)
+      .join(' '),
+    cache_write_tokens: 'input_token_details.cache_creation',
+    cache_write_5m_tokens: 'input_token_details.ephemeral_5m_input_tokens',
+    cache_write_1h_tokens: 'input_token_details.ephemeral_1h_input_tokens',
+    input_audio_tokens: 'input_token_details.audio',
+    output_audio_tokens: 'output_token_details.audio',
+    output_reasoning_tokens: 'output_token_details.reasoning',
+  },
+  // The AI SDK, and the Agents SDK for JavaScript.
+  {
+    input_tokens: 'inputTokens inputTokens.total',
+    output_tokens: 'outputTokens outputTokens.total',
+    cache_read_tokens:
+      'inputTokenDetails.cacheReadTokens inputTokens.cacheRead inputTokensDetails.cached_tokens',
+    cache_write_tokens:
+      'inputTokenDetails.cacheWriteTokens inputTokens.cacheWrite inputTokensDetails.cache_write_tokens',
+  },
+  // Mastra, and the AI SDK 5.
+  {
+    input_tokens: 'inputTokens promptTokens',
+    output_tokens: 'outputTokens completionTokens',
+    cache_read_tokens: 'cachedInputTokens promptTokensDetails.cachedTokens',
+    cache_write_tokens: 'cacheCreationInputTokens',
+  },
+  // Pydantic AI has the names of genai-prices.
+  Object.fromEntries(
+    `input output cache_read cache_write cache_write_5m cache_write_1h input_audio output_audio
+      cache_audio_read input_image output_image output_reasoning`
+      .split(/\s+/)
+      .map((name) => [`${name}_tokens`, `${name}_tokens`]),
+  ),
+  // Ollama's own API.
+  { input_tokens: 'prompt_eval_count', output_tokens: 'eval_count' },
+];
+
+const OTHER_EXTRACTORS = OTHER_SHAPES.map((shape): Extractor => {
+  const mappings = Object.entries(shape).flatMap(([dest, paths]) =>
+    paths.split(' ').map((path) => ({ dest, path: path.split('.'), required: false })),
+  );
+  return { api_flavor: 'default', model_path: 'model', root: 'usage', mappings };
+});
+
+/** Passes that Anthropic lists in `iterations` and leaves out of its other counts. */
+const SIDE_PASSES: readonly unknown[] = ['compaction', 'advisor_message'];
+
+/**
+ * The id in genai-prices of a provider's name or URL. An unknown name stays, and of an unknown URL
+ * only the host: the rest may hold a key.
+ */
+export function providerId({ findProvider }: PricePackage, given: string): string {
+  const name = given.trim().toLowerCase();
+  if (/^https?:\/\//.test(name)) {
+    return findProvider({ providerApiUrl: name })?.id ?? URL.parse(name)?.host ?? '';
+  }
+  // Frameworks add the API or the model's maker: `azure.responses`, `vertex.anthropic.messages`.
+  const [head = ''] = name.split('.');
+  const spellings = [head.replace(/^azure.*/, 'azure'), head.replace(/[-_]?ai$/, ''), `${head}ai`];
+  const isProtocol = head.includes('compatible');
+  const found = spellings.map((providerId) => findProvider({ providerId })).find(Boolean);
+  return isProtocol || found === undefined ? head : found.id;
+}
+
+/** The passes of a call, its own first. Empty if the object counts nothing, null if it is unknown. */
+export function readUsage(
+  prices: PricePackage,
+  provider: string,
+  usage: JsonObject,
+): ReadPass[] | null {
+  const { raw, iterations } = usage;
+  const inner = isObject(raw) ? readUsage(prices, provider, raw) : null;
+  if (inner !== null && inner.length > 0) return inner;
+  const side = (Array.isArray(iterations) ? iterations : [])
+    .filter(isObject)
+    .filter(({ type }) => SIDE_PASSES.includes(type));
+  const passes = [usage, ...side].map((pass, i) => ({
+    model: i > 0 && typeof pass['model'] === 'string' ? pass['model'] : '',
+    units: unitsOf(prices, provider, pass),
+  }));
+  if (passes.some(({ units }) => sizeOf(units) > 0)) return passes;
+  return hasCount(usage) ? null : [];
+}
+
+/** The reading with the most units. Of equal ones, the provider's own extractor wins. */
+function unitsOf(prices: PricePackage, provider: string, given: JsonObject): Units {
+  const extractorsOf = (id: string) => prices.findProvider({ providerId: id })?.extractors ?? [];
+  const extractors = [
+    // Cohere's `tokens` include those that it does not charge.
+    ...extractorsOf(provider).filter(({ api_flavor }) => api_flavor !== 'tokens'),
+    ...COMMON_APIS.flatMap(([id, api]) => extractorsOf(id).filter((of) => of.api_flavor === api)),
+    ...OTHER_EXTRACTORS,
+  ];
+  const usage =
+    'prompt_token_count' in given ? JSON.parse(respelled(JSON.stringify(given))) : given;
+  let best: Units = {};
+  for (const extractor of extractors) {
+    const units = extract(prices, extractor, usage);
+    if (sizeOf(units) > sizeOf(best)) best = units;
+  }
+  const { input_tokens: input = 0, output_tokens: output = 0 } = best;
+  // Some count thinking only in the total.
+  const total = Number(usage.total_tokens ?? usage.totalTokens);
+  return input > 0 && total > input + output ? { ...best, output_tokens: total - input } : best;
+}
+
+/** Empty if the object has another shape. */
+function extract(prices: PricePackage, extractor: Extractor, usage: JsonObject): Units {
+  // The root is a path in the whole response.
+  const [first, ...below] = [extractor.root].flat();
+  const root = ['usage', ...(first === 'usage' ? below : [])];
+  const extractors = [{ ...extractor, root, api_flavor: 'default' }];
+  const provider = { id: '', name: '', api_pattern: '', models: [], extractors };
+  try {
+    return prices.extractUsage(provider, { usage }).usage as Units;
+  } catch {
+    return {};
+  }
+}
+
+function sizeOf(units: Units): number {
+  return Object.values(units).filter((count) => count > 0).length;
+}
+
+function hasCount(value: unknown): boolean {
+  if (typeof value === 'object' && value !== null) return Object.values(value).some(hasCount);
+  return typeof value !== 'boolean' && Math.abs(Number(value)) > 0;
+}

@@ -1,0 +1,235 @@
+/** The body of POST …/usage, and the report that the log stores of it. */
+import { isObject, type JsonObject } from '../../base/json.ts';
+import { parseTime } from '../../base/time.ts';
+import { closed, invalid, shorten, type ValueOf } from '../../base/validation.ts';
+import { USAGE_TOKENS_MAX, type Pass, type Usage } from '../../contexts/index.ts';
+import { loadPricePackage } from './prices.ts';
+import { providerId, readUsage, type ReadPass } from './read-usage.ts';
+
+const NAME_BYTES_MAX = 256;
+const TOKENS = { type: 'integer', minimum: 0, maximum: USAGE_TOKENS_MAX } as const;
+const NAME = { type: ['string', 'null'], maxLength: NAME_BYTES_MAX } as const;
+const COUNTS = [
+  'input_tokens',
+  'output_tokens',
+  'cached_tokens',
+  'cache_write_tokens',
+  'cache_write_1h_tokens',
+] as const;
+/** The units that every stored call has as fields. */
+const PLAIN_UNIT = /^(input|output|cache_read|cache_write)_tokens$/;
+/** Ollama draws its ids from a thousand numbers. */
+const REPEATING_ID = /^chatcmpl-\d{1,3}$/;
+
+const FIELDS = {
+  version: {
+    type: 'integer',
+    minimum: 0,
+    description: 'Version of the window that was sent; absent: the newest, and a bill only.',
+  },
+  id: {
+    ...NAME,
+    description: 'Names the call. Of reports with one id, that with the most tokens counts.',
+  },
+  provider: {
+    ...NAME,
+    maxLength: 2048,
+    description: 'Name of the provider that served the call, or the URL that was called.',
+  },
+  model: { ...NAME, description: 'Model of this call; absent: that of the context.' },
+  service_tier: { ...NAME, description: 'Tier that served the call, such as flex or batch.' },
+  usage: {
+    type: ['object', 'null'],
+    additionalProperties: true,
+    description: 'Usage object of the provider or framework, in place of the counts of tokens.',
+  },
+  input_tokens: { ...TOKENS, minimum: 1, description: 'Including cached tokens.' },
+  output_tokens: { ...TOKENS, description: 'Tokens of the answer, including thinking.' },
+  cached_tokens: { ...TOKENS, description: 'Cached tokens among input_tokens.' },
+  cache_write_tokens: {
+    ...TOKENS,
+    description: 'Tokens among input_tokens that were written to the prompt cache.',
+  },
+  cache_write_1h_tokens: {
+    ...TOKENS,
+    description: 'Tokens among cache_write_tokens that are cached for one hour.',
+  },
+  tool_tokens: { ...TOKENS, description: 'Tokens of tool definitions among the input, if known.' },
+  at: {
+    type: 'string',
+    description: 'Time of the call, in RFC 3339; absent or in the future: now.',
+  },
+  calibrate: {
+    type: 'boolean',
+    description: 'false: a bill only, which says nothing about the size of the window.',
+  },
+  refused: {
+    type: 'boolean',
+    description:
+      'true: the provider refused the window as too long, and input_tokens is the size that its error names. The next window fits. It is no bill.',
+  },
+  step: {
+    type: 'integer',
+    minimum: 0,
+    maximum: 1_000_000,
+    description: 'Number of a further call of the same answer, from 1. It is a bill only.',
+  },
+} as const;
+
+export const USAGE_BODY = {
+  ...closed(FIELDS, []),
+  examples: [{ version: 83, input_tokens: 5120 }],
+} as const;
+export type ReportFields = ValueOf<typeof USAGE_BODY>;
+
+/** Throws ApiError invalid_request, with `path`. */
+export async function readReport(fields: ReportFields): Promise<Usage> {
+  const { version, tool_tokens: toolTokens = 0, step = 0, refused = false, at } = fields;
+  const { provider, passes } = await passesOf(fields);
+  const sum = (unit: string): number =>
+    passes.reduce((all, { units }) => all + (units[unit] ?? 0), 0);
+  const inputTokens = sum('input_tokens');
+  if (passes.length === 0 && (!fields.id || refused)) {
+    throw invalid(
+      fields.usage ? 'usage' : 'input_tokens',
+      'The report counts no tokens. Send input_tokens or usage, or only an id for a call of unknown size.',
+    );
+  }
+  if (toolTokens > inputTokens) {
+    throw invalid('tool_tokens', 'tool_tokens are part of input_tokens and cannot exceed them.');
+  }
+  if (refused && (fields.calibrate === false || step > 0 || version === undefined)) {
+    throw invalid(
+      'refused',
+      'refused reports the size of a window, while step, calibrate: false and a missing version report a bill only. Send one or the other.',
+    );
+  }
+  const isWindow = version !== undefined && step === 0 && inputTokens > 0;
+  // The counts of several passes, or of a search, are more than the window.
+  const isOnePass = passes.length === 1 && sum('web_searches') + sum('input_tool_tokens') === 0;
+  const { iterations } = rawOf(fields);
+  const hasLoop = Array.isArray(iterations) && iterations.length > 1;
+  const details = {
+    calibrate: fields.calibrate !== false && isWindow && isOnePass && !hasLoop,
+    step,
+    model: fields.model ?? '',
+    cacheWriteTokens: sum('cache_write_tokens'),
+    refused,
+    ...timeOfCall(at),
+  };
+  const billing = {
+    id: REPEATING_ID.test(fields.id ?? '') ? `${fields.id}/${inputTokens}` : (fields.id ?? ''),
+    provider,
+    tier: fields.service_tier || nameIn(rawOf(fields)['service_tier']),
+    isNewest: version === undefined,
+    passes: storedPasses(passes),
+  };
+  const usage = {
+    version: version ?? 0,
+    inputTokens,
+    outputTokens: sum('output_tokens'),
+    cachedTokens: sum('cache_read_tokens'),
+    toolTokens,
+  };
+  if (Math.max(inputTokens, usage.outputTokens) > USAGE_TOKENS_MAX) {
+    throw invalid('usage', `usage counts more than ${USAGE_TOKENS_MAX} tokens.`);
+  }
+  // A report that says no more than older nodes know is written in their format.
+  const { passes: stored, ...names } = billing;
+  const hasBilling = stored.length > 0 || Object.values(names).some(Boolean);
+  if (hasBilling) return { ...usage, details: { ...details, billing } };
+  const { calibrate, ...others } = details;
+  const isPlain = calibrate && at === undefined && !Object.values(others).some(Boolean);
+  return isPlain ? usage : { ...usage, details };
+}
+
+async function passesOf(fields: ReportFields): Promise<{ provider: string; passes: ReadPass[] }> {
+  const { usage } = fields;
+  if (!fields.provider && !usage) return { provider: '', passes: countedPass(fields) };
+  const prices = await loadPricePackage();
+  const isRouted = 'is_byok' in rawOf(fields);
+  // Only OpenRouter writes that field. Programs reach it through OpenAI's packages.
+  const provider = isRouted ? 'openrouter' : nameIn(providerId(prices, fields.provider ?? ''));
+  if (!usage) return { provider, passes: countedPass(fields) };
+  const count = COUNTS.find((name) => fields[name] !== undefined);
+  if (count !== undefined) throw invalid(count, `Send either usage or ${count}, not both.`);
+  const passes = readUsage(prices, provider, usage);
+  if (passes !== null) return { provider, passes: passes.map(consistent) };
+  throw invalid(
+    'usage',
+    `usage has no counts of tokens that the store knows, only ${shorten(Object.keys(usage).join(', '))}. Send the provider's own usage object, or input_tokens and output_tokens.`,
+  );
+}
+
+function countedPass(fields: ReportFields): ReadPass[] {
+  const { input_tokens: input, cached_tokens: cached = 0, cache_write_1h_tokens: hour } = fields;
+  const { output_tokens: output = 0, cache_write_tokens: written = hour ?? 0 } = fields;
+  if (input === undefined) {
+    if (output + cached + written === 0) return [];
+    throw invalid('input_tokens', 'input_tokens is missing: the other counts need it.');
+  }
+  const advice =
+    'are part of input_tokens. If the provider reports them separately, as Anthropic does, send the sum as input_tokens.';
+  if (cached > input) throw invalid('cached_tokens', `cached_tokens ${advice}`);
+  if (cached + written > input) {
+    throw invalid('cache_write_tokens', `cache_write_tokens and cached_tokens ${advice}`);
+  }
+  if ((hour ?? 0) > written) {
+    throw invalid('cache_write_1h_tokens', 'cache_write_1h_tokens are part of cache_write_tokens.');
+  }
+  const units = {
+    input_tokens: input,
+    output_tokens: output,
+    cache_read_tokens: cached,
+    cache_write_tokens: written,
+    ...(hour !== undefined && { cache_write_1h_tokens: hour }),
+  };
+  return [{ model: '', units }];
+}
+
+/** Whole tokens, with no part above its sum. Nobody can correct what a provider has answered. */
+function consistent({ model, units }: ReadPass): ReadPass {
+  const count = (name: string): number => Math.round(units[`${name}_tokens`] ?? 0);
+  const cached = Math.min(count('cache_read'), count('input'));
+  const byLifetime = count('cache_write_5m') + count('cache_write_1h');
+  const written = Math.min(Math.max(count('cache_write'), byLifetime), count('input') - cached);
+  const hour = Math.min(count('cache_write_1h'), written);
+  const { cache_write_5m_tokens: _, ...others } = units;
+  const whole = {
+    input_tokens: count('input'),
+    output_tokens: count('output'),
+    cache_read_tokens: cached,
+    cache_write_tokens: written,
+    ...((byLifetime > 0 || 'cache_write_1h_tokens' in units) && { cache_write_1h_tokens: hour }),
+  };
+  return { model: nameIn(model), units: { ...others, ...whole } };
+}
+
+/** Empty if the fields of the call say all. A zero stays only to say that no write lasts an hour. */
+function storedPasses(passes: readonly ReadPass[]): Pass[] {
+  const stored = passes.map(({ model, units }) => ({
+    model,
+    units: Object.entries(units)
+      .filter(([name, count]) => (name.includes('_1h_') ? units['cache_write_tokens'] : count))
+      .map(([name, count]) => ({ name, count })),
+  }));
+  const isPlain =
+    stored.length === 1 && stored[0]?.units.every(({ name }) => PLAIN_UNIT.test(name));
+  return isPlain ? [] : stored;
+}
+
+/** The provider's own object, which a framework keeps in `raw`. */
+function rawOf({ usage }: ReportFields): JsonObject {
+  return isObject(usage?.['raw']) ? rawOf({ usage: usage['raw'] }) : (usage ?? {});
+}
+
+function nameIn(value: unknown): string {
+  return typeof value === 'string' ? value.slice(0, NAME_BYTES_MAX).toWellFormed() : '';
+}
+
+function timeOfCall(at: string | undefined): { atMs?: number } {
+  if (at === undefined) return {};
+  const atMs = parseTime(at) ?? -1;
+  if (atMs >= 0) return { atMs };
+  throw invalid('at', 'at must be a time from 1970 on, with its zone: 2026-01-05T09:30:00Z.');
+}
