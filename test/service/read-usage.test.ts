@@ -74,6 +74,12 @@ const WRITING = {
     cacheCreationInputTokens: 200,
     outputTokens: 50,
   },
+  'Google ADK with Claude': {
+    prompt_token_count: 1000,
+    cached_content_token_count: 300,
+    cache_creation_input_tokens: 200,
+    candidates_token_count: 50,
+  },
   'Pydantic AI': {
     input_tokens: 1000,
     cache_read_tokens: 300,
@@ -95,6 +101,15 @@ const READING = {
     candidates_token_count: 50,
     thoughts_token_count: null,
   },
+  'Google ADK with OpenAI': {
+    prompt_token_count: 1000,
+    cached_content_token_count: 300,
+    candidates_token_count: 50,
+    thoughts_token_count: 30,
+    total_token_count: 1050,
+  },
+  Codex: { input_tokens: 1000, cached_input_tokens: 300, output_tokens: 50 },
+  Moonshot: { prompt_tokens: 1000, cached_tokens: 300, completion_tokens: 50 },
   'thinking only in the total': {
     input_tokens: 1000,
     input_token_details: { flex_cache_read: 300 },

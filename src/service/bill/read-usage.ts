@@ -67,6 +67,12 @@ const OTHER_SHAPES: readonly Readonly<Record<string, string>>[] = [
       .split(/\s+/)
       .map((name) => [`${name}_tokens`, `${name}_tokens`]),
   ),
+  // Codex, and servers that put the cached tokens beside OpenAI's counts.
+  {
+    input_tokens: 'input_tokens prompt_tokens',
+    output_tokens: 'output_tokens completion_tokens',
+    cache_read_tokens: 'cached_input_tokens cached_tokens',
+  },
   // Ollama's own API.
   { input_tokens: 'prompt_eval_count', output_tokens: 'eval_count' },
 ];
@@ -134,10 +140,26 @@ function unitsOf(prices: PricePackage, provider: string, given: JsonObject): Uni
     const units = extract(prices, extractor, usage);
     if (sizeOf(units) > sizeOf(best)) best = units;
   }
+  if ('promptTokenCount' in usage) return withOtherModels(best, usage);
   const { input_tokens: input = 0, output_tokens: output = 0 } = best;
   // Some count thinking only in the total.
   const total = Number(usage.total_tokens ?? usage.totalTokens);
   return input > 0 && total > input + output ? { ...best, output_tokens: total - input } : best;
+}
+
+/**
+ * Google ADK gives every model's usage in Gemini's shape. It adds cache writes, and has the
+ * thinking of OpenAI's models both in the answer's tokens and beside them.
+ */
+function withOtherModels(units: Units, usage: JsonObject): Units {
+  const { input_tokens: input = 0, output_tokens: output = 0 } = units;
+  const once = output - (units['output_reasoning_tokens'] ?? 0);
+  const { totalTokenCount: total, cacheCreationInputTokens: written } = usage;
+  return {
+    ...units,
+    ...(once > 0 && total === input + once && { output_tokens: once }),
+    ...(typeof written === 'number' && written > 0 && { cache_write_tokens: written }),
+  };
 }
 
 /** Empty if the object has another shape. */
