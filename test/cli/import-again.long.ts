@@ -153,7 +153,7 @@ const entryAt = (index: number, more: Partial<Entry> = {}): Entry => ({
   time: Date.parse(dayOf(1)) + index,
   ...more,
 });
-const USAGE = { input_tokens: 1000, output_tokens: 10, model: 'gpt-4o' };
+const USAGE = { usage: { input_tokens: 1000, output_tokens: 10 }, model: 'gpt-4o' };
 
 test('recorded usage is billed once, also beyond the calls that a node compares', async () => {
   const entries = Array.from({ length: 600 }, (_, i) => entryAt(i, i % 2 ? { usage: USAGE } : {}));
@@ -170,11 +170,46 @@ test('recorded usage is billed once, also beyond the calls that a node compares'
   assert.match(await output('costs', '--by', 'day', '--csv'), /^"2025-01-01",300,/m);
 });
 
+test('a transcript has its whole price, and a call that was imported without its id stays one call', async () => {
+  const model = 'claude-sonnet-4-6';
+  const counts = { input_tokens: 1000, output_tokens: 100 };
+  const usage = {
+    ...counts,
+    cache_creation_input_tokens: 10_000,
+    cache_creation: { ephemeral_5m_input_tokens: 0, ephemeral_1h_input_tokens: 10_000 },
+    iterations: [
+      { type: 'compaction', input_tokens: 100_000, output_tokens: 1000 },
+      { type: 'message', ...counts },
+    ],
+  };
+  const transcript = (sessionId: string, more: object): string => {
+    const answer = { id: 'msg_1', role: 'assistant', model, content: 'Hello', ...more };
+    const lines = [
+      { type: 'user', uuid: 'q', parentUuid: null, message: { role: 'user', content: 'Hi' } },
+      { type: 'assistant', uuid: 'a', parentUuid: 'q', message: answer },
+    ].map((line) => JSON.stringify({ ...line, sessionId }));
+    return save(lines.join('\n'), sessionId);
+  };
+  await output('import', transcript('price-old', {}));
+  const earlier = { version: 1, step: 0, input_tokens: 11_000, output_tokens: 100 };
+  await client.context('price-old').usage({ ...earlier, model, calibrate: false });
+  for (const id of ['price-old', 'price-new', 'price-new'])
+    await output('import', transcript(id, { usage }));
+  const totalOf = async (prefix: string) => (await client.costs({ prefix })).total;
+  assert.partialDeepStrictEqual(await totalOf('price-old'), { calls: 1, input_tokens: 11_000 });
+  // A million tokens cost $3 as input, $6 as a cache write for an hour, and $15 as output.
+  assert.partialDeepStrictEqual(await totalOf('price-new'), { calls: 1, usd: 0.3795 });
+});
+
 test('a call is billed once, though several entries or branches have it', async () => {
   await store('tree', [
     entryAt(0),
-    entryAt(1, { usage: { ...USAGE, call: 'a' } }),
-    { message: null, node: 'end', usage: { ...USAGE, output_tokens: 50, call: 'a' } },
+    entryAt(1, { usage: { ...USAGE, id: 'a' } }),
+    {
+      message: null,
+      node: 'end',
+      usage: { usage: { ...USAGE.usage, output_tokens: 50 }, id: 'a' },
+    },
     entryAt(2),
     entryAt(3, { usage: USAGE }),
     entryAt(5, { parent: 'm2', usage: USAGE }),

@@ -7,11 +7,13 @@ import {
   type ForeignMessage,
   type Json,
 } from '../../cli/src/formats/index.ts';
+import type { RecordedUsage } from '../../cli/src/formats/format.ts';
 import { checkMap, parseMap } from '../../cli/src/formats/map-option.ts';
 import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
 import { Spool } from '../../cli/src/import/spool.ts';
+import { readReport } from '../../src/service/index.ts';
 import { classifyPart } from '../../src/base/parts/tool-parts.ts';
 import { PartRole } from '../../src/contexts/index.ts';
 import { partType } from '../../src/base/parts/part-types.ts';
@@ -220,23 +222,55 @@ test('text after a call of the Gemini CLI that has no id is kept', async () => {
   assert.equal(chats['s']?.slice(-PLAIN.length), PLAIN);
 });
 
-/** Model, input, output, cached and written tokens of each entry that has usage. */
-function usages(...records: object[]): string[] {
+function recorded(...records: object[]): RecordedUsage[] {
   const formats = createFormats();
   return records.map(objectIn).flatMap((record) => {
     const result = formats
       .find(({ recognises }) => recognises(record))
       ?.read(record, { options: {}, isCsv: false, note: () => {} });
     const entries = result && 'entries' in result ? result.entries : [];
-    return entries.flatMap(({ usage: each }) =>
-      each === undefined
-        ? []
-        : `${each.model} ${each.input_tokens} ${each.output_tokens} ${each.cached_tokens} ${each.cache_write_tokens ?? 0}`,
-    );
+    return entries.flatMap(({ usage }) => usage ?? []);
   });
 }
 
-test('recorded usage has cached input and reasoning in its sums, and each call once', () => {
+/** Model, input, output, cached and written tokens of each call, as a node reads them. */
+async function usages(...records: object[]): Promise<string[]> {
+  const reports = recorded(...records).map((call) => readReport(JSON.parse(JSON.stringify(call))));
+  return (await Promise.all(reports)).map(
+    ({ inputTokens, outputTokens, cachedTokens, details }) =>
+      `${details?.model} ${inputTokens} ${outputTokens} ${cachedTokens} ${details?.cacheWriteTokens}`,
+  );
+}
+
+test('a recorded call keeps its id, provider and tier', () => {
+  const usage = { prompt_tokens: 100, completion_tokens: 9 };
+  const logged = (more: object): object => ({
+    request: { messages: [question] },
+    response: { usage, choices: [{ message: answer }], ...more },
+  });
+  const response_metadata = { model_provider: 'groq', service_tier: 'flex' };
+  const extra = { metadata: { ls_provider: 'groq' } };
+  const attributes = { 'gen_ai.prompt': Q, 'gen_ai.completion': A, 'gen_ai.system': 'groq' };
+  const cases: [object, Partial<RecordedUsage>][] = [
+    [
+      logged({ id: 'chatcmpl-a', service_tier: 'flex' }),
+      { id: 'chatcmpl-a', service_tier: 'flex' },
+    ],
+    [logged({ id: 'gen-1', provider: 'Together' }), { provider: 'openrouter' }],
+    [
+      { messages: [question, { ...answer, usage_metadata: usage, response_metadata }] },
+      { provider: 'groq', service_tier: 'flex' },
+    ],
+    [{ run_type: 'llm', inputs: question, outputs: answer, extra, ...usage }, { provider: 'groq' }],
+    [
+      { spanId: 's', attributes: { ...attributes, 'gen_ai.usage.input_tokens': 100 } },
+      { provider: 'groq' },
+    ],
+  ];
+  for (const [record, call] of cases) assert.partialDeepStrictEqual(recorded(record), [call]);
+});
+
+test('recorded usage has cached input and reasoning in its sums, and each call once', async () => {
   const model = 'm';
   const openAi = {
     prompt_tokens: 100,
@@ -268,7 +302,9 @@ test('recorded usage has cached input and reasoning in its sums, and each call o
         response: { model, usage: openAi, choices: [{ message: answer }] },
       },
     ],
-    [{ messages: [question, { ...answer, model, usage: openAi }] }],
+    ...[openAi, counted, { prompt_tokens: 100, completion_tokens: 9, cached_tokens: 60 }].map(
+      (usage) => [{ messages: [question, { ...answer, model, usage }] }],
+    ),
     [
       generation([question, ai, question], A, { model, usageDetails }),
       generation(Q, A, { name: 'ai.generateText', usageDetails }),
@@ -317,7 +353,7 @@ test('recorded usage has cached input and reasoning in its sums, and each call o
     ],
   ];
   for (const records of files) {
-    assert.deepEqual(usages(...records), ['m 100 9 60 0'], JSON.stringify(records));
+    assert.deepEqual(await usages(...records), ['m 100 9 60 0'], JSON.stringify(records));
   }
   const usage = {
     input_tokens: 10,
@@ -326,7 +362,7 @@ test('recorded usage has cached input and reasoning in its sums, and each call o
     output_tokens: 9,
   };
   const entry = claude('a', 'q', A, { message: { content: A, model, usage } });
-  assert.deepEqual(usages(entry), ['m 100 9 60 30']);
+  assert.deepEqual(await usages(entry), ['m 100 9 60 30']);
 });
 
 test('the refusal of unknown rows has a --map that reads them', async () => {

@@ -54,7 +54,7 @@ test('each mapped row is a call of its own, also if "id" names the conversation'
   const { conversation } = await planned(['id,q,a,prompt_tokens\n7,q,a,10\n7,q,a,20\n'], { map });
   const calls = [...conversation.calls.values()].flat();
   assert.deepEqual(
-    calls.map(({ input_tokens: tokens }) => tokens),
+    calls.map(({ usage }) => usage['input_tokens']),
     [10, 20],
   );
 });
@@ -66,7 +66,7 @@ test('a response in a cell has its usage', async () => {
   ].map((value) => `"${JSON.stringify(value).replaceAll('"', '""')}"`);
   const map = parseMap('question=q,answer=a');
   const { conversation, texts } = await planned([`q,a\n${cells.join()}\n`], { map });
-  assert.deepEqual([texts, conversation.calls.get(1)?.[0]?.input_tokens], ['q a', 10]);
+  assert.deepEqual([texts, conversation.calls.get(1)?.[0]?.usage['input_tokens']], ['q a', 10]);
 });
 
 test('the command that brings a deleted conversation back names its tenant', async () => {

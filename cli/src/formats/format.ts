@@ -25,20 +25,14 @@ export interface Position {
   readonly follows?: boolean | undefined;
 }
 
-/** The tokens that a provider counted for one model call, as in `POST /usage`. */
+/** One model call, as in `POST /usage`. */
 export interface RecordedUsage {
-  /** With those that were read from a cache or written to it. */
-  readonly input_tokens: number;
-  /** With those of reasoning. */
-  readonly output_tokens?: number | undefined;
-  readonly cached_tokens?: number | undefined;
-  readonly cache_write_tokens?: number | undefined;
+  readonly usage: Json;
+  readonly provider?: string | undefined;
   readonly model?: string | undefined;
-  /**
-   * The provider's id of the call or its answer. Entries of a conversation that have the same
-   * are one call, with the numbers of the last.
-   */
-  readonly call?: string | undefined;
+  readonly service_tier?: string | undefined;
+  /** Entries of a conversation that have the same id are one call, with the usage of the last. */
+  readonly id?: string | undefined;
 }
 
 export interface Entry extends Position {

@@ -165,7 +165,7 @@ export class MappedRows implements Format {
     const position = readPosition(fields, time === undefined ? reading : undated);
     const when = readTime(this.#get(row, time), reading) ?? position.time;
     const metadata = filtered(fields.rest(), isFilled);
-    const counts = { usage: filtered(metadata, (_, key) => /token/i.test(key)) };
+    const counts = { tokens: filtered(metadata, (_, key) => /token/i.test(key)) };
     // The id of a row may be that of its conversation, and not of its call.
     const usage =
       usageIn(answer && unpacked(valueAt(row, answer))) ??

@@ -129,7 +129,7 @@ export function codex(): Format {
       // The event is repeated with the same total until the next call.
       const { last_token_usage: last, total_token_usage: total } = objectIn(payload['info']);
       const id = `${session}-${idOf(objectIn(total)['total_tokens']) ?? count}`;
-      const usage = usageIn({ usage: last, model, id });
+      const usage = usageIn({ tokens: last, model, id });
       if (usage !== undefined) {
         if (id === counted) return null;
         counted = id;

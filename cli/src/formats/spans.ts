@@ -44,6 +44,7 @@ export const OPENTELEMETRY: Format = {
     if (messages === undefined) return skip('have no messages in their attributes', reading);
     const system = first('gen_ai.system_instructions');
     const model = first('gen_ai.response.model', 'gen_ai.request.model', 'llm.model_name');
+    const provider = first('gen_ai.provider.name', 'gen_ai.system', 'llm.provider');
     // The span of an agent adds up the calls inside it.
     const isCall = first('gen_ai.operation.name') !== 'invoke_agent';
     const call = {
@@ -51,7 +52,7 @@ export const OPENTELEMETRY: Format = {
       input: Array.isArray(messages) ? { system, messages } : messages,
       response: messagesOf(first(...OUTPUTS)),
       time: fields.first('endtimeunixnano', 'endtime', 'starttimeunixnano', 'starttime'),
-      usage: isCall ? usageIn({ usage: countsOf(first), model }) : undefined,
+      usage: isCall ? usageIn({ tokens: countsOf(first), model, provider }) : undefined,
       metadata: {
         model,
         trace_id: fields.get('traceid') ?? objectIn(record['context'])['trace_id'],

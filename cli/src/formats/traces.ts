@@ -70,7 +70,8 @@ export const LANGSMITH: Format = {
     if (children.length > 0 && (isStep || requestOf(input) === null)) return { records: children };
     if (isStep) return skip('are no model calls', reading);
     const metadata = { ...record, ...objectIn(objectIn(unpacked(extra))['metadata']) };
-    const own = { usage: record, model: metadata['ls_model_name'] };
+    const { ls_model_name: model, ls_provider: provider } = metadata;
+    const own = { tokens: record, model, provider };
     const usage = type === 'llm' ? (usageIn(modelled(response, own)) ?? usageIn(own)) : undefined;
     return readTrace({ id, input, response, time, usage, metadata }, reading);
   },
@@ -108,8 +109,8 @@ export function readTrace(
   }
 }
 
-function modelled(response: unknown, { model }: Json): Json {
-  return { model, ...objectIn(response) };
+function modelled(response: unknown, { model, provider }: Json): Json {
+  return { model, provider, ...objectIn(response) };
 }
 
 /** An output that is no message is the answer only if the request asked for JSON. */

@@ -1,12 +1,12 @@
-/** The token counts that providers, frameworks and tracing tools record for a model call. */
-import { Fields, idOf, isJson, isText, objectIn, unpacked, type Json } from './fields.ts';
+/** Recorded model calls. The server reads a provider's usage; this file reads flat counts. */
+import { Fields, idOf, isText, objectIn, unpacked, type Json } from './fields.ts';
 import type { Entry, RecordedUsage } from './format.ts';
 
 const names = (text: string): readonly string[] => text.split(' ');
 
 const HOLDERS = names('usagedetails usagemetadata usage tokenusage tokens');
-const DETAILS = names('prompttokensdetails inputtokensdetails inputtokendetails');
 const MODEL = names('model modelname modelversion providedmodelname');
+const PROVIDER = names('modelprovider providerurl providername provider');
 const INPUT = names('inputtokens prompttokens prompttokencount requesttokens input prompt');
 const OUTPUT = names(
   'outputtokens completiontokens candidatestokencount responsetokens output completion',
@@ -25,13 +25,17 @@ const TOOLS_BESIDE = names('tooluseprompttokencount tool');
 /** Of a response, a message or a record of a trace; undefined if it has none. */
 export function usageIn(value: unknown): RecordedUsage | undefined {
   const fields = new Fields(objectIn(value));
-  const counts = HOLDERS.map((name) => unpacked(fields.get(name)))
-    .filter(isJson)
-    .map(readCounts)
-    .find((each) => each !== undefined);
-  if (counts === undefined) return undefined;
-  const model = modelIn(fields) ?? modelIn(new Fields(objectIn(fields.get('responsemetadata'))));
-  return { ...counts, model, call: idOf(fields.get('id')) };
+  const usage = HOLDERS.map((name) => readCounts(name, fields)).find(Boolean);
+  if (usage === undefined) return undefined;
+  const details = new Fields(objectIn(fields.first('responsemetadata', 'providerdetails')));
+  const textOf = (spellings: readonly string[]): string | undefined =>
+    [fields, details].map((each) => each.get(each.find(spellings, isText))).find(isText);
+  const id = idOf(fields.first('providerresponseid', 'id'));
+  // OpenRouter names as the provider the one that it passed the call to.
+  const provider = id?.startsWith('gen-') ? 'openrouter' : textOf(PROVIDER);
+  // Google puts a path before the name.
+  const model = textOf(MODEL)?.replace(/^(.*\/)?models\//, '');
+  return { usage, id, provider, model, service_tier: textOf(['servicetier']) };
 }
 
 /** Gives the last entry the usage of one call. A history repeats that of earlier calls. */
@@ -42,14 +46,10 @@ export function withUsage(entries: readonly Entry[], usage: RecordedUsage | unde
   }));
 }
 
-function modelIn(fields: Fields): string | undefined {
-  const model = fields.get(fields.find(MODEL, isText));
-  // Google puts a path before the name.
-  return isText(model) ? model.replace(/^(.*\/)?models\//, '') : undefined;
-}
-
-function readCounts(usage: Json): RecordedUsage | undefined {
-  const fields = new Fields({ ...objectIn(new Fields(usage).first(...DETAILS)), ...usage });
+/** Undefined without input: products write zeros for an answer that no model wrote. */
+function readCounts(holder: string, record: Fields): Json | undefined {
+  const usage = objectIn(unpacked(record.get(holder)));
+  const fields = new Fields(usage);
   const count = (spellings: readonly string[]): number =>
     Number(fields.get(fields.find(spellings, isCount)) ?? 0);
   const [given, output, total] = [count(INPUT), count(OUTPUT), count(TOTAL)];
@@ -61,8 +61,10 @@ function readCounts(usage: Json): RecordedUsage | undefined {
     input_tokens: input,
     // Some count reasoning only in the total.
     output_tokens: Math.max(output, total - input),
-    cached_tokens: count([...READ_BESIDE, ...READ]) || undefined,
-    cache_write_tokens: count([...WRITTEN_BESIDE, ...WRITTEN]) || undefined,
+    cache_read_tokens: count([...READ_BESIDE, ...READ]),
+    cache_write_tokens: count([...WRITTEN_BESIDE, ...WRITTEN]),
+    // The server prefers this if it knows the shape. Tracing tools mix the names of several shapes.
+    raw: holder === 'tokens' || 'input' in usage ? undefined : usage,
   };
 }
 

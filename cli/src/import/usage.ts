@@ -32,22 +32,20 @@ export function callsOf(slots: readonly Slot[]): Map<Slot, Call[]> {
     if (speakerNamed(role ?? '') === 'assistant') answer = slot;
     const owner = role === undefined ? answer : slot;
     if (usage === undefined || owner === undefined) continue;
-    // Products write zeros for an answer that no model wrote.
-    if (usage.input_tokens === 0 && !usage.output_tokens) continue;
-    const known = usage.call === undefined ? undefined : named.get(usage.call);
+    const known = usage.id === undefined ? undefined : named.get(usage.id);
     if (known !== undefined) {
       Object.assign(known, usage);
       continue;
     }
     const call = { ...usage, time: time ?? owner.time };
-    if (usage.call !== undefined) named.set(usage.call, call);
+    if (usage.id !== undefined) named.set(usage.id, call);
     calls.set(owner, calls.get(owner) ?? []);
     calls.get(owner)?.push(call);
   }
   return calls;
 }
 
-/** Reports the calls that the context lacks, oldest first: nodes recognise only recent repetitions. */
+/** Reports the calls that the context lacks, by version and step: a stored call may have no id. */
 export async function reportCalls(
   context: Context,
   { calls, times }: Billed,
@@ -61,10 +59,10 @@ export async function reportCalls(
   const stored = await storedSteps(context);
   for (const [index, written] of versions) {
     const version = written - 1;
-    for (const [step, { time = 0, call: _id, ...usage }] of (calls.get(index) ?? []).entries()) {
+    for (const [step, { time = 0, id = '', ...call }] of (calls.get(index) ?? []).entries()) {
       if (stored.has(`${version} ${step}`)) continue;
       const at = time > 0 ? new Date(time).toISOString() : times.updated_at;
-      const report = { ...usage, version, step, at, calibrate: false };
+      const report = { ...call, id: id.slice(-256), version, step, at, calibrate: false };
       await context.usage(report as Parameters<Context['usage']>[0]).catch(noteRefusal);
     }
   }
