@@ -203,10 +203,8 @@ test("the operator's prices may name a provider", async () => {
 
 test("Claude's side passes, searches and batches have their prices, and do not calibrate", async () => {
   const [model, adviser] = ['claude-sonnet-4-5', 'claude-opus-4-1'];
-  const [answer, compaction, advice] = [90_000, 160_000, 7000].map((input_tokens) => ({
-    input_tokens,
-    output_tokens: 300,
-  })) as [Record<string, number>, Record<string, number>, Record<string, number>];
+  const pass = (input_tokens: number) => ({ input_tokens, output_tokens: 300 });
+  const [answer, compaction, advice] = [pass(90_000), pass(160_000), pass(7000)];
   const iterations = [
     { type: 'compaction', ...compaction },
     { type: 'advisor_message', model: adviser, ...advice },

@@ -99,7 +99,7 @@ export class Prices {
   /** Null unless one of the units has a rate that only the package knows how to apply. */
   #rareMicros(rates: Rates, units: Units): number | null {
     const isCounted = (rate: string): boolean =>
-      /_hours$/.test(rate) || rate.replace(/_mtok$/, '_tokens').replace(/_kcount$/, '') in units;
+      rate.endsWith('_hours') || rate.replace(/_mtok$/, '_tokens').replace(/_kcount$/, '') in units;
     if (!Object.keys(rates).some((rate) => !TOKEN_RATE.test(rate) && isCounted(rate))) return null;
     const models = [{ id: 'm', match: { equals: 'm' }, prices: rates } as ModelInfo];
     const provider = { id: '', name: '', api_pattern: '', models };
