@@ -244,6 +244,11 @@ test('audio has its own price', async () => {
   assertUsd(await usdOf({ model: 'gemini-2.5-flash', usage }), expected);
 });
 
+test("the Agents SDK's count of requests is no usage", async () => {
+  const usage = { requests: 1, inputTokens: 0, outputTokens: 0 };
+  assert.deepEqual(await readReport({ id: 'a', usage }), await readReport({ id: 'a' }));
+});
+
 test('a report that cannot be read is refused with its cause', async () => {
   const refusals: [ReportFields, string, RegExp][] = [
     [{ id: 'a', usage: { words: 12 } }, 'usage', /only words/],

@@ -121,7 +121,8 @@ export function readUsage(
     units: unitsOf(prices, provider, pass),
   }));
   if (passes.some(({ units }) => sizeOf(units) > 0)) return passes;
-  return hasCount(usage) ? null : [];
+  // The Agents SDK counts its requests, also one that told no usage.
+  return hasCount({ ...usage, requests: 0 }) ? null : [];
 }
 
 /** The reading with the most units. Of equal ones, the provider's own extractor wins. */
