@@ -5,13 +5,12 @@
 import { createClient, type Client } from './client/client.ts';
 import type { Context } from './client/context.ts';
 import { collect, ifExists, LAYOUT, layoutOf } from './adapters/history.ts';
-import { CallFinder, type DueCall } from './adapters/claude-agent-sdk/claude-calls.ts';
+import { callsOf, withoutCopies } from './adapters/claude-agent-sdk/claude-calls.ts';
 import { splitEntry, type EntryLayout } from './adapters/claude-agent-sdk/claude-entries.ts';
 import { erase, gather, messageIdOf, nameOf, prepare, upsert } from './adapters/contexts.ts';
 import { KeyedQueue } from './adapters/keyed-queue.ts';
 import { fitsMessage, packRest, preview, unpack } from './adapters/packing.ts';
-import { ReportQueue } from './adapters/reports.ts';
-import { reportCall, type UsageOptions } from './adapters/usage.ts';
+import { Reports, type UsageOptions } from './adapters/usage.ts';
 import type { ContextEntry, Message, NewMessage, Settings } from './client/types.ts';
 
 export interface SessionKey {
@@ -36,23 +35,24 @@ export interface FastpacaSessionStoreOptions extends UsageOptions {
   readonly settings?: Settings | ((key: SessionKey) => Settings);
 }
 
+const FAILURES_MAX = 10_000;
+
 type Layout = EntryLayout | { readonly gzip: string };
 
 export class FastpacaSessionStore {
   readonly #client: Client;
   readonly #prefix: string;
   readonly #settings: (key: SessionKey) => Settings;
-  readonly #usage: UsageOptions;
+  readonly #reports: Reports | undefined;
   readonly #writes = new KeyedQueue();
-  readonly #calls = new CallFinder();
-  /** A node refuses a report that comes after too many later ones. */
-  readonly #reports = new ReportQueue();
+  /** The last seq before each append that failed. It may have been applied, so its entries are still new. */
+  readonly #starts = new Map<string, number>();
 
   constructor(options: FastpacaSessionStoreOptions = {}) {
     const { client = createClient(), prefix = 'claude:', settings = {} } = options;
     this.#client = client;
     this.#prefix = prefix;
-    this.#usage = options;
+    this.#reports = options.reportUsage === false ? undefined : new Reports(options);
     this.#settings = typeof settings === 'function' ? settings : () => settings;
   }
 
@@ -64,15 +64,25 @@ export class FastpacaSessionStore {
       const settings = this.#settings(key);
       const claude = { projectKey: key.projectKey, sessionId: key.sessionId, subpath: key.subpath };
       const metadata = { ...settings.metadata, claude };
-      const { last_seq, version } = await prepare(context, () => ({ ...settings, metadata }));
-      const versionOf = this.#calls.begin(context.id, { seq: last_seq, version });
+      const info = await prepare(context, () => ({ ...settings, metadata }));
+      const start = this.#starts.get(context.id) ?? info.last_seq;
+      if (this.#starts.size > FAILURES_MAX) this.#starts.clear();
+      this.#starts.set(context.id, start);
       const places = await upsert(context, messages);
-      const batch = messages.flatMap((message, i) => {
-        const [place, entry] = [places.get(message), entries[i]];
-        if (place === undefined || entry === undefined) return [];
-        return [{ entry, version: versionOf(place) }];
+      this.#starts.delete(context.id);
+      if (this.#reports === undefined) return;
+      const added = entries.flatMap((entry, i) => {
+        const seq = places.get(messages[i]!)?.seq ?? 0;
+        // Each message adds one to the version.
+        return seq > start ? [{ entry, version: info.version + seq - info.last_seq - 1 }] : [];
       });
-      this.#report(context, this.#calls.due(context.id, key.sessionId, batch));
+      const calls = callsOf(added, key.sessionId);
+      const own = await withoutCopies(
+        { client: this.#client, prefix: this.#prefix, info },
+        added,
+        calls,
+      ).catch(console.error);
+      for (const { report } of own ?? calls) this.#reports.send(context, report);
     });
   }
 
@@ -102,18 +112,9 @@ export class FastpacaSessionStore {
     await this.#write(key, async (context) => {
       // The main transcript goes last, so that the session is still listed after a failure.
       const subs = key.subpath === undefined ? await this.#list(await this.#subPrefix(key)) : [];
-      for (const { id } of [...subs, context]) this.#calls.forget(id);
       await gather(subs, ({ id }) => erase(this.#client.context(id), ['claude']));
       await erase(context, ['claude']);
     });
-  }
-
-  #report(context: Context, calls: readonly DueCall[]): void {
-    if (calls.length === 0 || this.#usage.reportUsage === false) return;
-    const send = (call: DueCall): Promise<void> =>
-      this.#reports.send(context, (limit) => reportCall(context, call, limit)).catch(console.error);
-    const sending = Promise.all(calls.map(send));
-    this.#usage.waitUntil?.(sending);
   }
 
   #write(key: SessionKey, task: (context: Context) => Promise<void>): Promise<void> {

@@ -16,6 +16,7 @@ import { createClient } from '@fastpaca/client';
 import {
   FastpacaSessionStore,
   type SessionEntry as Entry,
+  type SessionKey,
 } from '@fastpaca/client/claude-agent-sdk';
 import {
   assertSameBills,
@@ -136,12 +137,13 @@ async function playEntries(seed: number, newStore: () => Store) {
     const fork = dice.between(1, 10);
     if (fork === 1) {
       ({ sessionId } = await claude.forkSession(sessionId, { sessionStore, dir }));
-    } else if (fork === 2) {
-      // As the program forks a session that it resumes.
+    } else if (fork <= 4) {
+      // As the program forks a session that it resumes. Older versions do not mark the copies.
       const entries = (await sessionStore.load(key)) ?? [];
       sessionId = crypto.randomUUID();
-      const copies = entries.map((entry) => ({ ...entry, requestSessionId: key.sessionId }));
-      await sessionStore.append({ projectKey, sessionId }, copies);
+      const mark = fork === 2 && { requestSessionId: key.sessionId };
+      for (const copies = entries.map((entry) => ({ ...entry, ...mark })); copies.length > 0;)
+        await newStore().append({ projectKey, sessionId }, copies.splice(0, dice.pick([3, 100])));
     }
   }
   loaded.push(await claude.getSessionMessages(sessionId, { sessionStore: newStore(), dir }));
@@ -166,13 +168,26 @@ function blocksOf(dice: Dice, { tools = [], messages }: ModelRequest): Block[] {
   return [...blocks, { type: 'tool_use', id: dice.name('toolu'), ...call }];
 }
 
+/** As older versions of the program append the copies of a fork. */
+function withoutMarks(store: Store): Store {
+  const append = store.append.bind(store);
+  store.append = (key: SessionKey, entries: readonly Entry[]) =>
+    append(
+      key,
+      entries.map(({ requestSessionId: _mark, ...entry }) => entry),
+    );
+  return store;
+}
+
 /** Each turn has a new process and home. Returns the ledger, and the requests. */
 async function playProgram(seed: number, newStore: () => Store) {
   const dice = new Dice(seed);
   const provider = new Provider(dice);
+  let refusals = 1;
   const server = createServer(async (request, response) => {
     if (!request.url?.startsWith('/v1/messages?')) return void response.writeHead(404).end();
     const body = JSON.parse(await readText(request)) as ModelRequest;
+    if (body.tools?.length && refusals-- > 0) return void response.writeHead(500).end();
     const answer = provider.answer(body, blocksOf(dice, body));
     response.writeHead(200, Object.fromEntries(answer.headers)).end(await answer.text());
   });
@@ -184,13 +199,13 @@ async function playProgram(seed: number, newStore: () => Store) {
   let resume: string | undefined;
   for (const prompt of ['First', 'Second']) {
     const options: claude.Options = {
-      sessionStore: newStore(),
+      sessionStore: withoutMarks(newStore()),
       sessionStoreFlush: dice.pick(['eager', 'batched']),
       tools: ['Read', 'Agent'],
       allowedTools: ['Read', 'Agent'],
       agents: { helper: { description: 'Helps.', prompt: 'Help.', tools: ['Read'] } },
       env: { ...env, CLAUDE_CONFIG_DIR: mkdtempSync(join(homedir(), 'claude-')) },
-      ...(resume && { resume, forkSession: dice.chance(0.5) }),
+      ...(resume && { resume, forkSession: dice.chance(0.5) || seed === 1 }),
     };
     for await (const message of claude.query({ prompt, options })) resume = message.session_id;
     if (dice.chance(0.3)) {

@@ -81,6 +81,23 @@ describe('the session store of the Claude Agent SDK', () => {
     }
   });
 
+  test('bills a call with its provider, and not again if an earlier client has stored it', async () => {
+    const reports: Promise<unknown>[] = [];
+    const writer = new FastpacaSessionStore({ client, waitUntil: (work) => reports.push(work) });
+    const entries = ['msg_old', 'msg_bdrk_1', 'msg_vrtx_1'].map((id) => {
+      const message = { id, model: 'claude-haiku-4-5-20251001', usage: { input_tokens: 100_000 } };
+      return { type: 'assistant', uuid: id, message };
+    });
+    const [key, context] = [keyOf('providers'), client.context('claude:p:main:providers')];
+    await new FastpacaSessionStore({ client, reportUsage: false }).append(key, entries.slice(0, 1));
+    await context.usage({ version: 0, model: 'claude-haiku-4-5', input_tokens: 100_000 });
+    await writer.append(key, entries);
+    await Promise.all(reports);
+    const { total } = await client.costs({ prefix: context.id });
+    // Bedrock charges a tenth more.
+    assert.deepEqual([total.calls, total.usd?.toFixed(3)], [3, '0.310']);
+  });
+
   test('takes long keys', async () => {
     const long = 'ü:/\n'.repeat(300);
     const key = { projectKey: long, sessionId: long };

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Mapping
 from typing import Any, cast
 from weakref import WeakValueDictionary
@@ -10,13 +11,16 @@ from weakref import WeakValueDictionary
 from claude_agent_sdk import SessionKey, SessionListSubkeysKey, SessionStore, SessionStoreEntry, SessionStoreListEntry
 
 from ._adapter import async_client
-from ._adapters.claude_calls import CallFinder
+from ._adapters.claude_calls import calls_of, without_copies
 from ._adapters.claude_entries import NAME, batches, decode, encode, name_of, unique
 from ._adapters.usage import report_usage
 from ._blocking import Client
 from ._client import AsyncClient
+from ._errors import FastpacaError
 from ._frameworks import epoch_seconds, ignore_missing, read_log
 from ._types import ContextInfo
+
+FAILURES_MAX = 10_000
 
 
 class FastpacaSessionStore(SessionStore):
@@ -38,7 +42,8 @@ class FastpacaSessionStore(SessionStore):
         self._settings = settings or {}
         self._prefix = prefix
         self._reports_usage = report_usage
-        self._calls = CallFinder()
+        # The last seq before each append that failed. It may have been applied, so its entries are still new.
+        self._starts: dict[str, int] = {}
         self._locks: WeakValueDictionary[object, asyncio.Lock] = WeakValueDictionary()
 
     async def append(self, key: SessionKey, entries: list[SessionStoreEntry]) -> None:
@@ -50,19 +55,30 @@ class FastpacaSessionStore(SessionStore):
         settings["metadata"] = {**settings.get("metadata", {}), **_metadata(key)}
         context = self._client.context(context_id, **settings)
         async with self._lock(context_id):
-            last_seq = version = 0
+            info = None
             with ignore_missing():
                 info = await context.info()
-                last_seq, version = info["last_seq"], info["version"]
-                # A deleted session may have had another owner.
-                if info["message_count"] == 0:
-                    await context.update(**settings)
-            version_of = self._calls.begin(context_id, last_seq, version)
-            versions: list[int | None] = []
+            # A deleted session may have had another owner.
+            if info is None or info["message_count"] == 0:
+                info = await context.update(**settings)
+            if len(self._starts) > FAILURES_MAX:
+                self._starts.clear()
+            start = self._starts.setdefault(context_id, info["last_seq"])
+            seqs: list[int] = []
             for batch in batches(messages):
-                versions += map(version_of, (await context.append(batch, upsert=True))["messages"])
-            due = self._calls.due(context_id, key["session_id"], list(zip(distinct, versions, strict=True)))
-            for report in due if self._reports_usage else ():
+                seqs += [place["seq"] for place in (await context.append(batch, upsert=True))["messages"]]
+            self._starts.pop(context_id, None)
+            if not self._reports_usage:
+                return
+            # Each message adds one to the version.
+            offset = info["version"] - info["last_seq"] - 1
+            added = [(entry, seq + offset) for entry, seq in zip(distinct, seqs, strict=True) if seq > start]
+            calls = calls_of(added, key["session_id"])
+            try:
+                calls = await without_copies(self._client, self._prefix, info, [entry for entry, _ in added], calls)
+            except FastpacaError as error:
+                logging.getLogger("fastpaca").warning("Cannot tell whether %r is a fork: %s", context_id, error)
+            for _, report in calls:
                 # The program chooses the prompt.
                 await report_usage(context, **report, calibrate=False)
 
@@ -93,7 +109,6 @@ class FastpacaSessionStore(SessionStore):
                 await self.delete({**key, "subpath": subpath})
         context = self._client.context(self._id(key))
         async with self._lock(context.id):
-            self._calls.forget(context.id)
             with ignore_missing():
                 await context.rewind(0, erase=True)
                 await context.update(metadata=_metadata(key))

@@ -115,6 +115,17 @@ class SessionStoreTest(unittest.IsolatedAsyncioTestCase):
             await self.store.append(KEY, entries)
             await assert_billed(0, [Call(None, 5, 0)] * 4, self.client, self.context.id)
 
+    async def test_a_call_has_its_providers_price_and_is_not_billed_again_after_an_earlier_client(self) -> None:
+        message = {"model": "claude-haiku-4-5-20251001", "usage": {"input_tokens": 100_000}}
+        names = ["msg_old", "msg_bdrk_1", "msg_vrtx_1"]
+        entries = [{"type": "assistant", "uuid": name, "message": {**message, "id": name}} for name in names]
+        await FastpacaSessionStore(self.client, prefix=self.prefix, report_usage=False).append(KEY, entries[:1])
+        await self.context.usage(version=0, model="claude-haiku-4-5", input_tokens=100_000)
+        await self.store.append(KEY, entries)
+        total = (await self.client.costs(prefix=self.prefix))["total"]
+        # Bedrock charges a tenth more.
+        self.assertEqual((total["calls"], round(total["usd"], 3)), (3, 0.31))
+
     async def test_a_long_batch_can_be_repeated(self) -> None:
         entries = [said(str(number), "Hi") for number in range(1100)]
         await self.store.append(KEY, [entries[0], *entries])

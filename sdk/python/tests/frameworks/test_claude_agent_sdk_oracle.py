@@ -111,11 +111,13 @@ async def play_entries(seed: int, new_store: NewStore) -> tuple[list[Call], list
         if dice.random() < 0.1:
             fork = await sdk.fork_session_via_store(store, key["session_id"], DIRECTORY)
             key = {**key, "session_id": fork.session_id}
-        elif dice.random() < 0.1:
-            # As the program forks a session that it resumes.
-            copies = [{"requestSessionId": key["session_id"], **entry} for entry in await store.load(key)]
+        elif dice.random() < 0.3:
+            # As the program forks a session that it resumes. Older versions do not mark the copies.
+            mark = dice.choice([{}, {}, {"requestSessionId": key["session_id"]}])
+            copies, size = [mark | entry for entry in await store.load(key)], dice.choice([3, 100])
             key = {**key, "session_id": str(uuid.uuid4())}
-            await store.append(key, copies)
+            for at in range(0, len(copies), size):
+                await new_store().append(key, copies[at : at + size])
     messages = await sdk.get_session_messages_from_store(new_store(), key["session_id"], DIRECTORY)
     return transcript.ledger, [*loaded, [message.message for message in messages]]
 

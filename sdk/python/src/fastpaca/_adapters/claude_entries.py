@@ -34,6 +34,10 @@ def name_of(text: str) -> str:
     return text if re.fullmatch(r"[A-Za-z0-9_.-]{1,64}", text) else _hashed(text)
 
 
+def message_id_of(uuid: str) -> str:
+    return _hashed(uuid) if uuid in (".", "..") else name_of(uuid)
+
+
 def unique(entries: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     """A repeated uuid has its first place and its last content."""
     return list({_uuid_of(entry) or index: entry for index, entry in enumerate(entries)}.values())
@@ -42,7 +46,7 @@ def unique(entries: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
 def encode(entry: Mapping[str, Any]) -> Json:
     message, uuid = _message_of(entry), _uuid_of(entry)
     if uuid:
-        message["id"] = _hashed(uuid) if uuid in (".", "..") else name_of(uuid)
+        message["id"] = message_id_of(uuid)
     return message
 
 
